@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::sync::Arc;
 
-use raftery_api::{BootstrapInfo, Listeners, ServiceRouter};
+use raftery_api::{AdminToken, BootstrapInfo, Listeners, ServiceRouter};
 use raftery_config::{ClusterStart, NodeConfig};
 use raftery_fs::RealFs;
 use raftery_replica::error::StartError;
@@ -29,7 +29,7 @@ pub(crate) async fn run(
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), RunError> {
     let token = match &config.admin_token_file {
-        Some(path) => Some(read_token(path)?),
+        Some(path) => Some(read_token(path).await?),
         None => None,
     };
     reserve::make_room_to_start(&RealFs, &config.data_dir)?;
@@ -108,7 +108,7 @@ async fn serve(
     config: &NodeConfig,
     incarnation: u64,
     handle: &Handle,
-    token: Option<String>,
+    token: Option<AdminToken>,
     (client_port, other_ports): (&mut ServedPorts, &mut ServedPorts),
 ) -> Result<(), RunError> {
     let bootstrap = BootstrapInfo::new(config, incarnation);
@@ -141,12 +141,12 @@ async fn serve(
     Ok(())
 }
 
-fn read_token(path: &std::path::Path) -> Result<String, RunError> {
-    let text = std::fs::read_to_string(path).map_err(|source| RunError::File {
+async fn read_token(path: &std::path::Path) -> Result<AdminToken, RunError> {
+    let token = AdminToken::from_file(path).await;
+    token.map_err(|source| RunError::File {
         path: path.display().to_string(),
         source,
-    })?;
-    Ok(text.trim().to_owned())
+    })
 }
 
 /// Starts the member from its log and makes it available to the services.

@@ -18,6 +18,7 @@ use raftery_state::{MemberRecord, MembershipError};
 use tonic::{Request, Response, Status};
 
 use self::status::status_response;
+pub use self::token::AdminToken;
 pub(crate) use self::token::TokenCheck;
 
 /// Number of ledger rows in an answer if the request has no limit.

@@ -68,6 +68,7 @@ use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
 use tonic_health::pb::health_server::HealthServer;
 
+pub use self::admin::AdminToken;
 pub use self::gateway::ServiceRouter;
 pub use self::http::metrics_router;
 pub use self::listen::{ListenError, Listeners};
@@ -145,9 +146,9 @@ pub fn peer_router(handle: Handle, bootstrap: BootstrapInfo) -> Router {
 }
 
 /// Builds the admin port. If there is a token, every call must carry it.
-pub fn admin_router(handle: Handle, token: Option<String>) -> Router {
+pub fn admin_router(handle: Handle, token: Option<AdminToken>) -> Router {
     let service = AdminServer::new(admin::AdminService::new(handle));
-    let guarded = InterceptedService::new(service, admin::TokenCheck::new(token));
+    let guarded = InterceptedService::new(service, admin::TokenCheck(token));
     Routes::new(guarded)
         .into_axum_router()
         .fallback(unknown_path)

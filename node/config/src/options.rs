@@ -169,7 +169,7 @@ options! {
     }
     ADMIN {
         /// File with the bearer token for the admin service; required if the service is reachable from
-        /// other machines.
+        /// other machines. A new token in the file takes effect without a restart.
         admin_token_file: PathBuf = "FILE",
         /// File with the URI of the MongoDB to which the ledger is exported [default: no export].
         ledger_mongodb_uri_file: PathBuf = "FILE",

@@ -225,15 +225,12 @@ async fn parse_uri(uri: &str) -> Result<ClientOptions, ExportError> {
     let parsed = parsed.map_err(|_| ExportError::Uri {
         why: "the DNS server did not return its SRV record in time".to_owned(),
     })?;
+    // The driver's message may quote the text, which may contain a password or be another secret.
     parsed.map_err(|error| ExportError::Uri {
-        // The driver's message may quote the connection string. If that contains an `@`, there may
-        // be a password in front of it.
-        why: if uri.contains('@') {
-            "check its scheme, hosts and options, and that user and password are percent-encoded"
-                .to_owned()
-        } else {
-            error.to_string()
-        },
+        why: match error.kind.as_ref() {
+            ErrorKind::DnsResolve { .. } => "cannot resolve its DNS records; check the host name",
+            _ => "check its scheme, hosts and options, and that user and password are percent-encoded",
+        }.to_owned(),
     })
 }
 

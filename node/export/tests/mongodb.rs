@@ -203,6 +203,19 @@ async fn the_database_is_the_one_that_the_uri_names() {
 }
 
 #[tokio::test]
+async fn errors_do_not_quote_an_invalid_uri() {
+    for text in [
+        "KEY=hunter2\nURL=https://a",
+        "mongodb://a/?hunter2=1",
+        "mongodb://user:hunter2",
+    ] {
+        let error = Exporter::connect(text, LINEAGE, None).await.unwrap_err();
+        assert!(matches!(error, ExportError::Uri { .. }), "{error}");
+        assert!(!error.to_string().contains("hunter2"), "{error}");
+    }
+}
+
+#[tokio::test]
 async fn errors_name_the_cause_and_never_the_password() {
     let error = Exporter::connect("mongodb://u:se@cret@/x", LINEAGE, None)
         .await

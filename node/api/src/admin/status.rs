@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use raftery_config::VERSION;
 use raftery_proto::admin as pb;
-use raftery_raft::{DiskRollback, MemberId, RoleKind, Status as Raft};
+use raftery_raft::{DiskRollback, MemberId, Membership, RoleKind, Status as Raft};
 use raftery_replica::handle::{Handle, LedgerStatus};
-use raftery_state::MemberRecord;
+use raftery_state::{MemberRecord, Members};
 
 pub(super) async fn status_response(handle: &Handle) -> pb::StatusResponse {
     let mut response = pb::StatusResponse {
@@ -31,10 +31,14 @@ pub(super) async fn status_response(handle: &Handle) -> pb::StatusResponse {
     response.applied_index = raft.applied.0;
     response.last_index = raft.last_index.0;
     response.base_index = raft.base.index.0;
-    response.config_index = raft.membership.index.0;
+    // Callers plan with the members and pass the index back with their change. So both must describe
+    // the same configuration, even if a newer one is committed already.
+    let (membership, records) = handle.applied_membership().await;
+    response.joint = membership.is_joint();
+    response.config_index = membership.index.0;
     let ledger = handle.ledger_status().await;
-    response.members = encode_members(handle, &raft, &ledger).await;
-    response.removed_ids = raft.membership.removed.iter().map(|id| id.0).collect();
+    response.members = encode_members(handle, &raft, &membership, records, &ledger);
+    response.removed_ids = membership.removed.iter().map(|id| id.0).collect();
     response.cluster_config = Some(handle.scoring().await.into());
     response.rolled_back = raft.rolled_back.map(describe_rollback).unwrap_or_default();
     response.repairing = raft.repairing;
@@ -77,7 +81,13 @@ fn encode_role(role: RoleKind) -> pb::Role {
     }
 }
 
-async fn encode_members(handle: &Handle, raft: &Raft, ledger: &LedgerStatus) -> Vec<pb::Member> {
+fn encode_members(
+    handle: &Handle,
+    raft: &Raft,
+    membership: &Membership,
+    records: Members,
+    ledger: &LedgerStatus,
+) -> Vec<pb::Member> {
     let progress: BTreeMap<_, _> = handle.progress().into_iter().map(|p| (p.id, p)).collect();
     let member = |(id, record): (MemberId, MemberRecord)| {
         let (score, verdict) = ledger.scores.get(&id.0).cloned().unwrap_or_default();
@@ -87,7 +97,7 @@ async fn encode_members(handle: &Handle, raft: &Raft, ledger: &LedgerStatus) -> 
             peer_urls: record.peer_urls,
             client_urls: record.client_urls,
             incarnation: record.incarnation.unwrap_or(0),
-            is_learner: raft.membership.learners.contains(&id),
+            is_learner: membership.learners.contains(&id),
             score: score.slow().into(),
             fast_score: score.fast().into(),
             last_verdict: verdict
@@ -114,6 +124,5 @@ async fn encode_members(handle: &Handle, raft: &Raft, ledger: &LedgerStatus) -> 
         }
         member
     };
-    let members = handle.members().await;
-    members.into_iter().map(member).collect()
+    records.into_iter().map(member).collect()
 }

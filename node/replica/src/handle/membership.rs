@@ -168,7 +168,8 @@ impl Handle {
         let mut status = running.driver.status.clone();
         let is_ready = |status: &Status| {
             status.role != RoleKind::Leader
-                || (status.has_committed_in_term && check_quorum(status, asked_at, change).is_ok())
+                || (status.has_committed_in_term
+                    && check_quorum(status, asked_at, change, self.is_managed()).is_ok())
         };
         // If the time runs out, the following checks return the reason.
         let _ = timeout(election_timeout, status.wait_for(is_ready)).await;
@@ -207,7 +208,7 @@ impl Handle {
                 if !self.shared.config.strict_reconfig_check {
                     return Ok(());
                 }
-                check_quorum(&status, asked_at, change)
+                check_quorum(&status, asked_at, change, self.is_managed())
             }
         }
     }
@@ -326,33 +327,27 @@ async fn request_transfer(running: &RunningMember, to: MemberId) -> Result<(), R
     }
 }
 
-/// Refuses to remove a voter if the remaining voters couldn't form a quorum, like etcd's strict
-/// reconfiguration check. Other changes can't cost the quorum.
+/// Refuses a change if too few of the voters after it have answered since `asked_at` to form a quorum,
+/// like etcd's strict reconfiguration check.
+///
+/// A promotion can raise the quorum. It is only checked if the node `is_managed`, because etcd's clients
+/// expect another error for a learner that doesn't answer.
 fn check_quorum(
     status: &Status,
     asked_at: raftery_raft::Instant,
     change: &MembershipChange,
+    is_managed: bool,
 ) -> Result<(), MembershipError> {
-    match change {
-        MembershipChange::AddLearner { .. } | MembershipChange::Promote { .. } => Ok(()),
-        MembershipChange::Remove { id } => check_removal(status, asked_at, *id, None),
-        MembershipChange::Swap { promote, remove } => {
-            check_removal(status, asked_at, *remove, Some(*promote))
-        }
-    }
-}
-
-/// Refuses to remove voter `id` if too few of the remaining voters have answered since `asked_at` to form a
-/// quorum. The
-/// remaining voters include `joins`, a learner that becomes a voter in the same step.
-fn check_removal(
-    status: &Status,
-    asked_at: raftery_raft::Instant,
-    id: MemberId,
-    joins: Option<MemberId>,
-) -> Result<(), MembershipError> {
-    let voters = &status.membership.voters;
-    if status.role != RoleKind::Leader || !voters.contains(&id) {
+    let (leaves, joins) = match change {
+        MembershipChange::Promote { id } if is_managed => (None, Some(id)),
+        MembershipChange::AddLearner { .. } | MembershipChange::Promote { .. } => return Ok(()),
+        MembershipChange::Remove { id } => (Some(id), None),
+        MembershipChange::Swap { promote, remove } => (Some(remove), Some(promote)),
+    };
+    let mut voters = status.membership.voters.clone();
+    voters.retain(|id| Some(id) != leaves);
+    voters.extend(joins.filter(|id| status.membership.learners.contains(id)));
+    if status.role != RoleKind::Leader || voters == status.membership.voters {
         return Ok(());
     }
     let is_active = |voter: &MemberId| {
@@ -363,9 +358,8 @@ fn check_removal(
                 .and_then(|progress| progress.last_heard)
                 .is_some_and(|at| at >= asked_at)
     };
-    let stay = voters.iter().filter(|voter| **voter != id);
-    let active = stay.chain(&joins).filter(|voter| is_active(voter)).count();
-    let remaining = voters.len() - 1 + usize::from(joins.is_some());
+    let active = voters.iter().filter(|voter| is_active(voter)).count();
+    let remaining = voters.len();
     if remaining > 0 && active < remaining / 2 + 1 {
         return Err(MembershipError::Unhealthy {
             active,
@@ -398,12 +392,14 @@ mod tests {
     use super::*;
     use raftery_raft::{Instant as RaftInstant, LogId, Membership, PeerProgress, PeerState, Term};
 
-    /// Returns the status of leader 1 in a cluster of three, which has just heard from the members
-    /// `heard`.
+    const ASKED_AT: RaftInstant = RaftInstant(Duration::from_millis(99_500));
+
+    /// Returns the status of leader 1 with voters 2 and 3 and learner 4. It has heard from the members
+    /// `heard` since the request, and from the others just before.
     fn leader(heard: &[u64]) -> Status {
-        let now = RaftInstant(Duration::from_secs(100));
-        let progress = [2, 3].map(|id| {
-            let last_heard = heard.contains(&id).then_some(now);
+        let [before, now] = [99, 100].map(|secs| RaftInstant(Duration::from_secs(secs)));
+        let progress = [2, 3, 4].map(|id| {
+            let last_heard = Some(if heard.contains(&id) { now } else { before });
             (
                 MemberId(id),
                 PeerProgress {
@@ -428,6 +424,7 @@ mod tests {
             has_committed_in_term: true,
             membership: Membership {
                 voters: [1, 2, 3].map(MemberId).into(),
+                learners: [MemberId(4)].into(),
                 ..Membership::default()
             },
             progress: progress.into(),
@@ -437,8 +434,23 @@ mod tests {
     }
 
     fn removal(heard: &[u64], id: u64) -> Result<(), MembershipError> {
-        let asked_at = RaftInstant(Duration::from_millis(99_500));
-        check_removal(&leader(heard), asked_at, MemberId(id), None)
+        let change = MembershipChange::Remove { id: MemberId(id) };
+        check_quorum(&leader(heard), ASKED_AT, &change, false)
+    }
+
+    #[test]
+    fn a_managed_promotion_needs_a_quorum_of_the_new_voters() {
+        let change = MembershipChange::Promote { id: MemberId(4) };
+        let promote =
+            |heard: &[u64], is_managed| check_quorum(&leader(heard), ASKED_AT, &change, is_managed);
+        let refused = Err(MembershipError::Unhealthy {
+            active: 2,
+            voters: 4,
+        });
+        assert_eq!(promote(&[2, 4], true), Ok(()));
+        assert_eq!(promote(&[2], true), refused);
+        assert_eq!(promote(&[4], true), refused);
+        assert_eq!(promote(&[2], false), Ok(()));
     }
 
     #[test]
@@ -462,19 +474,11 @@ mod tests {
 
     #[test]
     fn a_learner_that_is_swapped_in_counts_for_the_quorum() {
-        let swap = |heard: &[u64]| {
-            let mut status = leader(heard);
-            let learner = PeerProgress {
-                last_heard: heard
-                    .contains(&4)
-                    .then_some(RaftInstant(Duration::from_secs(100))),
-                ..status.progress[&MemberId(2)]
-            };
-            status.progress.insert(MemberId(4), learner);
-            status.membership.learners.insert(MemberId(4));
-            let asked_at = RaftInstant(Duration::from_millis(99_500));
-            check_removal(&status, asked_at, MemberId(3), Some(MemberId(4)))
+        let change = MembershipChange::Swap {
+            promote: MemberId(4),
+            remove: MemberId(3),
         };
+        let swap = |heard: &[u64]| check_quorum(&leader(heard), ASKED_AT, &change, true);
         assert_eq!(swap(&[4]), Ok(()));
         assert_eq!(swap(&[2]), Ok(()));
         assert_eq!(

@@ -6,8 +6,8 @@ use std::time::Duration;
 use raftery_behaviour::{Score, Verdict};
 use raftery_fs::RealFs;
 use raftery_ledger::{LedgerPage, LedgerRow, MemberJson, RowJson, StandingJson};
-use raftery_raft::MemberId;
-use raftery_state::{ClusterVersion, LocatedRows, StateError};
+use raftery_raft::{MemberId, Membership, PeerProgress, PeerState};
+use raftery_state::{ClusterVersion, LocatedRows, Members, StateError};
 
 use super::Handle;
 use crate::clock;
@@ -79,7 +79,25 @@ pub(crate) fn lineage_name(lineage: u64) -> String {
     format!("{lineage:016x}")
 }
 
+/// The lag alone isn't enough: in a short log, it is small even for a member that has nothing.
+fn is_caught_up(peer: &PeerProgress, last_index: u64) -> bool {
+    peer.matched.0 > 0
+        && !matches!(peer.state, PeerState::Snapshot { .. })
+        && last_index.saturating_sub(peer.matched.0) <= CAUGHT_UP_LAG_MAX
+}
+
 impl Handle {
+    /// Returns the last applied configuration, and the records of exactly its members. The
+    /// configuration in Raft's status may be newer.
+    #[must_use]
+    pub async fn applied_membership(&self) -> (Membership, Members) {
+        let Some(running) = self.running_cell().get() else {
+            return Default::default();
+        };
+        let cluster = &running.read_state().await.cluster;
+        (cluster.membership.clone(), cluster.members.clone())
+    }
+
     /// Returns the progress of the other members if this member leads. Returns nothing otherwise.
     #[must_use]
     pub fn progress(&self) -> Vec<MemberProgress> {
@@ -89,14 +107,14 @@ impl Handle {
         let now = clock::now();
         let timeout = self.shared.config.election_timeout;
         let last = status.last_index.0;
-        let progress = |(id, peer): (&MemberId, &raftery_raft::PeerProgress)| {
+        let progress = |(id, peer): (&MemberId, &PeerProgress)| {
             let last_heard = peer.last_heard.map(|at| now.since(at));
             MemberProgress {
                 id: *id,
                 matched: peer.matched.0,
                 last_heard,
                 active: last_heard.is_some_and(|ago| ago < timeout),
-                caught_up: last.saturating_sub(peer.matched.0) <= CAUGHT_UP_LAG_MAX,
+                caught_up: is_caught_up(peer, last),
             }
         };
         status.progress.iter().map(progress).collect()
@@ -255,5 +273,30 @@ impl Handle {
     pub fn lease_count(&self) -> u64 {
         let running = self.running_cell().get();
         running.map_or(0, |running| running.shared.lease_count())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raftery_raft::LogIndex;
+
+    use super::*;
+
+    #[test]
+    fn a_member_without_the_data_is_not_caught_up() {
+        let peer = |matched, state| PeerProgress {
+            matched: LogIndex(matched),
+            state,
+            lost: None,
+            last_heard: None,
+        };
+        let pending = LogIndex(40);
+        assert!(is_caught_up(&peer(30, PeerState::Replicate), 50));
+        assert!(!is_caught_up(&peer(30, PeerState::Replicate), 5_000));
+        assert!(!is_caught_up(&peer(0, PeerState::Probe), 50));
+        assert!(!is_caught_up(
+            &peer(30, PeerState::Snapshot { pending }),
+            50
+        ));
     }
 }

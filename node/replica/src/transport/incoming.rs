@@ -28,6 +28,8 @@ use crate::shared_status::SharedStatus;
 const PEER_SILENCE_MAX: Duration = Duration::from_secs(10);
 /// The most notices (answers on the peer's stream) that wait to be sent. Further notices are dropped.
 const NOTICES_QUEUED_MAX: usize = 64;
+/// How much of the reason for a verdict is logged. A faulty peer could send megabytes.
+const REASON_BYTES_MAX: usize = 64;
 
 /// Accepts streams from peers.
 #[derive(Debug)]
@@ -221,12 +223,17 @@ impl PeerStreams {
             points,
             reason,
         } = verdict;
+        let reason = shorten_reason(reason);
         if *points < 0 {
             info!(leader = %from, term, window, points, reason, "penalised by the leader");
         } else {
             debug!(leader = %from, term, window, points, reason, "judged by the leader");
         }
     }
+}
+
+fn shorten_reason(reason: &str) -> &str {
+    &reason[..reason.floor_char_boundary(REASON_BYTES_MAX)]
 }
 
 /// Returns the next frame of a stream; `None` at its end.
@@ -428,5 +435,16 @@ impl IncomingStream {
             self.report(PeerEvent::Overflowed { from, requests }).await;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_reason_is_cut_between_characters() {
+        assert_eq!(shorten_reason("slow_disk"), "slow_disk");
+        assert_eq!(shorten_reason(&"€".repeat(1_000)), "€".repeat(21));
     }
 }
