@@ -1,7 +1,10 @@
 # Builds two images: `docker build --target node .` and `--target operator`. `make image` builds the
 # same targets without a Docker engine or a registry: it passes prebuilt binaries to buildah in
 # place of the stage "build".
-FROM rust:1.95 AS build
+#
+# Set the labels with: --build-arg VERSION=0.1.0 --build-arg REVISION=$(git rev-parse HEAD)
+# Look up the digest of another base image with: docker buildx imagetools inspect rust:TAG
+FROM docker.io/library/rust:1.95.0@sha256:f49565f188ee00bc2a18dd418183f2c5f23ef7d6e691890517ed341a598f67c3 AS build
 WORKDIR /src
 COPY . .
 # .cargo/config.toml selects a static target, so the binaries are in target/TRIPLE/release.
@@ -10,16 +13,24 @@ RUN cargo build --release --locked -p raftery-node -p raftery-operator \
  && for b in raftery-node raftery-operator; do strip -o /out/$b target/*/release/$b; done
 
 FROM scratch AS operator
+ARG VERSION=unknown
+ARG REVISION=unknown
 LABEL org.opencontainers.image.title="raftery-operator" \
       org.opencontainers.image.description="Kubernetes operator for RaftCluster resources" \
+      org.opencontainers.image.version="$VERSION" \
+      org.opencontainers.image.revision="$REVISION" \
       org.opencontainers.image.licenses="Apache-2.0"
 COPY --from=build --chmod=0755 /out/raftery-operator /raftery-operator
 USER 65532:65532
 ENTRYPOINT ["/raftery-operator"]
 
 FROM scratch AS node
+ARG VERSION=unknown
+ARG REVISION=unknown
 LABEL org.opencontainers.image.title="raftery-node" \
       org.opencontainers.image.description="Member of an etcd-compatible Raft cluster" \
+      org.opencontainers.image.version="$VERSION" \
+      org.opencontainers.image.revision="$REVISION" \
       org.opencontainers.image.licenses="Apache-2.0"
 COPY --from=build --chmod=0755 /out/raftery-node /raftery-node
 COPY --from=build --chown=65532:65532 /out/data /var/lib/raftery

@@ -1,7 +1,7 @@
 # All build outputs go below RAFTERY_CACHE (default ~/.cache/raftery), none into the checkout.
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-.PHONY: help demo demo-down test sim mutants soak bench faults verify fix crds image devcluster-up devcluster-down
+.PHONY: help demo demo-down test sim mutants soak bench faults verify advisories fix crds image devcluster-up devcluster-down
 
 help: ## list all commands
 	@echo "Raftery: an etcd-compatible Raft cluster for Kubernetes that judges its own members."
@@ -38,6 +38,9 @@ faults: ## compare Raftery and etcd under faults, for hours; writes docs/faults.
 
 verify: ## check formatting, lints, generated files, licences and the chart; changes nothing
 	@hack/verify.sh
+
+advisories: ## check the Rust dependencies for known vulnerabilities; needs access to github.com
+	@hack/deny.sh advisories
 
 fix: crds ## fix formatting and regenerate files that verify checks
 	@. hack/lib.sh && cargo fmt --all && gofmt -w hack/tools hack/devcluster hack/cycles

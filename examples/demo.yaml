@@ -9,10 +9,10 @@ spec:
   storage:
     size: 1Gi
     whenDeleted: Delete
-  raft:
+  options:
     heartbeatInterval: 100ms
     electionTimeout: 1s
-  behaviour:
+  scoring:
     window: 1s
   healing:
     unresponsiveAfter: 10s

@@ -1,33 +1,42 @@
-# Five members with reserved CPU and memory. Each runs on its own Kubernetes node, and the members are
-# spread over zones.
+# Five members with reserved CPU and memory, spread over Kubernetes nodes and zones. Use at least five nodes. With
+# fewer, members share a node, and the condition MembersSpread says whether losing one node would cost the quorum.
+apiVersion: scheduling.k8s.io/v1
+kind: PriorityClass
+metadata:
+  name: raftery-member
+value: 1000000
+description: Members of a RaftCluster are scheduled before the applications that depend on them.
+---
 apiVersion: raftery.dev/v1alpha1
 kind: RaftCluster
 metadata:
   name: production
 spec:
+  version: "0.1.0"
   replicas: 5
   storage:
     size: 32Gi
+    # The rest of the volume is for the Raft log, a received snapshot and space that is not yet reclaimed.
+    quota: 8Gi
     whenDeleted: Retain
-  pod:
-    resources:
-      requests: {cpu: "1", memory: 2Gi}
-      limits: {memory: 2Gi}
-    affinity:
-      podAntiAffinity:
-        requiredDuringSchedulingIgnoredDuringExecution:
-        - topologyKey: kubernetes.io/hostname
-          labelSelector:
-            matchLabels:
-              app.kubernetes.io/name: raftery
-              app.kubernetes.io/instance: production
-              app.kubernetes.io/component: node
-    topologySpreadConstraints:
-    - topologyKey: topology.kubernetes.io/zone
-      maxSkew: 1
-      whenUnsatisfiable: ScheduleAnyway
-      labelSelector:
-        matchLabels:
-          app.kubernetes.io/name: raftery
-          app.kubernetes.io/instance: production
-          app.kubernetes.io/component: node
+  resources:
+    # No memory limit: all members hold the same data, so they would all be killed at the same time.
+    requests: {cpu: "1", memory: 4Gi}
+  podTemplate:
+    spec:
+      priorityClassName: raftery-member
+      affinity:
+        podAntiAffinity:
+          # Not required, because a replacement joins before the old member leaves and would need a sixth node.
+          preferredDuringSchedulingIgnoredDuringExecution:
+          - weight: 100
+            podAffinityTerm:
+              topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {raftery.dev/cluster: production, raftery.dev/component: node}
+      topologySpreadConstraints:
+      - topologyKey: topology.kubernetes.io/zone
+        maxSkew: 1
+        whenUnsatisfiable: ScheduleAnyway
+        labelSelector:
+          matchLabels: {raftery.dev/cluster: production, raftery.dev/component: node}

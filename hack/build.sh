@@ -15,5 +15,7 @@ for name in "$@"; do
   # Replace the file by a rename, so that running processes keep the old one.
   cp --reflink=auto "$CARGO_TARGET_DIR/$(host_triple)/release/$name" "$RAFTERY_BIN_DIR/$name.new"
   mv "$RAFTERY_BIN_DIR/$name.new" "$RAFTERY_BIN_DIR/$name"
+  # kubectl finds its plugins by this name.
+  if [ "$name" = raftery ]; then ln -sfn raftery "$RAFTERY_BIN_DIR/kubectl-raftery"; fi
 done
 say "$RAFTERY_BIN_DIR"

@@ -36,18 +36,20 @@ if [ "${RAFTERY_USE_KUBECONFIG:-}" = 1 ]; then
   step "checking this machine" hack/preflight.sh
   step "finding or building kubectl, helm and etcdctl" hack/tools/clients.sh
   export RAFTERY_TOOLS=$RAFTERY_CLIENTS PATH=$RAFTERY_CLIENTS:$PATH
-  step "building node, operator and demo" hack/build.sh raftery-node raftery-operator demo
+  step "building node, operator and demo" hack/build.sh raftery-node raftery-operator raftery demo
   step "building images" hack/image.sh product
   # Nodes don't pull a tag again, so every pushed state needs a tag of its own.
   tag=dev
   if [ -n "${RAFTERY_REGISTRY:-}" ]; then
-    tag=$(cat "$IMAGES_DIR"/raftery-{node,operator}.inputs | sha256sum | cut -c1-12)
+    tag=dev-$(cat "$IMAGES_DIR"/raftery-{node,operator}.inputs | sha256sum | cut -c1-12)
   fi
   step "loading images into the cluster" images_for_kubeconfig
   # Without a value for MongoDB's image, the cluster pulls the official one.
   images=${RAFTERY_REGISTRY:-localhost}
-  export RAFTERY_CHART_VALUES=${RAFTERY_CHART_VALUES:-image=$images/raftery-operator:$tag,nodeImage=$images/raftery-node:$tag}
-  run=() enter=
+  values=image.repository=$images/raftery-operator,image.tag=$tag
+  values+=,nodeImage.repository=$images/raftery-node,nodeImage.tag=$tag
+  export RAFTERY_CHART_VALUES=${RAFTERY_CHART_VALUES:-$values}
+  run=() enter= raftery=$RAFTERY_BIN_DIR/raftery
   remove="kubectl --namespace default delete raftcluster demo; helm uninstall raftery --namespace raftery-system"
 else
   say "Raftery demo. The first run builds everything, which takes about a quarter of an hour on two"
@@ -56,12 +58,12 @@ else
   say
   step "checking this machine" hack/preflight.sh
   step "installing Kubernetes, building etcd and helm" hack/tools/build.sh
-  step "building node, operator and demo" hack/build.sh raftery-node raftery-operator demo
+  step "building node, operator and demo" hack/build.sh raftery-node raftery-operator raftery demo
   step "installing MongoDB" hack/tools/mongodb.sh
-  step "building images" hack/image.sh
+  step "building images" hack/image.sh product mongodb
   step "starting the development cluster with three nodes" hack/devcluster/up
   step "loading images into its nodes" hack/devcluster/images-load "$IMAGES_DIR"/{raftery-node,raftery-operator,mongodb}.tar
-  run=(hack/devcluster/run) enter="hack/devcluster/run " remove="make demo-down"
+  run=(hack/devcluster/run) enter="hack/devcluster/run " raftery="kubectl raftery" remove="make demo-down"
 fi
 
 say
@@ -76,6 +78,7 @@ else
 fi
 say "Next steps:"
 say "  ${enter}kubectl --namespace default get raftclusters,pods"
+say "  $enter$raftery status demo -n default"
 say "  ${enter}kubectl --namespace default describe raftcluster demo"
 say "  ${enter}kubectl --namespace default scale raftcluster demo --replicas=5"
 say "Remove everything: $remove"

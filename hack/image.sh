@@ -1,18 +1,20 @@
 #!/bin/bash
-# image.sh [pause|product|mongodb]...: builds images as docker archives, by default all of them, and
-# prints their directory. No Docker engine, registry or network is needed.
+# image.sh [pause|product|mongodb|variants]...: builds images as docker archives, by default all of
+# them, and prints their directory. No Docker engine, registry or network is needed.
 #
-#   pause     localhost/raftery-pause:dev             the pause container of every pod
-#   product   localhost/raftery-node:dev, localhost/raftery-operator:dev, and
-#             localhost/raftery-node:next, the same node with another digest, for testing updates
-#   mongodb   localhost/raftery-mongodb:dev   replaces the official mongo image
+#   pause     localhost/raftery-pause:dev
+#   product   localhost/raftery-node:dev, localhost/raftery-operator:dev
+#   mongodb   localhost/raftery-mongodb:dev
+#   variants  localhost/raftery-node:{next,crash,old}, localhost/raftery-operator:next
+#
+# hack/devcluster/README.md describes them.
 #
 # Archives are only rebuilt if their inputs have changed.
 #
 # image.sh push NAME REGISTRY TAG: pushes NAME's archive to REGISTRY/NAME:TAG.
 set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
-[ $# -gt 0 ] || set -- pause product mongodb
+[ $# -gt 0 ] || set -- pause product mongodb variants
 
 mkdir -p "$IMAGES_DIR"
 exec 9> "$IMAGES_DIR/.lock"
@@ -47,31 +49,53 @@ pause() {
   build pause localhost/raftery-pause:dev "$inputs" "$work/pause"
 }
 
-product() {
-  local out=$work/build/out name inputs
-  # Provide what the Dockerfile's stage "build" would produce, from the binaries that the tests run.
-  mkdir -p "$out/data"
+require_binaries() {
+  local name
   for name in raftery-node raftery-operator; do
     [ -x "$RAFTERY_BIN_DIR/$name" ] || die "$RAFTERY_BIN_DIR/$name is missing; run hack/build.sh first"
-    strip -o "$out/$name" "$RAFTERY_BIN_DIR/$name"
   done
-  mkdir "$work/context"
-  local from=(--build-context "build=$work/build" --file "$ROOT/Dockerfile")
-  inputs=$(hash_of "$out/raftery-node" "$ROOT/Dockerfile" "$0")
-  unchanged raftery-node "$inputs" ||
-    build raftery-node localhost/raftery-node:dev "$inputs" "${from[@]}" --target node "$work/context"
-  unchanged raftery-node-next "$inputs" ||
-    build raftery-node-next localhost/raftery-node:next "$inputs" "${from[@]}" --target node \
-      --label org.opencontainers.image.version=next "$work/context"
-  inputs=$(hash_of "$out/raftery-operator" "$ROOT/Dockerfile" "$0")
-  unchanged raftery-operator "$inputs" ||
-    build raftery-operator localhost/raftery-operator:dev "$inputs" "${from[@]}" --target operator "$work/context"
+}
+
+# package TARGET TAG VERSION BINARY: builds a target of the Dockerfile, with BINARY in place of what
+# the stage "build" would produce.
+package() {
+  local target=$1 tag=$2 version=$3 binary=$4 name=raftery-$1-$2 revision inputs
+  name=${name%-dev}
+  revision=$(git -C "$ROOT" describe --always --dirty --abbrev=40 --exclude '*' 2> /dev/null || echo unknown)
+  mkdir -p "$work/$name/out/data" "$work/context"
+  strip -o "$work/$name/out/raftery-$target" "$binary"
+  inputs=$(hash_of "$work/$name/out/raftery-$target" "$ROOT/Dockerfile" "$0" <(echo "$version $revision"))
+  if unchanged "$name" "$inputs"; then return; fi
+  build "$name" "localhost/raftery-$target:$tag" "$inputs" --file "$ROOT/Dockerfile" --target "$target" \
+    --build-context "build=$work/$name" --build-arg "VERSION=$version" --build-arg "REVISION=$revision" "$work/context"
+}
+
+product() {
+  local version
+  require_binaries
+  version=$(sed -n 's/^version = "\(.*\)"/\1/p' "$ROOT/Cargo.toml")
+  package node dev "$version" "$RAFTERY_BIN_DIR/raftery-node"
+  package operator dev "$version" "$RAFTERY_BIN_DIR/raftery-operator"
+}
+
+failing_node() { # tag exit-code message
+  gcc -static -Os -DEXIT_CODE="$2" -DMESSAGE="\"$3\"" -o "$work/fail" "$ROOT/hack/devcluster/fail.c"
+  package node "$1" "$1" "$work/fail"
+}
+
+variants() {
+  require_binaries
+  package node next next "$RAFTERY_BIN_DIR/raftery-node"
+  failing_node crash 1 'error: this image always crashes'
+  failing_node old 2 'raftery-node: --config-file=/etc/raftery/node.yaml: unknown field `quota-backend-bytes`'
+  "$ROOT/hack/operator-next.sh" "$work/operator-next" >&2
+  package operator next next "$work/operator-next"
 }
 
 mongodb() {
   local source=$ROOT/hack/devcluster/mongodb root=$work/mongodb/root library inputs
   [ -x "$RAFTERY_MONGOD" ] || die "MongoDB is missing; run hack/tools/mongodb.sh first"
-  inputs=$(hash_of "$source/main.go" "$source/Dockerfile" "$RAFTERY_MONGOD" "$0")
+  inputs=$(hash_of "$source"/*.go "$source/Dockerfile" "$RAFTERY_MONGOD" "$0")
   if unchanged mongodb "$inputs"; then return; fi
   mkdir -p "$root/usr/local/bin" "$root/tmp" "$work/mongodb/data/db"
   chmod 1777 "$root/tmp"
@@ -97,8 +121,8 @@ if [ "$1" = push ]; then
 fi
 for what in "$@"; do
   case $what in
-    pause | product | mongodb) "$what" ;;
-    *) die "unknown image $what; expected pause, product or mongodb" ;;
+    pause | product | mongodb | variants) "$what" ;;
+    *) die "unknown image $what; expected pause, product, mongodb or variants" ;;
   esac
 done
 say "$IMAGES_DIR"

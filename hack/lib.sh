@@ -26,6 +26,8 @@ CHECKOUT_ID=$(printf %s "$ROOT" | sha256sum | cut -c1-6)
 CHECKOUT_CACHE=$RAFTERY_CACHE/checkouts/$CHECKOUT_ID
 export RAFTERY_BIN_DIR=$CHECKOUT_CACHE/bin
 IMAGES_DIR=$CHECKOUT_CACHE/images
+# The archives that the tests with Kubernetes need.
+TEST_IMAGES=("$IMAGES_DIR"/{raftery-node{,-next,-crash,-old},raftery-operator{,-next},mongodb}.tar)
 LOG_DIR=${LOG_DIR:-$CHECKOUT_CACHE/log}
 
 export RAFTERY_DEVCLUSTER=$ROOT/hack/devcluster
@@ -45,6 +47,16 @@ own_target() {
   mkdir -p "$CARGO_TARGET_DIR"
   rm -rf "$CARGO_TARGET_DIR"/release/.fingerprint/raftery-* "$CARGO_TARGET_DIR"/*/release/.fingerprint/raftery-*
   printf '%s\n' "$ROOT" > "$mark"
+}
+
+# copy_checkout DIRECTORY: replaces DIRECTORY with a copy of the checkout's files, in an empty Git repository. The
+# files and directories keep their times, so that Cargo rebuilds nothing.
+copy_checkout() {
+  rm -rf "$1"
+  GIT_CONFIG_GLOBAL=/dev/null git init --quiet "$1"
+  git -C "$ROOT" ls-files -z --cached --others --exclude-standard |
+    tar --create --directory="$ROOT" --null --files-from=- --ignore-failed-read | tar --extract --directory="$1"
+  (cd "$1" && find . -name .git -prune -o -type d -exec touch --reference="$ROOT/{}" {} \;)
 }
 
 STEP_NUMBER=0

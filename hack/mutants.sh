@@ -1,6 +1,6 @@
 #!/bin/bash
-# Checks that the simulator detects deliberate defects. Prints which check detected each defect, and
-# after how many seeds. DEFECT=name tests a single one.
+# Checks that the simulator and the planner's walks detect deliberate defects. Prints which check
+# detected each defect, and after how many seeds. DEFECT=name tests a single one.
 #
 # The defects are patches in tests/defects. Each run applies them to a new copy of the checkout and
 # builds them all at once. To add a defect, or to renew a patch that no longer applies:
@@ -12,7 +12,7 @@ set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 cd "$ROOT"
 copy=$CHECKOUT_CACHE/defects/tree
-crates=(raft state store wal)
+crates=(node/raft node/state node/store node/wal operator/plan)
 
 # The copy is a Git repository whose index has the files without defects.
 copy_git() { GIT_CONFIG_GLOBAL=/dev/null git -C "$copy" "$@"; }
@@ -21,27 +21,23 @@ if [ "${1:-}" = save ]; then
   [ -d "$copy/.git" ] || die "there is no copy to save patches from. Run hack/mutants.sh first."
   for crate in "${crates[@]}"; do
     # Without the hashes of files, a patch changes only if its defects do.
-    copy_git diff --unified=1 -- "node/$crate" | sed '/^index /d' > "tests/defects/$crate.patch"
+    copy_git diff --unified=1 -- "$crate" | sed '/^index /d' > "tests/defects/${crate#*/}.patch"
   done
   exit
 fi
 
 say "applying tests/defects/*.patch to a copy of this checkout: $copy"
-rm -rf "$copy"
-mkdir -p "$copy"
-git ls-files -z --cached --others --exclude-standard |
-  tar --create --null --files-from=- --ignore-failed-read | tar --extract --directory="$copy"
-copy_git init --quiet
+copy_checkout "$copy"
 copy_git add --all --force
 failed=()
 for crate in "${crates[@]}"; do
-  patch=$ROOT/tests/defects/$crate.patch
+  patch=$ROOT/tests/defects/${crate#*/}.patch
   if ! copy_git apply "$patch"; then
-    failed+=("$crate.patch")
+    failed+=("${crate#*/}.patch")
     copy_git apply --reject "$patch" 2> /dev/null || true
   fi
   # Cargo rebuilds crates with newer files. So give patched files the time of their last real change.
-  for file in $(copy_git diff --name-only -- "node/$crate"); do
+  for file in $(copy_git diff --name-only -- "$crate"); do
     if [ "$file" -nt "$patch" ]; then touch -r "$file" "$copy/$file"; else touch -r "$patch" "$copy/$file"; fi
   done
 done
@@ -52,4 +48,4 @@ cd "$copy"
 # Not in the shared target directory, where other builds would use these artifacts.
 export CARGO_TARGET_DIR=$CHECKOUT_CACHE/defects/target
 # Without --locked, because the patches add dependencies on raftery-defects.
-cargo test --release -p raftery-sim --test mutants -- --nocapture
+cargo test --release -p raftery-sim -p raftery-walks --test mutants -- --nocapture

@@ -50,6 +50,24 @@ fuzz() {
   grep '^figure: ' "$STEP_LOG" || die "the test with random requests didn't run"
 }
 
+# Runs the operator's planner against a model of Kubernetes with random faults.
+walks() {
+  RAFTERY_WALK_STEPS=10000000 step "ten million steps of random walks" "${cargo_tests[@]}" --test walks -- --show-output
+  grep '^figure: ' "$STEP_LOG" || die "walks: the test didn't run"
+}
+
+# Measures the operator with 200 RaftClusters. The test starts the operator itself, so it needs a new cluster without
+# the chart.
+fleet() {
+  local devcluster=$RAFTERY_DEVCLUSTER
+  "$devcluster/down"
+  step "starting a cluster that stores its objects in etcd" env STORE=etcd "$devcluster/up"
+  CARGO_NET_OFFLINE=true RAFTERY_SOAK=1 step "200 RaftClusters with simulated members" \
+    "$devcluster/run" "${cargo_tests[@]}" --test kubernetes -- --ignored --nocapture fleet::
+  grep -o 'figure: .*' "$STEP_LOG" || die "fleet: the test didn't run"
+  "$devcluster/down"
+}
+
 # load_store STORE: puts the load of 5,000 pods and 500 nodes on a new Kubernetes with this store. Then kills a
 # member of the store every 20 seconds, KILLS times.
 load_store() {
@@ -76,12 +94,12 @@ kubernetes() {
   local -x KUBERNETES=newest
   step "building images" hack/image.sh
   step "starting a cluster that stores its objects in Raftery" env STORE=raftery "$devcluster/up"
-  step "loading images into its nodes" "$devcluster/images-load" "$IMAGES_DIR"/{raftery-node,raftery-node-next,raftery-operator,mongodb}.tar
-  CARGO_NET_OFFLINE=true step "Kubernetes on Raftery" "$devcluster/run" "${cargo_tests[@]}" --test kubernetes -- --test-threads=2 --show-output
+  step "loading images into its nodes" "$devcluster/images-load" "${TEST_IMAGES[@]}"
+  CARGO_NET_OFFLINE=true step "Kubernetes on Raftery" "$devcluster/run" "${cargo_tests[@]}" --test kubernetes -- --test-threads=4 --show-output
   "$devcluster/down"
 }
 
-names="$(awk 'NF { print $1 }' <<< "$cases") simulator fuzz kubernetes store store-kills"
+names="$(awk 'NF { print $1 }' <<< "$cases") simulator fuzz walks fleet kubernetes store store-kills"
 chosen=${CASE:-$names}
 for name in $chosen; do
   grep -qw -- "$name" <<< "$names" || die "unknown case $name; expected one of:" $names
@@ -99,7 +117,7 @@ step "building node and tools" hack/build.sh
 step "building the tests" "${processes[@]}" --no-run
 for name in $chosen; do
   case $name in
-    simulator | fuzz | kubernetes | store | store-kills) "$name" ;;
+    simulator | fuzz | walks | fleet | kubernetes | store | store-kills) "$name" ;;
     *) long_form "$name" ;;
   esac
 done

@@ -59,7 +59,7 @@ unchanged_host() { "$devcluster/hoststate" | diff "$LOG_DIR/host-before" -; }
 # Runs Kubernetes tests on the development cluster. There is no internet access inside its network, so Cargo
 # must not try to fetch anything.
 on_devcluster() { # name test...
-  CARGO_NET_OFFLINE=true suite "$1" "$devcluster/run" "${cargo_tests[@]}" --test kubernetes -- --test-threads=2 --show-output "${@:2}"
+  CARGO_NET_OFFLINE=true suite "$1" "$devcluster/run" "${cargo_tests[@]}" --test kubernetes -- --test-threads=4 --show-output "${@:2}"
 }
 
 # Runs a command. Meanwhile, the search for deliberate defects gets the CPU time that the command leaves.
@@ -93,12 +93,12 @@ step "building images" hack/image.sh
 
 if [ "${RAFTERY_USE_KUBECONFIG:-}" = 1 ]; then
   unset RAFTERY_DEVCLUSTER
-  suite "Kubernetes (of $KUBECONFIG)" "${cargo_tests[@]}" --test kubernetes -- --test-threads=2 --show-output --skip store::
+  suite "Kubernetes (of $KUBECONFIG)" "${cargo_tests[@]}" --test kubernetes -- --test-threads=4 --show-output --skip store:: --skip alone::
 else
   "$devcluster/down"
   "$devcluster/hoststate" > "$LOG_DIR/host-before"
   step "starting a cluster that stores its objects in etcd" env STORE=etcd "$devcluster/up"
-  step "loading images into its nodes" "$devcluster/images-load" "$IMAGES_DIR"/{raftery-node,raftery-node-next,raftery-operator,mongodb}.tar
+  step "loading images into its nodes" "$devcluster/images-load" "${TEST_IMAGES[@]}"
   before=$failed
   on_devcluster "Kubernetes" --skip store::
   ((failed == before)) || evidence

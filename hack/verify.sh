@@ -7,7 +7,6 @@ cd "$ROOT"
 start_log verify
 own_target
 trap stop_step EXIT
-cargo_deny=0.20.2
 
 syntax() {
   local f
@@ -19,18 +18,9 @@ syntax() {
   done
 }
 
-licences() {
-  local home=$RAFTERY_CACHE/cargo-deny-$cargo_deny
-  # Build outside the checkout, because its .cargo/config.toml must not apply.
-  [ -x "$home/bin/cargo-deny" ] ||
-    (cd / && CARGO_TARGET_DIR=$home/target cargo install cargo-deny --version $cargo_deny --locked --root "$home" &&
-      rm -rf "$home/target")
-  "$home/bin/cargo-deny" --locked check licenses bans sources
-}
-
 go_vet() {
   local module
-  for module in hack/devcluster/mongodb hack/cycles; do (cd $module && go vet .); done
+  for module in hack/devcluster/{mongodb,provisioner} hack/cycles; do (cd $module && go vet .); done
   local unformatted
   unformatted=$(gofmt -l hack/tools hack/devcluster hack/cycles)
   [ -z "$unformatted" ] || { say "not formatted: $unformatted"; return 1; }
@@ -53,6 +43,7 @@ failed=0
 check() { step "$@" || failed=1; }
 check "shell scripts" syntax
 check "patches with deliberate defects apply" defects
+check "the patch for operator-next applies" git apply --check tests/e2e/operator-next.patch
 check "rustfmt" cargo fmt --all --check
 check "Go" go_vet
 check "no import cycles within a crate" cycles
@@ -60,7 +51,7 @@ check "clippy" cargo clippy --release --locked --workspace --all-targets -- -D w
 # --all-targets excludes tests that only run when they are named.
 check "clippy for other tests" cargo clippy --release --locked --workspace --test processes --test kubernetes --test mutants -- -D warnings
 check "CRDs are up to date" hack/crds.sh --check
-check "helm lint" env CGO_ENABLED=0 go -C hack/tools run -trimpath helm.sh/helm/v3/cmd/helm lint --strict "$ROOT/charts/raftery"
-check "licences, bans and sources" licences
+check "the chart and its README" hack/chart.sh
+check "licences, bans and sources" hack/deny.sh licenses bans sources
 if ((failed)); then die "verify failed"; fi
 say "verified"

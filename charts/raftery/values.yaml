@@ -1,39 +1,63 @@
-# Container image of the operator.
-image: registry.example/raftery-operator:0.1.0
-# Default image of the Raftery nodes, for RaftClusters without spec.image.
-nodeImage: registry.example/raftery-node:0.1.0
+# README.md describes every value.
+
+# Raftery's images are not published, so both repositories are required. Tags default to the chart's appVersion.
+image:
+  repository: ""
+  tag: ""
+  digest: ""
+nodeImage:
+  repository: ""
+  tag: ""
+  digest: ""
+mongodb:
+  image:
+    repository: docker.io/library/mongo
+    # The default digest is part of the tag, so that it doesn't override another tag.
+    tag: 8.0.32@sha256:4968f22d0c6c10ef29952f3e807f62872ba22b3312f25803564fbfc08255efc2
+    digest: ""
 imagePullPolicy: IfNotPresent
 imagePullSecrets: []
 
-mongodb:
-  # Image for MongoDBs that the operator runs (spec.ledger.mongodb.managed).
-  image: docker.io/library/mongo:8.0
+crds:
+  install: true
 
-# Replicas of the operator. One is active, the others are on standby.
-replicas: 1
-
-# Namespaces to watch. If empty, the operator watches all namespaces and gets a ClusterRole.
+# Read the section "Permissions" of README.md before you install the chart on a shared cluster.
 watchNamespaces: []
-
-# A log level (error, warn, info, debug or trace), or a list of levels by module.
-logLevel: info
-
-resources:
-  requests: {cpu: 50m, memory: 64Mi}
-  limits: {memory: 256Mi}
-
-nodeSelector: {}
-tolerations: []
-affinity: {}
-podAnnotations: {}
-podLabels: {}
-
+allowCustomImages: true
+userRoles:
+  create: true
+  aggregateToView: true
+  aggregateToEdit: false
 serviceAccount:
-  # Default: derived from the name of the release.
   name: ""
   annotations: {}
 
-# Creates an example RaftCluster in the namespace of the release.
+# The operator's own pods.
+replicas: 2
+disruptionBudget: true
+logLevel: info
+resources:
+  requests: {cpu: 50m, memory: 64Mi}
+  limits: {memory: 256Mi}
+priorityClassName: ""
+nodeSelector: {}
+tolerations: []
+affinity: {}
+topologySpreadConstraints: []
+podAnnotations: {}
+podLabels: {}
+podSecurityContext:
+  runAsNonRoot: true
+  seccompProfile: {type: RuntimeDefault}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+
+metricsService:
+  enabled: true
+  annotations: {}
+
 example:
   enabled: false
   name: example

@@ -1,10 +1,24 @@
 //! The command-line arguments, with the texts of `--help`.
 
-use std::path::PathBuf;
+mod cluster;
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use std::ffi::OsStr;
+use std::path::{Path, PathBuf};
+
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
+
+pub(crate) use self::cluster::{ClusterCommand, KubeArgs};
 
 const HELP_EXAMPLES: &str = "\
+Examples:
+  raftery status                  members, conditions and what to do next
+  raftery plan demo -n shop       what the operator does or waits for
+  raftery replace demo-1          gives up the disk of demo-1 and adds a new member
+  raftery ledger why demo-2       the verdicts behind the score of demo-2
+
+To use this program as a kubectl plugin, put a link named kubectl-raftery on the PATH.";
+
+const LEDGER_EXAMPLES: &str = "\
 Examples:
   raftery ledger scores                     the scores of all members
   raftery ledger tail -f                    new verdicts as they come
@@ -13,12 +27,10 @@ Examples:
                                             compares the ledger with MongoDB
   raftery ledger export --format csv --file rewards.csv
 
-To use this program as a kubectl plugin, put a link named kubectl-raftery on the PATH. Then forward the
-metrics port of a pod:
-  kubectl port-forward pod/NAME-0 2381 &
-  kubectl raftery ledger scores";
+In Kubernetes, forward the metrics port of a pod first:
+  kubectl port-forward pod/NAME-0 2381 &";
 
-/// Inspects Raftery clusters.
+/// Inspects and operates Raftery clusters.
 #[derive(Debug, Parser)]
 #[command(name = "raftery", version, after_help = HELP_EXAMPLES)]
 pub(crate) struct Cli {
@@ -26,11 +38,40 @@ pub(crate) struct Cli {
     pub(crate) command: Command,
 }
 
+impl Cli {
+    /// Parses the arguments of this process, or exits. Usage and examples begin with `program`.
+    pub(crate) fn parse_as(program: &str) -> Self {
+        let matches = Self::command_as(program).get_matches();
+        Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
+    }
+
+    fn command_as(program: &str) -> clap::Command {
+        rename_examples(Self::command(), program).bin_name(program)
+    }
+}
+
+/// Returns what the user typed to run the executable at this path.
+pub(crate) fn program_name(path: &OsStr) -> &'static str {
+    match Path::new(path).file_stem() {
+        Some(name) if name == "kubectl-raftery" => "kubectl raftery",
+        _ => "raftery",
+    }
+}
+
+fn rename_examples(mut command: clap::Command, program: &str) -> clap::Command {
+    if let Some(help) = command.get_after_help().map(ToString::to_string) {
+        command = command.after_help(help.replace("\n  raftery ", &format!("\n  {program} ")));
+    }
+    command.mut_subcommands(|command| rename_examples(command, program))
+}
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
+    #[command(flatten)]
+    Cluster(ClusterCommand),
     /// Shows the ledger: the rewards and penalties of all members, and whether MongoDB has them
     /// all.
-    #[command(after_help = HELP_EXAMPLES)]
+    #[command(after_help = LEDGER_EXAMPLES)]
     Ledger(LedgerArgs),
 }
 
@@ -161,14 +202,17 @@ pub(crate) enum Table {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
     use super::*;
 
     #[test]
     fn every_example_is_a_valid_command() {
         Cli::command().debug_assert();
-        for line in HELP_EXAMPLES.lines() {
+        let root = Cli::command();
+        let commands = root.get_subcommands().chain([&root]);
+        let helps: Vec<_> = commands
+            .map(|command| command.get_after_help().unwrap().to_string())
+            .collect();
+        for line in helps.join("\n").lines() {
             let Some(rest) = line.trim().strip_prefix("raftery ") else {
                 continue;
             };
@@ -182,9 +226,28 @@ mod tests {
     }
 
     #[test]
+    fn the_help_follows_the_name_of_the_executable() {
+        for (path, typed) in [
+            ("/bin/kubectl-raftery", "kubectl raftery"),
+            ("./raftery", "raftery"),
+        ] {
+            let command = Cli::command_as(program_name(path.as_ref()));
+            let parsed = command.try_get_matches_from([path, "replace", "--help"]);
+            let help = parsed.unwrap_err().to_string();
+            assert!(help.contains(&format!("Usage: {typed} replace")), "{help}");
+            assert!(
+                help.contains(&format!("  {typed} replace demo-1")),
+                "{help}"
+            );
+        }
+    }
+
+    #[test]
     fn global_options_may_follow_the_command() {
         let words = "raftery ledger scores -o json --endpoint http://a:1";
-        let Command::Ledger(ledger) = Cli::parse_from(words.split(' ')).command;
+        let Command::Ledger(ledger) = Cli::parse_from(words.split(' ')).command else {
+            panic!("not a ledger command")
+        };
         assert_eq!(
             (ledger.output, &ledger.endpoint[..]),
             (Output::Json, "http://a:1")

@@ -1,13 +1,16 @@
-//! `raftery`: shows the ledger of a cluster and compares it with MongoDB. It never changes
-//! anything.
+//! `raftery`, also `kubectl raftery`: shows RaftClusters and their ledgers, and passes requests to
+//! the operator.
 //!
 //! ```text
+//! Kubernetes API <──> cluster::{report, request}
+//!
 //! HTTP: /ledger of a node ──> node ──┐
 //!                                    ├──> ledger::{tail, scores, why, verify, export} ──> output
 //! MongoDB ──> Archive ───────────────┘
 //! ```
 
 mod args;
+mod cluster;
 mod ledger;
 mod node;
 mod output;
@@ -16,7 +19,6 @@ use std::io;
 use std::process::ExitCode;
 
 use anyhow::Context;
-use clap::Parser;
 
 use args::{Cli, Command};
 
@@ -25,21 +27,29 @@ use args::{Cli, Command};
 const EXIT_FAILURE: u8 = 1;
 
 fn main() -> ExitCode {
-    let Command::Ledger(args) = Cli::parse().command;
+    let program = args::program_name(&std::env::args_os().next().unwrap_or_default());
+    let command = Cli::parse_as(program).command;
     let result = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .context("cannot start the async runtime")
-        .and_then(|runtime| runtime.block_on(ledger::run(args)));
+        .and_then(|runtime| runtime.block_on(run(command, program)));
     match result {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::from(EXIT_FAILURE),
         // A closed pipe is no failure: in `raftery … | head`, `head` exits early.
         Err(error) if is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("raftery: {error:#}");
+            eprintln!("{program}: {error:#}");
             ExitCode::from(EXIT_FAILURE)
         }
+    }
+}
+
+async fn run(command: Command, program: &'static str) -> anyhow::Result<bool> {
+    match command {
+        Command::Cluster(command) => cluster::run(&command, program).await.map(|()| true),
+        Command::Ledger(args) => ledger::run(args).await,
     }
 }
 

@@ -26,9 +26,7 @@ export PATH=$IN_TOOLS:$PATH
 # Kubernetes writes to fixed paths. Mount private directories there.
 for d in /tmp /var/lib /var/log; do mount -t tmpfs -o mode=755 tmpfs $d; done
 chmod 1777 /tmp
-mkdir -p /tmp/hostpath_pv
-mount --bind "$IN_STATE/pv" /tmp/hostpath_pv
-for d in lib/containerd lib/kubelet lib/cni log/pods log/containers; do
+for d in lib/containerd lib/kubelet lib/cni lib/volumes log/pods log/containers; do
   mkdir -p "$dir/var/$d" "/var/$d"
   mount --bind "$dir/var/$d" "/var/$d"
 done
@@ -43,22 +41,6 @@ supervise() { # name command...
     wait $! || true
     sleep 1
   done &
-}
-
-# Makes volumes writable for all users. The controller manager's provisioner creates them for root
-# only (and fsGroup doesn't apply to host paths), but the pods run as other users.
-open_volumes() {
-  local -A seen=()
-  local v pause
-  exec {pause}<> <(:)
-  while :; do
-    for v in /tmp/hostpath_pv/*/; do
-      if [ -d "$v" ] && [ -z "${seen[$v]:-}" ]; then
-        chmod 0777 "$v" && seen[$v]=1
-      fi
-    done
-    read -rt 0.2 -u "$pause" _ || true # sleeps without starting a process
-  done
 }
 
 # Starts the members of the API server's store, as `up` describes them. Sets `servers` to their URLs.
@@ -101,7 +83,7 @@ control_plane() {
   supervise controller-manager kube-controller-manager \
     --{kubeconfig,authentication-kubeconfig,authorization-kubeconfig}="$users/controller-manager" \
     --use-service-account-credentials --service-account-private-key-file="$pki/sa.key" \
-    --root-ca-file="$pki/ca.crt" --leader-elect=false --enable-hostpath-provisioner \
+    --root-ca-file="$pki/ca.crt" --leader-elect=false \
     --cluster-cidr="$PODS" --kube-api-qps=100 --kube-api-burst=200 \
     --node-monitor-period=1s --node-monitor-grace-period=8s --node-eviction-rate=10
   supervise scheduler kube-scheduler --leader-elect=false --kube-api-qps=100 --kube-api-burst=200 \
@@ -111,7 +93,7 @@ control_plane() {
   # first node's name.
   supervise kube-proxy kube-proxy --config="$dir/config/kube-proxy.yaml" --hostname-override=n1
   supervise coredns coredns -conf "$dir/config/Corefile"
-  open_volumes &
+  supervise provisioner "$IN_STATE/provisioner" "https://$CP_IP:6443" "$IN_STATE"
 }
 
 node() {

@@ -1,6 +1,6 @@
 # Chart values for the development cluster: use the locally built and loaded images.
-image: localhost/raftery-operator:dev
-nodeImage: localhost/raftery-node:dev
+image: {repository: localhost/raftery-operator, tag: dev}
+nodeImage: {repository: localhost/raftery-node, tag: dev}
 mongodb:
-  image: localhost/raftery-mongodb:dev
+  image: {repository: localhost/raftery-mongodb, tag: dev}
 imagePullPolicy: Never

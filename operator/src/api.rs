@@ -4,24 +4,30 @@
 //! API server checks most rules. [`DesiredCluster::from_cluster`] checks the rest, and its result
 //! needs no further validation.
 
-mod behaviour;
 mod cluster;
 mod crd;
 mod desired;
 mod duration;
+mod healing;
+mod invalid;
 mod ledger;
+mod lenient;
+mod levers;
+mod notes;
+mod options;
+mod pod_template;
+mod scoring;
 mod status;
 mod storage;
-mod veto;
 
-#[cfg(test)]
-pub(crate) use cluster::RaftClusterSpec;
-pub(crate) use cluster::{FailSlow, RaftCluster};
+pub(crate) use cluster::RaftCluster;
 pub use crd::crd_yaml;
-pub(crate) use desired::{DesiredCluster, InvalidSpec, Mongodb};
-pub(crate) use status::{
-    MemberPhase, MemberRole, MemberStatus, RaftClusterStatus, SlowStatus, SwapStatus,
-};
-pub(crate) use storage::WhenDeleted;
-#[cfg(test)]
-pub(crate) use veto::FailSlowVeto;
+pub(crate) use desired::DesiredCluster;
+pub(crate) use duration::DurationText;
+pub(crate) use invalid::InvalidSpec;
+pub(crate) use ledger::{ManagedMongodb, SecretKeyRef};
+pub(crate) use notes::{Contender, OperatorNotes, Release};
+pub(crate) use options::OptionsSpec;
+pub(crate) use pod_template::PodTemplate;
+pub(crate) use status::{Handled, MemberPhase, MemberRole, MemberStatus, RaftClusterStatus};
+pub(crate) use storage::{WhenDeleted, parse_bytes};

@@ -4,22 +4,14 @@ use std::net::SocketAddr;
 
 use clap::Parser;
 
+use crate::images::Images;
+
 /// Kubernetes operator for RaftCluster resources.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "raftery-operator", version)]
 pub struct Args {
-    /// Default image of the Raftery nodes, for RaftClusters without spec.image.
-    #[arg(long, value_name = "IMAGE", env = "RAFTERY_NODE_IMAGE")]
-    pub node_image: String,
-
-    /// Image for MongoDBs that the operator runs.
-    #[arg(
-        long,
-        value_name = "IMAGE",
-        env = "RAFTERY_MONGODB_IMAGE",
-        default_value = "docker.io/library/mongo:8.0"
-    )]
-    pub mongodb_image: String,
+    #[command(flatten)]
+    pub(crate) images: Images,
 
     /// Namespaces to watch, separated by commas. Default: all namespaces.
     #[arg(

@@ -1,34 +1,42 @@
 //! Errors of a reconciliation, and how to proceed after each.
 
-use std::time::Duration;
-
 use thiserror::Error;
 
-use crate::act::ActError;
-use crate::api::InvalidSpec;
-use crate::observe::ObserveError;
-
-/// Why a reconciliation failed.
+/// Why a reconciliation, or a part of it, failed.
 #[derive(Debug, Error)]
 pub(crate) enum Error {
-    #[error("cannot read the RaftCluster")]
-    Read(#[source] kube::Error),
-    #[error("cannot read the state of the cluster")]
-    Observe(#[from] ObserveError),
-    #[error("cannot apply the plan")]
-    Act(#[from] ActError),
-    /// The status could not be written. The operator has not acted yet on the intentions that it
-    /// tried to record there.
-    #[error("cannot write the status of the RaftCluster")]
-    Status(#[source] kube::Error),
-    #[error("the spec of the RaftCluster is invalid")]
-    Spec(#[from] InvalidSpec),
-    /// The reconciliation of this cluster panicked. The operator continues with other clusters.
+    /// The API server answered with an error. `what` is, for example, `delete Pod demo-1`.
+    #[error("cannot {what}: {message}")]
+    Api {
+        what: String,
+        code: u16,
+        message: String,
+    },
+    #[error("cannot {what}")]
+    Request {
+        what: String,
+        #[source]
+        source: Box<dyn std::error::Error + Send + Sync>,
+    },
+    #[error("the admin call {call} to {pod} failed with {code:?}: {message}")]
+    Node {
+        pod: String,
+        call: &'static str,
+        code: tonic::Code,
+        message: String,
+    },
+    #[error("cannot list and watch {0} objects; check the operator's roles")]
+    NotWatching(String),
+    #[error("this replica of the operator could not renew its Lease in time")]
+    LeaseExpired,
+    #[error("the operating system returned no random numbers")]
+    Random(#[source] getrandom::Error),
+    /// The operator continues with other clusters.
     #[error("the operator has a defect and panicked: {0}. Please report it")]
     Panic(String),
 }
 
-/// What resolves an error. It determines how soon the operator retries.
+/// What resolves an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum ErrorClass {
     /// A retry is likely to succeed.
@@ -48,50 +56,53 @@ impl ErrorClass {
             Self::Bug => "bug",
         }
     }
-
-    /// Returns the delay before the next attempt, after this many consecutive failures.
-    pub(crate) fn retry_delay(self, failures: u32) -> Duration {
-        let (first, most) = match self {
-            Self::RetrySoon => (Duration::from_millis(250), Duration::from_secs(5)),
-            Self::WaitForEdit => (Duration::from_secs(5), Duration::from_secs(300)),
-            Self::Bug => (Duration::from_secs(60), Duration::from_secs(600)),
-        };
-        first
-            .saturating_mul(2u32.saturating_pow(failures.saturating_sub(1)))
-            .min(most)
-    }
 }
 
 impl Error {
-    pub(crate) fn error_class(&self) -> ErrorClass {
+    pub(crate) fn from_kube(what: impl Into<String>, error: kube::Error) -> Self {
+        let what = what.into();
+        match error {
+            kube::Error::Api(status) => Self::Api {
+                what,
+                code: status.code,
+                message: status.message,
+            },
+            error => Self::Request {
+                what,
+                source: error.into(),
+            },
+        }
+    }
+
+    /// Returns the HTTP status with which the API server answered.
+    pub(crate) fn code(&self) -> Option<u16> {
+        if let Self::Api { code, .. } = self {
+            Some(*code)
+        } else {
+            None
+        }
+    }
+
+    /// The object changed after it was observed. That is normal: the next plan sees the change.
+    pub(crate) fn is_conflict(&self) -> bool {
+        self.code() == Some(409)
+    }
+
+    pub(crate) fn class(&self) -> ErrorClass {
         match self {
-            Self::Spec(_) => ErrorClass::WaitForEdit,
+            // The object is invalid, or permissions, a quota or a policy forbid it.
+            Self::Api {
+                code: 400 | 403 | 422,
+                ..
+            } => ErrorClass::WaitForEdit,
             Self::Panic(_) => ErrorClass::Bug,
-            Self::Read(source) | Self::Status(source) => class_of_kube_error(source),
-            Self::Observe(error) => class_of_kube_error(&error.source),
-            Self::Act(error) => error.error_class(),
+            Self::Api { .. }
+            | Self::Request { .. }
+            | Self::Node { .. }
+            | Self::NotWatching(_)
+            | Self::LeaseExpired
+            | Self::Random(_) => ErrorClass::RetrySoon,
         }
-    }
-}
-
-impl ActError {
-    pub(crate) fn error_class(&self) -> ErrorClass {
-        match self {
-            Self::Kube { source, .. } => class_of_kube_error(source),
-            Self::NodeClient(_) | Self::Gone { .. } | Self::Random(_) => ErrorClass::RetrySoon,
-        }
-    }
-}
-
-fn class_of_kube_error(error: &kube::Error) -> ErrorClass {
-    match error {
-        // The API server rejected the object: it is invalid, or permissions, a quota or a policy
-        // forbid it.
-        kube::Error::Api(status) if matches!(status.code, 400 | 403 | 422) => {
-            ErrorClass::WaitForEdit
-        }
-        kube::Error::SerdeError(_) | kube::Error::BuildRequest(_) => ErrorClass::Bug,
-        _ => ErrorClass::RetrySoon,
     }
 }
 
@@ -117,7 +128,7 @@ mod tests {
 
     fn api_error(code: u16) -> Error {
         let status = kube::core::Status::failure("no", "Because").with_code(code);
-        Error::Read(kube::Error::Api(Box::new(status)))
+        Error::from_kube("read", kube::Error::Api(Box::new(status)))
     }
 
     #[test]
@@ -128,25 +139,13 @@ mod tests {
             (403, ErrorClass::WaitForEdit),
             (422, ErrorClass::WaitForEdit),
         ] {
-            assert_eq!(api_error(code).error_class(), class, "{code}");
+            assert_eq!(api_error(code).class(), class, "{code}");
         }
     }
 
     #[test]
-    fn delays_grow_up_to_a_limit() {
-        let soon = ErrorClass::RetrySoon;
-        assert_eq!(soon.retry_delay(1), Duration::from_millis(250));
-        assert_eq!(soon.retry_delay(3), Duration::from_secs(1));
-        assert_eq!(soon.retry_delay(1000), Duration::from_secs(5));
-    }
-
-    #[test]
     fn a_chain_names_every_cause_once() {
-        assert_eq!(
-            format_error_chain(&api_error(409))
-                .matches("cannot read the RaftCluster")
-                .count(),
-            1
-        );
+        let error = Error::from_kube("read", kube::Error::Service("no route".into()));
+        assert_eq!(format_error_chain(&error).matches("no route").count(), 1);
     }
 }

@@ -1,191 +1,145 @@
 //! Kubernetes events that tell users what the operator did and what changed.
 
-use k8s_openapi::api::core::v1::ObjectReference;
 use kube::runtime::events::{Event, EventType, Recorder, Reporter};
-use kube::{Client, Resource, ResourceExt};
+use kube::{Client, Resource};
+use raftery_plan::{ClusterView, Step};
 use tracing::warn;
 
-use crate::api::{DesiredCluster, MemberStatus, RaftCluster, RaftClusterStatus};
-use crate::plan::{SlownessEvidence, Step};
-use crate::status::has_condition_become;
+use crate::api::{DesiredCluster, RaftClusterStatus};
+use crate::kubernetes::WatchedCluster;
 
 /// Kubernetes limits the length of an event's note.
-const EVENT_NOTE_LEN_MAX: usize = 1024;
+const NOTE_BYTES_MAX: usize = 1024;
 
-/// Publishes events about RaftClusters.
-#[derive(Clone)]
-pub(crate) struct EventPublisher {
-    recorder: Recorder,
-}
-
-impl EventPublisher {
-    /// `instance` is the name of this replica of the operator.
-    pub(crate) fn new(client: Client, instance: Option<String>) -> Self {
-        let reporter = Reporter {
-            controller: "raftery-operator".to_owned(),
-            instance,
-        };
-        Self {
-            recorder: Recorder::new(client, reporter),
-        }
-    }
-
-    /// Reports a step that the operator took.
-    pub(crate) async fn publish_step(
-        &self,
-        cluster: &RaftCluster,
-        desired: &DesiredCluster,
-        step: &Step,
-    ) {
-        if !step.is_noteworthy() {
-            return;
-        }
-        let pod = step.ordinal().map(|ordinal| {
-            let name = desired.pod_name(ordinal);
-            pod_reference(name, Some(desired.namespace.clone()))
-        });
-        self.publish_event(
-            cluster,
-            EventType::Normal,
-            step.kind(),
-            step.to_string(),
-            pod,
-        )
-        .await;
-    }
-
-    /// Reports what changed between two statuses: problems, recoveries and unwise settings.
-    pub(crate) async fn publish_status_changes(
-        &self,
-        cluster: &RaftCluster,
-        previous: &RaftClusterStatus,
-        next: &RaftClusterStatus,
-    ) {
-        for (type_, status) in [
-            ("Stalled", "True"),
-            ("QuorumHealthy", "False"),
-            ("LedgerExported", "False"),
-            ("NodeLost", "True"),
-        ] {
-            if has_condition_become(&previous.conditions, &next.conditions, type_, status) {
-                let condition = next.conditions.iter().find(|known| known.type_ == type_);
-                let Some(condition) = condition else { continue };
-                let note = format!("{type_} is {status}: {}", condition.message);
-                self.publish_event(cluster, EventType::Warning, &condition.reason, note, None)
-                    .await;
-            }
-        }
-        if has_condition_become(&previous.conditions, &next.conditions, "Ready", "True") {
-            let note = "all members vote and are ready".to_owned();
-            self.publish_event(cluster, EventType::Normal, "Ready", note, None)
-                .await;
-        }
-        for (type_, reason, ordinal, note) in find_slowness_changes(previous, next) {
-            let name = format!("{}-{ordinal}", cluster.name_any());
-            let note = format!("{name} {note}");
-            let pod = pod_reference(name, cluster.namespace());
-            self.publish_event(cluster, type_, reason, note, Some(pod))
-                .await;
-        }
-        if has_lost_first_windows(previous, next) {
-            let note = "ledger windows were deleted before they were exported: MongoDB has been \
-                 unavailable for longer than members keep them"
-                .to_owned();
-            self.publish_event(cluster, EventType::Warning, "LedgerLost", note, None)
-                .await;
-        }
-        let is_even = cluster.spec.replicas % 2 == 0;
-        if is_even && previous.observed_generation != next.observed_generation {
-            let size = cluster.spec.replicas;
-            let note = format!(
-                "spec.replicas is {size}: this tolerates no more failures than {} members",
-                size - 1
-            );
-            self.publish_event(cluster, EventType::Warning, "EvenSize", note, None)
-                .await;
-        }
-    }
-
-    async fn publish_event(
-        &self,
-        cluster: &RaftCluster,
-        type_: EventType,
-        reason: &str,
-        note: String,
-        secondary: Option<ObjectReference>,
-    ) {
-        let event = Event {
-            type_,
-            reason: reason.to_owned(),
-            note: Some(note.chars().take(EVENT_NOTE_LEN_MAX).collect()),
-            action: reason.to_owned(),
-            secondary,
-        };
-        if let Err(error) = self
-            .recorder
-            .publish(&event, &cluster.object_ref(&()))
-            .await
-        {
-            warn!(%error, reason, "cannot publish an event");
-        }
+/// `replica` is the name of this replica of the operator.
+pub(crate) async fn publish(
+    client: &Client,
+    replica: &str,
+    cluster: &WatchedCluster,
+    event: &Event,
+) {
+    let reporter = Reporter {
+        controller: "raftery-operator".to_owned(),
+        instance: Some(replica.to_owned()),
+    };
+    // A shared recorder would merge events with the same reason, and only keep the first note.
+    let recorder = Recorder::new(client.clone(), reporter);
+    if let Err(error) = recorder.publish(event, &cluster.object_ref(&())).await {
+        warn!(%error, reason = event.reason, "cannot publish an event");
     }
 }
 
-/// The pod that an event refers to. Without it, Kubernetes would merge equal events about different
-/// pods.
-fn pod_reference(name: String, namespace: Option<String>) -> ObjectReference {
-    ObjectReference {
-        api_version: Some("v1".to_owned()),
-        kind: Some("Pod".to_owned()),
-        name: Some(name),
-        namespace,
-        ..ObjectReference::default()
+pub(crate) fn warning(reason: &str, note: &str) -> Event {
+    Event {
+        type_: EventType::Warning,
+        ..normal(reason, note)
     }
 }
 
-/// Returns true if ledger windows were lost for the first time between these statuses.
-fn has_lost_first_windows(previous: &RaftClusterStatus, next: &RaftClusterStatus) -> bool {
-    previous.ledger_windows_lost.is_none() && next.ledger_windows_lost.is_some()
+/// Reports a step that the operator took.
+pub(crate) fn of_step(step: &Step, summary: &str) -> Option<Event> {
+    match step {
+        Step::MarkClaim { .. } | Step::AssignIdentity { .. } => None,
+        Step::DeclineTransfer => Some(warning(step.kind(), summary)),
+        _ => Some(normal(step.kind(), summary)),
+    }
 }
 
-/// Finds members that became slow or recovered between two statuses. Returns type, reason, ordinal
-/// and note of each event.
-fn find_slowness_changes(
+/// Reports the problems and recoveries between two statuses.
+pub(crate) fn of_status(previous: &RaftClusterStatus, next: &RaftClusterStatus) -> Vec<Event> {
+    let newly = |type_, status: &str| {
+        let (known, now) = (previous.condition(type_), next.condition(type_)?);
+        let is_new =
+            known.is_none_or(|known| known.status != now.status || known.reason != now.reason);
+        (is_new && now.status == status).then_some(now)
+    };
+    let mut events = Vec::new();
+    for (type_, status) in [
+        ("Stalled", "True"),
+        ("QuorumHealthy", "False"),
+        ("LedgerExported", "False"),
+    ] {
+        if let Some(condition) = newly(type_, status) {
+            let note = format!("{type_} is {status}: {}", condition.message);
+            events.push(warning(&condition.reason, &note));
+        }
+    }
+    events.extend(newly("Ready", "True").map(|ready| normal("Ready", &ready.message)));
+    if previous.ledger_windows_lost.is_none() && next.ledger_windows_lost.is_some() {
+        let note = "ledger windows were deleted before they were exported: MongoDB has been \
+                    unavailable for longer than members keep them";
+        events.push(warning("LedgerLost", note));
+    }
+    events
+}
+
+/// Reports the members that became slow or recovered between two statuses.
+pub(crate) fn of_slowness(
+    view: &ClusterView<'_>,
     previous: &RaftClusterStatus,
     next: &RaftClusterStatus,
-) -> Vec<(EventType, &'static str, i32, String)> {
-    let is_slow = |member: &MemberStatus| member.slow.as_ref().is_some_and(|s| s.since.is_some());
-    let change = |member: &MemberStatus| {
-        let known = previous.members.iter().find(|known| known.id == member.id);
-        let evidence = SlownessEvidence::from_status(member);
-        let id = &member.id;
-        match (known.is_some_and(is_slow), is_slow(member)) {
-            (false, true) => {
-                let note = format!("(member {id}) is much slower than the others: {evidence}");
-                Some((EventType::Warning, "MemberSlow", member.ordinal, note))
-            }
-            (true, false) => {
-                let note = format!("(member {id}) is no longer slow: {evidence}");
-                Some((EventType::Normal, "MemberRecovered", member.ordinal, note))
-            }
+) -> Vec<Event> {
+    let changes = view.members.iter().filter_map(|placed| {
+        let is_slow = |status: &RaftClusterStatus| {
+            status.members.iter().any(|member| {
+                member.slow_since.is_some() && member.id == placed.member.id.to_string()
+            })
+        };
+        let note = |state| format!("{placed} is {state}: {}", view.slowness_evidence(*placed));
+        match (is_slow(previous), is_slow(next)) {
+            (false, true) => Some(warning("MemberSlow", &note("much slower than the others"))),
+            (true, false) => Some(normal("MemberRecovered", &note("no longer slow"))),
             (false, false) | (true, true) => None,
         }
-    };
-    next.members.iter().filter_map(change).collect()
+    });
+    changes.collect()
+}
+
+/// Returns reason and note of a warning for each request that is unwise or is ignored.
+pub(crate) fn of_requests(
+    desired: &DesiredCluster,
+    view: &ClusterView<'_>,
+) -> Vec<(&'static str, String)> {
+    let mut ignored = desired.warnings.clone();
+    if let (Some(id), Some(leader)) = (desired.goal.replace, view.leader)
+        && !leader.identity.removed.contains(&id)
+        && view.members.iter().all(|placed| placed.member.id != id)
+    {
+        ignored.push(format!(
+            "the annotation raftery.dev/replace is ignored: there is no member {id}"
+        ));
+    }
+    let mut warnings: Vec<_> = ignored
+        .into_iter()
+        .map(|note| ("InvalidAnnotation", note))
+        .collect();
+    let size = desired.goal.replicas;
+    if size.is_multiple_of(2) {
+        let note = format!(
+            "spec.replicas is {size}: this tolerates no more failures than {} members",
+            size - 1
+        );
+        warnings.push(("EvenSize", note));
+    }
+    warnings
+}
+
+fn normal(reason: &str, note: &str) -> Event {
+    Event {
+        type_: EventType::Normal,
+        reason: reason.to_owned(),
+        note: Some(note[..note.floor_char_boundary(NOTE_BYTES_MAX)].to_owned()),
+        action: reason.to_owned(),
+        secondary: None,
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use raftery_walks::Model;
     use serde_json::json;
 
-    fn status(slow: &serde_json::Value) -> RaftClusterStatus {
-        let member = json!({
-            "id": "a1", "ordinal": 2, "incarnation": "1", "phase": "Active",
-            "score": -310, "fastScore": 97, "lastVerdict": "-20 slow_append", "slow": slow,
-        });
-        serde_json::from_value(json!({"members": [member]})).unwrap()
-    }
+    use super::*;
 
     #[test]
     fn only_the_first_lost_windows_are_reported() {
@@ -193,39 +147,30 @@ mod tests {
             ledger_windows_lost,
             ..RaftClusterStatus::default()
         };
-        assert!(!has_lost_first_windows(&status(None), &status(None)));
-        assert!(has_lost_first_windows(&status(None), &status(Some(1))));
-        assert!(!has_lost_first_windows(&status(Some(1)), &status(Some(9))));
+        for (previous, next, count) in [(None, None, 0), (None, Some(1), 1), (Some(1), Some(9), 0)]
+        {
+            assert_eq!(of_status(&status(previous), &status(next)).len(), count);
+        }
     }
 
     #[test]
-    fn a_slow_member_and_its_recovery_are_reported_once_with_evidence() {
-        let healthy = RaftClusterStatus {
-            members: Vec::new(),
-            ..RaftClusterStatus::default()
-        };
-        let watched = status(&json!({"minutes": "###", "until": "2026-01-01T00:00:00Z"}));
-        let slow = status(&json!({"since": "2026-01-01T00:00:00Z", "minutes": "##########"}));
-        assert!(find_slowness_changes(&healthy, &watched).is_empty());
-        let [(type_, reason, ordinal, note)] = &find_slowness_changes(&watched, &slow)[..] else {
-            panic!("one event");
-        };
-        assert_eq!((*reason, *ordinal), ("MemberSlow", 2));
-        assert!(matches!(type_, EventType::Warning));
+    fn a_slow_member_and_its_recovery_are_reported_once() {
+        let model = Model::founded(3);
+        let observed = model.observe();
+        let view = ClusterView::new(&model.spec, &observed, model.notes.clone(), model.now);
+        let member = json!({
+            "name": "demo-2", "id": model.notes.members[2].id, "ordinal": 2, "role": "Follower",
+            "phase": "Active", "ready": true, "slowSince": model.now,
+        });
+        let slow = serde_json::from_value(json!({"members": [member]})).unwrap();
+        let healthy = RaftClusterStatus::default();
+        let events = of_slowness(&view, &healthy, &slow);
+        assert_eq!((events.len(), &*events[0].reason), (1, "MemberSlow"));
+        assert!(events[0].note.as_ref().unwrap().contains("fast score"));
+        assert!(of_slowness(&view, &slow, &slow).is_empty());
         assert_eq!(
-            note,
-            "(member a1) is much slower than the others: fast score 97, score -310, slow in 10 of \
-             the last 30 minutes, last verdict \"-20 slow_append\""
-        );
-        assert_eq!(find_slowness_changes(&healthy, &slow).len(), 1);
-        assert!(find_slowness_changes(&slow, &slow).is_empty());
-        let [(_, reason, ..)] = &find_slowness_changes(&slow, &watched)[..] else {
-            panic!("one event");
-        };
-        assert_eq!(*reason, "MemberRecovered");
-        assert!(
-            find_slowness_changes(&slow, &healthy).is_empty(),
-            "a removed member did not recover"
+            of_slowness(&view, &slow, &healthy)[0].reason,
+            "MemberRecovered"
         );
     }
 }

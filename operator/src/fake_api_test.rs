@@ -12,6 +12,8 @@ use kube::Client;
 use kube::client::Body;
 use serde_json::{Map, Value, json};
 
+use crate::resources::LABEL_CLUSTER;
+
 /// Objects by path, for example `/api/v1/namespaces/default/secrets/demo-admin`.
 #[derive(Clone, Default)]
 pub(crate) struct FakeApi {
@@ -23,6 +25,11 @@ struct State {
     objects: BTreeMap<String, Value>,
     version: u64,
     writes: u64,
+    /// Method and path of each request, except for lists, watches and events.
+    requests: Vec<String>,
+    /// Method, part of the path, and the HTTP status with which such requests fail.
+    faults: Vec<(Method, &'static str, u16)>,
+    event_reasons: Vec<String>,
 }
 
 type Answer = Result<Value, u16>;
@@ -48,6 +55,35 @@ impl FakeApi {
 
     pub(crate) fn delete(&self, path: &str) {
         self.lock().objects.remove(path);
+    }
+
+    /// Applies a merge patch on behalf of another user.
+    pub(crate) fn patch(&self, path: &str, patch: &Value) {
+        let mut object = self.get(path).unwrap();
+        merge(&mut object, patch);
+        self.put(path, object);
+    }
+
+    /// Lets requests fail if their path contains `part`.
+    pub(crate) fn fail(&self, method: Method, part: &'static str, code: u16) {
+        self.lock().faults.push((method, part, code));
+    }
+
+    pub(crate) fn recover(&self) {
+        self.lock().faults.clear();
+    }
+
+    /// Returns the requests for single objects since the last call.
+    pub(crate) fn take_requests(&self) -> Vec<String> {
+        std::mem::take(&mut self.lock().requests)
+    }
+
+    pub(crate) fn count_events(&self, reason: &str) -> usize {
+        self.lock()
+            .event_reasons
+            .iter()
+            .filter(|known| *known == reason)
+            .count()
     }
 
     /// Returns the paths of all objects.
@@ -88,6 +124,9 @@ impl FakeApi {
         let body = body.collect_bytes().await.unwrap();
         let body: Value = serde_json::from_slice(&body).unwrap_or_default();
         let query = parts.uri.query().unwrap_or_default();
+        if query.contains("watch=true") {
+            std::future::pending::<()>().await;
+        }
         let answer = self
             .lock()
             .answer(&parts.method, parts.uri.path(), query, body);
@@ -96,7 +135,7 @@ impl FakeApi {
             Err(code) => {
                 let reason = if code == 404 { "NotFound" } else { "Conflict" };
                 let status = json!({"kind": "Status", "apiVersion": "v1", "status": "Failure",
-                    "reason": reason, "message": format!("{} {}", parts.method, parts.uri),
+                    "reason": reason, "message": format!("{} {}", parts.method, parts.uri.path()),
                     "code": code});
                 (code, status)
             }
@@ -109,8 +148,15 @@ impl FakeApi {
 impl State {
     fn store(&mut self, path: &str, mut object: Value) -> Value {
         self.version += 1;
-        let known = self.objects.get(path).map(uid);
+        let live = self.objects.get(path);
+        let generation = live.map_or(1, |live| {
+            live["metadata"]["generation"].as_u64().unwrap()
+                + u64::from(live["spec"] != object["spec"])
+        });
+        let known = live.map(uid);
         let metadata = &mut object["metadata"];
+        metadata["generation"] = json!(generation);
+        metadata["namespace"] = json!("default");
         metadata["resourceVersion"] = json!(self.version.to_string());
         if metadata["uid"].is_null() {
             metadata["uid"] = json!(known.unwrap_or_else(|| format!("uid-{}", self.version)));
@@ -120,14 +166,35 @@ impl State {
     }
 
     fn answer(&mut self, method: &Method, path: &str, query: &str, body: Value) -> Answer {
-        if path.contains("/events") {
+        if method == Method::GET && is_collection(path) {
+            return Ok(self.list(path, query));
+        }
+        if path.ends_with("/events") {
+            self.event_reasons
+                .push(body["reason"].as_str().unwrap().to_owned());
             return Ok(body);
         }
+        self.requests.push(format!("{method} {path}"));
+        let mut faults = self.faults.iter();
+        if let Some((.., code)) =
+            faults.find(|(known, part, _)| known == method && path.contains(part))
+        {
+            return Err(*code);
+        }
+        if query.contains("dryRun=All") {
+            return Ok(body);
+        }
+        match path.strip_suffix("/eviction") {
+            Some(pod) => self.handle(&Method::DELETE, pod, body["deleteOptions"].clone()),
+            None => self.handle(method, path, body),
+        }
+    }
+
+    fn handle(&mut self, method: &Method, path: &str, body: Value) -> Answer {
         let is_status = path.ends_with("/status");
         let path = path.trim_end_matches("/status");
         let live = self.objects.get(path).cloned();
         match *method {
-            Method::GET if is_collection(path) => Ok(self.list(path, query)),
             Method::GET => live.ok_or(404),
             Method::POST => {
                 let name = body["metadata"]["name"].as_str().ok_or(422u16)?.to_owned();
@@ -138,21 +205,15 @@ impl State {
                 self.writes += 1;
                 Ok(self.store(&path, with_data(body)))
             }
-            Method::PUT if is_status => {
+            Method::PUT => {
                 let mut live = live.ok_or(404u16)?;
                 check_preconditions(&live, &body["metadata"])?;
-                live["status"] = body["status"].clone();
+                let part = if is_status { "status" } else { "spec" };
+                live[part] = body[part].clone();
                 Ok(self.store(path, live))
             }
             Method::PATCH => {
-                // Like server-side apply, creates an object that does not exist, unless the request
-                // contains a UID.
-                let has_uid = !body["metadata"]["uid"].is_null();
-                let mut live = match live {
-                    Some(live) => live,
-                    None if has_uid => return Err(409),
-                    None => json!({}),
-                };
+                let mut live = live.ok_or(404u16)?;
                 check_preconditions(&live, &body["metadata"])?;
                 merge(&mut live, &body);
                 self.writes += 1;
@@ -170,19 +231,9 @@ impl State {
     }
 
     fn list(&self, path: &str, query: &str) -> Value {
-        let labels = query
-            .split('&')
-            .find_map(|part| part.strip_prefix("labelSelector="))
-            .unwrap_or_default()
-            .replace("%3D", "=")
-            .replace("%2C", ",")
-            .replace("%2F", "/");
         let has_labels = |object: &Value| {
-            let known = &object["metadata"]["labels"];
-            labels
-                .split(',')
-                .filter_map(|label| label.split_once('='))
-                .all(|(key, value)| known[key] == value)
+            !query.contains("labelSelector")
+                || object["metadata"]["labels"][LABEL_CLUSTER].is_string()
         };
         let objects = self.objects.iter();
         let items: Vec<&Value> = objects
@@ -194,7 +245,8 @@ impl State {
             .map(|(_, object)| object)
             .filter(|object| has_labels(object))
             .collect();
-        json!({"kind": "List", "apiVersion": "v1", "metadata": {}, "items": items})
+        json!({"kind": "List", "apiVersion": "v1", "metadata": {"resourceVersion": "1"},
+            "items": items})
     }
 }
 
@@ -202,7 +254,7 @@ impl State {
 /// `/apis/GROUP/VERSION/namespaces/N/KIND`, without an object's name.
 fn is_collection(path: &str) -> bool {
     let after = path.split_once("/namespaces/").map(|(_, after)| after);
-    after.is_some_and(|after| after.split('/').count() == 2)
+    path == "/api/v1/nodes" || after.is_some_and(|after| after.split('/').count() == 2)
 }
 
 fn uid(object: &Value) -> String {

@@ -1,24 +1,40 @@
 //! Serves health checks and metrics over HTTP.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
+use kube::runtime::reflector::Store;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
+use crate::kubernetes::WatchedCluster;
 use crate::metrics::Metrics;
+
+/// The controllers count as stuck if no reconciliation ends for this long. One that fails also
+/// ends: a restart would not bring the API server back.
+const STUCK_AFTER: Duration = Duration::from_secs(180);
 
 /// State of the HTTP endpoints.
 #[derive(Clone, Default)]
 pub(crate) struct HttpEndpoints {
     metrics: Arc<Metrics>,
     ready: Arc<AtomicBool>,
+    activity: Arc<Mutex<Activity>>,
+}
+
+#[derive(Default)]
+struct Activity {
+    /// The RaftClusters of each controller. Empty unless this replica leads.
+    clusters: Vec<Store<WatchedCluster>>,
+    /// The first health check since the last reconciliation at which there were RaftClusters.
+    overdue_since: Option<Instant>,
 }
 
 impl HttpEndpoints {
@@ -29,6 +45,20 @@ impl HttpEndpoints {
     /// Reports this replica as ready: it leads, or waits to take over.
     pub(crate) fn set_ready(&self) {
         self.ready.store(true, Ordering::Relaxed);
+    }
+
+    /// Lets the health check fail if these RaftClusters are not reconciled.
+    pub(crate) fn expect_reconciliations(&self, clusters: Store<WatchedCluster>) {
+        self.activity().clusters.push(clusters);
+    }
+
+    pub(crate) fn record_reconciliation(&self) {
+        self.activity().overdue_since = None;
+    }
+
+    pub(crate) fn set_is_leader(&self, leads: bool) {
+        self.metrics.set_is_leader(leads);
+        *self.activity() = Activity::default();
     }
 
     pub(crate) async fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
@@ -46,13 +76,36 @@ impl HttpEndpoints {
             .await
     }
 
+    fn is_stuck(&self, now: Instant) -> bool {
+        let mut activity = self.activity();
+        if activity.clusters.iter().all(Store::is_empty) {
+            activity.overdue_since = None;
+            return false;
+        }
+        now - *activity.overdue_since.get_or_insert(now) >= STUCK_AFTER
+    }
+
+    fn activity(&self) -> MutexGuard<'_, Activity> {
+        self.activity.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn router(self) -> Router {
         Router::new()
-            // Liveness: the process responds.
-            .route("/healthz", get(|| async { "ok\n" }))
+            .route("/healthz", get(healthz))
             .route("/readyz", get(readyz))
             .route("/metrics", get(metrics))
             .with_state(self)
+    }
+}
+
+async fn healthz(State(endpoints): State<HttpEndpoints>) -> impl IntoResponse {
+    if endpoints.is_stuck(Instant::now()) {
+        (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "no reconciliation has ended for minutes\n",
+        )
+    } else {
+        (StatusCode::OK, "ok\n")
     }
 }
 
@@ -70,4 +123,28 @@ async fn metrics(State(endpoints): State<HttpEndpoints>) -> impl IntoResponse {
         [(header::CONTENT_TYPE, content_type)],
         endpoints.metrics.text(),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use kube::runtime::{reflector, watcher::Event};
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_a_leader_that_neglects_clusters_is_stuck() {
+        let (endpoints, start) = (HttpEndpoints::default(), Instant::now());
+        let is_stuck = |periods: u32| endpoints.is_stuck(start + STUCK_AFTER * periods);
+        let (store, mut writer) = reflector::store();
+        endpoints.expect_reconciliations(store);
+        assert_eq!([0, 1].map(is_stuck), [false, false]);
+        let cluster = json!({"metadata": {"name": "demo"}, "spec": {}});
+        writer.apply_watcher_event(&Event::Apply(serde_json::from_value(cluster).unwrap()));
+        assert_eq!([2, 3].map(is_stuck), [false, true]);
+        endpoints.record_reconciliation();
+        assert_eq!([4, 5].map(is_stuck), [false, true]);
+        endpoints.set_is_leader(false);
+        assert_eq!([6, 7].map(is_stuck), [false, false]);
+    }
 }

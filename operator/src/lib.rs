@@ -5,34 +5,33 @@
 //! disruptive step, and reports:
 //!
 //! ```text
-//!   observe ──► plan ──► act ──► status
-//!   objects,    pure     objects,
-//!   nodes       function admin calls
+//!   observe ──► plan ──────► write status ──► act
+//!   objects,    raftery-plan with the plan's  objects,
+//!   nodes                    notes            admin calls
 //! ```
 //!
 //! The operator manages the Kubernetes objects of a cluster and its Raft membership. The source of
-//! truth is what the nodes report about themselves. The status only records what the operator
-//! intends to do, so that it can continue after a restart.
+//! truth is what the nodes report about themselves. The status is written before the operator acts,
+//! so a plan that is based on an outdated RaftCluster is never carried out.
 
 mod act;
 mod api;
 mod args;
-mod backoff;
 mod controller;
 mod error;
 mod events;
 #[cfg(test)]
 mod fake_api_test;
 mod http;
-mod ids;
+mod images;
+mod kubernetes;
 mod metrics;
-mod notes;
 mod observe;
-mod plan;
 mod reconcile;
 mod resources;
 mod run;
 mod status;
+mod template;
 
 pub use api::crd_yaml;
 pub use args::Args;

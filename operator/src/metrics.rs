@@ -8,9 +8,9 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
+use raftery_plan::Step;
 
 use crate::error::ErrorClass;
-use crate::plan::Step;
 
 /// Histogram buckets in seconds. Reconciliations without changes take milliseconds, a leadership
 /// transfer that times out takes ten seconds.
@@ -23,6 +23,7 @@ pub(crate) struct Metrics {
     seconds: Histogram,
     steps: Family<StepLabels, Counter>,
     leading: Gauge,
+    api_requests: Counter,
 }
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
@@ -61,8 +62,15 @@ impl Default for Metrics {
             "Whether this replica of the operator holds the lease",
             leading.clone(),
         );
+        let api_requests = Counter::default();
+        registry.register(
+            "api_requests",
+            "Requests to the Kubernetes API server",
+            api_requests.clone(),
+        );
         Self {
             registry,
+            api_requests,
             reconciliations,
             seconds,
             steps,
@@ -86,6 +94,10 @@ impl Metrics {
         self.steps
             .get_or_create(&StepLabels { step: step.kind() })
             .inc();
+    }
+
+    pub(crate) fn count_api_request(&self) {
+        self.api_requests.inc();
     }
 
     /// Records whether this replica is the operator's leader.

@@ -1,27 +1,20 @@
 //! Runs the operator: leader election between its replicas, the controllers while this replica
 //! leads, and an orderly shutdown.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kube::Client;
-use kube_lease_manager::{LeaseManager, LeaseManagerBuilder, LeaseManagerError};
+use kube::Api;
 use thiserror::Error;
-use tokio::sync::watch;
-use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::args::Args;
 use crate::controller;
-use crate::events::EventPublisher;
 use crate::http::HttpEndpoints;
+use crate::kubernetes::{self, Election};
 use crate::reconcile::Context;
-use crate::resources::Images;
 
-/// The Lease is renewed this many seconds before it expires.
-const LEASE_GRACE_SECONDS: u64 = 5;
 /// Time limit for finishing running reconciliations, and for releasing the Lease.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -40,12 +33,6 @@ pub enum RunError {
         #[source]
         source: std::io::Error,
     },
-    /// The Lease cannot be read or created.
-    #[error("cannot take part in the operator's leader election")]
-    Lease(#[source] LeaseManagerError),
-    /// Another replica may have taken over, so this one must stop.
-    #[error("lost the operator's Lease: another replica takes over")]
-    LeaseLost,
     /// The controllers never end by themselves.
     #[error("the controllers ended unexpectedly; the log tells why")]
     ControllersEnded,
@@ -62,18 +49,7 @@ pub async fn run(args: Args, stop: CancellationToken) -> Result<(), RunError> {
         })?;
     let serving = tokio::spawn(endpoints.clone().serve(listener, stop.clone()));
 
-    let client = Client::try_default().await.map_err(RunError::Connect)?;
-    let manager = lease_manager(&args, client.clone())
-        .await
-        .map_err(RunError::Lease)?;
-    let (is_leader, lease_task) = manager.watch().await;
-    endpoints.set_ready();
-    info!(
-        version = env!("CARGO_PKG_VERSION"),
-        "waiting to become the operator's leader"
-    );
-
-    let result = lead(args, client, &endpoints, is_leader, lease_task, &stop).await;
+    let result = take_part(&args, &endpoints, &stop).await;
     stop.cancel();
     if let Ok(Ok(Err(error))) = tokio::time::timeout(STOP_TIMEOUT, serving).await {
         warn!(%error, "cannot serve health checks and metrics");
@@ -81,110 +57,93 @@ pub async fn run(args: Args, stop: CancellationToken) -> Result<(), RunError> {
     result
 }
 
-async fn lease_manager(args: &Args, client: Client) -> Result<LeaseManager, LeaseManagerError> {
-    let namespace = args
-        .lease_namespace
-        .clone()
-        .unwrap_or_else(|| client.default_namespace().to_owned());
-    // The random suffix distinguishes a restarted container from the one that held the Lease
-    // before.
-    let name = args.identity.as_deref().unwrap_or("raftery-operator");
-    let identity = format!("{name}-{:08x}", fastrand::u32(..));
-    LeaseManagerBuilder::new(client, &args.lease_name)
-        .with_namespace(namespace)
-        .with_identity(identity)
-        .with_duration(args.lease_seconds)
-        .with_grace(LEASE_GRACE_SECONDS.min(args.lease_seconds / 2))
-        .build()
-        .await
-}
-
-/// Waits for the Lease, runs the controllers while this replica holds it, and releases it.
-async fn lead(
-    args: Args,
-    client: Client,
+/// Takes part in the leader election, and releases the Lease at the end.
+async fn take_part(
+    args: &Args,
     endpoints: &HttpEndpoints,
-    mut is_leader: watch::Receiver<bool>,
-    lease_task: JoinHandle<Result<LeaseManager, LeaseManagerError>>,
     stop: &CancellationToken,
 ) -> Result<(), RunError> {
-    let has_lease = tokio::select! {
-        () = stop.cancelled() => false,
-        held = is_leader.wait_for(|leads| *leads) => held.is_ok(),
-    };
-    let result = if has_lease {
-        run_controllers(args, client, endpoints, &mut is_leader, stop).await
-    } else {
-        Ok(())
-    };
-    // The manager releases the Lease and ends when its receiver is dropped.
-    drop(is_leader);
-    match tokio::time::timeout(STOP_TIMEOUT, lease_task).await {
-        Ok(Ok(Ok(_))) => info!("released the operator's Lease"),
-        Ok(Ok(Err(error))) => warn!(%error, "cannot release the operator's Lease"),
-        Ok(Err(error)) => warn!(%error, "the task that renews the operator's Lease failed"),
+    let (mut election, context) = connect(args, endpoints).await?;
+    let mut result = Ok(());
+    while result.is_ok() && !stop.is_cancelled() {
+        info!(
+            version = env!("CARGO_PKG_VERSION"),
+            "waiting to become the operator's leader"
+        );
+        let elected = election.run_until(|leads| {
+            endpoints.set_ready();
+            leads
+        });
+        if stop.run_until_cancelled(elected).await.is_none() {
+            break;
+        }
+        result = lead(args, &context, endpoints, &mut election, stop).await;
+    }
+    match tokio::time::timeout(STOP_TIMEOUT, election.release()).await {
+        Ok(Ok(())) => info!("stopped"),
+        Ok(Err(error)) => warn!(%error, "cannot release the operator's Lease"),
         Err(_) => warn!("releasing the operator's Lease took too long"),
     }
     result
 }
 
-/// Runs the controllers until `stop` is cancelled or this replica loses the Lease.
-async fn run_controllers(
-    args: Args,
-    client: Client,
+async fn connect(args: &Args, endpoints: &HttpEndpoints) -> Result<(Election, Context), RunError> {
+    let metrics = Arc::clone(endpoints.metrics());
+    let client = kubernetes::connect(Arc::clone(&metrics))
+        .await
+        .map_err(RunError::Connect)?;
+    let namespace = args
+        .lease_namespace
+        .as_deref()
+        .unwrap_or(client.default_namespace());
+    let replica = args.identity.as_deref().unwrap_or("raftery-operator");
+    let election = Election::new(
+        Api::namespaced(client.clone(), namespace),
+        args.lease_name.clone(),
+        // The suffix distinguishes a restarted container from the one that held the Lease before.
+        format!("{replica}-{:08x}", fastrand::u32(..)),
+        Duration::from_secs(args.lease_seconds),
+        &args.watch_namespaces,
+    );
+    let context = Context {
+        installation: format!("{namespace}/{}", args.lease_name),
+        replica: replica.to_owned(),
+        client: kubernetes::fence(client, election.deadline.clone()),
+        lease: election.deadline.clone(),
+        images: args.images.clone(),
+        metrics,
+    };
+    Ok((election, context))
+}
+
+/// Runs the controllers until `stop` is cancelled or another replica has taken over.
+async fn lead(
+    args: &Args,
+    context: &Context,
     endpoints: &HttpEndpoints,
-    is_leader: &mut watch::Receiver<bool>,
+    election: &mut Election,
     stop: &CancellationToken,
 ) -> Result<(), RunError> {
-    let mut result = Ok(());
     info!("this replica is the operator's leader");
-    endpoints.metrics().set_is_leader(true);
-    let stop_controllers = stop.child_token();
-    let namespaces: BTreeSet<String> = args
-        .watch_namespaces
-        .iter()
-        .filter(|name| !name.is_empty())
-        .cloned()
-        .collect();
-    let context = Arc::new(Context::new(
-        client.clone(),
-        EventPublisher::new(client.clone(), args.identity),
-        Arc::clone(endpoints.metrics()),
-        args.node_image,
-        Images {
-            mongodb: args.mongodb_image,
-        },
+    endpoints.set_is_leader(true);
+    let mut controllers = tokio::spawn(controller::run(
+        context.clone(),
+        args.watch_namespaces.clone(),
+        endpoints.clone(),
+        stop.clone(),
     ));
-    let mut controllers = tokio::spawn({
-        let stop = stop_controllers.clone();
-        async move { controller::run(client, &namespaces, context, stop).await }
-    });
-    let have_ended = tokio::select! {
-        () = stop.cancelled() => {
-            info!("stopping");
-            false
-        }
-        _ = is_leader.wait_for(|leads| !*leads) => {
-            result = Err(RunError::LeaseLost);
-            false
-        }
-        _ = &mut controllers => {
-            result = Err(RunError::ControllersEnded);
-            true
-        }
+    let overdue = async {
+        stop.cancelled().await;
+        tokio::time::sleep(STOP_TIMEOUT).await;
     };
-    stop_controllers.cancel();
-    // After losing the Lease this replica must not change anything. Otherwise running
-    // reconciliations may finish.
-    let may_end = result.is_ok() && !have_ended;
-    if may_end
-        && tokio::time::timeout(STOP_TIMEOUT, &mut controllers)
-            .await
-            .is_err()
-    {
-        warn!("running reconciliations did not finish in time");
+    tokio::select! {
+        () = election.run_until(|leads| !leads) => warn!("another replica has taken over"),
+        () = overdue => warn!("running reconciliations did not finish in time"),
+        _ = &mut controllers => if !stop.is_cancelled() {
+            return Err(RunError::ControllersEnded);
+        },
     }
     controllers.abort();
-    endpoints.metrics().set_is_leader(false);
-    result
+    endpoints.set_is_leader(false);
+    Ok(())
 }

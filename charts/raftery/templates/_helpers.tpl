@@ -24,6 +24,16 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- end -}}
 
+{{/* The reference of an image. Takes the name of the value, its content as `image`, and a default tag. */}}
+{{- define "raftery.image" -}}
+{{- $help := printf "%s.repository is not set. Push the image to your registry, then add: --set %s.repository=REGISTRY/NAME" .name .name -}}
+{{- $tag := .image.tag | default .defaultTag | required (printf "%s.tag is not set" .name) -}}
+{{- if .image.digest -}}
+{{- $tag = printf "%s@%s" (splitList "@" $tag | first) .image.digest -}}
+{{- end -}}
+{{- required $help .image.repository }}:{{ $tag -}}
+{{- end -}}
+
 {{/* Permissions of the operator in the namespaces that it watches. */}}
 {{- define "raftery.rules" -}}
 - apiGroups: [raftery.dev]
@@ -31,7 +41,7 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
   verbs: [get, list, watch]
 - apiGroups: [raftery.dev]
   resources: [raftclusters/status]
-  verbs: [get, patch, update]
+  verbs: [update]
 - apiGroups: [raftery.dev]
   # Needed for owner references with blockOwnerDeletion, if the API server checks permissions for them.
   resources: [raftclusters/finalizers]
@@ -43,6 +53,9 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
   resources: [pods]
   verbs: [get, list, watch, delete]
 - apiGroups: [""]
+  resources: [pods/eviction]
+  verbs: [create]
+- apiGroups: [""]
   resources: [persistentvolumeclaims]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [""]
@@ -53,7 +66,11 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
   verbs: [get, create]
 - apiGroups: [policy]
   resources: [poddisruptionbudgets]
-  verbs: [get, list, watch, create, patch]
+  verbs: [get, list, watch, create, patch, delete]
+- apiGroups: [""]
+  # Only a pod's events say why its volume can't be mounted.
+  resources: [events]
+  verbs: [list]
 - apiGroups: [events.k8s.io]
   resources: [events]
   verbs: [create, patch]

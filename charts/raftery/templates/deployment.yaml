@@ -23,18 +23,19 @@ spec:
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
       {{- end }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        seccompProfile: {type: RuntimeDefault}
+      {{- with .Values.priorityClassName }}
+      priorityClassName: {{ . | quote }}
+      {{- end }}
+      securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
       containers:
       - name: operator
-        image: {{ .Values.image | quote }}
+        image: {{ include "raftery.image" (dict "name" "image" "image" .Values.image "defaultTag" .Chart.AppVersion) | quote }}
         imagePullPolicy: {{ .Values.imagePullPolicy }}
         args:
-        - --node-image={{ .Values.nodeImage }}
-        - --mongodb-image={{ .Values.mongodb.image }}
+        - --node-image={{ include "raftery.image" (dict "name" "nodeImage" "image" .Values.nodeImage "defaultTag" .Chart.AppVersion) }}
+        - --node-repository={{ .Values.nodeImage.repository }}
+        - --mongodb-image={{ include "raftery.image" (dict "name" "mongodb.image" "image" .Values.mongodb.image) }}
+        - --allow-custom-images={{ .Values.allowCustomImages }}
         - --lease-name={{ include "raftery.name" . }}
         - --log={{ .Values.logLevel }}
         {{- with .Values.watchNamespaces }}
@@ -55,16 +56,28 @@ spec:
           httpGet: {path: /readyz, port: http}
           periodSeconds: 2
         resources: {{- toYaml .Values.resources | nindent 10 }}
-        securityContext:
-          allowPrivilegeEscalation: false
-          readOnlyRootFilesystem: true
-          capabilities: {drop: [ALL]}
+        securityContext: {{- toYaml .Values.securityContext | nindent 10 }}
+      {{- with .Values.topologySpreadConstraints }}
+      topologySpreadConstraints: {{- toYaml . | nindent 8 }}
+      {{- end }}
       {{- with .Values.nodeSelector }}
       nodeSelector: {{- toYaml . | nindent 8 }}
       {{- end }}
       {{- with .Values.tolerations }}
       tolerations: {{- toYaml . | nindent 8 }}
       {{- end }}
-      {{- with .Values.affinity }}
-      affinity: {{- toYaml . | nindent 8 }}
-      {{- end }}
+      affinity:
+        {{- with .Values.affinity }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+        {{- if not (hasKey .Values.affinity "podAntiAffinity") }}
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+          {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
+          - weight: 100
+            podAffinityTerm:
+              topologyKey: {{ . }}
+              labelSelector:
+                matchLabels: {{- include "raftery.selector" $ | nindent 18 }}
+          {{- end }}
+        {{- end }}

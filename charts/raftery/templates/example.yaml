@@ -1,10 +1,17 @@
+{{- /* A hook, because Helm can't create a CRD and an object of its kind in one step. */ -}}
 {{- if .Values.example.enabled }}
-apiVersion: raftery.dev/v1alpha1
+{{- $api := "raftery.dev/v1alpha1" }}
+{{- if not (and (.Capabilities.APIVersions.Has $api) (lookup $api "RaftCluster" .Release.Namespace .Values.example.name)) }}
+apiVersion: {{ $api }}
 kind: RaftCluster
 metadata:
   name: {{ .Values.example.name }}
   namespace: {{ .Release.Namespace }}
-  labels: {{- include "raftery.labels" . | nindent 4 }}
+  annotations:
+    helm.sh/hook: post-install,post-upgrade
+    # The default policy would delete an existing RaftCluster of this name.
+    helm.sh/hook-delete-policy: hook-failed
 spec:
   replicas: {{ .Values.example.replicas }}
+{{- end }}
 {{- end }}

@@ -1,15 +1,21 @@
 {{- $name := include "raftery.name" . -}}
 {{- $subject := dict "kind" "ServiceAccount" "name" (include "raftery.serviceAccount" .) "namespace" .Release.Namespace -}}
-# The operator checks whether a Kubernetes node is lost before it replaces a member. Nodes are not
-# namespaced, so this needs a ClusterRole.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: {{ .Release.Namespace }}-{{ $name }}
   labels: {{- include "raftery.labels" . | nindent 4 }}
 rules:
+# Before it replaces a member, the operator checks whether the Kubernetes node with its volume is lost.
 - apiGroups: [""]
   resources: [nodes]
+  verbs: [get, list]
+- apiGroups: [""]
+  resources: [persistentvolumes]
+  verbs: [get]
+# The Lease of another installation shows whether that installation still runs.
+- apiGroups: [coordination.k8s.io]
+  resources: [leases]
   verbs: [get]
 {{- if not .Values.watchNamespaces }}
 {{ include "raftery.rules" . }}
@@ -33,7 +39,7 @@ metadata:
 rules:
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
-  verbs: [get, list, watch, create, update, patch]
+  verbs: [get, create, update, patch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

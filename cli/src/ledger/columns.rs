@@ -82,6 +82,10 @@ pub(super) fn row_cells(columns: &[&str], document: &Document) -> Vec<Value> {
 pub(super) fn format_csv_cell(cell: &Value) -> String {
     match cell {
         Value::Null => String::new(),
+        // A spreadsheet would run such a text as a formula.
+        Value::String(text) if text.trim_start().starts_with(['=', '+', '-', '@']) => {
+            format!("'{text}")
+        }
         Value::String(text) => text.clone(),
         other => other.to_string(),
     }

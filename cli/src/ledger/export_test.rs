@@ -136,3 +136,11 @@ fn csv_has_a_header_and_empty_cells_for_missing_measurements() {
     );
     assert_eq!((&records[1][round_trip], &records[1][leader]), ("", "true"));
 }
+
+#[test]
+fn csv_cells_are_never_formulas() {
+    for formula in ["=1+1", "+A1", "-A1", "@SUM(A1)", "\t=A1"] {
+        assert_eq!(format_csv_cell(&formula.into()), format!("'{formula}"));
+    }
+    assert_eq!(format_csv_cell(&(-8).into()), "-8");
+}

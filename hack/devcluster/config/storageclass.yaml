@@ -3,6 +3,7 @@ kind: StorageClass
 metadata:
   name: standard
   annotations: {storageclass.kubernetes.io/is-default-class: "true"}
-# Volumes are directories shared by all nodes. So a volume is available to its pod on any node, but
-# nothing prevents two pods from writing to it (no fencing).
-provisioner: kubernetes.io/host-path
+# Volumes are directories on one node. See ../provisioner.
+provisioner: raftery.dev/devcluster
+volumeBindingMode: WaitForFirstConsumer
+allowVolumeExpansion: true

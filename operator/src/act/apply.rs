@@ -1,118 +1,62 @@
-//! Creates Kubernetes objects, and updates them with server-side apply if they differ from the
-//! desired state.
+//! Creates an object, or patches it if it differs from the desired state.
+//!
+//! Server-side apply cannot refuse to take over an object, and it does not remove the fields of one
+//! that was created with POST. So an annotation lists the fields that the operator has set, much as
+//! with `kubectl apply`.
 
-use kube::Api;
-use kube::api::{DynamicObject, Patch, PatchParams, PostParams};
+use kube::ResourceExt;
+use raftery_plan::ObjectVersion;
+use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::{ActError, FIELD_MANAGER, PlanExecutor};
-use crate::api::DesiredCluster;
-use crate::observe::ObservedCluster;
-use crate::resources::{ChildObject, child_objects};
+use crate::error::Error;
+use crate::kubernetes::{Object, Objects, version_of};
 
-impl PlanExecutor {
-    /// Creates or updates the Kubernetes objects of a cluster. Returns kind and name of each object
-    /// that it wrote.
-    pub(crate) async fn apply_objects(
-        &self,
-        desired: &DesiredCluster,
-        observed: &ObservedCluster,
-        voters: u32,
-        replicas: u32,
-    ) -> Result<Vec<String>, ActError> {
-        self.apply_in_order(desired, observed, child_objects(desired, voters, replicas))
-            .await
-    }
+const FIELDS_ANNOTATION: &str = "raftery.dev/applied-fields";
 
-    /// Applies one object after the other. If one turns out to belong to somebody else, those after
-    /// it are not written.
-    pub(super) async fn apply_in_order(
-        &self,
-        desired: &DesiredCluster,
-        observed: &ObservedCluster,
-        children: Vec<ChildObject>,
-    ) -> Result<Vec<String>, ActError> {
-        let mut written = Vec::new();
-        for child in children {
-            let described = format!("{} {}", child.resource.kind, child.name);
-            let key = (child.resource.kind.clone(), child.name.clone());
-            let live = observed.children.get(&key);
-            let wrote = self.apply_child(desired, child, live).await;
-            let wrote = wrote.map_err(|source| ActError::Kube {
-                what: format!("apply {described}"),
-                source,
-            })?;
-            written.extend(wrote.then_some(described));
-        }
-        Ok(written)
+/// Creates an object that did not exist, or updates exactly the version that was observed. Returns
+/// the version that has the desired state.
+pub(crate) async fn apply<K: Object + Serialize>(
+    objects: Objects<'_>,
+    live: Option<&K>,
+    mut wanted: K,
+) -> Result<ObjectVersion, Error> {
+    // A patch replaces a whole list. The cluster is among these owners, and the others must stay.
+    if let Some(live) = live.filter(|live| !live.owner_references().is_empty()) {
+        *wanted.owner_references_mut() = live.owner_references().to_vec();
     }
-
-    /// Creates an object that did not exist, or updates exactly the object that was observed.
-    /// Returns whether a write was necessary.
-    async fn apply_child(
-        &self,
-        desired: &DesiredCluster,
-        child: ChildObject,
-        live: Option<&DynamicObject>,
-    ) -> Result<bool, kube::Error> {
-        let api: Api<DynamicObject> =
-            Api::namespaced_with(self.client.clone(), &desired.namespace, &child.resource);
-        let mut wanted = child.wanted;
-        let Some(live) = live else {
-            let params = PostParams {
-                field_manager: Some(FIELD_MANAGER.to_owned()),
-                ..PostParams::default()
-            };
-            api.create(&params, &wanted).await?;
-            return Ok(true);
-        };
-        let as_value = |object| serde_json::to_value(object).map_err(kube::Error::SerdeError);
-        if contains_wanted_values(&as_value(live)?, &as_value(&wanted)?) {
-            return Ok(false);
-        }
-        wanted.metadata.uid = live.metadata.uid.clone();
-        wanted.metadata.resource_version = match patch_for_created_fields(live) {
-            Some(patch) => {
-                let params = PatchParams {
-                    field_manager: Some(FIELD_MANAGER.to_owned()),
-                    ..PatchParams::default()
-                };
-                let patched = api
-                    .patch(&child.name, &params, &Patch::Merge(patch))
-                    .await?;
-                patched.metadata.resource_version
-            }
-            None => live.metadata.resource_version.clone(),
-        };
-        let params = PatchParams::apply(FIELD_MANAGER).force();
-        api.patch(&child.name, &params, &Patch::Apply(&wanted))
-            .await?;
-        Ok(true)
+    let mut wanted = json!(wanted);
+    wanted["metadata"]["annotations"][FIELDS_ANNOTATION] = field_names(&wanted).to_string().into();
+    let Some(live) = live else {
+        return objects.create::<K>(wanted).await;
+    };
+    if contains_wanted_values(&json!(live), &wanted) {
+        return Ok(version_of(live));
     }
+    let applied = live.annotations().get(FIELDS_ANNOTATION);
+    if let Some(applied) = applied.and_then(|text| serde_json::from_str(text).ok()) {
+        remove_former_fields(&mut wanted, &applied);
+    }
+    objects
+        .patch::<K>(&live.name_any(), &version_of(live), wanted)
+        .await
 }
 
-/// Returns a patch that lets server-side apply remove fields that were set when the object was
-/// created. The API server records those as set by an update, but apply only removes fields that an
-/// earlier apply set. Returns `None` if there are no such fields.
-fn patch_for_created_fields(live: &DynamicObject) -> Option<Value> {
-    let mut fields = live.metadata.managed_fields.clone()?;
-    let mut is_changed = false;
-    for set in &mut fields {
-        if set.manager.as_deref() == Some(FIELD_MANAGER)
-            && set.operation.as_deref() == Some("Update")
-            && set.subresource.is_none()
-        {
-            set.operation = Some("Apply".to_owned());
-            is_changed = true;
+/// Returns the tree of an object's keys, without the values.
+fn field_names(value: &Value) -> Value {
+    let fields = value.as_object().into_iter().flatten();
+    fields
+        .map(|(key, value)| (key.clone(), field_names(value)))
+        .collect()
+}
+
+/// Sets the fields that are no longer wanted to null, which removes them in a merge patch.
+fn remove_former_fields(patch: &mut Value, applied: &Value) {
+    if let (Value::Object(patch), Value::Object(applied)) = (patch, applied) {
+        for (key, applied) in applied {
+            remove_former_fields(patch.entry(key).or_insert(Value::Null), applied);
         }
     }
-    is_changed.then(|| {
-        json!({"metadata": {
-            "uid": live.metadata.uid,
-            "resourceVersion": live.metadata.resource_version,
-            "managedFields": fields,
-        }})
-    })
 }
 
 /// Returns whether the live object contains all desired values. Additional values are ignored. If

@@ -99,15 +99,29 @@ mod tests {
     fn defaults_are_in_the_schema() {
         let spec = spec_schema().properties.expect("has properties");
         assert_eq!(spec["replicas"].default.as_ref().expect("default").0, 3);
-        let raft = spec["raft"].properties.as_ref().expect("properties");
+        let healing = spec["healing"].properties.as_ref().expect("properties");
         assert_eq!(
-            raft["electionTimeout"].default.as_ref().expect("default").0,
-            "1s"
+            healing["nodeLostAfter"]
+                .default
+                .as_ref()
+                .expect("default")
+                .0,
+            "1h"
         );
         assert!(
-            spec["raft"].default.is_some(),
+            spec["healing"].default.is_some(),
             "without it the inner defaults don't apply"
         );
+    }
+
+    #[test]
+    fn options_and_scoring_have_no_stored_defaults() {
+        let spec = spec_schema().properties.expect("has properties");
+        for section in ["options", "scoring"] {
+            for (name, field) in spec[section].properties.as_ref().expect("properties") {
+                assert_eq!(field.default, None, "{section}.{name}");
+            }
+        }
     }
 
     #[test]
@@ -115,8 +129,8 @@ mod tests {
         let yaml = crd_yaml().expect("prints");
         assert_eq!(
             yaml.matches("[numkMGTPE]").count(),
-            2,
-            "requests and limits"
+            4,
+            "requests and limits of the nodes and of MongoDB"
         );
     }
 

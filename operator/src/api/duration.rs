@@ -6,24 +6,23 @@ use std::time::Duration;
 
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
-use thiserror::Error;
+
+use super::invalid::InvalidSpec;
 
 /// A duration as text: one or more numbers with the units `ms`, `s`, `m` or `h`, which add up.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct DurationText(pub(crate) String);
 
-/// The text is not a valid duration.
-#[derive(Debug, Error, PartialEq, Eq)]
-#[error("{text:?} is not a duration such as 100ms, 10s or 1m30s")]
-pub(crate) struct ParseDurationError {
-    text: String,
-}
-
 impl DurationText {
-    pub(crate) fn parse(&self) -> Result<Duration, ParseDurationError> {
-        parse(&self.0).ok_or_else(|| ParseDurationError {
-            text: self.0.clone(),
+    pub(crate) fn parse(&self) -> Option<Duration> {
+        parse(&self.0)
+    }
+
+    /// Parses the value of the field with this path.
+    pub(super) fn parse_field(&self, field: &'static str) -> Result<Duration, InvalidSpec> {
+        self.parse().ok_or_else(|| {
+            InvalidSpec::new(field, "must be a duration such as 100ms, 10s or 1m30s")
         })
     }
 }
@@ -111,7 +110,7 @@ mod tests {
             "1 s",
             "99999999999999999999h",
         ] {
-            assert!(DurationText::from(text).parse().is_err(), "{text:?}");
+            assert!(DurationText::from(text).parse().is_none(), "{text:?}");
         }
     }
 }

@@ -1,29 +1,39 @@
 //! `spec.ledger`: where the ledger is exported.
 
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::ResourceRequirements;
 use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::duration::DurationText;
+use super::invalid::{InvalidSpec, require};
 use super::storage::MongodbStorage;
 
 /// Where the ledger is exported.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[x_kube(
+    validation = Rule::new("!has(self.retention) || (duration(self.retention) >= duration('1h') && duration(self.retention) <= duration('87600h'))")
+        .message("spec.ledger.retention must be between 1h and 87600h")
+)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct LedgerSpec {
     /// MongoDB to which the ledger is exported. Without it, only the members themselves store the
     /// ledger. A change restarts the pods one at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) mongodb: Option<MongodbSpec>,
+    /// MongoDB deletes exported ledger entries after this time, 1h to 87600h (ten years), for
+    /// example 720h. Default: never. Has no effect without mongodb.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) retention: Option<DurationText>,
 }
 
 /// Either a MongoDB that the operator runs (managed) or an existing one (uriSecretRef).
 #[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[x_kube(
     validation = Rule::new("has(self.managed) != has(self.uriSecretRef)")
-        .message("spec.ledger.mongodb must have exactly one of managed and uriSecretRef"),
-    validation = Rule::new("!has(self.retention) || (duration(self.retention).getHours() >= 1 && duration(self.retention).getHours() <= 87600)")
-        .message("spec.ledger.mongodb.retention must be between 1h and 87600h")
+        .message("spec.ledger.mongodb must have exactly one of managed and uriSecretRef")
 )]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct MongodbSpec {
@@ -34,10 +44,6 @@ pub(crate) struct MongodbSpec {
     /// Secret with the connection string of an existing MongoDB.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) uri_secret_ref: Option<SecretKeyRef>,
-    /// MongoDB deletes exported ledger entries after this time, 1h to 87600h (ten years), for
-    /// example 720h. Default: never.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) retention: Option<DurationText>,
 }
 
 /// A MongoDB that the operator runs.
@@ -48,6 +54,14 @@ pub(crate) struct ManagedMongodb {
     #[serde(default)]
     #[x_kube(validation = Rule::new("self == oldSelf").message("spec.ledger.mongodb.managed.storage is immutable"))]
     pub(crate) storage: MongodbStorage,
+    /// CPU and memory of MongoDB. Default: requests of 50m and 256Mi, and no limits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) resources: Option<ResourceRequirements>,
+    /// Container image of MongoDB. Default: the last image that became ready, or the operator's
+    /// default for a new database.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 1024), regex(pattern = r"^\S+$"))]
+    pub(crate) image: Option<String>,
 }
 
 /// One key of a Secret in the namespace of the RaftCluster.
@@ -56,11 +70,38 @@ pub(crate) struct ManagedMongodb {
 pub(crate) struct SecretKeyRef {
     /// Name of the Secret.
     #[schemars(length(min = 1, max = 253))]
+    #[schemars(regex(pattern = "^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$"))]
     pub(crate) name: String,
     /// Key within the Secret.
     #[serde(default = "default_uri_key")]
     #[schemars(length(min = 1, max = 253))]
+    #[schemars(regex(pattern = "^[-._a-zA-Z0-9]+$"))]
     pub(crate) key: String,
+}
+
+impl LedgerSpec {
+    pub(crate) fn managed(&self) -> Option<&ManagedMongodb> {
+        self.mongodb.as_ref()?.managed.as_ref()
+    }
+
+    pub(super) fn validate(&self) -> Result<(), InvalidSpec> {
+        if let Some(retention) = &self.retention {
+            let field = "spec.ledger.retention";
+            let allowed = Duration::from_hours(1)..=Duration::from_hours(87_600);
+            require(
+                allowed.contains(&retention.parse_field(field)?),
+                field,
+                "must be between 1h and 87600h",
+            )?;
+        }
+        let has_one =
+            |mongodb: &MongodbSpec| mongodb.managed.is_some() != mongodb.uri_secret_ref.is_some();
+        require(
+            self.mongodb.as_ref().is_none_or(has_one),
+            "spec.ledger.mongodb",
+            "must have exactly one of managed and uriSecretRef",
+        )
+    }
 }
 
 fn default_uri_key() -> String {

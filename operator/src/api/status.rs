@@ -1,14 +1,14 @@
-//! Status of a `RaftCluster`: what the operator observed, and the intentions that it recorded.
+//! Status of a `RaftCluster`: what the operator observed, and what it does next.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use raftery_plan::Notes;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Observed state of the cluster, and what the operator intends to do.
-///
-/// The operator records `founded`, `clusterID`, `members`, `replacements` and `swap` before it acts
-/// on them, so that it can continue after a restart. The members themselves remain the source of
-/// truth.
+use super::lenient;
+use super::notes::OperatorNotes;
+
+/// Observed state of the cluster, and what the operator does next.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct RaftClusterStatus {
@@ -25,9 +25,6 @@ pub(crate) struct RaftClusterStatus {
     /// Pod of the Raft leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) leader: Option<String>,
-    /// Time at which the operator first saw this leader in this term.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) leader_since: Option<Time>,
     /// Current Raft term.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) term: Option<i64>,
@@ -40,28 +37,35 @@ pub(crate) struct RaftClusterStatus {
     /// Label selector of the members' pods, for the scale subresource.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) selector: Option<String>,
-    /// Last image that all members ran successfully. It is used if spec.image is not set.
+    /// Last version that was rolled out to all members. It is used if spec.version is not set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) image: Option<String>,
+    pub(crate) version: Option<String>,
     /// Members, ordered by ordinal.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "lenient::items")]
     pub(crate) members: Vec<MemberStatus>,
-    /// Start times of the replacements within the last hour.
-    #[serde(default)]
-    pub(crate) replacements: Vec<Time>,
-    /// The slow member that is being replaced. It stays here until it is removed from the Raft
-    /// configuration.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) swap: Option<SwapStatus>,
     /// Number of ledger windows that members deleted before they were exported to MongoDB.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) ledger_windows_lost: Option<i64>,
     /// The operator's next step, or what it waits for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) plan: Option<String>,
-    /// Conditions: Ready, Reconciling, Stalled and QuorumHealthy; LedgerExported if a MongoDB is
-    /// configured; NodeLost while a pod cannot terminate because its Kubernetes node is lost.
+    /// What a user can do about it, with the command.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) advice: Option<String>,
+    /// The last values of the annotations that the operator has handled.
     #[serde(default)]
+    pub(crate) handled: Handled,
+    /// Private notes of the operator. Their format may change at any time.
+    #[serde(
+        default,
+        deserialize_with = "lenient::fields",
+        skip_serializing_if = "OperatorNotes::is_empty"
+    )]
+    #[schemars(schema_with = "OperatorNotes::schema")]
+    pub(crate) operator: OperatorNotes,
+    /// Conditions: Ready, Reconciling, Stalled, QuorumHealthy and MembersSpread; LedgerExported if
+    /// a MongoDB is configured.
+    #[serde(default, deserialize_with = "lenient::items")]
     #[schemars(extend(
         "x-kubernetes-list-type" = "map",
         "x-kubernetes-list-map-keys" = ["type"]
@@ -69,41 +73,68 @@ pub(crate) struct RaftClusterStatus {
     pub(crate) conditions: Vec<Condition>,
 }
 
-/// Replacement of a slow member. An additional member takes over its vote.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct SwapStatus {
-    /// Member ID of the slow member, in hexadecimal.
-    pub(crate) id: String,
-    /// StatefulSet ordinal of the slow member.
-    pub(crate) ordinal: i32,
-    /// StatefulSet ordinal of the additional member, beyond those that spec.replicas asks for.
-    pub(crate) extra: i32,
-    /// Time at which the replacement started.
-    pub(crate) since: Time,
+impl RaftClusterStatus {
+    /// Returns the notes of the last plan.
+    pub(crate) fn notes(&self) -> Notes {
+        let mut notes = self.operator.planner.clone();
+        notes.founded = self.founded;
+        notes.cluster_id = self.cluster_id.as_ref().and_then(|id| id.parse().ok());
+        notes
+    }
+
+    pub(crate) fn set_notes(&mut self, mut notes: Notes) {
+        self.founded = std::mem::take(&mut notes.founded);
+        self.cluster_id = notes.cluster_id.take().map(|id| id.to_string());
+        self.operator.planner = notes;
+    }
+
+    pub(crate) fn condition(&self, type_: &str) -> Option<&Condition> {
+        self.conditions.iter().find(|known| known.type_ == type_)
+    }
+}
+
+/// The last values of the annotations that the operator has handled.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Handled {
+    /// raftery.dev/replace, once this member is removed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) replace: Option<String>,
+    /// raftery.dev/restart, once all members have restarted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) restart: Option<String>,
+    /// raftery.dev/transfer, once the transfer was tried or declined.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) transfer: Option<String>,
 }
 
 /// Status of one member.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct MemberStatus {
+    /// Name of the member and of its pod.
+    pub(crate) name: String,
     /// Member ID, in hexadecimal. IDs are never reused.
     pub(crate) id: String,
     /// StatefulSet ordinal. A replacement gets a new ID and keeps the ordinal.
     pub(crate) ordinal: i32,
-    /// Random number that identifies the disk that belongs to this member ID, in hexadecimal.
-    pub(crate) incarnation: String,
-    /// UID of the PersistentVolumeClaim of this disk.
-    #[serde(default, rename = "claimUID")]
-    pub(crate) claim_uid: String,
-    /// Raft role. Absent until the member is part of the Raft configuration.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) role: Option<MemberRole>,
+    /// Raft role.
+    pub(crate) role: MemberRole,
     /// Phase of the member's life, as the operator sees it.
     pub(crate) phase: MemberPhase,
-    /// Time at which the member entered this phase.
+    /// Whether the pod is ready.
+    pub(crate) ready: bool,
+    /// Kubernetes node of the pod.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) phase_since: Option<Time>,
+    pub(crate) node_name: Option<String>,
+    /// Name of the PersistentVolumeClaim.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) claim: Option<String>,
+    /// Present capacity of the volume.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) capacity: Option<String>,
+    /// Why the member does not work. Absent if it does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) problem: Option<String>,
     /// Long-term score, -1000 (worst) to 1000 (best): the sum of the member's verdicts, in which
     /// old verdicts fade. The scores, the rank and the last verdict are refreshed every 30 seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -118,26 +149,9 @@ pub(crate) struct MemberStatus {
     /// The member's last verdict: points and reason.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) last_verdict: Option<String>,
-    /// When the member was slow. Absent if it was not.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) slow: Option<SlowStatus>,
-}
-
-/// Times at which a member was slow.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct SlowStatus {
     /// Time since which the operator treats the member as slow. Absent if it does not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) since: Option<Time>,
-    /// The last 30 minutes, the newest last. A `#` marks a minute in which the fast score was 80 or
-    /// more.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    #[schemars(length(max = 30))]
-    pub(crate) minutes: String,
-    /// Time of the last character in `minutes`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) until: Option<Time>,
+    pub(crate) slow_since: Option<Time>,
 }
 
 /// Raft role of a member.
@@ -156,13 +170,10 @@ pub(crate) enum MemberRole {
 pub(crate) enum MemberPhase {
     /// The member is being added and does not vote yet.
     Joining,
-    /// The member votes and responds to the operator.
+    /// The member votes and responds.
     Active,
-    /// The member is part of the Raft configuration but does not respond to the operator.
+    /// The member is part of the Raft configuration but does not respond.
     Unreachable,
-    /// The member is being removed: first its ID from the Raft configuration, then its volume.
-    Removing,
-    /// The volume is being deleted and never held an active member. It was created for a bootstrap
-    /// that failed or for a replacement that was cancelled.
-    Abandoned,
+    /// The member is being replaced by one with an empty disk.
+    Replacing,
 }

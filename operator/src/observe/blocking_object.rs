@@ -3,20 +3,32 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use kube::ResourceExt;
+use raftery_plan::Blocker;
+
+use crate::api::DesiredCluster;
+use crate::kubernetes::Object;
+use crate::resources::{owner_reference, selector_labels};
+
+/// What identifies the objects of one component of a RaftCluster.
+pub(crate) struct Owner {
+    pub(super) reference: OwnerReference,
+    labels: BTreeMap<String, String>,
+}
 
 /// An existing Kubernetes object with a name that the RaftCluster needs, which the operator must
 /// not overwrite.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct BlockingObject {
-    pub(crate) kind: String,
-    pub(crate) name: String,
-    pub(crate) problem: BlockingReason,
+    kind: String,
+    name: String,
+    problem: BlockingReason,
 }
 
 /// Why the operator must not overwrite an existing object.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum BlockingReason {
+enum BlockingReason {
     /// The object has another owner.
     Foreign,
     /// The object has no owner, and lacks these labels, which would identify it as part of the
@@ -25,45 +37,72 @@ pub(crate) enum BlockingReason {
     /// The object belongs to a deleted RaftCluster of the same name. Kubernetes' garbage collector
     /// is about to delete it.
     LeftOver,
-    /// The object belongs to the RaftCluster, but lacks data that only a user can restore.
-    Incomplete,
+}
+
+impl Owner {
+    pub(crate) fn new(desired: &DesiredCluster, component: &str) -> Self {
+        Self {
+            reference: owner_reference(desired),
+            labels: selector_labels(desired.name(), component),
+        }
+    }
+
+    /// Returns why an object does not belong to this owner. One without an owner belongs to it if
+    /// it has its labels: it was retained, orphaned, or restored from a backup.
+    pub(crate) fn check<K: Object>(&self, object: Option<&K>) -> Option<BlockingObject> {
+        let (object, owner) = (object?, &self.reference);
+        let owners = object.owner_references();
+        let has_labels = self
+            .labels
+            .iter()
+            .all(|(key, value)| object.labels().get(key) == Some(value));
+        if owners.iter().any(|known| known.uid == owner.uid) || (owners.is_empty() && has_labels) {
+            return None;
+        }
+        let is_namesake = |known: &OwnerReference| {
+            (&known.api_version, &known.kind, &known.name)
+                == (&owner.api_version, &owner.kind, &owner.name)
+        };
+        let problem = if owners.iter().any(is_namesake) {
+            BlockingReason::LeftOver
+        } else if owners.is_empty() {
+            BlockingReason::Unlabelled(self.labels.clone())
+        } else {
+            BlockingReason::Foreign
+        };
+        Some(BlockingObject::new(object, problem))
+    }
+
+    pub(crate) fn owns<K: Object>(&self, object: &K) -> bool {
+        self.check(Some(object)).is_none()
+    }
 }
 
 impl BlockingObject {
-    /// Checks that an object belongs to `owner`. An object without an owner also qualifies if it
-    /// has these labels: a former owner orphaned it, or it was restored from a backup.
-    pub(super) fn check_ownership(
-        kind: &str,
-        metadata: &ObjectMeta,
-        owner: &OwnerReference,
-        labels: &BTreeMap<String, String>,
-    ) -> Result<(), Self> {
-        let owners = metadata.owner_references.as_deref().unwrap_or_default();
-        if owners.iter().any(|known| known.uid == owner.uid) {
-            return Ok(());
+    pub(super) fn foreign<K: Object>(object: &K) -> Self {
+        Self::new(object, BlockingReason::Foreign)
+    }
+
+    pub(crate) fn is_left_over(&self) -> bool {
+        self.problem == BlockingReason::LeftOver
+    }
+
+    fn new<K: Object>(object: &K, problem: BlockingReason) -> Self {
+        Self {
+            kind: K::kind(&()).into_owned(),
+            name: object.name_any(),
+            problem,
         }
-        let known = metadata.labels.as_ref();
-        let has_labels = labels
-            .iter()
-            .all(|(key, value)| known.and_then(|known| known.get(key)) == Some(value));
-        if owners.is_empty() && has_labels {
-            return Ok(());
+    }
+}
+
+impl From<BlockingObject> for Blocker {
+    fn from(object: BlockingObject) -> Self {
+        if object.is_left_over() {
+            Self::LeftOver(object.to_string())
+        } else {
+            Self::NameTaken(object.to_string())
         }
-        let is_left_over = owners.iter().any(|known| {
-            (&known.api_version, &known.kind, &known.name)
-                == (&owner.api_version, &owner.kind, &owner.name)
-        });
-        Err(Self {
-            kind: kind.to_owned(),
-            name: metadata.name.clone().unwrap_or_default(),
-            problem: if is_left_over {
-                BlockingReason::LeftOver
-            } else if owners.is_empty() {
-                BlockingReason::Unlabelled(labels.clone())
-            } else {
-                BlockingReason::Foreign
-            },
-        })
     }
 }
 
@@ -73,8 +112,8 @@ impl fmt::Display for BlockingObject {
         match &self.problem {
             BlockingReason::Foreign => write!(
                 f,
-                "{kind} {name} exists, but has another owner. The operator does not change it. \
-                 Choose another name for the RaftCluster"
+                "{kind} {name} exists, but belongs to somebody else. The operator does not change \
+                 it. Remove it, or choose another name for the RaftCluster"
             ),
             BlockingReason::Unlabelled(labels) => {
                 write!(
@@ -92,11 +131,6 @@ impl fmt::Display for BlockingObject {
                 "waiting for Kubernetes to delete {kind} {name}, which belongs to a deleted \
                  RaftCluster"
             ),
-            BlockingReason::Incomplete => write!(
-                f,
-                "{kind} {name} has no valid admin token, so the operator cannot reach any member. \
-                 Restore it"
-            ),
         }
     }
 }
@@ -104,13 +138,19 @@ impl fmt::Display for BlockingObject {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use k8s_openapi::api::core::v1::Secret;
     use serde_json::json;
 
     fn problem(metadata: serde_json::Value) -> Option<BlockingReason> {
-        let metadata: ObjectMeta = serde_json::from_value(metadata).unwrap();
-        let owner: OwnerReference = serde_json::from_value(owner("demo", "new")).unwrap();
-        let checked = BlockingObject::check_ownership("Secret", &metadata, &owner, &labels("demo"));
-        checked.err().map(|blocking_object| blocking_object.problem)
+        let secret = Secret {
+            metadata: serde_json::from_value(metadata).unwrap(),
+            ..Secret::default()
+        };
+        let owner = Owner {
+            reference: serde_json::from_value(owner("demo", "new")).unwrap(),
+            labels: labels("demo"),
+        };
+        owner.check(Some(&secret)).map(|object| object.problem)
     }
 
     fn labels(instance: &str) -> BTreeMap<String, String> {

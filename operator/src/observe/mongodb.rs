@@ -1,115 +1,100 @@
 //! Reads the state of the MongoDB to which the ledger is exported.
 
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
-use kube::{Api, Client};
+use std::sync::Arc;
 
-use super::read::{
-    ObjectsByName, ObserveError, cannot_read, first_blocking_object, observed_claim, read_children,
-};
-use super::{BlockingObject, ObservedMongodb};
-use crate::api::{DesiredCluster, Mongodb};
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Service};
+use kube::ResourceExt;
+
+use super::blocking_object::{BlockingObject, Owner};
+use super::secrets::{Secrets, text_of};
+use crate::api::DesiredCluster;
+use crate::error::Error;
+use crate::kubernetes::{Cache, Objects};
 use crate::resources::{
-    COMPONENT_MONGODB, URI_KEY, claim_owner_reference, managed_mongodb_name, mongodb_children,
-    object_labels, owner_reference,
+    COMPONENT_MONGODB, MONGODB_IMAGE_ANNOTATION, claim_owner_reference, managed_mongodb_name,
+    mongodb_uri_secret,
 };
 
-/// Reads the state of MongoDB, and the objects that the operator applies for it.
-pub(super) async fn read_mongodb(
-    client: &Client,
-    desired: &DesiredCluster,
-) -> Result<(ObservedMongodb, ObjectsByName), ObserveError> {
-    match &desired.mongodb {
-        None => Ok(Default::default()),
-        Some(Mongodb::External { secret: name, key }) => {
-            let secret = read_secret(client, desired, name).await?;
-            let seen = ObservedMongodb {
-                has_secret: secret.is_some(),
-                has_uri: secret.is_some_and(|secret| has_key(&secret, key)),
-                ..ObservedMongodb::default()
-            };
-            Ok((seen, ObjectsByName::new()))
+/// The Secret with the connection string, and the cluster's own objects of a managed MongoDB.
+#[derive(Default)]
+pub(crate) struct ObservedMongodb {
+    /// While this object exists, the operator does not run MongoDB.
+    pub(crate) blocking: Option<BlockingObject>,
+    pub(crate) claim: Option<Arc<PersistentVolumeClaim>>,
+    pub(crate) service: Option<Arc<Service>>,
+    pub(crate) statefulset: Option<Arc<StatefulSet>>,
+    pub(crate) has_secret: bool,
+    /// The Secret contains the key with the connection string.
+    pub(crate) has_uri: bool,
+}
+
+impl ObservedMongodb {
+    pub(crate) async fn read(
+        objects: Objects<'_>,
+        cache: &Cache,
+        secrets: &mut Secrets,
+        desired: &DesiredCluster,
+    ) -> Result<Self, Error> {
+        let (name, mut seen) = (managed_mongodb_name(desired.name()), Self::default());
+        let mut secret = None;
+        if let Some(uri) = mongodb_uri_secret(desired) {
+            secret = secrets.get(objects, &uri.name).await?;
+            seen.has_secret = secret.is_some();
+            seen.has_uri = secret
+                .as_ref()
+                .is_some_and(|secret| text_of(secret, &uri.key).is_some());
         }
-        Some(Mongodb::Managed { .. }) => read_managed_mongodb(client, desired).await,
+        let owner = Owner::new(desired, COMPONENT_MONGODB);
+        if desired.spec.ledger.managed().is_some() {
+            seen.claim = objects.find(&cache.claims, &name).await?;
+            seen.service = objects.find(&cache.services, &name).await?;
+            seen.statefulset = objects.find(&cache.statefulsets, &name).await?;
+            let uid = seen
+                .claim
+                .as_ref()
+                .and_then(|claim| claim.uid())
+                .unwrap_or_default();
+            let mut claim_as_owner = Owner::new(desired, COMPONENT_MONGODB);
+            claim_as_owner.reference = claim_owner_reference(&name, &uid);
+            seen.blocking = claim_as_owner
+                .check(secret.as_deref())
+                .or(owner.check(seen.claim.as_deref()))
+                .or(owner.check(seen.service.as_deref()))
+                .or(owner.check(seen.statefulset.as_deref()));
+        } else {
+            seen.claim = objects.cached(&cache.claims, &name);
+            seen.service = objects.cached(&cache.services, &name);
+            seen.statefulset = objects.cached(&cache.statefulsets, &name);
+        }
+        seen.claim.take_if(|claim| !owner.owns(&**claim));
+        seen.service.take_if(|service| !owner.owns(&**service));
+        seen.statefulset.take_if(|set| !owner.owns(&**set));
+        Ok(seen)
     }
-}
 
-async fn read_managed_mongodb(
-    client: &Client,
-    desired: &DesiredCluster,
-) -> Result<(ObservedMongodb, ObjectsByName), ObserveError> {
-    let name = managed_mongodb_name(&desired.name);
-    let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &desired.namespace);
-    let (claim, secret, children) = futures::try_join!(
-        async {
-            let claim = claims.get_opt(&name).await;
-            claim.map_err(cannot_read("the volume claim of MongoDB"))
-        },
-        read_secret(client, desired, &name),
-        read_children(client, desired, mongodb_children(desired, "")),
-    )?;
-    let owner = owner_reference(desired);
-    let labels = object_labels(&desired.name, COMPONENT_MONGODB);
-    let check =
-        |kind, metadata, owner| BlockingObject::check_ownership(kind, metadata, owner, &labels);
-    let checked_claim = claim
-        .as_ref()
-        .map(|claim| check("PersistentVolumeClaim", &claim.metadata, &owner));
-    let claim_bound = claim.as_ref().is_some_and(has_volume);
-    let claim = claim
-        .as_ref()
-        .map(|claim| observed_claim(claim, &desired.uid));
-    let claim_uid = claim.as_ref().map(|claim| claim.uid.clone());
-    // The claim owns the Secret, because the Secret contains the password of the database on that
-    // volume.
-    let claim_owner_reference = claim_owner_reference(&name, claim_uid.as_deref().unwrap_or(""));
-    let checked_secret = secret
-        .as_ref()
-        .map(|secret| check("Secret", &secret.metadata, &claim_owner_reference));
-    let checked = [checked_claim, checked_secret].into_iter().flatten();
-    let blocking_object = checked
-        .filter_map(Result::err)
-        .next()
-        .or_else(|| first_blocking_object(&children, &owner, &labels));
-    if blocking_object.is_some() {
-        // Report nothing else about objects that the operator may not change.
-        let seen = ObservedMongodb {
-            blocking_object,
-            ..ObservedMongodb::default()
-        };
-        return Ok((seen, ObjectsByName::new()));
+    /// A database that has run only accepts the password with which it was created.
+    pub(crate) fn has_lost_its_password(&self) -> bool {
+        !self.has_secret
+            && self.claim.is_some()
+            && (self.noted_image().is_some() || self.ready_image().is_some())
     }
-    let seen = ObservedMongodb {
-        blocking_object,
-        has_secret: secret.is_some(),
-        has_uri: secret.is_some_and(|secret| has_key(&secret, URI_KEY)),
-        claim_owned: claim.is_some_and(|claim| claim.owned),
-        claim_uid,
-        claim_bound,
-    };
-    Ok((seen, children))
-}
 
-async fn read_secret(
-    client: &Client,
-    desired: &DesiredCluster,
-    name: &str,
-) -> Result<Option<Secret>, ObserveError> {
-    let secrets: Api<Secret> = Api::namespaced(client.clone(), &desired.namespace);
-    let secret = secrets.get_opt(name).await;
-    secret.map_err(cannot_read("the Secret of MongoDB"))
-}
+    /// Returns the image that has run on the volume, according to its claim.
+    pub(crate) fn noted_image(&self) -> Option<&String> {
+        self.claim
+            .as_ref()?
+            .annotations()
+            .get(MONGODB_IMAGE_ANNOTATION)
+    }
 
-fn has_key(secret: &Secret, key: &str) -> bool {
-    let data = secret.data.as_ref();
-    data.is_some_and(|data| data.contains_key(key))
-}
-
-/// Returns whether a claim is bound to a volume.
-fn has_volume(claim: &PersistentVolumeClaim) -> bool {
-    let spec = claim.spec.as_ref();
-    spec.is_some_and(|spec| {
-        spec.volume_name
-            .as_ref()
-            .is_some_and(|name| !name.is_empty())
-    })
+    /// Returns the image in the StatefulSet, if the pod is ready with it.
+    pub(crate) fn ready_image(&self) -> Option<String> {
+        let set = self.statefulset.as_ref()?;
+        let status = set.status.as_ref()?;
+        let is_ready = status.observed_generation == set.metadata.generation
+            && (status.updated_replicas, status.ready_replicas) == (Some(1), Some(1));
+        let container = set.spec.template.spec.as_ref()?.containers.first()?;
+        container.image.clone().filter(|_| is_ready)
+    }
 }

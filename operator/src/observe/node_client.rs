@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use k8s_openapi::api::core::v1::Pod;
 use raftery_proto::admin::{self, admin_client::AdminClient};
-use thiserror::Error;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Code, Request};
+use tonic::{Request, Status};
 
-use super::NodeReport;
+use super::pod::ip_of;
+use crate::error::format_error_chain;
 use crate::resources::ADMIN_PORT;
 
 /// Time limit for connecting to a node. Connections within a Kubernetes cluster are fast; a frozen
@@ -20,212 +21,71 @@ const STATUS_TIMEOUT: Duration = Duration::from_millis(1500);
 /// It answers a leadership transfer after the new leader is elected.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Client for the nodes of one cluster.
-#[derive(Clone)]
+/// Client for the nodes of one cluster. Without a token it can still tell a node that refuses it
+/// from one that does not respond.
+#[derive(Default)]
 pub(crate) struct NodeClient {
-    bearer: MetadataValue<Ascii>,
-}
-
-/// Why a request to a node failed.
-#[derive(Debug, Error)]
-pub(crate) enum NodeClientError {
-    /// The pod has no IP address, or the connection failed.
-    #[error("cannot connect to the admin service of {pod}")]
-    Connect {
-        pod: String,
-        /// `None` if the pod has no IP address.
-        #[source]
-        source: Option<tonic::transport::Error>,
-    },
-    #[error("{pod} refused the admin call {call} with {code:?}: {message}")]
-    Refused {
-        pod: String,
-        /// Name of the gRPC method.
-        call: &'static str,
-        code: Code,
-        message: String,
-    },
-    /// The admin token contains characters that cannot be sent in an HTTP header.
-    #[error("the admin token must consist of ASCII characters")]
-    Token,
-}
-
-/// Address of a node.
-pub(crate) struct NodeAddress<'a> {
-    /// Name of the node's pod.
-    pub(crate) pod: &'a str,
-    /// IP address of the pod.
-    pub(crate) ip: &'a str,
+    bearer: Option<MetadataValue<Ascii>>,
 }
 
 impl NodeClient {
-    /// Creates a client that sends this admin token with every request.
-    pub(crate) fn new(token: &str) -> Result<Self, NodeClientError> {
-        let bearer = format!("Bearer {token}")
-            .parse()
-            .map_err(|_| NodeClientError::Token)?;
-        Ok(Self { bearer })
+    /// Returns `None` if the token cannot be sent in an HTTP header.
+    pub(super) fn with_token(token: &str) -> Option<Self> {
+        let mut bearer: MetadataValue<Ascii> = format!("Bearer {token}").parse().ok()?;
+        bearer.set_sensitive(true);
+        Some(Self {
+            bearer: Some(bearer),
+        })
     }
 
-    /// Returns a node's status, or `None` if it does not respond in time.
-    pub(crate) async fn status(&self, node: &NodeAddress<'_>) -> Option<NodeReport> {
+    pub(super) async fn status(&self, pod: &Pod) -> Result<admin::StatusResponse, Status> {
         let asked = async {
-            let mut client = self.connect(node).await.ok()?;
-            let request = self.build_request(admin::StatusRequest {}, STATUS_TIMEOUT);
-            Some(client.status(request).await.ok()?.into_inner())
+            let mut client = Self::connect(pod).await?;
+            client.status(self.request(admin::StatusRequest {})).await
         };
-        let answer = tokio::time::timeout(STATUS_TIMEOUT, asked).await.ok()??;
-        // Kubernetes reuses IP addresses, so check that the answer comes from this pod's node.
-        (answer.name == node.pod)
-            .then(|| NodeReport::from_wire(answer))
-            .flatten()
+        let answer = within(STATUS_TIMEOUT, asked).await?.into_inner();
+        // Kubernetes reuses IP addresses.
+        if pod.metadata.name.as_ref() != Some(&answer.name) {
+            return Err(Status::unavailable("another node has this address"));
+        }
+        Ok(answer)
     }
 
-    /// Assigns a member ID to a blank node.
-    pub(crate) async fn assign_identity(
-        &self,
-        node: &NodeAddress<'_>,
-        request: admin::AssignRequest,
-    ) -> Result<(), NodeClientError> {
-        let mut client = self.connect(node).await?;
-        let answer = client
-            .assign(self.build_request(request, CHANGE_TIMEOUT))
-            .await;
-        answer
-            .map(|_| ())
-            .map_err(|status| refusal_error(node, "Assign", &status))
+    /// Limits the time of a whole call. The limit in a request ends with the response's headers.
+    pub(crate) async fn change(
+        call: impl Future<Output = Result<(), Status>>,
+    ) -> Result<(), Status> {
+        within(CONNECT_TIMEOUT + CHANGE_TIMEOUT, call).await
     }
 
-    /// Adds a learner. The request must go to the leader.
-    pub(crate) async fn add_learner(
-        &self,
-        leader: &NodeAddress<'_>,
-        request: admin::AddLearnerRequest,
-    ) -> Result<(), NodeClientError> {
-        let mut client = self.connect(leader).await?;
-        let answer = client
-            .add_learner(self.build_request(request, CHANGE_TIMEOUT))
-            .await;
-        answer
-            .map(|_| ())
-            .map_err(|status| refusal_error(leader, "AddLearner", &status))
+    pub(crate) async fn connect(pod: &Pod) -> Result<AdminClient<Channel>, Status> {
+        let ip = ip_of(pod).ok_or_else(|| Status::unavailable("the pod has no IP address"))?;
+        let failed =
+            |error: tonic::transport::Error| Status::unavailable(format_error_chain(&error));
+        let endpoint = Endpoint::from_shared(admin_url(ip)).map_err(failed)?;
+        let channel = endpoint.connect_timeout(CONNECT_TIMEOUT).connect().await;
+        channel.map(AdminClient::new).map_err(failed)
     }
 
-    /// Promotes a learner to a voter. The request must go to the leader.
-    pub(crate) async fn promote_learner(
-        &self,
-        leader: &NodeAddress<'_>,
-        request: admin::PromoteRequest,
-    ) -> Result<(), NodeClientError> {
-        let mut client = self.connect(leader).await?;
-        let answer = client
-            .promote(self.build_request(request, CHANGE_TIMEOUT))
-            .await;
-        answer
-            .map(|_| ())
-            .map_err(|status| refusal_error(leader, "Promote", &status))
-    }
-
-    /// Removes a member. The request must go to the leader.
-    pub(crate) async fn remove_member(
-        &self,
-        leader: &NodeAddress<'_>,
-        request: admin::RemoveRequest,
-    ) -> Result<(), NodeClientError> {
-        let mut client = self.connect(leader).await?;
-        let answer = client
-            .remove(self.build_request(request, CHANGE_TIMEOUT))
-            .await;
-        answer
-            .map(|_| ())
-            .map_err(|status| refusal_error(leader, "Remove", &status))
-    }
-
-    /// Promotes a learner and removes a voter in one joint change. The request must go to the
-    /// leader.
-    pub(crate) async fn swap_members(
-        &self,
-        leader: &NodeAddress<'_>,
-        request: admin::SwapRequest,
-    ) -> Result<(), NodeClientError> {
-        let mut client = self.connect(leader).await?;
-        let answer = client
-            .swap(self.build_request(request, CHANGE_TIMEOUT))
-            .await;
-        answer
-            .map(|_| ())
-            .map_err(|status| refusal_error(leader, "Swap", &status))
-    }
-
-    /// Transfers leadership. The request must go to the leader.
-    pub(crate) async fn transfer_leadership(
-        &self,
-        leader: &NodeAddress<'_>,
-        request: admin::TransferRequest,
-    ) -> Result<(), NodeClientError> {
-        let mut client = self.connect(leader).await?;
-        let answer = client
-            .transfer(self.build_request(request, CHANGE_TIMEOUT))
-            .await;
-        answer
-            .map(|_| ())
-            .map_err(|status| refusal_error(leader, "Transfer", &status))
-    }
-
-    /// Lets the cluster accept clients. The request must go to the leader.
-    pub(crate) async fn open_cluster(
-        &self,
-        leader: &NodeAddress<'_>,
-    ) -> Result<(), NodeClientError> {
-        let mut client = self.connect(leader).await?;
-        let answer = client
-            .open(self.build_request(admin::OpenRequest {}, CHANGE_TIMEOUT))
-            .await;
-        answer
-            .map(|_| ())
-            .map_err(|status| refusal_error(leader, "Open", &status))
-    }
-
-    /// Changes the replicated settings. The request must go to the leader.
-    pub(crate) async fn update_settings(
-        &self,
-        leader: &NodeAddress<'_>,
-        request: admin::ConfigureRequest,
-    ) -> Result<(), NodeClientError> {
-        let mut client = self.connect(leader).await?;
-        let answer = client
-            .configure(self.build_request(request, CHANGE_TIMEOUT))
-            .await;
-        answer
-            .map(|_| ())
-            .map_err(|status| refusal_error(leader, "Configure", &status))
-    }
-
-    async fn connect(
-        &self,
-        node: &NodeAddress<'_>,
-    ) -> Result<AdminClient<Channel>, NodeClientError> {
-        let failed = |source| NodeClientError::Connect {
-            pod: node.pod.to_owned(),
-            source,
-        };
-        let channel = Endpoint::from_shared(admin_url(node.ip))
-            .map_err(|source| failed(Some(source)))?
-            .connect_timeout(CONNECT_TIMEOUT)
-            .connect()
-            .await
-            .map_err(|source| failed(Some(source)))?;
-        Ok(AdminClient::new(channel))
-    }
-
-    fn build_request<T>(&self, message: T, timeout: Duration) -> Request<T> {
+    /// Adds the token and the time limit to a message.
+    pub(crate) fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
-        request
-            .metadata_mut()
-            .insert("authorization", self.bearer.clone());
-        request.set_timeout(timeout);
+        if let Some(bearer) = &self.bearer {
+            request
+                .metadata_mut()
+                .insert("authorization", bearer.clone());
+        }
+        request.set_timeout(CHANGE_TIMEOUT);
         request
     }
+}
+
+async fn within<T>(
+    limit: Duration,
+    call: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Status> {
+    let answer = tokio::time::timeout(limit, call).await;
+    answer.map_err(|_| Status::deadline_exceeded("no answer"))?
 }
 
 /// Uses the pod's IP address instead of its name, because DNS can lag behind by up to half a
@@ -238,26 +98,29 @@ fn admin_url(ip: &str) -> String {
     }
 }
 
-fn refusal_error(
-    node: &NodeAddress<'_>,
-    call: &'static str,
-    status: &tonic::Status,
-) -> NodeClientError {
-    NodeClientError::Refused {
-        pod: node.pod.to_owned(),
-        call,
-        code: status.code(),
-        message: status.message().to_owned(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
+    fn a_printed_request_does_not_show_the_token() {
+        let request = NodeClient::with_token("t0ken").unwrap().request(());
+        assert_eq!(
+            request.metadata().get("authorization").unwrap(),
+            "Bearer t0ken"
+        );
+        assert!(!format!("{request:?}").contains("t0ken"));
+    }
+
+    #[test]
     fn urls_support_both_address_families() {
         assert_eq!(admin_url("10.0.0.1"), "http://10.0.0.1:2382");
         assert_eq!(admin_url("fd00::1"), "http://[fd00::1]:2382");
+    }
+
+    #[tokio::test]
+    async fn a_call_that_hangs_is_given_up() {
+        let answer = within::<()>(Duration::from_millis(1), std::future::pending()).await;
+        assert_eq!(answer.unwrap_err().code(), tonic::Code::DeadlineExceeded);
     }
 }

@@ -10,7 +10,7 @@ use crate::api::DesiredCluster;
 /// Returns the admin Secret with this token, which should be random.
 pub(crate) fn admin_secret(desired: &DesiredCluster, token: &str) -> Secret {
     Secret {
-        metadata: metadata(desired, admin_secret_name(&desired.name), COMPONENT_NODE),
+        metadata: metadata(desired, admin_secret_name(desired.name()), COMPONENT_NODE),
         string_data: Some([(ADMIN_TOKEN_KEY.to_owned(), token.to_owned())].into()),
         ..Secret::default()
     }

@@ -8,43 +8,55 @@ use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetSpec};
 use k8s_openapi::api::core::v1::{
     Container, ContainerPort, EmptyDirVolumeSource, EnvVar, EnvVarSource, PersistentVolumeClaim,
     PersistentVolumeClaimVolumeSource, PodSpec, PodTemplateSpec, Probe, Secret, SecretKeySelector,
-    Service, ServiceSpec, TCPSocketAction, Volume,
+    SecretVolumeSource, Service, ServiceSpec, TCPSocketAction, Volume,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta, OwnerReference};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use serde_json::json;
 
+use super::container::{container_security, mount, pod_security, with_default_requests};
 use super::names::{
-    COMPONENT_MONGODB, MONGODB_PORT, URI_KEY, managed_mongodb_name, metadata, metadata_unowned,
+    COMPONENT_MONGODB, MONGODB_PORT, claim_metadata, managed_mongodb_name, metadata, object_labels,
     selector_labels,
 };
-use super::pod::{container_security, mount, pod_security};
+use super::pod::item;
 use super::services::port;
-use super::statefulset::claim_spec;
-use crate::api::{DesiredCluster, Mongodb};
+use super::statefulset::{claim_spec, with_template_hash};
+use crate::api::{DesiredCluster, ManagedMongodb, SecretKeyRef};
+use crate::template::{canonical_json, short_hash};
 
 /// The user `mongodb` in the official image.
 const MONGODB_USER_ID: i64 = 999;
 const MONGODB_USERNAME: &str = "raftery";
-const USERNAME_KEY: &str = "username";
-const PASSWORD_KEY: &str = "password";
 const MONGODB_DATABASE: &str = "raftery";
+const URI_KEY: &str = "uri";
+const ROOT_PASSWORD_KEY: &str = "root-password";
+const CREATE_USER_KEY: &str = "create-user.js";
+/// Without it, the cluster autoscaler keeps every Kubernetes node that has a pod with an emptyDir.
+const SAFE_TO_EVICT_ANNOTATION: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 
-/// Returns the volume claim, or `None` if MongoDB is not managed. The claim is created once and
-/// never changed.
-pub(crate) fn mongodb_claim(desired: &DesiredCluster) -> Option<PersistentVolumeClaim> {
-    let Some(Mongodb::Managed {
-        size,
-        storage_class_name,
-    }) = &desired.mongodb
-    else {
-        return None;
-    };
-    let name = managed_mongodb_name(&desired.name);
-    Some(PersistentVolumeClaim {
-        metadata: metadata_unowned(desired, name, COMPONENT_MONGODB),
-        spec: Some(claim_spec(size, storage_class_name.clone())),
+/// Returns where the connection string is, or `None` if no MongoDB is configured.
+pub(crate) fn mongodb_uri_secret(desired: &DesiredCluster) -> Option<SecretKeyRef> {
+    let external = desired.spec.ledger.mongodb.as_ref()?.uri_secret_ref.clone();
+    Some(external.unwrap_or_else(|| SecretKeyRef {
+        name: managed_mongodb_name(desired.name()),
+        key: URI_KEY.to_owned(),
+    }))
+}
+
+pub(crate) fn mongodb_claim(
+    desired: &DesiredCluster,
+    managed: &ManagedMongodb,
+) -> PersistentVolumeClaim {
+    let (name, storage) = (managed_mongodb_name(desired.name()), &managed.storage);
+    PersistentVolumeClaim {
+        metadata: claim_metadata(desired, name, COMPONENT_MONGODB),
+        spec: Some(claim_spec(
+            &storage.size,
+            storage.storage_class_name.clone(),
+        )),
         ..PersistentVolumeClaim::default()
-    })
+    }
 }
 
 /// Returns the owner reference from the Secret to its claim.
@@ -60,23 +72,35 @@ pub(crate) fn claim_owner_reference(name: &str, uid: &str) -> OwnerReference {
 
 /// Returns the Secret with the user, the password and the connection string of MongoDB. `password`
 /// should be random and hexadecimal, so that it needs no escaping.
-pub(crate) fn mongodb_secret(desired: &DesiredCluster, claim_uid: &str, password: &str) -> Secret {
-    let name = managed_mongodb_name(&desired.name);
-    let host = format!("{name}.{}.svc:{MONGODB_PORT}", desired.namespace);
+pub(crate) fn mongodb_secret(
+    desired: &DesiredCluster,
+    claim_uid: &str,
+    password: &str,
+    root_password: &str,
+) -> Secret {
+    let name = managed_mongodb_name(desired.name());
+    let host = format!("{name}.{}.svc:{MONGODB_PORT}", desired.namespace());
     // A direct connection, because a single pod is not a replica set.
     let uri = format!(
-        "mongodb://{MONGODB_USERNAME}:{password}@{host}/{MONGODB_DATABASE}?authSource=admin&directConnection=true"
+        "mongodb://{MONGODB_USERNAME}:{password}@{host}/{MONGODB_DATABASE}?authSource={MONGODB_DATABASE}&directConnection=true"
     );
+    // The name of a command must be its first key. Changing the time of a TTL index needs dbAdmin.
+    let command = format!(
+        r#"{{"createUser":"{MONGODB_USERNAME}","pwd":"{password}","roles":["readWrite","dbAdmin"]}}"#
+    );
+    let script = format!(r#"db.getSiblingDB("{MONGODB_DATABASE}").runCommand({command});"#);
     let data = [
-        (USERNAME_KEY, MONGODB_USERNAME.to_owned()),
-        (PASSWORD_KEY, password.to_owned()),
+        ("username", MONGODB_USERNAME.to_owned()),
+        ("password", password.to_owned()),
+        (ROOT_PASSWORD_KEY, root_password.to_owned()),
+        (CREATE_USER_KEY, script),
         (URI_KEY, uri),
     ]
     .map(|(key, value)| (key.to_owned(), value));
     Secret {
         metadata: ObjectMeta {
             owner_references: Some(vec![claim_owner_reference(&name, claim_uid)]),
-            ..metadata_unowned(desired, name, COMPONENT_MONGODB)
+            ..metadata(desired, name, COMPONENT_MONGODB)
         },
         string_data: Some(data.into()),
         ..Secret::default()
@@ -87,11 +111,11 @@ pub(crate) fn mongodb_service(desired: &DesiredCluster) -> Service {
     Service {
         metadata: metadata(
             desired,
-            managed_mongodb_name(&desired.name),
+            managed_mongodb_name(desired.name()),
             COMPONENT_MONGODB,
         ),
         spec: Some(ServiceSpec {
-            selector: Some(selector_labels(&desired.name, COMPONENT_MONGODB)),
+            selector: Some(selector_labels(desired.name(), COMPONENT_MONGODB)),
             ports: Some(vec![port("mongodb", MONGODB_PORT)]),
             ..ServiceSpec::default()
         }),
@@ -100,70 +124,113 @@ pub(crate) fn mongodb_service(desired: &DesiredCluster) -> Service {
 }
 
 /// A StatefulSet guarantees that no two pods use the volume at the same time.
-pub(crate) fn mongodb_statefulset(desired: &DesiredCluster, image: &str) -> StatefulSet {
-    let name = managed_mongodb_name(&desired.name);
-    let labels = selector_labels(&desired.name, COMPONENT_MONGODB);
-    StatefulSet {
+pub(crate) fn mongodb_statefulset(
+    desired: &DesiredCluster,
+    managed: &ManagedMongodb,
+    image: &str,
+    live: Option<&StatefulSet>,
+) -> StatefulSet {
+    let name = managed_mongodb_name(desired.name());
+    let pod = &desired.spec.pod_template.spec;
+    let inputs = canonical_json(json!({
+        "image": image,
+        "resources": managed.resources,
+        "securityContext": pod.security_context,
+        "tolerations": pod.tolerations,
+        "nodeSelector": pod.node_selector,
+        "imagePullSecrets": pod.image_pull_secrets,
+    }));
+    let template = PodTemplateSpec {
+        metadata: Some(ObjectMeta {
+            labels: Some(object_labels(desired.name(), COMPONENT_MONGODB)),
+            annotations: Some([(SAFE_TO_EVICT_ANNOTATION.to_owned(), "true".to_owned())].into()),
+            ..ObjectMeta::default()
+        }),
+        spec: Some(PodSpec {
+            containers: vec![mongodb_container(&name, managed, image)],
+            volumes: Some(volumes(&name)),
+            security_context: Some(pod_security(MONGODB_USER_ID, pod.security_context.clone())),
+            automount_service_account_token: Some(false),
+            enable_service_links: Some(false),
+            tolerations: pod.tolerations.clone(),
+            node_selector: pod.node_selector.clone(),
+            image_pull_secrets: pod.image_pull_secrets.clone(),
+            ..PodSpec::default()
+        }),
+    };
+    let set = StatefulSet {
         metadata: metadata(desired, name.clone(), COMPONENT_MONGODB),
         spec: StatefulSetSpec {
             replicas: Some(1),
-            service_name: Some(name.clone()),
+            service_name: Some(name),
             selector: LabelSelector {
-                match_labels: Some(labels.clone()),
+                match_labels: Some(selector_labels(desired.name(), COMPONENT_MONGODB)),
                 ..LabelSelector::default()
             },
-            template: PodTemplateSpec {
-                metadata: Some(ObjectMeta {
-                    labels: Some(labels),
-                    ..ObjectMeta::default()
-                }),
-                spec: Some(PodSpec {
-                    containers: vec![mongodb_container(&name, image)],
-                    volumes: Some(vec![
-                        Volume {
-                            name: "data".to_owned(),
-                            persistent_volume_claim: Some(PersistentVolumeClaimVolumeSource {
-                                claim_name: name.clone(),
-                                read_only: None,
-                            }),
-                            ..Volume::default()
-                        },
-                        // mongod creates a socket in /tmp.
-                        Volume {
-                            name: "tmp".to_owned(),
-                            empty_dir: Some(EmptyDirVolumeSource::default()),
-                            ..Volume::default()
-                        },
-                    ]),
-                    security_context: Some(pod_security(MONGODB_USER_ID)),
-                    automount_service_account_token: Some(false),
-                    enable_service_links: Some(false),
-                    tolerations: desired.pod.tolerations.clone(),
-                    node_selector: desired.pod.node_selector.clone(),
-                    image_pull_secrets: desired.pod.image_pull_secrets.clone(),
-                    ..PodSpec::default()
-                }),
-            },
+            // With the default policy, a pod that is not ready would never get a corrected template.
+            pod_management_policy: Some("Parallel".to_owned()),
+            template,
             ..StatefulSetSpec::default()
         },
         ..StatefulSet::default()
-    }
+    };
+    with_template_hash(set, &short_hash(&inputs), live)
 }
 
-/// On an empty volume the official image creates the user that these environment variables name.
-fn mongodb_container(secret: &str, image: &str) -> Container {
-    let from_secret = |name: &str, key: &str| EnvVar {
-        name: name.to_owned(),
-        value_from: Some(EnvVarSource {
-            secret_key_ref: Some(SecretKeySelector {
-                name: secret.to_owned(),
-                key: key.to_owned(),
-                optional: None,
+fn volumes(name: &str) -> Vec<Volume> {
+    vec![
+        Volume {
+            name: "data".to_owned(),
+            persistent_volume_claim: Some(PersistentVolumeClaimVolumeSource {
+                claim_name: name.to_owned(),
+                read_only: None,
             }),
-            ..EnvVarSource::default()
-        }),
-        ..EnvVar::default()
+            ..Volume::default()
+        },
+        // mongod creates a socket in /tmp.
+        Volume {
+            name: "tmp".to_owned(),
+            empty_dir: Some(EmptyDirVolumeSource::default()),
+            ..Volume::default()
+        },
+        Volume {
+            name: "init".to_owned(),
+            secret: Some(SecretVolumeSource {
+                secret_name: Some(name.to_owned()),
+                items: Some(vec![item(CREATE_USER_KEY, CREATE_USER_KEY)]),
+                ..SecretVolumeSource::default()
+            }),
+            ..Volume::default()
+        },
+    ]
+}
+
+/// On an empty volume the official image creates the user that these environment variables name,
+/// and then runs the scripts in /docker-entrypoint-initdb.d.
+fn root_user(secret: &str) -> Vec<EnvVar> {
+    let password = SecretKeySelector {
+        name: secret.to_owned(),
+        key: ROOT_PASSWORD_KEY.to_owned(),
+        optional: None,
     };
+    vec![
+        EnvVar {
+            name: "MONGO_INITDB_ROOT_USERNAME".to_owned(),
+            value: Some("root".to_owned()),
+            ..EnvVar::default()
+        },
+        EnvVar {
+            name: "MONGO_INITDB_ROOT_PASSWORD".to_owned(),
+            value_from: Some(EnvVarSource {
+                secret_key_ref: Some(password),
+                ..EnvVarSource::default()
+            }),
+            ..EnvVar::default()
+        },
+    ]
+}
+
+fn mongodb_container(secret: &str, managed: &ManagedMongodb, image: &str) -> Container {
     let port = MONGODB_PORT.to_string();
     let args = [
         "mongod",
@@ -178,10 +245,8 @@ fn mongodb_container(secret: &str, image: &str) -> Container {
         image: Some(image.to_owned()),
         image_pull_policy: Some("IfNotPresent".to_owned()),
         args: Some(args.map(str::to_owned).into()),
-        env: Some(vec![
-            from_secret("MONGO_INITDB_ROOT_USERNAME", USERNAME_KEY),
-            from_secret("MONGO_INITDB_ROOT_PASSWORD", PASSWORD_KEY),
-        ]),
+        env: Some(root_user(secret)),
+        resources: Some(with_default_requests(managed.resources.clone(), "256Mi")),
         ports: Some(vec![ContainerPort {
             name: Some("mongodb".to_owned()),
             container_port: i32::from(MONGODB_PORT),
@@ -192,6 +257,7 @@ fn mongodb_container(secret: &str, image: &str) -> Container {
         volume_mounts: Some(vec![
             mount("data", "/data/db", false),
             mount("tmp", "/tmp", false),
+            mount("init", "/docker-entrypoint-initdb.d", true),
         ]),
         readiness_probe: Some(Probe {
             tcp_socket: Some(TCPSocketAction {

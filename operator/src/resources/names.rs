@@ -7,7 +7,10 @@ use kube::Resource;
 
 use crate::api::{DesiredCluster, RaftCluster};
 
-pub(crate) const LABEL_INSTANCE: &str = "app.kubernetes.io/instance";
+/// Every object of a RaftCluster has this label, with the name of the RaftCluster.
+pub(crate) const LABEL_CLUSTER: &str = "raftery.dev/cluster";
+const LABEL_OWN_COMPONENT: &str = "raftery.dev/component";
+const LABEL_INSTANCE: &str = "app.kubernetes.io/instance";
 const LABEL_NAME: &str = "app.kubernetes.io/name";
 const LABEL_COMPONENT: &str = "app.kubernetes.io/component";
 const LABEL_PART_OF: &str = "app.kubernetes.io/part-of";
@@ -22,7 +25,12 @@ pub(crate) const COMPONENT_MONGODB: &str = "mongodb";
 /// restarted.
 pub(crate) const TEMPLATE_HASH_ANNOTATION: &str = "raftery.dev/template-hash";
 
-pub(crate) const URI_KEY: &str = "uri";
+/// Annotation of a volume claim with the ID of the member whose data is on the volume.
+pub(crate) const MEMBER_ID_ANNOTATION: &str = "raftery.dev/member-id";
+/// Annotation of a member's claim with the version that was rolled out last.
+pub(crate) const VERSION_ANNOTATION: &str = "raftery.dev/version";
+/// Annotation of MongoDB's claim with the last image that became ready on the volume.
+pub(crate) const MONGODB_IMAGE_ANNOTATION: &str = "raftery.dev/mongodb-image";
 
 pub(super) const CLIENT_PORT: u16 = 2379;
 pub(super) const PEER_PORT: u16 = 2380;
@@ -33,13 +41,9 @@ pub(super) const MONGODB_PORT: u16 = 27017;
 /// Returns the labels that select the pods of a component. They must never change, because the
 /// selector of a StatefulSet is immutable.
 pub(crate) fn selector_labels(name: &str, component: &str) -> BTreeMap<String, String> {
-    [
-        (LABEL_NAME, "raftery"),
-        (LABEL_INSTANCE, name),
-        (LABEL_COMPONENT, component),
-    ]
-    .map(|(key, value)| (key.to_owned(), value.to_owned()))
-    .into()
+    [(LABEL_CLUSTER, name), (LABEL_OWN_COMPONENT, component)]
+        .map(|(key, value)| (key.to_owned(), value.to_owned()))
+        .into()
 }
 
 /// Returns the labels of [`selector_labels`] as a selector string.
@@ -61,29 +65,33 @@ pub(crate) fn managed_mongodb_name(cluster: &str) -> String {
     format!("{cluster}-mongodb")
 }
 
-pub(super) fn config_map_name(cluster: &str) -> String {
-    format!("{cluster}-config")
+pub(crate) fn config_map_name(cluster: &str, hash: &str) -> String {
+    format!("{cluster}-config-{hash}")
 }
 
-pub(super) fn peers_service_name(cluster: &str) -> String {
+pub(crate) fn client_service_name(cluster: &str) -> String {
+    format!("{cluster}-client")
+}
+
+pub(crate) fn peers_service_name(cluster: &str) -> String {
     format!("{cluster}-peers")
 }
 
 /// Returns the URL at which the other members reach the member at this ordinal.
 pub(crate) fn peer_url(desired: &DesiredCluster, ordinal: u32) -> String {
-    pod_url(desired, &desired.pod_name(ordinal), PEER_PORT)
+    pod_url(desired, &desired.goal.pod_name(ordinal), PEER_PORT)
 }
 
 /// Returns the URL at which clients reach the member at this ordinal.
 pub(crate) fn client_url(desired: &DesiredCluster, ordinal: u32) -> String {
-    pod_url(desired, &desired.pod_name(ordinal), CLIENT_PORT)
+    pod_url(desired, &desired.goal.pod_name(ordinal), CLIENT_PORT)
 }
 
 /// Returns a URL with the pod's DNS name in the headless service. `pod` may be a variable such as
 /// `$(POD_NAME)`.
 pub(super) fn pod_url(desired: &DesiredCluster, pod: &str, port: u16) -> String {
-    let service = peers_service_name(&desired.name);
-    format!("http://{pod}.{service}.{}.svc:{port}", desired.namespace)
+    let service = peers_service_name(desired.name());
+    format!("http://{pod}.{service}.{}.svc:{port}", desired.namespace())
 }
 
 /// Returns the owner reference from an object to its RaftCluster.
@@ -91,7 +99,7 @@ pub(crate) fn owner_reference(desired: &DesiredCluster) -> OwnerReference {
     OwnerReference {
         api_version: RaftCluster::api_version(&()).into_owned(),
         kind: RaftCluster::kind(&()).into_owned(),
-        name: desired.name.clone(),
+        name: desired.name().to_owned(),
         uid: desired.uid.clone(),
         controller: Some(true),
         block_owner_deletion: Some(true),
@@ -99,23 +107,36 @@ pub(crate) fn owner_reference(desired: &DesiredCluster) -> OwnerReference {
 }
 
 /// Returns the labels of every object that the operator creates.
-pub(crate) fn object_labels(name: &str, component: &str) -> BTreeMap<String, String> {
+pub(super) fn object_labels(name: &str, component: &str) -> BTreeMap<String, String> {
     let mut labels = selector_labels(name, component);
-    labels.insert(LABEL_PART_OF.to_owned(), "raftery".to_owned());
-    labels.insert(LABEL_MANAGED_BY.to_owned(), "raftery-operator".to_owned());
+    let common = [
+        (LABEL_NAME, "raftery"),
+        (LABEL_INSTANCE, name),
+        (LABEL_COMPONENT, component),
+        (LABEL_PART_OF, "raftery"),
+        (LABEL_MANAGED_BY, "raftery-operator"),
+    ];
+    labels.extend(common.map(|(key, value)| (key.to_owned(), value.to_owned())));
     labels
 }
 
-/// Returns the metadata of an object that has no owner.
-pub(super) fn metadata_unowned(
+/// Returns the metadata of a volume claim. It has no owner, so Argo CD would prune it if its
+/// instance label matched the name of an application.
+pub(super) fn claim_metadata(
     desired: &DesiredCluster,
     name: String,
     component: &str,
 ) -> ObjectMeta {
+    let mut labels = object_labels(desired.name(), component);
+    labels.remove(LABEL_INSTANCE);
+    let keep = (
+        "argocd.argoproj.io/sync-options".to_owned(),
+        "Prune=false".to_owned(),
+    );
     ObjectMeta {
         name: Some(name),
-        namespace: Some(desired.namespace.clone()),
-        labels: Some(object_labels(&desired.name, component)),
+        labels: Some(labels),
+        annotations: Some([keep].into()),
         ..ObjectMeta::default()
     }
 }
@@ -123,7 +144,9 @@ pub(super) fn metadata_unowned(
 /// Returns the metadata of an object that the RaftCluster owns.
 pub(super) fn metadata(desired: &DesiredCluster, name: String, component: &str) -> ObjectMeta {
     ObjectMeta {
+        name: Some(name),
+        labels: Some(object_labels(desired.name(), component)),
         owner_references: Some(vec![owner_reference(desired)]),
-        ..metadata_unowned(desired, name, component)
+        ..ObjectMeta::default()
     }
 }

@@ -8,18 +8,15 @@ use super::names::{COMPONENT_NODE, metadata, selector_labels};
 use crate::api::DesiredCluster;
 
 /// Returns the PodDisruptionBudget. It requires a fixed number of pods. `maxUnavailable` would not
-/// work, because Kubernetes would calculate it from the pods that are left. The quorum is that of
-/// the current or the desired size, whichever is larger, so that it also holds while the cluster is
-/// scaled. Clusters of one or two members block drains.
-pub(crate) fn pdb(desired: &DesiredCluster, voters: u32) -> PodDisruptionBudget {
-    let size = voters.max(desired.replicas);
-    let quorum = i32::try_from(size / 2 + 1).unwrap_or(i32::MAX);
+/// work, because Kubernetes would calculate it from the pods that are left.
+pub(crate) fn pdb(desired: &DesiredCluster, min_available: u32) -> PodDisruptionBudget {
+    let quorum = i32::try_from(min_available).unwrap_or(i32::MAX);
     PodDisruptionBudget {
-        metadata: metadata(desired, desired.name.clone(), COMPONENT_NODE),
+        metadata: metadata(desired, desired.name().to_owned(), COMPONENT_NODE),
         spec: Some(PodDisruptionBudgetSpec {
             min_available: Some(IntOrString::Int(quorum)),
             selector: Some(LabelSelector {
-                match_labels: Some(selector_labels(&desired.name, COMPONENT_NODE)),
+                match_labels: Some(selector_labels(desired.name(), COMPONENT_NODE)),
                 ..LabelSelector::default()
             }),
             ..PodDisruptionBudgetSpec::default()

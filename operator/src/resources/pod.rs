@@ -1,21 +1,24 @@
 //! Pod template of the nodes.
 
 use k8s_openapi::api::core::v1::{
-    Capabilities, ConfigMapProjection, Container, ContainerPort, EnvVar, EnvVarSource,
-    HTTPGetAction, KeyToPath, ObjectFieldSelector, PodSecurityContext, PodSpec, PodTemplateSpec,
-    Probe, ProjectedVolumeSource, SeccompProfile, SecretProjection, SecurityContext,
-    TopologySpreadConstraint, Volume, VolumeMount, VolumeProjection,
+    ConfigMapProjection, Container, ContainerPort, EnvVar, EnvVarSource, HTTPGetAction, KeyToPath,
+    ObjectFieldSelector, PodAffinityTerm, PodAntiAffinity, PodSpec, PodTemplateSpec, Probe,
+    ProjectedVolumeSource, SecretProjection, SecurityContext, TopologySpreadConstraint, Volume,
+    VolumeProjection, WeightedPodAffinityTerm,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
+use super::container::{container_security, mount, pod_security, with_default_requests};
 use super::names::{
-    ADMIN_PORT, CLIENT_PORT, COMPONENT_NODE, METRICS_PORT, PEER_PORT, URI_KEY, admin_secret_name,
-    config_map_name, managed_mongodb_name, pod_url, selector_labels,
+    ADMIN_PORT, CLIENT_PORT, COMPONENT_NODE, METRICS_PORT, PEER_PORT, admin_secret_name,
+    config_map_name, object_labels, pod_url, selector_labels,
 };
-use crate::api::{DesiredCluster, Mongodb};
+use crate::api::DesiredCluster;
+use crate::template::{Inputs, Template};
 
-pub(super) const DATA_VOLUME: &str = "data";
+pub(crate) const NODE_CONTAINER: &str = "node";
+pub(crate) const DATA_VOLUME: &str = "data";
 pub(super) const DATA_MOUNT_PATH: &str = "/var/lib/raftery";
 pub(super) const CONFIG_MOUNT_PATH: &str = "/etc/raftery";
 pub(super) const NODE_YAML: &str = "node.yaml";
@@ -30,25 +33,30 @@ const NODE_USER_ID: i64 = 65532;
 const TERMINATION_GRACE_SECONDS: i64 = 30;
 
 /// Returns the pod template of the nodes, without the annotation that contains its hash.
-pub(super) fn template(desired: &DesiredCluster) -> PodTemplateSpec {
-    let pod = &desired.pod;
-    let mut labels = pod.labels.clone().unwrap_or_default();
-    labels.extend(selector_labels(&desired.name, COMPONENT_NODE));
+pub(super) fn pod_template(desired: &DesiredCluster, template: &Template) -> PodTemplateSpec {
+    let inputs = &template.inputs;
+    let (metadata, pod) = (&inputs.pod_template.metadata, &inputs.pod_template.spec);
+    let mut affinity = pod.affinity.clone().unwrap_or_default();
+    affinity
+        .pod_anti_affinity
+        .get_or_insert_with(|| default_anti_affinity(desired));
+    let mut labels = metadata.labels.clone().unwrap_or_default();
+    labels.extend(object_labels(desired.name(), COMPONENT_NODE));
     PodTemplateSpec {
         metadata: Some(ObjectMeta {
             labels: Some(labels),
-            annotations: pod.annotations.clone(),
+            annotations: metadata.annotations.clone(),
             ..ObjectMeta::default()
         }),
         spec: Some(PodSpec {
-            containers: vec![node_container(desired)],
-            volumes: Some(vec![etc_volume(desired)]),
-            security_context: Some(pod_security(NODE_USER_ID)),
+            containers: vec![node_container(desired, inputs)],
+            volumes: Some(vec![etc_volume(desired, template)]),
+            security_context: Some(pod_security(NODE_USER_ID, pod.security_context.clone())),
             // Nodes do not use the Kubernetes API.
             automount_service_account_token: Some(false),
             enable_service_links: Some(false),
             termination_grace_period_seconds: Some(TERMINATION_GRACE_SECONDS),
-            affinity: pod.affinity.clone(),
+            affinity: Some(affinity),
             topology_spread_constraints: Some(
                 pod.topology_spread_constraints
                     .clone()
@@ -63,12 +71,12 @@ pub(super) fn template(desired: &DesiredCluster) -> PodTemplateSpec {
     }
 }
 
-fn node_container(desired: &DesiredCluster) -> Container {
+fn node_container(desired: &DesiredCluster, inputs: &Inputs) -> Container {
     // Kubernetes replaces this with the pod's name.
     let name = "$(POD_NAME)";
     Container {
-        name: "node".to_owned(),
-        image: Some(desired.image.clone()),
+        name: NODE_CONTAINER.to_owned(),
+        image: Some(inputs.image.clone()),
         image_pull_policy: Some("IfNotPresent".to_owned()),
         args: Some(vec![
             format!("--config-file={CONFIG_MOUNT_PATH}/{NODE_YAML}"),
@@ -99,7 +107,7 @@ fn node_container(desired: &DesiredCluster) -> Container {
             port("metrics", METRICS_PORT),
             port("admin", ADMIN_PORT),
         ]),
-        resources: desired.pod.resources.clone(),
+        resources: Some(with_default_requests(inputs.resources.clone(), "128Mi")),
         // If a node fails, Kubernetes stores the last lines of its log here. The status of the
         // RaftCluster shows them.
         termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
@@ -116,7 +124,8 @@ fn node_container(desired: &DesiredCluster) -> Container {
         // Checks that the node's main loop makes progress, which needs no quorum. Kubernetes
         // restarts the container after a minute without an answer.
         liveness_probe: Some(http_probe("/livez", 10, 5, 6)),
-        // Checks that the node serves clients, which may need a quorum.
+        // Checks that the node serves clients, which needs a quorum. The disruption budget relies
+        // on that.
         readiness_probe: Some(http_probe("/readyz", 2, 3, 2)),
         ..Container::default()
     }
@@ -125,33 +134,31 @@ fn node_container(desired: &DesiredCluster) -> Container {
 /// Returns one volume with the configuration file, the admin token and the connection string.
 /// Separate mounts below a read-only mount would fail, because their directories could not be
 /// created.
-fn etc_volume(desired: &DesiredCluster) -> Volume {
+fn etc_volume(desired: &DesiredCluster, template: &Template) -> Volume {
     let mut sources = vec![
         VolumeProjection {
             config_map: Some(ConfigMapProjection {
-                name: config_map_name(&desired.name),
+                name: config_map_name(desired.name(), &template.hash),
                 items: Some(vec![item(NODE_YAML, NODE_YAML)]),
                 ..ConfigMapProjection::default()
             }),
             ..VolumeProjection::default()
         },
         project_secret_key(
-            &admin_secret_name(&desired.name),
+            &admin_secret_name(desired.name()),
             ADMIN_TOKEN_KEY,
             ADMIN_TOKEN_FILE,
             false,
         ),
     ];
     // Optional, so that a missing connection string stops the export but not the member.
-    match &desired.mongodb {
-        None => {}
-        Some(Mongodb::Managed { .. }) => {
-            let name = managed_mongodb_name(&desired.name);
-            sources.push(project_secret_key(&name, URI_KEY, MONGODB_URI_FILE, true));
-        }
-        Some(Mongodb::External { secret: name, key }) => {
-            sources.push(project_secret_key(name, key, MONGODB_URI_FILE, true));
-        }
+    if let Some(uri) = &template.inputs.mongodb_uri {
+        sources.push(project_secret_key(
+            &uri.name,
+            &uri.key,
+            MONGODB_URI_FILE,
+            true,
+        ));
     }
     Volume {
         name: ETC_VOLUME.to_owned(),
@@ -175,7 +182,7 @@ fn project_secret_key(name: &str, key: &str, path: &str, optional: bool) -> Volu
     }
 }
 
-fn item(key: &str, path: &str) -> KeyToPath {
+pub(super) fn item(key: &str, path: &str) -> KeyToPath {
     KeyToPath {
         key: key.to_owned(),
         path: path.to_owned(),
@@ -184,18 +191,36 @@ fn item(key: &str, path: &str) -> KeyToPath {
 }
 
 fn default_topology_spread(desired: &DesiredCluster) -> Vec<TopologySpreadConstraint> {
-    ["topology.kubernetes.io/zone", "kubernetes.io/hostname"]
-        .map(|key| TopologySpreadConstraint {
-            max_skew: 1,
-            topology_key: key.to_owned(),
-            when_unsatisfiable: "ScheduleAnyway".to_owned(),
-            label_selector: Some(LabelSelector {
-                match_labels: Some(selector_labels(&desired.name, COMPONENT_NODE)),
-                ..LabelSelector::default()
-            }),
-            ..TopologySpreadConstraint::default()
-        })
-        .into()
+    vec![TopologySpreadConstraint {
+        max_skew: 1,
+        topology_key: "topology.kubernetes.io/zone".to_owned(),
+        when_unsatisfiable: "ScheduleAnyway".to_owned(),
+        label_selector: Some(own_pods(desired)),
+        ..TopologySpreadConstraint::default()
+    }]
+}
+
+/// Not a second spread constraint: the scheduler ignores both on Kubernetes nodes without a zone.
+fn default_anti_affinity(desired: &DesiredCluster) -> PodAntiAffinity {
+    let term = WeightedPodAffinityTerm {
+        weight: 100,
+        pod_affinity_term: PodAffinityTerm {
+            topology_key: "kubernetes.io/hostname".to_owned(),
+            label_selector: Some(own_pods(desired)),
+            ..PodAffinityTerm::default()
+        },
+    };
+    PodAntiAffinity {
+        preferred_during_scheduling_ignored_during_execution: Some(vec![term]),
+        ..PodAntiAffinity::default()
+    }
+}
+
+fn own_pods(desired: &DesiredCluster) -> LabelSelector {
+    LabelSelector {
+        match_labels: Some(selector_labels(desired.name(), COMPONENT_NODE)),
+        ..LabelSelector::default()
+    }
 }
 
 fn http_probe(path: &str, period: i32, timeout: i32, failures: i32) -> Probe {
@@ -219,42 +244,5 @@ fn port(name: &str, number: u16) -> ContainerPort {
         container_port: i32::from(number),
         protocol: Some("TCP".to_owned()),
         ..ContainerPort::default()
-    }
-}
-
-pub(super) fn mount(volume: &str, path: &str, read_only: bool) -> VolumeMount {
-    VolumeMount {
-        name: volume.to_owned(),
-        mount_path: path.to_owned(),
-        read_only: read_only.then_some(true),
-        ..VolumeMount::default()
-    }
-}
-
-/// The pod settings that the Pod Security Standard "restricted" requires.
-pub(super) fn pod_security(user: i64) -> PodSecurityContext {
-    PodSecurityContext {
-        run_as_user: Some(user),
-        run_as_group: Some(user),
-        run_as_non_root: Some(true),
-        fs_group: Some(user),
-        fs_group_change_policy: Some("OnRootMismatch".to_owned()),
-        seccomp_profile: Some(SeccompProfile {
-            type_: "RuntimeDefault".to_owned(),
-            ..SeccompProfile::default()
-        }),
-        ..PodSecurityContext::default()
-    }
-}
-
-/// The container settings that the Pod Security Standard "restricted" requires.
-pub(super) fn container_security() -> SecurityContext {
-    SecurityContext {
-        allow_privilege_escalation: Some(false),
-        capabilities: Some(Capabilities {
-            drop: Some(vec!["ALL".to_owned()]),
-            ..Capabilities::default()
-        }),
-        ..SecurityContext::default()
     }
 }

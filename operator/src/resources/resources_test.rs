@@ -4,16 +4,22 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{
-    admin_secret, client_service, config_map, mongodb_claim, mongodb_secret, pdb, peers_service,
-    statefulset, template_hash,
+    admin_secret, client_service, config_map, mongodb_claim, mongodb_secret, peers_service,
+    statefulset, stored_template,
 };
-use crate::api::{DesiredCluster, RaftCluster};
+use crate::api::{DesiredCluster, ManagedMongodb};
+use crate::template::Template;
 
-fn desired(spec: Value) -> DesiredCluster {
-    let mut cluster = RaftCluster::new("demo", serde_json::from_value(spec).unwrap());
-    cluster.metadata.namespace = Some("shop".to_owned());
-    cluster.metadata.uid = Some("u1".to_owned());
-    DesiredCluster::from_cluster(&cluster, "node:1").unwrap()
+fn desired() -> DesiredCluster {
+    DesiredCluster::example(json!({})).unwrap()
+}
+
+fn template(inputs: Value) -> Template {
+    Template::new(serde_json::from_value(inputs).unwrap())
+}
+
+fn set_with(inputs: Value) -> Value {
+    value(&statefulset(&desired(), &template(inputs), 3, None))
 }
 
 fn value<T: Serialize>(object: &T) -> Value {
@@ -22,7 +28,7 @@ fn value<T: Serialize>(object: &T) -> Value {
 
 #[test]
 fn the_statefulset_leaves_pods_and_data_to_the_operator() {
-    let set = value(&statefulset(&desired(json!({})), 3));
+    let set = set_with(json!({}));
     let spec = &set["spec"];
     assert_eq!(spec["podManagementPolicy"], "Parallel");
     assert_eq!(spec["updateStrategy"]["type"], "OnDelete");
@@ -36,7 +42,7 @@ fn the_statefulset_leaves_pods_and_data_to_the_operator() {
 
 #[test]
 fn pods_meet_the_restricted_standard() {
-    let set = value(&statefulset(&desired(json!({})), 3));
+    let set = set_with(json!({}));
     let pod = &set["spec"]["template"]["spec"];
     assert_eq!(pod["securityContext"]["runAsUser"], 65532);
     assert_eq!(pod["securityContext"]["runAsNonRoot"], true);
@@ -53,12 +59,15 @@ fn pods_meet_the_restricted_standard() {
 
 #[test]
 fn nodes_can_parse_their_configuration_file() {
-    let map = value(&config_map(&desired(json!({
-        "raft": {"heartbeatInterval": "50ms", "electionTimeout": "500ms", "adaptive": false},
-        "ledger": {"mongodb": {"managed": {}, "retention": "720h"}},
-    }))));
+    let template = template(json!({
+        "options": {"heartbeatInterval": "50ms", "adaptiveTimers": false, "logLevel": "warn"},
+        "mongodbUri": {"name": "s"}, "retention": "720h", "quotaBytes": 6_i64 << 30,
+    }));
+    let map = value(&config_map(&desired(), &template, None));
     let yaml = map["data"]["node.yaml"].as_str().unwrap();
     let options = raftery_config::Options::from_yaml(yaml).unwrap();
+    assert_eq!(options.quota_backend_bytes, Some(6 << 30));
+    assert_eq!(options.log_level, Some(raftery_config::LogLevel::Warn));
     assert_eq!(options.managed, Some(true));
     assert_eq!(
         options.heartbeat_interval.unwrap().0,
@@ -81,8 +90,8 @@ fn nodes_can_parse_their_configuration_file() {
 
 #[test]
 fn the_arguments_contain_the_pods_name() {
-    let desired = desired(json!({}));
-    let set = value(&statefulset(&desired, 3));
+    let desired = desired();
+    let set = set_with(json!({}));
     let args: Vec<String> =
         serde_json::from_value(set["spec"]["template"]["spec"]["containers"][0]["args"].clone())
             .unwrap();
@@ -102,62 +111,52 @@ fn the_arguments_contain_the_pods_name() {
 }
 
 #[test]
-fn the_hash_covers_exactly_what_requires_a_restart() {
-    let base = template_hash(&desired(json!({})));
-    for rolls in [
-        json!({"image": "node:2"}),
-        json!({"raft": {"heartbeatInterval": "50ms"}}),
-        json!({"raft": {"adaptive": false}}),
-        json!({"ledger": {"mongodb": {"uriSecretRef": {"name": "s"}}}}),
-        json!({"ledger": {"mongodb": {"managed": {}, "retention": "720h"}}}),
-        json!({"pod": {"resources": {"limits": {"memory": "1Gi"}}}}),
-        json!({"pod": {"annotations": {"a": "b"}}}),
-    ] {
-        assert_ne!(template_hash(&desired(rolls.clone())), base, "{rolls}");
-    }
-    for stays in [
-        json!({"replicas": 5}),
-        json!({"paused": true}),
-        json!({"behaviour": {"window": "2s"}}),
-        json!({"healing": {"unresponsiveAfter": "10s"}}),
-    ] {
-        assert_eq!(template_hash(&desired(stays.clone())), base, "{stays}");
-    }
+fn inputs_that_do_not_match_their_hash_are_ignored() {
+    let [mut map, other] = ["good", "evil"]
+        .map(|image| config_map(&desired(), &template(json!({"image": image})), None));
+    assert_eq!(stored_template("demo", &map).unwrap().inputs.image, "good");
+    map.data = other.data;
+    assert!(stored_template("demo", &map).is_none());
+}
+
+#[test]
+fn default_requests_yield_to_the_users_limits() {
+    let set = set_with(json!({"resources": {"limits": {"memory": "64Mi"}}}));
+    let resources = &set["spec"]["template"]["spec"]["containers"][0]["resources"];
+    assert_eq!(resources["requests"], json!({"cpu": "50m"}));
 }
 
 #[test]
 fn peers_are_found_before_they_are_ready_and_clients_find_ready_ones() {
-    let desired = desired(json!({}));
+    let desired = desired();
     let peers = value(&peers_service(&desired));
     assert_eq!(peers["metadata"]["name"], "demo-peers");
     assert_eq!(peers["spec"]["clusterIP"], "None");
     assert_eq!(peers["spec"]["publishNotReadyAddresses"], true);
-    let client = value(&client_service(&desired));
+    let client = value(&client_service(&desired, false));
     assert_eq!(client["metadata"]["name"], "demo-client");
     assert_eq!(client["spec"].get("publishNotReadyAddresses"), None);
 }
 
 #[test]
-fn the_disruption_budget_protects_the_larger_quorum() {
-    for (replicas, voters, least) in [(1, 1, 1), (2, 2, 2), (3, 3, 2), (3, 5, 3), (5, 3, 3)] {
-        let budget = value(&pdb(&desired(json!({"replicas": replicas})), voters));
+fn argo_cd_does_not_prune_claims() {
+    let spec = &set_with(json!({}))["spec"];
+    let mongodb = value(&mongodb_claim(&desired(), &ManagedMongodb::default()));
+    for claim in [&spec["volumeClaimTemplates"][0], &mongodb] {
         assert_eq!(
-            budget["spec"]["minAvailable"], least,
-            "{replicas} wanted, {voters} voting"
+            claim["metadata"]["annotations"]["argocd.argoproj.io/sync-options"],
+            "Prune=false"
         );
+        assert!(!claim.to_string().contains("app.kubernetes.io/instance"));
     }
+    // The StatefulSet controller copies these labels to the claims.
+    assert!(!spec["selector"].to_string().contains("app.kubernetes.io"));
 }
 
 #[test]
 fn labels_of_the_operator_cant_be_overridden() {
-    let mut desired = desired(json!({"pod": {"labels": {"team": "blue"}}}));
-    desired
-        .pod
-        .labels
-        .as_mut()
-        .unwrap()
-        .insert("app.kubernetes.io/instance".to_owned(), "other".to_owned());
-    let set = value(&statefulset(&desired, 3));
+    let labels = json!({"team": "blue", "app.kubernetes.io/instance": "other"});
+    let set = set_with(json!({"podTemplate": {"metadata": {"labels": labels}}}));
     let labels = &set["spec"]["template"]["metadata"]["labels"];
     assert_eq!(labels["app.kubernetes.io/instance"], "demo");
     assert_eq!(labels["team"], "blue");
@@ -165,11 +164,11 @@ fn labels_of_the_operator_cant_be_overridden() {
 
 #[test]
 fn a_managed_mongodb_is_reached_by_the_uri_in_its_secret() {
-    let desired = desired(json!({"ledger": {"mongodb": {"managed": {}}}}));
-    let secret = value(&mongodb_secret(&desired, "claim-1", "c0ffee"));
+    let desired = desired();
+    let secret = value(&mongodb_secret(&desired, "claim-1", "c0ffee", "r00t"));
     assert_eq!(
         secret["stringData"]["uri"],
-        "mongodb://raftery:c0ffee@demo-mongodb.shop.svc:27017/raftery?authSource=admin&directConnection=true"
+        "mongodb://raftery:c0ffee@demo-mongodb.shop.svc:27017/raftery?authSource=raftery&directConnection=true"
     );
     // The Secret is deleted together with the volume claim, not with the RaftCluster.
     let owners = secret["metadata"]["ownerReferences"].as_array().unwrap();
@@ -178,14 +177,13 @@ fn a_managed_mongodb_is_reached_by_the_uri_in_its_secret() {
         (&owners[0]["kind"], &owners[0]["uid"]),
         (&json!("PersistentVolumeClaim"), &json!("claim-1"))
     );
-    let claim = value(&mongodb_claim(&desired).unwrap());
+    let claim = value(&mongodb_claim(&desired, &ManagedMongodb::default()));
     assert_eq!(claim["metadata"].get("ownerReferences"), None);
 }
 
 #[test]
 fn pods_start_without_a_connection_string() {
-    let desired = desired(json!({"ledger": {"mongodb": {"uriSecretRef": {"name": "mine"}}}}));
-    let set = value(&statefulset(&desired, 3));
+    let set = set_with(json!({"mongodbUri": {"name": "mine"}}));
     let sources = &set["spec"]["template"]["spec"]["volumes"][0]["projected"]["sources"];
     assert_eq!(sources[2]["secret"]["name"], "mine");
     assert_eq!(sources[2]["secret"]["optional"], true);
@@ -194,7 +192,7 @@ fn pods_start_without_a_connection_string() {
 
 #[test]
 fn the_admin_token_is_stored_in_a_secret() {
-    let secret = value(&admin_secret(&desired(json!({})), "t0ken"));
+    let secret = value(&admin_secret(&desired(), "t0ken"));
     assert_eq!(secret["metadata"]["name"], "demo-admin");
     assert_eq!(secret["stringData"]["token"], "t0ken");
 }

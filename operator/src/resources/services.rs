@@ -4,8 +4,8 @@ use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::names::{
-    ADMIN_PORT, CLIENT_PORT, COMPONENT_NODE, METRICS_PORT, PEER_PORT, metadata, peers_service_name,
-    selector_labels,
+    ADMIN_PORT, CLIENT_PORT, COMPONENT_NODE, METRICS_PORT, PEER_PORT, client_service_name,
+    metadata, peers_service_name, selector_labels,
 };
 use crate::api::DesiredCluster;
 
@@ -13,11 +13,11 @@ use crate::api::DesiredCluster;
 /// because a member cannot become ready before the other members find it.
 pub(crate) fn peers_service(desired: &DesiredCluster) -> Service {
     Service {
-        metadata: metadata(desired, peers_service_name(&desired.name), COMPONENT_NODE),
+        metadata: metadata(desired, peers_service_name(desired.name()), COMPONENT_NODE),
         spec: Some(ServiceSpec {
             cluster_ip: Some("None".to_owned()),
             publish_not_ready_addresses: Some(true),
-            selector: Some(selector_labels(&desired.name, COMPONENT_NODE)),
+            selector: Some(selector_labels(desired.name(), COMPONENT_NODE)),
             ports: Some(vec![
                 port("client", CLIENT_PORT),
                 port("peer", PEER_PORT),
@@ -31,11 +31,19 @@ pub(crate) fn peers_service(desired: &DesiredCluster) -> Service {
 }
 
 /// The service for clients. Learners are never ready, so it only includes voters.
-pub(crate) fn client_service(desired: &DesiredCluster) -> Service {
+///
+/// Without a quorum no pod is ready, but serializable reads still work. `includes_unready` keeps
+/// the pods reachable then.
+pub(crate) fn client_service(desired: &DesiredCluster, includes_unready: bool) -> Service {
+    let settings = &desired.spec.client_service;
+    let mut metadata = metadata(desired, client_service_name(desired.name()), COMPONENT_NODE);
+    metadata.annotations.clone_from(&settings.annotations);
     Service {
-        metadata: metadata(desired, format!("{}-client", desired.name), COMPONENT_NODE),
+        metadata,
         spec: Some(ServiceSpec {
-            selector: Some(selector_labels(&desired.name, COMPONENT_NODE)),
+            type_: Some(format!("{:?}", settings.type_)),
+            publish_not_ready_addresses: includes_unready.then_some(true),
+            selector: Some(selector_labels(desired.name(), COMPONENT_NODE)),
             ports: Some(vec![port("client", CLIENT_PORT)]),
             ..ServiceSpec::default()
         }),

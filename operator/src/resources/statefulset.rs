@@ -8,30 +8,38 @@ use k8s_openapi::api::apps::v1::{
     StatefulSetUpdateStrategy,
 };
 use k8s_openapi::api::core::v1::{
-    PersistentVolumeClaim, PersistentVolumeClaimSpec, PodTemplateSpec, VolumeResourceRequirements,
+    PersistentVolumeClaim, PersistentVolumeClaimSpec, VolumeResourceRequirements,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
-use sha2::{Digest, Sha256};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use kube::ResourceExt;
 
-use super::config_map::node_yaml;
 use super::names::{
-    COMPONENT_NODE, TEMPLATE_HASH_ANNOTATION, metadata, peers_service_name, selector_labels,
+    COMPONENT_NODE, TEMPLATE_HASH_ANNOTATION, claim_metadata, metadata, peers_service_name,
+    selector_labels,
 };
-use super::pod::{DATA_VOLUME, template};
+use super::pod::{DATA_VOLUME, pod_template};
 use crate::api::DesiredCluster;
+use crate::template::{Template, fingerprint};
 
-/// Length of the hash: long enough to distinguish templates, short enough to read.
-const TEMPLATE_HASH_LEN: usize = 16;
+/// Annotation of a StatefulSet with the fingerprint of its pod template as the operator wrote it.
+const RENDERED_ANNOTATION: &str = "raftery.dev/rendered";
 
-pub(crate) fn statefulset(desired: &DesiredCluster, replicas: u32) -> StatefulSet {
-    StatefulSet {
-        metadata: metadata(desired, desired.name.clone(), COMPONENT_NODE),
+pub(crate) fn statefulset(
+    desired: &DesiredCluster,
+    template: &Template,
+    replicas: u32,
+    live: Option<&StatefulSet>,
+) -> StatefulSet {
+    // The claim templates are immutable. The operator resizes the claims themselves.
+    let claims = live.and_then(|live| live.spec.volume_claim_templates.clone());
+    let set = StatefulSet {
+        metadata: metadata(desired, desired.name().to_owned(), COMPONENT_NODE),
         spec: StatefulSetSpec {
             replicas: Some(i32::try_from(replicas).unwrap_or(i32::MAX)),
-            service_name: Some(peers_service_name(&desired.name)),
+            service_name: Some(peers_service_name(desired.name())),
             selector: LabelSelector {
-                match_labels: Some(selector_labels(&desired.name, COMPONENT_NODE)),
+                match_labels: Some(selector_labels(desired.name(), COMPONENT_NODE)),
                 ..LabelSelector::default()
             },
             // Start all pods in parallel, so that a broken pod does not prevent others from
@@ -50,47 +58,53 @@ pub(crate) fn statefulset(desired: &DesiredCluster, replicas: u32) -> StatefulSe
                     when_scaled: Some("Retain".to_owned()),
                 },
             ),
-            template: annotated_template(desired),
-            volume_claim_templates: Some(vec![claim_template(desired)]),
+            template: pod_template(desired, template),
+            volume_claim_templates: claims.or_else(|| Some(vec![claim_template(desired)])),
             ..StatefulSetSpec::default()
         },
         ..StatefulSet::default()
-    }
+    };
+    with_template_hash(set, &template.hash, live)
 }
 
-/// Returns the hash of everything that requires a restart of the pods when it changes: the pod
-/// template (with `image`, `spec.pod` and the kind of MongoDB) and the configuration file (with
-/// `spec.raft`).
-pub(crate) fn template_hash(desired: &DesiredCluster) -> String {
-    let mut hash = Sha256::new();
-    let template =
-        serde_json::to_vec(&template(desired)).expect("a pod template can be converted to JSON");
-    hash.update(&template);
-    hash.update(node_yaml(desired));
-    let mut hex = hex::encode(hash.finalize());
-    hex.truncate(TEMPLATE_HASH_LEN);
-    hex
+/// Returns an annotation of the pod template.
+pub(crate) fn template_annotation<'a>(set: &'a StatefulSet, key: &str) -> Option<&'a str> {
+    let annotations = set.spec.template.metadata.as_ref()?.annotations.as_ref()?;
+    annotations.get(key).map(String::as_str)
 }
 
-fn annotated_template(desired: &DesiredCluster) -> PodTemplateSpec {
-    let mut template = template(desired);
-    let metadata = template.metadata.get_or_insert_default();
+/// Adds the hash of its inputs to the pod template. If another version of the operator has rendered
+/// the same inputs differently, keeps that template: only it is known to work.
+pub(super) fn with_template_hash(
+    mut set: StatefulSet,
+    hash: &str,
+    live: Option<&StatefulSet>,
+) -> StatefulSet {
+    let metadata = set.spec.template.metadata.get_or_insert_default();
     metadata
         .annotations
         .get_or_insert_default()
-        .insert(TEMPLATE_HASH_ANNOTATION.to_owned(), template_hash(desired));
-    template
+        .insert(TEMPLATE_HASH_ANNOTATION.to_owned(), hash.to_owned());
+    let mut rendered = fingerprint(&set.spec.template);
+    if let Some(live) = live
+        && template_annotation(live, TEMPLATE_HASH_ANNOTATION) == Some(hash)
+        && let Some(known) = live.annotations().get(RENDERED_ANNOTATION)
+        && *known != rendered
+    {
+        set.spec.template = live.spec.template.clone();
+        rendered.clone_from(known);
+    }
+    set.annotations_mut()
+        .insert(RENDERED_ANNOTATION.to_owned(), rendered);
+    set
 }
 
 fn claim_template(desired: &DesiredCluster) -> PersistentVolumeClaim {
     PersistentVolumeClaim {
-        metadata: ObjectMeta {
-            name: Some(DATA_VOLUME.to_owned()),
-            ..ObjectMeta::default()
-        },
+        metadata: claim_metadata(desired, DATA_VOLUME.to_owned(), COMPONENT_NODE),
         spec: Some(claim_spec(
-            &desired.storage.size,
-            desired.storage.storage_class_name.clone(),
+            &desired.spec.storage.size,
+            desired.spec.storage.storage_class_name.clone(),
         )),
         ..PersistentVolumeClaim::default()
     }

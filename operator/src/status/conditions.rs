@@ -12,33 +12,33 @@ pub(crate) struct ConditionValue {
     /// `None` stands for `Unknown`.
     pub(crate) is_true: Option<bool>,
     /// Reason for this value, as a single word in CamelCase.
-    pub(crate) reason: &'static str,
+    pub(crate) reason: String,
     /// Text for users. It must not contain numbers that change all the time, because each change
     /// causes a write of the status.
     pub(crate) message: String,
 }
 
 impl ConditionValue {
-    pub(super) fn yes(reason: &'static str, message: impl Into<String>) -> Self {
+    pub(super) fn yes(reason: &str, message: impl Into<String>) -> Self {
         Self {
             is_true: Some(true),
-            reason,
+            reason: reason.to_owned(),
             message: message.into(),
         }
     }
 
-    pub(super) fn no(reason: &'static str, message: impl Into<String>) -> Self {
+    pub(super) fn no(reason: &str, message: impl Into<String>) -> Self {
         Self {
             is_true: Some(false),
-            reason,
+            reason: reason.to_owned(),
             message: message.into(),
         }
     }
 
-    pub(super) fn unknown(reason: &'static str, message: impl Into<String>) -> Self {
+    pub(super) fn unknown(reason: &str, message: impl Into<String>) -> Self {
         Self {
             is_true: None,
-            reason,
+            reason: reason.to_owned(),
             message: message.into(),
         }
     }
@@ -67,7 +67,7 @@ pub(super) fn merge_conditions(
             Condition {
                 type_: type_.to_owned(),
                 status: status.to_owned(),
-                reason: verdict.reason.to_owned(),
+                reason: verdict.reason,
                 message: verdict
                     .message
                     .chars()
@@ -78,20 +78,4 @@ pub(super) fn merge_conditions(
             }
         })
         .collect()
-}
-
-/// Returns whether the condition `type_` has this status in `next` but did not have it in
-/// `previous`.
-pub(crate) fn has_condition_become(
-    previous: &[Condition],
-    next: &[Condition],
-    type_: &str,
-    status: &str,
-) -> bool {
-    let has = |conditions: &[Condition]| {
-        conditions
-            .iter()
-            .any(|condition| condition.type_ == type_ && condition.status == status)
-    };
-    has(next) && !has(previous)
 }

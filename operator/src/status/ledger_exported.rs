@@ -1,19 +1,35 @@
 //! `LedgerExported`: the ledger reaches MongoDB. Absent if no MongoDB is configured.
 
-use super::ConditionInputs;
 use super::conditions::ConditionValue;
-use crate::api::Mongodb;
+use super::inputs::StatusInputs;
 use crate::resources::managed_mongodb_name;
 
-pub(super) fn condition(inputs: &ConditionInputs<'_>) -> Option<ConditionValue> {
-    let view = &inputs.view;
-    let configured = view.desired.mongodb.as_ref()?;
-    let mongodb = &view.observed.mongodb;
-    if matches!(configured, Mongodb::Managed { .. }) && mongodb.claim_bound && !mongodb.has_secret {
-        let name = managed_mongodb_name(&view.desired.name);
+pub(super) fn condition(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
+    let view = inputs.view;
+    let (desired, ledger) = (inputs.desired, &inputs.desired.spec.ledger);
+    if let Some(problem) = &inputs.mongodb_problem {
+        return Some(ConditionValue::no(problem.reason, &problem.summary));
+    }
+    let mongodb = inputs.mongodb.filter(|_| ledger.mongodb.is_some())?;
+    if let Some(object) = &mongodb.blocking {
+        let reason = if object.is_left_over() {
+            "WaitingForDeletion"
+        } else {
+            "NameTaken"
+        };
+        return Some(ConditionValue::no(reason, object.to_string()));
+    }
+    if ledger.managed().is_some() && !mongodb.has_secret {
+        if !mongodb.has_lost_its_password() {
+            return Some(ConditionValue::unknown(
+                "Starting",
+                "MongoDB is not created yet",
+            ));
+        }
+        let (name, namespace) = (managed_mongodb_name(desired.name()), desired.namespace());
         let message = format!(
             "the password of MongoDB is missing: restore Secret {name}. To start with an empty \
-             database instead: kubectl delete pvc/{name} pod/{name}-0"
+             database instead, run `kubectl delete pvc/{name} pod/{name}-0 -n {namespace}`"
         );
         return Some(ConditionValue::no("SecretMissing", message));
     }

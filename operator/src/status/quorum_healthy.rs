@@ -1,22 +1,23 @@
 //! `QuorumHealthy`: a leader is in contact with a quorum.
 
-use super::ConditionInputs;
 use super::conditions::ConditionValue;
+use super::inputs::StatusInputs;
 
-pub(super) fn condition(inputs: &ConditionInputs<'_>) -> ConditionValue {
-    let view = &inputs.view;
-    let Some(leader) = view.leader else {
-        return if view.observed.notes.bootstrapped {
+pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
+    let view = inputs.view;
+    if view.leader.is_none() {
+        return if inputs.lacks_contact() {
+            ConditionValue::unknown("NoContact", "the operator cannot reach enough members")
+        } else if inputs.plan.notes.founded {
             ConditionValue::no("NoLeader", "no leader with a quorum responds")
         } else {
             ConditionValue::unknown("Bootstrapping", "not all members have joined yet")
         };
-    };
+    }
     let unresponsive: Vec<String> = view
         .voters()
-        .iter()
-        .filter(|placed| !placed.member.active && placed.member.id != leader.identity.member_id)
-        .map(|placed| view.desired.pod_name(placed.ordinal))
+        .filter(|placed| !view.is_heard(*placed))
+        .map(|placed| placed.member.name.clone())
         .collect();
     if unresponsive.is_empty() {
         ConditionValue::yes("AllVotersResponsive", "all voters respond to the leader")

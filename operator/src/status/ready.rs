@@ -1,14 +1,16 @@
-//! `Ready`: the cluster has the desired number of voters, their pods are ready, and one of them
-//! leads. The state of MongoDB does not matter.
+//! `Ready`: the cluster has the desired number of voters, their pods are ready and up to date, and
+//! one of them leads. The state of MongoDB does not matter.
 
-use super::ConditionInputs;
 use super::conditions::ConditionValue;
+use super::inputs::StatusInputs;
 
-pub(super) fn condition(inputs: &ConditionInputs<'_>) -> ConditionValue {
-    let view = &inputs.view;
-    let wanted = view.desired.replicas;
+pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
+    let view = inputs.view;
+    let wanted = inputs.desired.goal.replicas;
     let Some(leader) = view.leader else {
-        return if view.observed.notes.bootstrapped {
+        return if inputs.lacks_contact() {
+            ConditionValue::no("NoContact", "the operator cannot reach enough members")
+        } else if inputs.plan.notes.founded {
             ConditionValue::no("NoLeader", "no leader with a quorum responds")
         } else {
             ConditionValue::no("Bootstrapping", "not all members have joined yet")
@@ -17,16 +19,25 @@ pub(super) fn condition(inputs: &ConditionInputs<'_>) -> ConditionValue {
     if !leader.identity.open {
         return ConditionValue::no("Bootstrapping", "the cluster does not accept clients yet");
     }
-    let voters = view.voters();
+    let voters: Vec<_> = view.voters().collect();
+    let is_outdated = |ordinal| {
+        view.pod(ordinal)
+            .is_some_and(|pod| pod.template != inputs.desired.goal.template)
+    };
+    if inputs.is_template_refused || voters.iter().any(|placed| is_outdated(placed.ordinal)) {
+        return ConditionValue::no("RollingOut", "not all pods match the spec yet");
+    }
     if voters.len() != wanted as usize {
         let message = format!("{} voting members, {wanted} desired", voters.len());
         return ConditionValue::no("WrongSize", message);
     }
-    let unready = voters
-        .iter()
-        .find(|placed| !view.pod(placed.ordinal).is_some_and(|pod| pod.ready));
+    let unready = voters.iter().find(|placed| {
+        !view
+            .pod(placed.ordinal)
+            .is_some_and(|pod| pod.ready && !pod.terminating)
+    });
     if let Some(placed) = unready {
-        let name = view.desired.pod_name(placed.ordinal);
+        let name = &placed.member.name;
         return ConditionValue::no("PodNotReady", format!("pod {name} is not ready"));
     }
     ConditionValue::yes("AllMembersReady", "all members vote and are ready")

@@ -1,19 +1,33 @@
 //! `Reconciling`: the operator works towards the desired state, or waits for something on the way.
 
-use super::ConditionInputs;
-use super::conditions::ConditionValue;
-use crate::plan::PlanState;
+use raftery_plan::PlanState;
 
-pub(super) fn condition(inputs: &ConditionInputs<'_>) -> ConditionValue {
-    let summary = inputs.plan.summary.clone();
+use super::conditions::ConditionValue;
+use super::inputs::StatusInputs;
+use super::problem::Problem;
+
+pub(super) fn condition(inputs: &StatusInputs<'_>, is_stalled: bool) -> ConditionValue {
+    if let Some(problem) = inputs.problems.first() {
+        return of_problem(problem);
+    }
+    let summary = &inputs.plan.summary;
     match inputs.plan.state {
-        PlanState::Bootstrapping => ConditionValue::yes("Bootstrapping", summary),
+        PlanState::Paused => ConditionValue::no("Paused", summary),
+        PlanState::Steady => ConditionValue::no("Steady", summary),
         PlanState::Working => ConditionValue::yes("Working", summary),
+        _ if is_stalled => ConditionValue::no("Stalled", summary),
+        PlanState::Founding => ConditionValue::yes("Bootstrapping", summary),
         PlanState::Waiting => ConditionValue::yes("Waiting", summary),
+        PlanState::NoContact => ConditionValue::yes("NoContact", summary),
         PlanState::QuorumLost => ConditionValue::yes("QuorumLost", summary),
         PlanState::Blocked => ConditionValue::yes("WaitingForDeletion", summary),
-        PlanState::Paused => ConditionValue::no("Paused", summary),
-        PlanState::Stalled | PlanState::RolloutFailed => ConditionValue::no("Stalled", summary),
-        PlanState::Steady => ConditionValue::no("Steady", summary),
+    }
+}
+
+pub(super) fn of_problem(problem: &Problem) -> ConditionValue {
+    if problem.stalls {
+        ConditionValue::no("Stalled", &problem.summary)
+    } else {
+        ConditionValue::yes(problem.reason, &problem.summary)
     }
 }

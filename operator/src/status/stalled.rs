@@ -1,50 +1,41 @@
-//! `Stalled`: the operator cannot continue until a user acts.
+//! `Stalled`: the operator probably cannot continue until a user acts.
 
-use super::ConditionInputs;
+use raftery_plan::Obstacle;
+
 use super::conditions::ConditionValue;
-use crate::observe::{BlockingObject, BlockingReason};
-use crate::plan::PlanState;
+use super::inputs::StatusInputs;
+use super::problem::Problem;
 
-pub(super) fn condition(inputs: &ConditionInputs<'_>) -> ConditionValue {
-    if let Some(refused) = inputs.refused {
-        return ConditionValue::yes("Refused", refused);
-    }
-    let observed = inputs.view.observed;
-    match inputs.plan.state {
-        PlanState::Stalled => {
-            let reason = observed
-                .blocking_object
-                .as_ref()
-                .map_or("ClusterConflict", blocking_reason_name);
-            ConditionValue::yes(reason, inputs.plan.summary.clone())
-        }
-        PlanState::RolloutFailed => {
-            ConditionValue::yes("RolloutFailed", inputs.plan.summary.clone())
-        }
-        PlanState::Paused
-        | PlanState::QuorumLost
-        | PlanState::Bootstrapping
-        | PlanState::Working
-        | PlanState::Waiting
-        | PlanState::Blocked
-        | PlanState::Steady => match &observed.mongodb.blocking_object {
-            // The cluster runs without MongoDB in the meantime.
-            Some(blocking_object) if blocking_object.problem != BlockingReason::LeftOver => {
-                ConditionValue::yes(
-                    blocking_reason_name(blocking_object),
-                    blocking_object.to_string(),
-                )
-            }
-            Some(_) | None => ConditionValue::no("NotStalled", "no user action is needed"),
-        },
+pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
+    let plan = inputs.plan;
+    match (main_problem(inputs), plan.stalled) {
+        (Some(problem), _) => of_problem(problem),
+        (None, Some(obstacle)) => stalled(
+            &format!("{obstacle:?}"),
+            &plan.summary,
+            plan.advice.as_deref().unwrap_or_default(),
+        ),
+        (None, None) => ConditionValue::no("NotStalled", "no wait has passed its deadline"),
     }
 }
 
-fn blocking_reason_name(blocking_object: &BlockingObject) -> &'static str {
-    match blocking_object.problem {
-        BlockingReason::Foreign | BlockingReason::Unlabelled(_) | BlockingReason::LeftOver => {
-            "NameTaken"
-        }
-        BlockingReason::Incomplete => "SecretIncomplete",
-    }
+/// Returns the problem to report instead of the plan's obstacle, which it may have caused.
+pub(super) fn main_problem<'a>(inputs: &'a StatusInputs<'_>) -> Option<&'a Problem> {
+    let is_outage = inputs.plan.stalled == Some(Obstacle::QuorumLost)
+        && inputs.snapshot.observed.statefulset.is_some();
+    inputs
+        .problems
+        .iter()
+        .find(|problem| problem.stalls && !is_outage)
+}
+
+pub(super) fn of_problem(problem: &Problem) -> ConditionValue {
+    stalled(problem.reason, &problem.summary, &problem.advice)
+}
+
+fn stalled(reason: &str, summary: &str, advice: &str) -> ConditionValue {
+    ConditionValue::yes(
+        reason,
+        format!("{}. {advice}", summary.trim_end_matches('.')),
+    )
 }

@@ -2,324 +2,195 @@
 
 use std::time::Duration;
 
-use super::{compute_status, is_worth_writing, notes_from_status};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use raftery_plan::{ClusterId, ClusterView, Identity, Observed, plan};
+use raftery_walks::Model;
+use serde_json::json;
 
-use crate::api::{DesiredCluster, MemberRole, Mongodb, RaftClusterStatus, SlowStatus};
-use crate::notes::SwapNote;
-use crate::observe::{KubeNodeState, ObservedCluster};
-use crate::plan::model_test::{Model, desired};
-use crate::plan::{plan, refresh_notes};
+use super::{StatusInputs, compute_status, is_worth_writing, members_spread};
+use crate::api::{DesiredCluster, MemberPhase, MemberRole, RaftClusterStatus};
+use crate::observe::{ObservedMongodb, Snapshot};
 
-fn status_of(
-    desired: &DesiredCluster,
+fn status_after(
+    previous: &RaftClusterStatus,
     model: &Model,
-    observed: &ObservedCluster,
+    observed: Observed,
 ) -> RaftClusterStatus {
-    let plan = plan(desired, &model.template, observed, model.now);
-    let notes = refresh_notes(desired, observed, model.now);
-    compute_status(
-        desired,
+    let ledger = json!({"mongodb": {"uriSecretRef": {"name": "s"}}});
+    let mut desired = DesiredCluster::example(json!({"ledger": ledger})).unwrap();
+    desired.goal = model.spec.clone();
+    let plan = plan(&model.spec, &observed, model.notes.clone(), model.now);
+    let snapshot = Snapshot {
         observed,
-        &plan,
-        &notes,
-        None,
-        &RaftClusterStatus::default(),
-        model.now,
-    )
+        ..Snapshot::default()
+    };
+    let mongodb = ObservedMongodb {
+        has_uri: true,
+        ..ObservedMongodb::default()
+    };
+    let inputs = StatusInputs {
+        desired: &desired,
+        snapshot: &snapshot,
+        view: &ClusterView::new(
+            &model.spec,
+            &snapshot.observed,
+            plan.notes.clone(),
+            model.now,
+        ),
+        plan: &plan,
+        is_template_refused: false,
+        problems: Vec::new(),
+        mongodb: Some(&mongodb),
+        mongodb_problem: None,
+    };
+    compute_status(&inputs, previous.operator.clone(), previous, model.now)
 }
 
-/// Returns whether a condition is true.
-fn is_true(conditions: &[Condition], type_: &str) -> bool {
-    conditions
-        .iter()
-        .any(|condition| condition.type_ == type_ && condition.status == "True")
+fn status_of(model: &Model) -> RaftClusterStatus {
+    status_after(&RaftClusterStatus::default(), model, model.observe())
 }
 
-fn reason<'a>(status: &'a RaftClusterStatus, type_: &str) -> Option<(&'a str, &'a str)> {
-    let condition = status
-        .conditions
-        .iter()
-        .find(|condition| condition.type_ == type_)?;
-    Some((condition.status.as_str(), condition.reason.as_str()))
+/// Returns the status of a healthy cluster in which one node reports something else.
+fn status_with(ordinal: u32, change: impl FnOnce(&mut Identity)) -> RaftClusterStatus {
+    let model = Model::founded(3);
+    let mut observed = model.observe();
+    let node = observed.ordinals.get_mut(&ordinal).unwrap().node.as_mut();
+    change(node.unwrap().identity.as_mut().unwrap());
+    status_after(&RaftClusterStatus::default(), &model, observed)
+}
+
+fn reason<'a>(status: &'a RaftClusterStatus, type_: &str) -> (&'a str, &'a str) {
+    let condition = status.condition(type_).unwrap();
+    (&condition.status, &condition.reason)
 }
 
 #[test]
 fn a_complete_cluster_is_ready() {
-    let (desired, model) = (desired(3), Model::bootstrapped(&desired(3)));
-    let status = status_of(&desired, &model, &model.observe());
-    assert!(is_true(&status.conditions, "Ready"), "{status:?}");
-    assert_eq!(reason(&status, "Reconciling"), Some(("False", "Steady")));
-    assert_eq!(reason(&status, "Stalled"), Some(("False", "NotStalled")));
-    assert_eq!(
-        reason(&status, "QuorumHealthy"),
-        Some(("True", "AllVotersResponsive"))
-    );
-    assert_eq!(reason(&status, "LedgerExported"), None);
-    assert_eq!(reason(&status, "NodeLost"), None);
+    let status = status_of(&Model::founded(3));
+    assert_eq!(reason(&status, "Ready"), ("True", "AllMembersReady"));
+    assert_eq!(reason(&status, "Reconciling"), ("False", "Steady"));
+    assert_eq!(reason(&status, "Stalled"), ("False", "NotStalled"));
+    assert_eq!(reason(&status, "QuorumHealthy").0, "True");
     assert_eq!((status.replicas, status.ready_replicas), (3, 3));
+    assert_eq!(status.leader.as_deref(), Some("demo-0"));
+    assert_eq!(status.members[0].role, MemberRole::Leader);
+}
+
+#[test]
+fn a_cluster_with_outdated_pods_is_not_ready() {
+    let mut model = Model::founded(3);
+    model.set_template("t2");
+    assert_eq!(reason(&status_of(&model), "Ready"), ("False", "RollingOut"));
+}
+
+#[test]
+fn a_status_that_was_read_back_needs_no_write() {
+    let mut model = Model::founded(3);
+    let text = serde_json::to_string(&status_of(&model)).unwrap();
+    let read: RaftClusterStatus = serde_json::from_str(&text).unwrap();
+    assert_eq!(read.notes(), model.plan().notes);
+    assert!(read.operator.unknown.is_empty());
+    model.pass(60);
+    assert_eq!(status_after(&read, &model, model.observe()), read);
+}
+
+#[test]
+fn a_candidate_with_a_higher_term_restarts_no_timer() {
+    let (calm, disturbed) = (status_with(2, |_| {}), status_with(2, |own| own.term += 5));
     assert_eq!(
-        status.leader,
-        Some(format!("demo-{}", model.leader_ordinal().unwrap()))
-    );
-    let leaders = status
-        .members
-        .iter()
-        .filter(|m| m.role == Some(MemberRole::Leader));
-    assert_eq!(leaders.count(), 1);
-    assert_eq!(
-        status.selector.as_deref(),
-        Some(
-            "app.kubernetes.io/component=node,app.kubernetes.io/instance=demo,app.kubernetes.io/name=raftery"
-        )
+        (disturbed.term, disturbed.notes()),
+        (calm.term, calm.notes())
     );
 }
 
 #[test]
-fn the_status_records_an_image_once_all_members_run_it() {
-    let (mut desired, mut model) = (desired(3), Model::bootstrapped(&desired(3)));
-    let good = status_of(&desired, &model, &model.observe());
-    assert_eq!(good.image.as_deref(), Some("node:1"));
-    desired.image = "node:2".to_owned();
-    model.template = "t2".to_owned();
-    model.bad_templates.insert("t2".to_owned());
-    let noted = |model: &Model| {
-        let observed = model.observe();
-        let plan = plan(&desired, &model.template, &observed, model.now);
-        let notes = refresh_notes(&desired, &observed, model.now);
-        let status = compute_status(&desired, &observed, &plan, &notes, None, &good, model.now);
-        (
-            status.image.clone(),
-            reason(&status, "Stalled").unwrap().1.to_owned(),
-        )
-    };
-    for _ in 0..20 {
-        model.turn(&desired);
-    }
-    let expected = (Some("node:1".to_owned()), "RolloutFailed".to_owned());
-    assert_eq!(noted(&model), expected);
-    model.bad_templates.clear();
-    let is_old = |model: &Model| model.pods.values().any(|pod| pod.template != "t2");
-    while is_old(&model) {
-        model.turn(&desired);
-    }
-    // The container that started last may still crash.
-    assert_eq!(noted(&model).0.as_deref(), Some("node:1"));
-    model.pass(Duration::from_secs(10));
-    assert_eq!(noted(&model).0.as_deref(), Some("node:2"));
+fn a_silent_member_is_shown_with_its_problem() {
+    let mut model = Model::founded(3);
+    model.freeze(1);
+    model.run(15);
+    let status = status_of(&model);
+    assert_eq!(reason(&status, "Ready"), ("False", "PodNotReady"));
+    assert_eq!(status.members[1].phase, MemberPhase::Unreachable);
+    assert!(status.members[1].problem.is_some() && status.members[2].problem.is_none());
 }
 
 #[test]
-fn notes_can_be_written_to_the_status_and_read_back() {
-    let (desired, mut model) = (desired(3), Model::bootstrapped(&desired(3)));
-    model.notes.swap = Some(SwapNote {
-        id: model.member_at(1).unwrap(),
-        ordinal: 1,
-        extra: 3,
-        since: model.now,
+fn a_lost_quorum_stalls_and_keeps_the_last_scores() {
+    let before = status_with(0, |own| {
+        own.members.iter_mut().for_each(|member| member.score = 17);
     });
-    let observed = model.observe();
-    let status = status_of(&desired, &model, &observed);
-    let json = serde_json::to_string(&status).unwrap();
-    let read: RaftClusterStatus = serde_json::from_str(&json).unwrap();
-    assert_eq!(
-        notes_from_status(&read),
-        refresh_notes(&desired, &observed, model.now)
-    );
-}
-
-#[test]
-fn slowness_can_be_written_to_the_status_and_read_back() {
-    let (desired, mut model) = (desired(3), Model::bootstrapped(&desired(3)));
-    model.pass(Duration::from_secs(600));
-    model.slow_down(1, true);
-    let status = status_of(&desired, &model, &model.observe());
-    let slow = status.members[1].slow.as_ref().unwrap();
-    assert_eq!(slow.since, Some(Time(model.now)));
-    assert!(slow.minutes.ends_with(".#"), "{slow:?}");
-    let json = serde_json::to_string(&status).unwrap();
-    let read: RaftClusterStatus = serde_json::from_str(&json).unwrap();
-    assert_eq!(
-        notes_from_status(&read),
-        refresh_notes(&desired, &model.observe(), model.now)
-    );
-    // Invalid values from manual edits are dropped.
-    let broken = json.replace(&slow.minutes, "what?");
-    let read: RaftClusterStatus = serde_json::from_str(&broken).unwrap();
-    let slowness = notes_from_status(&read).members[1].slowness;
-    assert_eq!(slowness.since, Some(model.now));
-    assert_eq!(slowness.newest_minute(), None);
-}
-
-#[test]
-fn members_show_their_scores_their_rank_and_their_last_verdict() {
-    let (desired, mut model) = (desired(3), Model::bootstrapped(&desired(3)));
-    model.slow_down(0, true);
-    let status = status_of(&desired, &model, &model.observe());
-    let shown = |ordinal: usize| {
-        let member = &status.members[ordinal];
-        (member.score, member.fast_score, member.rank)
-    };
-    assert_eq!(shown(0), (Some(-600), Some(100), Some(3)));
-    assert_eq!(shown(1), (Some(500), Some(1), Some(1)));
-    assert_eq!(shown(2), (Some(500), Some(1), Some(2)));
-    assert_eq!(
-        status.members[0].last_verdict.as_deref(),
-        Some("+1 in_time")
-    );
-    // Without a leader the scores stay as they were.
+    let mut model = Model::founded(3);
     model.freeze(1);
     model.freeze(2);
-    let observed = model.observe();
-    let plan = plan(&desired, &model.template, &observed, model.now);
-    let notes = refresh_notes(&desired, &observed, model.now);
-    let later = compute_status(&desired, &observed, &plan, &notes, None, &status, model.now);
-    assert_eq!(later.members[0].rank, Some(3));
-    assert_eq!(later.members[0].fast_score, Some(100));
-}
-
-#[test]
-fn a_lost_quorum_is_neither_ready_nor_healthy() {
-    let mut model = Model::bootstrapped(&desired(3));
-    model.freeze(1);
-    model.freeze(2);
-    let status = status_of(&desired(3), &model, &model.observe());
-    assert_eq!(reason(&status, "Ready"), Some(("False", "NoLeader")));
-    assert_eq!(
-        reason(&status, "QuorumHealthy"),
-        Some(("False", "NoLeader"))
+    model.run(60);
+    let status = status_after(&before, &model, model.observe());
+    assert_eq!(reason(&status, "Ready"), ("False", "QuorumLost"));
+    assert_eq!(reason(&status, "QuorumHealthy"), ("False", "NoLeader"));
+    assert!(
+        status
+            .condition("Stalled")
+            .unwrap()
+            .message
+            .contains("`kubectl")
     );
-    assert_eq!(reason(&status, "Reconciling"), Some(("True", "QuorumLost")));
-    assert_eq!(status.leader, None);
-}
-
-#[test]
-fn the_condition_ready_names_an_unready_pod() {
-    let model = Model::bootstrapped(&desired(3));
-    let mut observed = model.observe();
-    observed
-        .ordinals
-        .get_mut(&1)
-        .unwrap()
-        .pod
-        .as_mut()
-        .unwrap()
-        .ready = false;
-    let status = status_of(&desired(3), &model, &observed);
-    assert_eq!(reason(&status, "Ready"), Some(("False", "PodNotReady")));
-    assert_eq!(status.ready_replicas, 2);
+    assert_eq!((status.leader, status.members[1].score), (None, Some(17)));
 }
 
 #[test]
 fn nodes_of_two_clusters_set_the_condition_stalled() {
-    let mut model = Model::bootstrapped(&desired(3));
-    let id = crate::ids::MemberId(9);
-    model.claims.get_mut(&1).unwrap().identity = Some((crate::ids::ClusterId(9), id));
-    let status = status_of(&desired(3), &model, &model.observe());
-    assert_eq!(
-        reason(&status, "Stalled"),
-        Some(("True", "ClusterConflict"))
-    );
+    let status = status_with(1, |own| own.cluster_id = ClusterId(9));
+    assert_eq!(reason(&status, "Stalled"), ("True", "ClusterConflict"));
 }
 
 #[test]
 fn the_condition_ledger_exported_follows_the_leader() {
-    let model = Model::bootstrapped(&desired(3));
-    let mut desired = desired(3);
-    desired.mongodb = Some(Mongodb::External {
-        secret: "s".to_owned(),
-        key: "uri".to_owned(),
-    });
-    let mut observed = model.observe();
-    let status = status_of(&desired, &model, &observed);
-    assert_eq!(
-        reason(&status, "LedgerExported"),
-        Some(("False", "SecretMissing"))
-    );
-    observed.mongodb.has_uri = true;
-    let status = status_of(&desired, &model, &observed);
-    assert_eq!(
-        reason(&status, "LedgerExported"),
-        Some(("False", "NotConfigured"))
-    );
-    for (error, lost, expected) in [
-        ("", 0, ("True", "Exported")),
-        ("no route", 0, ("False", "ExportFailing")),
-        ("no route", 3, ("False", "ExportFailing")),
-        ("", 3, ("True", "Exported")),
+    for (mongodb, error, lost, expected) in [
+        (false, "", 0, ("False", "NotConfigured")),
+        (true, "no route", 0, ("False", "ExportFailing")),
+        (true, "", 3, ("True", "Exported")),
     ] {
-        for seen in observed.ordinals.values_mut() {
-            let identity = seen
-                .node
-                .as_mut()
-                .and_then(|node| node.identity.as_mut())
-                .unwrap();
-            identity.ledger.mongodb = true;
-            identity.ledger.error = error.to_owned();
-            identity.ledger.lost = lost;
-        }
-        let status = status_of(&desired, &model, &observed);
-        assert_eq!(reason(&status, "LedgerExported"), Some(expected));
+        let status = status_with(0, |own| {
+            own.ledger.mongodb = mongodb;
+            own.ledger.error = error.to_owned();
+            own.ledger.lost = lost;
+        });
+        assert_eq!(reason(&status, "LedgerExported"), expected);
         assert_eq!(status.ledger_windows_lost, (lost > 0).then_some(3));
-        let conditions = serde_json::to_string(&status.conditions).unwrap();
-        assert_eq!(conditions.contains("ledgerWindowsLost"), lost > 0);
-        assert!(
-            is_true(&status.conditions, "Ready"),
-            "the state of MongoDB does not matter"
+        assert_eq!(reason(&status, "Ready").0, "True");
+    }
+}
+
+#[test]
+fn members_are_spread_if_any_node_may_fail() {
+    let mut members = status_of(&Model::founded(5)).members;
+    for (nodes, expected) in [
+        ("abc", Some(true)),
+        ("aab", Some(false)),
+        ("aabc", Some(false)),
+        ("aabbc", Some(true)),
+        ("aa", None),
+    ] {
+        for (member, node) in members.iter_mut().zip(nodes.chars()) {
+            member.node_name = Some(node.into());
+        }
+        let voters: Vec<_> = members.iter().take(nodes.len()).collect();
+        assert_eq!(
+            members_spread::condition(&voters).is_true,
+            expected,
+            "{nodes}"
         );
     }
 }
 
 #[test]
-fn a_lost_kubernetes_node_sets_the_condition_node_lost() {
-    let mut model = Model::bootstrapped(&desired(3));
-    let pod = model.pods.get_mut(&2).unwrap();
-    pod.terminating = true;
-    pod.kube_node = KubeNodeState::NotReady;
-    let status = status_of(&desired(3), &model, &model.observe());
-    assert_eq!(
-        reason(&status, "NodeLost"),
-        Some(("True", "PodStuckTerminating"))
-    );
-}
-
-#[test]
-fn changed_scores_alone_are_written_rarely() {
-    let model = Model::bootstrapped(&desired(3));
-    let before = status_of(&desired(3), &model, &model.observe());
+fn scores_are_written_rarely_and_notes_at_once() {
+    let before = status_of(&Model::founded(3));
+    assert!(!is_worth_writing(&before, &before, Duration::MAX));
     let mut after = before.clone();
     after.members[0].score = Some(17);
-    after.members[0].fast_score = Some(81);
-    after.members[0].rank = Some(3);
-    after.members[0].slow = Some(SlowStatus {
-        since: None,
-        minutes: "#".to_owned(),
-        until: Some(Time(model.now)),
-    });
-    after.members[0].last_verdict = Some("in time".to_owned());
     assert!(!is_worth_writing(&before, &after, Duration::from_secs(29)));
     assert!(is_worth_writing(&before, &after, Duration::from_secs(30)));
-    let mut failing = before.clone();
-    failing.members[0].slow = Some(SlowStatus {
-        since: Some(Time(model.now)),
-        minutes: String::new(),
-        until: None,
-    });
-    assert!(is_worth_writing(&before, &failing, Duration::ZERO));
-    assert!(is_worth_writing(&failing, &before, Duration::ZERO));
-    after.term = Some(99);
+    let mut notes = after.notes();
+    notes.proven_template = None;
+    after.set_notes(notes);
     assert!(is_worth_writing(&before, &after, Duration::ZERO));
-    assert!(!is_worth_writing(&before, &before, Duration::from_secs(60)));
-}
-
-#[test]
-fn the_transition_time_stays_while_the_status_does() {
-    let (desired, mut model) = (desired(3), Model::bootstrapped(&desired(3)));
-    let first = status_of(&desired, &model, &model.observe());
-    model.pass(Duration::from_secs(60));
-    let observed = model.observe();
-    let plan = plan(&desired, &model.template, &observed, model.now);
-    let notes = refresh_notes(&desired, &observed, model.now);
-    let second = compute_status(&desired, &observed, &plan, &notes, None, &first, model.now);
-    assert_eq!(first.conditions, second.conditions);
 }

@@ -1,4 +1,4 @@
-//! Deliberate defects, to check that the simulator would detect real ones.
+//! Deliberate defects, to check that the simulator and the walks would detect real ones.
 //!
 //! The product contains no defects and no switches for them. Each patch next to this crate adds
 //! defects to one crate of the product, behind the switch [`is_on`]. `make mutants` applies the
@@ -11,21 +11,27 @@
 use std::cell::Cell;
 
 macro_rules! defects {
-    ($($(#[$doc:meta])* $name:ident,)*) => {
-        /// A mistake that is easy to make in an implementation of Raft or its storage.
+    (
+        node { $($(#[$node_doc:meta])* $node:ident,)* }
+        planner { $($(#[$planner_doc:meta])* $planner:ident,)* }
+    ) => {
+        /// A mistake that is easy to make in Raft, its storage or an operator.
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
         pub enum Defect {
-            $($(#[$doc])* $name,)*
+            $($(#[$node_doc])* $node,)*
+            $($(#[$planner_doc])* $planner,)*
         }
 
         impl Defect {
-            /// All defects. The simulator must detect each of them.
-            pub const ALL: &[Self] = &[$(Self::$name),*];
+            /// The defects that the simulator must detect.
+            pub const NODE: &[Self] = &[$(Self::$node),*];
+            /// The defects that the planner's random walks must detect.
+            pub const PLANNER: &[Self] = &[$(Self::$planner),*];
         }
     };
 }
 
-defects! {
+defects! { node {
     /// The write-ahead log reports batches as durable without syncing them.
     AcknowledgeBeforeSync,
     /// New entries are recorded as part of the previous batch. If that batch wrote entries that the
@@ -122,6 +128,70 @@ defects! {
     DropTombstone,
     /// The store's recovery accepts an entry that a crash left incomplete.
     RecoverHalfEntry,
+} planner {
+    /// A disk is wiped if the leader does not list its member.
+    WipeUnlisted,
+    /// Volume claims are not marked with their member.
+    NoMarks,
+    /// The pod of a removed member stays on its lost machine.
+    NoForcedDeletion,
+    /// A cluster is founded although some nodes do not respond.
+    FoundDespiteSilence,
+    /// Clients are let in before the status says that the cluster is founded.
+    OpenBeforeFounded,
+    /// A live voter is disturbed while another one is down.
+    DisturbAnyTime,
+    /// A dead voter is only removed if all other voters are well.
+    OneGateForAll,
+    /// A container that is still starting counts as silent.
+    SilentWhileStarting,
+    /// A pod that waits for its image counts as silent.
+    SilentWhilePulling,
+    /// Each restart of a hanging container resets its silence.
+    RestartEndsSilence,
+    /// A machine that reboots counts as lost.
+    LostAtOnce,
+    /// A member whose machine was deleted is never replaced.
+    NeverLost,
+    /// A disk that joins again gets the same member ID.
+    ReuseId,
+    /// A learner is added while another one catches up.
+    TwoLearners,
+    /// A learner is promoted before it has caught up.
+    PromoteEarly,
+    /// A learner that never responds is kept for ever.
+    KeepHangingLearner,
+    /// The leader is removed without a hand-over.
+    RemoveLeader,
+    /// Objects of others are overwritten.
+    IgnoreBlocker,
+    /// Most waits are never reported as stalled.
+    NoDeadline,
+    /// A silent member is removed before its replacement has joined.
+    RemoveBeforeJoin,
+    /// Ready voters are deleted instead of evicted.
+    DeleteReadyPod,
+    /// The StatefulSet shrinks before the members are removed.
+    ShrinkPodsFirst,
+    /// The disruption budget follows the spec instead of the members.
+    BudgetFromSpec,
+    /// The StatefulSet holds a template that has never worked.
+    HoldNewTemplate,
+} }
+
+/// Returns these defects, or only the one among them that the variable `DEFECT` names.
+///
+/// # Panics
+/// If the variable names no defect at all.
+#[must_use]
+pub fn selected(defects: &[Defect]) -> Vec<Defect> {
+    let Ok(name) = std::env::var("DEFECT") else {
+        return defects.to_vec();
+    };
+    let is_named = |defect: &&Defect| name == format!("{defect:?}");
+    let mut all = Defect::NODE.iter().chain(Defect::PLANNER);
+    assert!(all.any(|defect| is_named(&defect)), "unknown defect {name}");
+    defects.iter().filter(is_named).copied().collect()
 }
 
 thread_local! {

@@ -11,6 +11,12 @@ pub fn is_soak() -> bool {
     std::env::var_os("RAFTERY_SOAK").is_some_and(|value| value == "1")
 }
 
+/// Whether KUBECONFIG names the development cluster, whose processes and machines can be disturbed.
+#[must_use]
+pub fn is_devcluster() -> bool {
+    std::env::var_os("RAFTERY_DEVCLUSTER").is_some()
+}
+
 /// Returns the seed for the random choices of a test. `SEED=n` repeats a run. `make test` always uses the same
 /// seed, so that a change can't fail because of something it didn't touch; `make soak` draws new ones.
 ///
@@ -29,6 +35,11 @@ pub fn seed() -> Result<u64> {
 /// Returns the path of raftery-node.
 pub fn node() -> Result<PathBuf> {
     built("raftery-node")
+}
+
+/// Returns the path of raftery-operator.
+pub fn operator() -> Result<PathBuf> {
+    built("raftery-operator")
 }
 
 /// Returns the path of the command-line client `raftery`.

@@ -1,66 +1,28 @@
 //! Controls a Kubernetes cluster in which the operator runs.
 
-use std::path::{Path, PathBuf};
+mod status;
+
 use std::process::Command;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use k8s_openapi::NamespaceResourceScope;
-use k8s_openapi::api::core::v1::{Pod, Secret, Service};
+use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim, Pod, Secret, Service};
 use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::core::GroupVersionKind;
-use kube::{Api, Client, Resource};
-use serde::Deserialize;
+use kube::{Api, Client, Resource, ResourceExt};
+use serde_json::{Value, json};
 
 use crate::admin::Admin;
 use crate::process::{self, Process};
 use crate::{environment, wait};
+pub use status::{Condition, Handled, Member, Status};
 
 /// The operator's namespace.
 pub const OPERATOR_NAMESPACE: &str = "raftery-system";
-/// Name of the Helm release.
-pub const RELEASE: &str = "raftery";
 
-const ADMIN_PORT: u16 = 2382;
+pub const ADMIN_PORT: u16 = 2382;
 const CLIENT_PORT: u16 = 2379;
-
-/// Helm values with the images of this build, as `hack/image.sh` names them. The environment
-/// variable `RAFTERY_CHART_VALUES` replaces them.
-const CHART_VALUES: &str = "image=localhost/raftery-operator:dev,\
-                            nodeImage=localhost/raftery-node:dev,\
-                            mongodb.image=localhost/raftery-mongodb:dev";
-
-/// Installs the chart with the images of this build, or upgrades an existing release.
-pub async fn install_chart() -> Result<()> {
-    environment::kubeconfig()?;
-    let mut kubectl = tokio::process::Command::new(environment::tool("kubectl")?);
-    // Helm installs CRDs but never upgrades them.
-    kubectl
-        .args(["apply", "--server-side", "--force-conflicts", "--filename"])
-        .arg(environment::checkout("crds"));
-    process::run(&mut kubectl).await?;
-    let mut helm = tokio::process::Command::new(environment::tool("helm")?);
-    helm.args(["upgrade", "--install", RELEASE])
-        .arg(environment::checkout("charts/raftery"))
-        .args([
-            "--namespace",
-            OPERATOR_NAMESPACE,
-            "--create-namespace",
-            "--skip-crds",
-        ])
-        .args(["--wait", "--timeout", "2m"]);
-    let values = std::env::var("RAFTERY_CHART_VALUES");
-    helm.args(["--set", values.as_deref().unwrap_or(CHART_VALUES)]);
-    // Image tags stay the same from build to build. This annotation changes with every
-    // installation, so that Kubernetes starts the new operator.
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?;
-    helm.args([
-        "--set-string",
-        &format!("podAnnotations.installed-at={}", now.as_secs()),
-    ]);
-    process::run(&mut helm).await?;
-    Ok(())
-}
 
 /// A namespace of the Kubernetes cluster.
 #[derive(Clone)]
@@ -190,12 +152,17 @@ impl Sandbox {
             (namespace, "get raftclusters --output yaml"),
             (
                 namespace,
-                "get statefulsets,pods,persistentvolumeclaims --output wide",
+                "get statefulsets,pods,persistentvolumeclaims,poddisruptionbudgets --output wide",
             ),
-            (namespace, "get events --sort-by .lastTimestamp"),
+            (namespace, "get nodes"),
+            (OPERATOR_NAMESPACE, "get pods,leases --output wide"),
             (
                 namespace,
-                "logs --prefix --tail 15 --selector app.kubernetes.io/component=node",
+                "get events --sort-by .metadata.creationTimestamp",
+            ),
+            (
+                namespace,
+                "logs --prefix --tail 15 --ignore-errors --selector raftery.dev/component=node",
             ),
             (
                 OPERATOR_NAMESPACE,
@@ -203,7 +170,7 @@ impl Sandbox {
             ),
         ] {
             let shown = Command::new(&kubectl)
-                .args(["--namespace", scope])
+                .args(["--namespace", scope, "--request-timeout=20s"])
                 .args(arguments.split(' '))
                 .output();
             if let Ok(shown) = shown {
@@ -238,77 +205,6 @@ pub struct RaftCluster {
     pub name: String,
 }
 
-/// The fields of a RaftCluster's status that the tests use.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub struct Status {
-    /// Generation of the spec that the status refers to.
-    pub observed_generation: i64,
-    /// Whether all members have joined, so that the cluster is never bootstrapped again.
-    pub founded: bool,
-    /// Cluster ID.
-    #[serde(rename = "clusterID")]
-    pub cluster_id: String,
-    /// Pod of the leader.
-    pub leader: Option<String>,
-    /// Number of voting members.
-    pub replicas: i32,
-    /// Number of voting members whose pod is ready.
-    pub ready_replicas: i32,
-    /// Members, by ordinal.
-    pub members: Vec<Member>,
-    /// The operator's next step, or what it waits for.
-    pub plan: Option<String>,
-    /// Conditions.
-    pub conditions: Vec<Condition>,
-}
-
-/// Status of a member.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub struct Member {
-    /// Member ID, in hexadecimal.
-    pub id: String,
-    /// StatefulSet ordinal.
-    pub ordinal: u32,
-    /// Phase of the member's life, as the operator sees it.
-    pub phase: String,
-}
-
-/// A condition of a status.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub struct Condition {
-    /// Name of the condition.
-    #[serde(rename = "type")]
-    pub kind: String,
-    /// True, False or Unknown.
-    pub status: String,
-    /// A single word in CamelCase.
-    pub reason: String,
-    /// Text for users.
-    pub message: String,
-}
-
-impl Status {
-    /// Returns the condition with this name.
-    #[must_use]
-    pub fn condition(&self, kind: &str) -> Option<&Condition> {
-        self.conditions
-            .iter()
-            .find(|condition| condition.kind == kind)
-    }
-
-    /// Returns the ID of the member at this ordinal, unless it is being removed.
-    #[must_use]
-    pub fn member(&self, ordinal: u32) -> Option<&str> {
-        let mut members = self.members.iter();
-        members
-            .find(|member| member.ordinal == ordinal && member.phase != "Removing")
-            .map(|member| member.id.as_str())
-    }
-}
-
 impl RaftCluster {
     /// Reads the RaftCluster.
     pub async fn object(&self) -> Result<DynamicObject> {
@@ -321,11 +217,45 @@ impl RaftCluster {
 
     /// Reads the status.
     pub async fn status(&self) -> Result<Status> {
-        let mut object = self.object().await?;
-        match object.data.get_mut("status") {
-            Some(status) => Ok(serde_json::from_value(status.take())?),
-            None => Ok(Status::default()),
-        }
+        Status::of(&self.object().await?)
+    }
+
+    /// Changes fields of the spec. `null` removes a field.
+    pub async fn patch(&self, spec: &Value) -> Result<()> {
+        let patch = format!("--patch={}", json!({ "spec": spec }));
+        let arguments = ["patch", "raftcluster", &self.name, "--type=merge", &patch];
+        self.kube.kubectl(&arguments).await?;
+        Ok(())
+    }
+
+    /// Sets (`key=value`) or removes (`key-`) an annotation.
+    pub async fn annotate(&self, annotation: &str) -> Result<()> {
+        let arguments = [
+            "annotate",
+            "--overwrite",
+            "raftcluster",
+            &self.name,
+            annotation,
+        ];
+        self.kube.kubectl(&arguments).await?;
+        Ok(())
+    }
+
+    /// Waits until the status refers to the current spec and `holds` for it. Returns that status.
+    pub async fn wait_until(
+        &self,
+        what: &str,
+        limit: Duration,
+        holds: impl Fn(&Status) -> bool,
+    ) -> Result<Status> {
+        let what = format!("{what} (RaftCluster {})", self.name);
+        let (status, _) = wait::until(&what, limit, async || {
+            let status = Status::current(&self.object().await?)?;
+            ensure!(holds(&status), "{status}");
+            Ok(status)
+        })
+        .await?;
+        Ok(status)
     }
 
     /// Waits until the cluster matches its spec and all members are ready. Returns the time that
@@ -334,38 +264,63 @@ impl RaftCluster {
         let what = format!("{} is ready", self.name);
         let ((), took) = wait::until(&what, limit, async || {
             let object = self.object().await?;
-            let status: Status = match object.data.get("status") {
-                Some(status) => serde_json::from_value(status.clone())?,
-                None => bail!("the RaftCluster has no status yet"),
-            };
-            let wanted = object.data["spec"]["replicas"].as_i64().unwrap_or_default();
-            let ready = status
-                .condition("Ready")
-                .is_some_and(|ready| ready.status == "True");
-            let seen = Some(status.observed_generation) == object.metadata.generation;
-            let whole = i64::from(status.ready_replicas) == wanted
-                && status.members.len() as i64 == wanted
-                && status.members.iter().all(|member| member.phase == "Active");
-            let conditions: Vec<_> = status
-                .conditions
-                .iter()
-                .map(|condition| {
-                    format!(
-                        "{}={} {}",
-                        condition.kind, condition.status, condition.message
-                    )
-                })
-                .collect();
-            ensure!(
-                ready && seen && whole,
-                "{} of {wanted} are ready, plan {:?}, {conditions:?}",
-                status.ready_replicas,
-                status.plan,
-            );
+            let status = Status::current(&object)?;
+            let size = serde_json::from_value(object.data["spec"]["replicas"].clone())?;
+            ensure!(status.is_settled(size), "{status}");
+            // The status may not show yet that a pod has just been deleted.
+            self.ready_pods(size).await?;
             Ok(())
         })
         .await?;
         Ok(took)
+    }
+
+    /// Returns the pods. Fails unless there are exactly `count` of them, and all are ready.
+    pub async fn ready_pods(&self, count: usize) -> Result<Vec<Pod>> {
+        let pods = self.pods().await?;
+        ensure!(
+            pods.len() == count,
+            "{} pods instead of {count}",
+            pods.len()
+        );
+        for pod in &pods {
+            ensure!(is_ready(pod), "pod {} is not ready", pod.name_any());
+        }
+        Ok(pods)
+    }
+
+    /// Returns the events of the RaftCluster, in no particular order.
+    pub async fn events(&self) -> Result<Vec<Event>> {
+        let fields = format!(
+            "involvedObject.kind=RaftCluster,involvedObject.name={}",
+            self.name
+        );
+        let list = ListParams::default().fields(&fields);
+        Ok(self.kube.objects::<Event>().list(&list).await?.items)
+    }
+
+    /// Returns the volume claim at this ordinal.
+    pub async fn claim(&self, ordinal: u32) -> Result<PersistentVolumeClaim> {
+        let name = format!("data-{}-{ordinal}", self.name);
+        Ok(self.kube.objects().get(&name).await?)
+    }
+
+    /// Returns the name of the Kubernetes node that runs the pod at this ordinal.
+    pub async fn machine(&self, ordinal: u32) -> Result<String> {
+        let machine = self
+            .pod(ordinal)
+            .await?
+            .spec
+            .and_then(|spec| spec.node_name);
+        machine.with_context(|| format!("pod {}-{ordinal} is not scheduled", self.name))
+    }
+
+    /// Returns the ID of the member at this ordinal.
+    pub async fn member_id(&self, ordinal: u32) -> Result<String> {
+        let status = self.status().await?;
+        let member = status.member(ordinal);
+        let member = member.with_context(|| format!("no member at ordinal {ordinal}: {status}"))?;
+        Ok(member.id.clone())
     }
 
     /// Returns the pod at this ordinal.
@@ -377,7 +332,7 @@ impl RaftCluster {
     /// Returns the pods of all nodes.
     pub async fn pods(&self) -> Result<Vec<Pod>> {
         let selector = format!(
-            "app.kubernetes.io/instance={},app.kubernetes.io/component=node",
+            "raftery.dev/cluster={},raftery.dev/component=node",
             self.name
         );
         let list = ListParams::default().labels(&selector);
@@ -404,6 +359,13 @@ impl RaftCluster {
             "http://{}:{CLIENT_PORT}",
             ip(&self.pod(ordinal).await?)?
         ))
+    }
+
+    /// Returns a client URL for this ordinal that stays valid when the pod is recreated.
+    #[must_use]
+    pub fn member_url(&self, ordinal: u32) -> String {
+        let (name, namespace) = (&self.name, &self.kube.namespace);
+        format!("http://{name}-{ordinal}.{name}-peers.{namespace}.svc:{CLIENT_PORT}")
     }
 
     /// Returns the token for the admin service of the nodes.
@@ -442,14 +404,14 @@ impl RaftCluster {
         Ok(ordinal)
     }
 
-    /// Transfers leadership to the member at this ordinal, and waits until the status shows it.
+    /// Transfers leadership to the member at this ordinal, without the operator.
     pub async fn lead(&self, ordinal: u32) -> Result<()> {
-        let limit = Duration::from_secs(30);
+        let limit = Duration::from_secs(90);
         wait::until("leadership moves", limit, async || {
-            let leader = self.leader(limit).await?;
-            if leader != ordinal {
-                let target = self.admin(ordinal).await?.status().await?.member_id;
-                self.admin(leader).await?.transfer(target).await?;
+            let target = self.admin(ordinal).await?.status().await?;
+            if target.leader_id != target.member_id {
+                let leader = self.admin(self.leader(limit).await?).await?;
+                leader.transfer(target.member_id).await?;
                 bail!("the leader was just asked to hand over");
             }
             Ok(())
@@ -470,13 +432,13 @@ pub fn ip(pod: &Pod) -> Result<String> {
     ip.with_context(|| format!("pod {:?} has no IP address", pod.metadata.name))
 }
 
-/// Reads a manifest from `examples/`.
-pub fn example(name: &str) -> Result<(PathBuf, String)> {
-    let path = environment::checkout("examples").join(name);
-    let text = read(&path)?;
-    Ok((path, text))
-}
-
-fn read(path: &Path) -> Result<String> {
-    std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
+/// Returns whether a pod is ready and is not being deleted.
+#[must_use]
+pub fn is_ready(pod: &Pod) -> bool {
+    let mut conditions = pod
+        .status
+        .iter()
+        .flat_map(|status| status.conditions.iter().flatten());
+    pod.metadata.deletion_timestamp.is_none()
+        && conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }

@@ -3,7 +3,8 @@
 //!
 //! - [`bare`]: nodes as processes on this machine, formed into a cluster by command-line flags.
 //! - [`kube`], [`pods`], [`members`]: a cluster run by the operator, its faults, and the status of
-//!   its members over time.
+//!   its members over time. [`operator`]: installations of the chart. [`machines`]: faults of
+//!   Kubernetes itself. [`undo`]: restores what a test has changed.
 //! - [`proxy`], [`slowfs`], [`volume`]: network and disk faults. They come from [`raftery_rig`],
 //!   which the benchmarks use, too. [`peer_proxy`]: faults in the peers' messages.
 //! - [`writer`], [`clients`], [`churn`], [`etcd`], [`mongo`]: clients.
@@ -29,12 +30,15 @@ pub mod environment;
 pub mod etcd;
 pub mod kube;
 pub mod linear;
+pub mod machines;
 pub mod members;
 pub mod mongo;
+pub mod operator;
 pub mod outcome;
 pub mod peer_proxy;
 pub mod pods;
 pub mod recorder;
 pub mod report;
 pub mod side_by_side;
+pub mod undo;
 pub mod writer;

@@ -11,9 +11,11 @@ use raftery_proto::admin::{Role, StatusResponse};
 use tokio::task::JoinHandle;
 
 use crate::admin::Admin;
-use crate::kube::{RaftCluster, admin_of};
+use crate::kube::{RaftCluster, admin_of, ip};
+use crate::wait;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+const REPORT_LIMIT: Duration = Duration::from_secs(60);
 
 /// Polls the status of every member in the background.
 pub struct StatusObserver {
@@ -30,35 +32,43 @@ pub struct History {
     pub leaders: BTreeMap<u64, BTreeSet<u64>>,
     /// Reported cluster IDs.
     pub clusters: BTreeSet<u64>,
-    /// Pods whose deletion has begun, in this order.
-    pub ended: Vec<DeletedPod>,
-    deleted_uids: BTreeSet<String>,
+    /// UIDs of all pods that were seen.
+    pub pods: BTreeSet<String>,
+    /// Names of the pods that were seen terminating while their member led.
+    pub deleted_leaders: BTreeSet<String>,
+    removed: BTreeSet<u64>,
+    answered_polls: usize,
     member_of_pod: BTreeMap<String, u64>,
-    polls: usize,
-}
-
-/// A pod whose deletion has begun.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DeletedPod {
-    /// Name of the pod.
-    pub pod: String,
-    /// Whether its member was the leader at that time.
-    pub led: bool,
 }
 
 impl StatusObserver {
-    /// Starts polling.
+    /// Starts polling, and waits for the first report.
     pub async fn start(cluster: &RaftCluster) -> Result<Self> {
-        let token = cluster.admin_token().await?;
         let history = Arc::new(Mutex::new(History::default()));
-        let task = tokio::spawn(poll(cluster.clone(), token, history.clone()));
-        Ok(Self { history, task })
+        let task = tokio::spawn(poll(cluster.clone(), history.clone()));
+        let observer = Self { history, task };
+        observer.wait_for_report().await?;
+        Ok(observer)
     }
 
-    /// Returns the history so far.
-    #[must_use]
-    pub fn history(&self) -> History {
-        locked(&self.history).clone()
+    /// Waits until the history includes the present state, and returns it.
+    pub async fn stop(self) -> Result<History> {
+        self.wait_for_report().await?;
+        Ok(locked(&self.history).clone())
+    }
+
+    async fn wait_for_report(&self) -> Result<()> {
+        // The poll that is under way may have begun too early.
+        let awaited = locked(&self.history).answered_polls + 2;
+        wait::until("the members report", REPORT_LIMIT, async || {
+            ensure!(
+                locked(&self.history).answered_polls >= awaited,
+                "no member responds"
+            );
+            Ok(())
+        })
+        .await?;
+        Ok(())
     }
 }
 
@@ -74,22 +84,29 @@ fn locked(history: &Mutex<History>) -> MutexGuard<'_, History> {
         .expect("no thread panics while it holds the lock")
 }
 
-async fn poll(cluster: RaftCluster, token: String, history: Arc<Mutex<History>>) {
+async fn poll(cluster: RaftCluster, history: Arc<Mutex<History>>) {
     let mut clock = tokio::time::interval(POLL_INTERVAL);
     clock.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut connections: BTreeMap<String, Admin> = BTreeMap::new();
+    let mut token = String::new();
+    let mut is_answered = false;
     loop {
         clock.tick().await;
+        // The token changes if its Secret is deleted.
+        if !is_answered && let Ok(current) = cluster.admin_token().await {
+            token = current;
+            connections.clear();
+        }
         let Ok(pods) = cluster.pods().await else {
             continue;
         };
         let requests = pods.iter().map(|pod| {
-            let known = connections.get(&pod.uid().unwrap_or_default()).cloned();
+            let known = connections.get(&ip(pod).unwrap_or_default()).cloned();
             let admin = known.map_or_else(|| admin_of(pod, &token), Ok);
             async move {
                 let admin = admin.ok()?;
                 // A frozen member must not delay the others' reports.
-                let status = tokio::time::timeout(POLL_INTERVAL * 3, admin.status()).await;
+                let status = tokio::time::timeout(POLL_INTERVAL, admin.status()).await;
                 Some((admin, status.ok()?.ok()))
             }
         });
@@ -98,25 +115,27 @@ async fn poll(cluster: RaftCluster, token: String, history: Arc<Mutex<History>>)
         for (pod, answer) in pods.iter().zip(answers) {
             let mut report = None;
             if let Some((admin, status)) = answer {
-                connections.insert(pod.uid().unwrap_or_default(), admin);
+                connections.insert(ip(pod).unwrap_or_default(), admin);
                 report = status;
             }
             reports.push((pod, report));
         }
+        is_answered = reports.iter().any(|(_, report)| report.is_some());
         locked(&history).add(&reports);
     }
 }
 
 impl History {
     fn add(&mut self, pods: &[(&Pod, Option<StatusResponse>)]) {
-        self.polls += 1;
         let reports = || {
             pods.iter()
                 .filter_map(|(_, status)| status.as_ref())
                 .filter(|status| !status.blank)
         };
+        self.answered_polls += usize::from(reports().next().is_some());
         for status in reports() {
             self.clusters.insert(status.cluster_id);
+            self.removed.extend(&status.removed_ids);
             let members = status
                 .members
                 .iter()
@@ -141,13 +160,11 @@ impl History {
             if let Some(status) = status.as_ref().filter(|status| !status.blank) {
                 self.member_of_pod.insert(uid.clone(), status.member_id);
             }
-            if pod.metadata.deletion_timestamp.is_some() && self.deleted_uids.insert(uid.clone()) {
-                let member = self.member_of_pod.get(&uid).copied();
-                self.ended.push(DeletedPod {
-                    pod: pod.name_any(),
-                    led: member.is_some() && member == leader,
-                });
+            let leads = leader.is_some() && self.member_of_pod.get(&uid).copied() == leader;
+            if leads && pod.metadata.deletion_timestamp.is_some() {
+                self.deleted_leaders.insert(pod.name_any());
             }
+            self.pods.insert(uid);
         }
     }
 
@@ -155,7 +172,7 @@ impl History {
     /// configuration has at most one learner, and no removed member comes back.
     pub fn check(&self) -> Result<()> {
         ensure!(
-            self.polls > 0 && !self.configurations.is_empty(),
+            !self.configurations.is_empty(),
             "no member has reported a configuration"
         );
         ensure!(
@@ -195,7 +212,20 @@ impl History {
         self.configurations
             .values()
             .flat_map(BTreeMap::keys)
+            .chain(&self.removed)
             .copied()
             .collect()
+    }
+
+    /// Returns the lowest number of voters in any configuration.
+    #[must_use]
+    pub fn voters_min(&self) -> usize {
+        let voters =
+            |members: &BTreeMap<u64, bool>| members.values().filter(|learns| !**learns).count();
+        self.configurations
+            .values()
+            .map(voters)
+            .min()
+            .unwrap_or_default()
     }
 }

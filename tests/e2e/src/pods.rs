@@ -7,13 +7,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
-use kube::api::ListParams;
-use kube::{Api, ResourceExt};
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::kube::{Kube, OPERATOR_NAMESPACE, RaftCluster};
-use crate::{environment, wait};
+use crate::machines;
 
 /// The kernel truncates process names to 15 characters.
 const NODE_PROCESS: &str = "raftery-node";
@@ -80,91 +79,54 @@ fn is_node(process: Pid) -> bool {
     fs::read_to_string(name).is_ok_and(|name| name.trim_end() == NODE_PROCESS)
 }
 
-/// Deletes all files on a member's volume and restarts its container, as if the disk was lost.
-pub async fn empty_volume(cluster: &RaftCluster, ordinal: u32) -> Result<()> {
-    let directory = volume(cluster, ordinal).await?;
-    let pod = cluster.pod(ordinal).await?;
-    // Stop the process first, so that it writes nothing while the files are deleted.
-    signal(&pod, NODE_PROCESS, Signal::STOP)?;
-    for entry in fs::read_dir(&directory)? {
-        let path = entry?.path();
-        if path.is_dir() {
-            fs::remove_dir_all(&path)?;
-        } else {
-            fs::remove_file(&path)?;
+/// The volume of a running member.
+pub struct Disk {
+    directory: PathBuf,
+    pod: Pod,
+}
+
+impl Disk {
+    pub async fn of(cluster: &RaftCluster, ordinal: u32) -> Result<Self> {
+        let claim = cluster.claim(ordinal).await?;
+        let volume = claim.spec.and_then(|spec| spec.volume_name);
+        let volume = volume.context("the volume claim is not bound")?;
+        let directory = machines::node(&["volume", &cluster.machine(ordinal).await?, &volume])?;
+        Ok(Self {
+            directory: directory.trim_end().into(),
+            pod: cluster.pod(ordinal).await?,
+        })
+    }
+
+    /// Deletes all files and restarts the container, as if the disk was lost. This works without
+    /// the API server.
+    pub fn empty(self) -> Result<()> {
+        // Stop the process first, so that it writes nothing while the files are deleted.
+        signal(&self.pod, NODE_PROCESS, Signal::STOP)?;
+        for entry in fs::read_dir(&self.directory)? {
+            let path = entry?.path();
+            if path.is_dir() {
+                fs::remove_dir_all(&path)?;
+            } else {
+                fs::remove_file(&path)?;
+            }
         }
+        signal(&self.pod, NODE_PROCESS, Signal::KILL)
     }
-    signal(&pod, NODE_PROCESS, Signal::KILL)
 }
 
-/// Kills the operator's process, then deletes its pod without a grace period.
-pub async fn kill_operator() -> Result<()> {
+/// Kills a replica of the operator, so that it cannot release its Lease, and deletes its pod.
+pub async fn kill_operator(pod: &Pod) -> Result<()> {
     let kube = Kube::at(OPERATOR_NAMESPACE).await?;
-    let selector = ListParams::default().labels("app.kubernetes.io/component=operator");
-    let pods = kube.objects::<Pod>().list(&selector).await?;
-    ensure!(!pods.items.is_empty(), "no operator runs");
-    for pod in pods {
-        signal(&pod, OPERATOR_PROCESS, Signal::KILL)?;
-        let name = pod.name_any();
-        kube.kubectl(&[
-            "delete",
-            "pod",
-            &name,
-            "--grace-period=0",
-            "--force",
-            "--wait=false",
-        ])
-        .await?;
-    }
-    Ok(())
-}
-
-/// Waits until the operator runs again.
-pub async fn wait_for_operator(limit: Duration) -> Result<()> {
-    let kube = Kube::at(OPERATOR_NAMESPACE).await?;
-    wait::until("the operator runs", limit, async || {
-        kube.kubectl(&["rollout", "status", "deployment", "--watch=false"])
-            .await
-    })
+    signal(pod, OPERATOR_PROCESS, Signal::KILL)?;
+    kube.kubectl(&[
+        "delete",
+        "pod",
+        &pod.name_any(),
+        "--grace-period=0",
+        "--force",
+    ])
     .await?;
     Ok(())
-}
-
-/// Returns the directory that contains a member's volume.
-async fn volume(cluster: &RaftCluster, ordinal: u32) -> Result<PathBuf> {
-    let claim = format!("data-{}-{ordinal}", cluster.name);
-    let claims = cluster.kube.objects::<PersistentVolumeClaim>();
-    let volume = claims
-        .get(&claim)
-        .await?
-        .spec
-        .and_then(|spec| spec.volume_name);
-    let volume = volume.with_context(|| format!("volume claim {claim} is not bound"))?;
-    let volumes: Api<PersistentVolume> = Api::all(cluster.kube.client.clone());
-    let spec = volumes
-        .get(&volume)
-        .await?
-        .spec
-        .context("a volume has a spec")?;
-    let path = spec
-        .host_path
-        .context("not a volume of the development cluster")?
-        .path;
-    let name = PathBuf::from(path);
-    let name = name.file_name().context("a volume's path has a name")?;
-    // The path differs on this machine: all nodes of the development cluster mount this directory.
-    let state = environment::kubeconfig()?;
-    let directory = state
-        .parent()
-        .context("a file lies in a directory")?
-        .join("pv")
-        .join(name);
-    ensure!(
-        directory.is_dir(),
-        "{} is not a directory",
-        directory.display()
-    );
-    Ok(directory)
 }
 
 /// Signals all processes with this name in a pod.

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use raftery_defects::{Defect, with};
+use raftery_defects::{Defect, selected, with};
 use raftery_sim::{NO_PANIC, Options, Violation, run};
 
 const EVENTS: u64 = 10_000;
@@ -55,21 +55,9 @@ fn without_a_defect_nothing_is_found() {
     }
 }
 
-/// Returns all defects, or only the one in the variable `DEFECT`.
-fn wanted() -> Vec<Defect> {
-    let name = std::env::var("DEFECT").ok();
-    let is_wanted = |defect: &Defect| {
-        name.as_ref()
-            .is_none_or(|name| *name == format!("{defect:?}"))
-    };
-    let wanted: Vec<_> = Defect::ALL.iter().copied().filter(is_wanted).collect();
-    assert!(!wanted.is_empty(), "unknown defect {name:?}");
-    wanted
-}
-
 #[test]
 fn every_defect_is_found_by_a_property() {
-    let wanted = wanted();
+    let wanted = selected(Defect::NODE);
     panic::set_hook(Box::new(|_| {}));
     let (next, searches) = (AtomicUsize::new(0), Mutex::new(BTreeMap::new()));
     thread::scope(|scope| {

@@ -7,16 +7,15 @@
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use comfy_table::Table;
 use comfy_table::presets::ASCII_FULL_CONDENSED;
-use k8s_openapi::api::core::v1::Event;
-use kube::api::ListParams;
 use mongodb::bson::{Document, deserialize_from_document};
 use raftery_e2e::etcd::Etcdctl;
-use raftery_e2e::kube::{self as cluster, Kube, PortForward, RaftCluster, Status};
+use raftery_e2e::kube::{Kube, OPERATOR_NAMESPACE, PortForward, RaftCluster, Status};
+use raftery_e2e::operator::Installation;
 use raftery_e2e::report::Progress;
-use raftery_e2e::{mongo, pods, wait};
+use raftery_e2e::{environment, mongo, pods, wait};
 use raftery_export::{Header, INTERVALS_COLLECTION, Interval, REWARDS_COLLECTION, Reward};
 
 const STEP_COUNT: u32 = 7;
@@ -69,13 +68,13 @@ impl Demo {
 
     async fn install(&mut self) -> Result<()> {
         self.begin("install the operator with Helm");
-        cluster::install_chart().await?;
-        self.shell(&["get", "pods", "--namespace", cluster::OPERATOR_NAMESPACE])
+        Installation::MAIN.install(&[]).await?;
+        self.shell(&["get", "pods", "--namespace", OPERATOR_NAMESPACE])
             .await
     }
 
     async fn apply(&mut self) -> Result<()> {
-        let (path, _) = cluster::example("demo.yaml")?;
+        let path = environment::checkout("examples/demo.yaml");
         self.begin(&format!("kubectl apply -f {}", relative(&path)));
         let path = path.display().to_string();
         print!(
@@ -109,7 +108,7 @@ impl Demo {
     /// replaces the member. On other clusters processes can't be frozen, so the leader's pod is
     /// deleted.
     async fn lose_the_leader(&mut self) -> Result<()> {
-        let can_freeze = std::env::var_os("RAFTERY_DEVCLUSTER").is_some();
+        let can_freeze = environment::is_devcluster();
         self.begin(if can_freeze {
             "freeze the leader; the operator replaces it"
         } else {
@@ -147,13 +146,10 @@ impl Demo {
         Ok(())
     }
 
-    /// Freezes a member's process and waits until the operator has replaced the member.
+    /// Freezes a member's process and waits until the operator has replaced the member. Its disk
+    /// might still be useful, so an additional member takes over its vote first.
     async fn freeze(&self, ordinal: u32) -> Result<()> {
-        let status = self.cluster.status().await?;
-        let old = status
-            .member(ordinal)
-            .with_context(|| format!("demo-{ordinal} has no member"))?
-            .to_owned();
+        let old = self.cluster.member_id(ordinal).await?;
         pods::freeze(&self.cluster, ordinal).await?;
         self.progress.print(format!(
             "demo-{ordinal}, the leader (member {old}), is frozen (SIGSTOP)"
@@ -162,8 +158,8 @@ impl Demo {
         let (new, took) = wait::until("the member is replaced", STEP_TIMEOUT, async || {
             let status = self.cluster.status().await?;
             printer.print(&self.progress, &status);
-            let new = status.member(ordinal).unwrap_or(&old);
-            ensure!(new != old, "member {old} wasn't replaced yet");
+            let new = status.member(ordinal).map_or(&old, |member| &member.id);
+            ensure!(*new != old, "member {old} wasn't replaced yet");
             Ok(new.to_owned())
         })
         .await?;
@@ -232,10 +228,8 @@ impl Demo {
     }
 
     async fn events(&self, since: SystemTime) -> Result<Vec<String>> {
-        let of_demo = "involvedObject.kind=RaftCluster,involvedObject.name=demo";
-        let list = ListParams::default().fields(of_demo);
         let mut events = Vec::new();
-        for event in self.kube.objects::<Event>().list(&list).await? {
+        for event in self.cluster.events().await? {
             // A repeated event has the time of its last occurrence in its series.
             let series = event.series.and_then(|series| series.last_observed_time);
             let at = series.or(event.event_time).map(|time| time.0);
@@ -267,7 +261,7 @@ impl StatusPrinter {
             "{} ready, leader {}: {}",
             status.ready_replicas,
             status.leader.as_deref().unwrap_or("unknown"),
-            status.plan.as_deref().unwrap_or("nothing to do"),
+            status.plan.as_deref().unwrap_or("no plan yet"),
         );
         if line != self.line {
             progress.print(format!("  {line}"));

@@ -1,53 +1,75 @@
-//! Ledger export to a MongoDB that is not reachable.
+//! Troubles with MongoDB. They are reported, and affect neither clients nor healing.
 
-use anyhow::{Context, ensure};
-use raftery_e2e::etcd::Etcdctl;
+use anyhow::ensure;
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::{http, kube, wait};
+use serde_json::json;
 
-use crate::{READY_LIMIT, manifest};
+use crate::READY_LIMIT;
+use crate::clusters::{self, lose_disk, wait_for_count};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wrong_mongodb_address_is_reported_and_harms_no_client() -> Outcome {
     let (_guard, sandbox) = crate::sandbox("e2e-ledger").await?;
-    let demo = sandbox.kube.cluster("demo");
-    let secret =
-        "--from-literal=uri=mongodb://nowhere.invalid:27017/?serverSelectionTimeoutMS=2000";
+    let uri = "--from-literal=uri=mongodb://nowhere.invalid:27017/?serverSelectionTimeoutMS=2000";
     sandbox
         .kube
-        .kubectl(&["create", "secret", "generic", "wrong", secret])
+        .kubectl(&["create", "secret", "generic", "wrong", uri])
         .await?;
-    let ledger = "  ledger: { mongodb: { uriSecretRef: { name: wrong, key: uri } } }\n";
-    sandbox.kube.apply(&(manifest("demo", 3) + ledger)).await?;
-    demo.settled(READY_LIMIT).await?;
-    let (exported, _) = wait::until("the condition names the reason", READY_LIMIT, async || {
-        let status = demo.status().await?;
-        let exported = status
-            .condition("LedgerExported")
-            .context("no LedgerExported")?
-            .clone();
-        ensure!(exported.status == "False", "{exported:?}");
-        ensure!(exported.message.contains("nowhere.invalid"), "{exported:?}");
-        Ok(exported)
+    let mongodb = json!({ "uriSecretRef": { "name": "wrong", "key": "uri" } });
+    let spec = json!({ "ledger": { "mongodb": mongodb } });
+    let demo = clusters::create(&sandbox.kube, "demo", &spec).await?;
+    demo.wait_until("the condition names the reason", READY_LIMIT, |status| {
+        let is_reported = status.condition("LedgerExported").is_some_and(|exported| {
+            exported.status == "False" && exported.message.contains("nowhere.invalid")
+        });
+        is_reported && status.has("Ready", "True") && status.has("Stalled", "False")
     })
     .await?;
-    println!(
-        "LedgerExported=False, {}: {}",
-        exported.reason, exported.message
-    );
 
-    let etcdctl = Etcdctl::new(&[demo.client_url().await?]);
+    let etcdctl = clusters::etcdctl(&demo).await?;
     assert_eq!(etcdctl.run(&["put", "a", "b"]).await?, "OK\n");
-    let ready = demo.status().await?;
-    assert_eq!(
-        ready.condition("Ready").map(|ready| ready.status.as_str()),
-        Some("True")
+    let url = format!(
+        "http://{}:2381/ledger?limit=3",
+        kube::ip(&demo.pod(0).await?)?
     );
-    // The members keep what was not exported, and serve it over HTTP.
-    let pod = demo.pod(0).await?;
-    let (status, page) =
-        http::get(&format!("http://{}:2381/ledger?limit=3", kube::ip(&pod)?)).await?;
-    assert_eq!(status, 200, "{page}");
-    assert!(page.contains("acknowledged"), "{page}");
+    wait::until(
+        "a member serves what was not exported",
+        READY_LIMIT,
+        async || {
+            let (status, page) = http::get(&url).await?;
+            ensure!(
+                status == 200 && page.contains("acknowledged"),
+                "{status}: {page}"
+            );
+            Ok(())
+        },
+    )
+    .await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn healing_continues_while_the_claim_of_mongodb_is_refused() -> Outcome {
+    let (_guard, sandbox) = crate::sandbox("e2e-refused").await?;
+    let kube = &sandbox.kube;
+    kube.kubectl(&["create", "quota", "disks", "--hard=requests.storage=10Gi"])
+        .await?;
+    // A quota takes effect once it has a status.
+    let counted = r"--for=jsonpath={.status.used.requests\.storage}";
+    kube.kubectl(&["wait", "quota/disks", counted, "--timeout=150s"])
+        .await?;
+    let mongodb = json!({ "managed": { "storage": { "size": "20Gi" } } });
+    let demo = clusters::create(kube, "demo", &json!({ "ledger": { "mongodb": mongodb } })).await?;
+    demo.wait_until("the refusal is reported", READY_LIMIT, |status| {
+        status.reports("LedgerExported", "Refused", &["exceeded quota"])
+    })
+    .await?;
+
+    lose_disk(&demo, 1).await?;
+
+    kube.kubectl(&["delete", "quota", "disks"]).await?;
+    wait_for_count::<PersistentVolumeClaim>(kube, 3 + 1).await?;
     Ok(())
 }

@@ -1,104 +1,44 @@
 //! Creates and deletes clusters.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
-use kube::api::ListParams;
 use raftery_e2e::etcd::Etcdctl;
-use raftery_e2e::kube::example;
+use raftery_e2e::kube::{Kube, RaftCluster};
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::report::Figure;
-use raftery_e2e::{mongo, wait};
+use raftery_e2e::{environment, mongo, wait};
+use serde_json::json;
 
-use crate::{READY_LIMIT, exclusive_sandbox, manifest};
+use crate::clusters::{self, VERSION, identities, wait_for_count};
+use crate::{READY_LIMIT, REPLACED_LIMIT};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_demo_serves_clients_exports_its_ledger_and_can_be_deleted() -> Outcome {
-    let (_guard, sandbox) = exclusive_sandbox("e2e-beginning").await?;
+    let (_guard, sandbox) = crate::sandbox("e2e-beginning").await?;
     let kube = &sandbox.kube;
-    let (path, _) = example("demo.yaml")?;
-    let path = path.display().to_string();
+    let example = std::fs::read_to_string(environment::checkout("examples/demo.yaml"))?;
     let demo = kube.cluster("demo");
     let mut figure = Figure::new("kubectl apply to Ready", Duration::from_secs(30));
-    let begun = std::time::Instant::now();
-    kube.kubectl(&["apply", "--filename", &path]).await?;
+    let begun = Instant::now();
+    kube.apply(&example).await?;
     demo.settled(READY_LIMIT).await?;
     figure.add(begun.elapsed());
-
-    let table = kube.kubectl(&["get", "raftcluster"]).await?;
-    let (head, row) = table.split_once('\n').context("no row")?;
-    let head: Vec<&str> = head.split_whitespace().collect();
-    assert_eq!(head, ["NAME", "SIZE", "READY", "LEADER", "TERM", "AGE"]);
-    let row: Vec<&str> = row.split_whitespace().collect();
-    assert_eq!(row[..3], ["demo", "3", "3"]);
-    assert!(
-        row[3].starts_with("demo-") && row[4].parse::<u64>()? >= 1,
-        "{row:?}"
-    );
-
-    let etcdctl = Etcdctl::new(&[demo.client_url().await?]);
-    assert_eq!(etcdctl.run(&["put", "kept", "yes"]).await?, "OK\n");
-    let refused = etcdctl
-        .run(&["member", "add", "x", "--peer-urls=http://10.0.0.1:1"])
-        .await;
-    let refused = format!(
-        "{:#}",
-        refused
-            .err()
-            .context("the managed cluster accepted a new member")?
-    );
-    assert!(
-        refused.contains("operator"),
-        "the error does not mention the operator: {refused}"
-    );
-    let members = etcdctl.run(&["member", "list"]).await?;
-    assert_eq!(members.lines().count(), 3, "{members}");
-
-    let uri = demo.secret("demo-mongodb", "uri").await?;
-    for collection in ["rewards", "intervals"] {
-        let ((), took) = wait::until("rows arrive in MongoDB", READY_LIMIT, async || {
-            let rows = mongo::rows(&uri, collection).await?;
-            ensure!(rows.len() >= 4, "{} rows in {collection}", rows.len());
-            Ok(())
-        })
-        .await?;
-        println!(
-            "rows in {collection} after {:.1} s more",
-            took.as_secs_f64()
-        );
-    }
-    wait::until("the status reports the export", READY_LIMIT, async || {
-        let status = demo.status().await?;
-        let exported = status
-            .condition("LedgerExported")
-            .context("no LedgerExported")?;
-        ensure!(exported.status == "True", "{exported:?}");
-        Ok(())
+    wait::until("kubectl shows the cluster", READY_LIMIT, async || {
+        check_table(kube).await
     })
     .await?;
 
+    let etcdctl = clusters::etcdctl(&demo).await?;
+    assert_eq!(etcdctl.run(&["put", "kept", "yes"]).await?, "OK\n");
+    check_members_are_managed(&etcdctl).await?;
+    wait_for_export(&demo).await?;
+
     // The example sets whenDeleted: Delete.
     kube.kubectl(&["delete", "raftcluster", "demo"]).await?;
-    wait::until(
-        "pods and volume claims are deleted",
-        READY_LIMIT,
-        async || {
-            let pods = kube
-                .objects::<Pod>()
-                .list(&ListParams::default())
-                .await?
-                .items;
-            let claims = kube
-                .objects::<PersistentVolumeClaim>()
-                .list(&ListParams::default())
-                .await?;
-            let left = (pods.len(), claims.items.len());
-            ensure!(left == (0, 0), "{left:?} pods and claims are left");
-            Ok(())
-        },
-    )
-    .await?;
+    wait_for_count::<Pod>(kube, 0).await?;
+    wait_for_count::<PersistentVolumeClaim>(kube, 0).await?;
     figure.judge();
     Ok(())
 }
@@ -107,45 +47,91 @@ async fn the_demo_serves_clients_exports_its_ledger_and_can_be_deleted() -> Outc
 async fn a_recreated_cluster_finds_its_data_again() -> Outcome {
     let (_guard, sandbox) = crate::sandbox("e2e-again").await?;
     let kube = &sandbox.kube;
-    let demo = kube.cluster("demo");
-    // If a kubelet cannot read a volume claim yet, it tries again after up to 16 s. That is longer
-    // than unresponsiveAfter, but the operator must not replace the member.
-    let manifest = manifest("demo", 3);
-    kube.apply(&manifest).await?;
-    demo.settled(READY_LIMIT).await?;
-    Etcdctl::new(&[demo.client_url().await?])
+    let demo = clusters::create(kube, "demo", &json!({})).await?;
+    clusters::etcdctl(&demo)
+        .await?
         .run(&["put", "kept", "yes"])
         .await?;
-    let before = demo.status().await?;
+    let before = identities(&demo).await?;
 
+    // Claims are retained by default. The other objects may still exist when the new cluster comes.
     kube.kubectl(&["delete", "raftcluster", "demo"]).await?;
-    wait::until("the pods are deleted", READY_LIMIT, async || {
-        let left = demo.pods().await?.len();
-        ensure!(left == 0, "{left} pods are left");
-        Ok(())
-    })
-    .await?;
-    let claims = kube
-        .objects::<PersistentVolumeClaim>()
-        .list(&ListParams::default())
-        .await?;
-    assert_eq!(claims.items.len(), 3, "whenDeleted is Retain by default");
-
-    kube.apply(&manifest).await?;
-    demo.settled(READY_LIMIT).await?;
-    let etcdctl = Etcdctl::new(&[demo.client_url().await?]);
+    clusters::create(kube, "demo", &json!({})).await?;
+    let etcdctl = clusters::etcdctl(&demo).await?;
     assert_eq!(
         etcdctl.run(&["get", "--print-value-only", "kept"]).await?,
         "yes\n"
     );
-    let after = demo.status().await?;
-    assert_eq!(after.cluster_id, before.cluster_id);
-    for ordinal in 0..3 {
-        assert_eq!(
-            after.member(ordinal),
-            before.member(ordinal),
-            "demo-{ordinal}"
-        );
+    assert_eq!(identities(&demo).await?, before);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_founding_without_room_for_all_pods_can_shrink() -> Outcome {
+    let (_guard, sandbox) = crate::sandbox("e2e-founding").await?;
+    let rule = json!({
+        "topologyKey": "kubernetes.io/hostname",
+        "labelSelector": { "matchLabels": { "raftery.dev/cluster": "demo" } },
+    });
+    let apart = json!({ "requiredDuringSchedulingIgnoredDuringExecution": [rule] });
+    let template = json!({ "spec": { "affinity": { "podAntiAffinity": apart } } });
+    let spec = json!({ "replicas": 5, "podTemplate": template });
+    let demo = clusters::apply(&sandbox.kube, "demo", &spec).await?;
+    let status = demo
+        .wait_until("the status names the obstacle", REPLACED_LIMIT, |status| {
+            status.is_stalled("PodUnschedulable", &["anti-affinity", "spec.replicas"])
+        })
+        .await?;
+    assert!(!status.founded, "{status}");
+
+    demo.patch(&json!({ "replicas": 3 })).await?;
+    demo.settled(READY_LIMIT).await?;
+    wait_for_count::<PersistentVolumeClaim>(&sandbox.kube, 3).await?;
+    Ok(())
+}
+
+async fn check_table(kube: &Kube) -> Result<()> {
+    let table = kube.kubectl(&["get", "raft"]).await?;
+    let (head, row) = table.split_once('\n').context("no row")?;
+    let columns = "NAME READY REASON VERSION SIZE AVAILABLE LEADER AGE";
+    ensure!(head.split_whitespace().eq(columns.split(' ')), "{table}");
+    let row: Vec<&str> = row.split_whitespace().collect();
+    let is_right = matches!(
+        row[..],
+        ["demo", "True", _, VERSION, "3", "3", leader, _] if leader.starts_with("demo-")
+    );
+    ensure!(is_right, "{table}");
+    Ok(())
+}
+
+async fn check_members_are_managed(etcdctl: &Etcdctl) -> Result<()> {
+    let added = etcdctl
+        .run(&["member", "add", "x", "--peer-urls=http://10.0.0.1:1"])
+        .await;
+    let refusal = added.err().context("the cluster accepted a new member")?;
+    ensure!(
+        format!("{refusal:#}").contains("operator"),
+        "the error does not mention the operator: {refusal:#}"
+    );
+    let members = etcdctl.run(&["member", "list"]).await?;
+    ensure!(members.lines().count() == 3, "{members}");
+    Ok(())
+}
+
+async fn wait_for_export(demo: &RaftCluster) -> Result<()> {
+    demo.wait_until("the ledger is exported", REPLACED_LIMIT, |status| {
+        status.has("LedgerExported", "True")
+    })
+    .await?;
+    let uri = demo.secret("demo-mongodb", "uri").await?;
+    ensure!(!uri.contains("//root:"), "the members connect as root");
+    for collection in ["rewards", "intervals"] {
+        wait::until("rows arrive in MongoDB", READY_LIMIT, async || {
+            let rows = mongo::rows(&uri, collection).await?;
+            ensure!(rows.len() >= 4, "{} rows in {collection}", rows.len());
+            Ok(())
+        })
+        .await?;
     }
     Ok(())
 }

@@ -2,21 +2,30 @@
 //!
 //! `make test` loads the images and runs these tests. To run them yourself, the pods must be
 //! reachable: `hack/devcluster/run cargo test -p raftery-e2e --test kubernetes`. Each test has its
-//! own namespace. Tests that measure times or disturb the operator run alone, others two at a time.
+//! own namespace. Tests that disturb Kubernetes or the operator are in [`alone`]. All others run
+//! at the same time, four in `make test`.
 
+mod alone;
+mod clusters;
+mod fail_slow;
+mod fleet;
 mod healing;
+mod installations;
 mod ledger;
+mod levers;
 mod lifecycle;
 mod ownership;
 mod rolling;
 mod scaling;
-mod slow;
+mod storage;
 mod store;
 mod validation;
+mod watched;
 
 use std::time::Duration;
 
-use raftery_e2e::kube::{self, Sandbox};
+use raftery_e2e::kube::Sandbox;
+use raftery_e2e::operator::Installation;
 use tokio::sync::{OnceCell, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 /// Time limit for a cluster of three members to become ready: twice the time on a slow machine.
@@ -32,15 +41,23 @@ async fn exclusive_sandbox(
     namespace: &str,
 ) -> anyhow::Result<(RwLockWriteGuard<'static, ()>, Sandbox)> {
     let guard = MACHINE.write().await;
-    CHART.get_or_try_init(kube::install_chart).await?;
+    prepare_operator().await?;
     Ok((guard, Sandbox::new(namespace).await?))
 }
 
 /// Installs the operator and creates a namespace. Other tests may run at the same time.
 async fn sandbox(namespace: &str) -> anyhow::Result<(RwLockReadGuard<'static, ()>, Sandbox)> {
     let guard = MACHINE.read().await;
-    CHART.get_or_try_init(kube::install_chart).await?;
+    prepare_operator().await?;
     Ok((guard, Sandbox::new(namespace).await?))
+}
+
+/// Installs the operator once, and waits until it has recovered from the previous test.
+async fn prepare_operator() -> anyhow::Result<()> {
+    CHART
+        .get_or_try_init(|| Installation::MAIN.install(&[]))
+        .await?;
+    Installation::MAIN.settled().await
 }
 
 /// Returns the manifest of a cluster that replaces members after a short time, and without an

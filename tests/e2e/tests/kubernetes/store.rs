@@ -1,7 +1,6 @@
 //! The store in which Kubernetes itself keeps its objects, under the load of many pods and nodes.
 
 use std::collections::HashMap;
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -12,8 +11,9 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
 use kube::Api;
 use kube::api::{ListParams, Patch, PatchParams, PostParams};
-use raftery_e2e::environment::{self, is_soak};
+use raftery_e2e::environment::is_soak;
 use raftery_e2e::kube::Sandbox;
+use raftery_e2e::machines::node;
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::report::Progress;
 use serde_json::json;
@@ -335,13 +335,4 @@ fn p99(mut times: Vec<Duration>) -> Result<Duration> {
 /// Returns the CPU time that a member of the store has used.
 fn cpu_ticks(member: &str) -> Result<u64> {
     Ok(node(&["cpu", "cp", member])?.trim().parse()?)
-}
-
-/// Runs `hack/devcluster/node`.
-fn node(arguments: &[&str]) -> Result<String> {
-    let script = environment::checkout("hack/devcluster/node");
-    let output = Command::new(script).args(arguments).output()?;
-    let error = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{arguments:?}: {error}");
-    Ok(String::from_utf8(output.stdout)?)
 }

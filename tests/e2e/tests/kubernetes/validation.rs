@@ -1,124 +1,164 @@
-//! Checks that the API server rejects invalid specs with a helpful message.
+//! Checks that invalid specs are refused with a message that names the field and the rule.
 
+mod table;
+
+use std::time::Duration;
+
+use anyhow::Result;
+use kube::api::{Patch, PatchParams, PostParams};
+use kube::core::Request;
 use raftery_e2e::environment;
+use raftery_e2e::kube::Kube;
 use raftery_e2e::outcome::Outcome;
+use serde_json::{Value, json};
 
-/// Invalid parts of a spec, and words that the message must contain: the field and the rule.
-const REFUSED: &[(&str, &[&str])] = &[
-    (
-        "replicas: 0",
-        &["spec.replicas", "greater than or equal to 1"],
-    ),
-    (
-        "replicas: 10",
-        &["spec.replicas", "less than or equal to 9"],
-    ),
-    (
-        "raft: { heartbeatInterval: 300ms, electionTimeout: 1s }",
-        &[
-            "spec.raft",
-            "electionTimeout must be at least 5 times",
-            "heartbeatInterval",
-        ],
-    ),
-    (
-        "raft: { electionTimeout: soon }",
-        &["spec.raft.electionTimeout", "should match"],
-    ),
-    (
-        "raft: { heartbeatInterval: 1d }",
-        &["spec.raft.heartbeatInterval", "should match"],
-    ),
-    (
-        "healing: { unresponsiveAfter: -5s }",
-        &["spec.healing.unresponsiveAfter", "should match"],
-    ),
-    (
-        "storage: { size: big }",
-        &["spec.storage.size", "should match"],
-    ),
-    (
-        "ledger: { mongodb: { managed: { storage: { size: 8Gigs } } } }",
-        &["spec.ledger.mongodb.managed.storage.size", "should match"],
-    ),
-    (
-        "pod: { resources: { limits: { memory: much } } }",
-        &["spec.pod.resources.limits.memory", "should match"],
-    ),
-    (
-        "ledger: { mongodb: { managed: {}, uriSecretRef: { name: x, key: uri } } }",
-        &[
-            "spec.ledger.mongodb",
-            "exactly one of managed and uriSecretRef",
-        ],
-    ),
-    (
-        "ledger: { mongodb: { managed: {}, retention: 59m } }",
-        &[
-            "spec.ledger.mongodb",
-            "retention must be between 1h and 87600h",
-        ],
-    ),
-    (
-        "ledger: { mongodb: {} }",
-        &[
-            "spec.ledger.mongodb",
-            "exactly one of managed and uriSecretRef",
-        ],
-    ),
-    ("replicsa: 3", &["spec.replicsa", "unknown field"]),
-];
+use crate::{READY_LIMIT, clusters};
+
+const REFUSED: &str = include_str!("validation/refused.txt");
+
+/// The spec to which [`REFUSED_CHANGES`] apply.
+const BEFORE_CHANGES: &str = "
+    paused: true
+    version: 0.1.0
+    image: registry.example/node:1
+    storage: { size: 8Gi, quota: 6Gi, storageClassName: fast }
+    ledger: { mongodb: { managed: {} } }
+";
+
+const REFUSED_CHANGES: &str = "
+    version                        | null                          | spec.image requires
+    storage.storageClassName       | slow                          | immutable
+    storage.storageClassName       | null                          | immutable
+    storage                        | null                          | immutable
+    storage.size                   | 5Gi                           | quota must be at most
+    ledger.mongodb                 | { uriSecretRef: { name: a } } | exactly one of
+    ledger.mongodb.managed.storage | { size: 9Gi }                 | immutable
+    ledger.mongodb.managed.storage | { storageClassName: fast }    | immutable
+";
+
+/// Changes of a running cluster that the API server accepts, but the operator does not. The last
+/// two need Kubernetes 1.34, which checks the pod spec in a StatefulSet.
+const STALLING_CHANGES: &str = "
+    storage.size                     | 512Mi              | below the capacity
+    storage.size                     | 9Ei                | below 8Ei
+    version                          | 99.0.0             | newer than the operator
+    version                          | 0.0.1              | older than
+    podTemplate.metadata.labels      | { team: a b }      | a valid label must
+    podTemplate.metadata.annotations | { a b: c }         | name part must consist of
+    resources.requests               | { memory: -1Gi }   | greater than or equal to 0
+    podTemplate.spec.tolerations     | [{ operator: In }] | supported values
+";
+
+const STALLED_LIMIT: Duration = Duration::from_secs(30);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn invalid_specs_are_rejected_with_field_and_rule() -> Outcome {
+async fn invalid_specs_are_refused_with_field_and_rule() -> Outcome {
     let (_guard, sandbox) = crate::sandbox("e2e-input").await?;
-    let refused = async |name: &str, spec: &str, words: &[&str]| {
-        let manifest = format!(
-            "apiVersion: raftery.dev/v1alpha1\nkind: RaftCluster\n\
-             metadata: {{ name: {name} }}\nspec: {{ {spec} }}\n"
-        );
-        match sandbox.kube.apply(&manifest).await {
-            Ok(_) => panic!("accepted: {name}: {spec}"),
-            Err(message) => {
-                let message = format!("{message:#}");
-                for word in words {
-                    assert!(message.contains(word), "{spec}: no {word:?} in: {message}");
-                }
-            }
+    let kube = &sandbox.kube;
+    clusters::apply(kube, "plain", &json!({ "paused": true })).await?;
+    clusters::apply(kube, "custom", &serde_yaml::from_str(BEFORE_CHANGES)?).await?;
+    let mut mismatches = Vec::new();
+    let mut expect = |what: &str, answer: String, field: &str, rule: &str| {
+        if !answer.contains(field) || !answer.contains(rule) {
+            mismatches.push(format!("{what}\n    {answer}"));
         }
     };
-    for (spec, words) in REFUSED {
-        refused("demo", spec, words).await;
+
+    for case in table::parse(REFUSED)? {
+        let answer = try_creation(kube, "new", &case.spec).await?;
+        expect(case.row, answer, &case.field, case.rule);
+    }
+    for (name, table) in [("plain", REFUSED), ("custom", REFUSED_CHANGES)] {
+        for case in table::parse(table)? {
+            let answer = try_update(kube, name, &case.spec).await?;
+            expect(case.row, answer, &case.field, case.rule);
+        }
     }
     let long = "a".repeat(41);
-    refused(
-        &long,
-        "replicas: 3",
-        &["metadata.name", "at most 40 characters"],
-    )
-    .await;
-    refused("1st", "replicas: 3", &["metadata.name", "DNS-1035"]).await;
+    for (name, rule) in [
+        ("1st", "DNS-1035"),
+        ("a.b", "DNS-1035"),
+        (&long, "at most 40"),
+    ] {
+        let answer = try_creation(kube, name, &json!({})).await?;
+        expect(name, answer, "metadata.name", rule);
+    }
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
+    Ok(())
+}
 
-    // Immutable fields.
-    sandbox.kube.apply(&crate::manifest("demo", 1)).await?;
-    refused(
-        "demo",
-        "storage: { size: 2Gi }",
-        &["spec.storage", "immutable"],
-    )
-    .await;
+#[tokio::test(flavor = "multi_thread")]
+async fn specs_that_only_the_operator_refuses_touch_no_pod() -> Outcome {
+    let (_guard, sandbox) = crate::sandbox("e2e-invalid").await?;
+    let cluster = clusters::create(&sandbox.kube, "demo", &json!({ "replicas": 1 })).await?;
+    let valid = cluster.object().await?.data["spec"].take();
+    let undo = format!(
+        "--patch={}",
+        json!([{ "op": "replace", "path": "/spec", "value": valid }])
+    );
+    let undo = ["patch", "raftcluster", "demo", "--type=json", &undo];
+    let pods = clusters::pod_runs(&cluster).await?;
+
+    let mut mismatches = Vec::new();
+    for case in table::parse(STALLING_CHANGES)? {
+        cluster.patch(&case.spec).await?;
+        let stalled = cluster.wait_until(case.row, STALLED_LIMIT, |status| {
+            status.is_stalled("InvalidSpec", &[&case.field, case.rule])
+        });
+        mismatches.extend(stalled.await.err().map(|error| format!("{error:#}")));
+        sandbox.kube.kubectl(&undo).await?;
+        cluster.settled(READY_LIMIT).await?;
+    }
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
+    assert_eq!(clusters::pod_runs(&cluster).await?, pods);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_example_is_accepted() -> Outcome {
     let (_guard, sandbox) = crate::sandbox("e2e-examples").await?;
-    let mut names = Vec::new();
-    for entry in std::fs::read_dir(environment::checkout("examples"))? {
-        let path = entry?.path().display().to_string();
-        let apply = ["apply", "--dry-run=server", "--filename", &path];
-        names.push(sandbox.kube.kubectl(&apply).await?);
-    }
-    assert!(names.len() >= 3, "{names:?}");
+    let examples = environment::checkout("examples").display().to_string();
+    // kubectl reports the errors of all files, and fails if there are no files.
+    let apply = ["apply", "--dry-run=server", "--filename", &examples];
+    sandbox.kube.kubectl(&apply).await?;
     Ok(())
+}
+
+/// Describes the answer to a dry run. Like kubectl, it asks the server to refuse unknown fields.
+async fn try_creation(kube: &Kube, name: &str, spec: &Value) -> Result<String> {
+    let object = json!({
+        "apiVersion": "raftery.dev/v1alpha1",
+        "kind": "RaftCluster",
+        "metadata": { "name": name },
+        "spec": spec,
+    });
+    let params = PostParams {
+        dry_run: true,
+        ..Default::default()
+    };
+    let mut request = requests(kube).create(&params, serde_json::to_vec(&object)?)?;
+    *request.uri_mut() = format!("{}&fieldValidation=Strict", request.uri()).parse()?;
+    describe("creation", kube.client.request(request).await)
+}
+
+/// Like [`try_creation`], for a change of an existing RaftCluster.
+async fn try_update(kube: &Kube, name: &str, spec: &Value) -> Result<String> {
+    let params = PatchParams::default().dry_run().validation_strict();
+    let request = requests(kube).patch(name, &params, &Patch::Merge(json!({ "spec": spec })))?;
+    describe("update", kube.client.request(request).await)
+}
+
+fn requests(kube: &Kube) -> Request {
+    let namespace = &kube.namespace;
+    Request::new(format!(
+        "/apis/raftery.dev/v1alpha1/namespaces/{namespace}/raftclusters"
+    ))
+}
+
+fn describe(operation: &str, answer: kube::Result<Value>) -> Result<String> {
+    match answer {
+        Ok(_) => Ok(format!("{operation} accepted")),
+        Err(kube::Error::Api(refusal)) => Ok(format!("{operation} refused: {}", refusal.message)),
+        Err(error) => Err(error.into()),
+    }
 }

@@ -1,0 +1,18 @@
+# Runs daily instead of for each commit, so that a new advisory doesn't block unrelated changes.
+name: advisories
+on:
+  schedule:
+  - cron: "17 4 * * *"
+  workflow_dispatch:
+permissions:
+  contents: read
+jobs:
+  advisories:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+    - uses: actions/checkout@v5
+      with:
+        persist-credentials: false
+    - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+    - run: make advisories

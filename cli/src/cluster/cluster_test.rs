@@ -1,0 +1,169 @@
+use clap::Parser;
+use serde_json::{Value, json};
+
+use super::*;
+use crate::args::{Cli, Command};
+
+fn demo() -> Value {
+    json!({
+        "metadata": {"name": "demo", "namespace": "shop", "generation": 2},
+        "spec": {"replicas": 3},
+        "status": {
+            "observedGeneration": 2, "version": "0.1.0", "leader": "demo-0", "readyReplicas": 2,
+            "plan": "up to date", "addedLater": true,
+            "conditions": [
+                {"type": "QuorumHealthy", "status": "True", "reason": "Quorum", "message": "fine"},
+                {"type": "Stalled", "status": "False"},
+            ],
+            "members": [
+                {"name": "demo-0", "id": "a0", "role": "Leader", "phase": "Active", "ready": true,
+                 "score": 900, "capacity": "8Gi", "nodeName": "n1", "lastVerdict": "+1 led"},
+                {"name": "demo-1", "id": "b1", "role": "Follower", "claim": "data-demo-1"},
+                {"name": "demo-2", "id": "c2", "role": "Learner"},
+                {"name": "demo-3"},
+            ],
+        },
+    })
+}
+
+/// Returns the output of a command followed by the annotation that it sets, or its error.
+fn output(line: &str, clusters: &[&Value]) -> String {
+    let words = ["raftery"].into_iter().chain(line.split(' '));
+    let Command::Cluster(command) = Cli::try_parse_from(words).unwrap().command else {
+        panic!("{line} is no cluster command");
+    };
+    let namespace = Namespace {
+        name: "shop".to_owned(),
+        clusters: serde_json::from_value(json!(clusters)).unwrap(),
+    };
+    let mut screen = Screen::new("kubectl raftery", command.kube());
+    match evaluate(&command, &namespace, Timestamp::UNIX_EPOCH, &mut screen) {
+        Ok(None) => screen.text(),
+        Ok(Some(Request { key, value, .. })) => format!("{}{key}={value}", screen.text()),
+        Err(error) => format!("error: {error}"),
+    }
+}
+
+#[track_caller]
+fn assert_says(line: &str, clusters: &[&Value], expected: &str) {
+    let text = output(line, clusters);
+    let unwrapped = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(unwrapped.contains(expected), "{text}");
+}
+
+#[test]
+fn the_status_shows_the_cause_and_the_next_command() {
+    let mut demo = demo();
+    let status = &mut demo["status"];
+    status["members"][1]["problem"] = json!("demo-1 does not respond");
+    status["plan"] = json!("waiting for demo-1");
+    status["advice"] = json!("Run `kubectl logs demo-1`.");
+    status["conditions"][1] = json!({
+        "type": "Stalled", "status": "True", "reason": "NoProgress",
+        "message": "waiting for demo-1. Run `kubectl logs demo-1`.",
+    });
+    let expected = "\
+RaftCluster shop/demo: 2 of 3 members ready, leader demo-0, version 0.1.0
+
+POD     ROLE      PHASE   READY  SCORE  DISK  NODE  LAST VERDICT
+demo-0  Leader    Active  yes    900    8Gi   n1    +1 led
+demo-1  Follower  -       no     -      -     -     -
+demo-2  Learner   -       no     -      -     -     -
+demo-3  -         -       no     -      -     -     -
+
+Problem: demo-1 does not respond
+
+QuorumHealthy   True    Quorum
+Stalled         True    NoProgress
+
+Plan:    waiting for demo-1
+Next:    Run `kubectl logs demo-1`.
+";
+    assert_eq!(output("status", &[&demo]), expected);
+}
+
+#[test]
+fn a_failing_condition_is_shown_with_its_message() {
+    let mut demo = demo();
+    assert_says("status", &[&demo], "Nothing to do");
+    demo["status"]["conditions"][1] = json!({"type": "LedgerExported", "status": "False", "reason": "Refused", "message": "quota"});
+    assert_says("status", &[&demo], "False Refused: quota");
+    assert_says("status", &[&demo], "Read the condition LedgerExported");
+}
+
+#[test]
+fn a_missing_or_outdated_status_is_reported() {
+    let new = json!({"metadata": {"name": "demo"}});
+    let mut edited = demo();
+    edited["metadata"]["generation"] = json!(3);
+    for line in ["status", "plan", "members", "restart"] {
+        assert_says(line, &[&new], "no status yet");
+        assert_says(line, &[&edited], "older than the spec");
+    }
+}
+
+#[test]
+fn one_of_several_clusters_must_be_named() {
+    let both = [&json!({"metadata": {"name": "other"}}), &demo()];
+    assert_says("restart", &both, "name one of: other, demo");
+    assert_says("restart dem", &both, "no RaftCluster \"dem\"");
+    assert_says("members demo", &both, "demo-1 b1 Follower");
+    assert_says("replace b1", &both, "status demo -n shop");
+    assert_says("status", &[], "error: namespace shop has no RaftCluster");
+}
+
+#[test]
+fn requests_name_their_target_exactly_or_are_refused() {
+    for (line, expected) in [
+        ("replace demo-1", "raftery.dev/replace=b1"),
+        ("replace 00B1", "raftery.dev/replace=b1"),
+        ("replace b1", "delete its disk (volume claim data-demo-1)"),
+        (
+            "replace b1",
+            "raftcluster demo raftery.dev/replace- -n shop",
+        ),
+        ("replace b", "error: no member"),
+        ("replace demo-3", "error: no member"),
+        ("restart", "raftery.dev/restart=1970-01-01T00:00:00.000Z"),
+        ("transfer demo-1", "/transfer=b1@1970-01-01T00:00:00.000Z"),
+        ("transfer demo-2", "error: demo-2 (member c2) is a learner"),
+    ] {
+        assert_says(line, &[&demo()], expected);
+    }
+}
+
+#[test]
+fn a_pending_replacement_is_only_overwritten_by_force() {
+    let mut demo = demo();
+    demo["metadata"]["annotations"] = json!({"raftery.dev/replace": "a0"});
+    assert_says(
+        "replace demo-1",
+        &[&demo],
+        "error: the request to replace demo-0",
+    );
+    assert_says("replace demo-1 --force", &[&demo], "replace=b1");
+    assert_says("replace demo-0", &[&demo], "replace=a0");
+    demo["status"]["members"][0]["id"] = json!("d0");
+    assert_says("replace demo-1", &[&demo], "replace=b1");
+}
+
+#[test]
+fn a_request_is_pending_until_it_is_handled() {
+    let mut demo = demo();
+    demo["metadata"]["annotations"] = json!({"raftery.dev/restart": "noon"});
+    assert_says("plan", &[&demo], "Pending: restart");
+    demo["status"]["handled"] = json!({"restart": "noon"});
+    assert!(!output("plan", &[&demo]).contains("Pending"));
+}
+
+#[test]
+fn requests_that_must_wait_come_with_a_warning() {
+    let mut blocked = demo();
+    blocked["spec"]["paused"] = json!(true);
+    blocked["status"]["conditions"][0]["status"] = json!("False");
+    for line in ["replace demo-1", "restart", "transfer demo-1"] {
+        assert!(!output(line, &[&demo()]).contains("Warning"));
+        assert_says(line, &[&blocked], "The cluster is paused");
+        assert_says(line, &[&blocked], "no healthy quorum");
+    }
+}

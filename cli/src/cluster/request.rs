@@ -1,0 +1,125 @@
+//! `raftery replace`, `restart` and `transfer`: checks a request, and explains what will happen.
+
+use anyhow::{Result, bail, ensure};
+use jiff::Timestamp;
+
+use super::report::warn_if_outdated;
+use super::resource::{Member, REPLACE, RESTART, RaftCluster, TRANSFER};
+use super::screen::Screen;
+
+/// An annotation that asks the operator to do something.
+pub(super) struct Request<'a> {
+    pub(super) cluster: &'a RaftCluster,
+    pub(super) key: &'static str,
+    pub(super) value: String,
+}
+
+pub(super) fn replace<'a>(
+    cluster: &'a RaftCluster,
+    member: &Member,
+    force: bool,
+    screen: &mut Screen,
+) -> Result<Request<'a>> {
+    if let Some(other) = cluster
+        .pending_replacement()
+        .filter(|other| other.id != member.id)
+    {
+        ensure!(
+            force,
+            "the request to replace {other} is still pending; wait until that member is removed, \
+             or withdraw that request with --force"
+        );
+        screen.paragraph("", &format!("Withdrew the request to replace {other}."));
+    }
+    let claim = member.claim.as_ref();
+    let claim = claim
+        .map(|name| format!(" (volume claim {name})"))
+        .unwrap_or_default();
+    let summary = format!(
+        "Requested the replacement of {member}. The operator will remove this member and delete \
+         its disk{claim}. A new member copies the data from the leader. A voter that still works \
+         stays until an additional pod has taken over its vote; one that is down is removed at once."
+    );
+    explain(cluster, &summary, screen);
+    explain_cancel(cluster, REPLACE, "the member is removed", screen);
+    Ok(Request {
+        cluster,
+        key: REPLACE,
+        value: member.id.clone(),
+    })
+}
+
+pub(super) fn restart<'a>(
+    cluster: &'a RaftCluster,
+    now: Timestamp,
+    screen: &mut Screen,
+) -> Request<'a> {
+    let mut summary = format!(
+        "Requested a restart of {}. The operator will restart the pods one at a time. The members \
+         keep their disks.",
+        cluster.metadata.name
+    );
+    if cluster.spec.replicas < 3 {
+        summary +=
+            " With fewer than three members, the cluster is unavailable during each restart.";
+    }
+    explain(cluster, &summary, screen);
+    if !cluster.spec.paused {
+        screen.paragraph("Pause:   ", &pause_command(cluster, true));
+    }
+    Request {
+        cluster,
+        key: RESTART,
+        value: format!("{now:.3}"),
+    }
+}
+
+pub(super) fn transfer<'a>(
+    cluster: &'a RaftCluster,
+    member: &Member,
+    now: Timestamp,
+    screen: &mut Screen,
+) -> Result<Request<'a>> {
+    let outcome = match member.role.as_deref() {
+        Some("Learner") => bail!("{member} is a learner and cannot lead; wait until it is a voter"),
+        // The status may be outdated, so the operator decides.
+        Some("Leader") => "According to the status, it leads already.",
+        _ => "The operator tries once, and declines with an event if the member is not ready.",
+    };
+    let summary = format!("Requested the transfer of leadership to {member}. {outcome}");
+    explain(cluster, &summary, screen);
+    explain_cancel(cluster, TRANSFER, "the operator acts", screen);
+    Ok(Request {
+        cluster,
+        key: TRANSFER,
+        value: format!("{}@{now:.3}", member.id),
+    })
+}
+
+/// Shows what was requested, what delays it, and how to follow it.
+fn explain(cluster: &RaftCluster, summary: &str, screen: &mut Screen) {
+    screen.paragraph("", summary);
+    screen.section();
+    warn_if_outdated(cluster, screen);
+    if cluster.spec.paused {
+        let resume = pause_command(cluster, false);
+        let warning = format!("The cluster is paused. The request waits until you run {resume}.");
+        screen.paragraph("Warning: ", &warning);
+    }
+    if cluster.condition("QuorumHealthy", "True").is_none() {
+        let warning = "The operator sees no healthy quorum. The request stays in place, and takes \
+                       effect once a majority of the members responds.";
+        screen.paragraph("Warning: ", warning);
+    }
+    screen.paragraph("Follow:  ", &cluster.kubectl("raftery status", &[]));
+}
+
+fn explain_cancel(cluster: &RaftCluster, key: &str, too_late: &str, screen: &mut Screen) {
+    let command = cluster.kubectl("annotate raftcluster", &[&format!("{key}-")]);
+    screen.paragraph("Cancel:  ", &format!("{command} before {too_late}"));
+}
+
+fn pause_command(cluster: &RaftCluster, paused: bool) -> String {
+    let patch = format!(r#"'{{"spec":{{"paused":{paused}}}}}'"#);
+    cluster.kubectl("patch raftcluster", &["--type=merge", "-p", &patch])
+}

@@ -1,0 +1,150 @@
+//! Lays out text for a terminal. Commands are enclosed in backticks and stay on one line, so that
+//! users can copy them.
+
+use crate::args::KubeArgs;
+use crate::output::format_table;
+
+const COLUMNS: usize = 100;
+const COMMAND_START: &str = "`kubectl ";
+
+/// The output of a command.
+pub(super) struct Screen {
+    text: String,
+    program: &'static str,
+    /// Added to each suggested command. Otherwise it might go to another Kubernetes cluster.
+    options: String,
+}
+
+impl Screen {
+    pub(super) fn new(program: &'static str, kube: &KubeArgs) -> Self {
+        let mut options = String::new();
+        if let Some(path) = &kube.kubeconfig {
+            options += &format!(" --kubeconfig {}", shell_quote(&path.to_string_lossy()));
+        }
+        if let Some(context) = &kube.context {
+            options += &format!(" --context {}", shell_quote(context));
+        }
+        Self {
+            text: String::new(),
+            program,
+            options,
+        }
+    }
+
+    /// Adds wrapped text after a label. Further lines are indented by the width of the label.
+    pub(super) fn paragraph(&mut self, label: &str, text: &str) {
+        let mut line = printable(label);
+        let indent = line.chars().count();
+        for word in words(&printable(text)) {
+            let word = self.adapt_command(word);
+            let used = line.chars().count();
+            if used > indent && used + word.chars().count() > COLUMNS {
+                self.line(&line);
+                line = " ".repeat(indent);
+            }
+            line = line + &word + " ";
+        }
+        self.line(&line);
+    }
+
+    pub(super) fn table(&mut self, headings: &[&str], rows: impl Iterator<Item = Vec<String>>) {
+        let rows = rows.map(|row| row.iter().map(|cell| printable(cell)).collect());
+        self.line(&format_table(headings, rows));
+    }
+
+    /// Starts a new section after a single empty line.
+    pub(super) fn section(&mut self) {
+        if !self.text.ends_with("\n\n") {
+            self.line("");
+        }
+    }
+
+    pub(super) fn text(&self) -> String {
+        format!("{}\n", self.text.trim())
+    }
+
+    fn line(&mut self, line: &str) {
+        self.text += line.trim_end();
+        self.text.push('\n');
+    }
+
+    fn adapt_command(&self, word: &str) -> String {
+        let Some((command, rest)) = split_command(word) else {
+            return word.to_owned();
+        };
+        let command = command.replacen("kubectl raftery", self.program, 1);
+        format!("{command}{}{rest}", self.options)
+    }
+}
+
+/// Splits at spaces, except within commands.
+fn words(mut text: &str) -> impl Iterator<Item = &str> {
+    std::iter::from_fn(move || {
+        text = text.trim_start();
+        let from = split_command(text).map_or(0, |(command, _)| command.len());
+        let end = text[from..].find(' ').map_or(text.len(), |at| from + at);
+        let (word, rest) = text.split_at(end);
+        text = rest;
+        (!word.is_empty()).then_some(word)
+    })
+}
+
+/// If the text starts with a command, splits it before the closing backtick.
+fn split_command(text: &str) -> Option<(&str, &str)> {
+    let end = text.strip_prefix(COMMAND_START)?.find('`')?;
+    Some(text.split_at(COMMAND_START.len() + end))
+}
+
+/// The status quotes the logs of containers, which must not control the terminal.
+fn printable(text: &str) -> String {
+    text.replace(char::is_control, " ")
+}
+
+fn shell_quote(text: &str) -> String {
+    if text
+        .chars()
+        .all(|c| c.is_alphanumeric() || "-_./:@".contains(c))
+    {
+        return text.to_owned();
+    }
+    format!("'{}'", text.replace('\'', r"'\''"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn show(kube: &KubeArgs, text: &str) -> String {
+        let mut screen = Screen::new("raftery", kube);
+        screen.paragraph("Next: ", text);
+        screen.text()
+    }
+
+    #[test]
+    fn lines_are_wrapped_but_commands_are_not() {
+        let long = "x".repeat(80);
+        let command = format!("`kubectl logs {long} --previous`.");
+        assert_eq!(
+            show(&KubeArgs::default(), &format!("` {long} {command} End")),
+            format!("Next: ` {long}\n      {command}\n      End\n")
+        );
+    }
+
+    #[test]
+    fn suggested_commands_keep_program_and_context() {
+        let kube = KubeArgs {
+            namespace: None,
+            context: Some("prod".into()),
+            kubeconfig: Some("my config".into()),
+        };
+        assert_eq!(
+            show(&kube, "Run `kubectl raftery plan`."),
+            "Next: Run `raftery plan --kubeconfig 'my config' --context prod`.\n"
+        );
+    }
+
+    #[test]
+    fn control_characters_are_not_printed() {
+        assert_eq!(show(&KubeArgs::default(), "a\x1b[2J\rb"), "Next: a [2J b\n");
+    }
+}

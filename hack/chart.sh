@@ -1,0 +1,28 @@
+#!/bin/bash
+# Lints the chart, and checks that its README describes exactly the values that exist.
+set -euo pipefail
+. "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
+chart=$ROOT/charts/raftery
+images=(--values "$RAFTERY_DEVCLUSTER/values.yaml")
+
+if [ ! -x "$RAFTERY_TOOLS/helm" ]; then
+  helm() { CGO_ENABLED=0 go -C "$ROOT/hack/tools" run -trimpath helm.sh/helm/v3/cmd/helm "$@"; }
+fi
+
+# Prints the path of each value. Kubernetes' own structures count as one value.
+values() {
+  awk -F : '/^ *[a-zA-Z0-9]+:/ {
+    depth = (match($1, /[^ ]/) - 1) / 2
+    path[depth] = (depth ? path[depth - 1] "." : "") substr($1, RSTART)
+    if (path[0] ~ /^(resources|podSecurityContext|securityContext)$/) print path[0]
+    else if ($2 != "") print path[depth]
+  }' "$chart/values.yaml"
+}
+
+described() { sed -n '/^## Values/,$ s/^| `\([^`]*\)`.*/\1/p' "$chart/README.md"; }
+
+helm lint --strict "$chart" "${images[@]}"
+helm lint --strict "$chart" "${images[@]}" --set 'watchNamespaces={a,b},example.enabled=true,crds.install=false,replicas=1'
+[[ $(helm template "$chart" --kube-version 1.30.0 2>&1) == *"image.repository is not set"* ]] ||
+  die "without an image repository, the chart must fail and name the missing value"
+diff <(values | sort -u) <(described | sort) || die "values.yaml (<) and README.md (>) in $chart list different values"

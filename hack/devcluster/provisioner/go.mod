@@ -1,0 +1,3 @@
+module raftery.dev/hack/provisioner
+
+go 1.26.0

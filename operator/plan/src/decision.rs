@@ -1,0 +1,110 @@
+//! What one part of the planner proposes: a step, or to wait.
+
+use std::time::Duration;
+
+use crate::step::Step;
+
+/// Why the operator cannot continue. The name is the reason of the condition `Stalled`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// An object with a name that the cluster needs belongs to somebody else.
+    NameTaken,
+    /// The admin Secret contains no usable token.
+    SecretIncomplete,
+    /// The volumes do not belong to one cluster, or are at the wrong ordinals.
+    ClusterConflict,
+    /// No leader with a quorum responds.
+    QuorumLost,
+    /// Nodes refuse the operator's admin token.
+    TokenRefused,
+    /// Pods are ready, but the operator cannot connect to them.
+    MembersUnreachable,
+    /// A pod fails with a new template.
+    RolloutFailed,
+    /// A pod cannot be created or started, or it keeps exiting.
+    PodFailing,
+    /// A pod cannot be scheduled.
+    PodUnschedulable,
+    /// A data volume cannot be attached or mounted.
+    VolumeUnavailable,
+    /// The Kubernetes node of a pod or of its volume is not ready, or no longer exists.
+    NodeLost,
+    /// `spec.healing.maxReplacementsPerHour` forbids a replacement.
+    ReplacementLimit,
+    /// Anything else that takes too long.
+    NoProgress,
+}
+
+/// A step or a wait, with its explanation.
+#[derive(Clone, Debug)]
+pub(crate) struct Decision {
+    pub(crate) step: Option<Step>,
+    pub(crate) summary: String,
+    /// What a user can do.
+    pub(crate) advice: Option<String>,
+    /// What to report if the cluster makes no progress.
+    pub(crate) obstacle: Obstacle,
+    /// The time without progress after which to report it, if that is not the usual one.
+    pub(crate) deadline: Option<Duration>,
+    /// A pod is about to be recreated, so the StatefulSet must hold the template for it.
+    pub(crate) renews_pod: bool,
+}
+
+impl Decision {
+    pub(crate) fn step(step: Step, summary: impl Into<String>) -> Self {
+        Self {
+            step: Some(step),
+            ..Self::wait(summary)
+        }
+    }
+
+    pub(crate) fn wait(summary: impl Into<String>) -> Self {
+        Self {
+            step: None,
+            summary: summary.into(),
+            advice: None,
+            obstacle: Obstacle::NoProgress,
+            deadline: None,
+            renews_pod: false,
+        }
+    }
+
+    pub(crate) fn because(self, obstacle: Obstacle) -> Self {
+        Self { obstacle, ..self }
+    }
+
+    pub(crate) fn advise(self, advice: impl Into<String>) -> Self {
+        Self {
+            advice: Some(advice.into()),
+            ..self
+        }
+    }
+
+    pub(crate) fn stalls_after(self, deadline: Duration) -> Self {
+        Self {
+            deadline: Some(deadline),
+            ..self
+        }
+    }
+
+    /// Puts `context` in front of the summary.
+    pub(crate) fn in_context(self, context: &str) -> Self {
+        Self {
+            summary: format!("{context}: {}", self.summary),
+            ..self
+        }
+    }
+
+    /// Returns the first decision that has something to do, or else the first one. So waiting for
+    /// one thing never holds up another.
+    pub(crate) fn choose(decisions: impl IntoIterator<Item = Self>) -> Option<Self> {
+        let mut first = None;
+        for decision in decisions {
+            if decision.step.is_some() || decision.renews_pod {
+                return Some(decision);
+            }
+            first.get_or_insert(decision);
+        }
+        first
+    }
+}

@@ -1,0 +1,148 @@
+//! Marks volume claims with the ID of their member, and deletes those that are no longer needed.
+//!
+//! A node that does not respond cannot tell whose data it has. So a claim is marked before its node
+//! gets an identity, and a claim without a mark holds no data of this cluster.
+
+use std::time::Duration;
+
+use crate::decision::Decision;
+use crate::observed::{Container, MachineState, WaitingFor};
+use crate::size;
+use crate::step::{Grace, Step};
+use crate::view::{ClusterView, PlacedMember, Presence};
+
+/// The operator may see a new pod this much earlier than its claim.
+const CACHE_DELAY: Duration = Duration::from_secs(10);
+
+/// Marks the claims of voters that lack their mark: the founder's, or one that was restored.
+pub(crate) fn mark_voters(view: &ClusterView<'_>) -> Option<Decision> {
+    view.voters()
+        .filter(|voter| matches!(view.presence(*voter), Presence::ExpectedMember(_)))
+        .find_map(|voter| mark(view, voter))
+}
+
+/// Marks the claim of a member. Returns `None` once it has the mark.
+pub(crate) fn mark(view: &ClusterView<'_>, placed: PlacedMember<'_>) -> Option<Decision> {
+    let (id, ordinal) = (placed.member.id, placed.ordinal);
+    let Some(claim) = view.claim(ordinal) else {
+        return Some(Decision::wait(format!(
+            "waiting for the volume claim of {placed}"
+        )));
+    };
+    (claim.member != Some(id)).then(|| {
+        let version = claim.version.clone();
+        Decision::step(
+            Step::MarkClaim {
+                id,
+                ordinal,
+                version,
+            },
+            format!("mark the volume claim of {placed}"),
+        )
+    })
+}
+
+/// Deletes the disks of removed members, and empty disks that are surplus or unusable.
+pub(crate) fn clean_up(view: &ClusterView<'_>) -> Option<Decision> {
+    let ordinals = view.observed.ordinals.keys().copied();
+    let vacant = ordinals.filter(|ordinal| view.member_at(*ordinal).is_none());
+    Decision::choose(
+        vacant.filter_map(|ordinal| wipe(view, ordinal, &why_unneeded(view, ordinal)?)),
+    )
+}
+
+/// Deletes a pod that waits for a claim that no longer exists. A pod that is not scheduled does not
+/// keep its claim from being deleted, and the StatefulSet creates claims together with pods.
+pub(crate) fn recreate_pod_without_claim(view: &ClusterView<'_>) -> Option<Decision> {
+    let (ordinal, pod) = view.pods().find(|(ordinal, pod)| {
+        matches!(pod.container, Container::Waiting(WaitingFor::Machine, _))
+            && view.claim(*ordinal).is_none()
+            && !pod.terminating
+            && view.time_since(pod.created) >= CACHE_DELAY
+    })?;
+    let step = Step::DeletePod {
+        ordinal,
+        version: pod.version.clone(),
+        grace: Grace::Short,
+    };
+    let name = view.spec.pod_name(ordinal);
+    Some(Decision::step(
+        step,
+        format!("recreate pod {name}, whose volume claim is gone"),
+    ))
+}
+
+/// Returns why the disk at an ordinal without a member may be deleted.
+fn why_unneeded(view: &ClusterView<'_>, ordinal: u32) -> Option<String> {
+    let claim = view.claim(ordinal)?;
+    // Until the cluster opens, the mark may be that of a founding that was given up.
+    let mark = claim
+        .member
+        .filter(|id| view.notes.founded || view.is_removed(*id));
+    let owner = match view.node(ordinal) {
+        // The emptied volume of a removed member can be used again.
+        Some(node) => node
+            .identity
+            .as_ref()
+            .map(|own| own.member_id)
+            .or(mark.filter(|id| !view.is_removed(*id))),
+        None => mark,
+    };
+    if let Some(id) = owner {
+        // "Not a member" is not enough: a new leader may not list its newest members yet.
+        return view
+            .is_removed(id)
+            .then(|| format!("member {id} was removed"));
+    }
+    let is_surplus = ordinal >= size::statefulset_replicas(view)
+        || (claim.member.is_some() && ordinal >= size::wanted_ordinals(view));
+    if claim.terminating || is_surplus {
+        return Some("it is empty and not needed".to_owned());
+    }
+    let age = view.time_since(view.pod(ordinal)?.created);
+    let silent = if view.is_silent(ordinal, false) {
+        age
+    } else {
+        Duration::ZERO
+    };
+    let fault = view
+        .fault_at(ordinal, age, silent)
+        .filter(|_| age >= view.spec.patience())?;
+    Some(format!("the node has no data, and {fault}"))
+}
+
+/// Deletes the volume claim of an ordinal, then its pod. Kubernetes keeps the claim until the pod
+/// is gone, and the StatefulSet recreates both only after that.
+pub(crate) fn wipe(view: &ClusterView<'_>, ordinal: u32, why: &str) -> Option<Decision> {
+    let claim = view.claim(ordinal)?;
+    let (name, claim_name) = (view.spec.pod_name(ordinal), view.spec.claim_name(ordinal));
+    if !claim.terminating {
+        let version = claim.version.clone();
+        return Some(Decision::step(
+            Step::DeleteClaim { ordinal, version },
+            format!("delete volume claim {claim_name}: {why}"),
+        ));
+    }
+    let Some(pod) = view.pod(ordinal) else {
+        let describe = view.spec.kubectl(&format!("describe pvc {claim_name}"));
+        let wait = Decision::wait(format!("volume claim {claim_name} is being deleted"));
+        return Some(wait.advise(format!(
+            "Look for finalizers and other pods that use it with {describe}."
+        )));
+    };
+    let grace = match view.machine_state(ordinal) {
+        // If the process still runs, the other members no longer accept it.
+        Some(MachineState::NotReady(_) | MachineState::Lost) => Grace::Force,
+        _ if pod.terminating => return Some(view.wait_for(ordinal)),
+        _ => Grace::Short,
+    };
+    let version = pod.version.clone();
+    Some(Decision::step(
+        Step::DeletePod {
+            ordinal,
+            version,
+            grace,
+        },
+        format!("delete pod {name} to release its volume"),
+    ))
+}

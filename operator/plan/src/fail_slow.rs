@@ -1,0 +1,98 @@
+//! Handles members that respond but are much slower than the others.
+//!
+//! The response escalates: the operator reports such a member, moves leadership away from it, and
+//! replaces it. `spec.healing.failSlow` and the veto annotation limit how far it goes.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use crate::decision::Decision;
+use crate::notes::has_recovered;
+use crate::spec::FailSlow;
+use crate::view::{ClusterView, PlacedMember};
+use crate::{gates, leadership};
+
+/// A slow leader gets this much time to hand over leadership by itself.
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(60);
+/// The operator ignores the scores that a leader reports until it has led for this long.
+const LEADER_SETTLED_AFTER: Duration = Duration::from_secs(120);
+/// Scores are outdated after this many windows without a new verdict.
+const SCORES_VALID_WINDOWS: u32 = 10;
+
+impl<'a> ClusterView<'a> {
+    /// Returns the scores, the slow minutes and the last verdict of a member, for users.
+    pub fn slowness_evidence(&self, placed: PlacedMember<'a>) -> String {
+        let member = placed.member;
+        let minutes = self
+            .note(placed)
+            .map_or(0, |note| note.slowness.minutes.count());
+        format!(
+            "fast score {}, score {}, slow in {minutes} of the last 30 minutes, last verdict {:?}",
+            member.fast_score.unwrap_or(1),
+            member.score,
+            member.last_verdict
+        )
+    }
+
+    /// A leader's first observations may show the problem that ended the previous leadership. And
+    /// a leader that has run out of space no longer scores the members.
+    pub(crate) fn are_scores_reliable(&self) -> bool {
+        self.leader.is_some_and(|leader| {
+            let window = Duration::from_millis(leader.identity.scoring.window_ms);
+            let judged_ago = leader.identity.ledger.judged_ago;
+            self.time_in_term() >= LEADER_SETTLED_AFTER
+                && judged_ago.is_some_and(|ago| ago < window * SCORES_VALID_WINDOWS)
+        })
+    }
+
+    /// Returns since when a member has been slow, unless it has recovered or stopped responding.
+    pub(crate) fn slow_since(&self, placed: PlacedMember<'a>) -> Option<Timestamp> {
+        let since = self.note(placed)?.slowness.since;
+        since.filter(|_| !self.is_dead(placed) && !has_recovered(placed.member.scores()))
+    }
+}
+
+/// Moves leadership away from a slow leader that has not handed over by itself.
+pub(crate) fn transfer_from_slow_leader(view: &ClusterView<'_>) -> Option<Decision> {
+    let leader = view.member_at(view.leader?.ordinal)?;
+    let is_overdue = view.time_since(view.slow_since(leader)?) >= HAND_OVER_TIMEOUT;
+    if !is_overdue || !view.are_scores_reliable() || why_only_report(view, leader).is_some() {
+        return None;
+    }
+    gates::may_disturb(view, leader).ok()?;
+    let ranks = view.leadership_ranks();
+    let best = view
+        .other_voters(leader)
+        .filter(|other| view.slow_since(*other).is_none() && other.member.scores().can_take_over())
+        .min_by_key(|other| ranks.get(&other.member.id))?;
+    let why = format!("the leader is slow: {}", view.slowness_evidence(leader));
+    Some(leadership::transfer(best, &why))
+}
+
+/// Returns why a slow member must not be replaced.
+pub(crate) fn why_not_replace<'a>(
+    view: &ClusterView<'a>,
+    slow: PlacedMember<'a>,
+) -> Option<&'static str> {
+    if let Some(why) = why_only_report(view, slow) {
+        return Some(why);
+    }
+    if view.spec.fail_slow != FailSlow::Replace {
+        return Some("spec.healing.failSlow is not Replace");
+    }
+    // Slowness is measured against the other members, so most of them must be fast.
+    let slow = view
+        .voters()
+        .filter(|placed| view.slow_since(*placed).is_some());
+    (slow.count() * 2 >= view.voters().count())
+        .then_some("too many members are slow to tell which one is at fault")
+}
+
+fn why_only_report(view: &ClusterView<'_>, slow: PlacedMember<'_>) -> Option<&'static str> {
+    if view.spec.fail_slow == FailSlow::Observe {
+        return Some("spec.healing.failSlow is Observe");
+    }
+    let is_vetoed = view.spec.fail_slow_veto.applies_to(&slow.member.name);
+    is_vetoed.then_some("the annotation raftery.dev/veto-fail-slow applies to it")
+}

@@ -1,0 +1,144 @@
+//! Creates a cluster from blank nodes, once, and detects volumes that do not belong together.
+
+use std::time::Duration;
+
+use crate::decision::{Decision, Obstacle};
+use crate::observed::Identity;
+use crate::step::Step;
+use crate::view::{ClusterView, Presence};
+use crate::{disks, size};
+
+/// Plans while there is no leader and the cluster has never accepted clients. Once there is a
+/// leader, the other members join as in any cluster.
+pub(crate) fn plan(view: &ClusterView<'_>) -> Option<Decision> {
+    if let Some(step) = disks::recreate_pod_without_claim(view) {
+        return Some(step);
+    }
+    let mut ordinals = 0..size::statefulset_replicas(view);
+    // A node that does not respond may have the data of an open cluster.
+    if let Some(silent) = ordinals.find(|ordinal| view.node(*ordinal).is_none()) {
+        return Some(view.wait_for(silent).in_context("waiting for all nodes"));
+    }
+    // With a noted ID, the operator knows that the cluster on these volumes was never opened.
+    let is_known = view.notes.cluster_id.is_some();
+    let why = "the cluster lost its quorum before it accepted clients";
+    let Some((first, _)) = view.identities().next() else {
+        return match view.marked_claims().next() {
+            Some((ordinal, _)) if !is_known => Some(refuse_emptied_volumes(view, ordinal)),
+            Some((ordinal, _)) => disks::wipe(view, ordinal, why),
+            None => create_cluster(view),
+        };
+    };
+    let is_hopeless = view.identities().all(|(_, own)| has_lost_a_disk(view, own));
+    if is_known && is_hopeless && view.time_without_progress() >= view.spec.patience() {
+        return disks::wipe(view, first, why);
+    }
+    None
+}
+
+/// Records that all members have joined. Once that is stored, lets the cluster accept clients.
+pub(crate) fn open(view: &ClusterView<'_>) -> Option<Decision> {
+    if view.leader?.identity.open {
+        return None;
+    }
+    if view.notes.founded {
+        return Some(Decision::step(Step::Open, "let the cluster accept clients"));
+    }
+    let is_complete =
+        view.voter_count() >= view.spec.replicas && disks::mark_voters(view).is_none();
+    is_complete.then(|| Decision::step(Step::MarkFounded, "record that all members have joined"))
+}
+
+/// Reports nodes that do not belong to a single cluster, or that have each other's volumes.
+pub(crate) fn find_conflict(view: &ClusterView<'_>) -> Option<Decision> {
+    let conflict = find_other_cluster(view).or_else(|| find_misplaced_member(view))?;
+    let claims = view.spec.kubectl("describe pvc");
+    Some(conflict_decision(format!("{conflict}; the operator changes nothing")).advise(format!(
+        "Give each pod its own volume back, or delete the claim and the pod of a volume that does \
+         not belong to this cluster; see {claims}."
+    )))
+}
+
+fn create_cluster(view: &ClusterView<'_>) -> Option<Decision> {
+    let incarnation = view.node(0)?.incarnation;
+    let (cluster_id, lineage) = incarnation.cluster_ids();
+    let step = Step::AssignIdentity {
+        id: incarnation.member_id(0),
+        ordinal: 0,
+        incarnation,
+        cluster_id,
+        lineage,
+        creates_cluster: true,
+    };
+    Some(Decision::step(
+        step,
+        format!("create cluster {cluster_id} on {}", view.spec.pod_name(0)),
+    ))
+}
+
+fn refuse_emptied_volumes(view: &ClusterView<'_>, ordinal: u32) -> Decision {
+    let (claim, pod) = (view.spec.claim_name(ordinal), view.spec.pod_name(ordinal));
+    let delete = view.spec.kubectl(&format!("delete pvc/{claim} pod/{pod}"));
+    conflict_decision(format!(
+        "all disks are empty, but volume claim {claim} belonged to a member"
+    ))
+    .advise(format!(
+        "Restore the volumes. To start an empty cluster instead, run {delete}."
+    ))
+}
+
+fn conflict_decision(summary: String) -> Decision {
+    Decision::wait(summary)
+        .because(Obstacle::ClusterConflict)
+        .stalls_after(Duration::ZERO)
+}
+
+/// A learner that has received nothing yet knows no members.
+fn has_lost_a_disk<'a>(view: &ClusterView<'a>, own: &'a Identity) -> bool {
+    let mut members = view.members_known_to(own);
+    own.members.is_empty() || members.any(|placed| view.presence(placed) == Presence::OtherDisk)
+}
+
+fn find_other_cluster(view: &ClusterView<'_>) -> Option<String> {
+    let (first, known) = view
+        .leader
+        .map(|leader| (leader.ordinal, leader.identity))
+        .or(view.identities().next())?;
+    let noted = view.notes.cluster_id.filter(|_| view.notes.founded);
+    let expected = noted.unwrap_or(known.cluster_id);
+    view.identities().find_map(|(ordinal, own)| {
+        let name = || view.spec.pod_name(ordinal);
+        if own.cluster_id != expected {
+            return Some(format!(
+                "{} belongs to cluster {}, not to cluster {expected}",
+                name(),
+                own.cluster_id
+            ));
+        }
+        (own.lineage != known.lineage).then(|| {
+            format!(
+                "{} and {} have different histories",
+                name(),
+                view.spec.pod_name(first)
+            )
+        })
+    })
+}
+
+fn find_misplaced_member(view: &ClusterView<'_>) -> Option<String> {
+    view.leader?.identity.members.iter().find_map(|member| {
+        let (id, name) = (member.id, &member.name);
+        let Some(expected) = view.spec.ordinal_of(name) else {
+            return Some(format!(
+                "member {id} is named {name:?}, which is no pod of this cluster"
+            ));
+        };
+        let (ordinal, _) = view
+            .identities()
+            .find(|(ordinal, own)| own.member_id == id && *ordinal != expected)?;
+        Some(format!(
+            "{} has the volume of {name}",
+            view.spec.pod_name(ordinal)
+        ))
+    })
+}

@@ -1,0 +1,143 @@
+//! Adds members, one learner at a time, until every wanted ordinal has a voter.
+
+use crate::decision::{Decision, Obstacle};
+use crate::step::Step;
+use crate::view::{ClusterView, PlacedMember, Presence};
+use crate::{disks, gates, replace, size};
+
+pub(crate) fn plan(view: &ClusterView<'_>) -> Option<Decision> {
+    if let Some(learner) = view.learner() {
+        return advance_learner(view, learner);
+    }
+    let vacant =
+        (0..size::wanted_ordinals(view)).filter(|ordinal| view.member_at(*ordinal).is_none());
+    Decision::choose(
+        vacant.map(|ordinal| add_learner(view, ordinal).unwrap_or_else(|| wait(view, ordinal))),
+    )
+}
+
+fn add_learner(view: &ClusterView<'_>, ordinal: u32) -> Option<Decision> {
+    let incarnation = view
+        .node(ordinal)
+        .filter(|node| node.identity.is_none())?
+        .incarnation;
+    if view.claim(ordinal)?.terminating || view.pod(ordinal)?.terminating {
+        return None;
+    }
+    let config_index = view.config_index();
+    let id = incarnation.member_id(config_index);
+    let summary = format!(
+        "add {} (member {id}) as a learner",
+        view.spec.pod_name(ordinal)
+    );
+    Some(Decision::step(
+        Step::AddLearner {
+            id,
+            ordinal,
+            incarnation,
+            config_index,
+        },
+        summary,
+    ))
+}
+
+fn advance_learner<'a>(view: &ClusterView<'a>, learner: PlacedMember<'a>) -> Option<Decision> {
+    let (id, ordinal) = (learner.member.id, learner.ordinal);
+    if let Some(why) = why_drop(view, learner) {
+        return Some(replace::remove(view, learner, &why));
+    }
+    if view.presence(learner) == Presence::Unassigned {
+        return disks::mark(view, learner).or_else(|| assign_identity(view, learner));
+    }
+    if !view.is_up_to_date(learner) {
+        return Some(wait(view, ordinal));
+    }
+    // Raft only swaps a minority of the voters. Smaller clusters grow first and shrink afterwards.
+    let is_complete = view.voter_count() >= view.spec.replicas.max(3);
+    if let Some(voter) = replace::outgoing(view).filter(|_| is_complete) {
+        return Some(replace::swap(view, voter, learner));
+    }
+    let config_index = view.config_index();
+    Some(Decision::step(
+        Step::Promote {
+            id,
+            ordinal,
+            config_index,
+        },
+        format!("promote {learner} to a voter"),
+    ))
+}
+
+/// A learner has no vote and no data of its own, but it keeps other members from joining.
+fn why_drop<'a>(view: &ClusterView<'a>, learner: PlacedMember<'a>) -> Option<String> {
+    let ordinal = learner.ordinal;
+    let hangs = view.time_unreachable(learner) >= view.spec.patience();
+    let reasons = [
+        (
+            ordinal >= size::wanted_ordinals(view),
+            "it is no longer needed",
+        ),
+        (
+            view.spec.replace == Some(learner.member.id),
+            "a user asked for it",
+        ),
+        (
+            view.is_claim_terminating(ordinal),
+            "its volume claim is being deleted",
+        ),
+        (
+            view.responds(ordinal) && view.has_lost_its_data(learner),
+            "it has lost its data",
+        ),
+        (hangs, "it does not respond to the leader"),
+    ];
+    reasons
+        .into_iter()
+        .find_map(|(holds, why)| holds.then(|| why.to_owned()))
+}
+
+fn assign_identity(view: &ClusterView<'_>, learner: PlacedMember<'_>) -> Option<Decision> {
+    let leader = view.leader?.identity;
+    let step = Step::AssignIdentity {
+        id: learner.member.id,
+        ordinal: learner.ordinal,
+        incarnation: learner.member.incarnation?,
+        cluster_id: leader.cluster_id,
+        lineage: leader.lineage,
+        creates_cluster: false,
+    };
+    Some(Decision::step(
+        step,
+        format!("assign its identity to {learner}"),
+    ))
+}
+
+/// Waits for the ordinal that should join. During a replacement, also says how to do without it.
+fn wait(view: &ClusterView<'_>, ordinal: u32) -> Decision {
+    let wait = view.wait_for(ordinal);
+    let Some(voter) = replace::outgoing(view) else {
+        return wait.in_context("waiting for a new member");
+    };
+    let wait = wait.in_context(&format!("waiting for a new member to replace {voter}"));
+    let has_no_room = wait.obstacle == Obstacle::PodUnschedulable || view.pod(ordinal).is_none();
+    if !has_no_room || view.time_without_progress() < view.spec.patience() {
+        return wait;
+    }
+    let command = if view.is_dead(voter) {
+        view.replace_command(voter.ordinal)
+    } else if view.voter_count() > 2 && gates::may_disturb(view, voter).is_ok() {
+        let claim = view.spec.claim_name(voter.ordinal);
+        let delete = view
+            .spec
+            .kubectl(&format!("delete pvc/{claim} pod/{}", voter.member.name));
+        format!("{delete} while all other members are ready")
+    } else {
+        return wait;
+    };
+    let advice = format!(
+        "{} To give up the disk of {} without an additional member, run {command}.",
+        wait.advice.as_deref().unwrap_or_default(),
+        voter.member.name
+    );
+    wait.advise(advice)
+}

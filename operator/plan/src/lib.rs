@@ -1,0 +1,43 @@
+//! The operator's planner: a pure function from the spec and the observed cluster to the next step.
+//!
+//! A plan contains at most one step, and a step is a single write with a precondition. So the
+//! operator can stop at any moment, and a write that arrives late or twice does no harm.
+//!
+//! The planner has no I/O and does not depend on Kubernetes' types. `tests/walks` tests it against
+//! a model of Kubernetes.
+
+mod decision;
+mod disks;
+mod explain;
+mod fail_slow;
+mod founding;
+mod gates;
+mod health;
+mod ids;
+mod join;
+mod leadership;
+mod notes;
+mod observed;
+mod plan;
+mod refresh;
+mod replace;
+mod rollout;
+mod size;
+mod spec;
+mod step;
+mod template;
+mod veto;
+mod view;
+
+pub use decision::Obstacle;
+pub use ids::{ClusterId, Incarnation, Lineage, MemberId, ParseIdError};
+pub use notes::{FailedRollout, HandledRequests, MemberNote, Notes, Slowness};
+pub use observed::{
+    Blocker, Claim, Container, Exit, Identity, LedgerExport, Machine, MachineState, Member,
+    NodeReport, ObjectVersion, Observed, Ordinal, Pod, Role, StatefulSet, WaitingFor,
+};
+pub use plan::{Plan, PlanState, Workload, plan};
+pub use spec::{FailSlow, Spec, TransferRequest};
+pub use step::{Grace, Step};
+pub use veto::FailSlowVeto;
+pub use view::{ClusterView, Leader, PlacedMember};

@@ -1,0 +1,123 @@
+//! What the operator remembers about a cluster between two plans.
+//!
+//! The notes are stored in the status. If they are lost, the planner rebuilds them from the nodes
+//! and the claims, and its timers start again.
+
+mod slowness;
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::ids::{ClusterId, MemberId};
+pub use slowness::Slowness;
+pub(crate) use slowness::has_recovered;
+
+/// The operator's notes about one cluster. The serialised form is part of `status.operator`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Notes {
+    /// `status.founded`: the cluster may have accepted clients. It never becomes false again.
+    #[serde(skip)]
+    pub founded: bool,
+    /// `status.clusterID`.
+    #[serde(skip)]
+    pub cluster_id: Option<ClusterId>,
+    /// The members according to the last known leader, by ordinal.
+    pub members: Vec<MemberNote>,
+    /// Start times of the replacements that count against the hourly limit.
+    pub replacements: Vec<Timestamp>,
+    /// Hash of the last pod template that worked. Its ConfigMap must be kept.
+    pub proven_template: Option<String>,
+    /// The template of the spec, if it was tried and taken back.
+    pub failed_rollout: Option<FailedRollout>,
+    /// The annotations that were handled last.
+    pub handled: HandledRequests,
+    /// The proven template before the current one, if it still worked at that time.
+    pub(crate) previous_template: Option<String>,
+    /// Since when the operator has seen no leader.
+    pub(crate) leaderless_since: Option<Timestamp>,
+    /// Whether a pod waits for a cordoned Kubernetes node. `None` if that never happened.
+    pub(crate) cordoned: Option<Since<bool>>,
+    /// The term of the current leader.
+    pub(crate) term: Option<Since<u64>>,
+    /// A summary of the cluster that changes with each real progress. `None` if nothing is to do.
+    pub(crate) progress: Option<Since<String>>,
+    /// Since when the StatefulSet has failed to create a pod from the template of the spec.
+    pub(crate) pod_missing: Option<Since<String>>,
+}
+
+/// The operator's note about one member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct MemberNote {
+    /// The member that this note describes.
+    pub id: MemberId,
+    /// Its place in the StatefulSet.
+    pub ordinal: u32,
+    /// The member does not vote yet.
+    #[serde(default)]
+    pub is_learner: bool,
+    /// Since when the leader has not heard from the member, for whatever reason.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unreachable_since: Option<Timestamp>,
+    /// Since when the member has been unreachable although its container could run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) silent_since: Option<Timestamp>,
+    /// When the operator started to replace the member.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replacing_since: Option<Timestamp>,
+    /// How often its container had been restarted when the member last ran steadily.
+    #[serde(default)]
+    pub(crate) old_restarts: u32,
+    /// When the member was slow.
+    #[serde(default, skip_serializing_if = "Slowness::is_empty")]
+    pub slowness: Slowness,
+}
+
+/// A pod template that does not work.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FailedRollout {
+    /// Hash of the template.
+    pub template: String,
+    /// Which pod failed, and its own reason.
+    pub reason: String,
+    /// UID of the volume claim of that pod. If this disk is replaced, it may have been the cause, and
+    /// the template gets another try.
+    pub(crate) claim: Option<String>,
+}
+
+/// The last values of annotations that the operator has handled.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HandledRequests {
+    /// `raftery.dev/replace`, once this member is removed.
+    pub replace: Option<MemberId>,
+    /// `raftery.dev/transfer`, once the transfer was tried or declined.
+    pub transfer: Option<String>,
+}
+
+/// A value, and the time at which the operator first saw it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Since<T> {
+    pub(crate) value: T,
+    pub(crate) since: Timestamp,
+}
+
+impl<T: PartialEq> Since<T> {
+    /// Records `value`. Its time stays if the value is the same as before.
+    pub(crate) fn update(known: &mut Option<Self>, value: Option<T>, now: Timestamp) {
+        if known.as_ref().map(|known| &known.value) != value.as_ref() {
+            *known = value.map(|value| Self { value, since: now });
+        }
+    }
+}
+
+impl Notes {
+    /// Returns the note about this member.
+    pub fn member(&self, id: MemberId) -> Option<&MemberNote> {
+        self.members.iter().find(|note| note.id == id)
+    }
+
+    pub(crate) fn member_mut(&mut self, id: MemberId) -> Option<&mut MemberNote> {
+        self.members.iter_mut().find(|note| note.id == id)
+    }
+}

@@ -1,0 +1,284 @@
+//! What the operator has observed. These types draw no conclusions.
+//!
+//! Kubernetes objects may come from a cache and be outdated. The reports of the nodes are current.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use raftery_behaviour::{Score, Scoring};
+
+use crate::ids::{ClusterId, Incarnation, Lineage, MemberId};
+
+/// The Kubernetes objects of a cluster, and what its nodes report.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Observed {
+    /// While there is a blocker, the operator changes nothing in this cluster.
+    pub blocker: Option<Blocker>,
+    /// The StatefulSet that runs the nodes.
+    pub statefulset: Option<StatefulSet>,
+    /// Hashes of the pod templates that the operator can write again, because their ConfigMaps
+    /// exist. It can always write the template of the spec.
+    pub templates: BTreeSet<String>,
+    /// Every ordinal that has a pod or a volume claim.
+    pub ordinals: BTreeMap<u32, Ordinal>,
+}
+
+/// An object that the operator must not overwrite, with a description for users.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Blocker {
+    /// The object has a name that the cluster needs, but belongs to somebody else.
+    NameTaken(String),
+    /// The object belongs to a deleted RaftCluster of the same name. Kubernetes will delete it.
+    LeftOver(String),
+    /// The admin Secret contains no usable token.
+    SecretIncomplete(String),
+}
+
+/// The StatefulSet that runs the nodes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StatefulSet {
+    /// Number of pods in its spec.
+    pub replicas: u32,
+    /// Hash of its pod template.
+    pub template: String,
+    /// Its controller has seen the current spec. Until then, new pods may get an older template.
+    pub is_settled: bool,
+    /// Why its controller cannot create a pod. Only set while a pod is missing.
+    pub create_error: Option<String>,
+}
+
+/// What exists at one StatefulSet ordinal.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Ordinal {
+    /// Only a pod that belongs to the cluster's StatefulSet.
+    pub pod: Option<Pod>,
+    /// The claim of the data volume.
+    pub claim: Option<Claim>,
+    /// The Kubernetes node of the pod. For a pod that is not scheduled, the Kubernetes node to
+    /// which its volume is bound; the best one if there are several. `None` if neither is known.
+    /// It may also be `None` while the Raftery node responds and its pod is ready.
+    pub machine: Option<Machine>,
+    /// The status that the node reported; `None` if it did not respond.
+    pub node: Option<NodeReport>,
+    /// The node runs, but refused the operator's admin token.
+    pub refuses_token: bool,
+}
+
+/// One version of one Kubernetes object. Writes use it as their precondition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ObjectVersion {
+    /// `metadata.uid`.
+    pub uid: String,
+    /// `metadata.resourceVersion`.
+    pub resource_version: String,
+}
+
+/// The pod of a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Pod {
+    /// The version that was observed.
+    pub version: ObjectVersion,
+    /// `metadata.creationTimestamp`.
+    pub created: Timestamp,
+    /// Hash of the template from which the pod was created.
+    pub template: String,
+    /// The condition `Ready` is true.
+    pub ready: bool,
+    /// The pod is being deleted.
+    pub terminating: bool,
+    /// State of the node's container.
+    pub container: Container,
+    /// How often the container was restarted in this pod.
+    pub restarts: u32,
+    /// How the container's most recent finished run ended.
+    pub last_exit: Option<Exit>,
+}
+
+/// State of a container.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Container {
+    /// Kubernetes prepares the container and reports no problem.
+    Creating,
+    /// Kubernetes cannot start the container. The text has Kubernetes' reason and message.
+    Waiting(WaitingFor, String),
+    /// The container has ended and will be restarted. See [`Pod::last_exit`].
+    Exited,
+    /// The container runs, but its startup probe has not succeeded yet.
+    Starting,
+    /// The container has run since this time, and its startup probe has succeeded.
+    Started(Timestamp),
+}
+
+/// What a container lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WaitingFor {
+    /// The pod cannot be scheduled.
+    Machine,
+    /// The data volume cannot be attached or mounted, or its PersistentVolume no longer exists.
+    Volume,
+    /// The image cannot be pulled.
+    Image,
+    /// Anything else, for example a Secret or the pod's network.
+    Other,
+}
+
+/// How a run of a container ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Exit {
+    /// Exit code of the process.
+    pub code: i32,
+    /// Reason from Kubernetes, for example `OOMKilled`.
+    pub reason: String,
+    /// The last error in the container's log.
+    pub message: String,
+    /// How long the container ran.
+    pub ran: Duration,
+}
+
+impl fmt::Display for Exit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "exit code {} ({})", self.code, self.reason)?;
+        if self.message.is_empty() {
+            return Ok(());
+        }
+        write!(f, ": {}", self.message)
+    }
+}
+
+/// A Kubernetes node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Machine {
+    /// Its name. If no Kubernetes node matches a volume, the value that the volume asks for.
+    pub name: String,
+    /// Whether it can run pods.
+    pub state: MachineState,
+}
+
+/// State of a Kubernetes node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MachineState {
+    /// Ready since this time.
+    Ready(Timestamp),
+    /// Ready, but cordoned. Only if the volume is bound to it, and the pod is not scheduled or is
+    /// ready and due for a restart.
+    Cordoned,
+    /// Not ready since this time. Its pods may still be running.
+    NotReady(Timestamp),
+    /// Deleted, or tainted `node.kubernetes.io/out-of-service`.
+    Lost,
+}
+
+/// A PersistentVolumeClaim.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Claim {
+    /// The version that was observed.
+    pub version: ObjectVersion,
+    /// The claim is being deleted. Kubernetes waits until no pod uses it any more.
+    pub terminating: bool,
+    /// The annotation `raftery.dev/member-id`: the member whose data is on this volume.
+    pub member: Option<MemberId>,
+}
+
+/// A node's answer to a status request.
+#[derive(Clone, Debug, PartialEq)]
+pub struct NodeReport {
+    /// Identifies the node's disk.
+    pub incarnation: Incarnation,
+    /// `None` for a node with a blank disk, which is not a member yet.
+    pub identity: Option<Identity>,
+}
+
+/// The identity of a node, and the node's view of the cluster.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Identity {
+    /// The cluster to which the disk belongs.
+    pub cluster_id: ClusterId,
+    /// The history to which the disk belongs.
+    pub lineage: Lineage,
+    /// The member to which the disk belongs.
+    pub member_id: MemberId,
+    /// The cluster accepts clients.
+    pub open: bool,
+    /// Its current Raft role.
+    pub role: Role,
+    /// The leader that the node follows, or the node itself if it leads.
+    pub leader: Option<MemberId>,
+    /// Its current Raft term.
+    pub term: u64,
+    /// Log index of the applied Raft configuration.
+    pub config_index: u64,
+    /// Members in the applied configuration.
+    pub members: Vec<Member>,
+    /// A swap is not complete yet: `members` has both the old and the new voter.
+    pub is_joint: bool,
+    /// IDs of all members that were ever removed.
+    pub removed: BTreeSet<MemberId>,
+    /// The disk was reset to an earlier state, so the member may have forgotten its votes.
+    pub rolled_back: bool,
+    /// The replicated scoring settings.
+    pub scoring: Scoring,
+    /// State of the ledger's export.
+    pub ledger: LedgerExport,
+}
+
+/// Raft role of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// Receives the log but does not vote.
+    Learner,
+    /// Votes, and follows a leader.
+    Follower,
+    /// Asks for votes.
+    Candidate,
+    /// Believes that it leads.
+    Leader,
+}
+
+/// A member of the Raft configuration, as another member reports it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Member {
+    /// Unique for the lifetime of the cluster.
+    pub id: MemberId,
+    /// Name of the member and of its pod.
+    pub name: String,
+    /// Identifies the disk that belongs to this member ID.
+    pub incarnation: Option<Incarnation>,
+    /// The member does not vote yet.
+    pub is_learner: bool,
+    /// Milliseconds since the member last responded to the leader; `None` if it never did in this
+    /// term.
+    pub last_heard_ms: Option<u64>,
+    /// The member responded to the leader within the last election timeout.
+    pub active: bool,
+    /// The member's log is close to the leader's.
+    pub caught_up: bool,
+    /// Long-term score, -1000 (worst) to 1000 (best).
+    pub score: i64,
+    /// Fast score, 1 (not slow) to 100 (slow). `None` if the node does not report it.
+    pub fast_score: Option<i64>,
+    /// Points and reason of the last verdict.
+    pub last_verdict: String,
+}
+
+impl Member {
+    /// Returns the member's long-term and fast scores. A missing fast score counts as not slow.
+    pub(crate) fn scores(&self) -> Score {
+        Score::from_points(self.fast_score.unwrap_or(0), self.score)
+    }
+}
+
+/// State of the ledger's export to MongoDB, as one node reports it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LedgerExport {
+    /// A MongoDB is configured on this node.
+    pub mongodb: bool,
+    /// Why the export fails; empty if it works.
+    pub error: String,
+    /// Number of ledger windows that were deleted before they were exported.
+    pub lost: u64,
+    /// Time since the end of the last window for which the leader scored the members; `None` if
+    /// there was none.
+    pub judged_ago: Option<Duration>,
+}

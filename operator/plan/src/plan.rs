@@ -1,0 +1,209 @@
+//! Asks each part of the planner in turn, and assembles the plan.
+
+use std::fmt;
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use crate::decision::{Decision, Obstacle};
+use crate::notes::Notes;
+use crate::observed::{Blocker, Observed};
+use crate::spec::Spec;
+use crate::step::Step;
+use crate::view::ClusterView;
+use crate::{disks, fail_slow, founding, join, leadership, replace, rollout, size};
+
+type Part = fn(&ClusterView<'_>) -> Option<Decision>;
+
+/// The parts that plan for a cluster with a leader, the most urgent first. The first step wins. If
+/// no part has a step, the plan reports the first wait.
+const WITH_LEADER: [Part; 14] = [
+    replace::plan,
+    rollout::report_failing_pod,
+    join::plan,
+    disks::clean_up,
+    disks::recreate_pod_without_claim,
+    rollout::renew_broken_pod,
+    disks::mark_voters,
+    founding::open,
+    leadership::requested_transfer,
+    fail_slow::transfer_from_slow_leader,
+    size::shrink,
+    rollout::restart_voter,
+    rollout::update_settings,
+    wait_for_voters,
+];
+
+/// What the operator does next. It first stores [`Plan::notes`], then applies [`Plan::workload`],
+/// then takes [`Plan::step`]. If it cannot store the notes, it does nothing else.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Plan {
+    /// Whether the operator has something to do.
+    pub state: PlanState,
+    /// The notes for the next plan.
+    pub notes: Notes,
+    /// `None` if the operator must not write any object.
+    pub workload: Option<Workload>,
+    /// The next write.
+    pub step: Option<Step>,
+    /// The step, or what the operator waits for.
+    pub summary: String,
+    /// What a user can do, with the command. Always set if the plan is stalled.
+    pub advice: Option<String>,
+    /// Set once the cluster has made no progress for too long. The operator keeps trying.
+    pub stalled: Option<Obstacle>,
+    /// Every voter has run the template of the spec long enough to trust it.
+    pub is_rolled_out: bool,
+}
+
+/// Whether the operator has something to do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PlanState {
+    /// `spec.paused` is true. The summary says what the operator would do.
+    Paused,
+    /// Objects or volumes of somebody else are in the way.
+    Blocked,
+    /// Not all members have joined for the first time yet.
+    Founding,
+    /// The operator cannot reach enough members, but ready pods show that there is a quorum.
+    NoContact,
+    /// No leader with a quorum responds.
+    QuorumLost,
+    /// There is a step to take.
+    Working,
+    /// The operator waits for something, for example a pod.
+    Waiting,
+    /// The cluster matches its spec.
+    Steady,
+}
+
+/// The values that the planner decides in the StatefulSet and the disruption budget.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Workload {
+    /// Number of pods.
+    pub replicas: u32,
+    /// Hash of the pod template: [`Spec::template`], or one of [`Observed::templates`].
+    pub template: String,
+    /// `minAvailable` of the disruption budget.
+    pub min_available: u32,
+}
+
+/// Plans the next step. `notes` are those of the last plan that was stored.
+pub fn plan(spec: &Spec, observed: &Observed, notes: Notes, now: Timestamp) -> Plan {
+    let mut view = ClusterView::new(spec, observed, notes, now);
+    view.refresh_progress();
+    let blocked = observed.blocker.as_ref().map(report_blocker);
+    if let Some(wait) = blocked.or_else(|| founding::find_conflict(&view)) {
+        return assemble(view, PlanState::Blocked, wait);
+    }
+    view.refresh_notes();
+    let (mut state, mut decision) = decide(&view);
+    if spec.paused {
+        let patch = format!(
+            r#"patch raftcluster {} --type=merge -p '{{"spec":{{"paused":false}}}}'"#,
+            spec.name
+        );
+        state = PlanState::Paused;
+        decision = Decision::wait(format!("paused; otherwise: {}", decision.summary))
+            .advise(format!("To continue, run {}.", spec.kubectl(&patch)));
+    }
+    assemble(view, state, decision)
+}
+
+fn decide(view: &ClusterView<'_>) -> (PlanState, Decision) {
+    let founded = view.notes.founded;
+    if view.leader.is_none() {
+        let wait = view.wait_for_quorum();
+        let state = match wait.obstacle {
+            _ if !founded => PlanState::Founding,
+            Obstacle::QuorumLost => PlanState::QuorumLost,
+            _ => PlanState::NoContact,
+        };
+        let found = || if founded { None } else { founding::plan(view) };
+        let renewal = rollout::renew_broken_pod(view).map(|renewal| renewal.because(wait.obstacle));
+        return (state, renewal.or_else(found).unwrap_or(wait));
+    }
+    let chosen = Decision::choose(WITH_LEADER.iter().filter_map(|part| part(view)));
+    match chosen.or_else(|| rollout::report_failure(view)) {
+        Some(decision) if !founded => (PlanState::Founding, decision),
+        Some(decision) if decision.step.is_some() => (PlanState::Working, decision),
+        Some(decision) => (PlanState::Waiting, decision),
+        None => {
+            let slow = replace::describe_slow_members(view).join("; ");
+            let summary = if slow.is_empty() { "up to date" } else { &slow };
+            (PlanState::Steady, Decision::wait(summary))
+        }
+    }
+}
+
+fn assemble(mut view: ClusterView<'_>, state: PlanState, mut decision: Decision) -> Plan {
+    let workload = (!matches!(state, PlanState::Paused | PlanState::Blocked)).then(|| Workload {
+        replicas: size::statefulset_replicas(&view),
+        template: view.statefulset_template(decision.renews_pod).to_owned(),
+        min_available: size::min_available(&view),
+    });
+    let is_idle = matches!(state, PlanState::Paused | PlanState::Steady);
+    let deadline = decision.deadline.unwrap_or(view.spec.patience() * 2);
+    let mut stalled =
+        (!is_idle && view.time_without_progress() >= deadline).then_some(decision.obstacle);
+    // A failed rollout stays in the report while the operator deals with something else.
+    if let Some(failure) = rollout::report_failure(&view).filter(|_| !is_idle && stalled.is_none())
+    {
+        stalled = Some(failure.obstacle);
+        decision.summary = format!("{}; {}", decision.summary, failure.summary);
+        decision.advice = failure.advice;
+    }
+    if stalled.is_some() && decision.advice.is_none() {
+        let describe = view
+            .spec
+            .kubectl(&format!("describe raftcluster {}", view.spec.name));
+        decision.advice = Some(format!("Read the events with {describe}."));
+    }
+    // A wait for a user needs no clock, and must not use up the time of the next wait.
+    if is_idle || deadline.is_zero() {
+        view.notes.progress = None;
+    }
+    if let Some(step) = &decision.step {
+        view.note_step(step);
+    }
+    let is_rolled_out =
+        view.leader.is_some() && view.voters().all(|voter| view.proves_template(voter));
+    Plan {
+        state,
+        notes: view.notes,
+        workload,
+        step: decision.step,
+        summary: decision.summary,
+        advice: decision.advice,
+        stalled,
+        is_rolled_out,
+    }
+}
+
+fn report_blocker(blocker: &Blocker) -> Decision {
+    let (text, obstacle) = match blocker {
+        Blocker::LeftOver(text) => return Decision::wait(text),
+        Blocker::NameTaken(text) => (text, Obstacle::NameTaken),
+        Blocker::SecretIncomplete(text) => (text, Obstacle::SecretIncomplete),
+    };
+    Decision::wait(text)
+        .because(obstacle)
+        .stalls_after(Duration::ZERO)
+}
+
+/// A voter that only lags behind for a moment is normal under load.
+fn wait_for_voters(view: &ClusterView<'_>) -> Option<Decision> {
+    let voter = view.voters().find(|voter| {
+        let is_ready = view
+            .pod(voter.ordinal)
+            .is_some_and(|pod| pod.ready && !pod.terminating);
+        !is_ready || !view.is_heard(*voter) || view.node(voter.ordinal).is_none()
+    })?;
+    Some(view.wait_for(voter.ordinal))
+}
+
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}: {}", self.state, self.summary)
+    }
+}

@@ -1,0 +1,170 @@
+//! Updates the operator's notes: with what was observed, and with the step that was chosen.
+
+use std::time::Duration;
+
+use crate::notes::{FailedRollout, MemberNote, Since, Slowness};
+use crate::observed::MachineState;
+use crate::step::Step;
+use crate::view::{ClusterView, PlacedMember};
+
+/// How long a replacement counts against `spec.healing.maxReplacementsPerHour`.
+const REPLACEMENT_LIMIT_PERIOD: Duration = Duration::from_secs(3600);
+
+impl<'a> ClusterView<'a> {
+    /// Notes what was observed. The nodes must belong to one cluster.
+    pub(crate) fn refresh_notes(&mut self) {
+        self.refresh_identity();
+        let is_cordoned = self
+            .pods()
+            .any(|(ordinal, _)| self.machine_state(ordinal) == Some(MachineState::Cordoned));
+        if is_cordoned || self.notes.cordoned.is_some() {
+            Since::update(&mut self.notes.cordoned, Some(is_cordoned), self.now);
+        }
+        let term = self.leader.map(|leader| leader.identity.term);
+        Since::update(&mut self.notes.term, term, self.now);
+        if self.leader.is_some() {
+            self.notes.members = self
+                .members
+                .iter()
+                .map(|placed| self.refreshed_member(*placed))
+                .collect();
+        }
+        let recent = self.notes.replacements.iter().copied();
+        self.notes.replacements = recent
+            .filter(|at| self.time_since(*at) < REPLACEMENT_LIMIT_PERIOD)
+            .collect();
+        if self.spec.replace.is_some_and(|id| self.is_removed(id)) {
+            self.notes.handled.replace = self.spec.replace;
+        }
+        self.refresh_templates();
+    }
+
+    /// Restarts the deadlines if the spec, the voters or the number of updated voters changed. A
+    /// step that is repeated without such a result is no progress.
+    pub(crate) fn refresh_progress(&mut self) {
+        if self.leader.is_none() {
+            self.notes.leaderless_since.get_or_insert(self.now);
+            return;
+        }
+        self.notes.leaderless_since = None;
+        let voters = self.voters().fold(0, |all, voter| all ^ voter.member.id.0);
+        let pods = self.voters().filter_map(|voter| self.pod(voter.ordinal));
+        let updated = pods
+            .filter(|pod| pod.template == self.spec.template)
+            .count();
+        let summary = format!("{}/{voters:x}/{updated}", self.spec.generation);
+        Since::update(&mut self.notes.progress, Some(summary), self.now);
+    }
+
+    pub(crate) fn note_step(&mut self, step: &Step) {
+        let notes = &mut self.notes;
+        let request = self.spec.transfer.as_ref();
+        match step {
+            Step::MarkFounded => notes.founded = true,
+            Step::AssignIdentity { cluster_id, .. } => notes.cluster_id = Some(*cluster_id),
+            Step::StartReplacement { id, .. } => {
+                if let Some(note) = notes.member_mut(*id) {
+                    note.replacing_since = Some(self.now);
+                }
+                if self.spec.replace != Some(*id) {
+                    notes.replacements.push(self.now);
+                }
+            }
+            Step::CancelReplacement { id, .. } => {
+                let started = notes
+                    .member_mut(*id)
+                    .and_then(|note| note.replacing_since.take());
+                if let Some(index) = notes
+                    .replacements
+                    .iter()
+                    .position(|at| Some(*at) == started)
+                {
+                    notes.replacements.remove(index);
+                }
+            }
+            Step::Transfer { id, .. } if request.is_none_or(|request| request.to != *id) => {}
+            Step::Transfer { .. } | Step::DeclineTransfer => {
+                notes.handled.transfer = request.map(|request| request.value.clone());
+            }
+            Step::AddLearner { .. }
+            | Step::Promote { .. }
+            | Step::Remove { .. }
+            | Step::Swap { .. }
+            | Step::Open
+            | Step::Configure { .. }
+            | Step::MarkClaim { .. }
+            | Step::DeleteClaim { .. }
+            | Step::EvictPod { .. }
+            | Step::DeletePod { .. } => {}
+        }
+    }
+
+    fn refresh_identity(&mut self) {
+        let open = self.identities().map(|(_, own)| own).find(|own| own.open);
+        self.notes.founded |= open.is_some();
+        if let Some(own) = open.or(self.leader.map(|leader| leader.identity)) {
+            self.notes.cluster_id = Some(own.cluster_id);
+        }
+    }
+
+    fn refreshed_member(&self, placed: PlacedMember<'a>) -> MemberNote {
+        let known = self.note(placed);
+        let unreachable_since = known.and_then(|note| note.unreachable_since);
+        let silent_since = known.and_then(|note| note.silent_since);
+        let is_heard = self.is_heard(placed);
+        let is_silent = !is_heard && self.is_silent(placed.ordinal, silent_since.is_some());
+        let mut slowness = known.map_or_else(Slowness::default, |note| note.slowness);
+        if is_heard && !placed.member.is_learner && self.are_scores_reliable() {
+            slowness = slowness.after_score(placed.member.scores(), self.now);
+        }
+        let old_restarts = self.pod(placed.ordinal).map_or(0, |pod| match known {
+            Some(note) if !(is_heard && self.has_settled(pod)) => {
+                note.old_restarts.min(pod.restarts)
+            }
+            Some(_) | None => pod.restarts,
+        });
+        MemberNote {
+            old_restarts,
+            id: placed.member.id,
+            ordinal: placed.ordinal,
+            is_learner: placed.member.is_learner,
+            unreachable_since: (!is_heard).then(|| unreachable_since.unwrap_or(self.now)),
+            silent_since: is_silent.then(|| silent_since.unwrap_or(self.now)),
+            replacing_since: known.and_then(|note| note.replacing_since),
+            slowness,
+        }
+    }
+
+    fn refresh_templates(&mut self) {
+        let wanted = &self.spec.template;
+        let proven = self.find_proven_template();
+        if proven != self.notes.proven_template {
+            let previous = std::mem::replace(&mut self.notes.proven_template, proven);
+            self.notes.previous_template = previous.filter(|_| self.leader.is_some());
+        }
+        let has_fallback = self.safe_template() != wanted;
+        let mut claims = self
+            .observed
+            .ordinals
+            .values()
+            .filter_map(|seen| seen.claim.as_ref());
+        self.notes.failed_rollout.take_if(|failed| {
+            let has_disk = failed
+                .claim
+                .as_ref()
+                .is_none_or(|uid| claims.any(|claim| claim.version.uid == *uid));
+            failed.template != *wanted || !has_fallback || !has_disk
+        });
+        let missing = self.missing_canary().map(|_| wanted.clone());
+        Since::update(&mut self.notes.pod_missing, missing, self.now);
+        if self.is_on_trial()
+            && let Some(ordinal) = self.failed_canary()
+        {
+            self.notes.failed_rollout = Some(FailedRollout {
+                template: wanted.clone(),
+                reason: self.wait_for(ordinal).summary,
+                claim: self.claim(ordinal).map(|claim| claim.version.uid.clone()),
+            });
+        }
+    }
+}

@@ -1,0 +1,186 @@
+//! Replaces voters that need another disk.
+//!
+//! A voter whose data is gone is removed at once. While its disk might still be useful, another
+//! member joins first, so that the number of voters never drops:
+//!
+//! ```text
+//! voters 0 1 2        member 1 is to be replaced
+//! voters 0 1 2  (3)   a learner joins at an additional ordinal and catches up
+//! voters 0 2 3        one joint change promotes the learner and removes member 1
+//! voters 0 2 3  (1)   the old disk is deleted, and ordinal 1 joins under a new ID
+//! voters 0 1 2 3      ordinal 1 votes
+//! voters 0 1 2        the additional ordinal is removed, as in any scale-down
+//! ```
+
+use std::time::Duration;
+
+use crate::decision::{Decision, Obstacle};
+use crate::health::Fault;
+use crate::step::Step;
+use crate::view::{ClusterView, PlacedMember};
+use crate::{fail_slow, gates, leadership};
+
+const LIMIT_REACHED: &str = "the limit spec.healing.maxReplacementsPerHour is reached";
+
+/// Why a voter is replaced.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Reason {
+    Requested,
+    Fault(Fault),
+    Slow,
+}
+
+/// Starts, cancels or continues replacements. The voters whose data is gone come first.
+pub(crate) fn plan(view: &ClusterView<'_>) -> Option<Decision> {
+    let mut voters: Vec<_> = view.voters().collect();
+    voters.sort_by_key(|voter| (!view.has_lost_its_data(*voter), !view.is_dead(*voter)));
+    Decision::choose(
+        voters
+            .into_iter()
+            .filter_map(|voter| plan_voter(view, voter)),
+    )
+}
+
+/// Returns the voter whose vote the next learner takes over. Dead voters come first.
+pub(crate) fn outgoing<'a>(view: &ClusterView<'a>) -> Option<PlacedMember<'a>> {
+    view.voters()
+        .filter(|voter| is_started(view, *voter) && !may_leave_at_once(view, *voter))
+        .min_by_key(|voter| !view.is_dead(*voter))
+}
+
+/// Lets a learner that has caught up vote in place of `voter`.
+pub(crate) fn swap<'a>(
+    view: &ClusterView<'a>,
+    voter: PlacedMember<'a>,
+    learner: PlacedMember<'a>,
+) -> Decision {
+    if reason(view, voter) == Some(Reason::Slow) && !view.are_scores_reliable() {
+        return Decision::wait(format!(
+            "waiting for reliable scores to tell whether {voter} is still slow"
+        ));
+    }
+    let step = Step::Swap {
+        id: voter.member.id,
+        ordinal: voter.ordinal,
+        promote: learner.member.id,
+        config_index: view.config_index(),
+    };
+    let swap = Decision::step(step, format!("let {learner} vote in place of {voter}"));
+    leadership::prepare_removal(view, voter, swap)
+}
+
+/// Removes a member from the Raft configuration, without any checks.
+pub(crate) fn remove(view: &ClusterView<'_>, placed: PlacedMember<'_>, why: &str) -> Decision {
+    let step = Step::Remove {
+        id: placed.member.id,
+        ordinal: placed.ordinal,
+        config_index: view.config_index(),
+    };
+    Decision::step(step, format!("remove {placed}: {why}"))
+}
+
+/// Describes the slow members that the operator leaves alone.
+pub(crate) fn describe_slow_members(view: &ClusterView<'_>) -> Vec<String> {
+    let slow = view
+        .voters()
+        .filter(|voter| view.slow_since(*voter).is_some());
+    slow.filter_map(|voter| {
+        let why = fail_slow::why_not_replace(view, voter).or(why_slow_member_waits(view, voter))?;
+        Some(format!(
+            "{} is slow, but the operator only reports it: {why}",
+            voter.member.name
+        ))
+    })
+    .collect()
+}
+
+fn plan_voter<'a>(view: &ClusterView<'a>, voter: PlacedMember<'a>) -> Option<Decision> {
+    let (id, ordinal) = (voter.member.id, voter.ordinal);
+    let Some(reason) = reason(view, voter) else {
+        return is_started(view, voter).then(|| {
+            let summary = format!("keep {voter}: the reason to replace it no longer holds");
+            Decision::step(Step::CancelReplacement { id, ordinal }, summary)
+        });
+    };
+    let why = match reason {
+        Reason::Requested => "a user asked for it".to_owned(),
+        Reason::Fault(fault) => fault.to_string(),
+        Reason::Slow => format!("it is slow: {}", view.slowness_evidence(voter)),
+    };
+    if is_started(view, voter) {
+        let removal = || leadership::prepare_removal(view, voter, remove(view, voter, &why));
+        return may_leave_at_once(view, voter).then(removal);
+    }
+    match reason {
+        Reason::Slow if why_slow_member_waits(view, voter).is_some() => None,
+        Reason::Fault(_) if is_limit_reached(view) => Some(
+            Decision::wait(format!(
+                "{voter} must be replaced because {why}, but {LIMIT_REACHED}"
+            ))
+            .because(Obstacle::ReplacementLimit)
+            .stalls_after(Duration::ZERO)
+            .advise(format!(
+                "To replace it now, run {}.",
+                view.replace_command(ordinal)
+            )),
+        ),
+        Reason::Requested | Reason::Fault(_) | Reason::Slow => Some(Decision::step(
+            Step::StartReplacement { id, ordinal },
+            format!("start replacing {voter}: {why}"),
+        )),
+    }
+}
+
+fn reason<'a>(view: &ClusterView<'a>, voter: PlacedMember<'a>) -> Option<Reason> {
+    if view.spec.replace == Some(voter.member.id) {
+        return Some(Reason::Requested);
+    }
+    let is_slow =
+        view.slow_since(voter).is_some() && fail_slow::why_not_replace(view, voter).is_none();
+    view.fault(voter)
+        .map(Reason::Fault)
+        .or(is_slow.then_some(Reason::Slow))
+}
+
+/// Returns whether a voter may be removed before another member has joined.
+fn may_leave_at_once<'a>(view: &ClusterView<'a>, voter: PlacedMember<'a>) -> bool {
+    let is_given_up = view.spec.replace == Some(voter.member.id) || view.is_claim_deleted(voter);
+    view.voter_count() > view.spec.replicas
+        || view.has_lost_its_data(voter)
+        || (is_given_up && view.is_dead(voter))
+}
+
+/// A slow member still works, so its replacement waits until nothing else is going on.
+fn why_slow_member_waits<'a>(
+    view: &ClusterView<'a>,
+    slow: PlacedMember<'a>,
+) -> Option<&'static str> {
+    let is_busy = view.voter_count() != view.spec.replicas
+        || view.learner().is_some()
+        || view.voters().any(|voter| is_started(view, voter))
+        || gates::may_disturb(view, slow).is_err();
+    let reasons = [
+        (
+            !view.are_scores_reliable(),
+            "the leader has no reliable scores yet",
+        ),
+        (
+            view.is_leader(slow),
+            "it is the leader and must hand over first",
+        ),
+        (is_limit_reached(view), LIMIT_REACHED),
+        (is_busy, "another change is in progress"),
+    ];
+    reasons
+        .into_iter()
+        .find_map(|(holds, why)| holds.then_some(why))
+}
+
+fn is_started(view: &ClusterView<'_>, voter: PlacedMember<'_>) -> bool {
+    view.note(voter)
+        .is_some_and(|note| note.replacing_since.is_some())
+}
+
+fn is_limit_reached(view: &ClusterView<'_>) -> bool {
+    view.notes.replacements.len() >= view.spec.replacements_per_hour_max
+}

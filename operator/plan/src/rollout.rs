@@ -1,0 +1,221 @@
+//! Recreates pods whose template changed, one at a time. Each pod keeps its disk.
+
+use std::time::Duration;
+
+use crate::decision::{Decision, Obstacle};
+use crate::observed::{Container, Exit, Pod};
+use crate::step::{Grace, Step};
+use crate::view::{ClusterView, PlacedMember};
+use crate::{gates, leadership};
+
+/// A new pod often waits for a moment, for example until its volume is provisioned.
+const NORMAL_WAIT: Duration = Duration::from_secs(10);
+
+/// Recreates an outdated pod that does not work. This disrupts nobody, so it needs no quorum.
+pub(crate) fn renew_broken_pod(view: &ClusterView<'_>) -> Option<Decision> {
+    if view.is_on_trial() && !view.may_add_canary() {
+        return None;
+    }
+    let broken = view.pods().filter(|(ordinal, pod)| {
+        pod.template != view.target_template()
+            && !pod.terminating
+            && !view.is_machine_away(*ordinal)
+            // Kubernetes deletes a terminating claim together with its pod.
+            && !view.is_claim_terminating(*ordinal)
+            && is_broken(view, *ordinal, pod)
+    });
+    // A node that responds is the better canary, because its disk works.
+    let (ordinal, pod) = broken.min_by_key(|(ordinal, _)| !view.responds(*ordinal))?;
+    let summary = format!(
+        "recreate pod {}, which does not work with its template",
+        view.spec.pod_name(ordinal)
+    );
+    Some(renew(
+        view,
+        Decision::step(delete_pod(ordinal, pod), summary),
+    ))
+}
+
+/// Restarts the next voter with an outdated template: one that is not well, then the followers,
+/// and finally the leader after it has handed over.
+pub(crate) fn restart_voter(view: &ClusterView<'_>) -> Option<Decision> {
+    if view.notes.failed_rollout.is_some() {
+        return None;
+    }
+    let (voter, pod) = view
+        .voters()
+        .filter_map(|voter| Some((voter, view.pod(voter.ordinal)?)))
+        .filter(|(_, pod)| pod.template != view.spec.template)
+        .min_by_key(|(voter, _)| (view.is_well(*voter), view.is_leader(*voter)))?;
+    let (ordinal, name) = (voter.ordinal, &voter.member.name);
+    if let Some(wait) = wait_before_restart(view, voter, pod) {
+        return Some(wait.in_context(&format!("waiting to restart {name}")));
+    }
+    if view.is_leader(voter) && view.voter_count() > 1 {
+        return Some(leadership::hand_over(
+            view,
+            voter,
+            "the leader will be restarted",
+        ));
+    }
+    // The API server checks evictions against the disruption budget, one after the other. So a
+    // drain at the same moment cannot cost the quorum. One or two voters have no budget to spend.
+    let step = if view.voter_count() > 2 {
+        Step::EvictPod {
+            ordinal,
+            uid: pod.version.uid.clone(),
+        }
+    } else {
+        delete_pod(ordinal, pod)
+    };
+    let budgets = view.spec.kubectl("get poddisruptionbudgets");
+    let restart = Decision::step(step, format!("restart pod {name} with the new template"));
+    Some(renew(
+        view,
+        restart.advise(format!("If its eviction is refused, see {budgets}.")),
+    ))
+}
+
+/// Reports a pod that fails with a new template, before the template is taken back.
+pub(crate) fn report_failing_pod(view: &ClusterView<'_>) -> Option<Decision> {
+    let is_rolling = view.is_on_trial()
+        || view
+            .pods()
+            .any(|(_, pod)| pod.template != view.spec.template);
+    if !is_rolling || !view.notes.founded {
+        return None;
+    }
+    let mut waits = view
+        .canaries()
+        .filter(|(ordinal, _)| !view.responds(*ordinal))
+        .map(|(ordinal, _)| view.wait_for(ordinal));
+    let wait = waits.find(|wait| wait.obstacle == Obstacle::PodFailing)?;
+    Some(
+        wait.in_context("rollout stopped")
+            .because(Obstacle::RolloutFailed),
+    )
+}
+
+/// Reports a template that was taken back.
+pub(crate) fn report_failure(view: &ClusterView<'_>) -> Option<Decision> {
+    let failed = view.notes.failed_rollout.as_ref()?;
+    let restart = view
+        .spec
+        .kubectl(&format!("raftery restart {}", view.spec.name));
+    let summary = format!(
+        "the last change of the spec was not rolled out: {}",
+        failed.reason
+    );
+    Some(Decision::wait(summary).because(Obstacle::RolloutFailed).stalls_after(Duration::ZERO).advise(format!(
+        "That pod gets its previous settings back. Correct or undo the change with {}. To try it \
+         again unchanged, run {restart}.",
+        view.edit_command()
+    )))
+}
+
+/// Updates the replicated settings, which needs no restart.
+pub(crate) fn update_settings(view: &ClusterView<'_>) -> Option<Decision> {
+    let scoring = view.spec.scoring;
+    (view.leader?.identity.scoring != scoring)
+        .then(|| Decision::step(Step::Configure { scoring }, "update the scoring settings"))
+}
+
+fn is_broken(view: &ClusterView<'_>, ordinal: u32, pod: &Pod) -> bool {
+    let placed = view.member_at(ordinal);
+    // A member that needs another disk would fail with any template.
+    if pod.ready
+        || placed.is_some_and(|placed| view.is_heard(placed) || view.fault(placed).is_some())
+    {
+        return false;
+    }
+    let failed = view.notes.failed_rollout.as_ref();
+    if failed.is_some_and(|failed| failed.template == pod.template) {
+        return true;
+    }
+    let (time, patience) = (view.time_to_start(ordinal), view.spec.patience());
+    if view.responds(ordinal) {
+        let has_data = view
+            .node(ordinal)
+            .is_some_and(|node| node.identity.is_some());
+        return has_data && view.uptime(pod) >= patience && is_cut_off(view, ordinal);
+    }
+    // A pod that is about to work must not get a template that may not.
+    let is_safe = !view.is_on_trial();
+    match pod.container {
+        Container::Creating => is_safe || time >= patience,
+        Container::Waiting(..) => is_safe || time >= NORMAL_WAIT,
+        Container::Exited => {
+            is_safe
+                || view.repeated_exit(ordinal).is_some()
+                || pod
+                    .last_exit
+                    .as_ref()
+                    .is_some_and(Exit::is_caused_by_template)
+        }
+        Container::Starting => is_safe && time >= patience,
+        Container::Started(_) => {
+            time >= patience && placed.is_none_or(|placed| view.is_dead(placed))
+        }
+    }
+}
+
+/// Returns whether the template may keep a node that runs from reaching the others, for example by
+/// a label that a network policy selects.
+fn is_cut_off(view: &ClusterView<'_>, ordinal: u32) -> bool {
+    if view.leader.is_some() {
+        return view
+            .member_at(ordinal)
+            .is_some_and(|placed| view.is_dead(placed));
+    }
+    view.cannot_elect()
+}
+
+fn wait_before_restart<'a>(
+    view: &ClusterView<'a>,
+    voter: PlacedMember<'a>,
+    pod: &Pod,
+) -> Option<Decision> {
+    if pod.terminating || !view.responds(voter.ordinal) || view.is_machine_away(voter.ordinal) {
+        return Some(view.wait_for(voter.ordinal));
+    }
+    if let Some(fault) = view.fault(voter) {
+        return Some(Decision::wait(fault.to_string()));
+    }
+    if let Err(wait) = gates::may_disturb(view, voter) {
+        return Some(*wait);
+    }
+    let is_open = view.leader.is_some_and(|leader| leader.identity.open);
+    if !is_open || view.learner().is_some() || view.voter_count() < view.spec.replicas.min(3) {
+        return Some(Decision::wait("other members must join first"));
+    }
+    let (unproven, _) = view.canaries().find(|(ordinal, pod)| {
+        !view.has_settled(pod) && (view.is_on_trial() || view.member_at(*ordinal).is_some())
+    })?;
+    Some(Decision::wait(format!(
+        "{} has just started",
+        view.spec.pod_name(unproven)
+    )))
+}
+
+/// Takes the step of `decision` once the StatefulSet would recreate the pod from the right template.
+fn renew(view: &ClusterView<'_>, decision: Decision) -> Decision {
+    let set = view.observed.statefulset.as_ref();
+    let decision =
+        if set.is_some_and(|set| set.is_settled && set.template == view.target_template()) {
+            decision
+        } else {
+            Decision::wait("waiting for the StatefulSet controller to see the pod template")
+        };
+    Decision {
+        renews_pod: true,
+        ..decision
+    }
+}
+
+fn delete_pod(ordinal: u32, pod: &Pod) -> Step {
+    Step::DeletePod {
+        ordinal,
+        version: pod.version.clone(),
+        grace: Grace::Normal,
+    }
+}

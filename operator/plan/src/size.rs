@@ -1,0 +1,70 @@
+//! Decides how many pods exist, how many must stay available, and which voters are surplus.
+
+use std::collections::BTreeSet;
+
+use crate::decision::Decision;
+use crate::view::ClusterView;
+use crate::{leadership, replace};
+
+/// Returns the number of ordinals that should have a member: one more than in the spec while a
+/// voter waits for its replacement.
+pub(crate) fn wanted_ordinals(view: &ClusterView<'_>) -> u32 {
+    view.spec.replicas + u32::from(replace::outgoing(view).is_some())
+}
+
+/// Returns the size of the StatefulSet. It covers every ordinal that may have a member.
+pub(crate) fn statefulset_replicas(view: &ClusterView<'_>) -> u32 {
+    let needed = member_ordinals(view)
+        .last()
+        .map_or(0, |last| last + 1)
+        .max(wanted_ordinals(view));
+    let is_in_doubt =
+        view.leader.is_none() && (view.notes.founded || view.pods().any(|(_, pod)| pod.ready));
+    if is_in_doubt {
+        needed.max(view.pods_requested())
+    } else {
+        needed
+    }
+}
+
+/// Returns `minAvailable` of the disruption budget: the quorum. A learner counts, because it may be
+/// promoted at any moment. The pod of a removed member may still be ready, and must not stand in
+/// for a voter.
+pub(crate) fn min_available(view: &ClusterView<'_>) -> u32 {
+    let members = member_ordinals(view);
+    if view.notes.members.is_empty() {
+        return statefulset_replicas(view);
+    }
+    let stray = view
+        .pods()
+        .filter(|(ordinal, pod)| pod.ready && !pod.terminating && !members.contains(ordinal));
+    // If a voter is about to leave, the others need a quorum without it.
+    let is_joint = view.identities().any(|(_, own)| own.is_joint);
+    let leaving = usize::from(is_joint || members.len() > view.spec.replicas as usize);
+    u32::try_from((members.len() - leaving) / 2 + 1 + leaving + stray.count()).unwrap_or(u32::MAX)
+}
+
+/// Removes a voter beyond the desired size: a dead one first, otherwise the highest ordinal.
+pub(crate) fn shrink(view: &ClusterView<'_>) -> Option<Decision> {
+    if view.voter_count() <= view.spec.replicas {
+        return None;
+    }
+    let surplus = view
+        .voters()
+        .filter(|voter| voter.ordinal >= view.spec.replicas);
+    let voter = surplus.max_by_key(|voter| (view.is_dead(*voter), voter.ordinal))?;
+    let removal = replace::remove(view, voter, "fewer members are desired");
+    Some(leadership::prepare_removal(view, voter, removal))
+}
+
+/// Returns the ordinals that may have a member. A leader that was just elected may not list its
+/// newest members yet, but their claims name them.
+fn member_ordinals(view: &ClusterView<'_>) -> BTreeSet<u32> {
+    let marked = view
+        .marked_claims()
+        .filter(|(_, id)| !view.is_removed(*id))
+        .map(|(ordinal, _)| ordinal);
+    marked
+        .chain(view.notes.members.iter().map(|note| note.ordinal))
+        .collect()
+}

@@ -1,0 +1,94 @@
+//! The part of a RaftCluster on which plans depend.
+
+use std::time::Duration;
+
+use raftery_behaviour::Scoring;
+
+use crate::ids::MemberId;
+use crate::veto::FailSlowVeto;
+
+/// The highest ordinal of a pod: nine members, and one more during a replacement.
+const ORDINAL_MAX: u32 = 9;
+
+/// What the user asks for, validated and with all defaults applied.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Spec {
+    /// Name of the RaftCluster.
+    pub name: String,
+    /// Namespace of the RaftCluster.
+    pub namespace: String,
+    /// Rises with each change of the spec.
+    pub generation: i64,
+    /// Desired number of voters, 1 to 9.
+    pub replicas: u32,
+    /// If true, the operator must not change anything.
+    pub paused: bool,
+    /// Hash of all settings whose change restarts the pods.
+    pub template: String,
+    /// How members are scored.
+    pub scoring: Scoring,
+    /// A member on a healthy machine is replaced after it has been silent for this long.
+    pub unresponsive_after: Duration,
+    /// A member is replaced after its machine or its volume has been unavailable for this long.
+    pub node_lost_after: Duration,
+    /// Limits the replacements that the operator starts by itself.
+    pub replacements_per_hour_max: usize,
+    /// How slow members are handled.
+    pub fail_slow: FailSlow,
+    /// The annotation `raftery.dev/veto-fail-slow`.
+    pub fail_slow_veto: FailSlowVeto,
+    /// The annotation `raftery.dev/replace`.
+    pub replace: Option<MemberId>,
+    /// The annotation `raftery.dev/transfer`.
+    pub transfer: Option<TransferRequest>,
+}
+
+/// How the operator handles a member that responds but is much slower than the others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FailSlow {
+    /// Report the member.
+    Observe,
+    /// Also move leadership away from the member.
+    Transfer,
+    /// Also replace the member.
+    Replace,
+}
+
+/// A user's request to move leadership.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TransferRequest {
+    /// The member that should lead.
+    pub to: MemberId,
+    /// The whole value of the annotation. Each value is handled once.
+    pub value: String,
+}
+
+impl Spec {
+    /// Returns the name of the pod at this ordinal. The member has the same name.
+    pub fn pod_name(&self, ordinal: u32) -> String {
+        format!("{}-{ordinal}", self.name)
+    }
+
+    /// Returns the name of the PersistentVolumeClaim at this ordinal.
+    pub fn claim_name(&self, ordinal: u32) -> String {
+        format!("data-{}", self.pod_name(ordinal))
+    }
+
+    /// Returns the ordinal in a pod's name, or `None` if no pod of this cluster can have that name.
+    pub fn ordinal_of(&self, pod_name: &str) -> Option<u32> {
+        let digits = pod_name.strip_prefix(&self.name)?.strip_prefix('-')?;
+        let ordinal: u32 = digits.parse().ok()?;
+        (ordinal <= ORDINAL_MAX && digits.len() == 1).then_some(ordinal)
+    }
+
+    /// Returns a kubectl command for the namespace of the cluster, to be shown to users.
+    pub(crate) fn kubectl(&self, arguments: &str) -> String {
+        format!("`kubectl {arguments} -n {}`", self.namespace)
+    }
+
+    /// Returns how long a new pod or a learner may fail before the operator gives it up.
+    pub(crate) fn patience(&self) -> Duration {
+        self.unresponsive_after
+            .clamp(Duration::from_secs(30), Duration::from_secs(300))
+    }
+}

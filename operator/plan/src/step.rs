@@ -1,0 +1,136 @@
+//! The steps that a plan can contain.
+
+use raftery_behaviour::Scoring;
+
+use crate::ids::{ClusterId, Incarnation, Lineage, MemberId};
+use crate::observed::ObjectVersion;
+
+/// A single write. Changes of the membership go to the leader, which refuses them unless the Raft
+/// configuration still has the log index `config_index`. The API server refuses changes of objects
+/// that no longer have the given `version`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the fields mean the same in all variants")]
+pub enum Step {
+    /// Record that all members have joined. Only changes the notes.
+    MarkFounded,
+    /// Record that a member will be replaced. Only changes the notes.
+    StartReplacement { id: MemberId, ordinal: u32 },
+    /// Record that a member stays after all. Only changes the notes.
+    CancelReplacement { id: MemberId, ordinal: u32 },
+    /// Record that a requested transfer is not carried out. Only changes the notes.
+    DeclineTransfer,
+    /// Give a blank node its identity, if it still has this incarnation.
+    AssignIdentity {
+        id: MemberId,
+        ordinal: u32,
+        incarnation: Incarnation,
+        cluster_id: ClusterId,
+        lineage: Lineage,
+        creates_cluster: bool,
+    },
+    /// Add a learner to the Raft configuration.
+    AddLearner {
+        id: MemberId,
+        ordinal: u32,
+        incarnation: Incarnation,
+        config_index: u64,
+    },
+    /// Promote a learner to a voter.
+    Promote {
+        id: MemberId,
+        ordinal: u32,
+        config_index: u64,
+    },
+    /// Remove a member from the Raft configuration. Its ID can never return.
+    Remove {
+        id: MemberId,
+        ordinal: u32,
+        config_index: u64,
+    },
+    /// Remove the voter `id` and promote the learner `promote` in one joint change.
+    Swap {
+        id: MemberId,
+        ordinal: u32,
+        promote: MemberId,
+        config_index: u64,
+    },
+    /// Transfer leadership to this voter.
+    Transfer { id: MemberId, ordinal: u32 },
+    /// Let the cluster accept clients.
+    Open,
+    /// Update the replicated scoring settings.
+    Configure { scoring: Scoring },
+    /// Set the annotation `raftery.dev/member-id` of a volume claim.
+    MarkClaim {
+        id: MemberId,
+        ordinal: u32,
+        version: ObjectVersion,
+    },
+    /// Delete a volume claim, and with it the data.
+    DeleteClaim {
+        ordinal: u32,
+        version: ObjectVersion,
+    },
+    /// Evict the pod with this UID. The API server refuses if the disruption budget forbids it.
+    EvictPod { ordinal: u32, uid: String },
+    /// Delete a pod regardless of the disruption budget.
+    DeletePod {
+        ordinal: u32,
+        version: ObjectVersion,
+        grace: Grace,
+    },
+}
+
+/// How long a deleted pod may take to stop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Grace {
+    /// The grace period of the pod.
+    Normal,
+    /// One second, for a pod whose data is no longer needed.
+    Short,
+    /// Do not wait for the kubelet at all, because its machine is lost.
+    Force,
+}
+
+impl Step {
+    /// Returns the name of the step for events and metrics.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::MarkFounded => "MarkFounded",
+            Self::StartReplacement { .. } => "StartReplacement",
+            Self::CancelReplacement { .. } => "CancelReplacement",
+            Self::DeclineTransfer => "DeclineTransfer",
+            Self::AssignIdentity { .. } => "AssignIdentity",
+            Self::AddLearner { .. } => "AddLearner",
+            Self::Promote { .. } => "Promote",
+            Self::Remove { .. } => "Remove",
+            Self::Swap { .. } => "Swap",
+            Self::Transfer { .. } => "Transfer",
+            Self::Open => "Open",
+            Self::Configure { .. } => "Configure",
+            Self::MarkClaim { .. } => "MarkClaim",
+            Self::DeleteClaim { .. } => "DeleteClaim",
+            Self::EvictPod { .. } => "EvictPod",
+            Self::DeletePod { .. } => "DeletePod",
+        }
+    }
+
+    /// Returns the ordinal that the step affects, if there is a single one.
+    pub fn ordinal(&self) -> Option<u32> {
+        match self {
+            Self::StartReplacement { ordinal, .. }
+            | Self::CancelReplacement { ordinal, .. }
+            | Self::AssignIdentity { ordinal, .. }
+            | Self::AddLearner { ordinal, .. }
+            | Self::Promote { ordinal, .. }
+            | Self::Remove { ordinal, .. }
+            | Self::Swap { ordinal, .. }
+            | Self::Transfer { ordinal, .. }
+            | Self::MarkClaim { ordinal, .. }
+            | Self::DeleteClaim { ordinal, .. }
+            | Self::EvictPod { ordinal, .. }
+            | Self::DeletePod { ordinal, .. } => Some(*ordinal),
+            Self::MarkFounded | Self::DeclineTransfer | Self::Open | Self::Configure { .. } => None,
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! `status.operator`: the operator's private notes.
+
+use k8s_openapi::jiff::Timestamp;
+use raftery_plan::Notes;
+use schemars::{Schema, SchemaGenerator, json_schema};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+/// What the operator must remember about a cluster across its own restarts.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct OperatorNotes {
+    /// The installation that manages the cluster: namespace and name of its Lease.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) installation: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) contender: Option<Contender>,
+    /// What the nodes run if the spec names no version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) release: Option<Release>,
+    /// What a managed MongoDB runs if the spec names no image.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) mongodb_image: Option<String>,
+    /// The last value of the annotation `raftery.dev/restart`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) restart: Option<String>,
+    /// The time of the last `kubectl rollout restart` of the StatefulSet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) rollout_restart: Option<String>,
+    #[serde(flatten)]
+    pub(super) planner: Notes,
+    /// The notes of newer operators. It must be the last field.
+    #[serde(flatten)]
+    pub(crate) unknown: Map<String, Value>,
+}
+
+/// Another installation that watches the cluster but leaves it alone.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Contender {
+    pub(crate) installation: String,
+    pub(crate) seen: Timestamp,
+}
+
+/// A version of the node, and the image that contains it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Release {
+    pub(crate) version: String,
+    pub(crate) image: String,
+    /// The image came from `spec.image`.
+    #[serde(default)]
+    pub(crate) is_custom: bool,
+}
+
+impl OperatorNotes {
+    pub(super) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    pub(super) fn schema(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({"type": "object", "x-kubernetes-preserve-unknown-fields": true})
+    }
+}

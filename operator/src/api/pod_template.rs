@@ -1,0 +1,77 @@
+//! `spec.podTemplate`: the part of a pod that users can set.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::{
+    Affinity, LocalObjectReference, PodSecurityContext, Toleration, TopologySpreadConstraint,
+};
+use kube::KubeSchema;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Settings for the members' pods.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct PodTemplate {
+    /// Labels and annotations of the pods.
+    #[serde(default)]
+    pub(crate) metadata: PodMetadata,
+    /// A subset of a pod's spec. A managed MongoDB also uses tolerations, nodeSelector,
+    /// imagePullSecrets and securityContext.
+    #[serde(default)]
+    pub(crate) spec: PodSettings,
+}
+
+/// Labels and annotations of the pods.
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[x_kube(
+    validation = Rule::new("!has(self.labels) || self.labels.all(k, !k.startsWith('app.kubernetes.io/') && !k.startsWith('raftery.dev/'))")
+        .message("spec.podTemplate.metadata.labels must not begin with app.kubernetes.io/ or raftery.dev/: the operator sets these labels"),
+    validation = Rule::new("!has(self.annotations) || self.annotations.all(k, !k.startsWith('raftery.dev/'))")
+        .message("spec.podTemplate.metadata.annotations must not begin with raftery.dev/: the operator sets these annotations")
+)]
+pub(crate) struct PodMetadata {
+    /// Additional labels for the pods.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("maxProperties" = 64))]
+    pub(crate) labels: Option<BTreeMap<String, String>>,
+    /// Additional annotations for the pods.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("maxProperties" = 64))]
+    pub(crate) annotations: Option<BTreeMap<String, String>>,
+}
+
+/// A subset of a pod's spec.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct PodSettings {
+    /// Affinity rules for scheduling the pods. Without podAntiAffinity, the pods prefer different
+    /// Kubernetes nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) affinity: Option<Affinity>,
+    /// How pods are spread over the Kubernetes cluster. Default: preferably over zones.
+    /// An empty list disables the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 16))]
+    pub(crate) topology_spread_constraints: Option<Vec<TopologySpreadConstraint>>,
+    /// Tolerations of the pods.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub(crate) tolerations: Option<Vec<Toleration>>,
+    /// Labels that a Kubernetes node must have to run the pods.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("maxProperties" = 64))]
+    pub(crate) node_selector: Option<BTreeMap<String, String>>,
+    /// Priority class of the pods.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub(crate) priority_class_name: Option<String>,
+    /// Secrets used to pull the images.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 16))]
+    pub(crate) image_pull_secrets: Option<Vec<LocalObjectReference>>,
+    /// Security context of the pods. It replaces the default user and group IDs: set runAsUser and
+    /// fsGroup, or use {} on a platform that assigns them. runAsNonRoot and seccompProfile keep
+    /// their restricted defaults unless they are set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) security_context: Option<PodSecurityContext>,
+}

@@ -1,0 +1,73 @@
+//! `spec.scoring`: how members are scored. The schema has no defaults, so that a better default
+//! also reaches existing clusters.
+
+use kube::KubeSchema;
+use raftery_behaviour::Scoring;
+use serde::{Deserialize, Serialize};
+
+use super::duration::DurationText;
+use super::invalid::InvalidSpec;
+
+/// How members are scored.
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[x_kube(
+    validation = Rule::new("!has(self.window) || (duration(self.window) >= duration('100ms') && duration(self.window) <= duration('60s'))")
+        .message("spec.scoring.window must be between 100ms and 60s"),
+    validation = Rule::new("!has(self.floor) || (duration(self.floor) >= duration('1ms') && duration(self.floor) <= duration('10s'))")
+        .message("spec.scoring.floor must be between 1ms and 10s"),
+    validation = Rule::new("!has(self.halfLife) || (duration(self.halfLife) >= duration('10s') && duration(self.halfLife) <= duration('720h'))")
+        .message("spec.scoring.halfLife must be between 10s and 720h"),
+    validation = Rule::new("!has(self.recovery) || (duration(self.recovery) >= duration('1s') && duration(self.recovery) <= duration('1h'))")
+        .message("spec.scoring.recovery must be between 1s and 1h")
+)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct ScoringSpec {
+    /// Length of a measurement window. Each member gets one verdict per window. Default: 1s.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    window: Option<DurationText>,
+    /// A member is slow if it takes at least this many times as long as the median member.
+    /// Default: 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 2, max = 100))]
+    slow_ratio: Option<i32>,
+    /// A member that takes no longer than this is never considered slow. Default: 5ms.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    floor: Option<DurationText>,
+    /// Time after which a verdict counts half in the long-term score. Default: 10m.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    half_life: Option<DurationText>,
+    /// Time in which the fast score recovers from its worst value (100) to its best (1).
+    /// Default: 1m.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    recovery: Option<DurationText>,
+}
+
+impl ScoringSpec {
+    pub(super) fn parse(&self) -> Result<Scoring, InvalidSpec> {
+        let default = Scoring::default();
+        let millis = |text: &Option<DurationText>, field| {
+            let duration = text
+                .as_ref()
+                .map(|text| text.parse_field(field))
+                .transpose()?;
+            Ok(duration.map(|duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)))
+        };
+        let scoring = Scoring {
+            window_ms: millis(&self.window, "spec.scoring.window")?.unwrap_or(default.window_ms),
+            slow_ratio: self
+                .slow_ratio
+                .map_or(default.slow_ratio, |ratio| ratio.try_into().unwrap_or(0)),
+            floor_micros: millis(&self.floor, "spec.scoring.floor")?
+                .map_or(default.floor_micros, |floor| floor.saturating_mul(1_000)),
+            half_life_ms: millis(&self.half_life, "spec.scoring.halfLife")?
+                .unwrap_or(default.half_life_ms),
+            recovery_ms: millis(&self.recovery, "spec.scoring.recovery")?
+                .unwrap_or(default.recovery_ms),
+            points: default.points,
+        };
+        scoring
+            .validate()
+            .map_err(|error| InvalidSpec::new("spec.scoring", format!("is invalid: {error}")))?;
+        Ok(scoring)
+    }
+}

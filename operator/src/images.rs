@@ -1,0 +1,235 @@
+//! Decides which version and image the nodes run.
+
+use clap::ArgAction;
+
+use crate::api::{DesiredCluster, InvalidSpec, Release};
+
+const OPERATOR_VERSION: &str = env!("CARGO_PKG_VERSION");
+/// The oldest minor version whose configuration file this operator can write.
+const NODE_VERSION_MIN: &str = "0.1";
+
+/// The images that are configured in the operator.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Images {
+    /// Image of the Raftery nodes for the operator's own version.
+    #[arg(long, value_name = "IMAGE", env = "RAFTERY_NODE_IMAGE")]
+    pub(crate) node_image: String,
+
+    /// Another spec.version V runs REPOSITORY:V [default: the repository of --node-image].
+    #[arg(long, value_name = "REPOSITORY", env = "RAFTERY_NODE_REPOSITORY")]
+    pub(crate) node_repository: Option<String>,
+
+    /// Image for new MongoDBs that the operator runs.
+    #[arg(
+        long,
+        value_name = "IMAGE",
+        env = "RAFTERY_MONGODB_IMAGE",
+        default_value = "docker.io/library/mongo:8.0"
+    )]
+    pub(crate) mongodb_image: String,
+
+    /// Whether RaftClusters may name their own images. Such an image can read any Secret of its
+    /// namespace.
+    #[arg(long, value_name = "BOOL", default_value_t = true, action = ArgAction::Set)]
+    pub(crate) allow_custom_images: bool,
+}
+
+impl Images {
+    /// Checks that this installation can run the version and the images of a spec.
+    pub(crate) fn validate(&self, desired: &DesiredCluster) -> Result<(), InvalidSpec> {
+        let spec = &desired.spec;
+        let mongodb = spec
+            .ledger
+            .managed()
+            .and_then(|managed| managed.image.as_ref());
+        for (field, image) in [
+            ("spec.image", spec.image.as_ref()),
+            ("spec.ledger.mongodb.managed.image", mongodb),
+        ] {
+            if image.is_some() && !self.allow_custom_images {
+                let rule = "must not be set: the operator runs with --allow-custom-images=false";
+                return Err(InvalidSpec::new(field, rule));
+            }
+        }
+        let Some(version) = &spec.version else {
+            return Ok(());
+        };
+        let limit = if minor(version) > minor(OPERATOR_VERSION) {
+            format!("newer than the operator ({OPERATOR_VERSION}); upgrade the operator first")
+        } else if minor(version) < minor(NODE_VERSION_MIN) {
+            format!("older than {NODE_VERSION_MIN}")
+        } else {
+            return Ok(());
+        };
+        Err(InvalidSpec::new(
+            "spec.version",
+            format!("is {version}, but must not be {limit}"),
+        ))
+    }
+
+    /// Returns what the nodes should run. `latched` is what was rolled out last.
+    pub(crate) fn release(&self, desired: &DesiredCluster, latched: Option<&Release>) -> Release {
+        let (version, image) = (desired.spec.version.as_deref(), &desired.spec.image);
+        if let Some(latched) = latched
+            && image.is_none()
+            && version.is_none_or(|version| version == latched.version && !latched.is_custom)
+        {
+            return latched.clone();
+        }
+        let version = version.unwrap_or(OPERATOR_VERSION);
+        Release {
+            version: version.to_owned(),
+            image: image.clone().unwrap_or_else(|| self.image_of(version)),
+            is_custom: image.is_some(),
+        }
+    }
+
+    /// Returns what a managed MongoDB should run. `latched` is the last image that became ready.
+    pub(crate) fn mongodb<'a>(
+        &'a self,
+        desired: &'a DesiredCluster,
+        latched: Option<&'a str>,
+    ) -> &'a str {
+        let managed = desired
+            .spec
+            .ledger
+            .managed()
+            .filter(|_| self.allow_custom_images);
+        managed
+            .and_then(|managed| managed.image.as_deref())
+            .or(latched)
+            .unwrap_or(&self.mongodb_image)
+    }
+
+    /// Returns the newest of the versions that are noted on claims. The right to edit a claim must
+    /// not be enough to choose an image.
+    pub(crate) fn noted_release<'a>(
+        &self,
+        versions: impl Iterator<Item = &'a String>,
+    ) -> Option<Release> {
+        let is_tag = |text: &str| {
+            text.chars()
+                .all(|c| c.is_ascii_alphanumeric() || ".-".contains(c))
+        };
+        let patch = |text: &str| text.split(['.', '-']).nth(2)?.parse::<u64>().ok();
+        let version = versions
+            .filter(|version| is_tag(version) && minor(version) >= minor(NODE_VERSION_MIN))
+            .max_by_key(|version| (minor(version), patch(version)))?;
+        Some(Release {
+            version: version.clone(),
+            image: self.image_of(version),
+            is_custom: false,
+        })
+    }
+
+    /// Returns the image that is noted on MongoDB's claim, if this installation may run it.
+    pub(crate) fn noted_mongodb(&self, image: &str) -> Option<String> {
+        let is_allowed =
+            self.allow_custom_images || repository_of(image) == repository_of(&self.mongodb_image);
+        is_allowed.then(|| image.to_owned())
+    }
+
+    fn image_of(&self, version: &str) -> String {
+        if version == OPERATOR_VERSION {
+            return self.node_image.clone();
+        }
+        let repository = self
+            .node_repository
+            .as_deref()
+            .unwrap_or(repository_of(&self.node_image));
+        format!("{repository}:{version}")
+    }
+}
+
+fn minor(version: &str) -> Option<(u64, u64)> {
+    let mut numbers = version.split('.').map(str::parse);
+    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
+}
+
+fn repository_of(image: &str) -> &str {
+    let image = image.split_once('@').map_or(image, |(name, _)| name);
+    let tagged = image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/'));
+    tagged.map_or(image, |(name, _)| name)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    impl Images {
+        pub(crate) fn example() -> Self {
+            Self {
+                node_image: "node:1".to_owned(),
+                node_repository: None,
+                mongodb_image: "mongo:8".to_owned(),
+                allow_custom_images: true,
+            }
+        }
+    }
+
+    #[test]
+    fn the_latched_image_stays_until_the_spec_names_another() {
+        for (spec, is_custom, image) in [
+            (json!({}), true, "latched"),
+            (json!({"version": "0.1.77"}), false, "latched"),
+            (json!({"version": "0.1.77"}), true, "node:0.1.77"),
+            (json!({"version": OPERATOR_VERSION}), false, "node:1"),
+            (json!({"version": "0.1.77", "image": "mine"}), false, "mine"),
+        ] {
+            let latched = Release {
+                version: "0.1.77".to_owned(),
+                image: "latched".to_owned(),
+                is_custom,
+            };
+            let desired = DesiredCluster::example(spec).unwrap();
+            assert_eq!(
+                Images::example().release(&desired, Some(&latched)).image,
+                image
+            );
+        }
+    }
+
+    #[test]
+    fn unsupported_versions_and_forbidden_images_are_invalid() {
+        let images = Images {
+            allow_custom_images: false,
+            ..Images::example()
+        };
+        let managed = json!({"managed": {"image": "mine"}});
+        for (spec, message) in [
+            (json!({"version": "99.0.0"}), "newer than the operator"),
+            (json!({"version": "0.0.9"}), "older than 0.1"),
+            (json!({"version": "0.1.0", "image": "mine"}), "spec.image"),
+            (json!({"ledger": {"mongodb": managed}}), "managed.image"),
+        ] {
+            let error = images
+                .validate(&DesiredCluster::example(spec).unwrap())
+                .unwrap_err();
+            assert!(error.to_string().contains(message), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_repository_keeps_the_port_of_its_registry() {
+        for image in ["r:5000/node", "r:5000/node:1", "r:5000/node:1@sha256:0"] {
+            assert_eq!(repository_of(image), "r:5000/node");
+        }
+    }
+
+    #[test]
+    fn a_claim_cannot_choose_another_repository() {
+        let images = Images {
+            allow_custom_images: false,
+            ..Images::example()
+        };
+        let versions = ["0.1.10", "0.1.9", "0.2.0/other"].map(String::from);
+        assert_eq!(
+            images.noted_release(versions.iter()).unwrap().image,
+            "node:0.1.10"
+        );
+        assert!(images.noted_mongodb("mongo:7").is_some());
+        assert!(images.noted_mongodb("other:7").is_none());
+    }
+}

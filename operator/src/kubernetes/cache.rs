@@ -1,0 +1,223 @@
+//! Watches RaftClusters and their objects, and keeps a copy of them in memory.
+
+use std::time::Duration;
+
+use futures::stream::{self, BoxStream, SelectAll};
+use futures::{FutureExt, StreamExt};
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, PodSpec, Service};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use kube::core::DeserializeGuard;
+use kube::runtime::reflector::{self, ObjectRef, Store};
+use kube::runtime::watcher::{self, Event};
+use kube::{Api, Client, Resource, ResourceExt};
+use tracing::warn;
+
+use super::objects::Object;
+use super::outage::Outage;
+use super::trimmed::Trimmed;
+use crate::api::RaftCluster;
+use crate::error::format_error_chain;
+use crate::resources::LABEL_CLUSTER;
+
+/// Pause after a watch has failed. It does not grow, because the cache is outdated meanwhile.
+const WATCH_RETRY_INTERVAL: Duration = Duration::from_secs(2);
+/// Objects per page of a list. It limits the memory for objects that are not trimmed yet.
+const LIST_PAGE_SIZE: u32 = 10;
+
+/// A RaftCluster, or why it cannot be parsed. One such object must not stop the watch of all.
+pub(crate) type WatchedCluster = DeserializeGuard<RaftCluster>;
+
+/// The RaftClusters that need a reconciliation.
+type Triggers = SelectAll<BoxStream<'static, ObjectRef<WatchedCluster>>>;
+
+/// All RaftClusters, and the objects with the label `raftery.dev/cluster`.
+pub(crate) struct Cache {
+    pub(crate) clusters: Store<WatchedCluster>,
+    pub(crate) pods: Store<Pod>,
+    pub(crate) claims: Store<PersistentVolumeClaim>,
+    pub(crate) statefulsets: Store<StatefulSet>,
+    pub(crate) services: Store<Service>,
+    pub(crate) config_maps: Store<ConfigMap>,
+    pub(crate) budgets: Store<PodDisruptionBudget>,
+    /// By kind.
+    outages: Vec<(String, Outage)>,
+}
+
+impl Cache {
+    /// Watches one namespace or all. The cache is updated while the triggers are polled.
+    pub(crate) fn watch(client: &Client, namespace: Option<&str>) -> (Self, Triggers) {
+        let mut watches = Watches {
+            client,
+            namespace,
+            triggers: Triggers::new(),
+            outages: Vec::new(),
+        };
+        let cache = Self {
+            clusters: watches.add(watcher::Config::default(), |_| {}, edited_cluster),
+            pods: watches.add_labelled(trim_pod),
+            claims: watches.add_labelled(|_| {}),
+            statefulsets: watches.add_labelled(|_| {}),
+            services: watches.add_labelled(|_| {}),
+            config_maps: watches.add_labelled(|_| {}),
+            budgets: watches.add_labelled(|_| {}),
+            outages: watches.outages,
+        };
+        (cache, watches.triggers)
+    }
+
+    /// Returns a kind that has not been listed yet, or whose watch keeps failing.
+    pub(crate) fn missing_kind(&self) -> Option<String> {
+        fn missing<K: Object>(store: &Store<K>) -> Option<String> {
+            let listed = store.wait_until_ready().now_or_never();
+            listed.is_none().then(|| K::kind(&()).into_owned())
+        }
+        let failing = self.outages.iter().find(|(_, outage)| outage.is_long());
+        missing(&self.pods)
+            .or(missing(&self.claims))
+            .or(missing(&self.statefulsets))
+            .or(missing(&self.services))
+            .or(missing(&self.config_maps))
+            .or(missing(&self.budgets))
+            .or(failing.map(|(kind, _)| kind.clone()))
+    }
+}
+
+struct Watches<'a> {
+    client: &'a Client,
+    namespace: Option<&'a str>,
+    triggers: Triggers,
+    outages: Vec<(String, Outage)>,
+}
+
+/// Returns the RaftCluster to reconcile, given an object and its previous version.
+type Affected<K> = fn(&K, Option<&K>) -> Option<ObjectRef<WatchedCluster>>;
+
+impl Watches<'_> {
+    fn add_labelled<K: Object>(&mut self, trim: fn(&mut K)) -> Store<K> {
+        self.add(
+            watcher::Config::default().labels(LABEL_CLUSTER),
+            trim,
+            |object, _| {
+                let name = object.labels().get(LABEL_CLUSTER)?;
+                Some(ObjectRef::new(name).within(&object.namespace()?))
+            },
+        )
+    }
+
+    fn add<K: Object>(
+        &mut self,
+        config: watcher::Config,
+        trim: fn(&mut K),
+        affected: Affected<K>,
+    ) -> Store<K> {
+        let outage = Outage::default();
+        let client = outage.track(self.client.clone());
+        self.outages.push((K::kind(&()).into_owned(), outage));
+        let api: Api<Trimmed<K>> = match self.namespace {
+            Some(namespace) => Api::namespaced(client, namespace),
+            None => Api::all(client),
+        };
+        let (store, mut writer) = reflector::store();
+        let known = store.clone();
+        let events = watcher::watcher(api, config.page_size(LIST_PAGE_SIZE));
+        let triggers = events.filter_map(pause_after_error).flat_map(move |event| {
+            let Some(mut event) = readable(event, &known) else {
+                return stream::iter(Vec::new());
+            };
+            if let Event::Apply(object) | Event::InitApply(object) = &mut event {
+                trim(object);
+            }
+            let mut clusters = Vec::from_iter(match &event {
+                Event::Apply(object) => {
+                    affected(object, known.get(&ObjectRef::from_obj(object)).as_deref())
+                }
+                Event::Delete(object) => affected(object, None),
+                Event::Init | Event::InitApply(_) | Event::InitDone => None,
+            });
+            writer.apply_watcher_event(&event);
+            // The objects of a list only appear in the store once the list is complete.
+            if matches!(event, Event::InitDone) {
+                clusters.extend(
+                    known
+                        .state()
+                        .iter()
+                        .filter_map(|object| affected(object, None)),
+                );
+            }
+            stream::iter(clusters)
+        });
+        self.triggers.push(triggers.boxed());
+        store
+    }
+}
+
+/// Keeps an object that cannot be parsed out of the store. A cluster that needs it asks the API
+/// server, and reports the error.
+fn readable<K: Object>(event: Event<Trimmed<K>>, store: &Store<K>) -> Option<Event<K>> {
+    Some(match event {
+        Event::Init => Event::Init,
+        Event::InitApply(object) => Event::InitApply(object.0.ok()?),
+        Event::InitDone => Event::InitDone,
+        Event::Apply(Trimmed(Ok(object))) => Event::Apply(object),
+        Event::Apply(object) | Event::Delete(object) => {
+            let key = ObjectRef::new(&object.name_any()).within(&object.namespace()?);
+            Event::Delete(K::clone(&*store.get(&key)?))
+        }
+    })
+}
+
+async fn pause_after_error<K: Object>(event: watcher::Result<Event<K>>) -> Option<Event<K>> {
+    if let Err(error) = &event {
+        warn!(
+            kind = &*K::kind(&()),
+            error = format_error_chain(error),
+            "cannot watch Kubernetes objects"
+        );
+        tokio::time::sleep(WATCH_RETRY_INTERVAL).await;
+    }
+    event.ok()
+}
+
+/// Ignores changes of the status, because the operator makes them itself.
+fn edited_cluster(
+    cluster: &WatchedCluster,
+    previous: Option<&WatchedCluster>,
+) -> Option<ObjectRef<WatchedCluster>> {
+    let is_edited = previous.is_none_or(|previous| {
+        previous.meta().generation != cluster.meta().generation
+            || previous.annotations() != cluster.annotations()
+    });
+    is_edited.then(|| ObjectRef::from_obj(cluster))
+}
+
+fn trim_pod(pod: &mut Pod) {
+    pod.spec = pod.spec.take().map(|spec| PodSpec {
+        node_name: spec.node_name,
+        ..PodSpec::default()
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn specs_and_annotations_trigger_but_status_writes_do_not() {
+        let cluster = |key: &str, value: Value| -> WatchedCluster {
+            let object = json!({"metadata": {"name": "demo", key: value}, "spec": {}});
+            serde_json::from_value(object).unwrap()
+        };
+        let previous = cluster("resourceVersion", json!("1"));
+        for (key, value, triggers) in [
+            ("resourceVersion", json!("2"), false),
+            ("generation", json!(2), true),
+            ("annotations", json!({"raftery.dev/replace": "a"}), true),
+        ] {
+            let edited = edited_cluster(&cluster(key, value), Some(&previous));
+            assert_eq!(edited.is_some(), triggers, "{key}");
+        }
+    }
+}

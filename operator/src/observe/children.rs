@@ -1,0 +1,214 @@
+//! Reads the Kubernetes objects of a cluster, and sorts out those of others.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use kube::ResourceExt;
+use raftery_plan::{MemberId, Notes};
+
+use super::blocking_object::{BlockingObject, Owner};
+use crate::api::DesiredCluster;
+use crate::error::Error;
+use crate::kubernetes::{Cache, Object, Objects};
+use crate::resources::{
+    COMPONENT_NODE, LABEL_CLUSTER, MEMBER_ID_ANNOTATION, TEMPLATE_HASH_ANNOTATION,
+    client_service_name, config_map_name, peers_service_name, stored_template, template_annotation,
+};
+use crate::template::Template;
+
+/// Nine members, and one more during a replacement.
+const PODS_MAX: u32 = 10;
+
+/// The objects that belong to a cluster, apart from Secrets and MongoDB.
+#[derive(Default)]
+pub(crate) struct Children {
+    pub(crate) statefulset: Option<Arc<StatefulSet>>,
+    pub(crate) peers_service: Option<Arc<Service>>,
+    pub(crate) client_service: Option<Arc<Service>>,
+    pub(crate) budget: Option<Arc<PodDisruptionBudget>>,
+    /// By the hash in their name.
+    pub(crate) config_maps: BTreeMap<String, Arc<ConfigMap>>,
+    /// The intact templates in those ConfigMaps, by hash.
+    pub(crate) templates: BTreeMap<String, Template>,
+    /// By ordinal. Only pods that the StatefulSet controls.
+    pub(crate) pods: BTreeMap<u32, Arc<Pod>>,
+    /// By ordinal.
+    pub(crate) claims: BTreeMap<u32, Arc<PersistentVolumeClaim>>,
+    /// Some pods have no owner: the StatefulSet was deleted, and its successor will adopt them.
+    pub(crate) has_orphans: bool,
+    /// The first object of somebody else that has a name which the cluster needs.
+    pub(crate) blocking: Option<BlockingObject>,
+}
+
+impl Children {
+    pub(super) async fn read(
+        objects: Objects<'_>,
+        cache: &Cache,
+        desired: &DesiredCluster,
+        notes: &Notes,
+    ) -> Result<Self, Error> {
+        let (name, owner) = (desired.name(), Owner::new(desired, COMPONENT_NODE));
+        let mut own = Self::default();
+        own.statefulset = own.admit(&owner, objects.find(&cache.statefulsets, name).await?);
+        let peers = objects
+            .find(&cache.services, &peers_service_name(name))
+            .await?;
+        own.peers_service = own.admit(&owner, peers);
+        let client = objects
+            .find(&cache.services, &client_service_name(name))
+            .await?;
+        own.client_service = own.admit(&owner, client);
+        own.budget = if desired.spec.disruption_budget {
+            own.admit(&owner, objects.find(&cache.budgets, name).await?)
+        } else {
+            objects
+                .cached(&cache.budgets, name)
+                .filter(|budget| owner.owns(&**budget))
+        };
+        let prefix = config_map_name(name, "");
+        for map in cache.config_maps.state() {
+            if let Some(hash) = map
+                .metadata
+                .name
+                .as_ref()
+                .and_then(|name| name.strip_prefix(&prefix))
+                && map.metadata.namespace.as_deref() == Some(objects.namespace)
+                && owner.owns(&*map)
+            {
+                own.add_config_map(name, hash, &map);
+            }
+        }
+        for ordinal in 0..PODS_MAX {
+            if let Some(pod) = objects.cached(&cache.pods, &desired.goal.pod_name(ordinal)) {
+                own.add_pod(ordinal, pod);
+            }
+            // A backup tool may add itself to the owners of a member's claim.
+            if let Some(claim) = objects.cached(&cache.claims, &desired.goal.claim_name(ordinal))
+                && (owner.owns(&*claim)
+                    || member_of(&claim).is_some_and(|id| notes.member(id).is_some()))
+            {
+                own.claims.insert(ordinal, claim);
+            }
+        }
+        Ok(own)
+    }
+
+    /// Asks the API server for a ConfigMap that the cache does not have.
+    pub(crate) async fn find_config_map(
+        &mut self,
+        objects: Objects<'_>,
+        desired: &DesiredCluster,
+        hash: &str,
+    ) -> Result<(), Error> {
+        if self.config_maps.contains_key(hash) {
+            return Ok(());
+        }
+        let map = objects.get(&config_map_name(desired.name(), hash)).await?;
+        if let Some(map) = self.admit(&Owner::new(desired, COMPONENT_NODE), map.map(Arc::new)) {
+            self.add_config_map(desired.name(), hash, &map);
+        }
+        Ok(())
+    }
+
+    /// Returns the first of these ordinals whose claim or pod belongs to somebody else. The
+    /// StatefulSet would mount such a claim because of its name.
+    pub(crate) async fn find_taken_ordinal(
+        &self,
+        objects: Objects<'_>,
+        cache: &Cache,
+        desired: &DesiredCluster,
+        ordinals: impl Iterator<Item = u32>,
+    ) -> Result<Option<(u32, BlockingObject)>, Error> {
+        for ordinal in ordinals {
+            if !self.claims.contains_key(&ordinal) {
+                let claim = objects
+                    .find(&cache.claims, &desired.goal.claim_name(ordinal))
+                    .await?;
+                if let Some(taken) = Owner::new(desired, COMPONENT_NODE).check(claim.as_deref()) {
+                    return Ok(Some((ordinal, taken)));
+                }
+            }
+            if !self.pods.contains_key(&ordinal)
+                && let Some(pod) = objects
+                    .find(&cache.pods, &desired.goal.pod_name(ordinal))
+                    .await?
+                && is_foreign(&pod, desired.name())
+            {
+                return Ok(Some((ordinal, BlockingObject::foreign(&*pod))));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the hash of the template that the StatefulSet holds.
+    pub(crate) fn statefulset_template(&self) -> Option<&str> {
+        template_annotation(self.statefulset.as_ref()?, TEMPLATE_HASH_ANNOTATION)
+    }
+
+    /// Returns the object if it belongs to the cluster. Otherwise notes that it is in the way.
+    pub(super) fn admit<K: Object>(
+        &mut self,
+        owner: &Owner,
+        object: Option<Arc<K>>,
+    ) -> Option<Arc<K>> {
+        let Some(blocking) = owner.check(object.as_deref()) else {
+            return object;
+        };
+        self.blocking.get_or_insert(blocking);
+        None
+    }
+
+    fn add_config_map(&mut self, cluster: &str, hash: &str, map: &Arc<ConfigMap>) {
+        self.config_maps.insert(hash.to_owned(), Arc::clone(map));
+        if let Some(template) = stored_template(cluster, map) {
+            self.templates.insert(hash.to_owned(), template);
+        }
+    }
+
+    fn add_pod(&mut self, ordinal: u32, pod: Arc<Pod>) {
+        let set = self
+            .statefulset
+            .as_ref()
+            .and_then(|set| set.metadata.uid.as_ref());
+        let owners = pod.owner_references();
+        self.has_orphans |= owners.is_empty();
+        if owners
+            .iter()
+            .any(|owner| owner.controller == Some(true) && Some(&owner.uid) == set)
+        {
+            self.pods.insert(ordinal, pod);
+        }
+    }
+}
+
+/// Kubernetes deletes the pods of an earlier StatefulSet, or lets the current one adopt them.
+fn is_foreign(pod: &Pod, cluster: &str) -> bool {
+    let mut owners = pod.owner_references().iter();
+    pod.labels()
+        .get(LABEL_CLUSTER)
+        .is_none_or(|name| name != cluster)
+        || owners.any(|owner| {
+            owner.controller == Some(true) && (owner.kind != "StatefulSet" || owner.name != cluster)
+        })
+}
+
+pub(super) fn member_of(claim: &PersistentVolumeClaim) -> Option<MemberId> {
+    claim.annotations().get(MEMBER_ID_ANNOTATION)?.parse().ok()
+}
+
+/// Returns the name of the PersistentVolume to which a claim is bound.
+pub(super) fn volume_of(claim: &PersistentVolumeClaim) -> Option<&str> {
+    claim
+        .spec
+        .as_ref()?
+        .volume_name
+        .as_deref()
+        .filter(|name| !name.is_empty())
+}
+
+pub(crate) fn claim_capacity(claim: &PersistentVolumeClaim) -> Option<&str> {
+    Some(&claim.status.as_ref()?.capacity.as_ref()?.get("storage")?.0)
+}

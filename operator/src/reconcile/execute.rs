@@ -1,0 +1,188 @@
+//! Stores a plan in the status, then carries it out.
+
+use std::time::Duration;
+
+use raftery_plan::{ClusterView, PlanState, Step, Workload};
+use tracing::info;
+
+use super::memory::{SHORT_INTERVAL, STEP_INTERVAL, is_due, record};
+use super::pass::Pass;
+use super::prepare::Prepared;
+use crate::act::Writer;
+use crate::api::RaftClusterStatus;
+use crate::error::Error;
+use crate::events;
+use crate::status::{Failure, StatusInputs, compute_status};
+
+impl Pass<'_> {
+    /// Returns when to reconcile again.
+    pub(super) async fn execute(&mut self, prepared: &Prepared) -> Result<Duration, Error> {
+        let (plan, observed) = (&prepared.plan, &prepared.snapshot.observed);
+        let view = ClusterView::new(
+            &prepared.desired.goal,
+            observed,
+            plan.notes.clone(),
+            prepared.now,
+        );
+        let Some(workload) = &plan.workload else {
+            self.memory.step_failure = None;
+            self.memory.upkeep_failure = None;
+            self.store_plan(prepared, &view, false).await?;
+            return Ok(self.next_delay(prepared, false));
+        };
+        let set = observed.statefulset.as_ref();
+        let changes_pods = set.is_none_or(|set| {
+            set.replicas != workload.replicas || set.template != workload.template
+        });
+        self.store_plan(prepared, &view, plan.step.is_some() || changes_pods)
+            .await?;
+        // The first pods should find their DNS names and the connection string. Later, the step
+        // comes first, because its plan gets older with each request.
+        if set.is_none() {
+            self.keep_up(prepared, workload).await;
+        }
+        let is_taken = self.advance(prepared, workload, &view).await;
+        if set.is_some() {
+            self.keep_up(prepared, workload).await;
+        }
+        self.update_status(self.next_status(prepared, &view))
+            .await?;
+        Ok(self.next_delay(prepared, is_taken))
+    }
+
+    /// `is_fence` also writes an unchanged status, to prove that the RaftCluster is current.
+    async fn store_plan(
+        &mut self,
+        prepared: &Prepared,
+        view: &ClusterView<'_>,
+        is_fence: bool,
+    ) -> Result<(), Error> {
+        let next = self.next_status(prepared, view);
+        let slowness = events::of_slowness(view, &self.status, &next);
+        if is_fence {
+            self.write_status(next).await?;
+        } else {
+            self.update_status(next).await?;
+        }
+        self.events.extend(slowness);
+        let warnings = events::of_requests(&prepared.desired, view);
+        let new = warnings
+            .iter()
+            .filter(|warning| !self.memory.warnings.contains(warning));
+        self.events
+            .extend(new.map(|(reason, note)| events::warning(reason, note)));
+        self.memory.warnings = warnings;
+        Ok(())
+    }
+
+    /// A failure stays in the status until the write succeeds, so the status does not flap.
+    fn next_status(&self, prepared: &Prepared, view: &ClusterView<'_>) -> RaftClusterStatus {
+        let problem = |failure: &Failure| failure.problem(self.objects.namespace);
+        let failures = self.memory.write_failures().map(problem);
+        let inputs = StatusInputs {
+            desired: &prepared.desired,
+            snapshot: &prepared.snapshot,
+            view,
+            is_template_refused: prepared.is_template_refused,
+            plan: &prepared.plan,
+            problems: failures.chain(prepared.problems.iter().cloned()).collect(),
+            mongodb: prepared.mongodb.as_ref(),
+            mongodb_problem: self.memory.mongodb_failure.as_ref().map(problem),
+        };
+        compute_status(&inputs, prepared.notes.clone(), &self.status, prepared.now)
+    }
+
+    /// Applies the workload, and returns whether the step was taken.
+    async fn advance(
+        &mut self,
+        prepared: &Prepared,
+        workload: &Workload,
+        view: &ClusterView<'_>,
+    ) -> bool {
+        let (context, plan) = (self.context, &prepared.plan);
+        let leader = view.leader.map(|leader| leader.ordinal);
+        let outcome = self
+            .writer(prepared)
+            .advance(
+                workload,
+                &prepared.template,
+                plan.step.as_ref(),
+                leader,
+                &context.lease,
+            )
+            .await;
+        // With a cache that lags behind, the same step can succeed twice.
+        if let Some(step) = &plan.step
+            && outcome.is_taken
+            && self.memory.last_step != plan.step
+        {
+            info!(step = step.kind(), "{}", plan.summary);
+            context.metrics.count_step(step);
+            self.events.extend(events::of_step(step, &plan.summary));
+            self.memory.last_step =
+                Some(step.clone()).filter(|step| *step != Step::DeclineTransfer);
+        }
+        // A requested transfer is only tried once, so its error soon leaves the status.
+        if let (Some(Step::Transfer { .. }), Err(error @ Error::Node { .. })) =
+            (&plan.step, &outcome.result)
+            && self.memory.step_failure.is_none()
+        {
+            self.events
+                .push(events::warning("TransferFailed", &error.to_string()));
+        }
+        record(&mut self.memory.step_failure, outcome.result);
+        outcome.is_taken
+    }
+
+    async fn keep_up(&mut self, prepared: &Prepared, workload: &Workload) {
+        if is_due(self.memory.upkeep_failure.as_ref()) {
+            let version = prepared
+                .notes
+                .release
+                .as_ref()
+                .map(|release| &*release.version);
+            let result = self
+                .writer(prepared)
+                .keep_up(&prepared.plan, workload, version)
+                .await;
+            record(&mut self.memory.upkeep_failure, result);
+        }
+        if let Some(seen) = &prepared.mongodb
+            && is_due(self.memory.mongodb_failure.as_ref())
+        {
+            let image = self
+                .context
+                .images
+                .mongodb(&prepared.desired, prepared.notes.mongodb_image.as_deref());
+            let result = self.writer(prepared).apply_mongodb(seen, image).await;
+            record(&mut self.memory.mongodb_failure, result);
+        }
+    }
+
+    fn writer<'a>(&'a mut self, prepared: &'a Prepared) -> Writer<'a> {
+        Writer {
+            objects: self.objects,
+            desired: &prepared.desired,
+            snapshot: &prepared.snapshot,
+            applied: &mut self.memory.applied,
+            secrets: &mut self.memory.secrets,
+        }
+    }
+
+    fn next_delay(&mut self, prepared: &Prepared, is_taken: bool) -> Duration {
+        let plan = &prepared.plan;
+        let has_failure = self.memory.write_failures().next().is_some();
+        let lacks_uri = prepared.desired.spec.ledger.mongodb.is_some()
+            && prepared.mongodb.as_ref().is_none_or(|seen| !seen.has_uri);
+        let at_first = match plan.state {
+            PlanState::Paused => return self.memory.rest(),
+            PlanState::Steady if plan.is_rolled_out && !has_failure && !lacks_uri => {
+                return self.memory.rest();
+            }
+            _ if is_taken => Some(STEP_INTERVAL),
+            PlanState::Founding => Some(SHORT_INTERVAL),
+            _ => None,
+        };
+        self.memory.wait(&plan.summary, at_first)
+    }
+}

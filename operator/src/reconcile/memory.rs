@@ -1,0 +1,170 @@
+//! What this replica remembers about each cluster. It only saves requests and affects timing, so
+//! losing it in a restart is harmless.
+
+use std::collections::HashMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use raftery_plan::Step;
+use tracing::warn;
+
+use crate::act::Applied;
+use crate::error::Error;
+use crate::observe::Secrets;
+use crate::status::{Failure, Problem};
+
+/// The times between two reconciliations of a cluster, from the busiest to the calmest.
+pub(super) const STEP_INTERVAL: Duration = Duration::from_millis(100);
+pub(super) const SHORT_INTERVAL: Duration = Duration::from_millis(300);
+const WAIT_INTERVAL: Duration = Duration::from_secs(1);
+const LONG_WAIT_INTERVAL: Duration = Duration::from_secs(5);
+pub(super) const IDLE_INTERVAL: Duration = Duration::from_secs(10);
+
+const SHORT_WAIT: Duration = Duration::from_secs(5);
+const LONG_WAIT: Duration = Duration::from_secs(60);
+const SECRET_AGE_MAX: Duration = Duration::from_secs(3);
+const IDLE_SECRET_AGE_MAX: Duration = Duration::from_secs(55);
+/// A cluster that was not reconciled for this long has been deleted.
+const FORGET_AFTER: Duration = Duration::from_secs(300);
+
+/// The memory of each RaftCluster by UID, with the time of its last use.
+#[derive(Default)]
+pub(super) struct Memories(Mutex<HashMap<String, (Instant, Memory)>>);
+
+impl Memories {
+    /// The controller never runs two reconciliations of one cluster at the same time.
+    pub(super) fn take(&self, uid: &str) -> Memory {
+        self.lock()
+            .remove(uid)
+            .map(|(_, memory)| memory)
+            .unwrap_or_default()
+    }
+
+    pub(super) fn put(&self, uid: String, memory: Memory) {
+        let (mut all, now) = (self.lock(), Instant::now());
+        all.retain(|_, (used, _)| now - *used < FORGET_AFTER);
+        all.insert(uid, (now, memory));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<String, (Instant, Memory)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Memory {
+    pub(super) secrets: Secrets,
+    pub(super) applied: Applied,
+    /// A resource version of the RaftCluster that the cache has not shown yet. It is empty if the
+    /// last write of the status failed.
+    pub(super) awaited_version: Option<String>,
+    pub(super) status_written: Option<Instant>,
+    pub(super) dry_run: Option<DryRun>,
+    /// Since when the Lease of the installation that manages the cluster has looked abandoned.
+    pub(super) owner_absent_since: Option<Instant>,
+    pub(super) last_step: Option<Step>,
+    /// The warnings about requests that were published already.
+    pub(super) warnings: Vec<(&'static str, String)>,
+    /// Why the last reconciliation ended early.
+    pub(super) pass_failure: Option<Failure>,
+    pub(super) step_failure: Option<Failure>,
+    pub(super) upkeep_failure: Option<Failure>,
+    pub(super) mongodb_failure: Option<Failure>,
+    /// What the operator waits for, and since when. `None` while the cluster is idle.
+    waiting: Option<(String, Instant)>,
+    generation: i64,
+}
+
+/// What the API server said about a new template.
+pub(super) struct DryRun {
+    pub(super) hash: String,
+    pub(super) result: Result<(), Problem>,
+    /// The error behind the result, unless it is the fault of the spec.
+    pub(super) failure: Option<Failure>,
+    pub(super) at: Instant,
+}
+
+impl Memory {
+    /// Forgets what is too old, or belongs to an earlier spec.
+    pub(super) fn expire(&mut self, generation: i64) {
+        if self.generation != generation {
+            self.generation = generation;
+            self.secrets = Secrets::default();
+            self.applied.clear();
+            self.upkeep_failure = None;
+            self.mongodb_failure = None;
+        }
+        let age = if self.waiting.is_some() {
+            SECRET_AGE_MAX
+        } else {
+            IDLE_SECRET_AGE_MAX
+        };
+        self.secrets.forget_older_than(age);
+    }
+
+    pub(super) fn write_failures(&self) -> impl Iterator<Item = &Failure> {
+        self.step_failure.iter().chain(&self.upkeep_failure)
+    }
+
+    /// Returns the time until the next reconciliation. It grows while `what` stays the same.
+    pub(super) fn wait(&mut self, what: &str, at_first: Option<Duration>) -> Duration {
+        self.waiting.take_if(|(known, _)| known != what);
+        let (_, since) = self
+            .waiting
+            .get_or_insert_with(|| (what.to_owned(), Instant::now()));
+        match since.elapsed() {
+            waited if waited < SHORT_WAIT => at_first.unwrap_or(WAIT_INTERVAL),
+            waited if waited < LONG_WAIT => WAIT_INTERVAL,
+            _ => LONG_WAIT_INTERVAL,
+        }
+    }
+
+    pub(super) fn rest(&mut self) -> Duration {
+        self.waiting = None;
+        self.last_step = None;
+        IDLE_INTERVAL
+    }
+}
+
+/// Updates a failure with the result of another attempt. A conflict tells nothing about it.
+pub(super) fn record(known: &mut Option<Failure>, result: Result<(), Error>) {
+    match result {
+        Ok(()) => *known = None,
+        Err(error) if error.is_conflict() => {}
+        Err(error) => {
+            let failure = Failure::new(&error, known.as_ref());
+            if known
+                .as_ref()
+                .is_none_or(|known| known.message != failure.message)
+            {
+                warn!(
+                    class = failure.class.name(),
+                    error = failure.message,
+                    "reconciliation failed"
+                );
+            }
+            *known = Some(failure);
+        }
+    }
+}
+
+/// Returns whether to try again. A request that hangs must not delay every step.
+pub(super) fn is_due(failure: Option<&Failure>) -> bool {
+    failure.is_none_or(|failure| failure.last_tried.elapsed() >= LONG_WAIT_INTERVAL)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wait_backs_off_until_something_changes() {
+        let mut memory = Memory::default();
+        assert_eq!(memory.wait("a", Some(STEP_INTERVAL)), STEP_INTERVAL);
+        for (waited, interval) in [(SHORT_WAIT, WAIT_INTERVAL), (LONG_WAIT, LONG_WAIT_INTERVAL)] {
+            memory.waiting.as_mut().unwrap().1 -= waited;
+            assert_eq!(memory.wait("a", Some(STEP_INTERVAL)), interval);
+        }
+        assert_eq!(memory.wait("b", None), WAIT_INTERVAL);
+    }
+}

@@ -1,0 +1,238 @@
+//! Observes a cluster and makes the plan. Nothing is changed here.
+
+use std::time::{Duration, Instant};
+
+use k8s_openapi::jiff::Timestamp;
+use raftery_plan::Plan;
+use tracing::debug;
+
+use super::memory::{DryRun, record};
+use super::pass::Pass;
+use super::target::{latch, latch_images, running_template, wanted_template};
+use crate::act::{apply, validate_size};
+use crate::api::{DesiredCluster, OperatorNotes};
+use crate::error::Error;
+use crate::observe::{ObservedMongodb, Snapshot};
+use crate::resources::statefulset;
+use crate::status::{Failure, Problem};
+use crate::template::{TEMPLATE_BYTES_MAX, Template};
+
+/// A refused template is checked again after this time, because a policy may have changed.
+const DRY_RUN_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A plan, and everything that it is based on.
+pub(super) struct Prepared {
+    pub(super) desired: DesiredCluster,
+    pub(super) snapshot: Snapshot,
+    /// `None` if it could not be read.
+    pub(super) mongodb: Option<ObservedMongodb>,
+    /// The template of the spec, or the one that runs if the spec cannot be applied.
+    pub(super) template: Template,
+    pub(super) is_template_refused: bool,
+    pub(super) notes: OperatorNotes,
+    pub(super) problems: Vec<Problem>,
+    pub(super) plan: Plan,
+    pub(super) now: Timestamp,
+}
+
+impl Pass<'_> {
+    /// If the template of the spec is refused, healing continues with the one that runs. Returns
+    /// the problem instead of a plan if there is none.
+    pub(super) async fn prepare(
+        &mut self,
+        mut desired: DesiredCluster,
+    ) -> Result<Result<Prepared, Problem>, Error> {
+        let known = self.status.notes();
+        let mongodb = self.read_mongodb(&desired).await;
+        let mut snapshot = Snapshot::read(
+            self.objects,
+            self.cache,
+            &mut self.memory.secrets,
+            &desired,
+            &known,
+        )
+        .await?;
+        let now = Timestamp::now();
+        let running = running_template(&snapshot, known.proven_template.as_deref()).cloned();
+        let mut notes = latch(&self.status, &desired, &snapshot, running.as_ref());
+        latch_images(
+            &mut notes,
+            &self.context.images,
+            &snapshot,
+            mongodb.as_ref(),
+        );
+        let release = self
+            .context
+            .images
+            .release(&desired, notes.release.as_ref());
+        let wanted = wanted_template(&desired, &release, &notes, &snapshot, mongodb.as_ref());
+        snapshot
+            .children
+            .find_config_map(self.objects, &desired, &wanted.hash)
+            .await?;
+        if let Some(object) = snapshot.children.blocking.take() {
+            snapshot.observed.blocker = Some(object.into());
+        }
+        let (template, refusal) =
+            match (self.validate(&desired, &snapshot, &wanted).await?, running) {
+                (Ok(()), _) => (wanted, None),
+                (Err(problem), Some(running)) => (running, Some(problem)),
+                (Err(problem), None) => return Ok(Err(problem)),
+            };
+        desired.goal.template.clone_from(&template.hash);
+        if known
+            .failed_rollout
+            .is_none_or(|failed| failed.template != template.hash)
+        {
+            snapshot.find_cordoned(self.objects, &template.hash).await?;
+        }
+        let (plan, taken) = self.plan(&desired, &mut snapshot, now).await?;
+        debug!(%plan, "planned");
+        let is_template_refused = refusal.is_some();
+        if plan.notes.founded && plan.is_rolled_out && !is_template_refused {
+            notes.release = Some(release);
+        }
+        let too_small = validate_size(&desired, &snapshot.children)
+            .err()
+            .map(|error| self.invalid_spec(error));
+        let problems = [refusal, too_small, taken, self.note_owner(&mut notes, now)]
+            .into_iter()
+            .flatten()
+            .collect();
+        Ok(Ok(Prepared {
+            desired,
+            snapshot,
+            mongodb,
+            template,
+            is_template_refused,
+            notes,
+            problems,
+            plan,
+            now,
+        }))
+    }
+
+    async fn read_mongodb(&mut self, desired: &DesiredCluster) -> Option<ObservedMongodb> {
+        let seen =
+            ObservedMongodb::read(self.objects, self.cache, &mut self.memory.secrets, desired)
+                .await;
+        seen.map_err(|error| record(&mut self.memory.mongodb_failure, Err(error)))
+            .ok()
+    }
+
+    /// Checks a template before any pod gets it. One that has a ConfigMap was checked before.
+    async fn validate(
+        &mut self,
+        desired: &DesiredCluster,
+        snapshot: &Snapshot,
+        template: &Template,
+    ) -> Result<Result<(), Problem>, Error> {
+        if let Err(error) = self.context.images.validate(desired) {
+            return Ok(Err(self.invalid_spec(error)));
+        }
+        if template.text.len() > TEMPLATE_BYTES_MAX {
+            return Ok(Err(self.invalid_spec(format!(
+                "spec.podTemplate is too large: the limit is about {TEMPLATE_BYTES_MAX} bytes"
+            ))));
+        }
+        if snapshot.observed.blocker.is_some()
+            || snapshot.children.config_maps.contains_key(&template.hash)
+        {
+            return Ok(Ok(()));
+        }
+        if let Some(known) = &self.memory.dry_run
+            && known.hash == template.hash
+            && (known.result.is_ok() || known.at.elapsed() < DRY_RUN_INTERVAL)
+        {
+            return Ok(known.result.clone());
+        }
+        let live = snapshot.children.statefulset.as_deref();
+        let wanted = statefulset(desired, template, desired.goal.replicas, live);
+        let mut failure = None;
+        let result = match Box::pin(apply(self.objects.dry_run(), live, wanted)).await {
+            Ok(_) => Ok(()),
+            Err(Error::Api {
+                code: 400 | 422,
+                message,
+                ..
+            }) => Err(self.invalid_spec(with_own_field_names(&message))),
+            Err(error) if error.is_conflict() => return Err(error),
+            Err(error) => {
+                let known = self
+                    .memory
+                    .dry_run
+                    .as_ref()
+                    .and_then(|known| known.failure.as_ref());
+                Err(failure
+                    .insert(Failure::new(&error, known))
+                    .problem(self.objects.namespace))
+            }
+        };
+        self.memory.dry_run = Some(DryRun {
+            hash: template.hash.clone(),
+            result: result.clone(),
+            failure,
+            at: Instant::now(),
+        });
+        Ok(result)
+    }
+
+    /// Plans, and keeps the StatefulSet from growing over a claim or a pod of somebody else. That
+    /// stops a founding, but not the healing of a cluster that runs.
+    async fn plan(
+        &self,
+        desired: &DesiredCluster,
+        snapshot: &mut Snapshot,
+        now: Timestamp,
+    ) -> Result<(Plan, Option<Problem>), Error> {
+        let plan_for = |snapshot: &Snapshot| {
+            raftery_plan::plan(&desired.goal, &snapshot.observed, self.status.notes(), now)
+        };
+        let mut plan = plan_for(snapshot);
+        let Some(workload) = &mut plan.workload else {
+            return Ok((plan, None));
+        };
+        let present = snapshot
+            .observed
+            .statefulset
+            .as_ref()
+            .map_or(0, |set| set.replicas)
+            .min(workload.replicas);
+        let new_ones_first = (present..workload.replicas).chain(0..present);
+        let taken = snapshot
+            .children
+            .find_taken_ordinal(self.objects, self.cache, desired, new_ones_first)
+            .await?;
+        let Some((ordinal, object)) = taken else {
+            return Ok((plan, None));
+        };
+        if !plan.notes.founded {
+            snapshot.observed.blocker = Some(object.into());
+            return Ok((plan_for(snapshot), None));
+        }
+        if ordinal >= present {
+            workload.replicas = ordinal;
+        }
+        Ok((
+            plan,
+            Some(Problem::name_taken(self.objects.namespace, object)),
+        ))
+    }
+}
+
+/// Replaces the paths in a StatefulSet with those that the user wrote.
+fn with_own_field_names(message: &str) -> String {
+    [
+        ("spec.template.spec.containers[0].", "spec."),
+        ("spec.template.labels", "spec.podTemplate.metadata.labels"),
+        (
+            "spec.template.annotations",
+            "spec.podTemplate.metadata.annotations",
+        ),
+        ("spec.template.", "spec.podTemplate."),
+    ]
+    .iter()
+    .fold(message.to_owned(), |text, (from, to)| {
+        text.replace(from, to)
+    })
+}

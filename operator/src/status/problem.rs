@@ -1,0 +1,97 @@
+//! The troubles that the planner does not know about.
+
+use std::fmt::Display;
+use std::time::{Duration, Instant};
+
+use crate::error::{Error, ErrorClass, format_error_chain};
+
+/// An error that lasts this long probably needs a person.
+const ERROR_STALLS_AFTER: Duration = Duration::from_secs(120);
+
+/// Something that keeps the operator from applying the spec.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Problem {
+    /// The reason of the condition that reports it.
+    pub(crate) reason: &'static str,
+    pub(crate) summary: String,
+    /// What a user can do.
+    pub(crate) advice: String,
+    /// It is unlikely to go away by itself.
+    pub(crate) stalls: bool,
+}
+
+impl Problem {
+    pub(crate) fn invalid_spec(name: &str, namespace: &str, why: impl Display) -> Self {
+        Self {
+            reason: "InvalidSpec",
+            summary: why.to_string(),
+            advice: format!(
+                "Correct the spec with `kubectl edit raftcluster {name} -n {namespace}`."
+            ),
+            stalls: true,
+        }
+    }
+
+    pub(crate) fn name_taken(namespace: &str, object: impl Display) -> Self {
+        Self {
+            reason: "NameTaken",
+            summary: object.to_string(),
+            advice: format!("Find its owner with `kubectl describe pods,pvc -n {namespace}`."),
+            stalls: true,
+        }
+    }
+
+    pub(crate) fn other_operator(owner: &str, other: &str) -> Self {
+        Self {
+            reason: "OtherOperator",
+            summary: format!(
+                "two installations of the operator watch this cluster: {owner} manages it, and \
+                 {other} leaves it alone"
+            ),
+            advice:
+                "Uninstall one of them, or give them separate watchNamespaces; see `helm list -A`."
+                    .to_owned(),
+            stalls: true,
+        }
+    }
+}
+
+/// An error that has not gone away yet.
+#[derive(Clone, Debug)]
+pub(crate) struct Failure {
+    pub(crate) class: ErrorClass,
+    pub(crate) message: String,
+    pub(crate) since: Instant,
+    pub(crate) last_tried: Instant,
+}
+
+impl Failure {
+    pub(crate) fn new(error: &Error, previous: Option<&Self>) -> Self {
+        let now = Instant::now();
+        Self {
+            class: error.class(),
+            message: format_error_chain(error),
+            since: previous.map_or(now, |previous| previous.since),
+            last_tried: now,
+        }
+    }
+
+    pub(crate) fn problem(&self, namespace: &str) -> Problem {
+        let is_refusal = self.class == ErrorClass::WaitForEdit;
+        let advice = if is_refusal {
+            format!(
+                "Change the spec, or the role, quota or policy that refuses it; see \
+                 `kubectl describe namespace {namespace}`."
+            )
+        } else {
+            "The operator keeps trying. Find its pod with `kubectl get pods -A`, and read its log."
+                .to_owned()
+        };
+        Problem {
+            reason: if is_refusal { "Refused" } else { "Error" },
+            summary: self.message.clone(),
+            advice,
+            stalls: is_refusal || self.since.elapsed() >= ERROR_STALLS_AFTER,
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! The inputs of a pod template, and the hash that names it.
+//!
+//! The hash covers the inputs instead of the rendered template. So an operator that renders pods
+//! differently computes the same hash, and restarts nothing.
+
+use k8s_openapi::api::core::v1::ResourceRequirements;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+
+use crate::api::{DurationText, OptionsSpec, PodTemplate, SecretKeyRef};
+
+/// Length of a hash: long enough to distinguish templates, short enough to read.
+const HASH_BYTES: usize = 8;
+/// Limit for the text of a template. The cache does not keep the data of larger ConfigMaps.
+pub(crate) const TEMPLATE_BYTES_MAX: usize = 60 * 1024;
+
+/// Everything whose change restarts the pods. A new field must be absent unless the user sets it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Inputs {
+    pub(crate) version: String,
+    pub(crate) image: String,
+    pub(crate) options: OptionsSpec,
+    pub(crate) quota_bytes: Option<i64>,
+    pub(crate) resources: Option<ResourceRequirements>,
+    pub(crate) pod_template: PodTemplate,
+    pub(crate) mongodb_uri: Option<SecretKeyRef>,
+    pub(crate) retention: Option<DurationText>,
+    pub(crate) restart: Option<String>,
+    pub(crate) rollout_restart: Option<String>,
+}
+
+/// Inputs with their hash.
+///
+/// Invariant: `hash` is the hash of `text`, from which `inputs` can be parsed.
+#[derive(Clone, Debug)]
+pub(crate) struct Template {
+    pub(crate) hash: String,
+    pub(crate) text: String,
+    pub(crate) inputs: Inputs,
+}
+
+impl Template {
+    pub(crate) fn new(inputs: Inputs) -> Self {
+        let text = canonical_json(json!(inputs));
+        Self {
+            hash: short_hash(&text),
+            text,
+            inputs,
+        }
+    }
+
+    /// Reads stored inputs. The caller must compare the hash with the one that it expects.
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        Some(Self {
+            inputs: serde_json::from_str(text).ok()?,
+            hash: short_hash(text),
+            text: text.to_owned(),
+        })
+    }
+}
+
+/// Returns an object as text, with sorted keys and without its absent fields.
+pub(crate) fn canonical_json(mut object: Value) -> String {
+    if let Some(fields) = object.as_object_mut() {
+        fields.retain(|_, value| !value.is_null());
+    }
+    object.sort_all_objects();
+    object.to_string()
+}
+
+pub(crate) fn short_hash(text: &str) -> String {
+    hex::encode(&Sha256::digest(text)[..HASH_BYTES])
+}
+
+/// Returns a hash that tells whether an object was rendered in the same way before.
+pub(crate) fn fingerprint(object: &impl Serialize) -> String {
+    short_hash(&serde_json::to_string(object).expect("Kubernetes objects can be converted to JSON"))
+}

@@ -1,0 +1,105 @@
+//! The commands of `kubectl raftery`.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use raftery_e2e::kube::RaftCluster;
+use raftery_e2e::outcome::Outcome;
+use raftery_e2e::{environment, process, wait};
+use serde_json::json;
+use tokio::process::Command;
+
+use crate::clusters::{self, identities, wait_for_replacement};
+use crate::watched::Watched;
+use crate::{READY_LIMIT, REPLACED_LIMIT};
+
+const TRANSFER_LIMIT: Duration = Duration::from_secs(30);
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_plugin_shows_transfers_restarts_and_replaces() -> Outcome {
+    let (_guard, sandbox) = crate::sandbox("e2e-levers").await?;
+    let demo = clusters::create(&sandbox.kube, "demo", &json!({})).await?;
+    let (id, machine) = (demo.member_id(1).await?, demo.machine(1).await?);
+    let words = ["3 of 3 members ready", "Leader", "1Gi", "QuorumHealthy"];
+    wait_for_output(&demo, "status", &words).await?;
+    wait_for_output(&demo, "members", &[&id, &machine, "data-demo-1"]).await?;
+    transfer(&demo).await?;
+    restart(&demo).await?;
+    replace(&demo).await?;
+    Ok(())
+}
+
+/// The operator tries each request once, and a transfer may time out on a busy machine. So this
+/// repeats the request, as a user would.
+async fn transfer(demo: &RaftCluster) -> Result<()> {
+    let pod = format!("demo-{}", (demo.leader(READY_LIMIT).await? + 1) % 3);
+    wait::until("the requested member leads", REPLACED_LIMIT, async || {
+        let earlier = demo.status().await?.handled.transfer;
+        plugin(demo, &["transfer", &pod]).await?;
+        demo.wait_until("the request is handled", READY_LIMIT, |status| {
+            status.handled.transfer != earlier
+        })
+        .await?;
+        demo.wait_until("leadership has moved", TRANSFER_LIMIT, |status| {
+            status.leader.as_ref() == Some(&pod)
+        })
+        .await?;
+        Ok(())
+    })
+    .await?;
+    Ok(())
+}
+
+async fn restart(demo: &RaftCluster) -> Result<()> {
+    let before = identities(demo).await?;
+    let watched = Watched::start(demo).await?;
+    plugin(demo, &["restart", "demo"]).await?;
+    demo.wait_until("the restart is handled", REPLACED_LIMIT, |status| {
+        status.handled.restart.is_some()
+    })
+    .await?;
+    demo.settled(REPLACED_LIMIT).await?;
+    let history = watched.finish(3).await?.history;
+    assert_eq!(history.pods.len(), 3 + 3, "each pod is recreated once");
+    assert_eq!(identities(demo).await?, before);
+    Ok(())
+}
+
+/// Replaces the leader. While the cluster is paused, the plan shows what the operator would do.
+async fn replace(demo: &RaftCluster) -> Result<()> {
+    let ordinal = demo.leader(READY_LIMIT).await?;
+    let old = demo.member_id(ordinal).await?;
+    let watched = Watched::start(demo).await?;
+    demo.patch(&json!({ "paused": true })).await?;
+    plugin(demo, &["replace", &format!("demo-{ordinal}")]).await?;
+    wait_for_output(demo, "plan", &["paused; otherwise: start replacing", &old]).await?;
+    assert_eq!(demo.pods().await?.len(), 3);
+
+    demo.patch(&json!({ "paused": false })).await?;
+    wait_for_replacement(demo, ordinal, &old).await?;
+    assert_eq!(demo.status().await?.handled.replace, Some(old));
+    assert_eq!(watched.finish(3 + 2).await?.history.voters_min(), 3);
+    Ok(())
+}
+
+async fn wait_for_output(demo: &RaftCluster, verb: &str, words: &[&str]) -> Result<()> {
+    let what = format!("kubectl raftery {verb} prints {words:?}");
+    wait::until(&what, READY_LIMIT, async || {
+        let output = plugin(demo, &[verb]).await?;
+        ensure!(words.iter().all(|word| output.contains(word)), "{output}");
+        println!("$ kubectl raftery {verb}\n{output}");
+        Ok(())
+    })
+    .await?;
+    Ok(())
+}
+
+/// Runs `kubectl raftery`. kubectl finds the plugin in PATH, and allows no flags before its name.
+async fn plugin(demo: &RaftCluster, arguments: &[&str]) -> Result<String> {
+    let program = environment::raftery()?;
+    let directory = program.parent().context("a program is in a directory")?;
+    let path = format!("{}:{}", directory.display(), std::env::var("PATH")?);
+    let mut kubectl = Command::new(environment::tool("kubectl")?);
+    kubectl.env("PATH", path).arg("raftery").args(arguments);
+    process::run(kubectl.args(["-n", &demo.kube.namespace])).await
+}

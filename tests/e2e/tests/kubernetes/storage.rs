@@ -1,0 +1,60 @@
+//! Changes of the size of the volumes and of the quota.
+
+use anyhow::{Context, Result};
+use raftery_e2e::http;
+use raftery_e2e::kube::{self, RaftCluster};
+use raftery_e2e::outcome::Outcome;
+use serde_json::json;
+
+use crate::READY_LIMIT;
+use crate::clusters::{self, identities, pod_runs};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn volumes_and_quota_grow_but_volumes_never_shrink() -> Outcome {
+    let (_guard, sandbox) = crate::sandbox("e2e-storage").await?;
+    let spec = json!({ "replicas": 1, "storage": { "size": "1Gi", "quota": "512Mi" } });
+    let demo = clusters::create(&sandbox.kube, "demo", &spec).await?;
+    assert_eq!(quota_bytes(&demo).await?, 512 << 20);
+    let (before, pods) = (identities(&demo).await?, pod_runs(&demo).await?);
+
+    demo.patch(&json!({ "storage": { "size": "4Gi" } })).await?;
+    wait_for_capacity(&demo, 0, "4Gi").await?;
+    demo.patch(&json!({ "storage": { "size": "2Gi" } })).await?;
+    demo.wait_until("the smaller size is refused", READY_LIMIT, |status| {
+        status.is_stalled("InvalidSpec", &["spec.storage.size"])
+    })
+    .await?;
+    assert_eq!(pod_runs(&demo).await?, pods);
+
+    demo.patch(&json!({ "storage": { "size": "4Gi", "quota": "3Gi" } }))
+        .await?;
+    demo.settled(READY_LIMIT).await?;
+    assert_eq!(quota_bytes(&demo).await?, 3 << 30);
+    assert_eq!(identities(&demo).await?, before);
+
+    // The StatefulSet still creates claims of the first size.
+    demo.patch(&json!({ "replicas": 2 })).await?;
+    wait_for_capacity(&demo, 1, "4Gi").await?;
+    Ok(())
+}
+
+async fn wait_for_capacity(cluster: &RaftCluster, ordinal: u32, size: &str) -> Result<()> {
+    cluster
+        .wait_until("the volume has grown", READY_LIMIT, |status| {
+            status
+                .member(ordinal)
+                .is_some_and(|member| member.capacity == size)
+        })
+        .await?;
+    Ok(())
+}
+
+/// Returns the quota that the first node enforces.
+async fn quota_bytes(cluster: &RaftCluster) -> Result<u64> {
+    let ip = kube::ip(&cluster.pod(0).await?)?;
+    let (_, metrics) = http::get(&format!("http://{ip}:2381/metrics")).await?;
+    let quota = metrics
+        .lines()
+        .find_map(|line| line.strip_prefix("etcd_server_quota_backend_bytes "));
+    Ok(quota.context("the metrics contain no quota")?.parse()?)
+}

@@ -1,0 +1,260 @@
+//! The state of the model, and the faults that tests can cause.
+
+mod kubernetes;
+mod observe;
+mod raft;
+mod rules;
+mod writes;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use jiff::Timestamp;
+use raftery_behaviour::Scoring;
+use raftery_plan::{
+    Blocker, ClusterId, FailSlow, FailSlowVeto, Incarnation, MemberId, Notes, Plan, PlanState, Spec,
+};
+
+pub(crate) use kubernetes::BAD_TEMPLATES;
+use raft::Raft;
+pub use rules::BROKEN_RULE;
+
+/// One RaftCluster `demo` with its Kubernetes cluster.
+///
+/// The name of a pod template tells how it behaves: see [`BAD_TEMPLATES`]. All others work.
+#[derive(Clone, Debug)]
+pub struct Model {
+    pub now: Timestamp,
+    pub spec: Spec,
+    pub notes: Notes,
+    pub blocker: Option<Blocker>,
+    /// Each machine has room for one pod of the cluster.
+    pub machines: Vec<Machine>,
+    pub statefulset: Option<StatefulSet>,
+    pub min_available: u32,
+    pub pods: BTreeMap<u32, Pod>,
+    pub claims: BTreeMap<u32, Claim>,
+    pub raft: Raft,
+    /// How long a new pod takes until its container runs.
+    pub pull_time: Duration,
+    /// How long a node reads its disk before it responds.
+    pub start_time: Duration,
+    pub refuses_token: bool,
+    /// A network policy keeps the operator from the nodes.
+    pub is_operator_cut_off: bool,
+    config_maps: BTreeSet<String>,
+    /// Stands for the resource versions of the StatefulSet and the disruption budget.
+    pub(crate) workload_version: u64,
+    rng: fastrand::Rng,
+}
+
+#[derive(Clone, Debug)]
+pub struct Machine {
+    pub power: Power,
+    since: Timestamp,
+    pub cordoned: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Power {
+    Up,
+    Down,
+    /// The Node object is deleted. Its local volumes stay bound to it.
+    Deleted,
+}
+
+#[derive(Clone, Debug)]
+pub struct StatefulSet {
+    pub replicas: u32,
+    pub template: String,
+    /// The template that its controller has seen.
+    seen_template: String,
+}
+
+#[derive(Clone, Debug)]
+pub struct Pod {
+    /// What the API server has. It is not updated while the machine is down.
+    pub object: raftery_plan::Pod,
+    pub machine: Option<usize>,
+    /// The process hangs until it is restarted.
+    pub frozen: bool,
+    /// When the container was, or will be, started.
+    run_at: Timestamp,
+    /// When the pod will have terminated.
+    ends_at: Option<Timestamp>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Claim {
+    pub object: raftery_plan::Claim,
+    pub machine: Option<usize>,
+    pub incarnation: Incarnation,
+    pub identity: Option<(ClusterId, MemberId)>,
+    pub flaw: Option<Flaw>,
+}
+
+/// A lasting problem of a disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Flaw {
+    Slow,
+    RolledBack,
+    /// The node exits with code 12.
+    Damaged,
+    /// The node hangs after each start, until its liveness probe fails.
+    Hangs,
+    Unmountable,
+}
+
+impl Model {
+    /// Only the RaftCluster exists.
+    pub fn new(replicas: u32) -> Self {
+        let now = Timestamp::constant(1_767_225_600, 0);
+        let spec = Spec {
+            name: "demo".to_owned(),
+            namespace: "default".to_owned(),
+            generation: 1,
+            replicas,
+            paused: false,
+            template: "t1".to_owned(),
+            scoring: Scoring::default(),
+            unresponsive_after: Duration::from_secs(30),
+            node_lost_after: Duration::from_secs(600),
+            replacements_per_hour_max: 1000,
+            fail_slow: FailSlow::Transfer,
+            fail_slow_veto: FailSlowVeto::None,
+            replace: None,
+            transfer: None,
+        };
+        let mut model = Self {
+            now,
+            spec,
+            notes: Notes::default(),
+            blocker: None,
+            machines: Vec::new(),
+            statefulset: None,
+            min_available: 0,
+            pods: BTreeMap::new(),
+            claims: BTreeMap::new(),
+            raft: Raft::default(),
+            pull_time: Duration::from_secs(1),
+            start_time: Duration::from_secs(1),
+            refuses_token: false,
+            is_operator_cut_off: false,
+            config_maps: BTreeSet::new(),
+            workload_version: 0,
+            rng: fastrand::Rng::with_seed(1),
+        };
+        model.add_machines(10);
+        model
+    }
+
+    /// A cluster that has matched its spec for some minutes. Ordinal 0 leads, and each pod runs on
+    /// the machine with its number.
+    pub fn founded(replicas: u32) -> Self {
+        let mut model = Self::new(replicas);
+        model.run(200);
+        assert_eq!(model.plan().state, PlanState::Steady, "{}", model.plan());
+        model
+    }
+
+    pub fn plan(&self) -> Plan {
+        raftery_plan::plan(&self.spec, &self.observe(), self.notes.clone(), self.now)
+    }
+
+    /// Lets the operator reconcile once, then lets one second pass.
+    pub fn turn(&mut self) -> Plan {
+        let plan = self.plan();
+        self.check_plan(&plan);
+        self.check_template(&plan);
+        self.notes = plan.notes.clone();
+        self.apply_workload(&plan);
+        self.take_step(&plan);
+        self.pass(1);
+        plan
+    }
+
+    /// Lets the operator work for this many seconds. Returns the kinds of its steps.
+    pub fn run(&mut self, seconds: u32) -> Vec<&'static str> {
+        (0..seconds)
+            .filter_map(|_| Some(self.turn().step?.kind()))
+            .collect()
+    }
+
+    /// Lets time pass without the operator.
+    pub fn pass(&mut self, seconds: u64) {
+        self.now += Duration::from_secs(seconds);
+        self.run_controllers();
+        self.run_kubelets();
+        self.run_raft();
+    }
+
+    pub fn edit(&mut self, change: impl FnOnce(&mut Spec)) {
+        change(&mut self.spec);
+        self.spec.generation += 1;
+    }
+
+    pub fn set_template(&mut self, template: &str) {
+        self.edit(|spec| template.clone_into(&mut spec.template));
+    }
+
+    pub fn add_machines(&mut self, count: usize) {
+        let machine = Machine {
+            power: Power::Up,
+            since: self.now,
+            cordoned: false,
+        };
+        self.machines.extend(vec![machine; count]);
+    }
+
+    pub fn freeze(&mut self, ordinal: u32) {
+        self.set_frozen(ordinal, true);
+    }
+
+    pub fn set_frozen(&mut self, ordinal: u32, frozen: bool) {
+        if let Some(pod) = self.pods.get_mut(&ordinal) {
+            pod.frozen = frozen;
+        }
+        self.run_raft();
+    }
+
+    pub fn set_flaw(&mut self, ordinal: u32, flaw: Option<Flaw>) {
+        if let Some(claim) = self.claims.get_mut(&ordinal) {
+            claim.flaw = flaw;
+        }
+        self.pass(0);
+    }
+
+    /// Deletes all files on a volume.
+    pub fn empty_disk(&mut self, ordinal: u32) {
+        if let Some(claim) = self.claims.get_mut(&ordinal) {
+            claim.identity = None;
+            claim.incarnation = Incarnation(self.rng.u64(1..));
+            claim.flaw.take_if(|flaw| *flaw == Flaw::RolledBack);
+        }
+        self.run_raft();
+    }
+
+    pub fn delete_claim(&mut self, ordinal: u32) {
+        if let Some(claim) = self.claims.get_mut(&ordinal) {
+            claim.object.terminating = true;
+            claim.object.version.resource_version = self.rng.u32(..).to_string();
+        }
+    }
+
+    /// Cordons the machine of a pod and tries to evict the pod. Returns whether that was allowed.
+    pub fn drain(&mut self, ordinal: u32) -> bool {
+        let Some(machine) = self.pods.get(&ordinal).and_then(|pod| pod.machine) else {
+            return false;
+        };
+        self.machines[machine].cordoned = true;
+        self.evict(ordinal)
+    }
+
+    fn flaw(&self, ordinal: u32) -> Option<Flaw> {
+        self.claims.get(&ordinal)?.flaw
+    }
+
+    fn time_since(&self, since: Timestamp) -> Duration {
+        Duration::try_from(self.now.duration_since(since)).unwrap_or_default()
+    }
+}

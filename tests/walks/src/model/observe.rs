@@ -1,0 +1,131 @@
+//! What the operator sees of the model.
+
+use raftery_plan::{
+    ClusterId, Identity, LedgerExport, Lineage, Machine, MachineState, Member, MemberId,
+    NodeReport, Observed, Ordinal, Role, StatefulSet,
+};
+
+use super::{Flaw, Model, Power};
+
+impl Model {
+    pub fn observe(&self) -> Observed {
+        let exists =
+            |ordinal: &u32| self.pods.contains_key(ordinal) || self.claims.contains_key(ordinal);
+        let members = self.listed_members();
+        Observed {
+            blocker: self.blocker.clone(),
+            statefulset: self.statefulset.as_ref().map(|set| StatefulSet {
+                replicas: set.replicas,
+                template: set.template.clone(),
+                is_settled: set.seen_template == set.template,
+                create_error: (set.seen_template == "forbidden")
+                    .then(|| "exceeded quota".to_owned()),
+            }),
+            templates: self.config_maps.clone(),
+            ordinals: (0..10)
+                .filter(exists)
+                .map(|ordinal| (ordinal, self.observe_ordinal(ordinal, &members)))
+                .collect(),
+        }
+    }
+
+    fn observe_ordinal(&self, ordinal: u32, members: &[Member]) -> Ordinal {
+        let (pod, claim) = (self.pods.get(&ordinal), self.claims.get(&ordinal));
+        let responds = self.is_serving(ordinal) && !self.is_operator_cut_off;
+        let machine = pod.and(claim).and_then(|claim| claim.machine).map(|index| {
+            let machine = &self.machines[index];
+            let state = match machine.power {
+                Power::Up
+                    if machine.cordoned
+                        && pod.is_some_and(|pod| {
+                            pod.machine.is_none()
+                                || (pod.object.ready && pod.object.template != self.spec.template)
+                        }) =>
+                {
+                    MachineState::Cordoned
+                }
+                Power::Up => MachineState::Ready(machine.since),
+                Power::Down => MachineState::NotReady(machine.since),
+                Power::Deleted => MachineState::Lost,
+            };
+            Machine {
+                name: format!("n{index}"),
+                state,
+            }
+        });
+        Ordinal {
+            pod: pod.map(|pod| pod.object.clone()),
+            claim: claim.map(|claim| claim.object.clone()),
+            machine,
+            node: claim
+                .filter(|_| responds && !self.refuses_token)
+                .map(|claim| NodeReport {
+                    incarnation: claim.incarnation,
+                    identity: claim
+                        .identity
+                        .map(|identity| self.report(ordinal, identity, members)),
+                }),
+            refuses_token: responds && self.refuses_token,
+        }
+    }
+
+    fn report(
+        &self,
+        ordinal: u32,
+        (cluster_id, id): (ClusterId, MemberId),
+        members: &[Member],
+    ) -> Identity {
+        let raft = &self.raft;
+        Identity {
+            cluster_id,
+            lineage: Lineage(cluster_id.0),
+            member_id: id,
+            open: raft.open && raft.cluster_id == Some(cluster_id),
+            role: if raft.leader == Some(id) {
+                Role::Leader
+            } else {
+                Role::Follower
+            },
+            leader: raft.leader.filter(|_| self.is_live(id)),
+            term: raft.term,
+            config_index: raft.config_index - u64::from(raft.unlisted.is_some()),
+            members: members.to_vec(),
+            is_joint: raft.joint.is_some(),
+            removed: raft.removed.clone(),
+            rolled_back: self.flaw(ordinal) == Some(Flaw::RolledBack),
+            scoring: raft.scoring,
+            ledger: LedgerExport {
+                judged_ago: Some(raft.judged_ago),
+                ..LedgerExport::default()
+            },
+        }
+    }
+
+    fn listed_members(&self) -> Vec<Member> {
+        let listed = self
+            .raft
+            .members
+            .iter()
+            .filter(|(id, _)| self.raft.unlisted != Some(**id));
+        listed
+            .map(|(id, member)| {
+                let is_slow = self.flaw(member.ordinal) == Some(Flaw::Slow);
+                let (score, fast_score) = if is_slow { (-600, 100) } else { (500, 1) };
+                let (heard, term) = member.heard;
+                Member {
+                    id: *id,
+                    name: self.spec.pod_name(member.ordinal),
+                    incarnation: Some(member.incarnation),
+                    is_learner: member.is_learner,
+                    last_heard_ms: (term == self.raft.term)
+                        .then(|| self.time_since(heard).as_secs() * 1000),
+                    active: self.is_live(*id),
+                    caught_up: self.is_caught_up(*id),
+                    score,
+                    fast_score: Some(fast_score),
+                    last_verdict: "+1 in_time".to_owned(),
+                }
+            })
+            .collect()
+    }
+}

@@ -1,0 +1,213 @@
+//! The rules that the operator must never break. They are checked against the true state of the
+//! model, not against what the operator has observed.
+
+use std::time::Duration;
+
+use raftery_plan::{Grace, MemberId, Plan, Step, Workload};
+
+use super::{BAD_TEMPLATES, Flaw, Model, Power};
+
+/// The start of the panic message for a broken rule.
+pub const BROKEN_RULE: &str = "broken rule: ";
+
+impl Model {
+    #[track_caller]
+    pub(crate) fn require(&self, holds: bool, rule: &str) {
+        assert!(holds, "{BROKEN_RULE}{rule}\n{self:?}");
+    }
+
+    /// Checks a plan at the moment at which it is made.
+    pub(crate) fn check_plan(&self, plan: &Plan) {
+        let writes = plan.workload.is_some() || plan.step.is_some();
+        self.require(
+            !writes || self.blocker.is_none(),
+            "nothing foreign is touched",
+        );
+        self.require(
+            !writes || !self.spec.paused,
+            "a paused cluster is not changed",
+        );
+        self.require(
+            plan.notes.founded || !self.notes.founded,
+            "a cluster stays founded",
+        );
+        match plan.step {
+            Some(Step::Open) => {
+                self.require(self.notes.founded, "founded is stored before clients come");
+            }
+            Some(Step::StartReplacement { id, .. }) => self.require(
+                self.deserves_replacement(id),
+                "only what another disk can cure is replaced",
+            ),
+            Some(Step::Promote { id, .. }) => self.require(
+                self.is_caught_up(id),
+                "only a learner that has caught up votes",
+            ),
+            Some(Step::EvictPod { ordinal, .. }) => self
+                .member_at(ordinal)
+                .into_iter()
+                .for_each(|id| self.check_disturbance(id)),
+            Some(Step::Swap { id, .. }) => self.check_disturbance(id),
+            Some(Step::Remove { id, .. }) if self.is_voter(id) => {
+                self.check_disturbance(id);
+                let is_surplus = self.voters().count() > self.spec.replicas as usize;
+                let may_go = self.has_lost_data(id) || (self.is_given_up(id) && !self.is_live(id));
+                self.require(
+                    is_surplus || may_go,
+                    "a new member joins before a usable disk is given up",
+                );
+            }
+            _ => {}
+        }
+    }
+
+    /// Checks the template in a plan that was made from current objects.
+    pub(crate) fn check_template(&self, plan: &Plan) {
+        let Some(Workload { template, .. }) = &plan.workload else {
+            return;
+        };
+        let pods = || {
+            self.voters()
+                .filter_map(|id| self.pods.get(&self.raft.members[&id].ordinal))
+        };
+        let is_bad = |template: &str| BAD_TEMPLATES.contains(&template);
+        let is_known_to_fail = is_bad(template)
+            && !matches!(template.as_str(), "leak" | "isolated")
+            && pods().any(|pod| {
+                let is_up = pod
+                    .machine
+                    .is_some_and(|machine| self.machines[machine].power == Power::Up);
+                pod.object.template == *template && is_up && !pod.object.terminating
+            });
+        let has_alternative = pods().any(|pod| {
+            pod.object.ready
+                && !is_bad(&pod.object.template)
+                && self.time_since(pod.run_at) > Duration::from_secs(120)
+        });
+        let can_know =
+            !self.refuses_token && !self.is_operator_cut_off && self.raft.unlisted.is_none();
+        self.require(
+            !(is_known_to_fail && has_alternative && can_know),
+            "a template that fails reaches no further pod",
+        );
+    }
+
+    pub(super) fn check_workload(&self, workload: &Workload) {
+        let has_room = |id| self.raft.members[&id].ordinal < workload.replicas || !self.is_live(id);
+        let shrinks = self
+            .statefulset
+            .as_ref()
+            .is_some_and(|set| set.replicas > workload.replicas);
+        self.require(
+            !self.raft.open || !shrinks || self.voters().all(has_room),
+            "the StatefulSet keeps the pods of live voters",
+        );
+    }
+
+    /// Checks a write at the moment at which it takes effect.
+    pub(super) fn check_write(&self, plan: &Plan, step: &Step) {
+        let voter_at = |ordinal| {
+            self.member_at(ordinal)
+                .filter(|id| self.raft.open && self.is_voter(*id) && self.has_disk(*id))
+        };
+        match *step {
+            Step::AssignIdentity {
+                creates_cluster: true,
+                ..
+            } => self.require(!self.raft.open, "a cluster is founded once"),
+            Step::AddLearner { id, ordinal, .. } => {
+                self.require(
+                    self.voters().count() == self.raft.members.len(),
+                    "there is at most one learner",
+                );
+                self.require(
+                    !self.raft.removed.contains(&id) && !self.raft.members.contains_key(&id),
+                    "no ID is used twice",
+                );
+                self.require(
+                    self.member_at(ordinal).is_none(),
+                    "an ordinal has one member",
+                );
+            }
+            Step::DeleteClaim { ordinal, .. } => self.require(
+                voter_at(ordinal).is_none(),
+                "the disk of a voter is never wiped",
+            ),
+            Step::DeletePod { ordinal, grace, .. } => {
+                let Some(id) = voter_at(ordinal) else { return };
+                self.require(
+                    grace != Grace::Force,
+                    "the pod of a voter is never deleted by force",
+                );
+                let is_small = (1..=2).contains(&plan.notes.members.len());
+                self.require(
+                    is_small || !self.is_live(id) || !self.pods[&ordinal].object.ready,
+                    "ready voters are evicted, not deleted",
+                );
+            }
+            _ => {}
+        }
+    }
+
+    /// Checks an eviction that the disruption budget allows, by the operator or by a drain.
+    pub(super) fn check_eviction(&self, ordinal: u32) {
+        let ordinal_of = |id| self.raft.members[&id].ordinal;
+        let stays = |id| self.is_live(id) && !self.pods[&ordinal_of(id)].object.terminating;
+        let keeps_quorum = self.is_quorum(|id| stays(id) && ordinal_of(id) != ordinal);
+        self.require(
+            keeps_quorum || !self.is_quorum(stays),
+            "no eviction costs the quorum",
+        );
+    }
+
+    fn check_disturbance(&self, id: MemberId) {
+        self.require(self.raft.leader != Some(id), "a leader hands over first");
+        let is_fine =
+            |other| other == id || self.is_caught_up(other) || self.raft.unlisted == Some(other);
+        self.require(
+            !self.is_live(id) || self.voters().all(is_fine),
+            "a live voter is only disturbed while all others are well",
+        );
+    }
+
+    /// Returns whether a member has a problem that justifies its replacement if it lasts.
+    pub(super) fn needs_another_disk(&self, id: MemberId) -> bool {
+        let ordinal = self.raft.members[&id].ordinal;
+        let machine = self
+            .claims
+            .get(&ordinal)
+            .and_then(|claim| claim.machine)
+            .map(|index| &self.machines[index]);
+        let is_lost = machine.is_some_and(|machine| match machine.power {
+            Power::Up => false,
+            Power::Down => self.time_since(machine.since) >= self.spec.node_lost_after,
+            Power::Deleted => true,
+        });
+        is_lost
+            || self.flaw(ordinal).is_some()
+            || self.pods.get(&ordinal).is_some_and(|pod| pod.frozen)
+    }
+
+    fn deserves_replacement(&self, id: MemberId) -> bool {
+        let member = &self.raft.members[&id];
+        let has_lasted = self.time_since(member.heard.0) >= self.spec.unresponsive_after;
+        let is_slow = self.flaw(member.ordinal) == Some(Flaw::Slow);
+        self.has_lost_data(id)
+            || self.is_given_up(id)
+            || is_slow
+            || (member.is_suspect && has_lasted)
+    }
+
+    pub(crate) fn has_lost_data(&self, id: MemberId) -> bool {
+        !self.has_disk(id)
+            || matches!(
+                self.flaw(self.raft.members[&id].ordinal),
+                Some(Flaw::Damaged | Flaw::RolledBack)
+            )
+    }
+
+    fn is_given_up(&self, id: MemberId) -> bool {
+        let claim = self.claims.get(&self.raft.members[&id].ordinal);
+        self.spec.replace == Some(id) || claim.is_some_and(|claim| claim.object.terminating)
+    }
+}

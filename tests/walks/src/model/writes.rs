@@ -1,0 +1,208 @@
+//! Carries out the operator's writes. The model only refuses what the API server and the nodes do.
+
+use raftery_plan::{Grace, Incarnation, MemberId, Plan, Step};
+
+use super::raft::{Member, Raft, is_majority};
+use super::{Model, StatefulSet};
+
+impl Model {
+    pub fn apply_workload(&mut self, plan: &Plan) {
+        let Some(workload) = &plan.workload else {
+            return;
+        };
+        self.check_workload(workload);
+        let set = self.statefulset.get_or_insert_with(|| StatefulSet {
+            replicas: 0,
+            template: String::new(),
+            seen_template: workload.template.clone(),
+        });
+        if (set.replicas, &set.template, self.min_available)
+            != (
+                workload.replicas,
+                &workload.template,
+                workload.min_available,
+            )
+        {
+            set.replicas = workload.replicas;
+            set.template.clone_from(&workload.template);
+            self.min_available = workload.min_available;
+            self.workload_version += 1;
+        }
+        self.config_maps.retain(|template| {
+            plan.notes.proven_template.as_ref() == Some(template)
+                || self
+                    .pods
+                    .values()
+                    .any(|pod| pod.object.template == *template)
+        });
+        self.config_maps.insert(workload.template.clone());
+    }
+
+    /// Takes the step of a plan, which may have been made long ago.
+    pub fn take_step(&mut self, plan: &Plan) {
+        let Some(step) = &plan.step else { return };
+        if self.accepts(step) {
+            self.check_write(plan, step);
+            self.write(step);
+            self.run_raft();
+        }
+    }
+
+    fn accepts(&self, step: &Step) -> bool {
+        let raft = &self.raft;
+        let is_current = |index: &u64| {
+            raft.leader.is_some()
+                && raft.joint.is_none()
+                && raft.unlisted.is_none()
+                && raft.config_index == *index
+        };
+        let keeps_quorum = |comes: Option<MemberId>, goes: Option<MemberId>| {
+            let voters = self.voters().filter(|id| Some(*id) != goes).chain(comes);
+            is_majority(&voters, |id| self.is_live(id))
+        };
+        match step {
+            Step::MarkFounded
+            | Step::StartReplacement { .. }
+            | Step::CancelReplacement { .. }
+            | Step::DeclineTransfer => false,
+            Step::AssignIdentity {
+                ordinal,
+                incarnation,
+                ..
+            } => {
+                self.is_serving(*ordinal)
+                    && self.claims.get(ordinal).is_some_and(|claim| {
+                        claim.incarnation == *incarnation && claim.identity.is_none()
+                    })
+            }
+            Step::AddLearner { config_index, .. } => is_current(config_index),
+            Step::Promote {
+                id, config_index, ..
+            } => is_current(config_index) && keeps_quorum(Some(*id), None),
+            Step::Remove {
+                id, config_index, ..
+            } => is_current(config_index) && keeps_quorum(None, Some(*id)),
+            Step::Swap {
+                id,
+                promote,
+                config_index,
+                ..
+            } => {
+                is_current(config_index)
+                    && self.voters().count() > 2
+                    && raft.leader != Some(*id)
+                    && keeps_quorum(Some(*promote), Some(*id))
+            }
+            Step::Transfer { id, .. } => {
+                raft.leader.is_some() && self.is_voter(*id) && self.is_live(*id)
+            }
+            Step::Open | Step::Configure { .. } => raft.leader.is_some(),
+            Step::MarkClaim {
+                ordinal, version, ..
+            }
+            | Step::DeleteClaim { ordinal, version } => self
+                .claims
+                .get(ordinal)
+                .is_some_and(|claim| claim.object.version == *version),
+            Step::EvictPod { ordinal, uid } => self
+                .pods
+                .get(ordinal)
+                .is_some_and(|pod| pod.object.version.uid == *uid),
+            Step::DeletePod {
+                ordinal, version, ..
+            } => self
+                .pods
+                .get(ordinal)
+                .is_some_and(|pod| pod.object.version == *version),
+        }
+    }
+
+    fn write(&mut self, step: &Step) {
+        match *step {
+            Step::MarkFounded
+            | Step::StartReplacement { .. }
+            | Step::CancelReplacement { .. }
+            | Step::DeclineTransfer => {}
+            Step::AssignIdentity {
+                id,
+                ordinal,
+                incarnation,
+                cluster_id,
+                creates_cluster,
+                ..
+            } => {
+                self.claims
+                    .entry(ordinal)
+                    .and_modify(|claim| claim.identity = Some((cluster_id, id)));
+                if creates_cluster {
+                    // Calls for an abandoned cluster go to a leader that no longer exists.
+                    let config_index = self.raft.config_index;
+                    self.raft = Raft {
+                        cluster_id: Some(cluster_id),
+                        config_index,
+                        ..Raft::default()
+                    };
+                    self.add_learner(id, ordinal, incarnation);
+                    self.promote(id);
+                }
+            }
+            Step::AddLearner {
+                id,
+                ordinal,
+                incarnation,
+                ..
+            } => self.add_learner(id, ordinal, incarnation),
+            Step::Promote { id, .. } => self.promote(id),
+            Step::Remove { id, .. } => self.remove_member(id),
+            Step::Swap { id, promote, .. } => {
+                self.promote(promote);
+                self.raft.joint = Some((promote, id));
+            }
+            Step::Transfer { id, .. } => {
+                (self.raft.leader, self.raft.unlisted) = (Some(id), None);
+                self.raft.term += 1;
+            }
+            Step::Open => self.raft.open = true,
+            Step::Configure { scoring } => self.raft.scoring = scoring,
+            Step::MarkClaim { id, ordinal, .. } => {
+                self.claims.entry(ordinal).and_modify(|claim| {
+                    claim.object.member = Some(id);
+                    claim.object.version.resource_version = self.rng.u32(..).to_string();
+                });
+            }
+            Step::DeleteClaim { ordinal, .. } => self.delete_claim(ordinal),
+            Step::EvictPod { ordinal, .. } => {
+                self.evict(ordinal);
+            }
+            Step::DeletePod {
+                ordinal,
+                grace: Grace::Force,
+                ..
+            } => {
+                self.pods.remove(&ordinal);
+            }
+            Step::DeletePod { ordinal, .. } => self.delete_pod(ordinal),
+        }
+    }
+
+    fn add_learner(&mut self, id: MemberId, ordinal: u32, incarnation: Incarnation) {
+        let member = Member {
+            ordinal,
+            incarnation,
+            is_learner: true,
+            heard: (self.now, 0),
+            away: self.now,
+            is_suspect: false,
+        };
+        self.raft.members.insert(id, member);
+        self.raft.config_index += 1;
+    }
+
+    fn promote(&mut self, id: MemberId) {
+        self.raft
+            .members
+            .entry(id)
+            .and_modify(|member| member.is_learner = false);
+        self.raft.config_index += 1;
+    }
+}

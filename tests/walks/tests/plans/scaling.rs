@@ -1,0 +1,45 @@
+use raftery_walks::Model;
+
+use crate::{JOIN, assert_steady, steps};
+
+#[test]
+fn scaling_up_adds_one_member_at_a_time() {
+    let mut model = Model::founded(3);
+    model.edit(|spec| spec.replicas = 5);
+    assert_eq!(steps(&mut model, 30), format!("{JOIN} {JOIN}"));
+    assert_steady(&model);
+}
+
+#[test]
+fn scaling_down_moves_leadership_first() {
+    let mut model = Model::founded(5);
+    model.raft.leader = model.member_at(4);
+    model.edit(|spec| spec.replicas = 3);
+    assert_eq!(
+        steps(&mut model, 30),
+        "Transfer Remove DeleteClaim Remove DeleteClaim"
+    );
+    assert_steady(&model);
+}
+
+#[test]
+fn scaling_down_removes_dead_members_first() {
+    let mut model = Model::founded(5);
+    model.spec.replacements_per_hour_max = 0;
+    model.freeze(3);
+    model.edit(|spec| spec.replicas = 3);
+    model.run(60);
+    assert_steady(&model);
+}
+
+#[test]
+fn a_shrunk_or_deleted_statefulset_is_restored() {
+    let (mut shrunk, mut deleted) = (Model::founded(5), Model::founded(5));
+    shrunk.statefulset.as_mut().unwrap().replicas = 1;
+    deleted.statefulset = None;
+    for mut model in [shrunk, deleted] {
+        (0..5).for_each(|_| model.pass(1));
+        model.edit(|spec| spec.replicas = 1);
+        assert_eq!(model.plan().workload.unwrap().replicas, 5);
+    }
+}

@@ -1,0 +1,46 @@
+//! Runs random walks for a million steps with faults, or for `RAFTERY_WALK_STEPS`. `SEED=n` prints
+//! the trace of one walk.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use raftery_walks::{Counts, walk};
+
+/// Walks that never get to one of these would prove little.
+const EXPECTED: &str = "StartReplacement CancelReplacement Swap Remove Transfer DeclineTransfer Configure \
+    DeleteClaim EvictPod DeletePod NameTaken QuorumLost TokenRefused MembersUnreachable RolloutFailed \
+    PodFailing PodUnschedulable VolumeUnavailable NodeLost";
+
+fn variable(name: &str) -> Option<u64> {
+    std::env::var(name).ok()?.parse().ok()
+}
+
+#[test]
+fn random_walks_break_no_rule() {
+    let mut counts = Counts::new();
+    if let Some(seed) = variable("SEED") {
+        return walk(seed, true, &mut counts);
+    }
+    let steps = variable("RAFTERY_WALK_STEPS").unwrap_or(1_000_000);
+    let (mut walks, mut failed) = (0, Vec::new());
+    while counts.get("steps") < Some(&steps) && failed.len() < 20 {
+        walks += 1;
+        if catch_unwind(AssertUnwindSafe(|| walk(walks, false, &mut counts))).is_err() {
+            println!("SEED={walks} failed");
+            failed.push(walks);
+        }
+    }
+    assert!(failed.is_empty(), "these seeds failed: {failed:?}");
+    println!("{counts:#?}");
+    for what in EXPECTED.split_whitespace() {
+        assert!(counts.get(what) > Some(&20), "{what} is too rare");
+    }
+    let healed = counts["the spec is reached"];
+    assert!(
+        healed > walks * 3 / 4,
+        "too many walks lose a majority of their disks"
+    );
+    println!(
+        "figure: planner: {} steps in {walks} walks, of which {healed} can and do reach the spec",
+        counts["steps"]
+    );
+}
