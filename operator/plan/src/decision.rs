@@ -1,4 +1,4 @@
-//! What one part of the planner proposes: a step, or to wait.
+//! The proposal of one part of the planner: a step or a wait.
 
 use std::time::Duration;
 
@@ -40,9 +40,9 @@ pub enum Obstacle {
 pub(crate) struct Decision {
     pub(crate) step: Option<Step>,
     pub(crate) summary: String,
-    /// What a user can do.
+    /// Advice for the user.
     pub(crate) advice: Option<String>,
-    /// What to report if the cluster makes no progress.
+    /// The obstacle to report if the cluster makes no progress.
     pub(crate) obstacle: Obstacle,
     /// The time without progress after which to report it, if that is not the usual one.
     pub(crate) deadline: Option<Duration>,

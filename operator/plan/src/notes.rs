@@ -1,4 +1,4 @@
-//! What the operator remembers about a cluster between two plans.
+//! The state that the operator keeps about a cluster between two plans.
 //!
 //! The notes are stored in the status. If they are lost, the planner rebuilds them from the nodes
 //! and the claims, and its timers start again.

@@ -1,4 +1,4 @@
-//! What the operator has observed. These types draw no conclusions.
+//! The observed state of a cluster. These types draw no conclusions.
 //!
 //! Kubernetes objects may come from a cache and be outdated. The reports of the nodes are current.
 
@@ -49,7 +49,7 @@ pub struct StatefulSet {
     pub create_error: Option<String>,
 }
 
-/// What exists at one StatefulSet ordinal.
+/// The pod, claim and node at one StatefulSet ordinal.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Ordinal {
     /// Only a pod that belongs to the cluster's StatefulSet.
@@ -111,7 +111,7 @@ pub enum Container {
     Started(Timestamp),
 }
 
-/// What a container lacks.
+/// The resource that a container waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WaitingFor {
     /// The pod cannot be scheduled.

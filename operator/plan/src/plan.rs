@@ -34,7 +34,7 @@ const WITH_LEADER: [Part; 14] = [
     wait_for_voters,
 ];
 
-/// What the operator does next. It first stores [`Plan::notes`], then applies [`Plan::workload`],
+/// The next action. The operator first stores [`Plan::notes`], then applies [`Plan::workload`],
 /// then takes [`Plan::step`]. If it cannot store the notes, it does nothing else.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
@@ -48,7 +48,7 @@ pub struct Plan {
     pub step: Option<Step>,
     /// The step, or what the operator waits for.
     pub summary: String,
-    /// What a user can do, with the command. Always set if the plan is stalled.
+    /// Advice for the user, with the command. Always set if the plan is stalled.
     pub advice: Option<String>,
     /// Set once the cluster has made no progress for too long. The operator keeps trying.
     pub stalled: Option<Obstacle>,
