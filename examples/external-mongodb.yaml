@@ -1,5 +1,6 @@
-# Exports the ledger to an existing MongoDB. Create a Secret with its connection string first:
-#   kubectl create secret generic ledger-mongodb --from-literal=uri='mongodb://user:password@host:27017/raftery'
+# Exports the ledger to an existing MongoDB, always over TLS. First create a Secret with its connection string and CA:
+#   kubectl create secret generic ledger-mongodb --from-file=ca.crt \
+#     --from-literal=uri='mongodb://user:password@host:27017/raftery'
 apiVersion: raftery.dev/v1alpha1
 kind: RaftCluster
 metadata:
@@ -11,3 +12,7 @@ spec:
       uriSecretRef:
         name: ledger-mongodb
         key: uri
+      # Leave this out if a public CA has signed the certificate of MongoDB.
+      caSecretRef:
+        name: ledger-mongodb
+        key: ca.crt

@@ -22,6 +22,14 @@ spec:
   resources:
     # No memory limit: all members hold the same data, so they would all be killed at the same time.
     requests: {cpu: "1", memory: 4Gi}
+  network:
+    # Both also need a certificate, such as the one in the Secret production-client.
+    clients:
+    - podSelector:
+        matchLabels: {app.kubernetes.io/part-of: shop}
+    monitoring:
+    - namespaceSelector:
+        matchLabels: {kubernetes.io/metadata.name: monitoring}
   podTemplate:
     spec:
       priorityClassName: raftery-member

@@ -22,7 +22,8 @@ values() {
 described() { sed -n '/^## Values/,$ s/^| `\([^`]*\)`.*/\1/p' "$chart/README.md"; }
 
 helm lint --strict "$chart" "${images[@]}"
-helm lint --strict "$chart" "${images[@]}" --set 'watchNamespaces={a,b},example.enabled=true,crds.install=false,replicas=1'
+helm lint --strict "$chart" "${images[@]}" --set 'watchNamespaces={a,b},example.enabled=true,crds.install=false,replicas=1' \
+  --set metrics.tlsSecretName=metrics
 [[ $(helm template "$chart" --kube-version 1.30.0 2>&1) == *"image.repository is not set"* ]] ||
   die "without an image repository, the chart must fail and name the missing value"
 diff <(values | sort -u) <(described | sort) || die "values.yaml (<) and README.md (>) in $chart list different values"

@@ -28,6 +28,15 @@ images_for_kubeconfig() {
   done
 }
 
+# Downloads and linkers leave cores idle, so the programs of others are prepared while Cargo builds.
+build_all() {
+  local others
+  { hack/tools/build.sh && hack/tools/mongodb.sh && hack/image.sh pause mongodb; } > "$LOG_DIR/tools.log" 2>&1 &
+  others=$!
+  hack/build.sh raftery-node raftery-operator raftery demo || { wait; return 1; }
+  wait $others || { cat "$LOG_DIR/tools.log"; return 1; }
+}
+
 if [ "${RAFTERY_USE_KUBECONFIG:-}" = 1 ]; then
   unset RAFTERY_DEVCLUSTER
   say "Raftery demo on the cluster of your kubeconfig. The first run builds the images, which takes"
@@ -57,12 +66,10 @@ else
   say "(To use your own cluster instead: RAFTERY_USE_KUBECONFIG=1 make demo)"
   say
   step "checking this machine" hack/preflight.sh
-  step "installing Kubernetes, building etcd and helm" hack/tools/build.sh
-  step "building node, operator and demo" hack/build.sh raftery-node raftery-operator raftery demo
-  step "installing MongoDB" hack/tools/mongodb.sh
-  step "building images" hack/image.sh product mongodb
-  step "starting the development cluster with three nodes" hack/devcluster/up
-  step "loading images into its nodes" hack/devcluster/images-load "$IMAGES_DIR"/{raftery-node,raftery-operator,mongodb}.tar
+  step "installing Kubernetes and MongoDB, building node, operator and tools" build_all
+  step "building images" hack/image.sh product
+  step "starting the development cluster with three nodes" \
+    hack/devcluster/up "$IMAGES_DIR"/{raftery-node,raftery-operator,mongodb}.tar
   run=(hack/devcluster/run) enter="hack/devcluster/run " raftery="kubectl raftery" remove="make demo-down"
 fi
 
@@ -81,5 +88,8 @@ say "  ${enter}kubectl --namespace default get raftclusters,pods"
 say "  $enter$raftery status demo -n default"
 say "  ${enter}kubectl --namespace default describe raftcluster demo"
 say "  ${enter}kubectl --namespace default scale raftcluster demo --replicas=5"
+if [ -n "$enter" ]; then
+  say "  eval \"\$($enter$raftery env demo -n default)\"; ${enter}etcdctl get greeting"
+fi
 say "Remove everything: $remove"
 exit $status

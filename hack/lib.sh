@@ -5,6 +5,12 @@ ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd -P)
 export RAFTERY_CACHE=${RAFTERY_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/raftery}
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$RAFTERY_CACHE/target}
 
+# Go programs are stripped, so the compiler need not write debug information.
+if [[ ${GOFLAGS:-} != *-dwarf=false* ]] && command -v go > /dev/null; then
+  GOFLAGS="$(go env GOFLAGS) -gcflags=all=-dwarf=false"
+  export GOFLAGS
+fi
+
 # Programs of others for tests. Each state of their pinned versions and sources has a directory of its own.
 TOOLS_HASH=$(cd "$ROOT/hack/tools" && cat go.sum *.go build.sh kubernetes/* <(echo "${KUBERNETES:-}") | sha256sum | cut -c1-16)
 export RAFTERY_TOOLS=$RAFTERY_CACHE/tools/$TOOLS_HASH/bin

@@ -28,6 +28,7 @@ pub(crate) enum Command {
 Examples:
   raftery-bench compare                           all workloads, three rounds: about 20 minutes
   raftery-bench compare --only put,txn --rounds 1 two workloads, one round
+  raftery-bench compare --tls --only put,get      two workloads with mutual TLS
   raftery-bench compare --growth                  also scale keys, members and callers: about an hour
   raftery-bench compare --growth --quick          a short trial of everything, with little data")]
     Compare(CompareArgs),
@@ -106,6 +107,9 @@ pub(crate) struct CompareArgs {
     /// Number of members of each cluster
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=9))]
     pub(crate) members: u32,
+    /// Use mutual TLS on client and peer ports, with the same ECDSA P-256 certificates for both systems
+    #[arg(long)]
+    pub(crate) tls: bool,
     /// Also measure how the results change with the number of keys, members and callers
     #[arg(long)]
     pub(crate) growth: bool,
@@ -113,7 +117,7 @@ pub(crate) struct CompareArgs {
     #[arg(long)]
     pub(crate) quick: bool,
     /// Write benchmarks.md and benchmarks/*.svg to this directory
-    #[arg(long, value_name = "DIR", requires = "growth", conflicts_with_all = ["only", "quick"])]
+    #[arg(long, value_name = "DIR", requires = "growth", conflicts_with_all = ["only", "quick", "tls"])]
     pub(crate) write_docs: Option<PathBuf>,
     /// Commit of the measured build, shown in the written page
     #[arg(long, value_name = "TEXT")]
@@ -249,6 +253,7 @@ mod tests {
         assert!(parse(&["--growth"]).is_ok());
         assert!(parse(&[]).is_err());
         assert!(parse(&["--growth", "--quick"]).is_err());
+        assert!(parse(&["--growth", "--tls"]).is_err());
         assert!(parse(&["--growth", "--only", "put"]).is_err());
     }
 

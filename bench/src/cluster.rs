@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
+use crate::certificates::Certificates;
 use crate::wire::Connection;
 use member::Member;
 use raftery_rig::procfs;
@@ -62,6 +63,18 @@ pub(crate) struct ClusterSettings<'a> {
     pub(crate) arguments: &'a [&'a str],
     /// Path of `slowfs`. If it is given, disk and network faults can be injected.
     pub(crate) slowfs: Option<&'a Path>,
+    /// If they are given, the client and peer ports use mutual TLS.
+    pub(crate) certificates: Option<&'a Certificates>,
+}
+
+impl ClusterSettings<'_> {
+    /// Returns the URL of a client or peer port.
+    fn url(&self, port: u16) -> String {
+        match self.certificates {
+            Some(_) => format!("https://127.0.0.1:{port}"),
+            None => loopback_url(port),
+        }
+    }
 }
 
 /// A running cluster. When dropped, it kills the members and removes their data.
@@ -145,22 +158,31 @@ impl Cluster {
         let initial_cluster: Vec<String> = advertised_ports
             .iter()
             .enumerate()
-            .map(|(index, port)| format!("{}={}", member_name(index), loopback_url(*port)))
+            .map(|(index, port)| format!("{}={}", member_name(index), settings.url(*port)))
             .collect();
         let initial_cluster = initial_cluster.join(",");
         let mut members = Vec::new();
         for (index, (address, advertised_port)) in
             addresses.into_iter().zip(advertised_ports).enumerate()
         {
-            let arguments = vec![
-                format!("--listen-peer-urls={}", loopback_url(address.peer_port())),
+            let mut arguments = vec![
+                format!("--listen-peer-urls={}", settings.url(address.peer_port())),
                 format!(
                     "--initial-advertise-peer-urls={}",
-                    loopback_url(advertised_port)
+                    settings.url(advertised_port)
                 ),
                 format!("--initial-cluster={initial_cluster}"),
             ];
-            let urls = [ports.url(), ports.url(), ports.url()];
+            if let Some(certificates) = settings.certificates {
+                arguments.extend_from_slice(&certificates.arguments);
+                if settings.system == System::Etcd {
+                    // Otherwise etcd serves gRPC over TLS through Go's HTTP server, and warns that this is
+                    // not recommended for production.
+                    let url = settings.url(ports.next());
+                    arguments.push(format!("--listen-client-http-urls={url}"));
+                }
+            }
+            let urls = [settings.url(ports.next()), ports.url(), ports.url()];
             let member = Member::prepare(settings, directory.path(), index, urls, address)?;
             members.push(member.with_arguments(arguments));
         }
@@ -209,7 +231,7 @@ impl Cluster {
     pub(crate) async fn restart_follower(&mut self) -> Result<Duration> {
         let mut follower = None;
         for (index, member) in self.members.iter().enumerate() {
-            let mut connection = Connection::open(&member.client_url).await?;
+            let mut connection = Connection::open(&member.client_url, member.tls.as_ref()).await?;
             let status = connection.status().await?;
             let id = status.header.unwrap_or_default().member_id;
             if status.leader != 0 && status.leader != id {

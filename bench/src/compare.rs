@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
+use crate::certificates::Certificates;
 use crate::cli::CompareArgs;
 use crate::cluster::System;
 use crate::figures::Table;
@@ -32,7 +33,12 @@ pub(crate) async fn compare(mut args: CompareArgs) -> Result<ExitCode> {
         args.size.warm_up = QUICK_WARM_UP;
         args.size.keys = QUICK_KEYS;
     }
-    let programs = Programs::new(args.paths.clone())?;
+    let mut programs = Programs::new(args.paths.clone())?;
+    let mut cluster = format!("{} members", args.members);
+    if args.tls {
+        programs.certificates = Some(Certificates::create(programs.directory())?);
+        cluster.push_str(" with mutual TLS");
+    }
     let mut results = ComparisonResults {
         date: today(),
         machine: Machine::this(programs.directory())?,
@@ -45,12 +51,9 @@ pub(crate) async fn compare(mut args: CompareArgs) -> Result<ExitCode> {
         keys: args.size.keys,
         value_bytes: args.size.value_bytes,
         connections: args.size.connections,
-        workloads: Table::new(
-            &format!("Workloads on {} members", args.members),
-            "workload",
-        ),
+        workloads: Table::new(&format!("Workloads on {cluster}"), "workload"),
         lists_leases_watches: Table::new(
-            &format!("Lists, leases and watches on {} members", args.members),
+            &format!("Lists, leases and watches on {cluster}"),
             "workload",
         ),
         growth: None,

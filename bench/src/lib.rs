@@ -5,6 +5,7 @@
 //! plain HTTP/2 connections ([`wire`]). Load and orchestration share one thread, because they
 //! compete with the measured servers for the cores.
 
+mod certificates;
 mod cli;
 mod cluster;
 mod compare;
@@ -49,7 +50,8 @@ pub async fn run(cli: Cli) -> Result<ExitCode> {
 async fn run_load(args: LoadArgs) -> Result<ExitCode> {
     let size = args.size;
     let keys = Rc::new(Keys::new(size.keys as usize, size.value_bytes as usize));
-    let load = LoadGenerator::connect(&args.endpoints, size.connections as usize, keys).await?;
+    let load =
+        LoadGenerator::connect(&args.endpoints, None, size.connections as usize, keys).await?;
     if args.fill {
         load.fill().await?;
     }

@@ -14,6 +14,7 @@ use raftery_proto::etcdserverpb::{
     LeaseKeepAliveRequest, LeaseKeepAliveResponse, PutRequest, RangeRequest, WatchCreateRequest,
     WatchRequest, WatchResponse,
 };
+use raftery_tls::Tls;
 use tokio::task::JoinSet;
 
 use crate::keys::{KEY_PREFIX, KEY_RANGE_END, Keys};
@@ -125,13 +126,14 @@ impl LoadGenerator {
     /// Opens `connections` connections, spread evenly over the endpoints.
     pub(crate) async fn connect(
         endpoints: &[String],
+        tls: Option<&Tls>,
         connections: usize,
         keys: Rc<Keys>,
     ) -> Result<Self> {
         ensure!(!endpoints.is_empty(), "no endpoint given");
         let mut opened = Vec::with_capacity(connections);
         for endpoint in endpoints.iter().cycle().take(connections) {
-            opened.push(Connection::open(endpoint).await?);
+            opened.push(Connection::open(endpoint, tls).await?);
         }
         Ok(Self {
             connections: opened,

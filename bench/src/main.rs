@@ -9,6 +9,10 @@ use tokio::task::LocalSet;
 
 use raftery_bench::Cli;
 
+/// The load generator shares the cores with the servers, and glibc's allocator would take time from them.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Exit code after SIGINT, SIGTERM or SIGHUP. Shells report the same code for a program that SIGINT
 /// ended.
 const EXIT_INTERRUPTED: u8 = 130;

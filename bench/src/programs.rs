@@ -5,6 +5,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::certificates::Certificates;
 use crate::cli::ProgramPaths;
 use crate::cluster::{Cluster, ClusterSettings, System};
 use raftery_rig::procfs;
@@ -15,6 +16,8 @@ const IN_MEMORY_FILE_SYSTEMS: [&str; 2] = ["tmpfs", "ramfs"];
 pub(crate) struct Programs {
     paths: ProgramPaths,
     directory: PathBuf,
+    /// If set, clusters use mutual TLS.
+    pub(crate) certificates: Option<Certificates>,
 }
 
 impl Programs {
@@ -28,7 +31,11 @@ impl Programs {
             "{} is on {kind}, where fsync costs nothing; choose a directory on a disk with --dir",
             directory.display()
         );
-        Ok(Self { paths, directory })
+        Ok(Self {
+            paths,
+            directory,
+            certificates: None,
+        })
     }
 
     /// The directory in which members' data directories are created.
@@ -91,6 +98,7 @@ impl Programs {
             parent: &self.directory,
             arguments,
             slowfs,
+            certificates: self.certificates.as_ref(),
         };
         Cluster::start(settings)
             .await

@@ -95,7 +95,9 @@ impl Runner {
             "{members} members of {system} are ready; writing {count} keys"
         ));
         let connections = self.size.connections as usize;
-        let load = LoadGenerator::connect(&cluster.endpoints(), connections, Rc::new(keys)).await?;
+        let tls = self.programs.certificates.as_ref().map(|all| &all.client);
+        let load =
+            LoadGenerator::connect(&cluster.endpoints(), tls, connections, Rc::new(keys)).await?;
         let per_second = load
             .fill()
             .await

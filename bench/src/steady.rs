@@ -33,7 +33,8 @@ pub(crate) async fn steady(args: SteadyArgs) -> Result<ExitCode> {
     let mut cluster = programs.start(System::Raftery, 3, &[], None).await?;
     let keys = Keys::new(size.keys as usize, size.value_bytes as usize);
     let connections = size.connections as usize;
-    let load = LoadGenerator::connect(&cluster.endpoints(), connections, Rc::new(keys)).await?;
+    let load =
+        LoadGenerator::connect(&cluster.endpoints(), None, connections, Rc::new(keys)).await?;
     load.fill().await?;
     progress.print(&format!(
         "running {} min of {} with {} callers",
@@ -48,7 +49,7 @@ pub(crate) async fn steady(args: SteadyArgs) -> Result<ExitCode> {
     let servers = cluster.process_ids();
     let endpoints = cluster.endpoints();
     let first = endpoints.first().context("the cluster has no members")?;
-    let mut connection_for_compaction = Connection::open(first).await?;
+    let mut connection_for_compaction = Connection::open(first, None).await?;
     let mut compact_up_to = 0;
     let before = CpuTime::now()?;
     let run = load.run(plan, &servers);

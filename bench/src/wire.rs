@@ -22,6 +22,7 @@ use raftery_proto::etcdserverpb::{
     LeaseKeepAliveRequest, PutRequest, PutResponse, RangeRequest, RangeResponse, StatusRequest,
     StatusResponse, TxnRequest, TxnResponse, WatchRequest,
 };
+use raftery_tls::{Http, Tls};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
@@ -77,9 +78,9 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Connects to `http://host:port`. Must be called inside a `LocalSet`, where it spawns the
-    /// connection's task.
-    pub(crate) async fn open(endpoint: &str) -> Result<Self> {
+    /// Connects to `http://host:port`, or with `tls` to `https://host:port`. Must be called inside a
+    /// `LocalSet`, where it spawns the connection's task.
+    pub(crate) async fn open(endpoint: &str, tls: Option<&Tls>) -> Result<Self> {
         let origin: Uri = endpoint
             .parse()
             .with_context(|| format!("{endpoint} isn't a URL"))?;
@@ -90,16 +91,18 @@ impl Connection {
             .await
             .with_context(|| format!("cannot connect to {endpoint}"))?;
         stream.set_nodelay(true)?;
-        let (sender, connection) = h2::client::Builder::new()
-            .initial_window_size(FLOW_CONTROL_WINDOW_BYTES)
-            .initial_connection_window_size(FLOW_CONTROL_WINDOW_BYTES)
-            .handshake(NonVectoredStream(stream))
-            .await
-            .with_context(|| format!("HTTP/2 handshake with {endpoint} failed"))?;
-        // Ignore the connection's error: every call on the connection fails with the same error.
-        tokio::task::spawn_local(async { drop(connection.await) });
+        let (scheme, sender) = match tls {
+            Some(tls) => {
+                let secured = tls.connect(stream, address.host(), Http::V2).await;
+                let (stream, _) =
+                    secured.with_context(|| format!("TLS handshake with {endpoint} failed"))?;
+                ("https", start_http2(stream).await)
+            }
+            None => ("http", start_http2(stream).await),
+        };
+        let sender = sender.with_context(|| format!("HTTP/2 handshake with {endpoint} failed"))?;
         let path = |path: &'static str| -> Result<Uri> {
-            let url = Uri::builder().scheme("http").authority(address.clone());
+            let url = Uri::builder().scheme(scheme).authority(address.clone());
             Ok(url.path_and_query(path).build()?)
         };
         Ok(Self {
@@ -344,11 +347,24 @@ fn check_status(headers: &HeaderMap) -> Result<(), CallError> {
     }
 }
 
-/// A TCP stream without vectored writes. With vectored writes, `h2` would send every payload of 256
-/// bytes or more with a system call of its own, instead of collecting frames in one buffer.
-struct NonVectoredStream(TcpStream);
+async fn start_http2(
+    stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
+) -> Result<SendRequest<Bytes>> {
+    let (sender, connection) = h2::client::Builder::new()
+        .initial_window_size(FLOW_CONTROL_WINDOW_BYTES)
+        .initial_connection_window_size(FLOW_CONTROL_WINDOW_BYTES)
+        .handshake(NonVectoredStream(stream))
+        .await?;
+    // Ignore the connection's error: every call on the connection fails with the same error.
+    tokio::task::spawn_local(async { drop(connection.await) });
+    Ok(sender)
+}
 
-impl AsyncRead for NonVectoredStream {
+/// A stream without vectored writes. With vectored writes, `h2` would send every payload of 256
+/// bytes or more with a system call of its own, instead of collecting frames in one buffer.
+struct NonVectoredStream<S>(S);
+
+impl<S: AsyncRead + Unpin> AsyncRead for NonVectoredStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -358,7 +374,7 @@ impl AsyncRead for NonVectoredStream {
     }
 }
 
-impl AsyncWrite for NonVectoredStream {
+impl<S: AsyncWrite + Unpin> AsyncWrite for NonVectoredStream<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

@@ -54,9 +54,9 @@ securityContext:
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
 
-metricsService:
-  enabled: true
-  annotations: {}
+metrics:
+  tlsSecretName: ""
+  serviceAnnotations: {}
 
 example:
   enabled: false

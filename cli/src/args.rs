@@ -7,13 +7,14 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 
-pub(crate) use self::cluster::{ClusterCommand, KubeArgs};
+pub(crate) use self::cluster::{ClusterCommand, EnvArgs, KubeArgs};
 
 const HELP_EXAMPLES: &str = "\
 Examples:
   raftery status                  members, conditions and what to do next
   raftery plan demo -n shop       what the operator does or waits for
   raftery replace demo-1          gives up the disk of demo-1 and adds a new member
+  raftery env demo                the address and the certificates for etcdctl
   raftery ledger why demo-2       the verdicts behind the score of demo-2
 
 To use this program as a kubectl plugin, put a link named kubectl-raftery on the PATH.";
@@ -27,8 +28,10 @@ Examples:
                                             compares the ledger with MongoDB
   raftery ledger export --format csv --file rewards.csv
 
-In Kubernetes, forward the metrics port of a pod first:
-  kubectl port-forward pod/NAME-0 2381 &";
+For a RaftCluster named demo, get its certificates and forward its port first:
+  eval \"$(raftery env demo)\"
+  kubectl port-forward service/demo-client 2379 &
+  export ETCDCTL_ENDPOINTS=https://127.0.0.1:2379";
 
 /// Inspects and operates Raftery clusters.
 #[derive(Debug, Parser)]
@@ -60,6 +63,7 @@ pub(crate) fn program_name(path: &OsStr) -> &'static str {
 
 fn rename_examples(mut command: clap::Command, program: &str) -> clap::Command {
     if let Some(help) = command.get_after_help().map(ToString::to_string) {
+        let help = help.replace("$(raftery ", &format!("$({program} "));
         command = command.after_help(help.replace("\n  raftery ", &format!("\n  {program} ")));
     }
     command.mut_subcommands(|command| rename_examples(command, program))
@@ -69,6 +73,23 @@ fn rename_examples(mut command: clap::Command, program: &str) -> clap::Command {
 pub(crate) enum Command {
     #[command(flatten)]
     Cluster(ClusterCommand),
+    /// Saves the client certificate of a RaftCluster, and prints the variables for etcdctl.
+    ///
+    /// Copies ca.crt, tls.crt and tls.key from the Secret CLUSTER-client into files that only you
+    /// can read. They give full access to the data. The copies are not renewed: run the command
+    /// again when they expire, and after a rotation of the CAs.
+    #[command(after_help = "\
+Examples:
+  eval \"$(raftery env demo)\"
+  etcdctl put greeting hello
+
+The address works inside Kubernetes. From outside, run this after the eval:
+  kubectl port-forward service/demo-client 2379 &
+  export ETCDCTL_ENDPOINTS=https://127.0.0.1:2379
+
+To save the files for another program:
+  raftery env demo -n shop --dir certs")]
+    Env(EnvArgs),
     /// Shows the ledger: the rewards and penalties of all members, and whether MongoDB has them
     /// all.
     #[command(after_help = LEDGER_EXAMPLES)]
@@ -77,15 +98,8 @@ pub(crate) enum Command {
 
 #[derive(Debug, Args)]
 pub(crate) struct LedgerArgs {
-    /// Metrics address of any node of the cluster (its option --listen-metrics-urls).
-    #[arg(
-        long,
-        global = true,
-        value_name = "URL",
-        env = "RAFTERY_ENDPOINT",
-        default_value = "http://127.0.0.1:2381"
-    )]
-    pub(crate) endpoint: String,
+    #[command(flatten)]
+    pub(crate) node: NodeArgs,
 
     /// Output format.
     #[arg(short, long, global = true, value_enum, default_value = "table")]
@@ -93,6 +107,25 @@ pub(crate) struct LedgerArgs {
 
     #[command(subcommand)]
     pub(crate) command: LedgerCommand,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct NodeArgs {
+    /// Client URL or metrics URL of any node [default: the first of $ETCDCTL_ENDPOINTS, or
+    /// 127.0.0.1:2379].
+    ///
+    /// An address without a scheme uses TLS if --cacert or --cert is set.
+    #[arg(long, global = true, value_name = "URL", env = "RAFTERY_ENDPOINT")]
+    pub(crate) endpoint: Option<String>,
+    /// CAs that sign the node's certificate [default: those of the system].
+    #[arg(long, global = true, value_name = "FILE", env = "ETCDCTL_CACERT")]
+    pub(crate) cacert: Option<PathBuf>,
+    /// Client certificate to present to the node.
+    #[arg(long, global = true, value_name = "FILE", env = "ETCDCTL_CERT")]
+    pub(crate) cert: Option<PathBuf>,
+    /// Key of the client certificate.
+    #[arg(long, global = true, value_name = "FILE", env = "ETCDCTL_KEY")]
+    pub(crate) key: Option<PathBuf>,
 }
 
 /// Output format.
@@ -126,7 +159,8 @@ Examples:
     #[command(after_help = "\
 Examples:
   raftery ledger scores
-  raftery ledger scores -o json --endpoint http://node-1:2381")]
+  raftery ledger scores -o json
+  raftery ledger scores --endpoint https://node-1:2379 --cacert ca.crt --cert tls.crt --key tls.key")]
     Scores,
     /// Shows the verdicts behind a member's slow score, and how much each still counts.
     ///
@@ -155,11 +189,20 @@ Examples:
   raftery ledger verify --mongodb-uri-file uri -o json | jq .differences
 
 The file's only content is the connection string, as in the node's --ledger-mongodb-uri-file:
-  mongodb://reader:PASSWORD@mongodb:27017/raftery?tls=true&tlsCAFile=/etc/ca.pem")]
+  mongodb://reader:PASSWORD@mongodb:27017/raftery?tls=true
+
+A MongoDB that the operator manages needs ca.crt and client.pem from the Secret CLUSTER-mongodb-tls:
+  raftery ledger verify --mongodb-uri-file uri --mongodb-ca-file ca.crt --mongodb-cert-key-file client.pem")]
     Verify {
         /// File with MongoDB's connection string.
         #[arg(long, value_name = "FILE", env = "RAFTERY_LEDGER_MONGODB_URI_FILE")]
         mongodb_uri_file: PathBuf,
+        /// CAs that sign MongoDB's certificate; turns on TLS [default: public CAs].
+        #[arg(long, value_name = "FILE")]
+        mongodb_ca_file: Option<PathBuf>,
+        /// File with the client certificate for MongoDB and its key; turns on TLS.
+        #[arg(long, value_name = "FILE")]
+        mongodb_cert_key_file: Option<PathBuf>,
     },
     /// Exports the retained batches as a table. It has the same fields as the documents in MongoDB.
     #[command(after_help = "\
@@ -249,8 +292,8 @@ mod tests {
             panic!("not a ledger command")
         };
         assert_eq!(
-            (ledger.output, &ledger.endpoint[..]),
-            (Output::Json, "http://a:1")
+            (ledger.output, ledger.node.endpoint.as_deref()),
+            (Output::Json, Some("http://a:1"))
         );
     }
 }

@@ -1,6 +1,7 @@
 //! The commands for RaftClusters. Each one reads the status, and writes at most one annotation.
 
 mod api;
+pub(crate) mod env;
 mod namespace;
 mod report;
 mod request;
@@ -54,6 +55,9 @@ fn evaluate<'a>(
         }
         ClusterCommand::Restart(args) => {
             return Ok(Some(request::restart(find(&args.cluster)?, now, screen)));
+        }
+        ClusterCommand::RotateCa(args) => {
+            return Ok(Some(request::rotate_ca(find(&args.cluster)?, now, screen)));
         }
         ClusterCommand::Transfer(target) => {
             let (cluster, member) = namespace.member(&target.member)?;

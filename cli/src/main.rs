@@ -2,7 +2,7 @@
 //! the operator.
 //!
 //! ```text
-//! Kubernetes API <──> cluster::{report, request}
+//! Kubernetes API <──> cluster::{report, request, env}
 //!
 //! HTTP: /ledger of a node ──> node ──┐
 //!                                    ├──> ledger::{tail, scores, why, verify, export} ──> output
@@ -11,6 +11,7 @@
 
 mod args;
 mod cluster;
+mod http;
 mod ledger;
 mod node;
 mod output;
@@ -49,6 +50,7 @@ fn main() -> ExitCode {
 async fn run(command: Command, program: &'static str) -> anyhow::Result<bool> {
     match command {
         Command::Cluster(command) => cluster::run(&command, program).await.map(|()| true),
+        Command::Env(args) => cluster::env::run(args).await.map(|()| true),
         Command::Ledger(args) => ledger::run(args).await,
     }
 }

@@ -1,5 +1,6 @@
-//! Runs `raftery replace` against a stand-in for the Kubernetes API server.
+//! Runs `raftery` against a stand-in for the Kubernetes API server.
 
+use std::process::Output;
 use std::sync::{Arc, Mutex};
 
 use anyhow::Result;
@@ -21,6 +22,11 @@ async fn serve(router: Router) -> Result<String> {
 
 /// Returns the error message if the command fails.
 async fn replace(server: &str) -> Result<Option<String>> {
+    let output = raftery(server, &["replace", "demo-1"]).await?;
+    Ok((!output.status.success()).then_some(String::from_utf8(output.stderr)?))
+}
+
+async fn raftery(server: &str, args: &[&str]) -> Result<Output> {
     let file = tempfile::NamedTempFile::new()?;
     let kubeconfig = json!({
         "clusters": [{"name": "c", "cluster": {"server": server}}],
@@ -29,11 +35,12 @@ async fn replace(server: &str) -> Result<Option<String>> {
     std::fs::write(&file, kubeconfig.to_string())?;
     let output = Command::new(env!("CARGO_BIN_EXE_raftery"))
         .env_clear()
-        .args(["replace", "demo-1", "--context", "test", "--kubeconfig"])
+        .args(args)
+        .args(["--context", "test", "--kubeconfig"])
         .arg(file.path())
         .output()
         .await?;
-    Ok((!output.status.success()).then_some(String::from_utf8(output.stderr)?))
+    Ok(output)
 }
 
 fn failure(code: StatusCode) -> (StatusCode, Json<Value>) {
@@ -83,6 +90,51 @@ async fn errors_say_what_to_do() -> Result<()> {
     ] {
         let error = replace(&server).await?.unwrap();
         assert!(error.contains(advice), "{error}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn env_saves_the_secret_or_explains_its_absence() -> Result<()> {
+    let clusters = Json(json!({"metadata": {}, "items": [
+        {"metadata": {"name": "demo", "namespace": "shop"}},
+        {"metadata": {"name": "new"}},
+        {"metadata": {"name": "own"}, "spec": {"tls": {"clientCASecretRef": {"name": "ca"}}}},
+    ]}));
+    let secret = Json(json!({"metadata": {}, "data": {
+        "endpoints": "dXJs", "ca.crt": "Y2E=", "tls.crt": "Y3J0", "tls.key": "a2V5",
+    }}));
+    let missing = Json(json!({"code": 404, "reason": "NotFound"}));
+    let router = Router::new()
+        .route(CLUSTERS, get(clusters))
+        .route("/api/v1/namespaces/shop/secrets/demo-client", get(secret))
+        .fallback((StatusCode::NOT_FOUND, missing));
+    let server = serve(router).await?;
+    let temporary = tempfile::tempdir()?;
+    let dir = temporary.path().display().to_string();
+
+    let output = raftery(&server, &["env", "demo", "--dir", &dir]).await?;
+    let printed = String::from_utf8(output.stdout)?;
+    let expected = format!(
+        "export ETCDCTL_ENDPOINTS=url\n\
+         export ETCDCTL_CACERT={dir}/ca.crt\n\
+         export ETCDCTL_CERT={dir}/tls.crt\n\
+         export ETCDCTL_KEY={dir}/tls.key\n\
+         # From outside Kubernetes: kubectl port-forward service/demo-client 2379 -n shop --kubeconfig"
+    );
+    assert!(printed.starts_with(&expected), "{printed}");
+    assert_eq!(std::fs::read(format!("{dir}/tls.key"))?, b"key");
+
+    for (cluster, advice) in [
+        ("new", "not created the Secret new-client"),
+        ("own", "your own CA"),
+    ] {
+        let output = raftery(&server, &["env", cluster, "--dir", &dir]).await?;
+        let error = String::from_utf8(output.stderr)?;
+        assert!(
+            error.contains(advice) && output.stdout.is_empty(),
+            "{error}"
+        );
     }
     Ok(())
 }

@@ -5,6 +5,7 @@
 set -eu
 name=$1
 dir=$IN_STATE/$name
+pki=$IN_STATE/pki
 
 hostname "$name"
 # Join the machine's cgroups first. They are used to freeze and kill all its processes.
@@ -53,24 +54,29 @@ store() {
   esac
   servers=
   for port in $ports; do
-    members+=${members:+,}store-$port=http://127.0.0.1:$((port + 1))
-    servers+=${servers:+,}http://127.0.0.1:$port
+    members+=${members:+,}store-$port=https://127.0.0.1:$((port + 1))
+    servers+=${servers:+,}https://127.0.0.1:$port
   done
   for port in $ports; do
     supervise "store-$port" "$program" --name "store-$port" --data-dir "$dir/store-$port" \
       $flags --log-level warn --initial-cluster "$members" \
-      --listen-client-urls "http://127.0.0.1:$port" --advertise-client-urls "http://127.0.0.1:$port" \
-      --listen-peer-urls "http://127.0.0.1:$((port + 1))" \
-      --initial-advertise-peer-urls "http://127.0.0.1:$((port + 1))"
+      --cert-file "$pki/store-server.crt" --key-file "$pki/store-server.key" \
+      --client-cert-auth --trusted-ca-file "$pki/store-ca.crt" \
+      --peer-cert-file "$pki/store-peer.crt" --peer-key-file "$pki/store-peer.key" \
+      --peer-client-cert-auth --peer-trusted-ca-file "$pki/store-peer-ca.crt" \
+      --listen-client-urls "https://127.0.0.1:$port" --advertise-client-urls "https://127.0.0.1:$port" \
+      --listen-peer-urls "https://127.0.0.1:$((port + 1))" \
+      --initial-advertise-peer-urls "https://127.0.0.1:$((port + 1))"
   done
 }
 
 control_plane() {
-  local pki=$IN_STATE/pki users=$IN_STATE/users component servers
+  local users=$IN_STATE/users component servers
   store
   # Evict pods from a lost node after ten seconds instead of five minutes, so that tests needn't
   # wait.
-  supervise apiserver kube-apiserver --etcd-servers="$servers" \
+  supervise apiserver kube-apiserver --etcd-servers="$servers" --etcd-cafile="$pki/store-ca.crt" \
+    --etcd-certfile="$pki/store-client.crt" --etcd-keyfile="$pki/store-client.key" \
     --bind-address=0.0.0.0 --advertise-address="$CP_IP" --secure-port=6443 \
     --tls-cert-file="$pki/apiserver.crt" --tls-private-key-file="$pki/apiserver.key" \
     --service-cluster-ip-range="$SERVICES" --service-account-issuer=https://kubernetes.default.svc \

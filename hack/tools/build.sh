@@ -32,7 +32,8 @@ build_kubernetes() {
 if [ ! -e "$RAFTERY_TOOLS/.complete" ]; then
   mkdir -p "$RAFTERY_TOOLS"
   cd "$RAFTERY_TOOLS"
-  export CGO_ENABLED=0
+  # The compiler is faster if it collects garbage less often.
+  export CGO_ENABLED=0 GOGC=300
   if [ "${KUBERNETES:-}" = newest ]; then build_kubernetes; else install_kubernetes; fi
   cd "$ROOT/hack/tools"
   say "building etcd and CoreDNS" >&2

@@ -24,7 +24,7 @@ const (
 
 // runConcurrency uses etcd's Go client and its recipes, as operators and databases do: sessions, locks,
 // elections and software transactional memory. It prints what happened, without IDs, and fails with the
-// first result that is wrong.
+// first result that is wrong. It takes the files for TLS from etcdctl's environment variables.
 func runConcurrency() {
 	if len(os.Args) != 2 {
 		fmt.Fprintln(os.Stderr, "usage: etcd-concurrency ENDPOINT,...")
@@ -37,7 +37,19 @@ func runConcurrency() {
 }
 
 func useRecipes(endpoints []string) error {
-	client, err := clientv3.New(clientv3.Config{Endpoints: endpoints, DialTimeout: 5 * time.Second})
+	config, err := clientv3.NewClientConfig(&clientv3.ConfigSpec{
+		Endpoints:   endpoints,
+		DialTimeout: 5 * time.Second,
+		Secure: &clientv3.SecureConfig{
+			Cacert: os.Getenv("ETCDCTL_CACERT"),
+			Cert:   os.Getenv("ETCDCTL_CERT"),
+			Key:    os.Getenv("ETCDCTL_KEY"),
+		},
+	}, nil)
+	if err != nil {
+		return err
+	}
+	client, err := clientv3.New(*config)
 	if err != nil {
 		return err
 	}

@@ -17,8 +17,9 @@ use raftery_proto::peer as proto;
 use raftery_raft::{ConfChange, Entry, HardState, LogId, LogIndex, MemberId, Payload, Term};
 use raftery_replica::error::StartError;
 use raftery_replica::identity::{AssignError, Assignment};
+use raftery_replica::log_limit::LogLimit;
 use raftery_replica::start::wal_dir;
-use raftery_replica::transport;
+use raftery_replica::transport::{PeerConnector, failure_reason};
 use raftery_state::MemberRecord;
 use raftery_state::command::{self, ClientRequestId, Command};
 use raftery_wal::{Wal, WalIdentity, WalOptions};
@@ -106,7 +107,11 @@ pub(crate) fn write_assignment(
 
 /// Bootstraps a cluster with the peers in `--initial-cluster`, or joins their cluster. Retries until
 /// the peers answer.
-pub(crate) async fn find_identity(config: &NodeConfig, incarnation: u64) -> Result<(), RunError> {
+pub(crate) async fn find_identity(
+    config: &NodeConfig,
+    incarnation: u64,
+    connector: &PeerConnector,
+) -> Result<(), RunError> {
     let ClusterStart::Static {
         state,
         token,
@@ -118,9 +123,11 @@ pub(crate) async fn find_identity(config: &NodeConfig, incarnation: u64) -> Resu
     };
     match state {
         ClusterState::New => {
-            bootstrap_new_cluster(config, incarnation, token, initial_cluster).await
+            bootstrap_new_cluster(config, incarnation, token, initial_cluster, connector).await
         }
-        ClusterState::Existing => join_cluster(config, incarnation, initial_cluster).await,
+        ClusterState::Existing => {
+            join_cluster(config, incarnation, initial_cluster, connector).await
+        }
     }
 }
 
@@ -129,7 +136,9 @@ async fn bootstrap_new_cluster(
     incarnation: u64,
     token: &str,
     initial_cluster: &BTreeMap<String, Vec<String>>,
+    connector: &PeerConnector,
 ) -> Result<(), RunError> {
+    let log_limit = LogLimit::default();
     let mut incarnations = BTreeMap::new();
     let mut cluster_ids = BTreeMap::new();
     for round in 0_u64.. {
@@ -140,7 +149,8 @@ async fn bootstrap_new_cluster(
             .iter()
             .filter(|(name, _)| **name != config.name)
         {
-            if let Some(answer) = ask_peer(config, incarnation, token, urls).await? {
+            let asked = ask_peer(config, incarnation, token, urls, connector, &log_limit);
+            if let Some(answer) = asked.await? {
                 incarnations.insert(name.clone(), answer.incarnation);
                 cluster_ids.insert(name.clone(), answer.cluster_id);
             }
@@ -200,6 +210,8 @@ async fn ask_peer(
     incarnation: u64,
     token: &str,
     urls: &[String],
+    connector: &PeerConnector,
+    log_limit: &LogLimit,
 ) -> Result<Option<proto::GetBootstrapInfoResponse>, RunError> {
     for url in urls {
         let request = proto::GetBootstrapInfoRequest {
@@ -207,18 +219,15 @@ async fn ask_peer(
             incarnation,
             peer_urls: config.initial_advertise_peer_urls.clone(),
         };
-        let Ok(mut client) = transport::peer_client(url) else {
-            continue;
+        let call = async { connector.client(url)?.get_bootstrap_info(request).await };
+        let answer = match tokio::time::timeout(ANSWER_TIMEOUT, call).await {
+            Ok(Ok(answer)) => answer.into_inner(),
+            Ok(Err(status)) => {
+                log_failure(log_limit, url, &status);
+                continue;
+            }
+            Err(_) => continue,
         };
-        let answer =
-            match tokio::time::timeout(ANSWER_TIMEOUT, client.get_bootstrap_info(request)).await {
-                Ok(Ok(answer)) => answer.into_inner(),
-                Ok(Err(status)) => {
-                    debug!(url, reason = status.message(), "peer is not ready yet");
-                    continue;
-                }
-                Err(_) => continue,
-            };
         if answer.cluster_id != 0 && answer.caller_incarnation != incarnation {
             return Err(RunError::DiskReplaced {
                 url: url.clone(),
@@ -237,7 +246,9 @@ async fn join_cluster(
     config: &NodeConfig,
     incarnation: u64,
     initial_cluster: &BTreeMap<String, Vec<String>>,
+    connector: &PeerConnector,
 ) -> Result<(), RunError> {
+    let log_limit = LogLimit::default();
     let others: Vec<&String> = initial_cluster
         .iter()
         .filter(|(name, _)| **name != config.name)
@@ -245,9 +256,6 @@ async fn join_cluster(
         .collect();
     for round in 0_u64.. {
         for url in &others {
-            let Ok(mut client) = transport::peer_client(url) else {
-                continue;
-            };
             let request = proto::JoinRequest {
                 incarnation,
                 name: config.name.clone(),
@@ -256,7 +264,8 @@ async fn join_cluster(
             };
             // The members replicate the request through their log, so it may take as long as a write.
             let timeout = ANSWER_TIMEOUT + config.election_timeout * 2;
-            match tokio::time::timeout(timeout, client.join(request)).await {
+            let call = async { connector.client(url)?.join(request).await };
+            match tokio::time::timeout(timeout, call).await {
                 Ok(Ok(answer)) => {
                     let answer = answer.into_inner();
                     let identity = WalIdentity {
@@ -275,11 +284,7 @@ async fn join_cluster(
                         reason,
                     });
                 }
-                Ok(Err(status)) => debug!(
-                    url,
-                    reason = status.message(),
-                    "cannot join the cluster yet"
-                ),
+                Ok(Err(status)) => log_failure(&log_limit, url, &status),
                 Err(_) => debug!(url, "member did not answer the join request in time"),
             }
         }
@@ -289,6 +294,13 @@ async fn join_cluster(
         tokio::time::sleep(ROUND_PAUSE).await;
     }
     unreachable!("the loop above never ends")
+}
+
+fn log_failure(limit: &LogLimit, url: &str, status: &tonic::Status) {
+    let reason = failure_reason(status);
+    if limit.allows(&reason) {
+        info!(url, reason, "peer is not available yet; will retry");
+    }
 }
 
 /// Derives the cluster ID and the lineage. All initial members get the same result, since they hash the

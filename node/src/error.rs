@@ -6,11 +6,16 @@ use raftery_state::{CommandError, StateError};
 use raftery_store::StoreIoError;
 use raftery_wal::WalError;
 
+/// Exit code for invalid flags, environment variables or configuration files, as in most Unix programs.
+pub(crate) const EXIT_USAGE: u8 = 2;
+
 /// Why the node stopped without being asked to.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RunError {
     #[error(transparent)]
     Listen(#[from] ListenError),
+    #[error("invalid TLS settings")]
+    Tls(#[from] raftery_tls::Error),
     #[error("cannot read {path}")]
     File {
         path: String,
@@ -48,6 +53,7 @@ impl RunError {
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
             Self::Listen(_) | Self::File { .. } | Self::Io(_) | Self::Task(_) => 1,
+            Self::Tls(_) => EXIT_USAGE,
             Self::Removed => 10,
             Self::Start(error) => start_exit_code(error),
             Self::DiskReplaced { .. } | Self::TokenMismatch { .. } | Self::JoinRefused { .. } => 13,

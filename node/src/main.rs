@@ -17,12 +17,11 @@ use raftery_config::{Invocation, NodeConfig};
 use tokio::runtime::Builder;
 use tokio::signal::unix::{SignalKind, signal};
 
+use crate::error::EXIT_USAGE;
+
 /// A request makes dozens of small allocations, which are expensive with glibc's allocator.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-/// Exit code for invalid flags, environment variables or configuration files, as in most Unix programs.
-const EXIT_USAGE: u8 = 2;
 
 /// With at most this many cores, one thread runs all asynchronous tasks, and others do file I/O. A
 /// second thread would cost more in wake-ups than it could contribute.
@@ -54,6 +53,9 @@ fn main() -> ExitCode {
             settings,
             "these settings of etcd have no effect in this node"
         );
+    }
+    for warning in &config.tls.warnings {
+        tracing::warn!("{warning}");
     }
     use_small_pages();
     open_files::raise_limit();

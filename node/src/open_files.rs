@@ -6,6 +6,10 @@ use tracing::warn;
 /// Limit on the connections of a port if the system permits enough open files.
 const CONNECTIONS_PER_PORT_MAX: u64 = 10_000;
 
+/// The other ports have so many times the connections of the probe port. It needs only a few, which come
+/// out of the files that are left for data.
+pub(crate) const PROBE_PORT_DIVISOR: u64 = 8;
+
 /// Raises the limit as far as the system permits, as etcd does.
 pub(crate) fn raise_limit() {
     let limit = getrlimit(Resource::Nofile);

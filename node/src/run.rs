@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::sync::Arc;
 
-use raftery_api::{AdminToken, BootstrapInfo, Listeners, ServiceRouter};
+use raftery_api::{BootstrapInfo, NodeTls, Port, ServiceRouter};
 use raftery_config::{ClusterStart, NodeConfig};
 use raftery_fs::RealFs;
 use raftery_replica::error::StartError;
@@ -11,10 +11,12 @@ use raftery_replica::handle::{ComparedData, Handle};
 use raftery_replica::identity::{AssignError, Assignment};
 use raftery_replica::metrics::Metrics;
 use raftery_replica::start::{self, MemberTasks, OpenedWal};
+use raftery_replica::transport::PeerConnector;
 use raftery_replica::{ExitReason, RunningMember, reserve};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 use tracing::{info, warn};
 
 use crate::error::RunError;
@@ -28,25 +30,19 @@ pub(crate) async fn run(
     config: NodeConfig,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), RunError> {
-    let token = match &config.admin_token_file {
-        Some(path) => Some(read_token(path).await?),
-        None => None,
-    };
     reserve::make_room_to_start(&RealFs, &config.data_dir)?;
     // The log is opened before any port. Otherwise a node with data would look blank for a moment, and
     // the operator would replace a member that has lost nothing.
     let log = start::open_wal(&config)?;
     let incarnation = incarnation::load_or_create(&RealFs, &config.data_dir, log.is_some())?;
+    let tls = NodeTls::load(&config)?;
+    let _reloading = AbortOnDropHandle::new(tokio::spawn(tls.clone().reload_regularly()));
+    let peers = PeerConnector::new(&config, tls.peer.as_ref().map(|port| port.tls.clone()));
     let metrics = Arc::new(Metrics::new());
     let (assignments, mut assignments_in) = mpsc::channel(1);
-    let handle = Handle::new(
-        config.clone(),
-        incarnation,
-        Arc::clone(&metrics),
-        assignments,
-    );
+    let handle = Handle::new(config.clone(), incarnation, metrics, assignments);
     let resumed = match log {
-        Some(log) => Some(start_member(&config, log, &metrics, &handle)?),
+        Some(log) => Some(start_member(&config, log, &peers, &handle)?),
         None if config.force_new_cluster => {
             // As in etcd, so that the flag can always be set for a cluster of one.
             warn!("--force-new-cluster has no effect, since the node has no data");
@@ -58,12 +54,12 @@ pub(crate) async fn run(
     let mut client_port = ServedPorts::default();
     let mut other_ports = ServedPorts::default();
     let served = (&mut client_port, &mut other_ports);
-    serve(&config, incarnation, &handle, token, served).await?;
+    serve(&config, incarnation, &handle, &tls, served)?;
     tokio::pin!(shutdown);
     let started = match resumed {
         Some(started) => Some(started),
         None => tokio::select! {
-            started = start_blank(&config, incarnation, &metrics, &handle, &mut assignments_in) => {
+            started = start_blank(&config, incarnation, &peers, &handle, &mut assignments_in) => {
                 Some(started?)
             }
             () = &mut shutdown => None,
@@ -104,59 +100,59 @@ impl ServedPorts {
 }
 
 /// Binds all ports and serves them. The client port is separate, since it closes first.
-async fn serve(
+fn serve(
     config: &NodeConfig,
     incarnation: u64,
     handle: &Handle,
-    token: Option<AdminToken>,
+    tls: &NodeTls,
     (client_port, other_ports): (&mut ServedPorts, &mut ServedPorts),
 ) -> Result<(), RunError> {
     let bootstrap = BootstrapInfo::new(config, incarnation);
     let peers = ServiceRouter::new(raftery_api::peer_router(handle.clone(), bootstrap));
-    let admin = ServiceRouter::new(raftery_api::admin_router(handle.clone(), token));
-    let metrics = ServiceRouter::new(raftery_api::metrics_router(handle.clone()));
-    let clients = raftery_api::client_service_router(handle.clone());
-    let client_http = ServiceRouter::new(raftery_api::client_http_router(handle.clone()));
-    let has_http_port = !config.listen_client_http_urls.is_empty();
-    let connections_max = open_files::connections_per_port(4 + u64::from(has_http_port));
-    let counts = handle.metrics();
-    for (purpose, urls, gateway) in [
-        ("peer", &config.listen_peer_urls, peers),
-        ("admin", &config.listen_admin_urls, admin),
-        ("metrics", &config.listen_metrics_urls, metrics),
-        ("client-http", &config.listen_client_http_urls, client_http),
+    let gateway =
+        |router: fn(Handle, NodeTls) -> _| ServiceRouter::new(router(handle.clone(), tls.clone()));
+    let admin = gateway(raftery_api::admin_router);
+    let metrics = gateway(raftery_api::metrics_router);
+    let probes = gateway(raftery_api::probe_router);
+    let http = gateway(raftery_api::client_http_router);
+    let clients = raftery_api::client_service_router(handle.clone(), tls.clone());
+    let http_urls = &config.listen_client_http_urls;
+    let connections_max = open_files::connections_per_port(4 + u64::from(!http_urls.is_empty()));
+    let port = |purpose, urls, tls, gateway| Port {
+        purpose,
+        urls,
+        tls: Option::as_deref(tls),
+        gateway,
+        connections_max,
+        keeps_connections: true,
+    };
+    for port in [
+        port("peer", &config.listen_peer_urls, &tls.peer, peers),
+        port("admin", &config.listen_admin_urls, &tls.admin, admin),
+        port("metrics", &config.listen_metrics_urls, &tls.client, metrics),
+        port("client-http", http_urls, &tls.client, http),
+        Port {
+            connections_max: connections_max.div_ceil(open_files::PROBE_PORT_DIVISOR),
+            keeps_connections: false,
+            ..port("probe", &config.listen_probe_urls, &None, probes)
+        },
     ] {
         let ServedPorts { tasks, stop_signal } = &mut *other_ports;
-        Listeners::bind(purpose, urls).await?.serve(
-            &gateway,
-            connections_max,
-            counts,
-            tasks,
-            stop_signal,
-        );
+        port.serve(handle.metrics(), tasks, stop_signal)?;
     }
     let ServedPorts { tasks, stop_signal } = client_port;
-    let listeners = Listeners::bind("client", &config.listen_client_urls).await?;
-    listeners.serve(&clients, connections_max, counts, tasks, stop_signal);
-    Ok(())
-}
-
-async fn read_token(path: &std::path::Path) -> Result<AdminToken, RunError> {
-    let token = AdminToken::from_file(path).await;
-    token.map_err(|source| RunError::File {
-        path: path.display().to_string(),
-        source,
-    })
+    let port = port("client", &config.listen_client_urls, &tls.client, clients);
+    Ok(port.serve(handle.metrics(), tasks, stop_signal)?)
 }
 
 /// Starts the member from its log and makes it available to the services.
 fn start_member(
     config: &NodeConfig,
     (wal, recovered): OpenedWal,
-    metrics: &Arc<Metrics>,
+    peers: &PeerConnector,
     handle: &Handle,
 ) -> Result<(Arc<RunningMember>, MemberTasks), RunError> {
-    let (running, mut tasks) = start::start(config, wal, recovered, metrics)?;
+    let (running, mut tasks) = start::start(config, wal, recovered, handle.metrics(), peers)?;
     // This can't fail: a process starts its member only once.
     let _ = handle.running_cell().set(Arc::clone(&running));
     for (period, data) in [
@@ -176,7 +172,7 @@ fn start_member(
 async fn start_blank(
     config: &NodeConfig,
     incarnation: u64,
-    metrics: &Arc<Metrics>,
+    peers: &PeerConnector,
     handle: &Handle,
     assignments: &mut AssignmentQueue,
 ) -> Result<(Arc<RunningMember>, MemberTasks), RunError> {
@@ -185,10 +181,10 @@ async fn start_blank(
             path: start::wal_dir(config).display().to_string(),
             source: std::io::ErrorKind::NotFound.into(),
         })?;
-        start_member(config, log, metrics, handle)
+        start_member(config, log, peers, handle)
     };
     if config.start != ClusterStart::Managed {
-        bootstrap::find_identity(config, incarnation).await?;
+        bootstrap::find_identity(config, incarnation, peers).await?;
         return start_from_log();
     }
     info!(

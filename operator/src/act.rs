@@ -4,6 +4,7 @@
 //! configuration that it changes. The next observation shows whether it worked.
 
 mod apply;
+mod certificates;
 mod claims;
 mod mongodb;
 mod step;
@@ -12,5 +13,6 @@ mod workload;
 mod writer;
 
 pub(crate) use apply::apply;
+pub(crate) use certificates::Issuer;
 pub(crate) use claims::{disown_claims, validate_size};
 pub(crate) use writer::{Applied, Writer};

@@ -1,6 +1,7 @@
 //! Command-line flags.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 
 use clap::Parser;
 
@@ -22,9 +23,18 @@ pub struct Args {
     )]
     pub watch_namespaces: Vec<String>,
 
-    /// Address to serve /healthz, /readyz and /metrics on.
+    /// Address to serve /livez and /readyz on.
     #[arg(long, value_name = "ADDRESS", default_value = "0.0.0.0:8080")]
     pub http_address: SocketAddr,
+
+    /// Address to serve /metrics on.
+    #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:8081")]
+    pub metrics_address: SocketAddr,
+
+    /// Directory with tls.crt, tls.key and ca.crt. /metrics then uses TLS, and requires a client
+    /// certificate from that CA. The files are reloaded when they change.
+    #[arg(long, value_name = "DIR")]
+    pub metrics_tls_dir: Option<PathBuf>,
 
     /// Name of the Lease for leader election between the operator's replicas.
     #[arg(long, value_name = "NAME", default_value = "raftery-operator")]

@@ -31,6 +31,8 @@ pub(crate) enum Error {
     LeaseExpired,
     #[error("the operating system returned no random numbers")]
     Random(#[source] getrandom::Error),
+    #[error(transparent)]
+    Certificate(#[from] raftery_tls::Error),
     /// The operator continues with other clusters.
     #[error("the operator has a defect and panicked: {0}. Please report it")]
     Panic(String),
@@ -74,6 +76,15 @@ impl Error {
         }
     }
 
+    pub(crate) fn from_node(pod: String, call: &'static str, status: &tonic::Status) -> Self {
+        Self::Node {
+            pod,
+            call,
+            code: status.code(),
+            message: status.message().to_owned(),
+        }
+    }
+
     /// Returns the HTTP status with which the API server answered.
     pub(crate) fn code(&self) -> Option<u16> {
         if let Self::Api { code, .. } = self {
@@ -101,6 +112,7 @@ impl Error {
             | Self::Node { .. }
             | Self::NotWatching(_)
             | Self::LeaseExpired
+            | Self::Certificate(_)
             | Self::Random(_) => ErrorClass::RetrySoon,
         }
     }

@@ -58,8 +58,13 @@ pub(crate) fn of_status(previous: &RaftClusterStatus, next: &RaftClusterStatus) 
         ("Stalled", "True"),
         ("QuorumHealthy", "False"),
         ("LedgerExported", "False"),
+        ("CertificatesReady", "False"),
+        ("PeersIdentified", "False"),
     ] {
-        if let Some(condition) = newly(type_, status) {
+        // Every new member waits for its certificates.
+        if let Some(condition) = newly(type_, status)
+            && condition.reason != "Issuing"
+        {
             let note = format!("{type_} is {status}: {}", condition.message);
             events.push(warning(&condition.reason, &note));
         }
@@ -124,7 +129,7 @@ pub(crate) fn of_requests(
     warnings
 }
 
-fn normal(reason: &str, note: &str) -> Event {
+pub(crate) fn normal(reason: &str, note: &str) -> Event {
     Event {
         type_: EventType::Normal,
         reason: reason.to_owned(),

@@ -208,6 +208,10 @@ impl State {
             Method::PUT => {
                 let mut live = live.ok_or(404u16)?;
                 check_preconditions(&live, &body["metadata"])?;
+                if path.contains("/secrets/") {
+                    self.writes += 1;
+                    return Ok(self.store(path, body));
+                }
                 let part = if is_status { "status" } else { "spec" };
                 live[part] = body[part].clone();
                 Ok(self.store(path, live))

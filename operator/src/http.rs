@@ -1,6 +1,7 @@
-//! Serves health checks and metrics over HTTP.
+//! Serves health checks and metrics.
 
-use std::net::SocketAddr;
+mod server;
+
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -11,9 +12,8 @@ use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
 use kube::runtime::reflector::Store;
-use tokio::net::TcpListener;
-use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::server::{load_tls, serve};
 use crate::kubernetes::WatchedCluster;
 use crate::metrics::Metrics;
 
@@ -61,19 +61,17 @@ impl HttpEndpoints {
         *self.activity() = Activity::default();
     }
 
-    pub(crate) async fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
-        TcpListener::bind(address).await
+    pub(crate) fn probes_router(&self) -> Router {
+        Router::new()
+            .route("/livez", get(livez))
+            .route("/readyz", get(readyz))
+            .with_state(self.clone())
     }
 
-    /// Serves requests until `stop` is cancelled.
-    pub(crate) async fn serve(
-        self,
-        listener: TcpListener,
-        stop: CancellationToken,
-    ) -> std::io::Result<()> {
-        axum::serve(listener, self.router())
-            .with_graceful_shutdown(stop.cancelled_owned())
-            .await
+    pub(crate) fn metrics_router(&self) -> Router {
+        Router::new()
+            .route("/metrics", get(metrics))
+            .with_state(self.clone())
     }
 
     fn is_stuck(&self, now: Instant) -> bool {
@@ -88,17 +86,9 @@ impl HttpEndpoints {
     fn activity(&self) -> MutexGuard<'_, Activity> {
         self.activity.lock().unwrap_or_else(PoisonError::into_inner)
     }
-
-    fn router(self) -> Router {
-        Router::new()
-            .route("/healthz", get(healthz))
-            .route("/readyz", get(readyz))
-            .route("/metrics", get(metrics))
-            .with_state(self)
-    }
 }
 
-async fn healthz(State(endpoints): State<HttpEndpoints>) -> impl IntoResponse {
+async fn livez(State(endpoints): State<HttpEndpoints>) -> impl IntoResponse {
     if endpoints.is_stuck(Instant::now()) {
         (
             StatusCode::SERVICE_UNAVAILABLE,

@@ -1,6 +1,7 @@
 //! Access to the Kubernetes API: the client, the watch caches, and the operator's Lease.
 
 mod cache;
+mod changes;
 mod client;
 mod lease;
 mod objects;

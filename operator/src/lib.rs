@@ -17,6 +17,7 @@
 mod act;
 mod api;
 mod args;
+mod authorities;
 mod controller;
 mod error;
 mod events;

@@ -8,7 +8,6 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
-use raftery_plan::Step;
 
 use crate::error::ErrorClass;
 
@@ -90,10 +89,8 @@ impl Metrics {
     }
 
     /// Counts a step that the operator took.
-    pub(crate) fn count_step(&self, step: &Step) {
-        self.steps
-            .get_or_create(&StepLabels { step: step.kind() })
-            .inc();
+    pub(crate) fn count_step(&self, step: &'static str) {
+        self.steps.get_or_create(&StepLabels { step }).inc();
     }
 
     pub(crate) fn count_api_request(&self) {
@@ -122,7 +119,7 @@ mod tests {
         let metrics = Metrics::default();
         metrics.count_reconciliation(None, Duration::from_millis(3));
         metrics.count_reconciliation(Some(ErrorClass::Bug), Duration::from_millis(3));
-        metrics.count_step(&Step::Open);
+        metrics.count_step("Open");
         metrics.set_is_leader(true);
         let text = metrics.text();
         for line in [

@@ -2,7 +2,9 @@
 //! reports about itself. The planner draws the conclusions.
 
 mod blocking_object;
+mod certificates;
 mod children;
+mod credentials;
 mod events;
 mod machine;
 mod mongodb;
@@ -10,12 +12,14 @@ mod node_client;
 mod pod;
 mod report;
 mod secrets;
+mod server_cas;
 mod snapshot;
 
 pub(crate) use blocking_object::BlockingObject;
 pub(crate) use children::{Children, claim_capacity};
+pub(crate) use credentials::{Credentials, DerivedSecret};
 pub(crate) use mongodb::ObservedMongodb;
-pub(crate) use node_client::NodeClient;
+pub(crate) use node_client::{CHANGE_TIMEOUT, with_deadline};
 pub(crate) use pod::{node_name, template_of};
-pub(crate) use secrets::Secrets;
+pub(crate) use secrets::{Secrets, data_of};
 pub(crate) use snapshot::Snapshot;

@@ -1,5 +1,6 @@
 //! One reconciliation: observe the cluster, plan the next step, write the status, and act.
 
+mod certificates;
 mod execute;
 mod installation;
 mod memory;
@@ -7,6 +8,10 @@ mod pass;
 mod prepare;
 mod target;
 
+#[cfg(test)]
+mod access_test;
+#[cfg(test)]
+mod certificates_test;
 #[cfg(test)]
 mod failures_test;
 #[cfg(test)]
@@ -131,6 +136,9 @@ impl Pass<'_> {
             Ok(prepared) => self.execute(&prepared).await,
             Err(problem) => {
                 self.report(&problem).await?;
+                if let Err(error) = Box::pin(self.keep_certificates_of_invalid_spec()).await {
+                    debug!(%error, "cannot check the certificates");
+                }
                 Ok(self.memory.wait(&problem.summary, None))
             }
         }

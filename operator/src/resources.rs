@@ -2,11 +2,14 @@
 //!
 //! The functions set only the fields that the operator controls. Fields that others set stay.
 
-mod admin_secret;
+mod certificates;
 mod config_map;
 mod container;
+mod etc_volume;
 mod mongodb;
+mod mongodb_tls;
 mod names;
+mod network_policy;
 mod pdb;
 mod pod;
 mod services;
@@ -15,19 +18,27 @@ mod statefulset;
 #[cfg(test)]
 mod resources_test;
 
-pub(crate) use admin_secret::admin_secret;
+pub(crate) use certificates::{
+    admin_host, admin_profile, certificate_secret, client_endpoint, client_profile, node_profile,
+    operator_profile,
+};
 pub(crate) use config_map::{config_map, stored_template};
+pub(crate) use etc_volume::user_secrets;
 pub(crate) use mongodb::{
-    claim_owner_reference, mongodb_claim, mongodb_secret, mongodb_service, mongodb_statefulset,
-    mongodb_uri_secret,
+    claim_owner_reference, mongodb_ca_secret, mongodb_claim, mongodb_secret, mongodb_service,
+    mongodb_statefulset, mongodb_uri_secret,
 };
+pub(crate) use mongodb_tls::{is_mongodb_tls_current, mongodb_tls_secret};
 pub(crate) use names::{
-    ADMIN_PORT, COMPONENT_MONGODB, COMPONENT_NODE, LABEL_CLUSTER, MEMBER_ID_ANNOTATION,
-    MONGODB_IMAGE_ANNOTATION, TEMPLATE_HASH_ANNOTATION, VERSION_ANNOTATION, admin_secret_name,
-    client_service_name, client_url, config_map_name, managed_mongodb_name, owner_reference,
-    peer_url, peers_service_name, selector_labels, selector_text,
+    ADMIN_PORT, CA_KEY, CERTIFICATE_KEY, CLIENT_CA_KEY, COMPONENT_MONGODB, COMPONENT_NODE,
+    LABEL_CLUSTER, MEMBER_ID_ANNOTATION, MONGODB_IMAGE_ANNOTATION, PEER_CA_KEY, PRIVATE_KEY_KEY,
+    TEMPLATE_HASH_ANNOTATION, VERSION_ANNOTATION, admin_secret_name, ca_secret_name,
+    client_secret_name, client_service_name, client_url, config_map_name, managed_mongodb_name,
+    mongodb_tls_secret_name, owner_reference, peer_url, peers_service_name, selector_labels,
+    selector_text,
 };
+pub(crate) use network_policy::{mongodb_network_policy, network_policy};
 pub(crate) use pdb::pdb;
-pub(crate) use pod::{ADMIN_TOKEN_KEY, DATA_VOLUME, NODE_CONTAINER};
+pub(crate) use pod::{DATA_VOLUME, NODE_CONTAINER};
 pub(crate) use services::{client_service, peers_service};
 pub(crate) use statefulset::{statefulset, template_annotation};

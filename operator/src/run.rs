@@ -1,17 +1,20 @@
 //! Runs the operator: leader election between its replicas, the controllers while this replica
 //! leads, and an orderly shutdown.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kube::Api;
 use thiserror::Error;
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::args::Args;
 use crate::controller;
-use crate::http::HttpEndpoints;
+use crate::http::{self, HttpEndpoints};
 use crate::kubernetes::{self, Election};
 use crate::reconcile::Context;
 
@@ -24,15 +27,18 @@ pub enum RunError {
     /// The configuration for the Kubernetes API is missing or invalid.
     #[error("cannot connect to the Kubernetes API server")]
     Connect(#[source] kube::Error),
-    /// The address for health checks and metrics is not available.
+    /// The address for health checks or metrics is not available.
     #[error("cannot listen on {address}")]
     Listen {
-        /// Address from `--http-address`.
-        address: std::net::SocketAddr,
+        /// Address from `--http-address` or `--metrics-address`.
+        address: SocketAddr,
         /// The error of the operating system.
         #[source]
         source: std::io::Error,
     },
+    /// A certificate or the key for the metrics is missing or invalid.
+    #[error("cannot use the files in --metrics-tls-dir")]
+    MetricsTls(#[source] raftery_tls::Error),
     /// The controllers never end by themselves.
     #[error("the controllers ended unexpectedly; the log tells why")]
     ControllersEnded,
@@ -41,20 +47,25 @@ pub enum RunError {
 /// Runs the operator until `stop` is cancelled.
 pub async fn run(args: Args, stop: CancellationToken) -> Result<(), RunError> {
     let endpoints = HttpEndpoints::default();
-    let listener = HttpEndpoints::listen(args.http_address)
-        .await
-        .map_err(|source| RunError::Listen {
-            address: args.http_address,
-            source,
-        })?;
-    let serving = tokio::spawn(endpoints.clone().serve(listener, stop.clone()));
+    let _servers = serve(&args, &endpoints).await?;
+    take_part(&args, &endpoints, &stop).await
+}
 
-    let result = take_part(&args, &endpoints, &stop).await;
-    stop.cancel();
-    if let Ok(Ok(Err(error))) = tokio::time::timeout(STOP_TIMEOUT, serving).await {
-        warn!(%error, "cannot serve health checks and metrics");
-    }
-    result
+/// Serves health checks and metrics until the result is dropped.
+async fn serve(args: &Args, endpoints: &HttpEndpoints) -> Result<JoinSet<()>, RunError> {
+    let mut servers = JoinSet::new();
+    let probes = listen(args.http_address).await?;
+    servers.spawn(http::serve(probes, None, endpoints.probes_router()));
+    let metrics = listen(args.metrics_address).await?;
+    let tls = args.metrics_tls_dir.as_deref().map(http::load_tls);
+    let tls = tls.transpose().map_err(RunError::MetricsTls)?;
+    servers.spawn(http::serve(metrics, tls, endpoints.metrics_router()));
+    Ok(servers)
+}
+
+async fn listen(address: SocketAddr) -> Result<TcpListener, RunError> {
+    let bound = TcpListener::bind(address).await;
+    bound.map_err(|source| RunError::Listen { address, source })
 }
 
 /// Takes part in the leader election, and releases the Lease at the end.

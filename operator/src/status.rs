@@ -3,11 +3,13 @@
 //! Each condition has a pure function in its own file. The status is written whenever it changes in
 //! substance. Changes of scores alone are written less often.
 
+mod certificates_ready;
 mod conditions;
 mod inputs;
 mod ledger_exported;
 mod members;
 mod members_spread;
+mod peers_identified;
 mod problem;
 mod quorum_healthy;
 mod ready;
@@ -56,6 +58,7 @@ pub(crate) fn compute_status(
     } else {
         &previous.handled.restart
     };
+    let authorities = inputs.snapshot.credentials.authorities.as_ref();
     let mut status = RaftClusterStatus {
         observed_generation: Some(goal.generation),
         version: operator
@@ -73,14 +76,18 @@ pub(crate) fn compute_status(
             .and_then(|leader| i64::try_from(leader.ledger.lost).ok())
             .filter(|lost| *lost > 0)
             .or(previous.ledger_windows_lost),
-        plan: Some(plan.summary.clone()),
+        plan: certificates_ready::summary(inputs).or_else(|| Some(plan.summary.clone())),
         advice: stalled::main_problem(inputs)
             .map(|problem| &problem.advice)
             .or(plan.advice.as_ref())
+            .or(inputs.certificates.report.advice.as_ref())
             .cloned(),
         handled: Handled {
             replace: plan.notes.handled.replace.map(|id| id.to_string()),
             restart: restart.clone(),
+            rotate_ca: authorities
+                .and_then(|own| own.rotation.request.clone())
+                .or_else(|| previous.handled.rotate_ca.clone()),
             transfer: plan.notes.handled.transfer.clone(),
         },
         conditions: merge_conditions(
@@ -181,6 +188,8 @@ fn condition_values(
         ("Stalled", stalled),
         ("QuorumHealthy", quorum_healthy::condition(inputs)),
         ("MembersSpread", members_spread::condition(voters)),
+        ("CertificatesReady", certificates_ready::condition(inputs)),
+        ("PeersIdentified", peers_identified::condition(inputs)),
     ];
     values.extend(ledger_exported::condition(inputs).map(|value| ("LedgerExported", value)));
     values

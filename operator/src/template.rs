@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use crate::api::{DurationText, OptionsSpec, PodTemplate, SecretKeyRef};
+use crate::api::{CaSecretRef, DurationText, OptionsSpec, PodTemplate, SecretKeyRef};
 
 /// Length of a hash: long enough to distinguish templates, short enough to read.
 const HASH_BYTES: usize = 8;
@@ -25,7 +25,14 @@ pub(crate) struct Inputs {
     pub(crate) quota_bytes: Option<i64>,
     pub(crate) resources: Option<ResourceRequirements>,
     pub(crate) pod_template: PodTemplate,
+    pub(crate) peer_secret: Option<String>,
+    pub(crate) server_secret: Option<String>,
+    pub(crate) client_ca_secret: Option<String>,
+    pub(crate) skips_peer_addresses: Option<bool>,
     pub(crate) mongodb_uri: Option<SecretKeyRef>,
+    pub(crate) mongodb_ca: Option<CaSecretRef>,
+    /// The Secret with the client certificate for a managed MongoDB.
+    pub(crate) mongodb_client_secret: Option<String>,
     pub(crate) retention: Option<DurationText>,
     pub(crate) restart: Option<String>,
     pub(crate) rollout_restart: Option<String>,

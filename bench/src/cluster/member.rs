@@ -12,6 +12,7 @@ use raftery_rig::http;
 use raftery_rig::process::Process;
 use raftery_rig::proxy::NodeAddress;
 use raftery_rig::slowfs::SlowFs;
+use raftery_tls::Tls;
 
 use super::{ClusterSettings, System, member_name};
 use crate::wire::Connection;
@@ -37,6 +38,8 @@ pub(crate) struct Member {
     pub(super) process: Option<Process>,
     name: String,
     pub(super) client_url: String,
+    /// The TLS of the member's clients.
+    pub(super) tls: Option<Tls>,
     metrics_url: String,
     arguments: Vec<String>,
     program: PathBuf,
@@ -91,6 +94,7 @@ impl Member {
             log: directory.join(format!("{name}.log")),
             name,
             client_url,
+            tls: settings.certificates.map(|all| all.client.clone()),
             metrics_url,
             arguments,
             program: settings.program.to_owned(),
@@ -155,9 +159,8 @@ impl Member {
                     process.last_log_lines()
                 );
             }
-            let answer =
-                tokio::time::timeout(READ_TIMEOUT, send_linearizable_read(&self.client_url)).await;
-            match answer {
+            let read = send_linearizable_read(&self.client_url, self.tls.as_ref());
+            match tokio::time::timeout(READ_TIMEOUT, read).await {
                 Ok(Ok(())) => return Ok(()),
                 Ok(Err(error)) => ensure!(
                     began.elapsed() < READY_TIMEOUT,
@@ -177,8 +180,8 @@ impl Member {
     }
 }
 
-async fn send_linearizable_read(url: &str) -> Result<()> {
-    let mut connection = Connection::open(url).await?;
+async fn send_linearizable_read(url: &str, tls: Option<&Tls>) -> Result<()> {
+    let mut connection = Connection::open(url, tls).await?;
     let request = RangeRequest {
         key: "ready?".into(),
         ..Default::default()

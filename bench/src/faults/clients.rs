@@ -161,7 +161,7 @@ impl PutClients {
 
 /// Reads all keys. Returns for each key the sequence number of the put that wrote its value.
 async fn read_put_numbers(endpoint: &str) -> Result<Vec<Option<u64>>> {
-    let mut connection = Connection::open(endpoint).await?;
+    let mut connection = Connection::open(endpoint, None).await?;
     let mut found = vec![None; KEY_COUNT as usize];
     let mut from = KEY_PREFIX.as_bytes().to_vec();
     loop {
@@ -268,7 +268,7 @@ impl Client {
             return Ok(connection.clone());
         }
         let switches = self.switches.get();
-        let opened = Connection::open(&endpoints[self.member.get()]).await?;
+        let opened = Connection::open(&endpoints[self.member.get()], None).await?;
         if self.switches.get() == switches {
             *self.connection.borrow_mut() = Some(opened.clone());
         }

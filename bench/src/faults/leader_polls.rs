@@ -123,7 +123,7 @@ async fn request_leader_report(
 ) -> Result<LeaderReport> {
     let open = match connection {
         Some(open) => open,
-        None => connection.insert(Connection::open(endpoint).await?),
+        None => connection.insert(Connection::open(endpoint, None).await?),
     };
     let status = open.status().await?;
     let header = status.header.unwrap_or_default();

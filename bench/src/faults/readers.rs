@@ -89,7 +89,7 @@ impl Reader {
 async fn read_revision(connection: &mut Option<Connection>, endpoint: &str) -> Result<i64> {
     let open = match connection {
         Some(open) => open,
-        None => connection.insert(Connection::open(endpoint).await?),
+        None => connection.insert(Connection::open(endpoint, None).await?),
     };
     let request = RangeRequest {
         key: "stale?".into(),

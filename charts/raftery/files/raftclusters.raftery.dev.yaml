@@ -72,7 +72,9 @@ spec:
                     type: object
                   type:
                     default: ClusterIP
-                    description: Type of the Service. Everybody who can reach it can read and write all data.
+                    description: |-
+                      Type of the Service. For clients outside Kubernetes, also set spec.tls.extraNames and
+                      spec.network.clients.
                     enum:
                     - ClusterIP
                     - NodePort
@@ -159,10 +161,32 @@ spec:
                       MongoDB to which the ledger is exported. Without it, only the members themselves store the
                       ledger. A change restarts the pods one at a time.
                     properties:
+                      caSecretRef:
+                        description: |-
+                          Secret with the CA that signed the certificate of the existing MongoDB. Default: the public
+                          CAs.
+                        properties:
+                          key:
+                            default: ca.crt
+                            description: Key within the Secret.
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[-._a-zA-Z0-9]+$
+                            type: string
+                          name:
+                            description: Name of the Secret.
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                        required:
+                        - name
+                        type: object
                       managed:
                         description: |-
                           The operator runs MongoDB in a single pod with a volume. The Secret `<name>-mongodb`
-                          contains its connection string under the key `uri`.
+                          contains its connection string under the key `uri`. Clients also need ca.crt and client.pem
+                          from the Secret `<name>-mongodb-tls`.
                         properties:
                           image:
                             description: |-
@@ -235,7 +259,7 @@ spec:
                               rule: self == oldSelf
                         type: object
                       uriSecretRef:
-                        description: Secret with the connection string of an existing MongoDB.
+                        description: Secret with the connection string of an existing MongoDB. The connection always uses TLS.
                         properties:
                           key:
                             default: uri
@@ -257,6 +281,8 @@ spec:
                     x-kubernetes-validations:
                     - message: spec.ledger.mongodb must have exactly one of managed and uriSecretRef
                       rule: has(self.managed) != has(self.uriSecretRef)
+                    - message: spec.ledger.mongodb.caSecretRef requires uriSecretRef
+                      rule: '!has(self.caSecretRef) || has(self.uriSecretRef)'
                   retention:
                     description: |-
                       MongoDB deletes exported ledger entries after this time, 1h to 87600h (ten years), for
@@ -268,6 +294,193 @@ spec:
                 x-kubernetes-validations:
                 - message: spec.ledger.retention must be between 1h and 87600h
                   rule: '!has(self.retention) || (duration(self.retention) >= duration(''1h'') && duration(self.retention) <= duration(''87600h''))'
+              network:
+                default: {}
+                description: |-
+                  Who may connect to the members. The operator writes the NetworkPolicy `<name>`, which only
+                  has an effect if the network plugin enforces policies.
+                properties:
+                  clients:
+                    description: |-
+                      Who may connect to the client port, 2379. Default: all pods in the namespace of the
+                      RaftCluster. An empty list admits nobody.
+                    items:
+                      description: NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain combinations of fields are allowed
+                      properties:
+                        ipBlock:
+                          description: ipBlock defines policy on a particular IPBlock. If this field is set then neither of the other fields can be.
+                          properties:
+                            cidr:
+                              description: cidr is a string representing the IPBlock Valid examples are "192.168.1.0/24" or "2001:db8::/64"
+                              type: string
+                            except:
+                              description: except is a slice of CIDRs that should not be included within an IPBlock Valid examples are "192.168.1.0/24" or "2001:db8::/64" Except values will be rejected if they are outside the cidr range
+                              items:
+                                type: string
+                              type: array
+                          required:
+                          - cidr
+                          type: object
+                        namespaceSelector:
+                          description: |-
+                            namespaceSelector selects namespaces using cluster-scoped labels. This field follows standard label selector semantics; if present but empty, it selects all namespaces.
+
+                            If podSelector is also set, then the NetworkPolicyPeer as a whole selects the pods matching podSelector in the namespaces selected by namespaceSelector. Otherwise it selects all pods in the namespaces selected by namespaceSelector.
+                          properties:
+                            matchExpressions:
+                              description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
+                              items:
+                                description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                properties:
+                                  key:
+                                    description: key is the label key that the selector applies to.
+                                    type: string
+                                  operator:
+                                    description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
+                                    type: string
+                                  values:
+                                    description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
+                                    items:
+                                      type: string
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
+                              type: object
+                          type: object
+                        podSelector:
+                          description: |-
+                            podSelector is a label selector which selects pods. This field follows standard label selector semantics; if present but empty, it selects all pods.
+
+                            If namespaceSelector is also set, then the NetworkPolicyPeer as a whole selects the pods matching podSelector in the Namespaces selected by NamespaceSelector. Otherwise it selects the pods matching podSelector in the policy's own namespace.
+                          properties:
+                            matchExpressions:
+                              description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
+                              items:
+                                description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                properties:
+                                  key:
+                                    description: key is the label key that the selector applies to.
+                                    type: string
+                                  operator:
+                                    description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
+                                    type: string
+                                  values:
+                                    description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
+                                    items:
+                                      type: string
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
+                              type: object
+                          type: object
+                      type: object
+                    maxItems: 64
+                    type: array
+                  monitoring:
+                    description: |-
+                      Who may connect to the metrics port, 2383. Default: all pods in the namespace of the
+                      RaftCluster. An empty list admits nobody.
+                    items:
+                      description: NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain combinations of fields are allowed
+                      properties:
+                        ipBlock:
+                          description: ipBlock defines policy on a particular IPBlock. If this field is set then neither of the other fields can be.
+                          properties:
+                            cidr:
+                              description: cidr is a string representing the IPBlock Valid examples are "192.168.1.0/24" or "2001:db8::/64"
+                              type: string
+                            except:
+                              description: except is a slice of CIDRs that should not be included within an IPBlock Valid examples are "192.168.1.0/24" or "2001:db8::/64" Except values will be rejected if they are outside the cidr range
+                              items:
+                                type: string
+                              type: array
+                          required:
+                          - cidr
+                          type: object
+                        namespaceSelector:
+                          description: |-
+                            namespaceSelector selects namespaces using cluster-scoped labels. This field follows standard label selector semantics; if present but empty, it selects all namespaces.
+
+                            If podSelector is also set, then the NetworkPolicyPeer as a whole selects the pods matching podSelector in the namespaces selected by namespaceSelector. Otherwise it selects all pods in the namespaces selected by namespaceSelector.
+                          properties:
+                            matchExpressions:
+                              description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
+                              items:
+                                description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                properties:
+                                  key:
+                                    description: key is the label key that the selector applies to.
+                                    type: string
+                                  operator:
+                                    description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
+                                    type: string
+                                  values:
+                                    description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
+                                    items:
+                                      type: string
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
+                              type: object
+                          type: object
+                        podSelector:
+                          description: |-
+                            podSelector is a label selector which selects pods. This field follows standard label selector semantics; if present but empty, it selects all pods.
+
+                            If namespaceSelector is also set, then the NetworkPolicyPeer as a whole selects the pods matching podSelector in the Namespaces selected by NamespaceSelector. Otherwise it selects the pods matching podSelector in the policy's own namespace.
+                          properties:
+                            matchExpressions:
+                              description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
+                              items:
+                                description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                properties:
+                                  key:
+                                    description: key is the label key that the selector applies to.
+                                    type: string
+                                  operator:
+                                    description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
+                                    type: string
+                                  values:
+                                    description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
+                                    items:
+                                      type: string
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
+                              type: object
+                          type: object
+                      type: object
+                    maxItems: 64
+                    type: array
+                type: object
               options:
                 default: {}
                 description: Options of the nodes. A change restarts the pods one at a time.
@@ -1252,8 +1465,105 @@ spec:
                 x-kubernetes-validations:
                 - message: spec.storage.storageClassName is immutable
                   rule: has(self.storageClassName) == has(oldSelf.storageClassName) && (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)
+                - message: spec.storage.size must be at most 1Ei
+                  rule: '!quantity(self.size).isGreaterThan(quantity(''1Ei''))'
                 - message: spec.storage.quota must be at most spec.storage.size
                   rule: '!has(self.quota) || !quantity(self.quota).isGreaterThan(quantity(self.size))'
+              tls:
+                default:
+                  caOverlap: 24h
+                  certificateLifetime: 2160h
+                  verifyPeerAddresses: true
+                description: |-
+                  Where the certificates come from. All connections use TLS, and clients need a certificate.
+                  Default: the operator issues and renews all of them.
+                properties:
+                  caOverlap:
+                    default: 24h
+                    description: |-
+                      Time that clients get to load the Secret `<name>-client` again, 1s to 8760h. A rotation of
+                      the CAs waits this long before it uses the new CA, and again before it drops the old one.
+                    maxLength: 32
+                    pattern: ^([0-9]+(ms|s|m|h))+$
+                    type: string
+                  certificateLifetime:
+                    default: 2160h
+                    description: |-
+                      Lifetime of the certificates that the operator issues, 1m to 8760h. They are renewed after
+                      two thirds of it, without a restart.
+                    maxLength: 32
+                    pattern: ^([0-9]+(ms|s|m|h))+$
+                    type: string
+                  clientCASecretRef:
+                    description: |-
+                      Secret with ca.crt: the CAs whose certificates give clients access to all data. Default: the
+                      operator's client CA, with a client certificate in the Secret `<name>-client`. Naming
+                      another Secret restarts the pods one at a time.
+                    properties:
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                        type: string
+                    required:
+                    - name
+                    type: object
+                  extraNames:
+                    description: |-
+                      Additional DNS names and IP addresses at which clients reach the cluster, for example those
+                      of a load balancer. Has no effect with serverSecretRef.
+                    items:
+                      maxLength: 253
+                      pattern: ^((\*\.)?[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*|([0-9a-f]{0,4}:){2,7}[0-9a-f]{0,4})$
+                      type: string
+                    maxItems: 32
+                    type: array
+                  peerSecretRef:
+                    description: |-
+                      Secret with tls.crt, tls.key and ca.crt for the connections between members. The certificate
+                      must name `*.<name>-peers.<namespace>.svc` and allow server and client authentication. Its
+                      CA should sign nothing else. Default: the operator issues one certificate for each member.
+                      Immutable, but the content of the Secret may change.
+                    properties:
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                        type: string
+                    required:
+                    - name
+                    type: object
+                  serverSecretRef:
+                    description: |-
+                      Secret with tls.crt and tls.key, which the members present to clients. Its ca.crt is copied
+                      to the Secret `<name>-client`. Default: the operator issues the certificates. Naming another
+                      Secret restarts the pods one at a time.
+                    properties:
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                        type: string
+                    required:
+                    - name
+                    type: object
+                  verifyPeerAddresses:
+                    default: true
+                    description: |-
+                      Whether a member's connections must come from an address that its certificate names. Set it
+                      to false if a service mesh hides the addresses. A change restarts the pods one at a time.
+                    type: boolean
+                type: object
+                x-kubernetes-validations:
+                - message: spec.tls.peerSecretRef is immutable
+                  rule: has(self.peerSecretRef) == has(oldSelf.peerSecretRef) && (!has(self.peerSecretRef) || self.peerSecretRef.name == oldSelf.peerSecretRef.name)
+                - message: spec.tls.certificateLifetime must be between 1m and 8760h
+                  rule: duration(self.certificateLifetime) >= duration('1m') && duration(self.certificateLifetime) <= duration('8760h')
+                - message: spec.tls.caOverlap must be between 1s and 8760h
+                  rule: duration(self.caOverlap) >= duration('1s') && duration(self.caOverlap) <= duration('8760h')
               version:
                 description: |-
                   Version of the Raftery nodes, for example 0.1.0. Its minor version must not be newer than
@@ -1278,8 +1588,8 @@ spec:
               conditions:
                 default: []
                 description: |-
-                  Conditions: Ready, Reconciling, Stalled, QuorumHealthy and MembersSpread; LedgerExported if
-                  a MongoDB is configured.
+                  Conditions: Ready, Reconciling, Stalled, QuorumHealthy, MembersSpread, CertificatesReady and
+                  PeersIdentified; LedgerExported if a MongoDB is configured.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -1329,6 +1639,9 @@ spec:
                     type: string
                   restart:
                     description: raftery.dev/restart, once all members have restarted.
+                    type: string
+                  rotateCA:
+                    description: raftery.dev/rotate-ca, once the rotation has started.
                     type: string
                   transfer:
                     description: raftery.dev/transfer, once the transfer was tried or declined.
@@ -1456,6 +1769,16 @@ spec:
         title: RaftCluster
         type: object
         x-kubernetes-validations:
+        - message: 'spec.tls.peerSecretRef must not name the Secret <name>-ca: the operator keeps its CA keys there'
+          rule: '!has(self.spec.tls.peerSecretRef) || self.spec.tls.peerSecretRef.name != self.metadata.name + ''-ca'''
+        - message: 'spec.tls.serverSecretRef must not name the Secret <name>-ca: the operator keeps its CA keys there'
+          rule: '!has(self.spec.tls.serverSecretRef) || self.spec.tls.serverSecretRef.name != self.metadata.name + ''-ca'''
+        - message: 'spec.tls.clientCASecretRef must not name the Secret <name>-ca: the operator keeps its CA keys there'
+          rule: '!has(self.spec.tls.clientCASecretRef) || self.spec.tls.clientCASecretRef.name != self.metadata.name + ''-ca'''
+        - message: 'spec.ledger.mongodb.uriSecretRef must not name the Secret <name>-ca: the operator keeps its CA keys there'
+          rule: '!has(self.spec.ledger.mongodb) || !has(self.spec.ledger.mongodb.uriSecretRef) || self.spec.ledger.mongodb.uriSecretRef.name != self.metadata.name + ''-ca'''
+        - message: 'spec.ledger.mongodb.caSecretRef must not name the Secret <name>-ca: the operator keeps its CA keys there'
+          rule: '!has(self.spec.ledger.mongodb) || !has(self.spec.ledger.mongodb.caSecretRef) || self.spec.ledger.mongodb.caSecretRef.name != self.metadata.name + ''-ca'''
         - message: metadata.name must be at most 40 characters long
           rule: self.metadata.name.size() <= 40
         - message: 'metadata.name must be a DNS-1035 label: lower-case letters, digits and ''-'', starting with a letter, ending with a letter or digit'

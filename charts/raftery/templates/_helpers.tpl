@@ -10,6 +10,7 @@
 {{- default (include "raftery.name" .) .Values.serviceAccount.name -}}
 {{- end -}}
 
+{{/* The NetworkPolicy of each cluster admits the operator by the first label. */}}
 {{- define "raftery.selector" -}}
 app.kubernetes.io/name: raftery-operator
 app.kubernetes.io/instance: {{ .Release.Name }}
@@ -63,7 +64,10 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [""]
   resources: [secrets]
-  verbs: [get, create]
+  verbs: [get, create, update]
+- apiGroups: [networking.k8s.io]
+  resources: [networkpolicies]
+  verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [policy]
   resources: [poddisruptionbudgets]
   verbs: [get, list, watch, create, patch, delete]

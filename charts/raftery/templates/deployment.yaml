@@ -41,22 +41,36 @@ spec:
         {{- with .Values.watchNamespaces }}
         - --watch-namespaces={{ join "," . }}
         {{- end }}
+        {{- if .Values.metrics.tlsSecretName }}
+        - --metrics-address=0.0.0.0:8443
+        - --metrics-tls-dir=/etc/raftery/metrics
+        {{- end }}
         env:
         - name: POD_NAME
           valueFrom: {fieldRef: {fieldPath: metadata.name}}
         - name: POD_NAMESPACE
           valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
         ports:
-        - {name: http, containerPort: 8080}
+        - {name: probes, containerPort: 8080}
+        {{- if .Values.metrics.tlsSecretName }}
+        - {name: metrics, containerPort: 8443}
+        volumeMounts:
+        - {name: metrics-tls, mountPath: /etc/raftery/metrics, readOnly: true}
+        {{- end }}
         livenessProbe:
-          httpGet: {path: /healthz, port: http}
+          httpGet: {path: /livez, port: probes}
           periodSeconds: 10
           failureThreshold: 6
         readinessProbe:
-          httpGet: {path: /readyz, port: http}
+          httpGet: {path: /readyz, port: probes}
           periodSeconds: 2
         resources: {{- toYaml .Values.resources | nindent 10 }}
         securityContext: {{- toYaml .Values.securityContext | nindent 10 }}
+      {{- with .Values.metrics.tlsSecretName }}
+      volumes:
+      - name: metrics-tls
+        secret: {secretName: {{ . | quote }}}
+      {{- end }}
       {{- with .Values.topologySpreadConstraints }}
       topologySpreadConstraints: {{- toYaml . | nindent 8 }}
       {{- end }}

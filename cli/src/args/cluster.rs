@@ -59,14 +59,30 @@ Examples:
 Examples:
   raftery transfer demo-2 -n shop")]
     Transfer(MemberArgs),
+    /// Asks the operator to replace its certificate authorities (CAs), for example after a key leaked.
+    ///
+    /// The members first trust both the old and the new CAs. Then all certificates are replaced,
+    /// and finally the old CAs are dropped. No member restarts. After each of the first two steps,
+    /// clients have spec.tls.caOverlap (24 hours by default) to load the Secret CLUSTER-client
+    /// again. Old certificates work until the last step.
+    ///
+    /// Certificates are renewed without this command. It does not change your own Secrets.
+    /// Sets the annotation raftery.dev/rotate-ca and does not wait for the result.
+    #[command(after_help = "\
+Examples:
+  raftery rotate-ca demo -n shop
+  raftery status demo -n shop       the condition CertificatesReady shows the step")]
+    RotateCa(ClusterArgs),
 }
 
 impl ClusterCommand {
     pub(crate) fn kube(&self) -> &KubeArgs {
         match self {
-            Self::Status(args) | Self::Plan(args) | Self::Members(args) | Self::Restart(args) => {
-                &args.kube
-            }
+            Self::Status(args)
+            | Self::Plan(args)
+            | Self::Members(args)
+            | Self::Restart(args)
+            | Self::RotateCa(args) => &args.kube,
             Self::Replace { target, .. } | Self::Transfer(target) => &target.kube,
         }
     }
@@ -77,7 +93,16 @@ pub(crate) struct ClusterArgs {
     /// Name of the RaftCluster [default: the only one in the namespace].
     pub(crate) cluster: Option<String>,
     #[command(flatten)]
-    kube: KubeArgs,
+    pub(crate) kube: KubeArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct EnvArgs {
+    /// Directory for the files [default: ~/.kube/raftery/API_SERVER/NAMESPACE/CLUSTER].
+    #[arg(long)]
+    pub(crate) dir: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) target: ClusterArgs,
 }
 
 #[derive(Debug, Args)]

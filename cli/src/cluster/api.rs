@@ -1,8 +1,9 @@
-//! Reads and annotates RaftClusters through the Kubernetes API.
+//! Reads and annotates RaftClusters, and reads their Secrets, through the Kubernetes API.
 
 use std::time::Duration;
 
 use anyhow::{Context, Error, Result, anyhow, bail};
+use k8s_openapi::api::core::v1::Secret;
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams, Patch, PatchParams};
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Api, Client, Config};
@@ -20,6 +21,7 @@ const CHECK_CONNECTION: &str = "check the network, --context and --kubeconfig";
 pub(super) struct ClusterApi {
     api: Api<DynamicObject>,
     namespace: String,
+    url: String,
     server: String,
 }
 
@@ -32,7 +34,8 @@ impl ClusterApi {
         })?;
         let namespace = args.namespace.as_ref().filter(|name| !name.is_empty());
         let namespace = namespace.unwrap_or(&config.default_namespace).clone();
-        let server = format!("the Kubernetes API server at {}", config.cluster_url);
+        let url = config.cluster_url.to_string();
+        let server = format!("the Kubernetes API server at {url}");
         let client = Client::try_from(config)
             .map_err(|error| anyhow!("cannot use {server}: {error}; check the kubeconfig"))?;
         let kind = GroupVersionKind::gvk("raftery.dev", "v1alpha1", "RaftCluster");
@@ -40,8 +43,13 @@ impl ClusterApi {
         Ok(Self {
             api,
             namespace,
+            url,
             server,
         })
+    }
+
+    pub(super) fn url(&self) -> &str {
+        &self.url
     }
 
     pub(super) async fn list(&self) -> Result<Namespace> {
@@ -59,6 +67,12 @@ impl ClusterApi {
             .context("cannot parse the RaftClusters; use the same version as the operator")?;
         let name = self.namespace.clone();
         Ok(Namespace { name, clusters })
+    }
+
+    pub(super) async fn secret(&self, name: &str) -> Result<Option<Secret>> {
+        let secrets = Api::namespaced(self.api.clone().into_client(), &self.namespace);
+        let answer = self.in_time(secrets.get_opt(name)).await?;
+        answer.map_err(|error| self.explain(error))
     }
 
     /// Stores a request. Returns false, and stores nothing, if the RaftCluster has changed since it

@@ -73,8 +73,8 @@ demo-3  -         -       no     -      -     -     -
 
 Problem: demo-1 does not respond
 
-QuorumHealthy   True    Quorum
-Stalled         True    NoProgress
+QuorumHealthy  True    Quorum
+Stalled        True    NoProgress
 
 Plan:    waiting for demo-1
 Next:    Run `kubectl logs demo-1`.
@@ -125,6 +125,10 @@ fn requests_name_their_target_exactly_or_are_refused() {
         ("replace b", "error: no member"),
         ("replace demo-3", "error: no member"),
         ("restart", "raftery.dev/restart=1970-01-01T00:00:00.000Z"),
+        (
+            "rotate-ca",
+            "raftery.dev/rotate-ca=1970-01-01T00:00:00.000Z",
+        ),
         ("transfer demo-1", "/transfer=b1@1970-01-01T00:00:00.000Z"),
         ("transfer demo-2", "error: demo-2 (member c2) is a learner"),
     ] {
@@ -166,4 +170,19 @@ fn requests_that_must_wait_come_with_a_warning() {
         assert_says(line, &[&blocked], "The cluster is paused");
         assert_says(line, &[&blocked], "no healthy quorum");
     }
+}
+
+#[test]
+fn a_rotation_is_pending_and_then_shows_its_step() {
+    let mut demo = demo();
+    demo["spec"]["tls"] = json!({"caOverlap": "10m"});
+    assert_says("rotate-ca", &[&demo], "clients have 10m");
+    demo["metadata"]["annotations"] = json!({"raftery.dev/rotate-ca": "noon"});
+    assert_says("status", &[&demo], "Pending: rotate the CAs");
+    demo["status"]["handled"] = json!({"rotateCA": "noon"});
+    demo["status"]["conditions"][1] = json!({
+        "type": "CertificatesReady", "status": "True", "reason": "RotatingCA", "message": "waiting",
+    });
+    assert_says("status", &[&demo], "True RotatingCA: waiting Plan:");
+    assert_says("status", &[&demo], "Next: Make sure that clients load");
 }

@@ -28,8 +28,10 @@ pub(super) fn status(cluster: &RaftCluster, screen: &mut Screen) {
     screen.section();
     show_problems(&status.members, screen);
     screen.section();
+    let kinds = status.conditions.iter().map(|c| c.kind.len());
+    let width = kinds.max().unwrap_or_default();
     for condition in &status.conditions {
-        let label = format!("{:<15} {:<8}", condition.kind, condition.status);
+        let label = format!("{:<width$}  {:<8}", condition.kind, condition.status);
         screen.paragraph(&label, &describe_condition(status, condition));
     }
     screen.section();
@@ -138,6 +140,11 @@ fn next_action(cluster: &RaftCluster) -> String {
     match (&status.advice, abnormal) {
         (Some(advice), _) if is_working => format!("If this does not resolve itself: {advice}"),
         (Some(advice), _) => advice.clone(),
+        (None, _) if status.conditions.iter().any(Condition::is_ca_rotation) => {
+            "Make sure that clients load their certificates and CAs again during each wait of the \
+             rotation."
+                .to_owned()
+        }
         (None, _) if is_working => "Wait for the operator.".to_owned(),
         (None, Some(Condition { kind, .. })) => {
             format!("Read the condition {kind} and the events with {describe}.")

@@ -1,10 +1,11 @@
-//! `raftery replace`, `restart` and `transfer`: checks a request, and explains what will happen.
+//! `raftery replace`, `restart`, `transfer` and `rotate-ca`: checks a request, and explains what will
+//! happen.
 
 use anyhow::{Result, bail, ensure};
 use jiff::Timestamp;
 
 use super::report::warn_if_outdated;
-use super::resource::{Member, REPLACE, RESTART, RaftCluster, TRANSFER};
+use super::resource::{Member, REPLACE, RESTART, ROTATE_CA, RaftCluster, TRANSFER};
 use super::screen::Screen;
 
 /// An annotation that asks the operator to do something.
@@ -94,6 +95,27 @@ pub(super) fn transfer<'a>(
         key: TRANSFER,
         value: format!("{}@{now:.3}", member.id),
     })
+}
+
+pub(super) fn rotate_ca<'a>(
+    cluster: &'a RaftCluster,
+    now: Timestamp,
+    screen: &mut Screen,
+) -> Request<'a> {
+    let overlap = cluster.spec.tls.ca_overlap.as_deref().unwrap_or("24h");
+    let summary = format!(
+        "Requested new CAs for {}. The operator will add them, then replace the certificates that \
+         it has issued, and then drop the old CAs. No member restarts. After each of the first two \
+         steps, clients have {overlap} (spec.tls.caOverlap) to load their files again. Old \
+         certificates, including leaked ones, work until the last step.",
+        cluster.metadata.name
+    );
+    explain(cluster, &summary, screen);
+    Request {
+        cluster,
+        key: ROTATE_CA,
+        value: format!("{now:.3}"),
+    }
 }
 
 /// Shows what was requested, what delays it, and how to follow it.

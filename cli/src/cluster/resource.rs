@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 
 pub(super) const REPLACE: &str = "raftery.dev/replace";
 pub(super) const RESTART: &str = "raftery.dev/restart";
+pub(super) const ROTATE_CA: &str = "raftery.dev/rotate-ca";
 pub(super) const TRANSFER: &str = "raftery.dev/transfer";
 
 #[derive(Debug, Default, Deserialize)]
@@ -33,6 +35,15 @@ pub(super) struct Metadata {
 pub(super) struct Spec {
     pub(super) replicas: u32,
     pub(super) paused: bool,
+    pub(super) tls: TlsSpec,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct TlsSpec {
+    #[serde(rename = "clientCASecretRef")]
+    pub(super) client_ca: Option<IgnoredAny>,
+    pub(super) ca_overlap: Option<String>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -84,9 +95,16 @@ pub(super) struct Member {
 struct Handled {
     restart: Option<String>,
     transfer: Option<String>,
+    #[serde(rename = "rotateCA")]
+    rotate_ca: Option<String>,
 }
 
 impl RaftCluster {
+    /// Returns the name of the Service and of the Secret for clients.
+    pub(super) fn client_name(&self) -> String {
+        format!("{}-client", self.metadata.name)
+    }
+
     /// Returns the condition of this type if it has this status.
     pub(super) fn condition(&self, kind: &str, status: &str) -> Option<&Condition> {
         let mut conditions = self.status.conditions.iter();
@@ -101,7 +119,11 @@ impl RaftCluster {
 
     /// Describes the requests that the operator has not finished.
     pub(super) fn pending_requests(&self) -> impl Iterator<Item = String> {
-        let Handled { restart, transfer } = &self.status.handled;
+        let Handled {
+            restart,
+            transfer,
+            rotate_ca,
+        } = &self.status.handled;
         let unhandled = |key, handled: &Option<String>| {
             let value = self.metadata.annotations.get(key);
             value.filter(|_| value != handled.as_ref())
@@ -111,6 +133,7 @@ impl RaftCluster {
                 .map(|member| format!("replace {member}")),
             unhandled(RESTART, restart).map(|value| format!("restart all pods ({value})")),
             unhandled(TRANSFER, transfer).map(|value| format!("transfer leadership ({value})")),
+            unhandled(ROTATE_CA, rotate_ca).map(|value| format!("rotate the CAs ({value})")),
         ];
         requests.into_iter().flatten()
     }
@@ -139,11 +162,15 @@ impl RaftCluster {
 }
 
 impl Condition {
-    /// Returns true if the condition has the status that it has in a healthy cluster at rest.
+    pub(super) fn is_ca_rotation(&self) -> bool {
+        self.kind == "CertificatesReady" && self.reason == "RotatingCA"
+    }
+
+    /// Returns true if the condition is as in a healthy cluster at rest.
     pub(super) fn is_normal(&self) -> bool {
         match self.kind.as_str() {
             "Reconciling" | "Stalled" => self.status == "False",
-            _ => self.status == "True",
+            _ => self.status == "True" && !self.is_ca_rotation(),
         }
     }
 }

@@ -17,17 +17,10 @@ pub(super) struct Screen {
 
 impl Screen {
     pub(super) fn new(program: &'static str, kube: &KubeArgs) -> Self {
-        let mut options = String::new();
-        if let Some(path) = &kube.kubeconfig {
-            options += &format!(" --kubeconfig {}", shell_quote(&path.to_string_lossy()));
-        }
-        if let Some(context) = &kube.context {
-            options += &format!(" --context {}", shell_quote(context));
-        }
         Self {
             text: String::new(),
             program,
-            options,
+            options: kubectl_options(kube),
         }
     }
 
@@ -77,6 +70,18 @@ impl Screen {
     }
 }
 
+/// Returns the options that select the same Kubernetes cluster, each after a space.
+pub(super) fn kubectl_options(kube: &KubeArgs) -> String {
+    let mut options = String::new();
+    if let Some(path) = &kube.kubeconfig {
+        options += &format!(" --kubeconfig {}", shell_quote(&path.to_string_lossy()));
+    }
+    if let Some(context) = &kube.context {
+        options += &format!(" --context {}", shell_quote(context));
+    }
+    options
+}
+
 /// Splits at spaces, except within commands.
 fn words(mut text: &str) -> impl Iterator<Item = &str> {
     std::iter::from_fn(move || {
@@ -96,18 +101,23 @@ fn split_command(text: &str) -> Option<(&str, &str)> {
 }
 
 /// The status quotes the logs of containers, which must not control the terminal.
-fn printable(text: &str) -> String {
+pub(super) fn printable(text: &str) -> String {
     text.replace(char::is_control, " ")
 }
 
-fn shell_quote(text: &str) -> String {
+pub(super) fn shell_quote(text: &str) -> String {
     if text
         .chars()
         .all(|c| c.is_alphanumeric() || "-_./:@".contains(c))
     {
         return text.to_owned();
     }
-    format!("'{}'", text.replace('\'', r"'\''"))
+    // Backslashes stand outside the quotes too, because fish interprets them inside.
+    let escape = |c| match c {
+        '\'' | '\\' => format!(r"'\{c}'"),
+        _ => String::from(c),
+    };
+    format!("'{}'", text.chars().map(escape).collect::<String>())
 }
 
 #[cfg(test)]

@@ -9,14 +9,16 @@ mod why;
 
 use anyhow::{Context, Result};
 use raftery_behaviour::MemberId;
+use raftery_export::MongodbTls;
 use raftery_ledger::{LedgerPage, MemberJson};
 
 use crate::args::{LedgerArgs, LedgerCommand};
+use crate::http::Endpoint;
 use crate::node::Node;
 
 /// Runs the command. Returns false if `verify` found differences, which are then printed already.
 pub(crate) async fn run(args: LedgerArgs) -> Result<bool> {
-    let node = Node::new(&args.endpoint);
+    let node = Node::new(Endpoint::new(&args.node)?);
     let output = args.output;
     match args.command {
         LedgerCommand::Tail { batches, follow } => {
@@ -24,8 +26,17 @@ pub(crate) async fn run(args: LedgerArgs) -> Result<bool> {
         }
         LedgerCommand::Scores => scores::run(&node, output).await?,
         LedgerCommand::Why { member, limit } => why::run(&node, output, &member, limit).await?,
-        LedgerCommand::Verify { mongodb_uri_file } => {
-            return verify::run(&node, output, &mongodb_uri_file).await;
+        LedgerCommand::Verify {
+            mongodb_uri_file,
+            mongodb_ca_file,
+            mongodb_cert_key_file,
+        } => {
+            let tls = MongodbTls {
+                is_required: false,
+                ca_file: mongodb_ca_file,
+                cert_key_file: mongodb_cert_key_file,
+            };
+            return verify::run(&node, output, &mongodb_uri_file, &tls).await;
         }
         LedgerCommand::Export {
             format,

@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::Result;
 use mongodb::bson::{Bson, Document};
 use raftery_export::{
-    Archive, COLLECTIONS, INTERVALS_COLLECTION, REWARDS_COLLECTION, documents,
+    Archive, COLLECTIONS, INTERVALS_COLLECTION, MongodbTls, REWARDS_COLLECTION, documents,
     expiry_cutoff_unix_ms, has_valid_hash,
 };
 use raftery_ledger::{ChainHash, Gap, LedgerRow};
@@ -107,9 +107,14 @@ impl fmt::Display for Difference {
     }
 }
 
-pub(super) async fn run(node: &Node, output: Output, uri_file: &Path) -> Result<bool> {
+pub(super) async fn run(
+    node: &Node,
+    output: Output,
+    uri_file: &Path,
+    tls: &MongodbTls,
+) -> Result<bool> {
     let page = node.newest_batches(0).await?;
-    let archive = Archive::connect_from_file(uri_file, &page.lineage).await?;
+    let archive = Archive::connect_from_file(uri_file, tls, &page.lineage).await?;
     let mut expiry_cutoffs = BTreeMap::new();
     for collection in COLLECTIONS {
         let retention = archive.retention(collection).await?;

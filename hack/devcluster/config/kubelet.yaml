@@ -18,8 +18,8 @@ resolvConf: @STATE@/resolv.conf
 # Detect a lost node within 8 s. Kubernetes' default is 40 s to 50 s.
 nodeStatusUpdateFrequency: 2s
 nodeLeaseDurationSeconds: 8
-# Update mounted Secrets and ConfigMaps after about 10 s instead of a minute.
-syncFrequency: 10s
+# Update mounted Secrets and ConfigMaps after about 3 s instead of a minute.
+syncFrequency: 3s
 # Tests kill containers on purpose, so restart them after at most 10 s instead of 5 min.
 crashLoopBackOff: {maxContainerRestartPeriod: 10s}
 featureGates: {KubeletCrashLoopBackOffMax: true}

@@ -1,10 +1,10 @@
-//! The admin service, for the operator and for administrators with the token.
+//! The admin service, for the operator.
 //!
 //! Membership changes are idempotent by member ID. A change that was made before succeeds again, even if
 //! the caller expects an older configuration.
 
+mod certificates;
 mod status;
-mod token;
 
 use raftery_config::parse_url;
 use raftery_proto::admin as pb;
@@ -18,8 +18,7 @@ use raftery_state::{MemberRecord, MembershipError};
 use tonic::{Request, Response, Status};
 
 use self::status::status_response;
-pub use self::token::AdminToken;
-pub(crate) use self::token::TokenCheck;
+use crate::tls::NodeTls;
 
 /// Number of ledger rows in an answer if the request has no limit.
 const LEDGER_ROWS_DEFAULT: usize = 1_000;
@@ -28,11 +27,12 @@ const LEDGER_ROWS_MAX: usize = 10_000;
 
 pub(super) struct AdminService {
     handle: Handle,
+    tls: NodeTls,
 }
 
 impl AdminService {
-    pub(super) fn new(handle: Handle) -> Self {
-        Self { handle }
+    pub(super) fn new(handle: Handle, tls: NodeTls) -> Self {
+        Self { handle, tls }
     }
 
     /// Returns Raft's status, or an error unless this member is the leader.
@@ -101,7 +101,35 @@ impl Admin for AdminService {
         &self,
         _request: Request<pb::StatusRequest>,
     ) -> Result<Response<pb::StatusResponse>, Status> {
-        Ok(Response::new(status_response(&self.handle).await))
+        let mut response = status_response(&self.handle).await;
+        response.tls = Some(certificates::status(&self.tls, &self.handle).await);
+        Ok(Response::new(response))
+    }
+
+    async fn request_certificate(
+        &self,
+        request: Request<pb::RequestCertificateRequest>,
+    ) -> Result<Response<pb::RequestCertificateResponse>, Status> {
+        let request = request.into_inner();
+        let (own, expected) = (self.handle.incarnation(), request.incarnation);
+        if own != expected {
+            return Err(Status::failed_precondition(format!(
+                "this node's disk has incarnation {own:x}, not {expected:x}"
+            )));
+        }
+        let signing_request = certificates::request(&self.tls, request.port()).await?;
+        Ok(Response::new(pb::RequestCertificateResponse {
+            signing_request,
+        }))
+    }
+
+    async fn install_certificate(
+        &self,
+        request: Request<pb::InstallCertificateRequest>,
+    ) -> Result<Response<pb::InstallCertificateResponse>, Status> {
+        let request = request.into_inner();
+        certificates::install(&self.tls, request.port(), request.certificate).await?;
+        Ok(Response::new(pb::InstallCertificateResponse {}))
     }
 
     async fn assign(

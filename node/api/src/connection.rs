@@ -1,7 +1,9 @@
 //! One connection: how long it may stay open, and the settings of HTTP.
 
 use std::io;
+use std::net::IpAddr;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -13,19 +15,24 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use raftery_config::NodeConfig;
+use raftery_tls::{Remote, TlsStream};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 use tower::Service;
 
 use crate::gateway::ServiceRouter;
+use crate::handshakes::Handshakes;
 use crate::pings::{PingLimit, TOO_MANY_PINGS};
 use crate::places::Place;
 use crate::request_body::REQUEST_HEAD_BYTES_MAX;
 
 /// Time in which open connections may finish their requests when the node shuts down.
 const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_secs(1);
-/// Time in which a client must show which version of HTTP it speaks.
+/// Time in which a client may finish its requests when its certificate is no longer trusted.
+const DISTRUST_GRACE_PERIOD: Duration = Duration::from_secs(5);
+/// Time in which a client must complete its TLS handshake and show which version of HTTP it speaks.
 const OPENING_TIME_MAX: Duration = Duration::from_secs(10);
 /// With HTTP/1.1, time from one answer to the end of the next request's head.
 const HTTP1_IDLE_MAX: Duration = Duration::from_secs(10);
@@ -72,57 +79,126 @@ pub(crate) fn http_server(config: &NodeConfig) -> HttpServer {
     server
 }
 
-/// Serves a connection until the client closes it or is silent for too long. After `stop`, its requests
-/// have [`SHUTDOWN_GRACE_PERIOD`] to finish.
-pub(crate) async fn serve_connection(
-    stream: TcpStream,
-    place: Place,
-    server: HttpServer,
-    gateway: ServiceRouter,
-    stop: CancellationToken,
-) {
-    let opened = tokio::time::timeout(OPENING_TIME_MAX, Connection::open(stream, place));
-    let Some(Ok(Ok(mut connection))) = stop.run_until_cancelled(opened).await else {
-        return;
-    };
-    if let Some(config) = gateway.client_config()
-        && connection.first == HTTP2_PREFACE[..]
-    {
-        connection.pings = Some(PingLimit::new(config.grpc_keepalive_min_time));
-    }
-    let gateway = gateway.for_connection();
-    let service =
-        service_fn(move |request: Request<Incoming>| gateway.clone().call(request.map(Body::new)));
-    let mut served = pin!(server.serve_connection(TokioIo::new(connection), service));
-    // Errors only say how the client has left.
-    tokio::select! {
-        _ = &mut served => return,
-        () = stop.cancelled() => served.as_mut().graceful_shutdown(),
-    }
-    let _ = tokio::time::timeout(SHUTDOWN_GRACE_PERIOD, served).await;
+/// Serves the connections to one URL.
+pub(crate) struct Server {
+    /// `None`: the URL uses no TLS.
+    pub(crate) handshakes: Option<Handshakes>,
+    pub(crate) http: HttpServer,
+    pub(crate) gateway: ServiceRouter,
+    /// If false, even open connections give way to new ones.
+    pub(crate) keeps_connections: bool,
 }
+
+impl Server {
+    /// Serves a connection until the client closes it, is silent for too long, or is no longer trusted.
+    /// After `stop`, its requests have [`SHUTDOWN_GRACE_PERIOD`] to finish.
+    pub(crate) async fn serve(
+        self: Arc<Self>,
+        stream: TcpStream,
+        place: Place,
+        stop: CancellationToken,
+    ) {
+        let place = Arc::new(place);
+        let opened = tokio::select! {
+            opened = self.open(stream, &place) => opened,
+            () = tokio::time::sleep(OPENING_TIME_MAX) => None,
+            () = place.displaced.cancelled() => None,
+            () = stop.cancelled() => None,
+        };
+        let Some((connection, client)) = opened else {
+            return;
+        };
+        let served = pin!(self.serve_requests(connection, client, place.address, &stop));
+        if self.keeps_connections {
+            place.finish_opening();
+            served.await;
+        } else {
+            place.displaced.run_until_cancelled(served).await;
+        }
+    }
+
+    /// Does the TLS handshake if the URL has TLS, and waits for the first bytes of HTTP.
+    async fn open(
+        &self,
+        stream: TcpStream,
+        place: &Arc<Place>,
+    ) -> Option<(Connection, Option<Remote>)> {
+        // Nagle's algorithm delays small answers.
+        stream.set_nodelay(true).ok()?;
+        let (stream, client) = match &self.handshakes {
+            None => (Either::Left(stream), None),
+            Some(handshakes) => {
+                let (stream, client) = handshakes.accept(stream, place).await?;
+                (Either::Right(Box::new(stream)), client)
+            }
+        };
+        let mut connection = Connection::open(stream).await.ok()?;
+        if let Some(config) = self.gateway.client_config()
+            && connection.first == HTTP2_PREFACE[..]
+        {
+            connection.pings = Some(PingLimit::new(config.grpc_keepalive_min_time));
+        }
+        Some((connection, client))
+    }
+
+    async fn serve_requests(
+        &self,
+        connection: Connection,
+        client: Option<Remote>,
+        address: IpAddr,
+        stop: &CancellationToken,
+    ) {
+        let close = stop.child_token();
+        let verified = self.handshakes.as_ref().zip(client.clone());
+        let _watching =
+            verified.map(|(tls, client)| tls.watch_trust(client, address, close.clone()));
+        let gateway = self.gateway.clone().for_connection();
+        // The services of the client port don't ask who calls, and an extension costs allocations.
+        let caller = client.filter(|_| gateway.client_config().is_none());
+        let service = service_fn(move |mut request: Request<Incoming>| {
+            if let Some(caller) = &caller {
+                request.extensions_mut().insert(caller.clone());
+            }
+            gateway.clone().call(request.map(Body::new))
+        });
+        let mut served = pin!(
+            self.http
+                .serve_connection(TokioIo::new(connection), service)
+        );
+        // Errors only say how the client has left.
+        tokio::select! {
+            _ = &mut served => return,
+            () = close.cancelled() => served.as_mut().graceful_shutdown(),
+        }
+        let grace_period = if stop.is_cancelled() {
+            SHUTDOWN_GRACE_PERIOD
+        } else {
+            DISTRUST_GRACE_PERIOD
+        };
+        let _ = tokio::time::timeout(grace_period, served).await;
+    }
+}
+
+type Stream = Either<TcpStream, Box<TlsStream>>;
 
 /// The first bytes of every HTTP/2 connection.
 const HTTP2_PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// A connection without vectored writes. The HTTP/2 library then copies small answers into one buffer
-/// and sends them with one system call. With vectored writes, each answer of 256 bytes or more would be
-/// a buffer of its own.
+/// and sends them with one TLS record and one system call. With vectored writes, each answer of 256
+/// bytes or more would be a buffer of its own.
 struct Connection {
-    stream: TcpStream,
+    stream: Stream,
     /// What [`Connection::open`] has read and the HTTP library hasn't.
     first: Bytes,
     /// Limits how often a client of the client port may send pings.
     pings: Option<PingLimit>,
-    _place: Place,
 }
 
 impl Connection {
     /// Waits until the client has sent the preface of HTTP/2 or something else, which is HTTP/1.1. The
-    /// HTTP library would wait for ever. A TLS handshake belongs here, before the first read.
-    async fn open(mut stream: TcpStream, place: Place) -> io::Result<Self> {
-        // Nagle's algorithm delays small answers.
-        stream.set_nodelay(true)?;
+    /// HTTP library would wait for ever.
+    async fn open(mut stream: Stream) -> io::Result<Self> {
         let mut first = [0; HTTP2_PREFACE.len()];
         let mut length = 0;
         while length < first.len() && HTTP2_PREFACE.starts_with(&first[..length]) {
@@ -135,7 +211,6 @@ impl Connection {
             stream,
             first: Bytes::copy_from_slice(&first[..length]),
             pings: None,
-            _place: place,
         })
     }
 }
@@ -158,7 +233,7 @@ impl AsyncRead for Connection {
             && pings.exceeds(&buf.filled()[filled..])
         {
             // The connection ends in any case, so it doesn't matter whether the client gets the reason.
-            let _ = connection.stream.try_write(TOO_MANY_PINGS);
+            let _ = Pin::new(&mut connection.stream).poll_write(cx, TOO_MANY_PINGS);
             return Poll::Ready(Err(io::Error::other("too many pings")));
         }
         Poll::Ready(Ok(()))

@@ -203,8 +203,8 @@ mod tests {
 
     use super::*;
     use crate::{
-        BootstrapInfo, MESSAGE_OVERHEAD_BYTES_MAX, admin_router, client_http_router,
-        client_service_router, peer_router,
+        BootstrapInfo, MESSAGE_OVERHEAD_BYTES_MAX, NodeTls, admin_router, client_http_router,
+        client_service_router, peer_router, probe_router,
     };
     use raftery_replica::metrics::Metrics;
 
@@ -236,9 +236,9 @@ mod tests {
     async fn a_request_that_never_completes_fails_on_every_port() {
         let handle = blank_node();
         let bootstrap = BootstrapInfo::new(&NodeConfig::default(), 1);
-        let clients = client_service_router(handle.clone());
+        let clients = client_service_router(handle.clone(), NodeTls::default());
         let peers = ServiceRouter::new(peer_router(handle.clone(), bootstrap));
-        let admin = ServiceRouter::new(admin_router(handle, None));
+        let admin = ServiceRouter::new(admin_router(handle, NodeTls::default()));
         for (gateway, path) in [
             (clients.clone(), "/etcdserverpb.KV/Put"),
             (clients, "/etcdserverpb.Cluster/MemberAdd"),
@@ -252,7 +252,7 @@ mod tests {
 
     #[tokio::test]
     async fn metadata_is_checked_as_in_etcd() {
-        let mut clients = client_service_router(blank_node());
+        let mut clients = client_service_router(blank_node(), NodeTls::default());
         for (name, value, message) in [
             (
                 "client-api-version",
@@ -282,7 +282,7 @@ mod tests {
             .header("content-type", "application/grpc")
             .body(Body::from(frame))
             .expect("a request");
-        let answer = client_service_router(handle)
+        let answer = client_service_router(handle, NodeTls::default())
             .call(request)
             .await
             .expect("an answer");
@@ -295,6 +295,23 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn the_probe_port_tells_nothing_but_the_result() {
+        let mut gateway = ServiceRouter::new(probe_router(blank_node(), NodeTls::default()));
+        for (path, status, text) in [
+            ("/livez?verbose", 200, "ok"),
+            ("/readyz?verbose&verbose", 503, "not ok"),
+            ("/metrics", 404, ""),
+            ("/health", 404, ""),
+        ] {
+            let request = Request::get(path).body(Body::empty()).expect("a request");
+            let answer = gateway.call(request).await.expect("an answer");
+            assert_eq!(answer.status().as_u16(), status, "{path}");
+            let body = axum::body::to_bytes(answer.into_body(), usize::MAX).await;
+            assert_eq!(body.expect("in memory"), text, "{path}");
+        }
+    }
+
+    #[tokio::test]
     async fn http_moves_to_its_own_port_if_it_has_one() {
         let own_port = NodeConfig {
             listen_client_http_urls: vec!["http://127.0.0.1:2383".parse().expect("a URL")],
@@ -302,9 +319,15 @@ mod tests {
         };
         let handle = node_with(own_port);
         for (mut gateway, status) in [
-            (client_service_router(blank_node()), 200),
-            (client_service_router(handle.clone()), 404),
-            (ServiceRouter::new(client_http_router(handle)), 200),
+            (client_service_router(blank_node(), NodeTls::default()), 200),
+            (
+                client_service_router(handle.clone(), NodeTls::default()),
+                404,
+            ),
+            (
+                ServiceRouter::new(client_http_router(handle, NodeTls::default())),
+                200,
+            ),
         ] {
             let request = Request::get("/version")
                 .body(Body::empty())

@@ -4,29 +4,37 @@
 //! |---|---|---|---|
 //! | `/health` | x | x | etcd's JSON; 503 if a linearizable read fails or an alarm is active |
 //! | `/livez` | x | x | succeeds if the driver makes progress; never needs a quorum |
-//! | `/readyz` | x | x | succeeds if this member can serve linearizable reads, is no learner and data isn't corrupt |
+//! | `/readyz` | x | x | succeeds if this member can serve linearizable reads, is no learner, has valid certificates and data isn't corrupt |
 //! | `/version` | x | | etcd's JSON |
 //! | `/metrics` | x | x | Prometheus text |
-//! | `/ledger` | | x | batches of verdicts and intervals as JSON |
+//! | `/ledger` | x | x | batches of verdicts and intervals as JSON |
+//!
+//! The probe port is open to anyone. It has only `/livez` and `/readyz`, and tells no reasons.
 
 use std::fmt::Write as _;
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use axum::extract::{Query, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Json, Router};
+use futures::future::{BoxFuture, FutureExt, Shared};
 use raftery_config::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
 use raftery_raft::{MemberId, RoleKind};
 use raftery_replica::handle::{Handle, LedgerPart};
 use raftery_replica::metrics::MetricsSnapshot;
 use serde::{Deserialize, Serialize};
+use tokio::sync::Mutex;
 
+use crate::tls::NodeTls;
 use crate::unread::{ANSWER_STALL_MAX, UnreadAnswers};
 
 /// Time in which a health check's linearizable read must succeed.
 const HEALTH_READ_TIMEOUT: Duration = Duration::from_secs(1);
+/// Shortest time between two readiness checks for the probe port.
+const PROBE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Number of ledger batches in an answer if the request has no limit.
 const LEDGER_BATCHES_DEFAULT: usize = 1_000;
 /// Limit on the number of ledger batches in an answer.
@@ -35,27 +43,65 @@ const LEDGER_BATCHES_MAX: usize = 10_000;
 const UNREAD_LEDGER_BYTES_MAX: usize = 64 << 20;
 
 /// The HTTP endpoints of the client port, which also serves gRPC.
-pub(crate) fn client_routes(handle: Handle) -> Router {
-    common_routes()
-        .route("/version", get(version))
-        .with_state(handle)
+pub(crate) fn client_routes(handle: Handle, tls: NodeTls) -> Router {
+    metrics_router(handle, tls).route("/version", get(version))
 }
 
 /// Builds the metrics port. Must be called in a Tokio runtime.
-pub fn metrics_router(handle: Handle) -> Router {
+pub fn metrics_router(handle: Handle, tls: NodeTls) -> Router {
     let unread = UnreadAnswers::new(UNREAD_LEDGER_BYTES_MAX, ANSWER_STALL_MAX);
-    common_routes()
-        .route("/ledger", get(ledger))
-        .layer(Extension(unread))
-        .with_state(handle)
-}
-
-fn common_routes() -> Router<Handle> {
     Router::new()
         .route("/health", get(health))
         .route("/livez", get(livez))
         .route("/readyz", get(readyz))
         .route("/metrics", get(metrics))
+        .route("/ledger", get(ledger))
+        .route_layer((Extension(unread), Extension(tls)))
+        .with_state(handle)
+}
+
+/// Builds the probe port.
+pub fn probe_router(handle: Handle, tls: NodeTls) -> Router {
+    let livez = |State(handle): State<Handle>| async move { probe_response(handle.is_alive()) };
+    let shared = Arc::new(SharedCheck::default());
+    let readyz = |State(handle): State<Handle>| async move {
+        let check = async move { all_pass(&readiness_checks(&handle, &tls).await) };
+        probe_response(shared.passes(Instant::now(), check.boxed()).await)
+    };
+    Router::new()
+        .route("/livez", get(livez))
+        .route("/readyz", get(readyz))
+        .with_state(handle)
+}
+
+/// The latest readiness check, and when it began. Requests share it, so that strangers can't fill the
+/// clients' queue with reads, not even by cancelling their requests.
+#[derive(Default)]
+struct SharedCheck(Mutex<Option<(Instant, Shared<Check>)>>);
+
+type Check = BoxFuture<'static, bool>;
+
+impl SharedCheck {
+    /// Runs `check` only if the latest one is too old.
+    async fn passes(&self, now: Instant, check: Check) -> bool {
+        let shared = {
+            let mut latest = self.0.lock().await;
+            latest.take_if(|(began, _)| *began + PROBE_CHECK_INTERVAL <= now);
+            latest
+                .get_or_insert_with(|| (now, check.shared()))
+                .1
+                .clone()
+        };
+        shared.await
+    }
+}
+
+fn probe_response(is_ok: bool) -> (StatusCode, &'static str) {
+    if is_ok {
+        (StatusCode::OK, "ok")
+    } else {
+        (StatusCode::SERVICE_UNAVAILABLE, "not ok")
+    }
 }
 
 /// Why a node can't serve clients.
@@ -191,12 +237,21 @@ async fn livez(State(handle): State<Handle>, query: Query<ProbeQuery>) -> Respon
     checks_response("livez", &[("driver", driver)], query.verbose.is_some())
 }
 
-async fn readyz(State(handle): State<Handle>, query: Query<ProbeQuery>) -> Response {
+async fn readyz(
+    State(handle): State<Handle>,
+    Extension(tls): Extension<NodeTls>,
+    query: Query<ProbeQuery>,
+) -> Response {
+    let checks = readiness_checks(&handle, &tls).await;
+    checks_response("readyz", &checks, query.verbose.is_some())
+}
+
+async fn readiness_checks(handle: &Handle, tls: &NodeTls) -> Vec<CheckResult> {
     let mut checks: Vec<CheckResult> =
-        vec![("serving", can_serve(&handle).map_err(|e| e.to_string()))];
+        vec![("serving", can_serve(handle).map_err(|e| e.to_string()))];
     // Without a leader, the read would only run into its timeout.
-    if checks.iter().all(|(_, result)| result.is_ok()) {
-        checks.push(("linearizable_read", linearizable_read(&handle).await));
+    if all_pass(&checks) {
+        checks.push(("linearizable_read", linearizable_read(handle).await));
     }
     let is_learner = handle
         .status()
@@ -214,12 +269,17 @@ async fn readyz(State(handle): State<Handle>, query: Query<ProbeQuery>) -> Respo
         Ok(())
     };
     checks.push(("data_corruption", data_corruption));
-    checks_response("readyz", &checks, query.verbose.is_some())
+    checks.push(("certificates", tls.check_ready()));
+    checks
+}
+
+fn all_pass(checks: &[CheckResult]) -> bool {
+    checks.iter().all(|(_, result)| result.is_ok())
 }
 
 /// Formats checks as etcd does. All checks are listed if the client asks for it or if one fails.
 fn checks_response(name: &str, checks: &[CheckResult], is_verbose: bool) -> Response {
-    let is_ok = checks.iter().all(|(_, result)| result.is_ok());
+    let is_ok = all_pass(checks);
     let mut text = String::new();
     if is_verbose || !is_ok {
         for (check, result) in checks {
@@ -253,7 +313,10 @@ async fn version() -> Response {
     .into_response()
 }
 
-async fn metrics(State(handle): State<Handle>) -> Response {
+async fn metrics(State(handle): State<Handle>, Extension(tls): Extension<NodeTls>) -> Response {
+    for port in tls.ports() {
+        port.update_metrics(handle.metrics());
+    }
     handle
         .metrics()
         .set_mirrored(&metrics_snapshot(&handle).await);

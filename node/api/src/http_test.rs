@@ -66,3 +66,12 @@ async fn version_has_the_format_of_etcd() {
     );
     assert_eq!(body, expected);
 }
+
+#[tokio::test]
+async fn probes_share_a_recent_check() {
+    let (shared, now) = (SharedCheck::default(), Instant::now());
+    assert!(shared.passes(now, async { true }.boxed()).await);
+    assert!(shared.passes(now, async { false }.boxed()).await);
+    let later = now + PROBE_CHECK_INTERVAL;
+    assert!(!shared.passes(later, async { false }.boxed()).await);
+}

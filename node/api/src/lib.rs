@@ -16,6 +16,7 @@ mod contest;
 mod convert;
 mod election;
 mod gateway;
+mod handshakes;
 mod health;
 mod http;
 mod kv;
@@ -32,6 +33,7 @@ mod range_stream;
 mod request_body;
 mod slow;
 mod small_call;
+mod tls;
 mod unread;
 mod watch;
 
@@ -65,16 +67,15 @@ use raftery_replica::handle::Handle;
 use raftery_replica::transport::FRAME_BYTES_MAX;
 use tonic::Status;
 use tonic::service::Routes;
-use tonic::service::interceptor::InterceptedService;
 use tonic_health::pb::health_server::HealthServer;
 
-pub use self::admin::AdminToken;
 pub use self::gateway::ServiceRouter;
-pub use self::http::metrics_router;
-pub use self::listen::{ListenError, Listeners};
+pub use self::http::{metrics_router, probe_router};
+pub use self::listen::{ListenError, Port};
 pub use self::peers::BootstrapInfo;
 use self::peers::PeerService;
 use self::request_body::{RequestMemory, limit_arrival};
+pub use self::tls::{NodeTls, PortTls};
 use self::unread::{ANSWER_STALL_MAX, UnreadAnswers};
 
 /// How much larger than `--max-request-bytes` a request message may be, as in etcd.
@@ -89,7 +90,7 @@ const UNREAD_ANSWER_BYTES_MAX: usize = 512 << 20;
 
 /// Builds the client port: etcd's services, gRPC health checks, and HTTP endpoints unless these have a
 /// port of their own. Like the other functions for ports, it must be called in a Tokio runtime.
-pub fn client_service_router(handle: Handle) -> ServiceRouter {
+pub fn client_service_router(handle: Handle, tls: NodeTls) -> ServiceRouter {
     let unread = UnreadAnswers::new(UNREAD_ANSWER_BYTES_MAX, ANSWER_STALL_MAX);
     let message_bytes_max = message_bytes_max(handle.config());
     let kv = Arc::new(kv::KvService::new(handle.clone(), unread.clone()));
@@ -107,7 +108,7 @@ pub fn client_service_router(handle: Handle) -> ServiceRouter {
     let maintenance = MaintenanceServer::new(maintenance::MaintenanceService::new(handle.clone()));
     let health = HealthServer::new(health::HealthService::new(handle.clone()));
     let http = if handle.config().listen_client_http_urls.is_empty() {
-        http::client_routes(handle.clone())
+        http::client_routes(handle.clone(), tls)
     } else {
         Router::new()
     };
@@ -131,8 +132,8 @@ fn message_bytes_max(config: &NodeConfig) -> usize {
 }
 
 /// Builds the port for clients that use only HTTP.
-pub fn client_http_router(handle: Handle) -> Router {
-    http::client_routes(handle).fallback(unknown_path)
+pub fn client_http_router(handle: Handle, tls: NodeTls) -> Router {
+    http::client_routes(handle, tls).fallback(unknown_path)
 }
 
 /// Builds the peer port.
@@ -145,11 +146,9 @@ pub fn peer_router(handle: Handle, bootstrap: BootstrapInfo) -> Router {
         .layer(map_request_with_state(RequestMemory::new(), limit_arrival))
 }
 
-/// Builds the admin port. If there is a token, every call must carry it.
-pub fn admin_router(handle: Handle, token: Option<AdminToken>) -> Router {
-    let service = AdminServer::new(admin::AdminService::new(handle));
-    let guarded = InterceptedService::new(service, admin::TokenCheck(token));
-    Routes::new(guarded)
+/// Builds the admin port. Its TLS handshake decides who may call.
+pub fn admin_router(handle: Handle, tls: NodeTls) -> Router {
+    Routes::new(AdminServer::new(admin::AdminService::new(handle, tls)))
         .into_axum_router()
         .fallback(unknown_path)
         .layer(map_request_with_state(RequestMemory::new(), limit_arrival))

@@ -1,5 +1,6 @@
 //! Listening sockets. One loop accepts the connections of every port.
 
+use std::fmt::Display;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -7,17 +8,22 @@ use std::time::Duration;
 
 use raftery_config::ListenUrl;
 use raftery_replica::metrics::Metrics;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{info, warn};
 
-use crate::connection::{http_server, serve_connection};
+use crate::connection::{Server, http_server};
 use crate::gateway::ServiceRouter;
+use crate::handshakes::Handshakes;
 use crate::places::Places;
+use crate::tls::PortTls;
 
+/// Connections that the system holds until they are accepted. Further clients must try again a second
+/// later. This is the most that Linux permits by default.
+const BACKLOG: u32 = 4_096;
 /// Pause after the system could not accept a connection, for example for lack of file descriptors.
 const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Shortest time between two warnings that a port accepts no connections.
@@ -32,101 +38,134 @@ pub struct ListenError {
     source: io::Error,
 }
 
-/// The sockets of one port, bound but not served yet. A port can have several addresses.
-#[derive(Debug)]
-pub struct Listeners {
-    purpose: &'static str,
-    sockets: Vec<TcpListener>,
+/// A port that is not served yet.
+pub struct Port<'a> {
+    /// The name of the port in the log and in metrics.
+    pub purpose: &'static str,
+    /// A port can have several addresses.
+    pub urls: &'a [ListenUrl],
+    /// Used on the https URLs.
+    pub tls: Option<&'a PortTls>,
+    /// Answers the requests.
+    pub gateway: ServiceRouter,
+    /// Limit on the connections to all URLs together. One address can't take all of them.
+    pub connections_max: u64,
+    /// If false, a connection carries one request of HTTP/1, and always gives way to new connections.
+    /// That suits short requests from anyone.
+    pub keeps_connections: bool,
 }
 
-impl Listeners {
-    /// Binds a socket for each URL.
+impl Port<'_> {
+    /// Binds a socket for each URL, and serves them until `stop` is cancelled.
     ///
     /// # Errors
     /// If another process uses an address, or the machine doesn't have it.
-    pub async fn bind(purpose: &'static str, urls: &[ListenUrl]) -> Result<Self, ListenError> {
-        let mut sockets = Vec::new();
-        for url in urls {
-            sockets.push(bind_socket(purpose, url.address()).await?);
-        }
-        Ok(Self { purpose, sockets })
-    }
-
-    /// Serves `gateway` on all sockets until `stop` is cancelled. Together they have at most
-    /// `connections_max` connections, and one address can't take all of them.
     pub fn serve(
-        self,
-        gateway: &ServiceRouter,
-        connections_max: u64,
+        &self,
         metrics: &Metrics,
         tasks: &mut JoinSet<()>,
         stop: &CancellationToken,
-    ) {
-        let places = Places::new(metrics.port(self.purpose), connections_max);
-        for socket in self.sockets {
+    ) -> Result<(), ListenError> {
+        let purpose = self.purpose;
+        let has_tls = self.urls.iter().any(ListenUrl::is_https);
+        let places = Places::new(metrics.port(purpose), self.connections_max, has_tls);
+        for url in self.urls {
+            let address = url.address();
+            let failed = |source| ListenError {
+                purpose,
+                address,
+                source,
+            };
+            let server = Arc::new(self.server(url, metrics).map_err(failed)?);
+            let socket = bind(address).map_err(failed)?;
             if let Ok(address) = socket.local_addr() {
-                info!(port = self.purpose, %address, "listening");
+                info!(port = purpose, %address, tls = url.is_https(), "listening");
             }
-            let port = Port {
-                purpose: self.purpose,
-                places: Arc::clone(&places),
-            };
-            tasks.spawn(port.accept(socket, gateway.clone(), stop.clone()));
+            tasks.spawn(accept(
+                purpose,
+                socket,
+                Arc::clone(&places),
+                server,
+                stop.clone(),
+            ));
         }
+        Ok(())
     }
-}
 
-async fn bind_socket(
-    purpose: &'static str,
-    address: SocketAddr,
-) -> Result<TcpListener, ListenError> {
-    TcpListener::bind(address)
-        .await
-        .map_err(|source| ListenError {
-            purpose,
-            address,
-            source,
+    fn server(&self, url: &ListenUrl, metrics: &Metrics) -> io::Result<Server> {
+        let start_handshakes = || {
+            let port = self
+                .tls
+                .ok_or_else(|| io::Error::other("TLS is not configured"))?;
+            Handshakes::start(self.purpose, port.tls.clone(), metrics.port(self.purpose))
+        };
+        let mut http = http_server(&self.gateway.client_config().cloned().unwrap_or_default());
+        if !self.keeps_connections {
+            http = http.http1_only();
+            http.http1().keep_alive(false);
+        }
+        Ok(Server {
+            handshakes: url.is_https().then(start_handshakes).transpose()?,
+            http,
+            gateway: self.gateway.clone(),
+            keeps_connections: self.keeps_connections,
         })
-}
-
-/// A port that accepts connections.
-struct Port {
-    purpose: &'static str,
-    places: Arc<Places>,
-}
-
-impl Port {
-    /// Accepts and serves connections until `stop` is cancelled. Returns when all have ended.
-    ///
-    /// At the limit, new connections are closed at once: their clients then try another member. Idle ones
-    /// stay, since clients would only connect again.
-    async fn accept(self, socket: TcpListener, gateway: ServiceRouter, stop: CancellationToken) {
-        let server = http_server(&gateway.client_config().cloned().unwrap_or_default());
-        let connections = TaskTracker::new();
-        let mut next_warning = Instant::now();
-        while let Some(accepted) = stop.run_until_cancelled(socket.accept()).await {
-            let reason = match accepted {
-                Ok((stream, peer)) => match self.places.take(peer.ip()) {
-                    Ok(place) => {
-                        let (server, gateway) = (server.clone(), gateway.clone());
-                        let served = serve_connection(stream, place, server, gateway, stop.clone());
-                        connections.spawn(served);
-                        continue;
-                    }
-                    Err(refused) => refused.to_string(),
-                },
-                Err(error) => {
-                    tokio::time::sleep(ACCEPT_RETRY_PAUSE).await;
-                    error.to_string()
-                }
-            };
-            if next_warning <= Instant::now() {
-                next_warning = Instant::now() + WARNING_INTERVAL;
-                warn!(port = self.purpose, %reason, "cannot accept new connections");
-            }
-        }
-        drop(socket);
-        connections.close();
-        connections.wait().await;
     }
+}
+
+fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = match address {
+        SocketAddr::V4(_) => TcpSocket::new_v4()?,
+        SocketAddr::V6(_) => TcpSocket::new_v6()?,
+    };
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
+}
+
+/// Accepts and serves connections until `stop` is cancelled. Returns when all have ended.
+///
+/// At the limit, new connections are closed at once: their clients then try another member. Idle ones
+/// stay, since clients would only connect again.
+async fn accept(
+    port: &'static str,
+    socket: TcpListener,
+    places: Arc<Places>,
+    server: Arc<Server>,
+    stop: CancellationToken,
+) {
+    let connections = TaskTracker::new();
+    let mut next_warning = Instant::now();
+    let mut report = |reason: &dyn Display| {
+        if next_warning <= Instant::now() {
+            next_warning = Instant::now() + WARNING_INTERVAL;
+            warn!(port, %reason, "cannot accept new connections");
+        }
+    };
+    while let Some(accepted) = stop.run_until_cancelled(socket.accept()).await {
+        let (stream, client) = match accepted {
+            Ok(accepted) => accepted,
+            Err(error) => {
+                report(&error);
+                tokio::time::sleep(ACCEPT_RETRY_PAUSE).await;
+                continue;
+            }
+        };
+        if let Some(address) = places.make_room(client.ip()) {
+            report(&format!(
+                "{address} has too many unfinished connections; its oldest ones are closed first"
+            ));
+            // Lets the displaced connection close.
+            tokio::task::yield_now().await;
+        }
+        match places.take(client.ip()) {
+            Ok(place) => {
+                connections.spawn(Arc::clone(&server).serve(stream, place, stop.clone()));
+            }
+            Err(refused) => report(&refused),
+        }
+    }
+    drop(socket);
+    connections.close();
+    connections.wait().await;
 }

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use futures::Stream;
 use raftery_config::{ClusterStart, NodeConfig};
 use raftery_proto::peer::{self as proto, peer_server};
-use raftery_raft::LogIndex;
+use raftery_raft::{LogIndex, MemberId};
 use raftery_replica::RunningMember;
 use raftery_replica::grpc_status::to_status;
 use raftery_replica::handle::Handle;
-use raftery_replica::transport::{SnapshotReceivers, membership_codec, next_frame};
+use raftery_replica::transport::{RefusedCalls, membership_codec, names_url, next_frame};
 use raftery_state::command::Command;
+use raftery_tls::Remote;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -38,17 +39,65 @@ impl BootstrapInfo {
 pub(crate) struct PeerService {
     handle: Handle,
     bootstrap: BootstrapInfo,
+    refused: RefusedCalls,
 }
 
 impl PeerService {
     pub(crate) fn new(handle: Handle, bootstrap: BootstrapInfo) -> Self {
-        Self { handle, bootstrap }
+        let refused = RefusedCalls::new(handle.metrics());
+        Self {
+            handle,
+            bootstrap,
+            refused,
+        }
     }
 
     fn running(&self) -> Result<&Arc<RunningMember>, Status> {
         let running = self.handle.running_cell().get();
         running.ok_or_else(|| Status::unavailable("this node has no identity yet"))
     }
+
+    fn check_unmanaged(&self) -> Result<(), Status> {
+        if self.handle.is_managed() {
+            let reason = "only the operator changes the members of a managed cluster";
+            return Err(self.refused.deny(reason));
+        }
+        Ok(())
+    }
+
+    /// Checks a node that has no member ID yet, and calls with these peer URLs.
+    fn check_newcomer(&self, remote: Option<&Remote>, urls: &[String]) -> Result<(), Status> {
+        self.check_unmanaged()?;
+        if let Some(certificate) = remote.map(Remote::certificate)
+            && let Some(url) = urls.iter().find(|url| !names_url(certificate, url))
+        {
+            let reason = format!("{certificate} does not name the host of peer URL {url}");
+            return Err(self.refused.deny(&reason));
+        }
+        Ok(())
+    }
+
+    /// Checks that a caller may learn the token and the cluster ID: it must be listed in
+    /// `--initial-cluster`, or be a member.
+    fn check_expected(&self, remote: Option<&Remote>) -> Result<(), Status> {
+        let Some(certificate) = remote.map(Remote::certificate) else {
+            return Ok(());
+        };
+        if let ClusterStart::Static {
+            initial_cluster, ..
+        } = &self.handle.config().start
+            && (initial_cluster.values().flatten()).any(|url| names_url(certificate, url))
+        {
+            return Ok(());
+        }
+        self.running()?.peer_streams.gate.check_any_member(remote)
+    }
+}
+
+/// Returns the message of a request, and its caller if the port asks for certificates.
+fn split<T>(request: Request<T>) -> (T, Option<Remote>) {
+    let (_, mut extensions, message) = request.into_parts();
+    (message, extensions.remove())
 }
 
 /// The peer has left out the field that must be in the first frame of its stream.
@@ -67,12 +116,13 @@ impl peer_server::Peer for PeerService {
         &self,
         request: Request<Streaming<proto::PeerFrame>>,
     ) -> Result<Response<NoticeStream>, Status> {
-        let mut frames = request.into_inner();
+        let (mut frames, remote) = split(request);
         let first = next_frame(&mut frames)
             .await?
             .and_then(|frame| frame.handshake);
         let hello = first.ok_or_else(|| missing_first_field("handshake"))?;
-        let notices = self.running()?.peer_streams.accept(hello, frames).await?;
+        let streams = &self.running()?.peer_streams;
+        let notices = streams.accept(hello, remote, frames).await?;
         Ok(Response::new(Box::pin(ReceiverStream::new(notices))))
     }
 
@@ -81,9 +131,11 @@ impl peer_server::Peer for PeerService {
         request: Request<proto::ForwardRequest>,
     ) -> Result<Response<proto::ForwardResponse>, Status> {
         use proto::forward_request::Request as Forwarded;
-        let request = request.into_inner();
-        let streams = &self.running()?.peer_streams;
-        streams.check_cluster(request.cluster_id, request.lineage)?;
+        self.check_unmanaged()?;
+        let (request, remote) = split(request);
+        let gate = &self.running()?.peer_streams.gate;
+        gate.check_any_member(remote.as_ref())?;
+        gate.check_cluster(request.cluster_id, request.lineage)?;
         let index = match request.request {
             Some(Forwarded::ConfChange(change)) => {
                 let change = membership_codec::decode_change(change)
@@ -104,15 +156,15 @@ impl peer_server::Peer for PeerService {
         &self,
         request: Request<Streaming<proto::SnapshotFrame>>,
     ) -> Result<Response<ProgressStream>, Status> {
-        let mut frames = request.into_inner();
+        let (mut frames, remote) = split(request);
         let first = next_frame(&mut frames).await?.and_then(|frame| frame.hello);
         let hello = first.ok_or_else(|| missing_first_field("hello"))?;
         let running = self.running()?;
-        let streams = &running.peer_streams;
-        streams.check_cluster(hello.cluster_id, hello.lineage)?;
-        streams.check_receiver(hello.to)?;
-        let receivers: &SnapshotReceivers = &running.snapshots;
-        let progress = receivers.accept(hello, frames).await?;
+        let gate = &running.peer_streams.gate;
+        gate.check_cluster(hello.cluster_id, hello.lineage)?;
+        gate.check_receiver(hello.to)?;
+        gate.admit(MemberId(hello.from), remote)?;
+        let progress = running.snapshots.accept(hello, frames).await?;
         Ok(Response::new(Box::pin(ReceiverStream::new(progress))))
     }
 
@@ -120,7 +172,9 @@ impl peer_server::Peer for PeerService {
         &self,
         request: Request<proto::GetBootstrapInfoRequest>,
     ) -> Result<Response<proto::GetBootstrapInfoResponse>, Status> {
-        let caller = request.into_inner();
+        let (caller, remote) = split(request);
+        self.check_newcomer(remote.as_ref(), &caller.peer_urls)?;
+        self.check_expected(remote.as_ref())?;
         let mut answer = proto::GetBootstrapInfoResponse {
             token: self.bootstrap.token.clone(),
             incarnation: self.bootstrap.incarnation,
@@ -151,7 +205,8 @@ impl peer_server::Peer for PeerService {
         &self,
         request: Request<proto::JoinRequest>,
     ) -> Result<Response<proto::JoinResponse>, Status> {
-        let caller = request.into_inner();
+        let (caller, remote) = split(request);
+        self.check_newcomer(remote.as_ref(), &caller.peer_urls)?;
         let running = Arc::clone(self.running()?);
         let command = Command::BindDisk {
             incarnation: caller.incarnation,
@@ -170,9 +225,10 @@ impl peer_server::Peer for PeerService {
         &self,
         request: Request<proto::HashKeysRequest>,
     ) -> Result<Response<proto::HashKeysResponse>, Status> {
-        let request = request.into_inner();
-        let streams = &self.running()?.peer_streams;
-        streams.check_cluster(request.cluster_id, request.lineage)?;
+        let (request, remote) = split(request);
+        let gate = &self.running()?.peer_streams.gate;
+        gate.check_any_member(remote.as_ref())?;
+        gate.check_cluster(request.cluster_id, request.lineage)?;
         let hashed = self.handle.hash_keys_for_peer(request.revision).await;
         let hash = hashed.map_err(|error| to_status(&error))?;
         Ok(Response::new(proto::HashKeysResponse {

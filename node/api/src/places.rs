@@ -1,10 +1,25 @@
 //! Limits the connections of a port, in total and from one address.
+//!
+//! A connection is *opening* until it has completed its TLS handshake and begun to speak HTTP. Anyone can
+//! have such connections, so they give way to new ones before the places run out.
 
-use std::collections::HashMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use raftery_replica::metrics::PortMetrics;
+use tokio_util::sync::CancellationToken;
+
+/// Limit on opening connections for each free place. Places must be left for new connections, since a
+/// displaced one takes a moment to close.
+const OPENING_PER_FREE_PLACE_MAX: u64 = 4;
+/// Limit on the opening connections of a port with TLS. Each one holds buffers, and in a longer queue all
+/// handshakes could run out of time.
+const TLS_OPENING_MAX: u64 = 1_024;
+
+/// The lock by which the connections of one address take turns.
+pub(crate) type Turns = Arc<tokio::sync::Mutex<()>>;
 
 /// A new connection is refused because others take all places.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -20,42 +35,106 @@ pub(crate) enum NoPlace {
 pub(crate) struct Places {
     port: PortMetrics,
     connections_max: u64,
-    /// The number of connections from each address that has any.
-    by_address: Mutex<HashMap<IpAddr, u64>>,
+    has_tls: bool,
+    taken: Mutex<Taken>,
+}
+
+#[derive(Debug, Default)]
+struct Taken {
+    /// Each address that has connections.
+    by_address: HashMap<IpAddr, Client>,
+    /// The opening connections of all addresses.
+    opening: u64,
+    last_number: u64,
+}
+
+/// The connections from one address.
+#[derive(Debug, Default)]
+struct Client {
+    connections: u64,
+    /// The signals that close the opening connections, by the numbers of their places.
+    opening: BTreeMap<u64, CancellationToken>,
+    turns: Turns,
 }
 
 impl Places {
-    pub(crate) fn new(port: PortMetrics, connections_max: u64) -> Arc<Self> {
+    pub(crate) fn new(port: PortMetrics, connections_max: u64, has_tls: bool) -> Arc<Self> {
         Arc::new(Self {
             port,
             connections_max,
-            by_address: Mutex::default(),
+            has_tls,
+            taken: Mutex::default(),
         })
     }
 
-    /// Takes a place for a connection from `address`. One address gets at most three quarters of all
-    /// places: many clients may share it, for example that of a proxy, and the rest is enough for probes
-    /// and other clients.
+    /// Closes an opening connection if few places are left for `address` or too many handshakes wait, and
+    /// returns where it came from. It is the oldest one of the address that causes the shortage.
+    pub(crate) fn make_room(&self, address: IpAddr) -> Option<IpAddr> {
+        let is_crowded = |opening: u64, free: u64| opening > free * OPENING_PER_FREE_PLACE_MAX;
+        let is_at_own_limit = |client: &Client| {
+            let free = self.connections_per_address_max() - client.connections;
+            is_crowded(client.opening.len() as u64, free)
+        };
+        let mut taken = self.taken();
+        let mut address = address.to_canonical();
+        if !taken.by_address.get(&address).is_some_and(is_at_own_limit) {
+            let free = self.connections_max.saturating_sub(self.connections());
+            let is_queue_full = self.has_tls && taken.opening >= TLS_OPENING_MAX;
+            if !is_queue_full && !is_crowded(taken.opening, free) {
+                return None;
+            }
+            let clients = taken.by_address.iter();
+            let most = clients.max_by_key(|&(_, Client { opening, .. })| {
+                (opening.len(), Reverse(opening.keys().next()))
+            });
+            address = *most?.0;
+        }
+        let (_, close) = taken.by_address.get_mut(&address)?.opening.pop_first()?;
+        taken.opening -= 1;
+        close.cancel();
+        self.port.refused_connections.inc();
+        Some(address)
+    }
+
+    /// Takes a place for an opening connection from `address`.
     pub(crate) fn take(self: &Arc<Self>, address: IpAddr) -> Result<Place, NoPlace> {
         let address = address.to_canonical();
-        let mut by_address = self.by_address();
-        let connections = self.port.connections.get().cast_unsigned();
+        let taken = &mut *self.taken();
+        let connections = self.connections();
         if connections >= self.connections_max {
             return Err(self.refuse(NoPlace::Port { connections }));
         }
-        let connections = by_address.get(&address).copied().unwrap_or_default();
-        if connections >= self.connections_max - self.connections_max / 4 {
+        let client = taken.by_address.entry(address).or_default();
+        let connections = client.connections;
+        if connections >= self.connections_per_address_max() {
             return Err(self.refuse(NoPlace::Address {
                 address,
                 connections,
             }));
         }
-        by_address.insert(address, connections + 1);
+        let displaced = CancellationToken::new();
+        taken.last_number += 1;
+        taken.opening += 1;
+        client.opening.insert(taken.last_number, displaced.clone());
+        client.connections += 1;
         self.port.connections.inc();
         Ok(Place {
             places: Arc::clone(self),
+            number: taken.last_number,
             address,
+            displaced,
+            turns: Arc::clone(&client.turns),
         })
+    }
+
+    fn connections(&self) -> u64 {
+        self.port.connections.get().cast_unsigned()
+    }
+
+    /// One address gets at most three quarters of all places: many clients may share it, for example that
+    /// of a proxy, and the rest is enough for probes and other clients.
+    fn connections_per_address_max(&self) -> u64 {
+        self.connections_max - self.connections_max / 4
     }
 
     fn refuse(&self, reason: NoPlace) -> NoPlace {
@@ -63,10 +142,8 @@ impl Places {
         reason
     }
 
-    fn by_address(&self) -> MutexGuard<'_, HashMap<IpAddr, u64>> {
-        self.by_address
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+    fn taken(&self) -> MutexGuard<'_, Taken> {
+        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -74,16 +151,34 @@ impl Places {
 #[derive(Debug)]
 pub(crate) struct Place {
     places: Arc<Places>,
-    address: IpAddr,
+    /// Counts the places in the order in which they were taken.
+    number: u64,
+    pub(crate) address: IpAddr,
+    /// Cancelled when the connection must close to make room for others.
+    pub(crate) displaced: CancellationToken,
+    pub(crate) turns: Turns,
+}
+
+impl Place {
+    /// From now on, other connections can't displace this one.
+    pub(crate) fn finish_opening(&self) {
+        let mut taken = self.places.taken();
+        if let Some(client) = taken.by_address.get_mut(&self.address)
+            && client.opening.remove(&self.number).is_some()
+        {
+            taken.opening -= 1;
+        }
+    }
 }
 
 impl Drop for Place {
     fn drop(&mut self) {
-        let mut by_address = self.places.by_address();
+        self.finish_opening();
+        let by_address = &mut self.places.taken().by_address;
         self.places.port.connections.dec();
-        if let Some(connections) = by_address.get_mut(&self.address) {
-            *connections -= 1;
-            if *connections == 0 {
+        if let Some(client) = by_address.get_mut(&self.address) {
+            client.connections -= 1;
+            if client.connections == 0 {
                 by_address.remove(&self.address);
             }
         }
@@ -99,7 +194,7 @@ mod tests {
     #[test]
     fn one_address_leaves_places_for_others() {
         let port = Metrics::new().port("metrics");
-        let places = Places::new(port.clone(), 8);
+        let places = Places::new(port.clone(), 8, false);
         let [flood, mapped, probe, other]: [IpAddr; 4] =
             ["10.0.0.1", "::ffff:10.0.0.1", "10.0.0.2", "fd00::1"]
                 .map(|address| address.parse().expect("an address"));
@@ -118,7 +213,48 @@ mod tests {
 
         taken.clear();
         assert_eq!(port.connections.get(), 0);
-        assert!(places.by_address().is_empty());
+        assert!(places.taken().by_address.is_empty());
         places.take(flood).expect("free again");
+    }
+
+    #[test]
+    fn a_flood_displaces_only_its_own_opening_connections() {
+        for addresses in [1, 4] {
+            let places = Places::new(Metrics::new().port("client"), 40, false);
+            let connect = |host: u8| {
+                let address = IpAddr::from([10, 0, 0, host]);
+                places.make_room(address);
+                places.take(address).expect("there is always a place")
+            };
+            let (slow, open) = (connect(99), connect(0));
+            open.finish_opening();
+            let mut flood = Vec::new();
+            for n in 0..200 {
+                flood.push(connect(n % addresses));
+                flood.retain(|place| !place.displaced.is_cancelled());
+            }
+            assert!(!slow.displaced.is_cancelled() && !open.displaced.is_cancelled());
+            assert!(
+                flood.iter().all(|place| place.number > 100),
+                "the oldest go first"
+            );
+            flood.clear();
+            assert_eq!(places.taken().opening, 1);
+        }
+    }
+
+    #[test]
+    fn handshakes_are_limited_although_places_are_free() {
+        for (has_tls, opening) in [(true, TLS_OPENING_MAX), (false, 2_000)] {
+            let places = Places::new(Metrics::new().port("client"), 10_000, has_tls);
+            let address = IpAddr::from([10, 0, 0, 1]);
+            let mut flood = Vec::new();
+            for _ in 0..2_000 {
+                places.make_room(address);
+                flood.push(places.take(address).expect("free"));
+            }
+            assert_eq!(places.taken().opening, opening);
+            assert_eq!(flood[0].displaced.is_cancelled(), has_tls);
+        }
     }
 }

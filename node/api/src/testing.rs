@@ -14,13 +14,14 @@ use raftery_raft::{ConfChange, Entry, HardState, LogId, LogIndex, MemberId, Payl
 use raftery_replica::handle::Handle;
 use raftery_replica::metrics::Metrics;
 use raftery_replica::start::{self, MemberTasks};
+use raftery_replica::transport::PeerConnector;
 use raftery_state::MemberRecord;
 use raftery_state::command::{self, ClientRequestId, Command};
 use raftery_wal::{Wal, WalIdentity, WalOptions};
 use tokio::sync::mpsc;
 use tower::Service;
 
-use crate::{ServiceRouter, client_service_router};
+use crate::{NodeTls, ServiceRouter, client_service_router};
 
 const SEGMENT_BYTES: u64 = 1 << 20;
 
@@ -55,14 +56,15 @@ impl TestMember {
         write_first_entries(&config);
         let metrics = Arc::new(Metrics::new());
         let (wal, recovered) = start::open_wal(&config).unwrap().unwrap();
-        let (running, tasks) = start::start(&config, wal, recovered, &metrics).unwrap();
+        let peers = PeerConnector::new(&config, None);
+        let (running, tasks) = start::start(&config, wal, recovered, &metrics, &peers).unwrap();
         let handle = Handle::new(config, 1, metrics, mpsc::channel(1).0);
         handle.running_cell().set(running).unwrap();
         while !(handle.is_open() && handle.has_leader()) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         Self {
-            gateway: client_service_router(handle.clone()),
+            gateway: client_service_router(handle.clone(), NodeTls::default()),
             handle,
             _tasks: tasks,
             _dir: dir,

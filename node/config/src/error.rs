@@ -8,8 +8,8 @@ use humantime::format_duration;
 /// A value that can't be parsed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ValueError {
-    /// Not a URL of the form `http://host:port`.
-    #[error("{url:?} is not of the form http://host:port: {why}")]
+    /// Not a URL of the form `http[s]://host:port`.
+    #[error("{url:?} is not of the form http[s]://host:port: {why}")]
     Url {
         /// The text that isn't a valid URL.
         url: String,
@@ -184,13 +184,59 @@ pub enum ConfigError {
         /// Name of the flag that `--managed` excludes.
         flag: &'static str,
     },
-    /// Other machines reach the admin service, but it requires no token. Anyone could remove
-    /// members.
-    #[error("--listen-admin-urls={url} is reachable from other machines: set --admin-token-file")]
-    AdminWithoutToken {
+    /// Other machines reach the admin service without TLS. Anyone could remove members.
+    #[error(
+        "--listen-admin-urls={url} is reachable from other machines: use https:// with \
+         --admin-cert-file, --admin-key-file and --admin-trusted-ca-file"
+    )]
+    AdminWithoutTls {
         /// The URL of the admin service.
         url: String,
     },
+    /// Only some of the TLS settings of the admin port are given.
+    #[error(
+        "--admin-cert-file, --admin-key-file, --admin-trusted-ca-file and an https:// URL in \
+         --listen-admin-urls must be set together"
+    )]
+    AdminTlsIncomplete,
+    /// The probe port is for clients without certificates.
+    #[error(
+        "--listen-probe-urls={0} must use http://; for probes with TLS, use --listen-metrics-urls"
+    )]
+    ProbesWithTls(String),
+    /// An https URL has no certificate.
+    #[error(
+        "{url} needs a certificate: set --{prefix}cert-file and --{prefix}key-file, or --{prefix}auto-tls"
+    )]
+    CertificateMissing {
+        /// The URL to listen on.
+        url: String,
+        /// The beginning of the port's flags.
+        prefix: &'static str,
+    },
+    /// A certificate without its key, or a key without its certificate.
+    #[error("--{prefix}cert-file and --{prefix}key-file must be set together")]
+    CertificateOrKeyMissing {
+        /// The beginning of the two flags.
+        prefix: &'static str,
+    },
+    /// A flag restricts certificates that nobody is asked for.
+    #[error("--{flag} requires --{prefix}trusted-ca-file: without it, anyone may connect")]
+    NoClientCertificates {
+        /// Name of the flag that would have no effect.
+        flag: String,
+        /// The beginning of the port's flags.
+        prefix: &'static str,
+    },
+    /// Members would refuse each other's self-signed certificates.
+    #[error(
+        "--peer-auto-tls can't be used with --peer-client-cert-auth or --peer-trusted-ca-file, since \
+         no CA signs its certificates: set --peer-cert-file and --peer-key-file instead"
+    )]
+    SelfSignedPeersVerified,
+    /// The lifetime of self-signed certificates is out of range.
+    #[error("--self-signed-cert-validity={0} must be from 1 to 1000 years")]
+    SelfSignedValidity(u32),
 }
 
 /// Why the node can't start with its arguments. The process exits with code 2.

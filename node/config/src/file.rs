@@ -1,5 +1,7 @@
 //! Parses the configuration file: etcd's format, in which most keys are the names of flags.
 
+mod transport_security;
+
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -22,10 +24,11 @@ pub(crate) fn parse_file(path: &Path) -> Result<(Options, OtherSettings), UsageE
     })?;
     // Its errors name the position, which is lost in the map below.
     let options = Options::from_yaml(&text).map_err(parse_error)?;
+    let options = options.or(transport_security::parse(&text).map_err(parse_error)?);
     let keys: Option<BTreeMap<String, Value>> = serde_yaml::from_str(&text).map_err(parse_error)?;
     let mut others = OtherSettings::default();
     for (key, value) in keys.unwrap_or_default() {
-        if Options::has(&key) {
+        if Options::has(&key) || transport_security::KEYS.contains(&key.as_str()) {
             continue;
         }
         if !other_settings::is_key(&key) {

@@ -24,10 +24,12 @@ mod error;
 mod features;
 mod file;
 mod log;
+mod names;
 mod node_config;
 mod options;
 mod other_settings;
 mod parse;
+mod tls;
 mod url;
 mod values;
 
@@ -37,10 +39,14 @@ pub use durations::{Interval, TimeSpan};
 pub use error::{ConfigError, UsageError, ValueError};
 pub use features::FeatureGates;
 pub use log::{LogConfig, LogOutput, LogOutputs, LogRotation};
+pub use names::Names;
 pub use node_config::NodeConfig;
 pub use options::Options;
 pub use parse::{Invocation, parse};
-pub use url::{InitialCluster, ListenUrl, ListenUrls, Urls, parse_url};
+pub use tls::{
+    CertificateFiles, CertificateSource, OPERATOR_COMMON_NAME, PortTlsConfig, TlsConfig,
+};
+pub use url::{InitialCluster, ListenUrl, ListenUrls, Urls, host_of, parse_url};
 pub use values::{ClusterState, CompactionMode, LogFormat, LogLevel};
 
 /// The version of etcd that clients see in `/version`, `Status.version` and `--version`. They use it to

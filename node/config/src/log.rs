@@ -4,10 +4,10 @@ use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::error::{ConfigError, ValueError};
+use crate::names::Names;
 use crate::url::{split_list, write_comma_separated};
 use crate::values::{LogFormat, LogLevel, serde_as_text};
 
@@ -107,30 +107,12 @@ impl Serialize for LogOutputs {
 
 impl<'de> Deserialize<'de> for LogOutputs {
     fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
-        /// Accepts lists, too, since etcd's files contain `log-outputs: [stderr]`.
-        struct TextOrList;
-
-        impl<'de> Visitor<'de> for TextOrList {
-            type Value = LogOutputs;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("text or a list")
-            }
-
-            fn visit_str<E: serde::de::Error>(self, text: &str) -> Result<LogOutputs, E> {
-                text.parse().map_err(E::custom)
-            }
-
-            fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<LogOutputs, A::Error> {
-                let mut outputs = LogOutputs::default();
-                while let Some(one) = seq.next_element::<String>()? {
-                    outputs.add(&one);
-                }
-                Ok(outputs)
-            }
-        }
-
-        d.deserialize_any(TextOrList)
+        let mut outputs = Self::default();
+        Names::deserialize(d)?
+            .0
+            .iter()
+            .for_each(|one| outputs.add(one));
+        Ok(outputs)
     }
 }
 

@@ -11,6 +11,7 @@ use crate::compaction::AutoCompaction;
 use crate::error::ConfigError;
 use crate::log::LogConfig;
 use crate::options::Options;
+use crate::tls::TlsConfig;
 use crate::url::ListenUrl;
 
 const NAME_DEFAULT: &str = "default";
@@ -29,7 +30,7 @@ const QUOTA_BYTES_DEFAULT: u64 = 2 << 30;
 /// - with a static start, `initial_cluster` contains this node with its peer URLs, and each URL
 ///   once
 /// - with a managed start, there is an admin service
-/// - an admin service that is reachable from other machines requires a token
+/// - an admin service that is reachable from other machines uses TLS; the probe port does not
 /// - the segment size is a multiple of 4096 bytes, from 1 MiB to 1 GiB
 /// - the ledger's retention is unlimited, or from an hour to 68 years
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -52,6 +53,8 @@ pub struct NodeConfig {
     pub initial_advertise_peer_urls: Vec<String>,
     /// Addresses for probes, metrics and the ledger. Disabled if empty.
     pub listen_metrics_urls: Vec<ListenUrl>,
+    /// Addresses for `/livez` and `/readyz` alone. Disabled if empty.
+    pub listen_probe_urls: Vec<ListenUrl>,
     /// Addresses of the admin service. Disabled if empty.
     pub listen_admin_urls: Vec<ListenUrl>,
     /// How a node without data becomes a member of a cluster.
@@ -107,10 +110,16 @@ pub struct NodeConfig {
     pub compact_hash_check_time: Option<Duration>,
     /// The settings of the log.
     pub log: LogConfig,
-    /// File with the bearer token of the admin service. `None`: no authentication.
-    pub admin_token_file: Option<PathBuf>,
+    /// The TLS settings of the ports.
+    pub tls: TlsConfig,
     /// File with the URI of the MongoDB to which the ledger is exported.
     pub ledger_mongodb_uri_file: Option<PathBuf>,
+    /// Whether connections to MongoDB must use TLS. True if one of the next two files is set.
+    pub ledger_mongodb_tls: bool,
+    /// The CAs that sign MongoDB's certificate.
+    pub ledger_mongodb_ca_file: Option<PathBuf>,
+    /// The certificate and the key for connections to MongoDB.
+    pub ledger_mongodb_cert_key_file: Option<PathBuf>,
     /// How long verdicts and intervals are kept in MongoDB. `None`: without limit.
     pub ledger_retention: Option<Duration>,
     /// The highest cluster version that the node claims to support, in tests. `None`: the highest one
@@ -131,6 +140,7 @@ impl Default for NodeConfig {
             listen_peer_urls: vec![ListenUrl::localhost(PEER_PORT_DEFAULT)],
             initial_advertise_peer_urls: peer_urls.clone(),
             listen_metrics_urls: Vec::new(),
+            listen_probe_urls: Vec::new(),
             listen_admin_urls: Vec::new(),
             start: ClusterStart::alone(NAME_DEFAULT, &peer_urls),
             force_new_cluster: false,
@@ -157,8 +167,11 @@ impl Default for NodeConfig {
             corrupt_check_time: None,
             compact_hash_check_time: None,
             log: LogConfig::default(),
-            admin_token_file: None,
+            tls: TlsConfig::default(),
             ledger_mongodb_uri_file: None,
+            ledger_mongodb_tls: false,
+            ledger_mongodb_ca_file: None,
+            ledger_mongodb_cert_key_file: None,
             ledger_retention: None,
             cluster_version_max: None,
         }
@@ -176,7 +189,10 @@ impl NodeConfig {
         if options.listen_client_urls.is_some() && options.advertise_client_urls.is_none() {
             return Err(ConfigError::AdvertiseClientUrlsMissing);
         }
-        let mut config = Self::default();
+        let mut config = Self {
+            tls: TlsConfig::from_options(&options)?,
+            ..Self::default()
+        };
         /// Replaces the defaults of these fields by the given options.
         macro_rules! set {
             ($($field:ident),* $(,)?) => {
@@ -199,6 +215,7 @@ impl NodeConfig {
             advertise_client_urls,
             listen_peer_urls,
             listen_metrics_urls,
+            listen_probe_urls,
             listen_admin_urls,
             force_new_cluster,
             heartbeat_interval,
@@ -216,9 +233,13 @@ impl NodeConfig {
             runtime_threads,
             max_learners,
             strict_reconfig_check,
-            admin_token_file,
             ledger_mongodb_uri_file,
+            ledger_mongodb_tls,
+            ledger_mongodb_ca_file,
+            ledger_mongodb_cert_key_file,
         );
+        config.ledger_mongodb_tls |= config.ledger_mongodb_ca_file.is_some()
+            || config.ledger_mongodb_cert_key_file.is_some();
         config.set_durations_and_sizes(&options);
         config.set_log(&options);
         config.auto_compaction = AutoCompaction::from_options(

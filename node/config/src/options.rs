@@ -9,16 +9,18 @@ use crate::compaction::CompactionRetention;
 use crate::durations::{Interval, TimeSpan};
 use crate::features::FeatureGates;
 use crate::log::{LogOutputs, LogRotation};
+use crate::names::Names;
 use crate::url::{InitialCluster, ListenUrls, Urls};
 use crate::values::{ClusterState, CompactionMode, LogFormat, LogLevel};
 
 // Headings in the output of --help. Its texts are the comments of the fields below.
 const MEMBER: &str = "Member";
-const ADDRESSES: &str = "Addresses (http://host:port, separated by commas)";
+const ADDRESSES: &str = "Addresses (http://host:port or https://host:port, separated by commas)";
+pub(crate) const TLS: &str = "TLS for https URLs (changed files take effect without a restart)";
 const FORMING: &str = "Forming a cluster (used only while the node has no data)";
 const CLIENTS: &str = "Limits for clients";
 const CLUSTER: &str = "Work of the leader";
-const ADMIN: &str = "Admin and ledger";
+const LEDGER: &str = "Ledger";
 const LOG: &str = "Log";
 
 /// The value name of settings that are on or off. A flag without a value means true.
@@ -109,8 +111,67 @@ options! {
         initial_advertise_peer_urls: Urls = "URLS",
         /// URLs to listen on for probes, metrics and the ledger [default: disabled].
         listen_metrics_urls: ListenUrls = "URLS",
-        /// URLs to listen on for the admin service [default: disabled].
+        /// URLs to listen on for /livez and /readyz alone, which tell no reasons there; only http
+        /// [default: disabled].
+        listen_probe_urls: ListenUrls = "URLS",
+        /// URLs to listen on for the admin service; http only on loopback [default: disabled].
         listen_admin_urls: ListenUrls = "URLS",
+    }
+    TLS {
+        /// Certificate of the ports for clients and metrics [default with --managed: issued by the
+        /// operator].
+        cert_file: PathBuf = "FILE",
+        /// Key of --cert-file.
+        key_file: PathBuf = "FILE",
+        /// Without --cert-file, use a self-signed certificate [default: false].
+        auto_tls: bool = SWITCH,
+        /// Require a trusted certificate from clients [default: false].
+        client_cert_auth: bool = SWITCH,
+        /// CAs that sign the certificates of clients; implies --client-cert-auth.
+        trusted_ca_file: PathBuf = "FILE",
+        /// List of revoked certificates of clients.
+        client_crl_file: PathBuf = "FILE",
+        /// Accept only clients whose certificate has one of these common names.
+        client_cert_allowed_cn: Names = "NAMES",
+        /// Accept only clients whose certificate is valid for one of these hosts.
+        client_cert_allowed_hostname: Names = "NAMES",
+        /// Certificate of the peer port [default with --managed: issued by the operator].
+        peer_cert_file: PathBuf = "FILE",
+        /// Key of --peer-cert-file.
+        peer_key_file: PathBuf = "FILE",
+        /// Certificate for connections to other members [default: that of the peer port].
+        peer_client_cert_file: PathBuf = "FILE",
+        /// Key of --peer-client-cert-file.
+        peer_client_key_file: PathBuf = "FILE",
+        /// Without --peer-cert-file, use a self-signed certificate. Connections are encrypted, but anyone
+        /// can pose as a member [default: false].
+        peer_auto_tls: bool = SWITCH,
+        /// Require a trusted certificate from members that connect [default: false].
+        peer_client_cert_auth: bool = SWITCH,
+        /// CAs that sign the certificates of members; implies --peer-client-cert-auth.
+        peer_trusted_ca_file: PathBuf = "FILE",
+        /// List of revoked certificates of members.
+        peer_crl_file: PathBuf = "FILE",
+        /// Accept only members whose certificate has one of these common names.
+        peer_cert_allowed_cn: Names = "NAMES",
+        /// Accept only members whose certificate is valid for one of these hosts.
+        peer_cert_allowed_hostname: Names = "NAMES",
+        /// Accept members that connect from a host that their certificate doesn't name [default: false].
+        peer_skip_client_san_verification: bool = SWITCH,
+        /// Certificate of the admin port.
+        admin_cert_file: PathBuf = "FILE",
+        /// Key of --admin-cert-file.
+        admin_key_file: PathBuf = "FILE",
+        /// CAs that sign the operator's certificate, which must have the common name "raftery:operator".
+        admin_trusted_ca_file: PathBuf = "FILE",
+        /// Lifetime of self-signed certificates [default: 1].
+        self_signed_cert_validity: u32 = "YEARS",
+        /// Lowest version: TLS1.2 or TLS1.3 [default: TLS1.2].
+        tls_min_version: String = "VERSION",
+        /// Highest version: TLS1.2 or TLS1.3 [default: TLS1.3].
+        tls_max_version: String = "VERSION",
+        /// Cipher suites of TLS 1.2, by Go's names [default: those with ECDHE and GCM or ChaCha20].
+        cipher_suites: Names = "NAMES",
     }
     FORMING {
         /// The initial members with their peer URLs: NAME=URL,NAME=URL [default: only this member].
@@ -167,12 +228,17 @@ options! {
         /// etcd's features, as NAME=BOOL,NAME=BOOL. Only CompactHashCheck has an effect.
         feature_gates: FeatureGates = "FEATURES",
     }
-    ADMIN {
-        /// File with the bearer token for the admin service; required if the service is reachable from
-        /// other machines. A new token in the file takes effect without a restart.
-        admin_token_file: PathBuf = "FILE",
+    LEDGER {
         /// File with the URI of the MongoDB to which the ledger is exported [default: no export].
         ledger_mongodb_uri_file: PathBuf = "FILE",
+        /// Connect to MongoDB with TLS, and refuse a URI that turns TLS or verification off [default:
+        /// false].
+        ledger_mongodb_tls: bool = SWITCH,
+        /// CAs that sign MongoDB's certificate; implies --ledger-mongodb-tls [default: public CAs].
+        ledger_mongodb_ca_file: PathBuf = "FILE",
+        /// File with the certificate and the key for connections to MongoDB; implies
+        /// --ledger-mongodb-tls.
+        ledger_mongodb_cert_key_file: PathBuf = "FILE",
         /// How long verdicts and measured intervals are kept in MongoDB, for example 720h; at least 1h,
         /// or 0 for no limit [default: 0].
         ledger_retention: Interval = "TIME",

@@ -1,7 +1,7 @@
 //! Settings of etcd that aren't [`Options`](crate::Options): most have no effect in this node, and some
 //! it can't obey yet.
 //!
-//! Ignoring a setting must be safe. So one that protects data, such as a certificate, ends the process,
+//! Ignoring a setting must be safe. So one that protects data, such as a list of hosts, ends the process,
 //! unless it has the value that etcd uses anyway.
 
 use std::collections::BTreeMap;
@@ -11,16 +11,14 @@ use serde_yaml::Value;
 use crate::error::UsageError;
 
 /// Flags without effect. They take a value.
-const IGNORED: [&str; 26] = [
+const IGNORED: [&str; 24] = [
     "backend-batch-interval",
     "backend-batch-limit",
     "backend-bbolt-freelist-type",
     "bootstrap-defrag-threshold-megabytes",
-    // These matter only with TLS, which can't be switched on.
-    "cipher-suites",
-    "self-signed-cert-validity",
-    "tls-max-version",
-    "tls-min-version",
+    // etcd connects to its own client port with these, for its JSON gateway.
+    "client-cert-file",
+    "client-key-file",
     // Compaction takes effect at once, and space is freed in steps of bounded duration.
     "compaction-batch-limit",
     "compaction-sleep-interval",
@@ -76,34 +74,13 @@ const OBSOLETE: [&str; 15] = [
     "vv",
 ];
 
-const TLS: &str = "TLS";
 const AUTHENTICATION: &str = "authentication";
 const DISCOVERY: &str = "discovery";
 const HOST_CHECK: &str = "a check of host names";
 
 /// Flags that this node can't obey yet: the missing feature, and the value that etcd uses by default. A
 /// default of true or false means that the flag may stand without a value.
-const UNSUPPORTED: [(&str, &str, &str); 39] = [
-    ("auto-tls", TLS, "false"),
-    ("cert-file", TLS, ""),
-    ("client-cert-allowed-hostname", TLS, ""),
-    ("client-cert-auth", TLS, "false"),
-    ("client-cert-file", TLS, ""),
-    ("client-crl-file", TLS, ""),
-    ("client-key-file", TLS, ""),
-    ("key-file", TLS, ""),
-    ("peer-auto-tls", TLS, "false"),
-    ("peer-cert-allowed-cn", TLS, ""),
-    ("peer-cert-allowed-hostname", TLS, ""),
-    ("peer-cert-file", TLS, ""),
-    ("peer-client-cert-auth", TLS, "false"),
-    ("peer-client-cert-file", TLS, ""),
-    ("peer-client-key-file", TLS, ""),
-    ("peer-crl-file", TLS, ""),
-    ("peer-key-file", TLS, ""),
-    ("peer-skip-client-san-verification", TLS, "false"),
-    ("peer-trusted-ca-file", TLS, ""),
-    ("trusted-ca-file", TLS, ""),
+const UNSUPPORTED: [(&str, &str, &str); 19] = [
     ("auth-token", AUTHENTICATION, "simple"),
     ("auth-token-ttl", AUTHENTICATION, "300"),
     ("bcrypt-cost", AUTHENTICATION, "10"),
@@ -144,12 +121,10 @@ const IGNORED_KEYS: [&str; 12] = [
 const IGNORED_KEY_PREFIX: &str = "experimental-";
 
 /// Keys of files that this node can't obey yet and that aren't flags. They must be empty.
-const UNSUPPORTED_KEYS: [(&str, &str); 5] = [
-    ("client-transport-security", TLS),
+const UNSUPPORTED_KEYS: [(&str, &str); 3] = [
     ("discovery", DISCOVERY),
     ("discovery-config", DISCOVERY),
     ("discovery-proxy", DISCOVERY),
-    ("peer-transport-security", TLS),
 ];
 
 /// Returns the names of all flags in this module, each with true if it may stand without a value.
@@ -172,7 +147,7 @@ pub(crate) fn help() -> String {
     let unsupported = UNSUPPORTED.into_iter().map(|(name, ..)| name);
     format!(
         "Flags of etcd without effect:\n{}\n\n\
-         Flags of etcd that end the node unless they have etcd's default, since it has no TLS, \
+         Flags of etcd that end the node unless they have etcd's default, since it has no \
          authentication,\ndiscovery and check of host names yet:\n{}",
         wrap(ignored),
         wrap(unsupported)

@@ -4,13 +4,14 @@ use std::error::Error as _;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
+use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, Command, CommandFactory, FromArgMatches, Parser};
 
 use crate::error::UsageError;
 use crate::file::parse_file;
 use crate::node_config::NodeConfig;
-use crate::options::{Options, SWITCH};
+use crate::options::{Options, SWITCH, TLS};
 use crate::other_settings::{self, OtherSettings};
 use crate::values::parse_switch;
 use crate::{ETCD_VERSION, VERSION};
@@ -60,7 +61,7 @@ Examples:
       --initial-cluster=a=http://10.0.0.1:2380,...,d=http://10.0.0.4:2380
 
 Exit codes: 0 after SIGTERM or SIGINT; 1 after any error not listed here; 2 for
-invalid settings; 10 if this member was removed from its cluster; 11 if syncing the log failed;
+invalid settings or TLS files; 10 if this member was removed from its cluster; 11 if syncing the log failed;
 12 if the data is damaged; 13 if the cluster rejected this node; 14 if the cluster needs a newer version.";
 
 #[derive(Parser)]
@@ -157,17 +158,21 @@ fn command() -> Command {
         let value_name = if is_switch { SWITCH } else { "VALUE" };
         Arg::new(name).long(name).value_name(value_name).hide(true)
     });
-    let as_switch = |arg: Arg| match arg.get_value_names() {
+    let as_in_etcd = |arg: Arg| match arg.get_value_names() {
         Some([name]) if name == SWITCH => arg
             .num_args(0..=1)
             .require_equals(true)
             .default_missing_value("true")
             .value_parser(parse_switch),
+        // Scripts pass empty paths when TLS is off.
+        Some([name]) if name == "FILE" && arg.get_help_heading() == Some(TLS) => {
+            arg.value_parser(OsStringValueParser::new().map(PathBuf::from))
+        }
         _ => arg,
     };
     CommandLine::command()
         .args(others)
-        .mut_args(as_switch)
+        .mut_args(as_in_etcd)
         .after_help(format!("{}\n\n{HELP_EXAMPLES}", other_settings::help()))
 }
 

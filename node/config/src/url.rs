@@ -1,4 +1,4 @@
-//! URLs to listen on and URLs to advertise. Only `http` is supported; TLS will follow.
+//! URLs to listen on and URLs to advertise.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,24 +8,27 @@ use std::str::FromStr;
 use crate::error::ValueError;
 use crate::values::serde_as_text;
 
-/// Checks a URL to advertise, `http://host:port`, and returns it without surrounding white space.
+/// Checks a URL to advertise, `http[s]://host:port`, and returns it without surrounding white space.
 /// The host may be a name.
 pub fn parse_url(text: &str) -> Result<String, ValueError> {
-    let (host, port) = parse_host_and_port(text.trim()).map_err(|why| ValueError::Url {
+    let (scheme, host, port) = split_url(text.trim()).map_err(|why| ValueError::Url {
         url: text.to_owned(),
         why,
     })?;
-    Ok(format!("http://{host}:{port}"))
+    Ok(format!("{scheme}://{host}:{port}"))
+}
+
+/// Returns the host of a valid URL, in brackets if it is an IPv6 address.
+#[must_use]
+pub fn host_of(url: &str) -> Option<&str> {
+    split_url(url).ok().map(|(_, host, _)| host)
 }
 
 /// Parses scheme, host (in brackets if it is an IPv6 address) and port. Nothing may follow.
-fn parse_host_and_port(url: &str) -> Result<(&str, u16), &'static str> {
-    if url.starts_with("https://") {
-        return Err("TLS is not supported yet");
-    }
-    let rest = url
-        .strip_prefix("http://")
-        .ok_or("it doesn't start with http://")?;
+fn split_url(url: &str) -> Result<(&str, &str, u16), &'static str> {
+    let Some((scheme @ ("http" | "https"), rest)) = url.split_once("://") else {
+        return Err("it doesn't start with http:// or https://");
+    };
     if rest.contains(['/', '?', '#', '@']) {
         return Err("it contains more than host and port");
     }
@@ -37,21 +40,22 @@ fn parse_host_and_port(url: &str) -> Result<(&str, u16), &'static str> {
     match host {
         "" => Err("the host is missing"),
         host if is_ipv6 => match host[1..host.len() - 1].parse::<std::net::Ipv6Addr>() {
-            Ok(_) => Ok((host, port)),
+            Ok(_) => Ok((scheme, host, port)),
             Err(_) => Err("the text in brackets is not an IPv6 address"),
         },
         host if host.contains(|c: char| !(c.is_ascii_alphanumeric() || ".-_".contains(c))) => {
             Err("the host is not a valid name or address")
         }
-        host => Ok((host, port)),
+        host => Ok((scheme, host, port)),
     }
 }
 
-/// A URL to listen on: `http://address:port`. The address is an IP address or `localhost`.
+/// A URL to listen on: `http[s]://address:port`. The address is an IP address or `localhost`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ListenUrl {
     host: ListenHost,
     port: u16,
+    is_https: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -67,6 +71,7 @@ impl ListenUrl {
         Self {
             host: ListenHost::Localhost,
             port,
+            is_https: false,
         }
     }
 
@@ -76,7 +81,14 @@ impl ListenUrl {
         Self {
             host: ListenHost::Ip(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
             port,
+            is_https: false,
         }
+    }
+
+    /// Returns true if connections to this URL use TLS.
+    #[must_use]
+    pub const fn is_https(&self) -> bool {
+        self.is_https
     }
 
     /// The socket address to bind. `localhost` is 127.0.0.1, as in etcd. With port 0, the system
@@ -92,9 +104,10 @@ impl ListenUrl {
 
 impl fmt::Display for ListenUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let scheme = if self.is_https { "https" } else { "http" };
         match self.host {
-            ListenHost::Localhost => write!(f, "http://localhost:{}", self.port),
-            ListenHost::Ip(ip) => write!(f, "http://{}", SocketAddr::new(ip, self.port)),
+            ListenHost::Localhost => write!(f, "{scheme}://localhost:{}", self.port),
+            ListenHost::Ip(ip) => write!(f, "{scheme}://{}", SocketAddr::new(ip, self.port)),
         }
     }
 }
@@ -107,7 +120,7 @@ impl FromStr for ListenUrl {
             url: text.to_owned(),
             why,
         };
-        let (host, port) = parse_host_and_port(text).map_err(error)?;
+        let (scheme, host, port) = split_url(text).map_err(error)?;
         let host = match host.trim_start_matches('[').trim_end_matches(']') {
             "localhost" => ListenHost::Localhost,
             ip => ListenHost::Ip(
@@ -115,7 +128,11 @@ impl FromStr for ListenUrl {
                     .map_err(|_| error("the host must be an IP address or localhost"))?,
             ),
         };
-        Ok(Self { host, port })
+        Ok(Self {
+            host,
+            port,
+            is_https: scheme == "https",
+        })
     }
 }
 
@@ -244,22 +261,25 @@ mod tests {
 
     #[test]
     fn listen_urls_are_addresses_or_localhost() {
-        let urls: ListenUrls = "http://localhost:2379, http://0.0.0.0:1,http://[::]:2"
+        let urls: ListenUrls = "http://localhost:2379, http://0.0.0.0:1,https://[::]:2"
             .parse()
             .expect("valid");
         let addresses: Vec<String> = urls.0.iter().map(|u| u.address().to_string()).collect();
         assert_eq!(addresses, ["127.0.0.1:2379", "0.0.0.0:1", "[::]:2"]);
         assert_eq!(
             urls.to_string(),
-            "http://localhost:2379,http://0.0.0.0:1,http://[::]:2"
+            "http://localhost:2379,http://0.0.0.0:1,https://[::]:2"
         );
     }
 
     #[test]
     fn invalid_urls_are_rejected_with_the_reason() {
         for (url, why) in [
-            ("localhost:2379", "it doesn't start with http://"),
-            ("https://localhost:2379", "TLS is not supported yet"),
+            (
+                "localhost:2379",
+                "it doesn't start with http:// or https://",
+            ),
+            ("unixs://a:1", "it doesn't start with http:// or https://"),
             ("http://localhost", "the port is missing"),
             ("http://:1", "the host is missing"),
             ("http://a:70000", "the port is not a number up to 65535"),
@@ -289,13 +309,13 @@ mod tests {
 
     #[test]
     fn initial_cluster_collects_the_urls_of_a_name() {
-        let text = "a=http://a:1,b=http://b:1,a=http://a2:1";
+        let text = "a=http://a:1,b=http://b:1,a=https://a2:1";
         let cluster: InitialCluster = text.parse().expect("valid");
-        assert_eq!(cluster.0["a"], ["http://a:1", "http://a2:1"]);
+        assert_eq!(cluster.0["a"], ["http://a:1", "https://a2:1"]);
         assert_eq!(cluster.0["b"], ["http://b:1"]);
         assert_eq!(
             cluster.to_string(),
-            "a=http://a:1,a=http://a2:1,b=http://b:1"
+            "a=http://a:1,a=https://a2:1,b=http://b:1"
         );
         assert_eq!(cluster.to_string().parse(), Ok(cluster));
     }

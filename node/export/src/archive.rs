@@ -10,6 +10,7 @@ use mongodb::options::{ClientOptions, ReadConcern};
 use mongodb::{Client, Collection, Database};
 
 use crate::error::{ExportError, is_full};
+use crate::tls::MongodbTls;
 
 /// The database if the connection string names none.
 const DATABASE_DEFAULT: &str = "raftery";
@@ -41,14 +42,21 @@ impl Archive {
     /// Connects with the connection string that is the only content of the file.
     ///
     /// # Errors
-    /// [`ExportError::UriFile`] and the errors of [`Archive::connect`].
-    pub async fn connect_from_file(path: &Path, lineage: &str) -> Result<Self, ExportError> {
+    /// [`ExportError::UriFile`], [`ExportError::TlsFile`], [`ExportError::TlsRequired`] and the
+    /// errors of [`Archive::connect`].
+    pub async fn connect_from_file(
+        path: &Path,
+        tls: &MongodbTls,
+        lineage: &str,
+    ) -> Result<Self, ExportError> {
         let read = tokio::fs::read_to_string(path).await;
         let uri = read.map_err(|source| ExportError::UriFile {
             path: path.to_owned(),
             source,
         })?;
-        Self::connect(uri.trim(), lineage).await
+        let mut options = parse_uri(uri.trim()).await?;
+        tls.apply_to(&mut options).await?;
+        Self::new(options, lineage)
     }
 
     /// Creates a client for `uri`, which also names the database (default `raftery`). `lineage` is
@@ -58,7 +66,10 @@ impl Archive {
     /// # Errors
     /// [`ExportError::Uri`].
     pub async fn connect(uri: &str, lineage: &str) -> Result<Self, ExportError> {
-        let mut options = parse_uri(uri).await?;
+        Self::new(parse_uri(uri).await?, lineage)
+    }
+
+    fn new(mut options: ClientOptions, lineage: &str) -> Result<Self, ExportError> {
         options.app_name = Some("raftery".to_owned());
         options.server_selection_timeout = Some(SERVER_SELECTION_TIMEOUT);
         options.connect_timeout = Some(CONNECT_TIMEOUT);

@@ -25,6 +25,21 @@ pub enum ExportError {
         /// The reason, without the connection string itself.
         why: String,
     },
+    /// A file of [`crate::MongodbTls`] can't be read.
+    #[error("cannot read the TLS file {} for MongoDB", path.display())]
+    TlsFile {
+        /// Path of the file.
+        path: PathBuf,
+        /// The error of the file system.
+        #[source]
+        source: std::io::Error,
+    },
+    /// The connection string contradicts [`crate::MongodbTls`].
+    #[error(
+        "the MongoDB URI turns off TLS or its verification, but both are required; remove \
+         tls=false, ssl=false, tlsInsecure and tlsAllowInvalidCertificates from it"
+    )]
+    TlsRequired,
     /// The driver found no server that accepts writes.
     #[error("cannot reach MongoDB at {servers}: {why}")]
     Unreachable {
@@ -160,6 +175,11 @@ fn why_unreachable(message: &str) -> &'static str {
     let causes = [
         ("Connection refused", "connection refused"),
         ("failed to lookup address", "host name not found"),
+        (
+            "not valid for name",
+            "its TLS certificate names another host",
+        ),
+        ("certificate expired", "its TLS certificate has expired"),
         ("certificate", "TLS certificate is not trusted"),
         ("tls", "TLS handshake failed"),
         ("timed out", "no response"),

@@ -9,6 +9,7 @@ use tokio::sync::watch;
 
 use crate::error::with_causes;
 use crate::exporter::Exporter;
+use crate::tls::MongodbTls;
 
 /// Batches exported at a time. With three members these are about 1,000 documents.
 const ROUND_BATCHES_MAX: usize = 256;
@@ -62,6 +63,8 @@ pub trait BatchSource: Send + Sync + 'static {
 pub struct ExportSettings {
     /// File whose only content is MongoDB's connection string.
     pub uri_file: PathBuf,
+    /// Applies in addition to the connection string.
+    pub tls: MongodbTls,
     /// Hexadecimal ID of the unbroken history that the batches belong to.
     pub lineage: String,
     /// Time after which verdicts and intervals expire in MongoDB; `None` if they never do.
@@ -109,7 +112,7 @@ pub struct ExportStatus {
 /// Exports batches while this node is the leader.
 ///
 /// While MongoDB works, each new batch is exported at once. After a failure, the loop backs off
-/// (100 ms, doubling up to 5 s, with jitter), reads the URI file again and opens a new connection.
+/// (100 ms, doubling up to 5 s, with jitter), reads its files again and opens a new connection.
 ///
 /// Each failure halves the number of batches in the next attempt, and each success doubles it. So a
 /// backlog gets through in small parts even if the server is slow or connections keep breaking.
@@ -241,10 +244,11 @@ impl<S: BatchSource> ExportLoop<S> {
     async fn connect(&self, progress: &mut Progress) -> Result<Connection, AnyError> {
         let ExportSettings {
             uri_file,
+            tls,
             lineage,
             retention,
         } = &self.settings;
-        let exporter = Exporter::connect_from_file(uri_file, lineage, *retention).await?;
+        let exporter = Exporter::connect_from_file(uri_file, tls, lineage, *retention).await?;
         self.restore_lost_documents(&exporter, progress).await?;
         Ok(Connection {
             exporter,

@@ -17,6 +17,7 @@ use crate::document::{
     COLLECTIONS, INTERVALS_COLLECTION, REWARDS_COLLECTION, SCORINGS_COLLECTION, documents,
 };
 use crate::error::ExportError;
+use crate::tls::MongodbTls;
 
 const INSERT_DOCUMENTS_MAX: usize = 1_000;
 /// The most bytes in an insert of several documents. Far below MongoDB's limit of 48 MB for a
@@ -39,13 +40,14 @@ impl Exporter {
     /// Like [`Exporter::connect`], with the connection string that is the only content of the file.
     ///
     /// # Errors
-    /// [`ExportError::UriFile`] and the errors of [`Exporter::connect`].
+    /// The errors of [`Archive::connect_from_file`] and [`Exporter::connect`].
     pub async fn connect_from_file(
         path: &Path,
+        tls: &MongodbTls,
         lineage: &str,
         retention: Option<Duration>,
     ) -> Result<Self, ExportError> {
-        let archive = Archive::connect_from_file(path, lineage).await?;
+        let archive = Archive::connect_from_file(path, tls, lineage).await?;
         Self::new(archive, retention).await
     }
 

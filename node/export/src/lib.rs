@@ -22,6 +22,7 @@ mod document;
 mod error;
 mod export_loop;
 mod exporter;
+mod tls;
 
 pub use archive::{Archive, expiry_cutoff_unix_ms};
 pub use document::{
@@ -33,3 +34,4 @@ pub use export_loop::{
     BatchSource, Batches, CursorError, ExportLoop, ExportSettings, ExportStatus, ReadError,
 };
 pub use exporter::Exporter;
+pub use tls::MongodbTls;

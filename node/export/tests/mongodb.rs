@@ -24,7 +24,7 @@ use mongodb::{Client, Collection};
 use raftery_behaviour::{MemberId, Observation, Reason, Rules, Scoring, Verdict, Window};
 use raftery_export::{
     BatchSource, Batches, CursorError, ExportError, ExportLoop, ExportSettings, ExportStatus,
-    Exporter, INTERVALS_COLLECTION, REWARDS_COLLECTION, ReadError, SCHEMA_VERSION,
+    Exporter, INTERVALS_COLLECTION, MongodbTls, REWARDS_COLLECTION, ReadError, SCHEMA_VERSION,
 };
 use raftery_ledger::{ChainHash, Ledger, LedgerBatch, LedgerRow, Rows};
 use raftery_rig::ports::free_port;
@@ -235,7 +235,7 @@ async fn errors_name_the_cause_and_never_the_password() {
     assert!(!error.contains("secret"), "{error}");
 
     let missing = Path::new("/nonexistent/uri");
-    let error = Exporter::connect_from_file(missing, LINEAGE, None)
+    let error = Exporter::connect_from_file(missing, &MongodbTls::default(), LINEAGE, None)
         .await
         .unwrap_err()
         .to_string();
@@ -377,12 +377,17 @@ struct TestLoop {
 
 impl TestLoop {
     fn start(uri: &str) -> Self {
+        Self::with_tls(uri, MongodbTls::default())
+    }
+
+    fn with_tls(uri: &str, tls: MongodbTls) -> Self {
         let uri_file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&uri_file, format!("{uri}\n")).unwrap();
         let source = FakeSource::default();
         let (is_leading, leading) = watch::channel(false);
         let settings = ExportSettings {
             uri_file: uri_file.path().to_owned(),
+            tls,
             lineage: LINEAGE.to_owned(),
             retention: None,
         };

@@ -2,9 +2,13 @@
 
 use std::marker::PhantomData;
 
+use bytes::Buf;
 use prost::Message;
-use tonic::codec::{BufferSettings, Codec};
-use tonic_prost::ProstCodec;
+use tonic::Status;
+use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder};
+use tonic_prost::{ProstCodec, ProstDecoder};
+
+use crate::item_limit;
 
 /// A call takes two buffers of this size at once. Most requests and answers are smaller; tonic's
 /// 8 KiB would be the larger part of what a call allocates. Larger messages make them grow.
@@ -30,13 +34,33 @@ where
     type Encode = T;
     type Decode = U;
     type Encoder = <ProstCodec<T, U> as Codec>::Encoder;
-    type Decoder = <ProstCodec<T, U> as Codec>::Decoder;
+    type Decoder = LimitedDecoder<U>;
 
     fn encoder(&mut self) -> Self::Encoder {
         ProstCodec::<T, U>::raw_encoder(BufferSettings::new(BUFFER_BYTES, YIELD_BYTES))
     }
 
     fn decoder(&mut self) -> Self::Decoder {
-        ProstCodec::<T, U>::raw_decoder(BufferSettings::new(BUFFER_BYTES, YIELD_BYTES))
+        let settings = BufferSettings::new(BUFFER_BYTES, YIELD_BYTES);
+        LimitedDecoder(ProstDecoder::new(settings))
+    }
+}
+
+/// prost's decoder, which first refuses messages of peers that have too many items.
+#[derive(Debug)]
+pub struct LimitedDecoder<U>(ProstDecoder<U>);
+
+impl<U: Message + Default + 'static> Decoder for LimitedDecoder<U> {
+    type Item = U;
+    type Error = Status;
+
+    fn decode(&mut self, buf: &mut DecodeBuf<'_>) -> Result<Option<U>, Status> {
+        // tonic keeps the whole message in one chunk.
+        item_limit::check::<U>(buf.chunk())?;
+        self.0.decode(buf)
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        self.0.buffer_settings()
     }
 }

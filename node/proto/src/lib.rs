@@ -11,6 +11,7 @@
 
 pub mod codec;
 mod config;
+mod item_limit;
 
 /// etcd's v3 API.
 pub mod etcdserverpb {

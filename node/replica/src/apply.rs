@@ -361,6 +361,7 @@ impl ApplyTask {
         // Ignore errors: the driver may have ended.
         if *members != reported.members {
             reported.members.clone_from(members);
+            self.shared.set_members(members.clone());
             let _ = self
                 .driver
                 .send(ApplyEvent::MembersChanged(members.clone()));

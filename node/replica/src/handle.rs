@@ -22,6 +22,7 @@ use raftery_store::{
     KvHash, RangeOp, RangeResult, RequestError as InvalidRequest, StoreError, TxnOp, TxnResult,
     WriteOp, WriteResult,
 };
+use raftery_tls::Certificate;
 use tokio::sync::{Mutex, Semaphore, mpsc, oneshot};
 
 pub use self::comparing::ComparedData;
@@ -37,6 +38,7 @@ use crate::identity::{AssignError, Assignment};
 use crate::metrics::Metrics;
 use crate::requests::ClientRequest;
 use crate::running::RunningMember;
+use crate::transport::names_member;
 use crate::watch::{WatchRequests, WatchResponses};
 
 /// If the driver's loop hasn't run for this long, it counts as stuck.
@@ -355,6 +357,15 @@ impl Handle {
             return Members::new();
         };
         running.read_state().await.cluster.members.clone()
+    }
+
+    /// Returns true if the holder of this node's peer certificate could speak for another node. A replaced
+    /// member with this node's name doesn't count.
+    pub async fn names_other_members(&self, certificate: &Certificate) -> bool {
+        let me = MemberId(self.header().member_id);
+        self.members().await.iter().any(|(id, record)| {
+            *id != me && record.name != self.name() && names_member(certificate, record)
+        })
     }
 
     /// Binds a blank disk to a member that was added before.

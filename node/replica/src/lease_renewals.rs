@@ -169,6 +169,7 @@ mod tests {
     fn start() -> (LeaseRenewer, mpsc::Receiver<ClientRequest>) {
         let (clients, proposals) = mpsc::channel(8);
         let proposer = Proposer {
+            is_managed: false,
             member: MemberId(1),
             clients,
             shared: Arc::default(),

@@ -28,6 +28,7 @@ pub mod handle;
 pub mod identity;
 mod lease_expiry;
 mod lease_renewals;
+pub mod log_limit;
 mod maintenance;
 pub mod metrics;
 mod new_lineage;

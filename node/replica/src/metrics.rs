@@ -38,6 +38,7 @@ pub struct Metrics {
     verdicts: Family<VerdictKindLabel, Counter>,
     connections: Family<PortLabel, Gauge>,
     refused_connections: Family<PortLabel, Counter>,
+    tls: TlsMetrics,
     watch: WatchMetrics,
     process: ProcessMetrics,
     mirrored: MirroredMetrics,
@@ -50,6 +51,8 @@ pub struct PortMetrics {
     pub connections: Gauge,
     /// Connections that were refused because too many others were open.
     pub refused_connections: Counter,
+    /// TLS handshakes that one of the two sides refused.
+    pub refused_handshakes: Counter,
 }
 
 /// The values that mirror the node's state; see [`Metrics::mirror`].
@@ -113,6 +116,13 @@ struct MirroredMetrics {
 }
 
 #[derive(Debug, Default)]
+struct TlsMetrics {
+    days_left: Family<PortLabel, Gauge<f64, AtomicU64>>,
+    reload_failing: Family<PortLabel, Gauge>,
+    refused_handshakes: Family<PortLabel, Counter>,
+}
+
+#[derive(Debug, Default)]
 struct WatchMetrics {
     streams: Gauge,
     watchers: Gauge,
@@ -126,7 +136,7 @@ struct ProcessMetrics {
     started: Gauge,
 }
 
-/// `client`, `peer`, `admin` or `metrics`.
+/// `client`, `client-http`, `peer`, `admin`, `metrics` or `probe`.
 #[derive(Clone, PartialEq, Eq, Debug, Hash, EncodeLabelSet)]
 struct PortLabel {
     port: &'static str,
@@ -182,6 +192,7 @@ impl Metrics {
             verdicts: Family::default(),
             connections: Family::default(),
             refused_connections: Family::default(),
+            tls: TlsMetrics::default(),
             watch: WatchMetrics::default(),
             process: ProcessMetrics::default(),
             mirrored: MirroredMetrics::default(),
@@ -199,6 +210,7 @@ impl Metrics {
             .unwrap_or_default();
         metrics.process.started.set(to_i64(started.as_secs()));
         metrics.register_counted();
+        metrics.register_tls();
         metrics.register_mirrored();
         metrics
     }
@@ -329,6 +341,25 @@ impl Metrics {
         ] {
             registry.register(name, help, gauge.clone());
         }
+    }
+
+    fn register_tls(&mut self) {
+        let Self { registry, tls, .. } = self;
+        registry.register(
+            "raftery_tls_certificate_days_left",
+            "Days until the certificate in use expires, by port; negative after that",
+            tls.days_left.clone(),
+        );
+        registry.register(
+            "raftery_tls_reload_failing",
+            "1 while a TLS file can't be used and its previous content stays in use, by port",
+            tls.reload_failing.clone(),
+        );
+        registry.register(
+            "raftery_tls_handshakes_refused",
+            "Number of refused TLS handshakes by port",
+            tls.refused_handshakes.clone(),
+        );
     }
 
     fn register_mirrored(&mut self) {
@@ -487,7 +518,20 @@ impl Metrics {
         PortMetrics {
             connections: self.connections.get_or_create_owned(&label),
             refused_connections: self.refused_connections.get_or_create_owned(&label),
+            refused_handshakes: self.tls.refused_handshakes.get_or_create_owned(&label),
         }
+    }
+
+    /// Sets the state of a port's TLS files. `days_left` is `None` until the port has a certificate.
+    pub fn set_tls(&self, port: &'static str, days_left: Option<f64>, is_reload_failing: bool) {
+        let label = PortLabel { port };
+        if let Some(days) = days_left {
+            self.tls.days_left.get_or_create(&label).set(days);
+        }
+        self.tls
+            .reload_failing
+            .get_or_create(&label)
+            .set(is_reload_failing.into());
     }
 
     /// Records a leader's verdict on this member.

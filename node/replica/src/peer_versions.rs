@@ -25,6 +25,11 @@ impl PeerVersions {
         self.peers().remove(&peer);
     }
 
+    /// Returns true if the peer answers at its recorded URL.
+    pub(crate) fn is_connected(&self, peer: MemberId) -> bool {
+        self.get(peer).is_some()
+    }
+
     /// Returns the highest version that a connected peer supports.
     #[must_use]
     pub(crate) fn get(&self, peer: MemberId) -> Option<ClusterVersion> {

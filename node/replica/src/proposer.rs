@@ -20,6 +20,7 @@ pub(crate) const RETRY_AFTER: Duration = Duration::from_millis(10);
 #[derive(Debug)]
 pub struct Proposer {
     pub(crate) member: MemberId,
+    pub(crate) is_managed: bool,
     pub(crate) clients: mpsc::Sender<ClientRequest>,
     pub(crate) shared: Arc<SharedStatus>,
     /// The longest time for a request, including all attempts.
@@ -41,7 +42,7 @@ impl Proposer {
         let first_term = self.shared.term();
         loop {
             match self.attempt(command, deadline, first_term).await {
-                Err(RequestError::NotLeader { .. }) if command.is_forwarded() => {}
+                Err(RequestError::NotLeader { .. }) if self.may_forward(command) => {}
                 Ok((_, Outcome::Refused(alarm))) => return Err(alarm.into()),
                 other => return other,
             }
@@ -74,7 +75,7 @@ impl Proposer {
         let (reply, answer) = oneshot::channel();
         let propose = ClientRequest::Propose {
             data,
-            is_forwarded: command.is_forwarded(),
+            is_forwarded: self.may_forward(command),
             request,
             reply,
         };
@@ -84,6 +85,10 @@ impl Proposer {
             .await
             .map_err(|_| self.slow_error(first_term))?
             .map_err(|_| RequestError::Stopped)?
+    }
+
+    fn may_forward(&self, command: &Command) -> bool {
+        command.is_forwarded() && !(self.is_managed && command.is_administrative())
     }
 
     /// Returns a number that this member hasn't used before.

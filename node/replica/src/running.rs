@@ -1,15 +1,16 @@
 //! A running member, as the API and the background tasks use it.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, RwLockReadGuard};
+use std::sync::{Arc, RwLockReadGuard};
 use std::time::Duration;
 
+use raftery_proto::peer::peer_client::PeerClient;
 use raftery_raft::{ConfChange, LogIndex, MemberId, RoleKind, Status};
 use tokio::sync::{oneshot, watch};
 use tonic::transport::Channel;
 
 use crate::answers::AnswerBudget;
+use crate::clock;
 use crate::driver::{DriverHandle, Input};
 use crate::error::RequestError;
 use crate::export::ExportHandle;
@@ -20,9 +21,8 @@ use crate::proposer::Proposer;
 use crate::requests::ClientRequest;
 use crate::shared_status::SharedStatus;
 use crate::state_lock::{self, State, StateLock};
-use crate::transport::{PeerStreams, SnapshotReceivers};
+use crate::transport::{PeerConnector, PeerStreams, SnapshotReceivers};
 use crate::watch::WatchOpener;
-use crate::{clock, transport};
 
 /// A running member and the channels to its tasks.
 #[derive(Debug)]
@@ -55,8 +55,7 @@ pub struct RunningMember {
     pub request_timeout: Duration,
     /// The highest cluster version of each connected peer.
     pub(crate) peer_versions: Arc<PeerVersions>,
-    /// The connections to leaders, with their URLs, for forwarded requests.
-    pub(crate) channels: Mutex<BTreeMap<MemberId, (String, Channel)>>,
+    pub(crate) connector: PeerConnector,
 }
 
 impl RunningMember {
@@ -165,31 +164,13 @@ impl RunningMember {
             .await
             .map_err(|_| RequestError::Stopped)
     }
-}
 
-impl RunningMember {
-    /// Returns a connection to the first peer URL of `member`, or `None` if the URL is unknown or
-    /// invalid.
-    #[must_use]
-    pub async fn channel_to(&self, member: MemberId) -> Option<Channel> {
-        let url = {
-            let state = self.read_state().await;
-            state
-                .cluster
-                .members
-                .get(&member)?
-                .peer_urls
-                .first()?
-                .clone()
-        };
-        let mut channels = self.channels.lock().expect("no holder of the lock panics");
-        if let Some((known, channel)) = channels.get(&member)
-            && *known == url
-        {
-            return Some(channel.clone());
-        }
-        let channel = transport::peer_channel(&url).ok()?;
-        channels.insert(member, (url, channel.clone()));
-        Some(channel)
+    /// Returns a client for the first peer URL of `member`, or `None` if the URL is unknown or unusable.
+    /// Such calls are rare, so each gets a new connection: an old one might be about to close.
+    pub(crate) fn client_for(&self, member: MemberId) -> Option<PeerClient<Channel>> {
+        let members = self.shared.members();
+        let members = members.borrow();
+        let url = members.get(&member)?.peer_urls.first()?;
+        self.connector.client(url).ok()
     }
 }

@@ -4,7 +4,8 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
 
 use raftery_raft::{LogIndex, MemberId, RoleKind, Status};
-use raftery_state::{Alarms, ClusterVersion};
+use raftery_state::{Alarms, ClusterVersion, Members};
+use tokio::sync::watch;
 
 const NOT_POISONED: &str = "no holder of the lock panics";
 
@@ -14,6 +15,7 @@ const NOT_POISONED: &str = "no holder of the lock panics";
 #[derive(Debug, Default)]
 pub struct SharedStatus {
     is_learner: AtomicBool,
+    is_established_leader: AtomicBool,
     /// The ID of the leader; 0 if none is known.
     leader: AtomicU64,
     term: AtomicU64,
@@ -31,6 +33,7 @@ pub struct SharedStatus {
     refuses_new_data: AtomicBool,
     /// Only health checks and requests for the alarms read this.
     alarms: Mutex<Alarms>,
+    members: watch::Sender<Members>,
     /// The first revision that the watchers haven't got; 0 if there are no watchers.
     watched_from: AtomicI64,
 }
@@ -38,6 +41,9 @@ pub struct SharedStatus {
 impl SharedStatus {
     /// Updates role, leader and term.
     pub fn set_raft(&self, status: &Status) {
+        let is_established = status.role == RoleKind::Leader && status.has_committed_in_term;
+        self.is_established_leader
+            .store(is_established, Ordering::Relaxed);
         self.is_learner
             .store(status.role == RoleKind::Learner, Ordering::Relaxed);
         self.leader
@@ -111,6 +117,15 @@ impl SharedStatus {
         self.refuses_new_data.load(Ordering::Relaxed)
     }
 
+    pub(crate) fn set_members(&self, members: Members) {
+        self.members.send_replace(members);
+    }
+
+    /// Returns the applied records of the members. A long read of the state doesn't delay access to them.
+    pub(crate) fn members(&self) -> watch::Receiver<Members> {
+        self.members.subscribe()
+    }
+
     /// Sets the active alarms.
     pub fn set_alarms(&self, alarms: Alarms) {
         *self.alarms.lock().expect(NOT_POISONED) = alarms;
@@ -141,6 +156,11 @@ impl SharedStatus {
     #[must_use]
     pub fn is_learner(&self) -> bool {
         self.is_learner.load(Ordering::Relaxed)
+    }
+
+    /// Returns true if this member leads and has committed an entry in its term.
+    pub(crate) fn is_established_leader(&self) -> bool {
+        self.is_established_leader.load(Ordering::Relaxed)
     }
 
     /// Returns the leader, if one is known.

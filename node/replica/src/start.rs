@@ -1,12 +1,12 @@
 //! Opens a member's log and state, and starts its tasks.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use raftery_config::NodeConfig;
-use raftery_export::ExportSettings;
+use raftery_config::{ClusterStart, NodeConfig};
+use raftery_export::{ExportSettings, MongodbTls};
 use raftery_fs::RealFs;
 use raftery_raft::{
     HardState, LogId, LogIndex, PROMISE_MAX, Raft, RaftConfig, RecoveredState, Status,
@@ -42,7 +42,8 @@ use crate::running::RunningMember;
 use crate::shared_status::SharedStatus;
 use crate::state_lock::{State, StateLock};
 use crate::transport::{
-    PeerStreams, SnapshotReceiveLock, SnapshotReceivers, SnapshotSender, Transport,
+    PeerConnector, PeerGate, PeerStreams, SnapshotReceiveLock, SnapshotReceivers, SnapshotSender,
+    Transport,
 };
 use crate::watch::WatchTask;
 use crate::{auto_compaction, background, boots, clock, export};
@@ -128,6 +129,7 @@ pub fn start(
     wal: Wal<RealFs>,
     recovered: raftery_wal::RecoveredState,
     metrics: &Arc<Metrics>,
+    connector: &PeerConnector,
 ) -> Result<(Arc<RunningMember>, MemberTasks), StartError> {
     let OpenedMember {
         me,
@@ -149,11 +151,11 @@ pub fn start(
         last_turn_ms: Arc::clone(&last_turn_ms),
     };
 
-    let cluster_version = state.cluster.settings.cluster_version;
+    let shared = Arc::new(SharedStatus::default());
+    shared.set_cluster_version(state.cluster.settings.cluster_version);
+    shared.set_members(state.cluster.members.clone());
     let lease_clock_ms = state.cluster.leases.clock_ms();
     let state = Arc::new(StateLock::new(state));
-    let shared = Arc::new(SharedStatus::default());
-    shared.set_cluster_version(cluster_version);
     let peer_versions = Arc::new(PeerVersions::default());
     let boots = Arc::new(PeerBoots::open(RealFs, &config.data_dir)?);
     let (committed, committed_in) = mpsc::unbounded_channel();
@@ -180,6 +182,7 @@ pub fn start(
         Arc::clone(&shared),
         Arc::clone(&peer_versions),
         Arc::clone(&boots),
+        connector.clone(),
     );
     shared.set_last_index(raft.last_index());
     let writer = WalWriter::spawn(wal, {
@@ -206,6 +209,7 @@ pub fn start(
         metrics: Arc::clone(metrics),
         shared: Arc::clone(&shared),
         snapshots: SnapshotSender {
+            connector: connector.clone(),
             me: Arc::clone(&me),
             state: Arc::clone(&state),
             events: EventSender::new(&driver_handle.inputs),
@@ -228,6 +232,7 @@ pub fn start(
 
     let proposer = Arc::new(Proposer {
         member: me.id,
+        is_managed: config.start == ClusterStart::Managed,
         clients: driver_handle.clients.clone(),
         shared: Arc::clone(&shared),
         // The same timeout for requests as in etcd: 5 s, and time for two elections.
@@ -256,6 +261,7 @@ pub fn start(
     let leader =
         background::observe_leader(Arc::clone(&shared), config.election_timeout, leaderless_out);
     let peer_streams = Arc::new(PeerStreams {
+        gate: PeerGate::new(config, &me, &shared, &peer_versions, metrics),
         me: Arc::clone(&me),
         events: driver_handle.peers.clone(),
         clients: driver_handle.clients.clone(),
@@ -291,7 +297,7 @@ pub fn start(
         peer_streams,
         snapshots,
         peer_versions,
-        channels: Mutex::default(),
+        connector: connector.clone(),
     });
     let publish = background::publish_until_open(Arc::clone(&running), config.clone());
     let leader_work = background::run_leader_work(Arc::clone(&running));
@@ -405,6 +411,11 @@ fn start_export(
 ) -> Option<(ExportHandle, JoinHandle<()>)> {
     let settings = ExportSettings {
         uri_file: config.ledger_mongodb_uri_file.clone()?,
+        tls: MongodbTls {
+            is_required: config.ledger_mongodb_tls,
+            ca_file: config.ledger_mongodb_ca_file.clone(),
+            cert_key_file: config.ledger_mongodb_cert_key_file.clone(),
+        },
         lineage: lineage_name(lineage),
         retention: config.ledger_retention,
     };

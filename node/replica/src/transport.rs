@@ -2,11 +2,15 @@
 //! member. Messages are sent in batches from a bounded queue. If the queue is full, messages are
 //! dropped: Raft handles their loss, and no sender has to wait.
 
+mod access;
 pub mod codec;
+mod connector;
 mod event;
+mod gate;
 mod incoming;
 pub mod membership_codec;
 mod peer;
+mod refusals;
 mod snapshot;
 mod snapshot_sender;
 
@@ -14,17 +18,22 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use raftery_proto::peer::{self as proto, peer_client::PeerClient};
+use raftery_proto::peer as proto;
 use raftery_raft::{INFLIGHT_MESSAGES_MAX, MemberId, PeerMessage, Term};
 use raftery_state::Members;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tonic::Status;
-use tonic::transport::{Channel, Endpoint};
 
+pub(crate) use self::access::names_member;
+pub use self::access::names_url;
+pub(crate) use self::connector::causes;
+pub use self::connector::{PeerConnector, failure_reason};
 pub use self::event::PeerEvent;
+pub use self::gate::{Caller, PeerGate};
 pub use self::incoming::{PeerStreams, next_frame};
 use self::peer::PeerTask;
+pub use self::refusals::RefusedCalls;
 pub use self::snapshot::{ReceivedState, SnapshotEvent, SnapshotReceiveLock, SnapshotReceivers};
 pub use self::snapshot_sender::SnapshotSender;
 use crate::boots::PeerBoots;
@@ -101,10 +110,11 @@ pub struct Transport {
     shared: Arc<SharedStatus>,
     peer_versions: Arc<PeerVersions>,
     boots: Arc<PeerBoots>,
+    connector: PeerConnector,
     /// The connections to the members whose records this member has.
     peers: BTreeMap<MemberId, PeerLink>,
-    /// Members that send messages although this member has no record of them yet, and the streams for
-    /// the answers. The most recent sender comes first.
+    /// Members that send messages although this member has no current record of them, and the streams
+    /// for the answers. The most recent sender comes first.
     unknown_senders: VecDeque<(MemberId, WeakNoticeSender)>,
     removed: BTreeSet<MemberId>,
 }
@@ -126,6 +136,7 @@ impl Transport {
         shared: Arc<SharedStatus>,
         peer_versions: Arc<PeerVersions>,
         boots: Arc<PeerBoots>,
+        connector: PeerConnector,
     ) -> Self {
         Self {
             me,
@@ -134,6 +145,7 @@ impl Transport {
             events,
             metrics,
             boots,
+            connector,
             peers: BTreeMap::new(),
             unknown_senders: VecDeque::new(),
             removed: BTreeSet::new(),
@@ -163,9 +175,17 @@ impl Transport {
     }
 
     fn queue(&self, to: MemberId, outgoing: Outgoing) -> bool {
-        let queued = match self.peers.get(&to) {
-            Some(link) => link.queue.try_send(outgoing).is_ok(),
-            None => self.answer_unknown_sender(to, outgoing),
+        let queued = match (self.stream_of_unknown_sender(to), outgoing) {
+            (Some(notices), Outgoing::Raft(message, _)) => {
+                let answer = proto::PeerNotice {
+                    messages: vec![codec::encode_message(message)],
+                    ..Default::default()
+                };
+                notices.try_send(Ok(answer)).is_ok()
+            }
+            (_, outgoing) => {
+                (self.peers.get(&to)).is_some_and(|link| link.queue.try_send(outgoing).is_ok())
+            }
         };
         if !queued {
             self.metrics.count_dropped_message();
@@ -173,22 +193,13 @@ impl Transport {
         queued
     }
 
-    /// Answers on the stream that the sender itself has opened. This member never connects to a URL that
-    /// is known only from a handshake, which could name any address.
-    fn answer_unknown_sender(&self, to: MemberId, outgoing: Outgoing) -> bool {
-        let Outgoing::Raft(message, _) = outgoing else {
-            return false;
-        };
-        let Some((_, answers)) = self.unknown_senders.iter().find(|(id, _)| *id == to) else {
-            return false;
-        };
-        let answer = proto::PeerNotice {
-            messages: vec![codec::encode_message(message)],
-            ..Default::default()
-        };
+    /// Returns the stream that the sender itself has opened, unless it answers at a recorded URL. This
+    /// member never connects to a URL that is known only from a handshake, which could name any address.
+    fn stream_of_unknown_sender(&self, to: MemberId) -> Option<NoticeSender> {
+        let (_, answers) = self.unknown_senders.iter().find(|(id, _)| *id == to)?;
         answers
             .upgrade()
-            .is_some_and(|notices| notices.try_send(Ok(answer)).is_ok())
+            .filter(|_| !self.peer_versions.is_connected(to))
     }
 
     /// Returns the peer URLs of a member; empty if they are unknown.
@@ -209,11 +220,11 @@ impl Transport {
             .retain(|(id, _)| !members.contains_key(id));
     }
 
-    /// Called when a member without a record has sent messages. This member may be new, or may have been
-    /// offline when the sender was added. It needs the sender's messages to catch up, so it must answer
-    /// them.
+    /// Called when a member without a current record has sent messages. This member may be new, or may
+    /// have been offline when the sender was added or moved. It needs the sender's messages to catch up,
+    /// so it must answer them.
     pub fn on_unknown_sender(&mut self, id: MemberId, answers: WeakNoticeSender) {
-        if self.peers.contains_key(&id) || self.removed.contains(&id) {
+        if self.removed.contains(&id) {
             return;
         }
         self.unknown_senders.retain(|(known, _)| *known != id);
@@ -245,6 +256,7 @@ impl Transport {
             shared: Arc::clone(&self.shared),
             peer_versions: Arc::clone(&self.peer_versions),
             boots: Arc::clone(&self.boots),
+            connector: self.connector.clone(),
         };
         let task = tokio::spawn(peer.run(receiver));
         self.peers.insert(
@@ -269,28 +281,4 @@ impl Transport {
         };
         let _ = tokio::time::timeout(peer::FLUSH_TIMEOUT, all).await;
     }
-}
-
-/// Returns a connection to a peer URL. It is established when it is first used.
-///
-/// # Errors
-/// If the URL can't be parsed.
-pub fn peer_channel(url: &str) -> Result<Channel, tonic::transport::Error> {
-    Ok(Endpoint::from_shared(url.to_owned())?
-        .connect_timeout(peer::CONNECT_TIMEOUT)
-        .tcp_nodelay(true)
-        .http2_keep_alive_interval(peer::KEEP_ALIVE)
-        .keep_alive_timeout(peer::KEEP_ALIVE_TIMEOUT)
-        .keep_alive_while_idle(true)
-        .connect_lazy())
-}
-
-/// Returns a gRPC client for a peer URL.
-///
-/// # Errors
-/// If the URL can't be parsed.
-pub fn peer_client(url: &str) -> Result<PeerClient<Channel>, tonic::transport::Error> {
-    Ok(PeerClient::new(peer_channel(url)?)
-        .max_decoding_message_size(FRAME_BYTES_MAX)
-        .max_encoding_message_size(FRAME_BYTES_MAX))
 }

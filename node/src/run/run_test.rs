@@ -1,7 +1,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use raftery_config::ListenUrl;
+use raftery_config::{ListenUrl, Options};
 use raftery_raft::{
     Entry, HardState, LogId, MemberId, Payload, PersistBatch, PersistSeq, RoleKind,
 };
@@ -93,6 +93,20 @@ async fn a_member_without_its_majority_continues_alone_when_forced() {
     assert!(becomes_healthy(config(directory.path()), PATIENCE).await);
 }
 
+#[tokio::test]
+async fn a_missing_certificate_file_is_a_configuration_error() {
+    let directory = tempfile::tempdir().unwrap();
+    let options = Options::from_yaml("{peer-cert-file: /no/such.crt, peer-key-file: /no/such.key}");
+    let config = NodeConfig {
+        tls: NodeConfig::from_options(options.unwrap()).unwrap().tls,
+        ..config(directory.path())
+    };
+    let error = run(config, async {}).await.unwrap_err();
+    assert_eq!(error.exit_code(), 2);
+    let message = format!("{:#}", anyhow::Error::new(error));
+    assert!(message.contains("/no/such.crt"), "{message}");
+}
+
 /// Adds a committed write to the log of a node that doesn't run.
 fn append_put(config: &NodeConfig, value: &'static str) {
     let (mut wal, recovered) = start::open_wal(config).unwrap().unwrap();
@@ -128,16 +142,14 @@ fn append_put(config: &NodeConfig, value: &'static str) {
     wal.seal().unwrap();
 }
 
-async fn start_node(config: &NodeConfig) -> (Handle, MemberTasks, [ServedPorts; 2]) {
+fn start_node(config: &NodeConfig) -> (Handle, MemberTasks, [ServedPorts; 2]) {
     let metrics = Arc::new(Metrics::new());
-    let handle = Handle::new(config.clone(), 1, Arc::clone(&metrics), mpsc::channel(1).0);
+    let handle = Handle::new(config.clone(), 1, metrics, mpsc::channel(1).0);
     let log = start::open_wal(config).unwrap().unwrap();
-    let (_, tasks) = start_member(config, log, &metrics, &handle).unwrap();
+    let (_, tasks) = start_member(config, log, &PeerConnector::new(config, None), &handle).unwrap();
     let mut ports = [ServedPorts::default(), ServedPorts::default()];
     let [clients, others] = &mut ports;
-    serve(config, 1, &handle, None, (clients, others))
-        .await
-        .unwrap();
+    serve(config, 1, &handle, &NodeTls::default(), (clients, others)).unwrap();
     (handle, tasks, ports)
 }
 
@@ -159,7 +171,7 @@ async fn the_leader_finds_the_member_with_other_data() {
     for (config, (id, value)) in configs.iter().zip([(1, "same"), (2, "same"), (3, "other")]) {
         bootstrap::write_wal(config, identity(id), &members, true).unwrap();
         append_put(config, value);
-        nodes.push(start_node(config).await);
+        nodes.push(start_node(config));
     }
     let find = async {
         loop {

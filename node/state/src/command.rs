@@ -164,6 +164,21 @@ impl Command {
         }
     }
 
+    /// Returns true for commands that rebind or move a member, or that stop all writes. Followers in a
+    /// managed cluster may not forward them.
+    #[must_use]
+    pub fn is_administrative(&self) -> bool {
+        matches!(
+            self,
+            Self::BindDisk { .. }
+                | Self::UpdateMember { .. }
+                | Self::SetAlarm {
+                    is_raised: true,
+                    ..
+                }
+        )
+    }
+
     fn clock_use(&self) -> ClockUse {
         match self {
             Self::GrantLease { .. } | Self::RenewLeases { .. } => ClockUse::Reads,
@@ -209,6 +224,9 @@ pub enum ForwardError {
     /// Only the leader itself may propose commands of this kind.
     #[error("only the leader may propose this command")]
     LeaderOnly,
+    /// The command would change what the operator or the leader decides.
+    #[error("a member of a managed cluster may not request this change")]
+    Managed,
 }
 
 /// The request exceeds the size limit.
@@ -221,19 +239,20 @@ pub struct TooLarge {
     pub bytes_max: usize,
 }
 
-/// Checks a command that member `from` forwarded. Every member can apply a command that passes this
-/// check.
+/// Decodes and checks a command that member `from` forwarded. Every member can apply a command that
+/// passes this check.
 ///
 /// # Errors
 /// See [`ForwardError`].
-pub fn check_forwarded(from: MemberId, data: &[u8]) -> Result<(), ForwardError> {
+pub fn check_forwarded(from: MemberId, data: &[u8]) -> Result<Command, ForwardError> {
     // Check the size first: decoding takes several times as much memory.
     check_size(data.len())?;
     let ClientRequestId { origin, .. } = decode_client_request_id(data)?;
     if origin != from {
         return Err(ForwardError::Origin(origin));
     }
-    match &decode(data)? {
+    let command = decode(data)?;
+    match &command {
         Command::Write { op, .. } => {
             // The member that got the client's request has checked it against its own limit of
             // operations. Here the size of the command limits them.
@@ -262,7 +281,7 @@ pub fn check_forwarded(from: MemberId, data: &[u8]) -> Result<(), ForwardError> 
         | Command::AdvanceLeaseClock { .. }
         | Command::ExpireLeases { .. } => return Err(ForwardError::LeaderOnly),
     }
-    Ok(())
+    Ok(command)
 }
 
 /// Checks the ID and the time to live of a new lease.

@@ -74,8 +74,8 @@ pub enum MembershipError {
     /// Another member already has this peer URL.
     #[error("peer URL {0} already belongs to another member")]
     PeerUrlTaken(String),
-    /// The text isn't a URL of the form `http://host:port`.
-    #[error("{0:?} is not a peer URL (http://host:port)")]
+    /// The text isn't a URL of the form `http[s]://host:port`.
+    #[error("{0:?} is not a peer URL (http[s]://host:port)")]
     InvalidUrl(String),
     /// This build doesn't understand the change that another member forwarded.
     #[error("malformed membership change: {0}")]

@@ -13,7 +13,7 @@ use crate::error::CommandError;
 pub struct MemberRecord {
     /// The node's name; empty until the node has started and published it.
     pub name: String,
-    /// URLs for other members, of the form `http://host:port`.
+    /// URLs for other members, of the form `http[s]://host:port`.
     pub peer_urls: Vec<String>,
     /// URLs for clients.
     pub client_urls: Vec<String>,
@@ -27,10 +27,11 @@ pub struct MemberRecord {
 /// The records of all current members.
 pub type Members = BTreeMap<MemberId, MemberRecord>;
 
-/// Returns true for URLs of the form `http://host:port`.
+/// Returns true for URLs of the form `http[s]://host:port`.
 #[must_use]
 pub fn is_peer_url(url: &str) -> bool {
     url.strip_prefix("http://")
+        .or_else(|| url.strip_prefix("https://"))
         .and_then(|rest| rest.rsplit_once(':'))
         .is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
 }

@@ -20,6 +20,9 @@ use crate::segment::{
     segment_number_of,
 };
 
+/// The most entries of one read. They are sent in one message, and peers limit the items in a message.
+const ENTRIES_MAX: usize = 1 << 15;
+
 /// Bytes read from a file at a time, unless a single frame is longer.
 const WINDOW_BYTES: u64 = 1 << 20;
 
@@ -83,7 +86,7 @@ impl<F: Fs> LogReader<F> {
                 && entry.id.term == wanted.last.term
             {
                 bytes += entry.payload.len();
-                if bytes > bytes_max && !entries.is_empty() {
+                if (bytes > bytes_max && !entries.is_empty()) || entries.len() == ENTRIES_MAX {
                     break;
                 }
                 cursor.next = cursor.next.next();

@@ -9,14 +9,14 @@ use crate::step::Step;
 pub enum Obstacle {
     /// An object with a name that the cluster needs belongs to somebody else.
     NameTaken,
-    /// The admin Secret contains no usable token.
+    /// The Secret with the CAs is damaged or outdated.
     SecretIncomplete,
     /// The volumes do not belong to one cluster, or are at the wrong ordinals.
     ClusterConflict,
     /// No leader with a quorum responds.
     QuorumLost,
-    /// Nodes refuse the operator's admin token.
-    TokenRefused,
+    /// TLS between the operator and a node fails.
+    OperatorRefused,
     /// Pods are ready, but the operator cannot connect to them.
     MembersUnreachable,
     /// A pod fails with a new template.

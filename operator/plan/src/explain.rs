@@ -9,8 +9,8 @@ use crate::view::{ClusterView, Presence};
 
 /// Deadline for problems that rarely go away by themselves.
 const SHORT_DEADLINE: Duration = Duration::from_secs(30);
-/// A kubelet may take two minutes to update the token in a pod.
-const TOKEN_DEADLINE: Duration = Duration::from_secs(180);
+/// A kubelet may take two minutes to update a Secret in a pod.
+const REFUSAL_DEADLINE: Duration = Duration::from_secs(180);
 
 impl ClusterView<'_> {
     /// Returns what keeps this ordinal from having a ready voter, or `None` if it has one.
@@ -63,7 +63,7 @@ impl ClusterView<'_> {
         let is_hidden = |wait: &Decision| {
             matches!(
                 wait.obstacle,
-                Obstacle::TokenRefused | Obstacle::MembersUnreachable
+                Obstacle::OperatorRefused | Obstacle::MembersUnreachable
             )
         };
         if self.pods().any(|(_, pod)| pod.ready)
@@ -206,14 +206,15 @@ impl ClusterView<'_> {
             self.spec.kubectl(&format!("logs {name}"))
         );
         let wait = |state: &str| Decision::wait(format!("{name} {state}")).advise(&logs);
-        if self.seen(ordinal).is_some_and(|seen| seen.refuses_token) {
+        if self.refuses_operator(ordinal) {
             let delete = self.spec.kubectl(&format!("delete pod {name}"));
-            return wait("refuses the operator's admin token")
-                .because(Obstacle::TokenRefused)
-                .stalls_after(TOKEN_DEADLINE)
+            return wait("runs, but TLS with the operator fails")
+                .because(Obstacle::OperatorRefused)
+                .stalls_after(REFUSAL_DEADLINE)
                 .advise(format!(
-                    "Clients are not affected. Pods receive a changed admin Secret within two \
-                 minutes. If this one does not, and all other pods are ready, run {delete}."
+                    "Clients are not affected. Check that the clocks of the operator and the pod \
+                     agree. Pods receive a changed admin Secret within two minutes. If this one \
+                     does not, and all other pods are ready, run {delete}."
                 ));
         }
         let placed = self.member_at(ordinal);
@@ -256,7 +257,7 @@ impl ClusterView<'_> {
 
     fn advise_network(&self, pod: &str) -> String {
         let logs = self.spec.kubectl(&format!("logs {pod}"));
-        format!("Check DNS and port 2380 between the pods; see {logs}.")
+        format!("Check DNS, certificates and port 2380 between the pods; see {logs}.")
     }
 
     /// Says how to replace a voter, and after which `setting` the operator does so by itself.

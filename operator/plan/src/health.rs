@@ -121,13 +121,10 @@ impl<'a> ClusterView<'a> {
         let ordinal = placed.ordinal;
         let fault = match self.presence(placed) {
             Presence::ExpectedMember(own) if own.rolled_back => Some(Fault::RolledBack),
-            // A container can outlive its kubelet. Its pod is then never ready again.
-            Presence::ExpectedMember(_) => match self.machine_state(ordinal) {
-                Some(MachineState::NotReady(since)) => (self.time_since(since)
-                    >= self.spec.node_lost_after)
-                    .then_some(Fault::MachineLost),
-                _ => None,
-            },
+            Presence::ExpectedMember(_) => self.fault_of_kubelet(ordinal),
+            _ if self.is_heard(placed) && self.refuses_operator(ordinal) => {
+                self.fault_of_kubelet(ordinal)
+            }
             _ if self.is_heard(placed) => None,
             Presence::OtherDisk => Some(Fault::DiskLost),
             Presence::Unassigned => None,
@@ -139,6 +136,14 @@ impl<'a> ClusterView<'a> {
             }
         };
         fault.or(self.is_claim_deleted(placed).then_some(Fault::ClaimDeleted))
+    }
+
+    /// A container can outlive its kubelet. Its pod is then never ready again.
+    fn fault_of_kubelet(&self, ordinal: u32) -> Option<Fault> {
+        let MachineState::NotReady(since) = self.machine_state(ordinal)? else {
+            return None;
+        };
+        (self.time_since(since) >= self.spec.node_lost_after).then_some(Fault::MachineLost)
     }
 
     /// A cache may still show the claim of the previous member at this ordinal.

@@ -6,6 +6,7 @@
 //! The planner has no I/O and does not depend on Kubernetes' types. `tests/walks` tests it against
 //! a model of Kubernetes.
 
+pub mod certificates;
 mod decision;
 mod disks;
 mod explain;

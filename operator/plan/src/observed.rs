@@ -16,6 +16,8 @@ use crate::ids::{ClusterId, Incarnation, Lineage, MemberId};
 pub struct Observed {
     /// While there is a blocker, the operator changes nothing in this cluster.
     pub blocker: Option<Blocker>,
+    /// The template of the spec needs a Secret that is missing or malformed, so no pod could start.
+    pub has_bad_secret: bool,
     /// The StatefulSet that runs the nodes.
     pub statefulset: Option<StatefulSet>,
     /// Hashes of the pod templates that the operator can write again, because their ConfigMaps
@@ -32,7 +34,7 @@ pub enum Blocker {
     NameTaken(String),
     /// The object belongs to a deleted RaftCluster of the same name. Kubernetes will delete it.
     LeftOver(String),
-    /// The admin Secret contains no usable token.
+    /// The Secret with the CAs is damaged or outdated.
     SecretIncomplete(String),
 }
 
@@ -62,8 +64,8 @@ pub struct Ordinal {
     pub machine: Option<Machine>,
     /// The status that the node reported; `None` if it did not respond.
     pub node: Option<NodeReport>,
-    /// The node runs, but refused the operator's admin token.
-    pub refuses_token: bool,
+    /// The node runs, but TLS with the operator fails, whichever side refuses the other.
+    pub refuses_operator: bool,
 }
 
 /// One version of one Kubernetes object. Writes use it as their precondition.
@@ -213,6 +215,8 @@ pub struct Identity {
     pub members: Vec<Member>,
     /// A swap is not complete yet: `members` has both the old and the new voter.
     pub is_joint: bool,
+    /// A newer configuration than `members` may be committed, as just after an election.
+    pub members_may_be_stale: bool,
     /// IDs of all members that were ever removed.
     pub removed: BTreeSet<MemberId>,
     /// The disk was reset to an earlier state, so the member may have forgotten its votes.

@@ -123,6 +123,15 @@ fn decide(view: &ClusterView<'_>) -> (PlanState, Decision) {
         let renewal = rollout::renew_broken_pod(view).map(|renewal| renewal.because(wait.obstacle));
         return (state, renewal.or_else(found).unwrap_or(wait));
     }
+    if !view.knows_members() {
+        let state = if founded {
+            PlanState::Waiting
+        } else {
+            PlanState::Founding
+        };
+        let wait = Decision::wait("waiting for the leader to commit and apply its log");
+        return (state, rollout::renew_broken_pod(view).unwrap_or(wait));
+    }
     let chosen = Decision::choose(WITH_LEADER.iter().filter_map(|part| part(view)));
     match chosen.or_else(|| rollout::report_failure(view)) {
         Some(decision) if !founded => (PlanState::Founding, decision),

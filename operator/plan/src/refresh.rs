@@ -22,7 +22,7 @@ impl<'a> ClusterView<'a> {
         }
         let term = self.leader.map(|leader| leader.identity.term);
         Since::update(&mut self.notes.term, term, self.now);
-        if self.leader.is_some() {
+        if self.knows_members() {
             self.notes.members = self
                 .members
                 .iter()

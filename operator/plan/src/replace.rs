@@ -20,7 +20,7 @@ use crate::step::Step;
 use crate::view::{ClusterView, PlacedMember};
 use crate::{fail_slow, gates, leadership};
 
-const LIMIT_REACHED: &str = "the limit spec.healing.maxReplacementsPerHour is reached";
+const LIMIT_REACHED: &str = "spec.healing.maxReplacementsPerHour allows no replacement now";
 
 /// Why a voter is replaced.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -107,7 +107,7 @@ pub(crate) fn report_failure(view: &ClusterView<'_>) -> Option<Decision> {
         failed.reason
     );
     Some(Decision::wait(summary).because(Obstacle::RolloutFailed).stalls_after(Duration::ZERO).advise(format!(
-        "That pod gets its previous settings back. Correct or undo the change with {}. To try it \
+        "The previous settings apply to all pods. Correct or undo the change with {}. To try it \
          again unchanged, run {restart}.",
         view.edit_command()
     )))
@@ -175,6 +175,9 @@ fn wait_before_restart<'a>(
     voter: PlacedMember<'a>,
     pod: &Pod,
 ) -> Option<Decision> {
+    if view.observed.has_bad_secret {
+        return Some(Decision::wait("a Secret that spec.tls names is unusable"));
+    }
     if pod.terminating || !view.responds(voter.ordinal) || view.is_machine_away(voter.ordinal) {
         return Some(view.wait_for(voter.ordinal));
     }

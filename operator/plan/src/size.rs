@@ -19,7 +19,7 @@ pub(crate) fn statefulset_replicas(view: &ClusterView<'_>) -> u32 {
         .map_or(0, |last| last + 1)
         .max(wanted_ordinals(view));
     let is_in_doubt =
-        view.leader.is_none() && (view.notes.founded || view.pods().any(|(_, pod)| pod.ready));
+        !view.knows_members() && (view.notes.founded || view.pods().any(|(_, pod)| pod.ready));
     if is_in_doubt {
         needed.max(view.pods_requested())
     } else {

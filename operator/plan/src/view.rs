@@ -114,6 +114,12 @@ impl<'a> ClusterView<'a> {
         agreeing.count() > voters().count() / 2
     }
 
+    /// Returns whether there is a leader, and its list of members is up to date.
+    pub(crate) fn knows_members(&self) -> bool {
+        self.leader
+            .is_some_and(|leader| !leader.identity.members_may_be_stale)
+    }
+
     /// Returns all nodes that have an identity, by ordinal.
     pub fn identities(&self) -> impl Iterator<Item = (u32, &'a Identity)> + use<'a> {
         let ordinals = self.observed.ordinals.iter();
@@ -221,9 +227,17 @@ impl<'a> ClusterView<'a> {
     }
 
     /// Returns whether the node responds to the operator, even if only with a refusal.
+    /// If its machine is down, a refusal may come from another pod that has taken over its address.
     pub(crate) fn responds(&self, ordinal: u32) -> bool {
-        self.seen(ordinal)
-            .is_some_and(|seen| seen.node.is_some() || seen.refuses_token)
+        let is_down = matches!(
+            self.machine_state(ordinal),
+            Some(MachineState::NotReady(_) | MachineState::Lost)
+        );
+        self.node(ordinal).is_some() || (self.refuses_operator(ordinal) && !is_down)
+    }
+
+    pub(crate) fn refuses_operator(&self, ordinal: u32) -> bool {
+        self.seen(ordinal).is_some_and(|seen| seen.refuses_operator)
     }
 
     pub(crate) fn claim(&self, ordinal: u32) -> Option<&'a Claim> {

@@ -40,7 +40,11 @@ pub(crate) async fn disown_claims(
     uid: &str,
 ) -> Result<(), Error> {
     let mut results = Vec::new();
-    for claim in cache.claims.state() {
+    let owned = cache.claims.state_filter(|claim| {
+        let mut owners = claim.metadata.owner_references.iter().flatten();
+        owners.any(|owner| owner.uid == uid)
+    });
+    for claim in owned {
         if claim.metadata.namespace.as_deref() == Some(objects.namespace)
             && let Some(patch) = disown_patch(&claim, uid)
         {

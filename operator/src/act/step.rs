@@ -2,14 +2,15 @@
 
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use raftery_plan::{Grace, Step, Workload};
-use raftery_proto::admin;
+use raftery_proto::admin::{self, admin_client::AdminClient};
 use serde_json::json;
 use tonic::Status;
+use tonic::transport::Channel;
 
 use super::writer::{Writer, worst};
 use crate::error::Error;
 use crate::kubernetes::LeaseDeadline;
-use crate::observe::NodeClient;
+use crate::observe::{CHANGE_TIMEOUT, with_deadline};
 use crate::resources::{MEMBER_ID_ANNOTATION, client_url, peer_url};
 use crate::template::Template;
 
@@ -37,7 +38,7 @@ impl Writer<'_> {
             .templates
             .get(&workload.template)
             .unwrap_or(template);
-        let mut set = self.apply_mounts(template).await;
+        let mut set = self.apply_config_map(template).await;
         let mut is_in_place = false;
         if set.is_ok() {
             set = self.apply_statefulset(workload, template).await;
@@ -137,19 +138,17 @@ impl Writer<'_> {
 
     async fn call(&self, ordinal: u32, step: &Step) -> Result<(), Error> {
         let pod = &self.snapshot.children.pods[&ordinal];
-        NodeClient::change(self.send(pod, step))
+        let client = &self.snapshot.credentials.node_client;
+        client
+            .call(pod, CHANGE_TIMEOUT, |node| self.send(node, step))
             .await
-            .map_err(|status| Error::Node {
-                pod: self.desired.goal.pod_name(ordinal),
-                call: step.kind(),
-                code: status.code(),
-                message: status.message().to_owned(),
+            .map_err(|status| {
+                Error::from_node(self.desired.goal.pod_name(ordinal), step.kind(), &status)
             })
     }
 
-    async fn send(&self, pod: &Pod, step: &Step) -> Result<(), Status> {
-        let (desired, client) = (self.desired, &self.snapshot.node_client);
-        let mut node = NodeClient::connect(pod).await?;
+    async fn send(&self, mut node: AdminClient<Channel>, step: &Step) -> Result<(), Status> {
+        let desired = self.desired;
         match *step {
             Step::AssignIdentity {
                 id,
@@ -166,7 +165,7 @@ impl Writer<'_> {
                     member_id: id.0,
                     creates_cluster,
                 };
-                node.assign(client.request(request)).await.map(drop)
+                node.assign(with_deadline(request)).await.map(drop)
             }
             Step::AddLearner {
                 id,
@@ -182,7 +181,7 @@ impl Writer<'_> {
                     client_urls: vec![client_url(desired, ordinal)],
                     expected_config_index: config_index,
                 };
-                node.add_learner(client.request(request)).await.map(drop)
+                node.add_learner(with_deadline(request)).await.map(drop)
             }
             Step::Promote {
                 id, config_index, ..
@@ -191,7 +190,7 @@ impl Writer<'_> {
                     id: id.0,
                     expected_config_index: config_index,
                 };
-                node.promote(client.request(request)).await.map(drop)
+                node.promote(with_deadline(request)).await.map(drop)
             }
             Step::Remove {
                 id, config_index, ..
@@ -200,7 +199,7 @@ impl Writer<'_> {
                     id: id.0,
                     expected_config_index: config_index,
                 };
-                node.remove(client.request(request)).await.map(drop)
+                node.remove(with_deadline(request)).await.map(drop)
             }
             Step::Swap {
                 id,
@@ -213,21 +212,21 @@ impl Writer<'_> {
                     remove: id.0,
                     expected_config_index: config_index,
                 };
-                node.swap(client.request(request)).await.map(drop)
+                node.swap(with_deadline(request)).await.map(drop)
             }
             Step::Transfer { id, .. } => {
                 let request = admin::TransferRequest { to: id.0 };
-                node.transfer(client.request(request)).await.map(drop)
+                node.transfer(with_deadline(request)).await.map(drop)
             }
             Step::Open => node
-                .open(client.request(admin::OpenRequest {}))
+                .open(with_deadline(admin::OpenRequest {}))
                 .await
                 .map(drop),
             Step::Configure { scoring } => {
                 let request = admin::ConfigureRequest {
                     cluster_config: Some(scoring.into()),
                 };
-                node.configure(client.request(request)).await.map(drop)
+                node.configure(with_deadline(request)).await.map(drop)
             }
             _ => unreachable!("{} is not an admin call", step.kind()),
         }

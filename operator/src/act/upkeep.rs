@@ -1,11 +1,11 @@
-//! The writes for which no step has to wait: Services, claims and old ConfigMaps.
+//! The writes for which no step has to wait: NetworkPolicy, Services, claims and old ConfigMaps.
 
 use raftery_plan::{Plan, Workload};
 
 use super::writer::{Writer, worst};
 use crate::error::Error;
 use crate::observe::template_of;
-use crate::resources::{VERSION_ANNOTATION, client_service, peers_service};
+use crate::resources::{VERSION_ANNOTATION, client_service, network_policy, peers_service};
 
 impl Writer<'_> {
     /// Tries all of these writes, even if some fail. `version` is the latched one.
@@ -23,7 +23,13 @@ impl Writer<'_> {
             .values()
             .flat_map(|seen| &seen.pod);
         let includes_unready = plan.notes.founded && !pods.any(|pod| pod.ready);
-        let mut results = vec![
+        let mut results = Vec::new();
+        if children.foreign_policy.is_none() {
+            // In a pod, the client's default namespace is that of the pod.
+            let policy = network_policy(desired, self.objects.client.default_namespace());
+            results.push(self.apply(children.network_policy.as_deref(), policy).await);
+        }
+        results.extend([
             self.apply(children.peers_service.as_deref(), peers_service(desired))
                 .await,
             self.apply(
@@ -31,7 +37,8 @@ impl Writer<'_> {
                 client_service(desired, includes_unready),
             )
             .await,
-        ];
+        ]);
+        results.push(self.adopt_secrets().await);
         for claim in children.claims.values() {
             results.push(
                 self.update_claim(

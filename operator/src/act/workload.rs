@@ -2,9 +2,9 @@
 
 use raftery_plan::Workload;
 
-use super::writer::{Writer, random_hex};
+use super::writer::Writer;
 use crate::error::Error;
-use crate::resources::{admin_secret, config_map, pdb, statefulset};
+use crate::resources::{config_map, pdb, statefulset};
 use crate::template::Template;
 
 impl Writer<'_> {
@@ -17,13 +17,8 @@ impl Writer<'_> {
             .await
     }
 
-    /// Writes what the pods of a template mount.
-    pub(super) async fn apply_mounts(&mut self, template: &Template) -> Result<(), Error> {
+    pub(super) async fn apply_config_map(&mut self, template: &Template) -> Result<(), Error> {
         let (desired, children) = (self.desired, &self.snapshot.children);
-        if !self.snapshot.has_admin_secret {
-            self.create_secret(admin_secret(desired, &random_hex()?))
-                .await?;
-        }
         let live = children.config_maps.get(&template.hash).map(AsRef::as_ref);
         self.apply(live, config_map(desired, template, live)).await
     }

@@ -16,7 +16,7 @@ use crate::kubernetes::{Object, Objects, version_of};
 use crate::observe::{Secrets, Snapshot};
 use crate::template::fingerprint;
 
-/// Length of a token or password in bytes.
+/// Length of a password in bytes.
 const SECRET_BYTES: usize = 32;
 
 /// For each kind and name, a version that is known to match the desired state with this

@@ -10,11 +10,13 @@ use serde::{Deserialize, Serialize};
 
 use super::healing::HealingSpec;
 use super::ledger::LedgerSpec;
+use super::network::NetworkSpec;
 use super::options::OptionsSpec;
 use super::pod_template::PodTemplate;
 use super::scoring::ScoringSpec;
 use super::status::RaftClusterStatus;
 use super::storage::StorageSpec;
+use super::tls::TlsSpec;
 
 /// Desired state of the cluster.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -83,6 +85,16 @@ use super::storage::StorageSpec;
         description = "The operator's next step, or what it waits for",
         priority = 1
     ),
+    validation = Rule::new("!has(self.spec.tls.peerSecretRef) || self.spec.tls.peerSecretRef.name != self.metadata.name + '-ca'")
+        .message("spec.tls.peerSecretRef must not name the Secret <name>-ca: the operator keeps its CA keys there"),
+    validation = Rule::new("!has(self.spec.tls.serverSecretRef) || self.spec.tls.serverSecretRef.name != self.metadata.name + '-ca'")
+        .message("spec.tls.serverSecretRef must not name the Secret <name>-ca: the operator keeps its CA keys there"),
+    validation = Rule::new("!has(self.spec.tls.clientCASecretRef) || self.spec.tls.clientCASecretRef.name != self.metadata.name + '-ca'")
+        .message("spec.tls.clientCASecretRef must not name the Secret <name>-ca: the operator keeps its CA keys there"),
+    validation = Rule::new("!has(self.spec.ledger.mongodb) || !has(self.spec.ledger.mongodb.uriSecretRef) || self.spec.ledger.mongodb.uriSecretRef.name != self.metadata.name + '-ca'")
+        .message("spec.ledger.mongodb.uriSecretRef must not name the Secret <name>-ca: the operator keeps its CA keys there"),
+    validation = Rule::new("!has(self.spec.ledger.mongodb) || !has(self.spec.ledger.mongodb.caSecretRef) || self.spec.ledger.mongodb.caSecretRef.name != self.metadata.name + '-ca'")
+        .message("spec.ledger.mongodb.caSecretRef must not name the Secret <name>-ca: the operator keeps its CA keys there"),
     validation = Rule::new("self.metadata.name.size() <= 40")
         .message("metadata.name must be at most 40 characters long"),
     validation = Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")
@@ -142,6 +154,14 @@ pub(crate) struct RaftClusterSpec {
     /// The Service `<name>-client`.
     #[serde(default)]
     pub(crate) client_service: ClientService,
+    /// Where the certificates come from. All connections use TLS, and clients need a certificate.
+    /// Default: the operator issues and renews all of them.
+    #[serde(default)]
+    pub(crate) tls: TlsSpec,
+    /// Who may connect to the members. The operator writes the NetworkPolicy `<name>`, which only
+    /// has an effect if the network plugin enforces policies.
+    #[serde(default)]
+    pub(crate) network: NetworkSpec,
     /// Settings for the members' pods. A change restarts the pods one at a time.
     #[serde(default)]
     pub(crate) pod_template: PodTemplate,
@@ -154,7 +174,8 @@ pub(crate) struct RaftClusterSpec {
         .message("spec.clientService.annotations must not begin with raftery.dev/: the operator sets these annotations")
 )]
 pub(crate) struct ClientService {
-    /// Type of the Service. Everybody who can reach it can read and write all data.
+    /// Type of the Service. For clients outside Kubernetes, also set spec.tls.extraNames and
+    /// spec.network.clients.
     #[serde(default, rename = "type")]
     pub(crate) type_: ServiceType,
     /// Additional annotations for the Service.

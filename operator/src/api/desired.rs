@@ -6,6 +6,7 @@ use raftery_plan::{FailSlowVeto, Spec};
 use super::cluster::{RaftCluster, RaftClusterSpec};
 use super::invalid::{InvalidSpec, check_range, require};
 use super::levers::Levers;
+use super::tls::DesiredTls;
 
 const FAIL_SLOW_VETO_ANNOTATION: &str = "raftery.dev/veto-fail-slow";
 
@@ -17,6 +18,7 @@ pub(crate) struct DesiredCluster {
     pub(crate) spec: RaftClusterSpec,
     /// What the planner needs. Its template is empty at first, because it depends on what runs.
     pub(crate) goal: Spec,
+    pub(crate) tls: DesiredTls,
     /// The annotation `raftery.dev/restart`.
     pub(crate) restart: Option<String>,
     /// Describes each annotation that is ignored.
@@ -65,6 +67,7 @@ impl DesiredCluster {
             uid: cluster.uid().unwrap_or_default(),
             spec: spec.clone(),
             goal,
+            tls: spec.tls.parse(levers.rotate_ca)?,
             restart: levers.restart,
             warnings: levers.warnings,
         })
@@ -109,6 +112,11 @@ mod tests {
                 json!({"options": {"electionTimeout": "499ms"}}),
                 "spec.options.electionTimeout",
             ),
+            (
+                json!({"tls": {"certificateLifetime": "59s"}}),
+                "spec.tls.certificateLifetime",
+            ),
+            (json!({"tls": {"caOverlap": "0s"}}), "spec.tls.caOverlap"),
             (json!({"replicas": 0}), "spec.replicas is 0"),
             (json!({"image": "node:2"}), "requires spec.version"),
             (json!({"storage": {"quota": "9Gi"}}), "spec.storage.quota"),

@@ -33,17 +33,24 @@ pub(crate) struct LedgerSpec {
 #[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[x_kube(
     validation = Rule::new("has(self.managed) != has(self.uriSecretRef)")
-        .message("spec.ledger.mongodb must have exactly one of managed and uriSecretRef")
+        .message("spec.ledger.mongodb must have exactly one of managed and uriSecretRef"),
+    validation = Rule::new("!has(self.caSecretRef) || has(self.uriSecretRef)")
+        .message("spec.ledger.mongodb.caSecretRef requires uriSecretRef")
 )]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct MongodbSpec {
     /// The operator runs MongoDB in a single pod with a volume. The Secret `<name>-mongodb`
-    /// contains its connection string under the key `uri`.
+    /// contains its connection string under the key `uri`. Clients also need ca.crt and client.pem
+    /// from the Secret `<name>-mongodb-tls`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) managed: Option<ManagedMongodb>,
-    /// Secret with the connection string of an existing MongoDB.
+    /// Secret with the connection string of an existing MongoDB. The connection always uses TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) uri_secret_ref: Option<SecretKeyRef>,
+    /// Secret with the CA that signed the certificate of the existing MongoDB. Default: the public
+    /// CAs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) ca_secret_ref: Option<CaSecretRef>,
 }
 
 /// A MongoDB that the operator runs.
@@ -79,6 +86,20 @@ pub(crate) struct SecretKeyRef {
     pub(crate) key: String,
 }
 
+/// CA certificates in a Secret in the namespace of the RaftCluster.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct CaSecretRef {
+    /// Name of the Secret.
+    #[schemars(length(min = 1, max = 253))]
+    #[schemars(regex(pattern = "^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$"))]
+    pub(crate) name: String,
+    /// Key within the Secret.
+    #[serde(default = "default_ca_key")]
+    #[schemars(length(min = 1, max = 253))]
+    #[schemars(regex(pattern = "^[-._a-zA-Z0-9]+$"))]
+    pub(crate) key: String,
+}
+
 impl LedgerSpec {
     pub(crate) fn managed(&self) -> Option<&ManagedMongodb> {
         self.mongodb.as_ref()?.managed.as_ref()
@@ -106,4 +127,8 @@ impl LedgerSpec {
 
 fn default_uri_key() -> String {
     "uri".to_owned()
+}
+
+fn default_ca_key() -> String {
+    "ca.crt".to_owned()
 }

@@ -1,4 +1,5 @@
-//! The annotations with which users ask for a replacement, a restart or a leadership transfer.
+//! The annotations with which users ask for a replacement, a restart, a leadership transfer or new
+//! CAs.
 
 use std::collections::BTreeMap;
 
@@ -10,6 +11,7 @@ use raftery_plan::{MemberId, TransferRequest};
 pub(super) struct Levers {
     pub(super) replace: Option<MemberId>,
     pub(super) restart: Option<String>,
+    pub(super) rotate_ca: Option<String>,
     pub(super) transfer: Option<TransferRequest>,
     pub(super) warnings: Vec<String>,
 }
@@ -24,9 +26,8 @@ impl Levers {
             replace: reader.read("raftery.dev/replace", "a member ID", |text| {
                 text.parse().ok()
             }),
-            restart: reader.read("raftery.dev/restart", "an RFC 3339 time", |text| {
-                text.parse::<Timestamp>().is_ok().then(|| text.to_owned())
-            }),
+            restart: reader.read_time("raftery.dev/restart"),
+            rotate_ca: reader.read_time("raftery.dev/rotate-ca"),
             transfer: reader.read("raftery.dev/transfer", "<member ID>@<time>", |text| {
                 let to = text.split_once('@')?.0.parse().ok()?;
                 Some(TransferRequest {
@@ -45,6 +46,12 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
+    fn read_time(&mut self, key: &str) -> Option<String> {
+        self.read(key, "an RFC 3339 time", |text| {
+            text.parse::<Timestamp>().is_ok().then(|| text.to_owned())
+        })
+    }
+
     fn read<T>(&mut self, key: &str, form: &str, parse: fn(&str) -> Option<T>) -> Option<T> {
         let text = self.annotations.get(key)?;
         let value = parse(text);

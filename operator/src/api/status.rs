@@ -63,8 +63,8 @@ pub(crate) struct RaftClusterStatus {
     )]
     #[schemars(schema_with = "OperatorNotes::schema")]
     pub(crate) operator: OperatorNotes,
-    /// Conditions: Ready, Reconciling, Stalled, QuorumHealthy and MembersSpread; LedgerExported if
-    /// a MongoDB is configured.
+    /// Conditions: Ready, Reconciling, Stalled, QuorumHealthy, MembersSpread, CertificatesReady and
+    /// PeersIdentified; LedgerExported if a MongoDB is configured.
     #[serde(default, deserialize_with = "lenient::items")]
     #[schemars(extend(
         "x-kubernetes-list-type" = "map",
@@ -102,6 +102,9 @@ pub(crate) struct Handled {
     /// raftery.dev/restart, once all members have restarted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) restart: Option<String>,
+    /// raftery.dev/rotate-ca, once the rotation has started.
+    #[serde(default, rename = "rotateCA", skip_serializing_if = "Option::is_none")]
+    pub(crate) rotate_ca: Option<String>,
     /// raftery.dev/transfer, once the transfer was tried or declined.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) transfer: Option<String>,

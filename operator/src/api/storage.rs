@@ -11,6 +11,8 @@ use super::invalid::{InvalidSpec, require};
 #[x_kube(
     validation = Rule::new("has(self.storageClassName) == has(oldSelf.storageClassName) && (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)")
         .message("spec.storage.storageClassName is immutable"),
+    validation = Rule::new("!quantity(self.size).isGreaterThan(quantity('1Ei'))")
+        .message("spec.storage.size must be at most 1Ei"),
     validation = Rule::new("!has(self.quota) || !quantity(self.quota).isGreaterThan(quantity(self.size))")
         .message("spec.storage.quota must be at most spec.storage.size")
 )]

@@ -1,11 +1,13 @@
 //! Watches RaftClusters and their objects, and keeps a copy of them in memory.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{self, BoxStream, SelectAll};
 use futures::{FutureExt, StreamExt};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, PodSpec, Service};
+use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::core::DeserializeGuard;
 use kube::runtime::reflector::{self, ObjectRef, Store};
@@ -13,6 +15,7 @@ use kube::runtime::watcher::{self, Event};
 use kube::{Api, Client, Resource, ResourceExt};
 use tracing::warn;
 
+use super::changes::Changes;
 use super::objects::Object;
 use super::outage::Outage;
 use super::trimmed::Trimmed;
@@ -40,6 +43,8 @@ pub(crate) struct Cache {
     pub(crate) services: Store<Service>,
     pub(crate) config_maps: Store<ConfigMap>,
     pub(crate) budgets: Store<PodDisruptionBudget>,
+    pub(crate) network_policies: Store<NetworkPolicy>,
+    pub(crate) changes: Arc<Changes>,
     /// By kind.
     outages: Vec<(String, Outage)>,
 }
@@ -51,6 +56,7 @@ impl Cache {
             client,
             namespace,
             triggers: Triggers::new(),
+            changes: Arc::new(Changes::new()),
             outages: Vec::new(),
         };
         let cache = Self {
@@ -61,6 +67,8 @@ impl Cache {
             services: watches.add_labelled(|_| {}),
             config_maps: watches.add_labelled(|_| {}),
             budgets: watches.add_labelled(|_| {}),
+            network_policies: watches.add_labelled(|_| {}),
+            changes: watches.changes,
             outages: watches.outages,
         };
         (cache, watches.triggers)
@@ -79,6 +87,7 @@ impl Cache {
             .or(missing(&self.services))
             .or(missing(&self.config_maps))
             .or(missing(&self.budgets))
+            .or(missing(&self.network_policies))
             .or(failing.map(|(kind, _)| kind.clone()))
     }
 }
@@ -87,6 +96,7 @@ struct Watches<'a> {
     client: &'a Client,
     namespace: Option<&'a str>,
     triggers: Triggers,
+    changes: Arc<Changes>,
     outages: Vec<(String, Outage)>,
 }
 
@@ -119,7 +129,7 @@ impl Watches<'_> {
             None => Api::all(client),
         };
         let (store, mut writer) = reflector::store();
-        let known = store.clone();
+        let (known, changes) = (store.clone(), Arc::clone(&self.changes));
         let events = watcher::watcher(api, config.page_size(LIST_PAGE_SIZE));
         let triggers = events.filter_map(pause_after_error).flat_map(move |event| {
             let Some(mut event) = readable(event, &known) else {
@@ -143,6 +153,12 @@ impl Watches<'_> {
                         .state()
                         .iter()
                         .filter_map(|object| affected(object, None)),
+                );
+            }
+            for cluster in &clusters {
+                changes.note(
+                    cluster.namespace.as_deref().unwrap_or_default(),
+                    &cluster.name,
                 );
             }
             stream::iter(clusters)

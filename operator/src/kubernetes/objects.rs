@@ -10,6 +10,7 @@ use kube::core::{Request, request};
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Client, Resource, ResourceExt};
 use raftery_plan::ObjectVersion;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -131,6 +132,19 @@ impl<'a> Objects<'a> {
             .request::<K>()
             .patch(name, &params, &Patch::Merge(patch));
         self.change(describe::<K>("update", name), request).await
+    }
+
+    /// Writes a changed copy of an object. Its UID and resource version are the precondition.
+    pub(crate) async fn replace<K: Object + Serialize>(self, object: &K) -> Result<(), Error> {
+        let name = object.name_any();
+        let request = self.request::<K>().replace(
+            &name,
+            &self.post_params(),
+            json!(object).to_string().into(),
+        );
+        self.change(describe::<K>("update", &name), request)
+            .await
+            .map(drop)
     }
 
     pub(crate) async fn replace_status<K: Object>(

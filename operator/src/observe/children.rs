@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service};
+use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt;
 use raftery_plan::{MemberId, Notes};
@@ -29,6 +30,9 @@ pub(crate) struct Children {
     pub(crate) peers_service: Option<Arc<Service>>,
     pub(crate) client_service: Option<Arc<Service>>,
     pub(crate) budget: Option<Arc<PodDisruptionBudget>>,
+    pub(crate) network_policy: Option<Arc<NetworkPolicy>>,
+    /// A NetworkPolicy of somebody else has the name. The members can run without their own.
+    pub(crate) foreign_policy: Option<BlockingObject>,
     /// By the hash in their name.
     pub(crate) config_maps: BTreeMap<String, Arc<ConfigMap>>,
     /// The intact templates in those ConfigMaps, by hash.
@@ -61,6 +65,11 @@ impl Children {
             .find(&cache.services, &client_service_name(name))
             .await?;
         own.client_service = own.admit(&owner, client);
+        let policy = objects.find(&cache.network_policies, name).await?;
+        match owner.check(policy.as_deref()) {
+            Some(object) if !object.is_left_over() => own.foreign_policy = Some(object),
+            _ => own.network_policy = own.admit(&owner, policy),
+        }
         own.budget = if desired.spec.disruption_budget {
             own.admit(&owner, objects.find(&cache.budgets, name).await?)
         } else {
@@ -69,17 +78,8 @@ impl Children {
                 .filter(|budget| owner.owns(&**budget))
         };
         let prefix = config_map_name(name, "");
-        for map in cache.config_maps.state() {
-            if let Some(hash) = map
-                .metadata
-                .name
-                .as_ref()
-                .and_then(|name| name.strip_prefix(&prefix))
-                && map.metadata.namespace.as_deref() == Some(objects.namespace)
-                && owner.owns(&*map)
-            {
-                own.add_config_map(name, hash, &map);
-            }
+        for map in own_config_maps(cache, desired) {
+            own.add_config_map(name, &map.name_any()[prefix.len()..], &map);
         }
         for ordinal in 0..PODS_MAX {
             if let Some(pod) = objects.cached(&cache.pods, &desired.goal.pod_name(ordinal)) {
@@ -149,11 +149,7 @@ impl Children {
     }
 
     /// Returns the object if it belongs to the cluster. Otherwise notes that it is in the way.
-    pub(super) fn admit<K: Object>(
-        &mut self,
-        owner: &Owner,
-        object: Option<Arc<K>>,
-    ) -> Option<Arc<K>> {
+    fn admit<K: Object>(&mut self, owner: &Owner, object: Option<Arc<K>>) -> Option<Arc<K>> {
         let Some(blocking) = owner.check(object.as_deref()) else {
             return object;
         };
@@ -182,6 +178,20 @@ impl Children {
             self.pods.insert(ordinal, pod);
         }
     }
+}
+
+pub(super) fn own_config_maps(cache: &Cache, desired: &DesiredCluster) -> Vec<Arc<ConfigMap>> {
+    let prefix = config_map_name(desired.name(), "");
+    let owner = Owner::new(desired, COMPONENT_NODE);
+    let mut maps = cache.config_maps.state_filter(|map| {
+        map.metadata
+            .name
+            .as_ref()
+            .is_some_and(|name| name.starts_with(&prefix))
+            && map.metadata.namespace.as_deref() == Some(desired.namespace())
+    });
+    maps.retain(|map| owner.owns(&**map));
+    maps
 }
 
 /// Kubernetes deletes the pods of an earlier StatefulSet, or lets the current one adopt them.

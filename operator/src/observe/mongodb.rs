@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Service};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret, Service};
+use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::ResourceExt;
 
 use super::blocking_object::{BlockingObject, Owner};
@@ -13,7 +14,7 @@ use crate::error::Error;
 use crate::kubernetes::{Cache, Objects};
 use crate::resources::{
     COMPONENT_MONGODB, MONGODB_IMAGE_ANNOTATION, claim_owner_reference, managed_mongodb_name,
-    mongodb_uri_secret,
+    mongodb_ca_secret, mongodb_tls_secret_name, mongodb_uri_secret,
 };
 
 /// The Secret with the connection string, and the cluster's own objects of a managed MongoDB.
@@ -24,6 +25,10 @@ pub(crate) struct ObservedMongodb {
     pub(crate) claim: Option<Arc<PersistentVolumeClaim>>,
     pub(crate) service: Option<Arc<Service>>,
     pub(crate) statefulset: Option<Arc<StatefulSet>>,
+    pub(crate) network_policy: Option<Arc<NetworkPolicy>>,
+    pub(crate) tls_secret: Option<Arc<Secret>>,
+    /// Why the CA of an external MongoDB is not available.
+    pub(crate) missing_ca: Option<String>,
     pub(crate) has_secret: bool,
     /// The Secret contains the key with the connection string.
     pub(crate) has_uri: bool,
@@ -50,6 +55,9 @@ impl ObservedMongodb {
             seen.claim = objects.find(&cache.claims, &name).await?;
             seen.service = objects.find(&cache.services, &name).await?;
             seen.statefulset = objects.find(&cache.statefulsets, &name).await?;
+            seen.network_policy = objects.find(&cache.network_policies, &name).await?;
+            let tls_name = mongodb_tls_secret_name(desired.name());
+            seen.tls_secret = secrets.get(objects, &tls_name).await?;
             let uid = seen
                 .claim
                 .as_ref()
@@ -61,15 +69,22 @@ impl ObservedMongodb {
                 .check(secret.as_deref())
                 .or(owner.check(seen.claim.as_deref()))
                 .or(owner.check(seen.service.as_deref()))
-                .or(owner.check(seen.statefulset.as_deref()));
+                .or(owner.check(seen.statefulset.as_deref()))
+                .or(owner.check(seen.network_policy.as_deref()))
+                .or(owner.check(seen.tls_secret.as_deref()));
         } else {
             seen.claim = objects.cached(&cache.claims, &name);
             seen.service = objects.cached(&cache.services, &name);
             seen.statefulset = objects.cached(&cache.statefulsets, &name);
+            seen.network_policy = objects.cached(&cache.network_policies, &name);
+            if let Some(ca) = mongodb_ca_secret(desired) {
+                seen.missing_ca = secrets.find_missing(objects, &ca.name, &[&ca.key]).await?;
+            }
         }
         seen.claim.take_if(|claim| !owner.owns(&**claim));
         seen.service.take_if(|service| !owner.owns(&**service));
         seen.statefulset.take_if(|set| !owner.owns(&**set));
+        seen.network_policy.take_if(|policy| !owner.owns(&**policy));
         Ok(seen)
     }
 

@@ -1,126 +1,308 @@
-//! Client for the nodes' admin service: reads their status and changes the membership.
+//! Client for the nodes' admin service, with mutual TLS.
 
-use std::time::Duration;
+use std::collections::HashMap;
+use std::error::Error;
+use std::net::SocketAddr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
 use raftery_proto::admin::{self, admin_client::AdminClient};
-use tonic::metadata::{Ascii, MetadataValue};
+use raftery_tls::{Source, Tls};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Request, Status};
+use tonic::{Code, Request, Status};
+use tracing::debug;
 
 use super::pod::ip_of;
+use crate::api::DesiredCluster;
+use crate::authorities::Generations;
 use crate::error::format_error_chain;
-use crate::resources::ADMIN_PORT;
+use crate::resources::{ADMIN_PORT, admin_host, operator_profile};
 
-/// Time limit for connecting to a node. Connections within a Kubernetes cluster are fast; a frozen
-/// node never accepts one.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time limit for a status request, which a node answers from memory.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(1500);
+/// Time limit for a node that has just exceeded `STATUS_TIMEOUT`. Each step of its replacement would
+/// otherwise wait for it again.
+const SILENT_STATUS_TIMEOUT: Duration = Duration::from_millis(300);
+/// After this time, such a node gets the full limit again. It may only be far away.
+const SILENCE_REMEMBERED: Duration = Duration::from_secs(4);
+/// It must exceed `STATUS_TIMEOUT`. Otherwise a frozen node would seem to fail the handshake.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time limit for a request that changes the cluster. A node answers after the change is committed.
 /// It answers a leadership transfer after the new leader is elected.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Client for the nodes of one cluster. Without a token it can still tell a node that refuses it
-/// from one that does not respond.
+/// Client for the nodes of one cluster. Without a CA it can still tell whether a node runs.
 #[derive(Default)]
 pub(crate) struct NodeClient {
-    bearer: Option<MetadataValue<Ascii>>,
+    tls: Option<Tls>,
+    server_name: String,
+    /// By the name of the pod. A handshake costs much more than a status request.
+    connections: Mutex<HashMap<String, Connection>>,
+    /// When each pod last exceeded `STATUS_TIMEOUT`.
+    timed_out: Mutex<HashMap<String, Instant>>,
+}
+
+struct Connection {
+    pod_uid: Option<String>,
+    address: SocketAddr,
+    channel: Channel,
+}
+
+/// Why a node gave no status.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum NoStatus {
+    /// The node may be broken.
+    Silent,
+    /// The node runs, but it and the operator do not accept each other.
+    Refused,
 }
 
 impl NodeClient {
-    /// Returns `None` if the token cannot be sent in an HTTP header.
-    pub(super) fn with_token(token: &str) -> Option<Self> {
-        let mut bearer: MetadataValue<Ascii> = format!("Bearer {token}").parse().ok()?;
-        bearer.set_sensitive(true);
-        Some(Self {
-            bearer: Some(bearer),
+    pub(super) fn new(
+        desired: &DesiredCluster,
+        peer: &Generations,
+    ) -> Result<Self, raftery_tls::Error> {
+        let own = peer
+            .signing
+            .issue(&operator_profile(peer.signing.certificate()))?;
+        Ok(Self {
+            tls: Some(Tls::client(
+                Source::Pem(peer.bundle()),
+                Some((&own).into()),
+            )?),
+            server_name: admin_host(desired),
+            ..Self::default()
         })
     }
 
-    pub(super) async fn status(&self, pod: &Pod) -> Result<admin::StatusResponse, Status> {
-        let asked = async {
-            let mut client = Self::connect(pod).await?;
-            client.status(self.request(admin::StatusRequest {})).await
+    /// Returns a client that refuses nodes whose admin port still uses a retired CA.
+    pub(super) fn without_retired(
+        desired: &DesiredCluster,
+        peer: &Generations,
+    ) -> Result<Self, raftery_tls::Error> {
+        let mut peer = peer.clone();
+        peer.retired.clear();
+        Self::new(desired, &peer)
+    }
+
+    pub(super) async fn status(&self, pod: &Pod) -> Result<admin::StatusResponse, NoStatus> {
+        let name = pod.name_any();
+        let was_connected = lock(&self.connections).contains_key(&name);
+        let mut answer = self.ask_for_status(pod).await;
+        if was_connected && answer.as_ref().is_err_and(may_be_refusal) {
+            answer = self.ask_for_status(pod).await;
+        }
+        match answer {
+            Ok(answer) => Ok(answer),
+            // A process that is killed also breaks its connections, but it no longer listens.
+            Err(status) if may_be_refusal(&status) && is_listening(pod).await => {
+                debug!(
+                    pod = name,
+                    error = format_error_chain(&status),
+                    "TLS with a node fails"
+                );
+                Err(NoStatus::Refused)
+            }
+            Err(_) => Err(NoStatus::Silent),
+        }
+    }
+
+    /// Makes requests to one node within a time limit. After an error, the connection is closed.
+    pub(crate) async fn call<T, F: Future<Output = Result<T, Status>>>(
+        &self,
+        pod: &Pod,
+        limit: Duration,
+        requests: impl FnOnce(AdminClient<Channel>) -> F,
+    ) -> Result<T, Status> {
+        let node = AdminClient::new(self.channel(pod)?);
+        let result = timeout(limit, requests(node))
+            .await
+            .unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer")));
+        if result.is_err() {
+            lock(&self.connections).remove(&pod.name_any());
+        }
+        result
+    }
+
+    async fn ask_for_status(&self, pod: &Pod) -> Result<admin::StatusResponse, Status> {
+        let last_timeout = lock(&self.timed_out).get(&pod.name_any()).copied();
+        let was_silent = last_timeout.is_some_and(|at| at.elapsed() < SILENCE_REMEMBERED);
+        let limit = if was_silent {
+            SILENT_STATUS_TIMEOUT
+        } else {
+            STATUS_TIMEOUT
         };
-        let answer = within(STATUS_TIMEOUT, asked).await?.into_inner();
-        // Kubernetes reuses IP addresses.
-        if pod.metadata.name.as_ref() != Some(&answer.name) {
-            return Err(Status::unavailable("another node has this address"));
+        let asked = self.call(pod, limit, |mut node| async move {
+            let answer = node.status(admin::StatusRequest {}).await?.into_inner();
+            // Kubernetes reuses IP addresses.
+            if pod.metadata.name.as_ref() != Some(&answer.name) {
+                return Err(Status::unavailable("another node has this address"));
+            }
+            Ok(answer)
+        });
+        asked.await.inspect_err(|status| {
+            if !was_silent && status.code() == Code::DeadlineExceeded {
+                lock(&self.timed_out).insert(pod.name_any(), Instant::now());
+            }
+        })
+    }
+
+    fn channel(&self, pod: &Pod) -> Result<Channel, Status> {
+        let address =
+            admin_address(pod).ok_or_else(|| Status::unavailable("the pod has no IP address"))?;
+        let tls = self
+            .tls
+            .as_ref()
+            .ok_or_else(|| Status::unauthenticated("the cluster has no CA"))?;
+        let (name, mut connections) = (pod.name_any(), lock(&self.connections));
+        if let Some(known) = connections.get(&name)
+            && (&known.pod_uid, known.address) == (&pod.metadata.uid, address)
+        {
+            return Ok(known.channel.clone());
         }
-        Ok(answer)
-    }
-
-    /// Limits the time of a whole call. The limit in a request ends with the response's headers.
-    pub(crate) async fn change(
-        call: impl Future<Output = Result<(), Status>>,
-    ) -> Result<(), Status> {
-        within(CONNECT_TIMEOUT + CHANGE_TIMEOUT, call).await
-    }
-
-    pub(crate) async fn connect(pod: &Pod) -> Result<AdminClient<Channel>, Status> {
-        let ip = ip_of(pod).ok_or_else(|| Status::unavailable("the pod has no IP address"))?;
-        let failed =
-            |error: tonic::transport::Error| Status::unavailable(format_error_chain(&error));
-        let endpoint = Endpoint::from_shared(admin_url(ip)).map_err(failed)?;
-        let channel = endpoint.connect_timeout(CONNECT_TIMEOUT).connect().await;
-        channel.map(AdminClient::new).map_err(failed)
-    }
-
-    /// Adds the token and the time limit to a message.
-    pub(crate) fn request<T>(&self, message: T) -> Request<T> {
-        let mut request = Request::new(message);
-        if let Some(bearer) = &self.bearer {
-            request
-                .metadata_mut()
-                .insert("authorization", bearer.clone());
-        }
-        request.set_timeout(CHANGE_TIMEOUT);
-        request
+        let endpoint = Endpoint::from_shared(format!("https://{address}"))
+            .map_err(|error| Status::unavailable(format_error_chain(&error)))?;
+        let channel = tls.channel(
+            endpoint.connect_timeout(CONNECT_TIMEOUT),
+            Some(&self.server_name),
+        );
+        connections.insert(
+            name,
+            Connection {
+                pod_uid: pod.uid(),
+                address,
+                channel: channel.clone(),
+            },
+        );
+        Ok(channel)
     }
 }
 
-async fn within<T>(
-    limit: Duration,
-    call: impl Future<Output = Result<T, Status>>,
-) -> Result<T, Status> {
-    let answer = tokio::time::timeout(limit, call).await;
-    answer.map_err(|_| Status::deadline_exceeded("no answer"))?
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Tells the node how long the operator waits for a change.
+pub(crate) fn with_deadline<T>(message: T) -> Request<T> {
+    let mut request = Request::new(message);
+    request.set_timeout(CHANGE_TIMEOUT);
+    request
+}
+
+/// With TLS 1.3, a refused client only notices after its handshake, and may see no more than a
+/// closed connection. So every error of the connection counts. Only those have a source.
+fn may_be_refusal(status: &Status) -> bool {
+    status.source().is_some()
+        || matches!(
+            status.code(),
+            Code::Unauthenticated | Code::PermissionDenied
+        )
+}
+
+async fn is_listening(pod: &Pod) -> bool {
+    let Some(address) = admin_address(pod) else {
+        return false;
+    };
+    matches!(
+        timeout(STATUS_TIMEOUT, TcpStream::connect(address)).await,
+        Ok(Ok(_))
+    )
 }
 
 /// Uses the pod's IP address instead of its name, because DNS can lag behind by up to half a
 /// minute.
-fn admin_url(ip: &str) -> String {
-    if ip.contains(':') {
-        format!("http://[{ip}]:{ADMIN_PORT}")
-    } else {
-        format!("http://{ip}:{ADMIN_PORT}")
-    }
+fn admin_address(pod: &Pod) -> Option<SocketAddr> {
+    Some(SocketAddr::new(ip_of(pod)?.parse().ok()?, ADMIN_PORT))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use std::net::Ipv4Addr;
 
-    #[test]
-    fn a_printed_request_does_not_show_the_token() {
-        let request = NodeClient::with_token("t0ken").unwrap().request(());
-        assert_eq!(
-            request.metadata().get("authorization").unwrap(),
-            "Bearer t0ken"
-        );
-        assert!(!format!("{request:?}").contains("t0ken"));
+    use raftery_tls::{Settings, Trust};
+    use serde_json::json;
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::authorities::Authorities;
+    use crate::resources::admin_profile;
+
+    fn new_ca() -> Generations {
+        Authorities::generate("demo", ["", ""], None).unwrap().peer
     }
 
-    #[test]
-    fn urls_support_both_address_families() {
-        assert_eq!(admin_url("10.0.0.1"), "http://10.0.0.1:2382");
-        assert_eq!(admin_url("fd00::1"), "http://[fd00::1]:2382");
+    fn demo() -> DesiredCluster {
+        DesiredCluster::example(json!({})).unwrap()
+    }
+
+    async fn ask<F: Future<Output = ()> + Send + 'static>(
+        ca: &Generations,
+        node: impl FnOnce(TcpListener) -> F,
+    ) -> NoStatus {
+        let ip = Ipv4Addr::new(127, fastrand::u8(1..), fastrand::u8(..), 2);
+        tokio::spawn(node(TcpListener::bind((ip, ADMIN_PORT)).await.unwrap()));
+        let pod = json!({"metadata": {"name": "demo-0"}, "status": {"podIP": ip}});
+        let client = NodeClient::new(&demo(), ca).unwrap();
+        client
+            .status(&serde_json::from_value(pod).unwrap())
+            .await
+            .unwrap_err()
     }
 
     #[tokio::test]
-    async fn a_call_that_hangs_is_given_up() {
-        let answer = within::<()>(Duration::from_millis(1), std::future::pending()).await;
-        assert_eq!(answer.unwrap_err().code(), tonic::Code::DeadlineExceeded);
+    async fn a_refusal_in_either_direction_is_no_silence() {
+        let (own, other) = (new_ca(), new_ca());
+        for (issuer, trusted) in [(&own, &other), (&other, &own)] {
+            let issued = issuer.signing.issue(&admin_profile(&demo())).unwrap();
+            let tls = Tls::new(Settings {
+                identity: Some((&issued).into()),
+                trust: Trust::Authorities(Source::Pem(trusted.bundle())),
+                requires_client_certificate: true,
+                ..Settings::default()
+            })
+            .unwrap();
+            let node = |listener: TcpListener| async move {
+                while let Ok((stream, _)) = listener.accept().await {
+                    assert!(tls.accept(stream).await.is_err());
+                }
+            };
+            assert_eq!(ask(&own, node).await, NoStatus::Refused);
+        }
+    }
+
+    #[test]
+    fn the_own_certificate_survives_a_clock_that_is_set_back() {
+        let mut ca = new_ca().signing.certificate().clone();
+        ca.not_before -= Duration::from_hours(24);
+        assert_eq!(operator_profile(&ca).validity.start, ca.not_before);
+    }
+
+    #[tokio::test]
+    async fn a_frozen_or_killed_node_is_silent() {
+        for lives in [Duration::from_secs(60), Duration::from_millis(100)] {
+            let node = |listener| async move {
+                tokio::time::sleep(lives).await;
+                drop(listener);
+            };
+            assert_eq!(ask(&new_ca(), node).await, NoStatus::Silent);
+        }
+    }
+
+    #[test]
+    fn the_client_for_signing_trusts_only_the_signing_ca() {
+        let mut ca = new_ca();
+        ca.retired = new_ca().bundle();
+        let tls = NodeClient::without_retired(&demo(), &ca)
+            .unwrap()
+            .tls
+            .unwrap();
+        assert_eq!(
+            tls.status().authorities,
+            std::slice::from_ref(ca.signing.certificate())
+        );
     }
 }

@@ -42,6 +42,7 @@ pub(super) fn from_wire(answer: admin::StatusResponse, wanted: Scoring) -> Optio
             .collect::<Option<_>>()?,
         removed: answer.removed_ids.into_iter().map(MemberId).collect(),
         is_joint: answer.joint,
+        members_may_be_stale: answer.members_may_be_stale,
         rolled_back: !answer.rolled_back.is_empty(),
         scoring: answer.cluster_config.unwrap_or_default().scoring(wanted),
         ledger: LedgerExport {

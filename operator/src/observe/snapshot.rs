@@ -1,22 +1,25 @@
 //! Combines the objects of a cluster with the reports of its nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::Pod;
-use raftery_plan::{Blocker, Claim, Container, Notes, Observed, Ordinal, StatefulSet, WaitingFor};
-use tonic::Code;
+use raftery_plan::certificates::{self, Contact};
+use raftery_plan::{
+    Claim, Container, MemberNote, Notes, Observed, Ordinal, StatefulSet, WaitingFor,
+};
+use raftery_proto::admin::TlsStatus;
 
-use super::blocking_object::Owner;
+use super::certificates::observed_ports;
 use super::children::{Children, member_of, volume_of};
-use super::node_client::NodeClient;
+use super::credentials::Credentials;
+use super::node_client::NoStatus;
 use super::pod::{node_name, observed_pod};
-use super::secrets::{Secrets, text_of};
 use super::{events, machine, report};
 use crate::api::DesiredCluster;
 use crate::error::Error;
 use crate::kubernetes::{Cache, Objects, version_of};
-use crate::resources::{ADMIN_TOKEN_KEY, COMPONENT_NODE, admin_secret_name};
 
 /// The state of a cluster.
 #[derive(Default)]
@@ -24,26 +27,28 @@ pub(crate) struct Snapshot {
     /// What the planner sees.
     pub(crate) observed: Observed,
     pub(crate) children: Children,
-    pub(crate) has_admin_secret: bool,
-    pub(crate) node_client: NodeClient,
+    pub(crate) credentials: Arc<Credentials>,
+    /// What the nodes report about their ports, by ordinal.
+    pub(crate) tls: BTreeMap<u32, TlsStatus>,
 }
 
 impl Snapshot {
     pub(crate) async fn read(
         objects: Objects<'_>,
         cache: &Cache,
-        secrets: &mut Secrets,
+        credentials: Arc<Credentials>,
         desired: &DesiredCluster,
         notes: &Notes,
     ) -> Result<Self, Error> {
         let mut snapshot = Self {
             children: Children::read(objects, cache, desired, notes).await?,
+            credentials,
             ..Self::default()
         };
-        snapshot.read_token(objects, secrets, desired).await?;
+        snapshot.observed.blocker = snapshot.credentials.blocker.clone();
         snapshot.observed.templates = snapshot.children.templates.keys().cloned().collect();
         snapshot.observed.statefulset = snapshot.observe_statefulset(objects).await;
-        snapshot.observed.ordinals = snapshot.observe_ordinals(objects, desired).await?;
+        snapshot.observe_ordinals(objects, desired).await?;
         Ok(snapshot)
     }
 
@@ -76,31 +81,27 @@ impl Snapshot {
         Ok(())
     }
 
-    async fn read_token(
-        &mut self,
-        objects: Objects<'_>,
-        secrets: &mut Secrets,
+    /// Returns what the plan for the certificates depends on.
+    pub(crate) fn certificates(
+        &self,
         desired: &DesiredCluster,
-    ) -> Result<(), Error> {
-        let name = admin_secret_name(desired.name());
-        let secret = secrets.get(objects, &name).await?;
-        let Some(secret) = self
-            .children
-            .admit(&Owner::new(desired, COMPONENT_NODE), secret)
-        else {
-            return Ok(());
-        };
-        self.has_admin_secret = true;
-        if let Some(client) = text_of(&secret, ADMIN_TOKEN_KEY).and_then(NodeClient::with_token) {
-            self.node_client = client;
-            return Ok(());
+        credentials: &Credentials,
+        members: &[MemberNote],
+    ) -> certificates::Observed {
+        let mut observed = credentials.observed.clone();
+        // Until a leader has listed the members, each pod may be one.
+        let assumed = (0..desired.goal.replicas).filter(|_| members.is_empty());
+        let expected = members.iter().map(|note| note.ordinal).chain(assumed);
+        observed.nodes = expected.map(|ordinal| (ordinal, Contact::Absent)).collect();
+        for (&ordinal, seen) in &self.observed.ordinals {
+            let contact = match self.tls.get(&ordinal) {
+                Some(tls) => Contact::Reports(observed_ports(desired, ordinal, tls)),
+                None if seen.refuses_operator => Contact::Refused,
+                None => continue,
+            };
+            observed.nodes.insert(ordinal, contact);
         }
-        self.observed.blocker = Some(Blocker::SecretIncomplete(format!(
-            "Secret {name} has no valid admin token. To let the operator create a new one, run \
-             `kubectl delete secret {name} -n {}`",
-            objects.namespace
-        )));
-        Ok(())
+        observed
     }
 
     async fn observe_statefulset(&self, objects: Objects<'_>) -> Option<StatefulSet> {
@@ -128,10 +129,10 @@ impl Snapshot {
     }
 
     async fn observe_ordinals(
-        &self,
+        &mut self,
         objects: Objects<'_>,
         desired: &DesiredCluster,
-    ) -> Result<BTreeMap<u32, Ordinal>, Error> {
+    ) -> Result<(), Error> {
         let Children { pods, claims, .. } = &self.children;
         let ordinals: BTreeSet<u32> = pods.keys().chain(claims.keys()).copied().collect();
         let seen = try_join_all(
@@ -140,7 +141,11 @@ impl Snapshot {
                 .map(|ordinal| self.observe_ordinal(objects, desired, *ordinal)),
         )
         .await?;
-        Ok(ordinals.into_iter().zip(seen).collect())
+        for (ordinal, (seen, tls)) in ordinals.into_iter().zip(seen) {
+            self.observed.ordinals.insert(ordinal, seen);
+            self.tls.extend(tls.map(|tls| (ordinal, tls)));
+        }
+        Ok(())
     }
 
     async fn observe_ordinal(
@@ -148,7 +153,7 @@ impl Snapshot {
         objects: Objects<'_>,
         desired: &DesiredCluster,
         ordinal: u32,
-    ) -> Result<Ordinal, Error> {
+    ) -> Result<(Ordinal, Option<TlsStatus>), Error> {
         let claim = self.children.claims.get(&ordinal).map(AsRef::as_ref);
         let mut seen = Ordinal {
             claim: claim.map(|claim| Claim {
@@ -159,19 +164,23 @@ impl Snapshot {
             ..Ordinal::default()
         };
         let Some(object) = self.children.pods.get(&ordinal) else {
-            return Ok(seen);
+            return Ok((seen, None));
         };
         let mut pod = observed_pod(object);
-        match self.node_client.status(object).await {
-            Ok(answer) => seen.node = report::from_wire(answer, desired.goal.scoring),
-            Err(status) => seen.refuses_token = status.code() == Code::Unauthenticated,
+        let mut tls = None;
+        match self.credentials.node_client.status(object).await {
+            Ok(mut answer) => {
+                tls = answer.tls.take();
+                seen.node = report::from_wire(answer, desired.goal.scoring);
+            }
+            Err(why) => seen.refuses_operator = why == NoStatus::Refused,
         }
         if seen.node.is_none() || !pod.ready || pod.terminating {
             let volume = claim.and_then(volume_of);
             seen.machine = Box::pin(diagnose(objects, object, volume, &mut pod.container)).await?;
         }
         seen.pod = Some(pod);
-        Ok(seen)
+        Ok((seen, tls))
     }
 }
 

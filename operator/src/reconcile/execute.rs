@@ -5,6 +5,7 @@ use std::time::Duration;
 use raftery_plan::{ClusterView, PlanState, Step, Workload};
 use tracing::info;
 
+use super::certificates::check_interval;
 use super::memory::{SHORT_INTERVAL, STEP_INTERVAL, is_due, record};
 use super::pass::Pass;
 use super::prepare::Prepared;
@@ -24,25 +25,33 @@ impl Pass<'_> {
             plan.notes.clone(),
             prepared.now,
         );
-        let Some(workload) = &plan.workload else {
+        let set = observed.statefulset.as_ref();
+        // Rendering the objects only to find them unchanged would be most of the work when idle.
+        let workload = plan
+            .workload
+            .as_ref()
+            .filter(|_| !self.memory.is_settled(plan));
+        let Some(workload) = workload else {
             self.memory.step_failure = None;
             self.memory.upkeep_failure = None;
             self.store_plan(prepared, &view, false).await?;
-            return Ok(self.next_delay(prepared, false));
+            let is_taken = set.is_some() && self.certify(prepared).await;
+            return Ok(self.next_delay(prepared, is_taken));
         };
-        let set = observed.statefulset.as_ref();
         let changes_pods = set.is_none_or(|set| {
             set.replicas != workload.replicas || set.template != workload.template
         });
         self.store_plan(prepared, &view, plan.step.is_some() || changes_pods)
             .await?;
-        // The first pods should find their DNS names and the connection string. Later, the step
+        // The first pods should find their DNS names and their Secrets. Later, the step
         // comes first, because its plan gets older with each request.
         if set.is_none() {
+            self.certify(prepared).await;
             self.keep_up(prepared, workload).await;
         }
-        let is_taken = self.advance(prepared, workload, &view).await;
+        let mut is_taken = self.advance(prepared, workload, &view).await;
         if set.is_some() {
+            is_taken |= self.certify(prepared).await;
             self.keep_up(prepared, workload).await;
         }
         self.update_status(self.next_status(prepared, &view))
@@ -85,6 +94,7 @@ impl Pass<'_> {
             view,
             is_template_refused: prepared.is_template_refused,
             plan: &prepared.plan,
+            certificates: &prepared.certificates,
             problems: failures.chain(prepared.problems.iter().cloned()).collect(),
             mongodb: prepared.mongodb.as_ref(),
             mongodb_problem: self.memory.mongodb_failure.as_ref().map(problem),
@@ -117,7 +127,7 @@ impl Pass<'_> {
             && self.memory.last_step != plan.step
         {
             info!(step = step.kind(), "{}", plan.summary);
-            context.metrics.count_step(step);
+            context.metrics.count_step(step.kind());
             self.events.extend(events::of_step(step, &plan.summary));
             self.memory.last_step =
                 Some(step.clone()).filter(|step| *step != Step::DeclineTransfer);
@@ -132,6 +142,15 @@ impl Pass<'_> {
         }
         record(&mut self.memory.step_failure, outcome.result);
         outcome.is_taken
+    }
+
+    async fn certify(&mut self, prepared: &Prepared) -> bool {
+        self.keep_certificates(
+            &prepared.desired,
+            &prepared.snapshot,
+            &prepared.certificates,
+        )
+        .await
     }
 
     async fn keep_up(&mut self, prepared: &Prepared, workload: &Workload) {
@@ -174,15 +193,37 @@ impl Pass<'_> {
         let has_failure = self.memory.write_failures().next().is_some();
         let lacks_uri = prepared.desired.spec.ledger.mongodb.is_some()
             && prepared.mongodb.as_ref().is_none_or(|seen| !seen.has_uri);
+        let lacks_policy = prepared.snapshot.children.foreign_policy.is_some();
+        let is_steady = plan.state == PlanState::Steady
+            && plan.is_rolled_out
+            && !has_failure
+            && !lacks_uri
+            && !lacks_policy;
+        if is_steady || plan.state == PlanState::Paused {
+            return self.delay_for_certificates(prepared, is_taken);
+        }
         let at_first = match plan.state {
-            PlanState::Paused => return self.memory.rest(),
-            PlanState::Steady if plan.is_rolled_out && !has_failure && !lacks_uri => {
-                return self.memory.rest();
-            }
             _ if is_taken => Some(STEP_INTERVAL),
             PlanState::Founding => Some(SHORT_INTERVAL),
             _ => None,
         };
         self.memory.wait(&plan.summary, at_first)
+    }
+
+    /// Returns when to reconcile a cluster whose membership needs no attention.
+    fn delay_for_certificates(&mut self, prepared: &Prepared, is_taken: bool) -> Duration {
+        let (steps, report) = (&prepared.certificates.steps, &prepared.certificates.report);
+        if !steps.is_empty() || report.idle_for.is_zero() {
+            return self
+                .memory
+                .wait(&report.summary, is_taken.then_some(STEP_INTERVAL));
+        }
+        if self.memory.mongodb_failure.is_none() {
+            self.memory.settle(&prepared.plan);
+        }
+        let limit = report
+            .idle_for
+            .clamp(SHORT_INTERVAL, check_interval(&prepared.desired));
+        self.memory.rest().min(limit)
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::http::Method;
+use axum::serve::ListenerExt;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::json;
 use tokio::net::TcpListener;
@@ -17,17 +18,16 @@ use crate::resources::ADMIN_PORT;
 
 const LEASE: &str = "/apis/coordination.k8s.io/v1/namespaces/default/leases/first";
 
-/// Lets a ready `demo-0` refuse every token. Returns the number of its requests.
+/// Lets a ready `demo-0` serve without TLS. Returns the number of its connections.
 async fn start_refusing_node(world: &World) -> Arc<AtomicU32> {
     let ip = Ipv4Addr::new(127, fastrand::u8(1..), fastrand::u8(..), 1);
     let listener = TcpListener::bind((ip, ADMIN_PORT)).await.unwrap();
     let requests = Arc::new(AtomicU32::new(0));
     let counter = Arc::clone(&requests);
-    let router = Router::new().fallback(move |_: axum::body::Bytes| async move {
+    let listener = listener.tap_io(move |_| {
         counter.fetch_add(1, Ordering::Relaxed);
-        [("content-type", "application/grpc"), ("grpc-status", "16")]
     });
-    tokio::spawn(axum::serve(listener, router).into_future());
+    tokio::spawn(axum::serve(listener, Router::new()).into_future());
     let status = json!({"podIP": ip, "conditions": [{"type": "Ready", "status": "True"}]});
     world.api.patch(POD, &json!({"status": status}));
     requests
@@ -41,19 +41,19 @@ async fn a_deleted_admin_secret_is_no_lost_quorum() {
     let secret = format!("{CORE}/secrets/demo-admin");
     world.api.delete(&secret);
     world.edit(DEMO, json!({"status": {"founded": true}})).await;
-    assert!(world.object(&secret)["data"]["token"].is_string());
+    assert!(world.object(&secret)["data"]["tls.key"].is_string());
     assert_eq!(world.condition("demo", "QuorumHealthy").0, "NoContact");
     assert!(
         world
             .condition("demo", "Reconciling")
             .1
-            .contains("admin token")
+            .contains("TLS with the operator")
     );
     assert_eq!(world.api.count_events("NoLeader"), 0);
 }
 
 #[tokio::test]
-async fn only_pods_of_our_statefulset_get_the_token() {
+async fn only_pods_of_our_statefulset_are_contacted() {
     let mut world = World::with_demo(&json!({})).await;
     world.create_pods();
     let requests = start_refusing_node(&world).await;
@@ -91,7 +91,9 @@ async fn refusals_are_reported_once_and_do_not_stop_healing() {
         (Method::POST, "persistentvolumeclaims", "LedgerExported"),
         (Method::GET, "secrets/demo-mongodb", "LedgerExported"),
         (Method::POST, "services", "Stalled"),
+        (Method::POST, "secrets", "Stalled"),
         (Method::POST, "poddisruptionbudgets", "Stalled"),
+        (Method::POST, "networkpolicies", "Stalled"),
     ] {
         let mut world = World::new();
         let mongodb = (condition == "LedgerExported").then(|| json!({"managed": {}}));

@@ -1,16 +1,16 @@
 //! What this replica remembers about each cluster. It only saves requests and affects timing, so
 //! losing it in a restart is harmless.
 
-use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use raftery_plan::Step;
+use raftery_plan::{Plan, Step, certificates};
 use tracing::warn;
 
 use crate::act::Applied;
 use crate::error::Error;
-use crate::observe::Secrets;
+use crate::observe::{Credentials, Secrets};
 use crate::status::{Failure, Problem};
 
 /// The times between two reconciliations of a cluster, from the busiest to the calmest.
@@ -19,11 +19,12 @@ pub(super) const SHORT_INTERVAL: Duration = Duration::from_millis(300);
 const WAIT_INTERVAL: Duration = Duration::from_secs(1);
 const LONG_WAIT_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) const IDLE_INTERVAL: Duration = Duration::from_secs(10);
+const STEADY_INTERVAL: Duration = Duration::from_secs(15);
 
 const SHORT_WAIT: Duration = Duration::from_secs(5);
 const LONG_WAIT: Duration = Duration::from_secs(60);
 const SECRET_AGE_MAX: Duration = Duration::from_secs(3);
-const IDLE_SECRET_AGE_MAX: Duration = Duration::from_secs(55);
+const IDLE_SECRET_AGE_MAX: Duration = Duration::from_secs(100);
 /// A cluster that was not reconciled for this long has been deleted.
 const FORGET_AFTER: Duration = Duration::from_secs(300);
 
@@ -54,7 +55,10 @@ impl Memories {
 #[derive(Default)]
 pub(super) struct Memory {
     pub(super) secrets: Secrets,
+    pub(super) credentials: Arc<Credentials>,
     pub(super) applied: Applied,
+    /// A plan whose objects were all in place, and how many Secrets had been read by then.
+    settled: Option<(Plan, u64)>,
     /// A resource version of the RaftCluster that the cache has not shown yet. It is empty if the
     /// last write of the status failed.
     pub(super) awaited_version: Option<String>,
@@ -70,9 +74,12 @@ pub(super) struct Memory {
     pub(super) step_failure: Option<Failure>,
     pub(super) upkeep_failure: Option<Failure>,
     pub(super) mongodb_failure: Option<Failure>,
+    pub(super) certificate_failures: BTreeMap<certificates::Step, Option<Failure>>,
     /// What the operator waits for, and since when. `None` while the cluster is idle.
     waiting: Option<(String, Instant)>,
     generation: i64,
+    /// The count of changes in the cache when this reconciliation began.
+    changes: u32,
 }
 
 /// What the API server said about a new template.
@@ -86,10 +93,17 @@ pub(super) struct DryRun {
 
 impl Memory {
     /// Forgets what is too old, or belongs to an earlier spec.
-    pub(super) fn expire(&mut self, generation: i64) {
+    pub(super) fn expire(&mut self, generation: i64, changes: u32) {
+        if (self.generation, self.changes) != (generation, changes) {
+            self.changes = changes;
+            self.settled = None;
+            if self.waiting.is_none() {
+                self.secrets.forget_all();
+            }
+        }
         if self.generation != generation {
             self.generation = generation;
-            self.secrets = Secrets::default();
+            self.secrets.forget_all();
             self.applied.clear();
             self.upkeep_failure = None;
             self.mongodb_failure = None;
@@ -103,11 +117,27 @@ impl Memory {
     }
 
     pub(super) fn write_failures(&self) -> impl Iterator<Item = &Failure> {
-        self.step_failure.iter().chain(&self.upkeep_failure)
+        self.step_failure
+            .iter()
+            .chain(&self.upkeep_failure)
+            .chain(self.certificate_failures.values().flatten())
+    }
+
+    /// Notes that this plan needs no more writes.
+    pub(super) fn settle(&mut self, plan: &Plan) {
+        self.settled = Some((plan.clone(), self.secrets.reads));
+    }
+
+    /// Returns whether nothing has changed since this plan needed no more writes.
+    pub(super) fn is_settled(&self, plan: &Plan) -> bool {
+        self.settled
+            .as_ref()
+            .is_some_and(|(known, reads)| known == plan && *reads == self.secrets.reads)
     }
 
     /// Returns the time until the next reconciliation. It grows while `what` stays the same.
     pub(super) fn wait(&mut self, what: &str, at_first: Option<Duration>) -> Duration {
+        self.settled = None;
         self.waiting.take_if(|(known, _)| known != what);
         let (_, since) = self
             .waiting
@@ -122,7 +152,7 @@ impl Memory {
     pub(super) fn rest(&mut self) -> Duration {
         self.waiting = None;
         self.last_step = None;
-        IDLE_INTERVAL
+        STEADY_INTERVAL
     }
 }
 

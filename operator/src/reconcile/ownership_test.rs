@@ -2,13 +2,14 @@
 
 use serde_json::{Value, json};
 
-use super::world_test::{APPS, CLAIM, CORE, DEMO, OURS, POLICY, SET, World};
+use super::world_test::{APPS, CLAIM, CORE, DEMO, NETWORKING, OURS, POLICY, SET, World};
 
 /// Returns an object that belongs to somebody else.
 fn foreign(kind: &str, name: &str) -> Value {
     let version = match kind {
         "StatefulSet" => "apps/v1",
         "PodDisruptionBudget" => "policy/v1",
+        "NetworkPolicy" => "networking.k8s.io/v1",
         _ => "v1",
     };
     json!({
@@ -37,6 +38,7 @@ async fn a_name_conflict_stalls_the_cluster_and_keeps_the_object() {
         (CORE, "Service", "services/shop-client"),
         (CORE, "Service", "services/shop-peers"),
         (CORE, "Secret", "secrets/shop-admin"),
+        (CORE, "Secret", "secrets/shop-ca"),
         (
             CORE,
             "PersistentVolumeClaim",
@@ -84,10 +86,14 @@ async fn a_name_conflict_of_mongodb_only_disables_mongodb() {
             "persistentvolumeclaims/shop-mongodb",
         ),
         (APPS, "StatefulSet", "statefulsets/shop-mongodb"),
+        (NETWORKING, "NetworkPolicy", "networkpolicies/shop-mongodb"),
+        (CORE, "Secret", "secrets/shop-mongodb-tls"),
     ] {
         let mut world = World::new();
         let path = format!("{folder}/{name}");
-        world.api.put(&path, foreign(kind, "shop-mongodb"));
+        world
+            .api
+            .put(&path, foreign(kind, name.split_once('/').unwrap().1));
         let before = world.api.get(&path);
         let spec =
             json!({"storage": {"whenDeleted": "Delete"}, "ledger": {"mongodb": {"managed": {}}}});
@@ -95,7 +101,7 @@ async fn a_name_conflict_of_mongodb_only_disables_mongodb() {
         world.reconcile("shop").await;
         assert_eq!(world.api.get(&path), before);
         let paths = world.api.paths();
-        let mongodb = paths.iter().filter(|path| path.ends_with("/shop-mongodb"));
+        let mongodb = paths.iter().filter(|path| path.contains("/shop-mongodb"));
         assert_eq!(mongodb.count(), 1, "{paths:?}");
         let set = world.api.get(&format!("{APPS}/statefulsets/shop")).unwrap();
         assert!(!set.to_string().contains("shop-mongodb"), "{set}");
@@ -137,13 +143,13 @@ async fn a_recreated_cluster_waits_for_the_garbage_collector() {
         .api
         .get(&format!("{CORE}/persistentvolumeclaims/demo-mongodb"));
     assert!(before.is_some());
-    let token = |world: &World| {
+    let secret = |world: &World| {
         world
             .api
             .get(&format!("{CORE}/secrets/demo-admin"))
             .unwrap()
     };
-    let old_token = token(&world);
+    let old_secret = secret(&world);
 
     world.create("demo", "u2", &managed);
     let writes = world.api.writes();
@@ -153,7 +159,7 @@ async fn a_recreated_cluster_waits_for_the_garbage_collector() {
 
     world.api.collect_garbage();
     world.reconcile("demo").await;
-    assert_ne!(token(&world)["data"], old_token["data"]);
+    assert_ne!(secret(&world)["data"], old_secret["data"]);
     // The new RaftCluster reuses the retained volume claim, together with its Secret.
     let after = world
         .api
@@ -194,6 +200,7 @@ async fn orphaned_objects_of_the_cluster_are_adopted() {
     assert_eq!(world.stalled("demo").0, "NotStalled");
     for path in [
         world.config_map_path(),
+        format!("{CORE}/secrets/demo-ca"),
         format!("{CORE}/services/demo-mongodb"),
         format!("{APPS}/statefulsets/demo"),
     ] {

@@ -100,7 +100,8 @@ impl<'a> Pass<'a> {
         };
         self.status = status.unwrap_or_default();
         self.is_loaded = true;
-        self.memory.expire(self.generation());
+        let changes = self.cache.changes.count(self.objects.namespace, &name);
+        self.memory.expire(self.generation(), changes);
         Ok(true)
     }
 

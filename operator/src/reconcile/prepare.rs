@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use k8s_openapi::jiff::Timestamp;
-use raftery_plan::Plan;
+use raftery_plan::{Plan, certificates};
 use tracing::debug;
 
 use super::memory::{DryRun, record};
@@ -13,7 +13,7 @@ use crate::act::{apply, validate_size};
 use crate::api::{DesiredCluster, OperatorNotes};
 use crate::error::Error;
 use crate::observe::{ObservedMongodb, Snapshot};
-use crate::resources::statefulset;
+use crate::resources::{statefulset, user_secrets};
 use crate::status::{Failure, Problem};
 use crate::template::{TEMPLATE_BYTES_MAX, Template};
 
@@ -32,6 +32,7 @@ pub(super) struct Prepared {
     pub(super) notes: OperatorNotes,
     pub(super) problems: Vec<Problem>,
     pub(super) plan: Plan,
+    pub(super) certificates: certificates::Plan,
     pub(super) now: Timestamp,
 }
 
@@ -44,14 +45,9 @@ impl Pass<'_> {
     ) -> Result<Result<Prepared, Problem>, Error> {
         let known = self.status.notes();
         let mongodb = self.read_mongodb(&desired).await;
-        let mut snapshot = Snapshot::read(
-            self.objects,
-            self.cache,
-            &mut self.memory.secrets,
-            &desired,
-            &known,
-        )
-        .await?;
+        let credentials = self.read_credentials(&desired).await?;
+        let mut snapshot =
+            Snapshot::read(self.objects, self.cache, credentials, &desired, &known).await?;
         let now = Timestamp::now();
         let running = running_template(&snapshot, known.proven_template.as_deref()).cloned();
         let mut notes = latch(&self.status, &desired, &snapshot, running.as_ref());
@@ -86,6 +82,8 @@ impl Pass<'_> {
         {
             snapshot.find_cordoned(self.objects, &template.hash).await?;
         }
+        let bad_secret = self.find_bad_secret(&template).await?;
+        snapshot.observed.has_bad_secret = bad_secret.is_some();
         let (plan, taken) = self.plan(&desired, &mut snapshot, now).await?;
         debug!(%plan, "planned");
         let is_template_refused = refusal.is_some();
@@ -95,11 +93,21 @@ impl Pass<'_> {
         let too_small = validate_size(&desired, &snapshot.children)
             .err()
             .map(|error| self.invalid_spec(error));
-        let problems = [refusal, too_small, taken, self.note_owner(&mut notes, now)]
-            .into_iter()
-            .flatten()
-            .collect();
+        let policy = snapshot.children.foreign_policy.as_ref();
+        let policy = policy.map(|object| Problem::policy_taken(self.objects.namespace, object));
+        let problems = [
+            refusal,
+            bad_secret,
+            too_small,
+            taken,
+            self.note_owner(&mut notes, now),
+            policy,
+        ]
+        .into_iter()
+        .flatten()
+        .collect();
         Ok(Ok(Prepared {
+            certificates: self.plan_certificates(&desired, &snapshot),
             desired,
             snapshot,
             mongodb,
@@ -140,6 +148,9 @@ impl Pass<'_> {
         {
             return Ok(Ok(()));
         }
+        if let Some(problem) = self.find_bad_secret(template).await? {
+            return Ok(Err(problem));
+        }
         if let Some(known) = &self.memory.dry_run
             && known.hash == template.hash
             && (known.result.is_ok() || known.at.elapsed() < DRY_RUN_INTERVAL)
@@ -175,6 +186,24 @@ impl Pass<'_> {
             at: Instant::now(),
         });
         Ok(result)
+    }
+
+    async fn find_bad_secret(&mut self, template: &Template) -> Result<Option<Problem>, Error> {
+        let (objects, secrets) = (self.objects, &mut self.memory.secrets);
+        for secret in user_secrets(&template.inputs) {
+            let (name, keys) = (secret.name, secret.keys);
+            let problem = if let Some(what) = secrets.find_missing(objects, name, keys).await? {
+                Problem::secret_missing(objects.namespace, secret.field, &what)
+            } else if secrets.is_loadable(objects, name, keys).await? {
+                continue;
+            } else {
+                Problem::secret_malformed(objects.namespace, secret.field, name)
+            };
+            // It may be corrected any moment, even if the cluster is idle.
+            secrets.forget(name);
+            return Ok(Some(problem));
+        }
+        Ok(None)
     }
 
     /// Plans, and keeps the StatefulSet from growing over a claim or a pod of somebody else. That

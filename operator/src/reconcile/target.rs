@@ -5,7 +5,10 @@ use kube::ResourceExt;
 use crate::api::{DesiredCluster, OperatorNotes, RaftClusterStatus, Release, parse_bytes};
 use crate::images::Images;
 use crate::observe::{BlockingObject, ObservedMongodb, Snapshot};
-use crate::resources::{VERSION_ANNOTATION, mongodb_uri_secret, template_annotation};
+use crate::resources::{
+    VERSION_ANNOTATION, mongodb_ca_secret, mongodb_tls_secret_name, mongodb_uri_secret,
+    template_annotation,
+};
 use crate::template::{Inputs, Template};
 
 /// `kubectl rollout restart` sets this annotation in the pod template.
@@ -117,6 +120,13 @@ pub(super) fn wanted_template(
         quota_bytes: spec.storage.quota.as_deref().and_then(parse_bytes),
         resources: spec.resources.clone(),
         pod_template: spec.pod_template.clone(),
+        peer_secret: desired.tls.peer_secret.clone(),
+        server_secret: desired.tls.server_secret.clone(),
+        client_ca_secret: desired.tls.client_ca_secret.clone(),
+        skips_peer_addresses: (!desired.tls.verify_peer_addresses).then_some(true),
+        mongodb_ca: mongodb_ca_secret(desired).filter(|_| mongodb_uri.is_some()),
+        mongodb_client_secret: (spec.ledger.managed().is_some() && mongodb_uri.is_some())
+            .then(|| mongodb_tls_secret_name(desired.name())),
         retention: spec
             .ledger
             .retention

@@ -13,6 +13,8 @@ async fn the_hash_of_a_spec_never_changes() {
     let spec = json!({
         "options": {"logLevel": "warn"},
         "storage": {"quota": "1k"},
+        "tls": {"extraNames": ["a.example"], "certificateLifetime": "1h"},
+        "network": {"clients": []},
         "resources": {"limits": {"cpu": "1"}},
         "podTemplate": {"metadata": {"labels": {"a": "b"}}},
         "ledger": {"retention": "1h", "mongodb": {"uriSecretRef": {"name": "s"}}},

@@ -17,6 +17,7 @@ use crate::resources::TEMPLATE_HASH_ANNOTATION;
 pub(super) const CORE: &str = "/api/v1/namespaces/default";
 pub(super) const APPS: &str = "/apis/apps/v1/namespaces/default";
 pub(super) const POLICY: &str = "/apis/policy/v1/namespaces/default";
+pub(super) const NETWORKING: &str = "/apis/networking.k8s.io/v1/namespaces/default";
 pub(super) const OURS: &str = "/apis/raftery.dev/v1alpha1/namespaces/default/raftclusters";
 pub(super) const DEMO: &str = "/apis/raftery.dev/v1alpha1/namespaces/default/raftclusters/demo";
 pub(super) const SET: &str = "/apis/apps/v1/namespaces/default/statefulsets/demo";
@@ -104,7 +105,7 @@ impl World {
         for _ in 0..3 {
             self.sync().await;
             self.change_memory(name, |memory| {
-                memory.secrets.forget_older_than(Duration::ZERO);
+                memory.secrets.forget_all();
             });
             self.reconcile_cached(name).await;
         }

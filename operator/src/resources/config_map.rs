@@ -4,12 +4,15 @@
 use k8s_openapi::api::core::v1::ConfigMap;
 use raftery_config::{Interval, Options};
 
+use super::etc_volume::{
+    ADMIN_DIR, CLIENT_CA_DIR, MONGODB_DIR, NODE_YAML, PEER_DIR, SERVER_DIR, etc_file,
+};
 use super::names::{
-    ADMIN_PORT, CLIENT_PORT, COMPONENT_NODE, METRICS_PORT, PEER_PORT, config_map_name, metadata,
+    ADMIN_PORT, CA_KEY, CERTIFICATE_KEY, CLIENT_CA_KEY, CLIENT_PORT, COMPONENT_NODE, METRICS_PORT,
+    MONGODB_CLIENT_KEY, MONGODB_URI_KEY, PEER_CA_KEY, PEER_PORT, PRIVATE_KEY_KEY, PROBES_PORT,
+    config_map_name, metadata,
 };
-use super::pod::{
-    ADMIN_TOKEN_FILE, CONFIG_MOUNT_PATH, DATA_MOUNT_PATH, MONGODB_URI_FILE, NODE_YAML,
-};
+use super::pod::DATA_MOUNT_PATH;
 use crate::api::{DesiredCluster, DurationText};
 use crate::template::{Inputs, Template};
 
@@ -54,9 +57,8 @@ pub(crate) fn stored_template(cluster: &str, map: &ConfigMap) -> Option<Template
 fn node_yaml(inputs: &Inputs) -> String {
     let options = &inputs.options;
     let interval = |text: &Option<DurationText>| text.as_ref()?.parse().map(Interval);
-    let file = |name: &str| format!("{CONFIG_MOUNT_PATH}/{name}").into();
-    let everywhere = |port: u16| {
-        let url = format!("http://0.0.0.0:{port}");
+    let everywhere = |scheme: &str, port: u16| {
+        let url = format!("{scheme}://0.0.0.0:{port}");
         Some(
             url.parse()
                 .expect("an address with a port is a URL to listen on"),
@@ -72,15 +74,48 @@ fn node_yaml(inputs: &Inputs) -> String {
             .as_ref()
             .and_then(|level| level.parse().ok()),
         quota_backend_bytes: inputs.quota_bytes,
-        listen_client_urls: everywhere(CLIENT_PORT),
-        listen_peer_urls: everywhere(PEER_PORT),
-        listen_metrics_urls: everywhere(METRICS_PORT),
-        listen_admin_urls: everywhere(ADMIN_PORT),
+        listen_client_urls: everywhere("https", CLIENT_PORT),
+        listen_peer_urls: everywhere("https", PEER_PORT),
+        listen_probe_urls: everywhere("http", PROBES_PORT),
+        listen_admin_urls: everywhere("https", ADMIN_PORT),
+        listen_metrics_urls: everywhere("https", METRICS_PORT),
         managed: Some(true),
-        admin_token_file: Some(file(ADMIN_TOKEN_FILE)),
-        ledger_mongodb_uri_file: inputs.mongodb_uri.as_ref().map(|_| file(MONGODB_URI_FILE)),
         ledger_retention: interval(&inputs.retention),
-        ..Options::default()
+        ..credentials(inputs)
     }
     .to_yaml()
+}
+
+/// Returns the options for TLS and for the access to MongoDB. A port without a certificate file
+/// gets its certificate from the operator.
+fn credentials(inputs: &Inputs) -> Options {
+    let admin = |name| Some(etc_file(ADMIN_DIR, name));
+    let mongodb = |name| Some(etc_file(MONGODB_DIR, name));
+    let mounted = |secret: &Option<String>, directory, name| {
+        secret.as_ref().map(|_| etc_file(directory, name))
+    };
+    let peer = |name| mounted(&inputs.peer_secret, PEER_DIR, name);
+    let server = |name| mounted(&inputs.server_secret, SERVER_DIR, name);
+    let client_ca = mounted(&inputs.client_ca_secret, CLIENT_CA_DIR, CA_KEY);
+    Options {
+        cert_file: server(CERTIFICATE_KEY),
+        key_file: server(PRIVATE_KEY_KEY),
+        trusted_ca_file: client_ca.or(admin(CLIENT_CA_KEY)),
+        peer_cert_file: peer(CERTIFICATE_KEY),
+        peer_key_file: peer(PRIVATE_KEY_KEY),
+        peer_trusted_ca_file: peer(CA_KEY).or(admin(PEER_CA_KEY)),
+        peer_skip_client_san_verification: inputs.skips_peer_addresses,
+        admin_cert_file: admin(CERTIFICATE_KEY),
+        admin_key_file: admin(PRIVATE_KEY_KEY),
+        admin_trusted_ca_file: admin(PEER_CA_KEY),
+        ledger_mongodb_uri_file: inputs.mongodb_uri.as_ref().and(mongodb(MONGODB_URI_KEY)),
+        ledger_mongodb_tls: inputs.mongodb_uri.as_ref().map(|_| true),
+        ledger_mongodb_ca_file: inputs.mongodb_ca.as_ref().and(mongodb(CA_KEY)),
+        ledger_mongodb_cert_key_file: mounted(
+            &inputs.mongodb_client_secret,
+            MONGODB_DIR,
+            MONGODB_CLIENT_KEY,
+        ),
+        ..Options::default()
+    }
 }

@@ -10,26 +10,28 @@ use k8s_openapi::api::core::v1::{
     PersistentVolumeClaimVolumeSource, PodSpec, PodTemplateSpec, Probe, Secret, SecretKeySelector,
     SecretVolumeSource, Service, ServiceSpec, TCPSocketAction, Volume,
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta, OwnerReference};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::json;
 
 use super::container::{container_security, mount, pod_security, with_default_requests};
+use super::etc_volume::item;
+use super::mongodb_tls::certificate;
 use super::names::{
-    COMPONENT_MONGODB, MONGODB_PORT, claim_metadata, managed_mongodb_name, metadata, object_labels,
-    selector_labels,
+    CA_KEY, COMPONENT_MONGODB, MONGODB_PORT, MONGODB_SERVER_KEY, MONGODB_URI_KEY, claim_metadata,
+    managed_mongodb_name, metadata, mongodb_host, mongodb_tls_secret_name, object_labels,
+    pod_selector, selector_labels,
 };
-use super::pod::item;
 use super::services::port;
 use super::statefulset::{claim_spec, with_template_hash};
-use crate::api::{DesiredCluster, ManagedMongodb, SecretKeyRef};
+use crate::api::{CaSecretRef, DesiredCluster, ManagedMongodb, SecretKeyRef};
 use crate::template::{canonical_json, short_hash};
 
 /// The user `mongodb` in the official image.
 const MONGODB_USER_ID: i64 = 999;
 const MONGODB_USERNAME: &str = "raftery";
 const MONGODB_DATABASE: &str = "raftery";
-const URI_KEY: &str = "uri";
+const TLS_MOUNT_PATH: &str = "/etc/mongodb-tls";
 const ROOT_PASSWORD_KEY: &str = "root-password";
 const CREATE_USER_KEY: &str = "create-user.js";
 /// Without it, the cluster autoscaler keeps every Kubernetes node that has a pod with an emptyDir.
@@ -40,8 +42,18 @@ pub(crate) fn mongodb_uri_secret(desired: &DesiredCluster) -> Option<SecretKeyRe
     let external = desired.spec.ledger.mongodb.as_ref()?.uri_secret_ref.clone();
     Some(external.unwrap_or_else(|| SecretKeyRef {
         name: managed_mongodb_name(desired.name()),
-        key: URI_KEY.to_owned(),
+        key: MONGODB_URI_KEY.to_owned(),
     }))
+}
+
+/// Returns where the CA of MongoDB is, or `None` if the public CAs apply.
+pub(crate) fn mongodb_ca_secret(desired: &DesiredCluster) -> Option<CaSecretRef> {
+    let mongodb = desired.spec.ledger.mongodb.as_ref()?;
+    let own = mongodb.managed.as_ref().map(|_| CaSecretRef {
+        name: mongodb_tls_secret_name(desired.name()),
+        key: CA_KEY.to_owned(),
+    });
+    own.or_else(|| mongodb.ca_secret_ref.clone())
 }
 
 pub(crate) fn mongodb_claim(
@@ -79,10 +91,10 @@ pub(crate) fn mongodb_secret(
     root_password: &str,
 ) -> Secret {
     let name = managed_mongodb_name(desired.name());
-    let host = format!("{name}.{}.svc:{MONGODB_PORT}", desired.namespace());
+    let host = format!("{}:{MONGODB_PORT}", mongodb_host(desired));
     // A direct connection, because a single pod is not a replica set.
     let uri = format!(
-        "mongodb://{MONGODB_USERNAME}:{password}@{host}/{MONGODB_DATABASE}?authSource={MONGODB_DATABASE}&directConnection=true"
+        "mongodb://{MONGODB_USERNAME}:{password}@{host}/{MONGODB_DATABASE}?authSource={MONGODB_DATABASE}&directConnection=true&tls=true"
     );
     // The name of a command must be its first key. Changing the time of a TTL index needs dbAdmin.
     let command = format!(
@@ -94,7 +106,7 @@ pub(crate) fn mongodb_secret(
         ("password", password.to_owned()),
         (ROOT_PASSWORD_KEY, root_password.to_owned()),
         (CREATE_USER_KEY, script),
-        (URI_KEY, uri),
+        (MONGODB_URI_KEY, uri),
     ]
     .map(|(key, value)| (key.to_owned(), value));
     Secret {
@@ -128,12 +140,15 @@ pub(crate) fn mongodb_statefulset(
     desired: &DesiredCluster,
     managed: &ManagedMongodb,
     image: &str,
+    tls_secret: &Secret,
     live: Option<&StatefulSet>,
 ) -> StatefulSet {
     let name = managed_mongodb_name(desired.name());
     let pod = &desired.spec.pod_template.spec;
     let inputs = canonical_json(json!({
         "image": image,
+        // MongoDB does not reload its certificate by itself.
+        "certificate": certificate(tls_secret, MONGODB_SERVER_KEY).map(|server| server.serial),
         "resources": managed.resources,
         "securityContext": pod.security_context,
         "tolerations": pod.tolerations,
@@ -148,7 +163,7 @@ pub(crate) fn mongodb_statefulset(
         }),
         spec: Some(PodSpec {
             containers: vec![mongodb_container(&name, managed, image)],
-            volumes: Some(volumes(&name)),
+            volumes: Some(volumes(&name, &mongodb_tls_secret_name(desired.name()))),
             security_context: Some(pod_security(MONGODB_USER_ID, pod.security_context.clone())),
             automount_service_account_token: Some(false),
             enable_service_links: Some(false),
@@ -163,10 +178,7 @@ pub(crate) fn mongodb_statefulset(
         spec: StatefulSetSpec {
             replicas: Some(1),
             service_name: Some(name),
-            selector: LabelSelector {
-                match_labels: Some(selector_labels(desired.name(), COMPONENT_MONGODB)),
-                ..LabelSelector::default()
-            },
+            selector: pod_selector(desired.name(), COMPONENT_MONGODB),
             // With the default policy, a pod that is not ready would never get a corrected template.
             pod_management_policy: Some("Parallel".to_owned()),
             template,
@@ -177,7 +189,7 @@ pub(crate) fn mongodb_statefulset(
     with_template_hash(set, &short_hash(&inputs), live)
 }
 
-fn volumes(name: &str) -> Vec<Volume> {
+fn volumes(name: &str, tls_secret: &str) -> Vec<Volume> {
     vec![
         Volume {
             name: "data".to_owned(),
@@ -193,16 +205,21 @@ fn volumes(name: &str) -> Vec<Volume> {
             empty_dir: Some(EmptyDirVolumeSource::default()),
             ..Volume::default()
         },
-        Volume {
-            name: "init".to_owned(),
-            secret: Some(SecretVolumeSource {
-                secret_name: Some(name.to_owned()),
-                items: Some(vec![item(CREATE_USER_KEY, CREATE_USER_KEY)]),
-                ..SecretVolumeSource::default()
-            }),
-            ..Volume::default()
-        },
+        secret_volume("init", name, &[CREATE_USER_KEY]),
+        secret_volume("tls", tls_secret, &[CA_KEY, MONGODB_SERVER_KEY]),
     ]
+}
+
+fn secret_volume(name: &str, secret: &str, keys: &[&str]) -> Volume {
+    Volume {
+        name: name.to_owned(),
+        secret: Some(SecretVolumeSource {
+            secret_name: Some(secret.to_owned()),
+            items: Some(keys.iter().map(|key| item(key, key)).collect()),
+            ..SecretVolumeSource::default()
+        }),
+        ..Volume::default()
+    }
 }
 
 /// On an empty volume the official image creates the user that these environment variables name,
@@ -239,6 +256,11 @@ fn mongodb_container(secret: &str, managed: &ManagedMongodb, image: &str) -> Con
         &port,
         "--dbpath",
         "/data/db",
+        // While the official image creates the users, it allows plaintext on loopback by itself.
+        "--tlsMode=requireTLS",
+        &format!("--tlsCertificateKeyFile={TLS_MOUNT_PATH}/{MONGODB_SERVER_KEY}"),
+        // With a CA, MongoDB requires client certificates.
+        &format!("--tlsCAFile={TLS_MOUNT_PATH}/{CA_KEY}"),
     ];
     Container {
         name: "mongodb".to_owned(),
@@ -258,6 +280,7 @@ fn mongodb_container(secret: &str, managed: &ManagedMongodb, image: &str) -> Con
             mount("data", "/data/db", false),
             mount("tmp", "/tmp", false),
             mount("init", "/docker-entrypoint-initdb.d", true),
+            mount("tls", TLS_MOUNT_PATH, true),
         ]),
         readiness_probe: Some(Probe {
             tcp_socket: Some(TCPSocketAction {

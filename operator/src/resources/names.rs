@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta, OwnerReference};
 use kube::Resource;
 
 use crate::api::{DesiredCluster, RaftCluster};
@@ -11,7 +11,7 @@ use crate::api::{DesiredCluster, RaftCluster};
 pub(crate) const LABEL_CLUSTER: &str = "raftery.dev/cluster";
 const LABEL_OWN_COMPONENT: &str = "raftery.dev/component";
 const LABEL_INSTANCE: &str = "app.kubernetes.io/instance";
-const LABEL_NAME: &str = "app.kubernetes.io/name";
+pub(super) const LABEL_NAME: &str = "app.kubernetes.io/name";
 const LABEL_COMPONENT: &str = "app.kubernetes.io/component";
 const LABEL_PART_OF: &str = "app.kubernetes.io/part-of";
 const LABEL_MANAGED_BY: &str = "app.kubernetes.io/managed-by";
@@ -24,6 +24,8 @@ pub(crate) const COMPONENT_MONGODB: &str = "mongodb";
 /// Annotation with the hash of the pod template. Pods with another hash are outdated and must be
 /// restarted.
 pub(crate) const TEMPLATE_HASH_ANNOTATION: &str = "raftery.dev/template-hash";
+/// Annotation with the fingerprint of a pod template or of network rules, as the operator wrote them.
+pub(super) const RENDERED_ANNOTATION: &str = "raftery.dev/rendered";
 
 /// Annotation of a volume claim with the ID of the member whose data is on the volume.
 pub(crate) const MEMBER_ID_ANNOTATION: &str = "raftery.dev/member-id";
@@ -34,9 +36,22 @@ pub(crate) const MONGODB_IMAGE_ANNOTATION: &str = "raftery.dev/mongodb-image";
 
 pub(super) const CLIENT_PORT: u16 = 2379;
 pub(super) const PEER_PORT: u16 = 2380;
-pub(super) const METRICS_PORT: u16 = 2381;
+pub(super) const PROBES_PORT: u16 = 2381;
 pub(crate) const ADMIN_PORT: u16 = 2382;
+pub(super) const METRICS_PORT: u16 = 2383;
 pub(super) const MONGODB_PORT: u16 = 27017;
+
+// The keys of a Secret of the type `kubernetes.io/tls`.
+pub(crate) const CERTIFICATE_KEY: &str = "tls.crt";
+pub(crate) const PRIVATE_KEY_KEY: &str = "tls.key";
+pub(crate) const CA_KEY: &str = "ca.crt";
+// The keys of the CA bundles in the Secret `<name>-admin`.
+pub(crate) const PEER_CA_KEY: &str = "peer-ca.crt";
+pub(crate) const CLIENT_CA_KEY: &str = "client-ca.crt";
+// The keys in the Secrets of a managed MongoDB. It expects a certificate and its key in one file.
+pub(super) const MONGODB_URI_KEY: &str = "uri";
+pub(super) const MONGODB_SERVER_KEY: &str = "server.pem";
+pub(super) const MONGODB_CLIENT_KEY: &str = "client.pem";
 
 /// Returns the labels that select the pods of a component. They must never change, because the
 /// selector of a StatefulSet is immutable.
@@ -44,6 +59,13 @@ pub(crate) fn selector_labels(name: &str, component: &str) -> BTreeMap<String, S
     [(LABEL_CLUSTER, name), (LABEL_OWN_COMPONENT, component)]
         .map(|(key, value)| (key.to_owned(), value.to_owned()))
         .into()
+}
+
+pub(super) fn pod_selector(name: &str, component: &str) -> LabelSelector {
+    LabelSelector {
+        match_labels: Some(selector_labels(name, component)),
+        ..LabelSelector::default()
+    }
 }
 
 /// Returns the labels of [`selector_labels`] as a selector string.
@@ -56,11 +78,23 @@ pub(crate) fn selector_text(name: &str, component: &str) -> String {
     parts.join(",")
 }
 
+pub(crate) fn ca_secret_name(cluster: &str) -> String {
+    format!("{cluster}-ca")
+}
+
+pub(crate) fn client_secret_name(cluster: &str) -> String {
+    format!("{cluster}-client")
+}
+
+pub(crate) fn mongodb_tls_secret_name(cluster: &str) -> String {
+    format!("{cluster}-mongodb-tls")
+}
+
 pub(crate) fn admin_secret_name(cluster: &str) -> String {
     format!("{cluster}-admin")
 }
 
-/// Returns the name that all objects of a managed MongoDB share.
+/// Returns the name that the objects of a managed MongoDB share.
 pub(crate) fn managed_mongodb_name(cluster: &str) -> String {
     format!("{cluster}-mongodb")
 }
@@ -87,11 +121,20 @@ pub(crate) fn client_url(desired: &DesiredCluster, ordinal: u32) -> String {
     pod_url(desired, &desired.goal.pod_name(ordinal), CLIENT_PORT)
 }
 
-/// Returns a URL with the pod's DNS name in the headless service. `pod` may be a variable such as
-/// `$(POD_NAME)`.
+/// `pod` may be a variable such as `$(POD_NAME)`.
 pub(super) fn pod_url(desired: &DesiredCluster, pod: &str, port: u16) -> String {
+    format!("https://{}:{port}", pod_host(desired, pod))
+}
+
+/// Returns the pod's DNS name in the headless service.
+pub(crate) fn pod_host(desired: &DesiredCluster, pod: &str) -> String {
     let service = peers_service_name(desired.name());
-    format!("http://{pod}.{service}.{}.svc:{port}", desired.namespace())
+    format!("{pod}.{service}.{}.svc", desired.namespace())
+}
+
+pub(super) fn mongodb_host(desired: &DesiredCluster) -> String {
+    let service = managed_mongodb_name(desired.name());
+    format!("{service}.{}.svc", desired.namespace())
 }
 
 /// Returns the owner reference from an object to its RaftCluster.

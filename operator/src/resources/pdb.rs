@@ -1,10 +1,9 @@
 //! PodDisruptionBudget `<name>`: draining Kubernetes nodes never costs the cluster its quorum.
 
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
-use super::names::{COMPONENT_NODE, metadata, selector_labels};
+use super::names::{COMPONENT_NODE, metadata, pod_selector};
 use crate::api::DesiredCluster;
 
 /// Returns the PodDisruptionBudget. It requires a fixed number of pods. `maxUnavailable` would not
@@ -15,10 +14,7 @@ pub(crate) fn pdb(desired: &DesiredCluster, min_available: u32) -> PodDisruption
         metadata: metadata(desired, desired.name().to_owned(), COMPONENT_NODE),
         spec: Some(PodDisruptionBudgetSpec {
             min_available: Some(IntOrString::Int(quorum)),
-            selector: Some(LabelSelector {
-                match_labels: Some(selector_labels(desired.name(), COMPONENT_NODE)),
-                ..LabelSelector::default()
-            }),
+            selector: Some(pod_selector(desired.name(), COMPONENT_NODE)),
             ..PodDisruptionBudgetSpec::default()
         }),
         ..PodDisruptionBudget::default()

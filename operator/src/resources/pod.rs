@@ -1,18 +1,18 @@
 //! Pod template of the nodes.
 
 use k8s_openapi::api::core::v1::{
-    ConfigMapProjection, Container, ContainerPort, EnvVar, EnvVarSource, HTTPGetAction, KeyToPath,
-    ObjectFieldSelector, PodAffinityTerm, PodAntiAffinity, PodSpec, PodTemplateSpec, Probe,
-    ProjectedVolumeSource, SecretProjection, SecurityContext, TopologySpreadConstraint, Volume,
-    VolumeProjection, WeightedPodAffinityTerm,
+    Container, ContainerPort, EnvVar, EnvVarSource, HTTPGetAction, ObjectFieldSelector,
+    PodAffinityTerm, PodAntiAffinity, PodSpec, PodTemplateSpec, Probe, SecurityContext,
+    TopologySpreadConstraint, WeightedPodAffinityTerm,
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::container::{container_security, mount, pod_security, with_default_requests};
+use super::etc_volume::{ETC_MOUNT_PATH, ETC_VOLUME, NODE_YAML, etc_volume};
 use super::names::{
-    ADMIN_PORT, CLIENT_PORT, COMPONENT_NODE, METRICS_PORT, PEER_PORT, admin_secret_name,
-    config_map_name, object_labels, pod_url, selector_labels,
+    ADMIN_PORT, CLIENT_PORT, COMPONENT_NODE, METRICS_PORT, PEER_PORT, PROBES_PORT, object_labels,
+    pod_selector, pod_url,
 };
 use crate::api::DesiredCluster;
 use crate::template::{Inputs, Template};
@@ -20,13 +20,7 @@ use crate::template::{Inputs, Template};
 pub(crate) const NODE_CONTAINER: &str = "node";
 pub(crate) const DATA_VOLUME: &str = "data";
 pub(super) const DATA_MOUNT_PATH: &str = "/var/lib/raftery";
-pub(super) const CONFIG_MOUNT_PATH: &str = "/etc/raftery";
-pub(super) const NODE_YAML: &str = "node.yaml";
-pub(crate) const ADMIN_TOKEN_KEY: &str = "token";
-pub(super) const ADMIN_TOKEN_FILE: &str = "admin/token";
-pub(super) const MONGODB_URI_FILE: &str = "mongodb/uri";
 
-const ETC_VOLUME: &str = "etc";
 /// The user in the node's image.
 const NODE_USER_ID: i64 = 65532;
 /// Enough time to hand over leadership and to finish the last fsync on a slow disk.
@@ -50,7 +44,7 @@ pub(super) fn pod_template(desired: &DesiredCluster, template: &Template) -> Pod
         }),
         spec: Some(PodSpec {
             containers: vec![node_container(desired, inputs)],
-            volumes: Some(vec![etc_volume(desired, template)]),
+            volumes: Some(vec![etc_volume(desired.name(), template)]),
             security_context: Some(pod_security(NODE_USER_ID, pod.security_context.clone())),
             // Nodes do not use the Kubernetes API.
             automount_service_account_token: Some(false),
@@ -79,7 +73,7 @@ fn node_container(desired: &DesiredCluster, inputs: &Inputs) -> Container {
         image: Some(inputs.image.clone()),
         image_pull_policy: Some("IfNotPresent".to_owned()),
         args: Some(vec![
-            format!("--config-file={CONFIG_MOUNT_PATH}/{NODE_YAML}"),
+            format!("--config-file={ETC_MOUNT_PATH}/{NODE_YAML}"),
             format!("--name={name}"),
             format!(
                 "--advertise-client-urls={}",
@@ -104,8 +98,9 @@ fn node_container(desired: &DesiredCluster, inputs: &Inputs) -> Container {
         ports: Some(vec![
             port("client", CLIENT_PORT),
             port("peer", PEER_PORT),
-            port("metrics", METRICS_PORT),
+            port("probes", PROBES_PORT),
             port("admin", ADMIN_PORT),
+            port("metrics", METRICS_PORT),
         ]),
         resources: Some(with_default_requests(inputs.resources.clone(), "128Mi")),
         // If a node fails, Kubernetes stores the last lines of its log here. The status of the
@@ -117,7 +112,7 @@ fn node_container(desired: &DesiredCluster, inputs: &Inputs) -> Container {
         }),
         volume_mounts: Some(vec![
             mount(DATA_VOLUME, DATA_MOUNT_PATH, false),
-            mount(ETC_VOLUME, CONFIG_MOUNT_PATH, true),
+            mount(ETC_VOLUME, ETC_MOUNT_PATH, true),
         ]),
         // Reading a large log may take some time, so allow a quarter of an hour.
         startup_probe: Some(http_probe("/livez", 1, 3, 900)),
@@ -131,71 +126,12 @@ fn node_container(desired: &DesiredCluster, inputs: &Inputs) -> Container {
     }
 }
 
-/// Returns one volume with the configuration file, the admin token and the connection string.
-/// Separate mounts below a read-only mount would fail, because their directories could not be
-/// created.
-fn etc_volume(desired: &DesiredCluster, template: &Template) -> Volume {
-    let mut sources = vec![
-        VolumeProjection {
-            config_map: Some(ConfigMapProjection {
-                name: config_map_name(desired.name(), &template.hash),
-                items: Some(vec![item(NODE_YAML, NODE_YAML)]),
-                ..ConfigMapProjection::default()
-            }),
-            ..VolumeProjection::default()
-        },
-        project_secret_key(
-            &admin_secret_name(desired.name()),
-            ADMIN_TOKEN_KEY,
-            ADMIN_TOKEN_FILE,
-            false,
-        ),
-    ];
-    // Optional, so that a missing connection string stops the export but not the member.
-    if let Some(uri) = &template.inputs.mongodb_uri {
-        sources.push(project_secret_key(
-            &uri.name,
-            &uri.key,
-            MONGODB_URI_FILE,
-            true,
-        ));
-    }
-    Volume {
-        name: ETC_VOLUME.to_owned(),
-        projected: Some(ProjectedVolumeSource {
-            default_mode: Some(0o440),
-            sources: Some(sources),
-            ..ProjectedVolumeSource::default()
-        }),
-        ..Volume::default()
-    }
-}
-
-fn project_secret_key(name: &str, key: &str, path: &str, optional: bool) -> VolumeProjection {
-    VolumeProjection {
-        secret: Some(SecretProjection {
-            name: name.to_owned(),
-            items: Some(vec![item(key, path)]),
-            optional: Some(optional),
-        }),
-        ..VolumeProjection::default()
-    }
-}
-
-pub(super) fn item(key: &str, path: &str) -> KeyToPath {
-    KeyToPath {
-        key: key.to_owned(),
-        path: path.to_owned(),
-        ..KeyToPath::default()
-    }
-}
-
 fn default_topology_spread(desired: &DesiredCluster) -> Vec<TopologySpreadConstraint> {
     vec![TopologySpreadConstraint {
         max_skew: 1,
         topology_key: "topology.kubernetes.io/zone".to_owned(),
         when_unsatisfiable: "ScheduleAnyway".to_owned(),
-        label_selector: Some(own_pods(desired)),
+        label_selector: Some(pod_selector(desired.name(), COMPONENT_NODE)),
         ..TopologySpreadConstraint::default()
     }]
 }
@@ -206,7 +142,7 @@ fn default_anti_affinity(desired: &DesiredCluster) -> PodAntiAffinity {
         weight: 100,
         pod_affinity_term: PodAffinityTerm {
             topology_key: "kubernetes.io/hostname".to_owned(),
-            label_selector: Some(own_pods(desired)),
+            label_selector: Some(pod_selector(desired.name(), COMPONENT_NODE)),
             ..PodAffinityTerm::default()
         },
     };
@@ -216,18 +152,11 @@ fn default_anti_affinity(desired: &DesiredCluster) -> PodAntiAffinity {
     }
 }
 
-fn own_pods(desired: &DesiredCluster) -> LabelSelector {
-    LabelSelector {
-        match_labels: Some(selector_labels(desired.name(), COMPONENT_NODE)),
-        ..LabelSelector::default()
-    }
-}
-
 fn http_probe(path: &str, period: i32, timeout: i32, failures: i32) -> Probe {
     Probe {
         http_get: Some(HTTPGetAction {
             path: Some(path.to_owned()),
-            port: IntOrString::Int(i32::from(METRICS_PORT)),
+            port: IntOrString::Int(i32::from(PROBES_PORT)),
             scheme: Some("HTTP".to_owned()),
             ..HTTPGetAction::default()
         }),

@@ -4,8 +4,8 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{
-    admin_secret, client_service, config_map, mongodb_claim, mongodb_secret, peers_service,
-    statefulset, stored_template,
+    client_service, config_map, mongodb_claim, mongodb_secret, peers_service, statefulset,
+    stored_template,
 };
 use crate::api::{DesiredCluster, ManagedMongodb};
 use crate::template::Template;
@@ -89,6 +89,27 @@ fn nodes_can_parse_their_configuration_file() {
 }
 
 #[test]
+fn pods_mount_the_files_that_the_configuration_names() {
+    let provided = json!({
+        "peerSecret": "a", "serverSecret": "b", "clientCaSecret": "c",
+        "mongodbUri": {"name": "d", "key": "x"}, "mongodbCa": {"name": "e", "key": "y"},
+        "mongodbClientSecret": "f",
+    });
+    for (inputs, count) in [(json!({}), 5), (provided, 12)] {
+        let map = value(&config_map(&desired(), &template(inputs.clone()), None));
+        let lines = map["data"]["node.yaml"].as_str().unwrap().lines();
+        let files: Vec<_> = lines
+            .filter_map(|line| line.split_once("/etc/raftery/"))
+            .collect();
+        assert_eq!(files.len(), count, "{files:?}");
+        let volumes = set_with(inputs)["spec"]["template"]["spec"]["volumes"].to_string();
+        for (_, file) in files {
+            assert!(volumes.contains(&format!(r#""path":"{file}""#)), "{file}");
+        }
+    }
+}
+
+#[test]
 fn the_arguments_contain_the_pods_name() {
     let desired = desired();
     let set = set_with(json!({}));
@@ -100,13 +121,13 @@ fn the_arguments_contain_the_pods_name() {
         [
             "--config-file=/etc/raftery/node.yaml",
             "--name=$(POD_NAME)",
-            "--advertise-client-urls=http://$(POD_NAME).demo-peers.shop.svc:2379",
-            "--initial-advertise-peer-urls=http://$(POD_NAME).demo-peers.shop.svc:2380",
+            "--advertise-client-urls=https://$(POD_NAME).demo-peers.shop.svc:2379",
+            "--initial-advertise-peer-urls=https://$(POD_NAME).demo-peers.shop.svc:2380",
         ]
     );
     assert_eq!(
         super::peer_url(&desired, 1),
-        "http://demo-1.demo-peers.shop.svc:2380"
+        "https://demo-1.demo-peers.shop.svc:2380"
     );
 }
 
@@ -168,7 +189,7 @@ fn a_managed_mongodb_is_reached_by_the_uri_in_its_secret() {
     let secret = value(&mongodb_secret(&desired, "claim-1", "c0ffee", "r00t"));
     assert_eq!(
         secret["stringData"]["uri"],
-        "mongodb://raftery:c0ffee@demo-mongodb.shop.svc:27017/raftery?authSource=raftery&directConnection=true"
+        "mongodb://raftery:c0ffee@demo-mongodb.shop.svc:27017/raftery?authSource=raftery&directConnection=true&tls=true"
     );
     // The Secret is deleted together with the volume claim, not with the RaftCluster.
     let owners = secret["metadata"]["ownerReferences"].as_array().unwrap();
@@ -188,11 +209,4 @@ fn pods_start_without_a_connection_string() {
     assert_eq!(sources[2]["secret"]["name"], "mine");
     assert_eq!(sources[2]["secret"]["optional"], true);
     assert_eq!(sources[1]["secret"]["optional"], false);
-}
-
-#[test]
-fn the_admin_token_is_stored_in_a_secret() {
-    let secret = value(&admin_secret(&desired(), "t0ken"));
-    assert_eq!(secret["metadata"]["name"], "demo-admin");
-    assert_eq!(secret["stringData"]["token"], "t0ken");
 }

@@ -11,19 +11,15 @@ use k8s_openapi::api::core::v1::{
     PersistentVolumeClaim, PersistentVolumeClaimSpec, VolumeResourceRequirements,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::ResourceExt;
 
 use super::names::{
-    COMPONENT_NODE, TEMPLATE_HASH_ANNOTATION, claim_metadata, metadata, peers_service_name,
-    selector_labels,
+    COMPONENT_NODE, RENDERED_ANNOTATION, TEMPLATE_HASH_ANNOTATION, claim_metadata, metadata,
+    peers_service_name, pod_selector,
 };
 use super::pod::{DATA_VOLUME, pod_template};
 use crate::api::DesiredCluster;
 use crate::template::{Template, fingerprint};
-
-/// Annotation of a StatefulSet with the fingerprint of its pod template as the operator wrote it.
-const RENDERED_ANNOTATION: &str = "raftery.dev/rendered";
 
 pub(crate) fn statefulset(
     desired: &DesiredCluster,
@@ -38,10 +34,7 @@ pub(crate) fn statefulset(
         spec: StatefulSetSpec {
             replicas: Some(i32::try_from(replicas).unwrap_or(i32::MAX)),
             service_name: Some(peers_service_name(desired.name())),
-            selector: LabelSelector {
-                match_labels: Some(selector_labels(desired.name(), COMPONENT_NODE)),
-                ..LabelSelector::default()
-            },
+            selector: pod_selector(desired.name(), COMPONENT_NODE),
             // Start all pods in parallel, so that a broken pod does not prevent others from
             // starting.
             pod_management_policy: Some("Parallel".to_owned()),

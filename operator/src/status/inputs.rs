@@ -1,6 +1,6 @@
 //! What the status depends on.
 
-use raftery_plan::{ClusterView, Plan, PlanState};
+use raftery_plan::{ClusterView, Plan, PlanState, certificates};
 
 use super::problem::Problem;
 use crate::api::DesiredCluster;
@@ -11,6 +11,7 @@ pub(crate) struct StatusInputs<'a> {
     pub(crate) snapshot: &'a Snapshot,
     pub(crate) view: &'a ClusterView<'a>,
     pub(crate) plan: &'a Plan,
+    pub(crate) certificates: &'a certificates::Plan,
     /// The plan is for the template that runs, not for that of the spec.
     pub(crate) is_template_refused: bool,
     /// The most important one first.

@@ -33,6 +33,10 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
         );
         return Some(ConditionValue::no("SecretMissing", message));
     }
+    if let Some(what) = &mongodb.missing_ca {
+        let message = format!("spec.ledger.mongodb.caSecretRef: {what}");
+        return Some(ConditionValue::no("SecretMissing", message));
+    }
     if !mongodb.has_uri {
         let message =
             "the Secret with the connection string of MongoDB, or its key, does not exist";
@@ -44,12 +48,16 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
             "only the leader exports the ledger, and there is none",
         ));
     };
+    let is_starting = ledger.managed().is_some() && mongodb.ready_image().is_none();
     let ledger = &leader.identity.ledger;
     Some(if !ledger.mongodb {
         ConditionValue::no(
             "NotConfigured",
             "the leader does not use this MongoDB yet; its pod will be restarted",
         )
+    } else if ledger.error.is_empty() && is_starting {
+        // The leader only reports an error once an attempt has timed out.
+        ConditionValue::unknown("Starting", "the pod of MongoDB is not ready")
     } else if ledger.error.is_empty() {
         let message = format!(
             "the leader exports the ledger to MongoDB{}",

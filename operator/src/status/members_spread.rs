@@ -25,8 +25,10 @@ pub(super) fn condition(voters: &[&MemberStatus]) -> ConditionValue {
     if nodes().count() < size {
         return ConditionValue::unknown("NotScheduled", "not all voters have a Kubernetes node");
     }
-    ConditionValue::yes(
-        "Spread",
-        "the quorum survives the loss of any one Kubernetes node",
-    )
+    let message = if voters.iter().all(|voter| voter.ready) {
+        "the quorum survives the loss of any one Kubernetes node"
+    } else {
+        "the voters are spread, but not all are ready: another failure may cost the quorum"
+    };
+    ConditionValue::yes("Spread", message)
 }

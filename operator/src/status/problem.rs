@@ -41,6 +41,42 @@ impl Problem {
         }
     }
 
+    pub(crate) fn policy_taken(namespace: &str, object: impl Display) -> Self {
+        Self {
+            advice: format!(
+                "The cluster runs without its own NetworkPolicy, so spec.network has no effect. \
+                 Rename the other one; see `kubectl get networkpolicies -n {namespace}`."
+            ),
+            ..Self::name_taken(namespace, object)
+        }
+    }
+
+    pub(crate) fn secret_malformed(namespace: &str, field: &str, name: &str) -> Self {
+        Self {
+            reason: "BadFile",
+            summary: format!(
+                "{field}: Secret {name} has a malformed certificate or key, or they do not match"
+            ),
+            advice: format!(
+                "Pods cannot start with it, so rollouts wait. Correct the Secret; see \
+                 `kubectl describe secret {name} -n {namespace}`."
+            ),
+            stalls: true,
+        }
+    }
+
+    pub(crate) fn secret_missing(namespace: &str, field: &str, what: &str) -> Self {
+        Self {
+            reason: "SecretMissing",
+            summary: format!("{field}: {what}"),
+            advice: format!(
+                "Pods cannot start without it. Create or complete the Secret; see \
+                 `kubectl get secrets -n {namespace}`."
+            ),
+            stalls: true,
+        }
+    }
+
     pub(crate) fn other_operator(owner: &str, other: &str) -> Self {
         Self {
             reason: "OtherOperator",

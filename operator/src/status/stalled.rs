@@ -7,7 +7,7 @@ use super::inputs::StatusInputs;
 use super::problem::Problem;
 
 pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
-    let plan = inputs.plan;
+    let (plan, certificates) = (inputs.plan, &inputs.certificates.report);
     match (main_problem(inputs), plan.stalled) {
         (Some(problem), _) => of_problem(problem),
         (None, Some(obstacle)) => stalled(
@@ -15,7 +15,14 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
             &plan.summary,
             plan.advice.as_deref().unwrap_or_default(),
         ),
-        (None, None) => ConditionValue::no("NotStalled", "no wait has passed its deadline"),
+        (None, None) => match &certificates.advice {
+            Some(advice) => stalled(
+                &format!("{:?}", certificates.state),
+                &certificates.summary,
+                advice,
+            ),
+            None => ConditionValue::no("NotStalled", "no wait has passed its deadline"),
+        },
     }
 }
 

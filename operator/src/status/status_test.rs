@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use raftery_plan::certificates::{self, Report, State};
 use raftery_plan::{ClusterId, ClusterView, Identity, Observed, plan};
 use raftery_walks::Model;
 use serde_json::json;
@@ -16,7 +17,16 @@ fn status_after(
     observed: Observed,
 ) -> RaftClusterStatus {
     let ledger = json!({"mongodb": {"uriSecretRef": {"name": "s"}}});
-    let mut desired = DesiredCluster::example(json!({"ledger": ledger})).unwrap();
+    let desired = DesiredCluster::example(json!({"ledger": ledger})).unwrap();
+    status_for(desired, previous, model, observed)
+}
+
+fn status_for(
+    mut desired: DesiredCluster,
+    previous: &RaftClusterStatus,
+    model: &Model,
+    observed: Observed,
+) -> RaftClusterStatus {
     desired.goal = model.spec.clone();
     let plan = plan(&model.spec, &observed, model.notes.clone(), model.now);
     let snapshot = Snapshot {
@@ -24,6 +34,7 @@ fn status_after(
         ..Snapshot::default()
     };
     let mongodb = ObservedMongodb {
+        has_secret: true,
         has_uri: true,
         ..ObservedMongodb::default()
     };
@@ -37,6 +48,15 @@ fn status_after(
             model.now,
         ),
         plan: &plan,
+        certificates: &certificates::Plan {
+            steps: Vec::new(),
+            report: Report {
+                state: State::Valid,
+                summary: String::new(),
+                advice: None,
+                idle_for: Duration::MAX,
+            },
+        },
         is_template_refused: false,
         problems: Vec::new(),
         mongodb: Some(&mongodb),
@@ -157,6 +177,17 @@ fn the_condition_ledger_exported_follows_the_leader() {
         assert_eq!(status.ledger_windows_lost, (lost > 0).then_some(3));
         assert_eq!(reason(&status, "Ready").0, "True");
     }
+}
+
+#[test]
+fn nothing_counts_as_exported_before_mongodb_runs() {
+    let desired = DesiredCluster::example(json!({"ledger": {"mongodb": {"managed": {}}}})).unwrap();
+    let model = Model::founded(3);
+    let mut observed = model.observe();
+    let leader = observed.ordinals.get_mut(&0).unwrap().node.as_mut();
+    leader.unwrap().identity.as_mut().unwrap().ledger.mongodb = true;
+    let status = status_for(desired, &RaftClusterStatus::default(), &model, observed);
+    assert_eq!(reason(&status, "LedgerExported"), ("Unknown", "Starting"));
 }
 
 #[test]

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use raftery_proto::admin::admin_client::AdminClient;
 use raftery_proto::admin::{
     ClusterConfig, ConfigureRequest, LedgerRequest, LedgerRow, StatusRequest, StatusResponse,
     TransferRequest,
 };
+use raftery_tls::Tls;
 use tonic::Request;
-use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::{Channel, Endpoint};
 
 /// Time limit of a status request. Nodes without data or without a quorum answer it, too; only a
@@ -23,43 +23,46 @@ const LEDGER_PAGE_ROWS: u32 = 1000;
 #[derive(Clone)]
 pub struct Admin {
     client: AdminClient<Channel>,
-    authorization: Option<MetadataValue<Ascii>>,
 }
 
 impl Admin {
-    /// Creates a client, which connects when it is first used.
-    pub fn new(url: &str, token: Option<&str>) -> Result<Self> {
-        let channel = Endpoint::new(url.to_owned())?
-            .connect_timeout(STATUS_TIMEOUT)
-            .connect_lazy();
-        let authorization = token
-            .map(|token| format!("Bearer {token}").parse())
-            .transpose()
-            .context("the token isn't a valid header value")?;
+    /// Creates a client, which connects when it is first used. An `https` URL needs the operator's TLS
+    /// and the name that the server must have.
+    pub fn new(url: &str, tls: Option<(&Tls, &str)>) -> Result<Self> {
+        let endpoint = Endpoint::from_shared(url.to_owned())?.connect_timeout(STATUS_TIMEOUT);
+        let channel = match tls {
+            Some((tls, name)) => tls.channel(endpoint, Some(name)),
+            None => endpoint.connect_lazy(),
+        };
         Ok(Self {
             client: AdminClient::new(channel),
-            authorization,
         })
+    }
+
+    /// Returns the generated client, for calls that have no method here.
+    #[must_use]
+    pub fn client(&self) -> AdminClient<Channel> {
+        self.client.clone()
     }
 
     /// Reads the node's status.
     pub async fn status(&self) -> Result<StatusResponse> {
-        let request = self.request(StatusRequest {}, STATUS_TIMEOUT);
-        Ok(self.client.clone().status(request).await?.into_inner())
+        let request = limited(StatusRequest {}, STATUS_TIMEOUT);
+        Ok(self.client().status(request).await?.into_inner())
     }
 
     /// Transfers leadership to a member. Must be sent to the leader.
     pub async fn transfer(&self, to: u64) -> Result<()> {
-        let request = self.request(TransferRequest { to }, CHANGE_TIMEOUT);
-        self.client.clone().transfer(request).await?;
+        let request = limited(TransferRequest { to }, CHANGE_TIMEOUT);
+        self.client().transfer(request).await?;
         Ok(())
     }
 
     /// Changes the settings by which members are judged. Must be sent to the leader.
     pub async fn configure(&self, config: ClusterConfig) -> Result<()> {
         let cluster_config = Some(config);
-        let request = self.request(ConfigureRequest { cluster_config }, CHANGE_TIMEOUT);
-        self.client.clone().configure(request).await?;
+        let request = limited(ConfigureRequest { cluster_config }, CHANGE_TIMEOUT);
+        self.client().configure(request).await?;
         Ok(())
     }
 
@@ -72,23 +75,18 @@ impl Admin {
                 from_index,
                 limit: LEDGER_PAGE_ROWS,
             };
-            let request = self.request(page, CHANGE_TIMEOUT);
-            let page = self.client.clone().ledger(request).await?.into_inner().rows;
+            let request = limited(page, CHANGE_TIMEOUT);
+            let page = self.client().ledger(request).await?.into_inner().rows;
             if page.is_empty() {
                 return Ok(rows);
             }
             rows.extend(page);
         }
     }
+}
 
-    fn request<T>(&self, message: T, timeout: Duration) -> Request<T> {
-        let mut request = Request::new(message);
-        request.set_timeout(timeout);
-        if let Some(value) = &self.authorization {
-            request
-                .metadata_mut()
-                .insert("authorization", value.clone());
-        }
-        request
-    }
+fn limited<T>(message: T, timeout: Duration) -> Request<T> {
+    let mut request = Request::new(message);
+    request.set_timeout(timeout);
+    request
 }

@@ -1,5 +1,6 @@
-//! Nodes as processes on this machine, formed into a cluster by etcd's flags.
+//! Nodes as processes on this machine, formed into a cluster by etcd's flags or as by the operator.
 
+mod managed;
 mod node;
 
 use std::path::Path;
@@ -12,9 +13,10 @@ use raftery_proto::admin::{Role, StatusResponse};
 use tempfile::TempDir;
 
 use crate::etcd::Etcdctl;
+use crate::pki::Pki;
 use crate::proxy::NodeAddress;
 use crate::wait;
-pub use node::{FlagStyle, Node, Program};
+pub use node::{FlagStyle, LOOPBACK, Node, Program};
 
 /// Time limit for a new cluster of three to elect a leader and answer reads.
 const CLUSTER_START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -24,6 +26,7 @@ pub struct Cluster {
     /// The nodes `m1`, `m2` and so on.
     pub nodes: Vec<Node>,
     directory: TempDir,
+    pki: Option<Pki>,
 }
 
 impl Cluster {
@@ -39,9 +42,46 @@ impl Cluster {
         let nodes = names
             .map(|name| Node::running(program, directory.path(), &name))
             .collect();
-        let mut cluster = Self { nodes, directory };
+        let mut cluster = Self {
+            nodes,
+            directory,
+            pki: None,
+        };
         cluster.set_initial_cluster();
         Ok(cluster)
+    }
+
+    /// Like `new`, with mutual TLS on all ports. The peer port of `m1` is on 127.0.0.11, that of `m2` on
+    /// 127.0.0.12 and so on, so that a certificate can name one member.
+    pub fn with_tls(size: usize) -> Result<Self> {
+        let mut cluster = Self::new(size)?;
+        let pki = Pki::new(cluster.directory())?;
+        for (number, node) in (1..).zip(&mut cluster.nodes) {
+            node.use_tls(&pki, number)?;
+        }
+        cluster.pki = Some(pki);
+        cluster.set_initial_cluster();
+        Ok(cluster)
+    }
+
+    /// The CAs of a cluster that was created `with_tls`.
+    #[must_use]
+    pub fn pki(&self) -> &Pki {
+        self.pki.as_ref().expect("the cluster has TLS")
+    }
+
+    /// Like `pki`, for replacing a CA.
+    pub fn pki_mut(&mut self) -> &mut Pki {
+        self.pki.as_mut().expect("the cluster has TLS")
+    }
+
+    /// Writes new certificates for all nodes, the user and the operator.
+    pub fn renew_certificates(&mut self) -> Result<()> {
+        let pki = self.pki.as_ref().context("the cluster has no TLS")?;
+        for node in &mut self.nodes {
+            node.issue_certificates(pki)?;
+        }
+        pki.issue_to_callers()
     }
 
     /// Starts a new cluster and waits until all nodes answer reads.
@@ -80,6 +120,29 @@ impl Cluster {
         unreachable!("the last attempt returns")
     }
 
+    /// Like `start`, with `--managed`.
+    pub async fn start_managed(&mut self) -> Result<()> {
+        self.start_blank()?;
+        self.form().await
+    }
+
+    /// Starts all nodes with `--managed`. They wait for `form`.
+    pub fn start_blank(&mut self) -> Result<()> {
+        for node in &mut self.nodes {
+            node.settings
+                .retain(|(flag, _)| !flag.starts_with("initial-cluster"));
+            node.set("managed", "true");
+            node.start()?;
+        }
+        Ok(())
+    }
+
+    /// Forms the cluster through the admin ports, and waits until all nodes answer reads.
+    pub async fn form(&mut self) -> Result<()> {
+        managed::form(&self.nodes).await?;
+        self.wait_until_all_ready(CLUSTER_START_TIMEOUT).await
+    }
+
     fn had_port_conflict(&self) -> bool {
         let mut logs = self.nodes.iter().map(Node::log);
         // etcd writes it in lower case.
@@ -88,8 +151,13 @@ impl Cluster {
 
     /// Creates another node without starting it. It can join after its peer URL was added to the cluster.
     pub fn add_node(&mut self) {
-        let name = format!("m{}", self.nodes.len() + 1);
-        let node = Node::running(self.nodes[0].program, self.directory(), &name);
+        let number = self.nodes.len() + 1;
+        let name = format!("m{number}");
+        let mut node = Node::running(self.nodes[0].program, self.directory(), &name);
+        if let Some(pki) = &self.pki {
+            node.use_tls(pki, number)
+                .expect("certificates can be written");
+        }
         self.nodes.push(node);
         let members = self.initial_cluster();
         if let Some(node) = self.nodes.last_mut() {
@@ -164,7 +232,7 @@ impl Cluster {
     /// Returns an etcdctl that uses all nodes.
     #[must_use]
     pub fn etcdctl(&self) -> Etcdctl {
-        Etcdctl::new(&self.client_urls())
+        Etcdctl::new(&self.client_urls()).with_credentials(self.pki.as_ref().map(Pki::user))
     }
 
     /// Returns the index and the status of the leader with the highest term.

@@ -5,9 +5,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use etcd_client::{Client, ConnectOptions, GetOptions, KeyValue};
+use etcd_client::{
+    Certificate, Client, ConnectOptions, GetOptions, Identity, KeyValue, TlsOptions,
+};
 use tokio::process::Command;
 
+use crate::pki::Credentials;
 use crate::process::Process;
 use crate::{environment, process, wait};
 
@@ -16,22 +19,48 @@ const PAGE_KEYS: i64 = 1000;
 
 /// Returns a client of these members, which connects when it is first used.
 pub async fn client<E: AsRef<str>>(endpoints: &[E]) -> Result<Client> {
-    let options = ConnectOptions::new()
+    client_with(endpoints, None).await
+}
+
+/// Like [`client`]. `https` endpoints need TLS options.
+pub async fn client_with<E: AsRef<str>>(
+    endpoints: &[E],
+    tls: Option<TlsOptions>,
+) -> Result<Client> {
+    let mut options = ConnectOptions::new()
         .with_connect_timeout(Duration::from_secs(1))
         .with_timeout(Duration::from_secs(10));
+    if let Some(tls) = tls {
+        options = options.with_tls(tls);
+    }
     Ok(Client::connect(endpoints, Some(options)).await?)
+}
+
+/// Returns the options with which the Rust client uses the present content of these files.
+pub fn tls_options(files: &Credentials) -> Result<TlsOptions> {
+    let [ca, cert, key] = [&files.ca, &files.cert, &files.key].map(std::fs::read);
+    Ok(TlsOptions::new()
+        .ca_certificate(Certificate::from_pem(ca?))
+        .identity(Identity::from_pem(cert?, key?)))
 }
 
 /// Reads all keys with this prefix from one member, without asking the leader.
 pub async fn read_locally(endpoint: &str, prefix: &str) -> Result<BTreeMap<String, String>> {
-    let pairs = read_pairs_locally(endpoint, prefix).await?;
+    read_texts(client(&[endpoint]).await?, prefix).await
+}
+
+pub(crate) async fn read_texts(member: Client, prefix: &str) -> Result<BTreeMap<String, String>> {
+    let pairs = read_pairs(member, prefix).await?;
     let text = |pair: &KeyValue| Ok((pair.key_str()?.to_owned(), pair.value_str()?.to_owned()));
     pairs.iter().map(text).collect()
 }
 
 /// Like [`read_locally`], with revisions.
 pub async fn read_pairs_locally(endpoint: &str, prefix: &str) -> Result<Vec<KeyValue>> {
-    let mut client = client(&[endpoint]).await?;
+    read_pairs(client(&[endpoint]).await?, prefix).await
+}
+
+async fn read_pairs(mut client: Client, prefix: &str) -> Result<Vec<KeyValue>> {
     let mut pairs = Vec::new();
     let mut from = prefix.as_bytes().to_vec();
     let mut end = prefix.as_bytes().to_vec();
@@ -55,9 +84,17 @@ pub async fn read_pairs_locally(endpoint: &str, prefix: &str) -> Result<Vec<KeyV
 
 /// Waits until a member has applied this revision.
 pub async fn wait_for_revision(endpoint: &str, revision: i64, limit: Duration) -> Result<()> {
+    wait_until_applied(client(&[endpoint]).await?, revision, limit).await
+}
+
+pub(crate) async fn wait_until_applied(
+    mut member: Client,
+    revision: i64,
+    limit: Duration,
+) -> Result<()> {
     let check = async || {
         let options = GetOptions::new().with_serializable();
-        let answer = client(&[endpoint]).await?.get("x", Some(options)).await?;
+        let answer = member.get("x", Some(options)).await?;
         let applied = answer.header().map_or(0, |header| header.revision());
         ensure!(
             applied >= revision,
@@ -73,6 +110,7 @@ pub async fn wait_for_revision(endpoint: &str, revision: i64, limit: Duration) -
 #[derive(Clone)]
 pub struct Etcdctl {
     endpoints: String,
+    credentials: Option<Credentials>,
 }
 
 impl Etcdctl {
@@ -81,6 +119,16 @@ impl Etcdctl {
         let endpoints: Vec<&str> = endpoints.iter().map(AsRef::as_ref).collect();
         Self {
             endpoints: endpoints.join(","),
+            credentials: None,
+        }
+    }
+
+    /// Makes etcdctl use these files for TLS.
+    #[must_use]
+    pub fn with_credentials(self, credentials: Option<Credentials>) -> Self {
+        Self {
+            credentials,
+            ..self
         }
     }
 
@@ -137,6 +185,7 @@ impl Etcdctl {
                 command.env_remove(name);
             }
         }
+        command.envs(self.credentials.iter().flat_map(Credentials::environment));
         command.arg("--endpoints").arg(&self.endpoints);
         Ok(command)
     }

@@ -1,21 +1,27 @@
 //! Controls a Kubernetes cluster in which the operator runs.
 
+mod secrets;
 mod status;
 
+use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use k8s_openapi::NamespaceResourceScope;
-use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim, Pod, Secret, Service};
+use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim, Pod};
 use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::core::GroupVersionKind;
 use kube::{Api, Client, Resource, ResourceExt};
+use raftery_tls::Tls;
 use serde_json::{Value, json};
 
 use crate::admin::Admin;
+use crate::pki::Credentials;
 use crate::process::{self, Process};
-use crate::{environment, wait};
+use crate::{environment, etcd, http, wait};
+pub use secrets::{SERVER_NAME, Secrets, credentials_in};
 pub use status::{Condition, Handled, Member, Status};
 
 /// The operator's namespace.
@@ -23,6 +29,7 @@ pub const OPERATOR_NAMESPACE: &str = "raftery-system";
 
 pub const ADMIN_PORT: u16 = 2382;
 const CLIENT_PORT: u16 = 2379;
+const METRICS_PORT: u16 = 2383;
 
 /// A namespace of the Kubernetes cluster.
 #[derive(Clone)]
@@ -31,6 +38,8 @@ pub struct Kube {
     pub client: Client,
     /// The namespace.
     pub namespace: String,
+    /// Holds the files of saved Secrets.
+    directory: Arc<tempfile::TempDir>,
 }
 
 impl Kube {
@@ -40,6 +49,11 @@ impl Kube {
         Ok(Self {
             client: Client::try_default().await?,
             namespace: namespace.to_owned(),
+            directory: Arc::new(
+                tempfile::Builder::new()
+                    .permissions(PermissionsExt::from_mode(0o700))
+                    .tempdir()?,
+            ),
         })
     }
 
@@ -340,51 +354,60 @@ impl RaftCluster {
     }
 
     /// Returns the URL of the client service.
-    pub async fn client_url(&self) -> Result<String> {
-        let service = self
-            .kube
-            .objects::<Service>()
-            .get(&format!("{}-client", self.name))
-            .await?;
-        let ip = service
-            .spec
-            .and_then(|spec| spec.cluster_ip)
-            .context("the client service has no ClusterIP")?;
-        Ok(format!("http://{ip}:{CLIENT_PORT}"))
-    }
-
-    /// Returns the client URL of the member at this ordinal.
-    pub async fn pod_client_url(&self, ordinal: u32) -> Result<String> {
-        Ok(format!(
-            "http://{}:{CLIENT_PORT}",
-            ip(&self.pod(ordinal).await?)?
-        ))
+    #[must_use]
+    pub fn client_url(&self) -> String {
+        let (name, namespace) = (&self.name, &self.kube.namespace);
+        format!("https://{name}-client.{namespace}.svc:{CLIENT_PORT}")
     }
 
     /// Returns a client URL for this ordinal that stays valid when the pod is recreated.
     #[must_use]
     pub fn member_url(&self, ordinal: u32) -> String {
         let (name, namespace) = (&self.name, &self.kube.namespace);
-        format!("http://{name}-{ordinal}.{name}-peers.{namespace}.svc:{CLIENT_PORT}")
+        format!("https://{name}-{ordinal}.{name}-peers.{namespace}.svc:{CLIENT_PORT}")
     }
 
-    /// Returns the token for the admin service of the nodes.
-    pub async fn admin_token(&self) -> Result<String> {
-        self.secret(&format!("{}-admin", self.name), "token").await
+    #[must_use]
+    pub fn secrets(&self) -> Secrets {
+        Secrets {
+            api: self.kube.objects(),
+            cluster: self.name.clone(),
+            directory: Arc::clone(&self.kube.directory),
+        }
     }
 
-    /// Returns a value from a Secret in the namespace.
-    pub async fn secret(&self, name: &str, key: &str) -> Result<String> {
-        let secret = self.kube.objects::<Secret>().get(name).await?;
-        let value = secret.data.unwrap_or_default().remove(key);
-        let value = value.with_context(|| format!("Secret {name} has no key {key}"))?;
-        Ok(String::from_utf8(value.0)?)
+    /// Returns an etcd client that uses only the member at this ordinal.
+    pub async fn client(&self, ordinal: u32) -> Result<etcd_client::Client> {
+        let url = format!("https://{}:{CLIENT_PORT}", ip(&self.pod(ordinal).await?)?);
+        etcd::client_with(&[url], Some(self.secrets().client_options().await?)).await
+    }
+
+    /// Reads a page from the metrics port of the member at this ordinal.
+    pub async fn get(&self, ordinal: u32, path: &str) -> Result<String> {
+        self.get_as(&self.secrets().client().await?, ordinal, path)
+            .await
+    }
+
+    /// Like `get`, with another certificate than the present one for clients.
+    pub async fn get_as(&self, client: &Credentials, ordinal: u32, path: &str) -> Result<String> {
+        let ip = ip(&self.pod(ordinal).await?)?;
+        let url = format!("https://{ip}:{METRICS_PORT}{path}");
+        let (status, page) = http::get_with(&url, Some((&client.tls()?, SERVER_NAME))).await?;
+        ensure!(status == 200, "GET {url}: {status} {page}");
+        Ok(page)
     }
 
     /// Returns a client for the admin service of the node at this ordinal.
     pub async fn admin(&self, ordinal: u32) -> Result<Admin> {
         let pod = self.pod(ordinal).await?;
-        admin_of(&pod, &self.admin_token().await?)
+        self.admin_of(&pod, &self.secrets().operator().await?)
+    }
+
+    /// Returns a client for the admin service of the node in a pod.
+    pub fn admin_of(&self, pod: &Pod, operator: &Tls) -> Result<Admin> {
+        let url = format!("https://{}:{ADMIN_PORT}", ip(pod)?);
+        let name = format!("{}-admin.{}.svc", self.name, self.kube.namespace);
+        Admin::new(&url, Some((operator, &name)))
     }
 
     /// Waits until the status names a leader, and returns its ordinal.
@@ -419,11 +442,6 @@ impl RaftCluster {
         .await?;
         Ok(())
     }
-}
-
-/// Returns a client for the admin service of the node in a pod.
-pub fn admin_of(pod: &Pod, token: &str) -> Result<Admin> {
-    Admin::new(&format!("http://{}:{ADMIN_PORT}", ip(pod)?), Some(token))
 }
 
 /// Returns the IP address of a pod.

@@ -2,6 +2,7 @@
 //! clients, and fault injection.
 //!
 //! - [`bare`]: nodes as processes on this machine, formed into a cluster by command-line flags.
+//!   [`pki`]: their certificates.
 //! - [`kube`], [`pods`], [`members`]: a cluster run by the operator, its faults, and the status of
 //!   its members over time. [`operator`]: installations of the chart. [`machines`]: faults of
 //!   Kubernetes itself. [`undo`]: restores what a test has changed.
@@ -36,6 +37,7 @@ pub mod mongo;
 pub mod operator;
 pub mod outcome;
 pub mod peer_proxy;
+pub mod pki;
 pub mod pods;
 pub mod recorder;
 pub mod report;

@@ -11,7 +11,7 @@ use raftery_proto::admin::{Role, StatusResponse};
 use tokio::task::JoinHandle;
 
 use crate::admin::Admin;
-use crate::kube::{RaftCluster, admin_of, ip};
+use crate::kube::{RaftCluster, ip};
 use crate::wait;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
@@ -88,21 +88,21 @@ async fn poll(cluster: RaftCluster, history: Arc<Mutex<History>>) {
     let mut clock = tokio::time::interval(POLL_INTERVAL);
     clock.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut connections: BTreeMap<String, Admin> = BTreeMap::new();
-    let mut token = String::new();
+    let mut tls = None;
     let mut is_answered = false;
     loop {
         clock.tick().await;
-        // The token changes if its Secret is deleted.
-        if !is_answered && let Ok(current) = cluster.admin_token().await {
-            token = current;
+        // The CA may have changed.
+        if !is_answered && let Ok(current) = cluster.secrets().operator().await {
+            tls = Some(current);
             connections.clear();
         }
-        let Ok(pods) = cluster.pods().await else {
+        let (Some(tls), Ok(pods)) = (&tls, cluster.pods().await) else {
             continue;
         };
         let requests = pods.iter().map(|pod| {
             let known = connections.get(&ip(pod).unwrap_or_default()).cloned();
-            let admin = known.map_or_else(|| admin_of(pod, &token), Ok);
+            let admin = known.map_or_else(|| cluster.admin_of(pod, tls), Ok);
             async move {
                 let admin = admin.ok()?;
                 // A frozen member must not delay the others' reports.

@@ -1,7 +1,9 @@
 //! Injects faults into pods of the development cluster. Its Kubernetes nodes are namespaces of this
 //! machine, so tests can signal their processes and access their volumes as directories.
 
+use std::collections::BTreeSet;
 use std::fs;
+use std::os::fd::AsFd;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -10,6 +12,7 @@ use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use rustix::process::{Pid, Signal, kill_process};
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use crate::kube::{Kube, OPERATOR_NAMESPACE, RaftCluster};
 use crate::machines;
@@ -17,6 +20,10 @@ use crate::machines;
 /// The kernel truncates process names to 15 characters.
 const NODE_PROCESS: &str = "raftery-node";
 const OPERATOR_PROCESS: &str = "raftery-operato";
+/// Holds the namespaces of a pod.
+const PAUSE_PROCESS: &str = "pause";
+/// The state of a listening socket in /proc/net/tcp.
+const LISTENING: &str = "0A";
 
 /// Freezes a member's process. Its connections stay open, but nothing responds.
 pub async fn freeze(cluster: &RaftCluster, ordinal: u32) -> Result<()> {
@@ -97,6 +104,12 @@ impl Disk {
         })
     }
 
+    /// Reads a text file. `path` is relative to the volume.
+    pub fn read(&self, path: &str) -> Result<String> {
+        let path = self.directory.join(path);
+        fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))
+    }
+
     /// Deletes all files and restarts the container, as if the disk was lost. This works without
     /// the API server.
     pub fn empty(self) -> Result<()> {
@@ -111,6 +124,49 @@ impl Disk {
             }
         }
         signal(&self.pod, NODE_PROCESS, Signal::KILL)
+    }
+}
+
+/// The network namespace of a running pod.
+pub struct Network {
+    process: PathBuf,
+}
+
+impl Network {
+    pub fn of(pod: &Pod) -> Result<Self> {
+        let pause = processes(&pod.uid().context("a pod has a UID")?, PAUSE_PROCESS)?.pop();
+        let pause = pause.with_context(|| format!("pod {} does not run here", pod.name_any()))?;
+        Ok(Self {
+            process: format!("/proc/{}", pause.as_raw_nonzero()).into(),
+        })
+    }
+
+    /// Returns the TCP ports on which anything in the pod listens, on whichever address.
+    pub fn listening_ports(&self) -> Result<BTreeSet<u16>> {
+        let read = |file| fs::read_to_string(self.process.join(file));
+        // A kernel may lack IPv6.
+        let sockets = read("net/tcp")? + &read("net/tcp6").unwrap_or_default();
+        let mut ports = BTreeSet::new();
+        for socket in sockets.lines() {
+            if let [_, local, _, LISTENING, ..] = socket.split_whitespace().collect::<Vec<_>>()[..]
+                && let Some((_, port)) = local.split_once(':')
+            {
+                ports.insert(u16::from_str_radix(port, 16)?);
+            }
+        }
+        Ok(ports)
+    }
+
+    /// Runs `work` so that its connections come from the pod. Blocks this thread meanwhile.
+    pub fn run<T: Send>(&self, work: impl Future<Output = Result<T>> + Send) -> Result<T> {
+        let namespace = fs::File::open(self.process.join("ns/net"))?;
+        let inside = || {
+            move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
+            let mut runtime = tokio::runtime::Builder::new_current_thread();
+            runtime.enable_all().build()?.block_on(work)
+        };
+        std::thread::scope(|scope| scope.spawn(inside).join())
+            .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }
 }
 

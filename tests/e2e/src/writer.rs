@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use etcd_client::{Client, ConnectOptions};
-use tokio::sync::Semaphore;
+use etcd_client::{Client, ConnectOptions, TlsOptions};
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -49,6 +49,7 @@ pub struct Record {
 struct SharedState {
     prefix: String,
     endpoints: Vec<String>,
+    tls: Option<watch::Receiver<TlsOptions>>,
     acknowledged: Mutex<Vec<Acknowledged>>,
     failed: Mutex<BTreeMap<String, usize>>,
 }
@@ -71,9 +72,21 @@ impl Writer {
     /// Starts putting keys `prefix/...` at this rate.
     #[must_use]
     pub fn start(endpoints: Vec<String>, prefix: &str, puts_per_second: u32) -> Self {
+        Self::start_with(endpoints, None, prefix, puts_per_second)
+    }
+
+    /// Like `start`. The writer opens new connections whenever its TLS options change.
+    #[must_use]
+    pub fn start_with(
+        endpoints: Vec<String>,
+        tls: Option<watch::Receiver<TlsOptions>>,
+        prefix: &str,
+        puts_per_second: u32,
+    ) -> Self {
         let shared = Arc::new(SharedState {
             prefix: format!("{prefix}/"),
             endpoints,
+            tls,
             acknowledged: Mutex::default(),
             failed: Mutex::default(),
         });
@@ -159,10 +172,17 @@ impl Connection {
         let mut clock = tokio::time::interval(interval);
         clock.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
         let mut puts = JoinSet::new();
+        let mut tls = self.shared.tls.clone();
         for sequence in 0u64.. {
             tokio::select! {
                 () = stop.cancelled() => break,
                 _ = clock.tick() => {}
+            }
+            if tls
+                .as_mut()
+                .is_some_and(|tls| tls.borrow_and_update().has_changed())
+            {
+                self.current().1 = None;
             }
             while puts.try_join_next().is_some() {}
             if let Ok(permit) = self.in_flight.clone().try_acquire_owned() {
@@ -179,11 +199,7 @@ impl Connection {
     async fn put(&self, sequence: u64) {
         let key = format!("{}{}-{sequence:06}", self.shared.prefix, self.number);
         let begun = Instant::now();
-        let endpoint_number = self
-            .current
-            .lock()
-            .expect("no thread panics while it holds the lock")
-            .0;
+        let endpoint_number = self.current().0;
         let answer = tokio::time::timeout(PUT_TIMEOUT, async {
             let mut client = self.client().await?;
             Ok::<_, anyhow::Error>(client.put(key.clone(), value(&key), None).await?)
@@ -202,10 +218,7 @@ impl Connection {
             Err(_) => format!("no answer within {PUT_TIMEOUT:?}"),
         };
         *self.shared.failed().entry(message).or_default() += 1;
-        let mut current = self
-            .current
-            .lock()
-            .expect("no thread panics while it holds the lock");
+        let mut current = self.current();
         if current.0 == endpoint_number {
             *current = (endpoint_number + 1, None);
         }
@@ -213,26 +226,29 @@ impl Connection {
 
     async fn client(&self) -> Result<Client> {
         let endpoint_number = {
-            let current = self
-                .current
-                .lock()
-                .expect("no thread panics while it holds the lock");
+            let current = self.current();
             if let Some(client) = &current.1 {
                 return Ok(client.clone());
             }
             current.0
         };
         let endpoint = &self.shared.endpoints[endpoint_number % self.shared.endpoints.len()];
-        let options = ConnectOptions::new().with_connect_timeout(Duration::from_millis(500));
+        let mut options = ConnectOptions::new().with_connect_timeout(Duration::from_millis(500));
+        if let Some(tls) = &self.shared.tls {
+            options = options.with_tls(tls.borrow().clone());
+        }
         let client = Client::connect([endpoint], Some(options)).await?;
-        let mut current = self
-            .current
-            .lock()
-            .expect("no thread panics while it holds the lock");
+        let mut current = self.current();
         if current.0 == endpoint_number {
             current.1 = Some(client.clone());
         }
         Ok(client)
+    }
+
+    fn current(&self) -> MutexGuard<'_, (usize, Option<Client>)> {
+        self.current
+            .lock()
+            .expect("no thread panics while it holds the lock")
     }
 }
 
@@ -269,10 +285,16 @@ impl Record {
     /// Checks that this member has every acknowledged write. Reads from this member alone, after
     /// waiting until it has caught up.
     pub async fn check_member(&self, endpoint: &str) -> Result<()> {
+        let checked = self.check_through(etcd::client(&[endpoint]).await?).await;
+        checked.with_context(|| format!("member at {endpoint}"))
+    }
+
+    /// Like `check_member`, with a client of that member.
+    pub async fn check_through(&self, member: Client) -> Result<()> {
         let last = self.acknowledged.iter().map(|ack| ack.revision).max();
         let last = last.context("nothing was acknowledged")?;
-        etcd::wait_for_revision(endpoint, last, Duration::from_secs(30)).await?;
-        let found = etcd::read_locally(endpoint, &self.prefix).await?;
+        etcd::wait_until_applied(member.clone(), last, Duration::from_secs(30)).await?;
+        let found = etcd::read_texts(member, &self.prefix).await?;
         let mut missing = Vec::new();
         for ack in &self.acknowledged {
             if found.get(&ack.key) != Some(&value(&ack.key)) {
@@ -281,7 +303,7 @@ impl Record {
         }
         ensure!(
             missing.is_empty(),
-            "{} of {} acknowledged writes are missing on {endpoint}; the first is {:?}",
+            "{} of {} acknowledged writes are missing; the first is {:?}",
             missing.len(),
             self.acknowledged.len(),
             missing[0],

@@ -1,7 +1,7 @@
 //! Fault injection on one machine: processes, network links and disks that fail on demand. The
 //! end-to-end tests and the benchmarks share this crate.
 //!
-//! It doesn't depend on Raftery, so that etcd can be given the same faults. It has few
+//! It knows nothing about nodes, so that etcd can be given the same faults. It has few
 //! dependencies, so that the benchmarks needn't compile Kubernetes clients.
 //!
 //! - [`process`]: child processes that are killed when the test or benchmark ends. [`ports`]: free
@@ -12,9 +12,11 @@
 //! - [`volume`]: disks of a fixed size.
 //! - [`procfs`]: CPU time and memory of processes.
 //! - [`wait`]: waits for a condition. [`http`]: reads a server's HTTP endpoints.
+//! - [`certificates`]: CAs and certificates in files.
 
 #![allow(missing_docs, reason = "only tests and benchmarks use this crate")]
 
+pub mod certificates;
 pub mod http;
 pub mod ports;
 pub mod process;

@@ -39,7 +39,7 @@ pub struct Model {
     pub pull_time: Duration,
     /// How long a node reads its disk before it responds.
     pub start_time: Duration,
-    pub refuses_token: bool,
+    pub refuses_operator: bool,
     /// A network policy keeps the operator from the nodes.
     pub is_operator_cut_off: bool,
     config_maps: BTreeSet<String>,
@@ -138,7 +138,7 @@ impl Model {
             raft: Raft::default(),
             pull_time: Duration::from_secs(1),
             start_time: Duration::from_secs(1),
-            refuses_token: false,
+            refuses_operator: false,
             is_operator_cut_off: false,
             config_maps: BTreeSet::new(),
             workload_version: 0,

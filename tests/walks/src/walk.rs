@@ -166,7 +166,7 @@ impl Walk<'_> {
             if pod.as_ref().map(|pod| &pod.version.uid)
                 != seen.pod.as_ref().map(|pod| &pod.version.uid)
             {
-                (seen.node, seen.refuses_token) = (None, false);
+                (seen.node, seen.refuses_operator) = (None, false);
                 seen.machine = pods.and_then(|cached| cached.machine.clone());
             }
             (seen.pod, seen.claim) = (pod, claims.and_then(|cached| cached.claim.clone()));

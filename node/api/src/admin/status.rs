@@ -36,6 +36,8 @@ pub(super) async fn status_response(handle: &Handle) -> pb::StatusResponse {
     let (membership, records) = handle.applied_membership().await;
     response.joint = membership.is_joint();
     response.config_index = membership.index.0;
+    response.members_may_be_stale =
+        !raft.has_committed_in_term || membership.index < raft.membership.index;
     let ledger = handle.ledger_status().await;
     response.members = encode_members(handle, &raft, &membership, records, &ledger);
     response.removed_ids = membership.removed.iter().map(|id| id.0).collect();

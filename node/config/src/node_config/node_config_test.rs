@@ -22,8 +22,7 @@ fn millis(millis: u64) -> Option<Interval> {
 fn managed() -> Options {
     Options {
         managed: Some(true),
-        listen_admin_urls: list("http://0.0.0.0:2382"),
-        admin_token_file: Some("/admin/token".into()),
+        listen_admin_urls: list("http://127.0.0.1:2382"),
         ..Options::default()
     }
 }
@@ -201,21 +200,23 @@ fn a_managed_node_requires_an_admin_service() {
 }
 
 #[test]
-fn a_reachable_admin_service_requires_a_token() {
+fn a_reachable_admin_service_requires_tls() {
     assert_eq!(
         error_of(Options {
-            admin_token_file: None,
+            listen_admin_urls: list("http://0.0.0.0:2382"),
             ..managed()
         }),
-        "--listen-admin-urls=http://0.0.0.0:2382 is reachable from other machines: \
-         set --admin-token-file"
+        "--listen-admin-urls=http://0.0.0.0:2382 is reachable from other machines: use https:// \
+         with --admin-cert-file, --admin-key-file and --admin-trusted-ca-file"
     );
-    let on_loopback = Options {
-        admin_token_file: None,
-        listen_admin_urls: list("http://127.0.0.1:2382"),
+    let with_tls = Options {
+        listen_admin_urls: list("https://0.0.0.0:2382"),
+        admin_cert_file: list("tls.crt"),
+        admin_key_file: list("tls.key"),
+        admin_trusted_ca_file: list("ca.crt"),
         ..managed()
     };
-    assert!(NodeConfig::from_options(on_loopback).is_ok());
+    assert!(NodeConfig::from_options(with_tls).is_ok());
 }
 
 #[test]

@@ -74,15 +74,22 @@ impl NodeConfig {
             }
             ClusterStart::Managed => {}
         }
+        self.validate_schemes()
+    }
+
+    fn validate_schemes(&self) -> Result<(), ConfigError> {
+        if let Some(url) = self.listen_probe_urls.iter().find(|url| url.is_https()) {
+            return Err(ConfigError::ProbesWithTls(url.to_string()));
+        }
         let open_url = self
             .listen_admin_urls
             .iter()
-            .find(|url| !url.address().ip().is_loopback());
+            .find(|url| !url.is_https() && !url.address().ip().is_loopback());
         match open_url {
-            Some(url) if self.admin_token_file.is_none() => Err(ConfigError::AdminWithoutToken {
+            Some(url) => Err(ConfigError::AdminWithoutTls {
                 url: url.to_string(),
             }),
-            _ => Ok(()),
+            None => Ok(()),
         }
     }
 
@@ -126,6 +133,7 @@ impl NodeConfig {
             ("listen-client-http-urls", &self.listen_client_http_urls),
             ("listen-peer-urls", &self.listen_peer_urls),
             ("listen-metrics-urls", &self.listen_metrics_urls),
+            ("listen-probe-urls", &self.listen_probe_urls),
             ("listen-admin-urls", &self.listen_admin_urls),
         ] {
             // Port 0 can be used several times: the system selects a free port for each.

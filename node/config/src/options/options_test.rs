@@ -10,7 +10,7 @@ fn rendered() -> Options {
         election_timeout: Some(Interval(Duration::from_secs(1))),
         listen_client_urls: Some(ListenUrls(vec![ListenUrl::any(2379)])),
         managed: Some(true),
-        admin_token_file: Some("/admin/token".into()),
+        ledger_mongodb_uri_file: Some("/uri".into()),
         ..Options::default()
     }
 }
@@ -24,7 +24,7 @@ fn yaml_contains_only_the_given_settings() {
          election-timeout: 1s\n\
          listen-client-urls: http://0.0.0.0:2379\n\
          managed: true\n\
-         admin-token-file: /admin/token\n"
+         ledger-mongodb-uri-file: /uri\n"
     );
 }
 

@@ -39,10 +39,6 @@ const FLAGS: &str = "
 
 /// The flags that end the node unless they have etcd's default.
 const UNSUPPORTED: &str = "
-    auto-tls cert-file client-cert-allowed-hostname client-cert-auth client-cert-file client-crl-file
-    client-key-file key-file peer-auto-tls peer-cert-allowed-cn peer-cert-allowed-hostname peer-cert-file
-    peer-client-cert-auth peer-client-cert-file peer-client-key-file peer-crl-file peer-key-file
-    peer-skip-client-san-verification peer-trusted-ca-file trusted-ca-file
     auth-token auth-token-ttl bcrypt-cost host-whitelist
     discovery-cacert discovery-cert discovery-dial-timeout discovery-endpoints
     discovery-insecure-skip-tls-verify discovery-insecure-transport discovery-keepalive-time
@@ -160,27 +156,23 @@ fn defaults_of_etcd_are_accepted_everywhere() {
     let flags: Vec<String> = flags.split_whitespace().map(str::to_owned).collect();
     let (config, ignored) = run(&flags, &[("ETCD_PEER_AUTO_TLS", "false")]).expect("defaults");
     assert_eq!(config, NodeConfig::default());
-    assert_eq!(ignored.len(), 9);
+    assert_eq!(ignored.len(), 5);
 }
 
 #[test]
 fn settings_that_can_not_be_obeyed_are_named_by_their_origin() {
-    let message = run(&[], &[("ETCD_CERT_FILE", "/x")])
-        .expect_err("TLS")
+    let message = run(&[], &[("ETCD_AUTH_TOKEN", "jwt")])
+        .expect_err("unsupported")
         .to_string();
     assert_eq!(
         message,
-        "ETCD_CERT_FILE is not supported yet: this version has no TLS"
+        "ETCD_AUTH_TOKEN is not supported yet: this version has no authentication"
     );
     for (text, end) in [
-        ("cert-file: /x", ": cert-file is not"),
+        ("auth-token: jwt", ": auth-token is not"),
         (
-            "client-transport-security: {cert-file: /x}",
-            ": client-transport-security is not",
-        ),
-        (
-            "peer-transport-security: {auto-tls: true}",
-            ": peer-transport-security is not",
+            "peer-transport-security: {ca-file: /x}",
+            "unknown field `ca-file`",
         ),
         ("discovery: http://a", ": discovery is not"),
         (
@@ -203,6 +195,15 @@ fn the_sample_file_of_etcd_is_accepted() {
     let expected = NodeConfig {
         strict_reconfig_check: false,
         auto_compaction: Some(AutoCompaction::Periodic(hour)),
+        tls: crate::TlsConfig {
+            min_version: Some("TLS1.2".into()),
+            max_version: Some("TLS1.3".into()),
+            cipher_suites: vec![
+                "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256".into(),
+                "TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384".into(),
+            ],
+            ..crate::TlsConfig::default()
+        },
         log: crate::LogConfig {
             level: LogLevel::Debug,
             ..crate::LogConfig::default()
@@ -214,6 +215,27 @@ fn the_sample_file_of_etcd_is_accepted() {
         ignored.contains(&"proxy-dial-timeout".to_owned()),
         "{ignored:?}"
     );
+}
+
+#[test]
+fn tls_is_the_same_in_flags_variables_and_sections() {
+    let file = "
+listen-metrics-urls: https://0.0.0.0:1
+client-transport-security:
+  {cert-file: a, key-file: b, trusted-ca-file: c, allowed-cn: [d, e], allowed-hostname: f}
+peer-transport-security:
+  {cert-file: g, key-file: h, client-cert-file: i, client-key-file: j, trusted-ca-file: k,
+   allowed-cn: l, allowed-hostname: [m], skip-client-san-verification: true}";
+    let flags = "--listen-metrics-urls=https://0.0.0.0:1 --key-file=b --trusted-ca-file=c \
+                 --client-cert-allowed-cn=d,e --client-cert-allowed-hostname=f --peer-cert-file=g \
+                 --peer-key-file=h --peer-client-cert-file=i --peer-client-key-file=j \
+                 --peer-trusted-ca-file=k --peer-cert-allowed-cn=l --peer-cert-allowed-hostname=m \
+                 --peer-skip-client-san-verification";
+    let flags: Vec<String> = flags.split_whitespace().map(str::to_owned).collect();
+    let parsed = run(&flags, &[("ETCD_CERT_FILE", "a")]).expect("valid");
+    assert_eq!(run_with_file(file).expect("valid"), parsed);
+    let client = parsed.0.tls.client.expect("used for metrics");
+    assert_eq!(client.allowed_common_names, ["d", "e"]);
 }
 
 #[test]

@@ -160,7 +160,7 @@ fn all_flags_of_a_static_member_are_used() {
             "--log-format=console",
             "--listen-metrics-urls=http://127.0.0.1:4",
             "--listen-admin-urls=http://127.0.0.1:5",
-            "--admin-token-file=/token",
+            "--ledger-mongodb-ca-file=/ca",
             "--ledger-mongodb-uri-file=/uri",
             "--ledger-retention=720h",
         ],
@@ -219,7 +219,7 @@ fn all_flags_of_a_static_member_are_used() {
     assert_eq!(config.election_timeout, Duration::from_millis(200));
     assert_eq!(config.log.level, LogLevel::Debug);
     assert_eq!(config.log.format, crate::LogFormat::Console);
-    assert_eq!(config.admin_token_file, Some("/token".into()));
+    assert!(config.ledger_mongodb_tls, "implied by the CA file");
     assert_eq!(config.ledger_mongodb_uri_file, Some("/uri".into()));
     let month = Duration::from_secs(720 * 3_600);
     assert_eq!(config.ledger_retention, Some(month));
@@ -265,7 +265,7 @@ fn errors_name_flag_and_value_in_one_line() {
         (
             &["--listen-client-urls=localhost:2379"],
             "--listen-client-urls: cannot listen on \"localhost:2379\": it doesn't start with \
- http://",
+             http:// or https://",
         ),
         (
             &["--initial-cluster-state=old"],

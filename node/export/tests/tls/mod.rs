@@ -1,35 +1,34 @@
 //! TLS with a private certificate authority and with client certificates.
 
 use std::path::Path;
+use std::time::Duration;
 
 use mongodb::Client;
 use mongodb::bson::doc;
-use raftery_export::{ExportError, Exporter};
-use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+use raftery_export::{ExportError, ExportStatus, Exporter, MongodbTls};
+use raftery_tls::{Authority, Profile, Usage, valid_for};
 
-use super::{LINEAGE, MongoServer, rows};
+use super::{LINEAGE, MongoServer, TestLoop, rows};
 
 /// Writes `ca.pem`, `server.pem`, `client.pem` and `stranger.pem`. All but the first contain a
 /// certificate and its key, because MongoDB and its drivers expect both in one file.
 fn write_certificates(directory: &Path) {
-    let key = KeyPair::generate().unwrap();
-    let mut ca = CertificateParams::new(Vec::new()).unwrap();
-    ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    ca.distinguished_name.push(DnType::CommonName, "authority");
-    let write = |name: &str, text: String| std::fs::write(directory.join(name), text).unwrap();
-    write("ca.pem", ca.self_signed(&key).unwrap().pem());
-    let issuer = Issuer::new(ca, key);
-    let signed = |name: &str| {
-        let key = KeyPair::generate().unwrap();
-        let mut params =
-            CertificateParams::new(vec!["127.0.0.1".to_owned(), "localhost".to_owned()]).unwrap();
-        params.distinguished_name.push(DnType::CommonName, name);
-        let certificate = params.signed_by(&key, &issuer).unwrap().pem();
-        (certificate, key.serialize_pem())
-    };
-    for name in ["server", "client", "stranger"] {
-        let (certificate, key) = signed(name);
-        write(&format!("{name}.pem"), certificate + &key);
+    let validity = valid_for(Duration::from_hours(1));
+    let authority = Authority::generate("authority", validity.clone()).unwrap();
+    std::fs::write(directory.join("ca.pem"), &authority.pem().certificate).unwrap();
+    for (name, hosts, usage) in [
+        ("server", vec!["127.0.0.1".to_owned()], Usage::Server),
+        ("client", Vec::new(), Usage::Client),
+        ("stranger", Vec::new(), Usage::Client),
+    ] {
+        let profile = Profile {
+            common_name: name.to_owned(),
+            hosts,
+            usage,
+            validity: validity.clone(),
+        };
+        let pem = authority.issue(&profile).unwrap().combined();
+        std::fs::write(directory.join(format!("{name}.pem")), pem).unwrap();
     }
 }
 
@@ -116,4 +115,28 @@ async fn a_private_authority_and_a_client_certificate_work_together() {
     exporter.export(&rows(0, 3)).await.unwrap();
     let windows = super::stored_windows_at(&uri, "rewards").await;
     assert_eq!(windows, [0, 0, 1, 1, 2, 2]);
+}
+
+#[tokio::test]
+async fn the_export_picks_up_late_and_replaced_certificates() {
+    let files = tempfile::tempdir().unwrap();
+    let mut server = MongoServer::start();
+    let tls = MongodbTls {
+        is_required: true,
+        ca_file: Some(files.path().join("ca.pem")),
+        cert_key_file: Some(files.path().join("client.pem")),
+    };
+    let mut export = TestLoop::with_tls(&server.uri(), tls);
+    export.is_leading.send_replace(true);
+    let names_file = |status: &ExportStatus| {
+        let error = status.last_error.as_ref();
+        error.is_some_and(|error| error.contains("ca.pem"))
+    };
+    export.until("the error", names_file).await;
+    for window in 0..2 {
+        write_certificates(files.path());
+        restart_with_tls(&mut server, files.path(), &[]);
+        export.source.append(window, window + 1);
+        export.until_exported(window).await;
+    }
 }

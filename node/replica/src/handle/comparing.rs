@@ -18,6 +18,7 @@ use tracing::{debug, error, info, warn};
 use super::Handle;
 use crate::error::RequestError;
 use crate::running::RunningMember;
+use crate::transport::failure_reason;
 
 /// Time in which a member must hash its keys. It reads its whole store.
 const HASH_TIMEOUT: Duration = Duration::from_secs(600);
@@ -118,7 +119,7 @@ impl Handle {
                 }
                 Ok(Ok(_)) => debug!(member = %id, "not compared: it has compacted other revisions"),
                 Ok(Err(status)) => {
-                    debug!(member = %id, reason = status.message(), "member not compared");
+                    debug!(member = %id, reason = failure_reason(&status), "member not compared");
                 }
                 Err(_) => debug!(member = %id, "not compared: it took too long"),
             }
@@ -149,13 +150,12 @@ async fn ask_for_hash(
     revision: i64,
 ) -> Result<proto::HashKeysResponse, Status> {
     let unknown = || Status::unavailable("its address is unknown");
-    let channel = running.channel_to(id).await.ok_or_else(unknown)?;
+    let mut client = running.client_for(id).ok_or_else(unknown)?;
     let request = proto::HashKeysRequest {
         cluster_id: running.me.cluster_id,
         lineage: running.me.lineage,
         revision,
     };
-    let mut client = proto::peer_client::PeerClient::new(channel);
     Ok(client.hash_keys(request).await?.into_inner())
 }
 

@@ -2,6 +2,7 @@
 
 use raftery_proto::peer as proto;
 use raftery_raft::{LogIndex, MemberId};
+use raftery_tls::HandshakeError;
 
 use crate::error::RequestError;
 use crate::running::RunningMember;
@@ -13,12 +14,9 @@ pub(super) async fn forward(
     leader: MemberId,
     request: proto::forward_request::Request,
 ) -> Result<LogIndex, RequestError> {
-    let channel = running
-        .channel_to(leader)
-        .await
+    let mut client = running
+        .client_for(leader)
         .ok_or(RequestError::NotLeader { leader: None })?;
-    let mut client = proto::peer_client::PeerClient::new(channel)
-        .max_encoding_message_size(transport::FRAME_BYTES_MAX);
     let request = proto::ForwardRequest {
         cluster_id: running.me.cluster_id,
         lineage: running.me.lineage,
@@ -32,7 +30,7 @@ pub(super) async fn forward(
         }
         // The request was never sent, because the leader is unreachable. The caller retries with the
         // next leader.
-        Err(status) if is_caused_by::<tonic::ConnectError>(&status) => {
+        Err(status) if has_failed_to_connect(&status) => {
             Err(RequestError::NotLeader { leader: None })
         }
         // The connection broke. The leader may or may not have appended the change.
@@ -44,15 +42,9 @@ pub(super) async fn forward(
     }
 }
 
-fn is_caused_by<E: std::error::Error + 'static>(status: &tonic::Status) -> bool {
-    let mut cause = std::error::Error::source(status);
-    while let Some(error) = cause {
-        if error.is::<E>() {
-            return true;
-        }
-        cause = error.source();
-    }
-    false
+fn has_failed_to_connect(status: &tonic::Status) -> bool {
+    transport::causes(status)
+        .any(|error| error.is::<tonic::ConnectError>() || error.is::<HandshakeError>())
 }
 
 /// Returns true if this member's gRPC client created the status. Otherwise the leader sent it.

@@ -433,6 +433,18 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_leader_is_established_by_its_first_commit() {
+        let shared = crate::shared_status::SharedStatus::default();
+        for has_committed_in_term in [true, false] {
+            shared.set_raft(&Status {
+                has_committed_in_term,
+                ..leader(&[])
+            });
+            assert_eq!(shared.is_established_leader(), has_committed_in_term);
+        }
+    }
+
     fn removal(heard: &[u64], id: u64) -> Result<(), MembershipError> {
         let change = MembershipChange::Remove { id: MemberId(id) };
         check_quorum(&leader(heard), ASKED_AT, &change, false)

@@ -7,12 +7,14 @@ use std::time::Duration;
 use raftery_proto::peer::{self as proto, peer_notice};
 use raftery_raft::{MemberId, PeerMessage, Status as RaftStatus, Term};
 use raftery_state::{ClusterVersion, command};
+use raftery_tls::Remote;
 use tokio::sync::mpsc::{self, error::TrySendError};
 use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status, Streaming};
-use tracing::{debug, info, warn};
+use tracing::{debug, info};
 
+use super::gate::{Caller, PeerGate};
 use super::membership_codec::CodecError;
 use super::{
     ENTRY_BYTES_MAX, FRAME_MESSAGES_MAX, NoticeSender, PROTOCOL_VERSIONS, PeerEvent, codec,
@@ -34,6 +36,8 @@ const REASON_BYTES_MAX: usize = 64;
 /// Accepts streams from peers.
 #[derive(Debug)]
 pub struct PeerStreams {
+    /// Checks all calls of peers.
+    pub gate: PeerGate,
     pub(crate) me: Arc<LocalMember>,
     pub(crate) events: mpsc::Sender<PeerEvent>,
     pub(crate) clients: mpsc::Sender<ClientRequest>,
@@ -53,79 +57,53 @@ impl PeerStreams {
     /// ends.
     ///
     /// # Errors
-    /// If the peer belongs to another cluster, wants to reach another member, or doesn't support the
-    /// protocol or the cluster version.
+    /// If the peer belongs to another cluster, wants to reach another member, isn't the member that it
+    /// claims to be, or doesn't support the protocol or the cluster version.
     pub async fn accept(
         self: &Arc<Self>,
         hello: proto::Handshake,
+        remote: Option<Remote>,
         frames: Streaming<proto::PeerFrame>,
     ) -> Result<NoticeReceiver, Status> {
         self.check_handshake(&hello)?;
         let from = MemberId(hello.from);
-        let is_removed = self.status.borrow().membership.removed.contains(&from);
+        let (notices, answers) = mpsc::channel(NOTICES_QUEUED_MAX);
+        // A removed member has no record by which it could be identified. It learns only of its removal.
+        if let Some(removed) = self.removal_notice(from) {
+            let _ = notices.send(Ok(removed)).await;
+            return Ok(answers);
+        }
+        let caller = self.gate.admit(from, remote)?;
+        self.check_version(&hello)?;
         let stream = StreamId {
             number: self.next_stream.fetch_add(1, Ordering::Relaxed),
             superseded: CancellationToken::new(),
         };
-        let answer = if is_removed {
-            self.build_notice(peer_notice::Kind::Removed)
-        } else {
-            self.check_version(&hello)?;
-            let Boot { number: boot, id } = self.me.boot;
-            proto::PeerNotice {
-                start: Some(proto::Start { boot, id }),
-                leader_log_end: self.supersede_streams(from, stream.number).await?,
-                ..self.check_disk(&hello)
-            }
+        let Boot { number: boot, id } = self.me.boot;
+        let answer = proto::PeerNotice {
+            start: Some(proto::Start { boot, id }),
+            leader_log_end: self.supersede_streams(from, stream.number).await?,
+            ..self.check_disk(&hello)
         };
-        let (notices, answers) = mpsc::channel(NOTICES_QUEUED_MAX);
         let _ = notices.send(Ok(answer)).await;
-        if !is_removed {
-            let incoming = IncomingStream {
-                streams: Arc::clone(self),
-                from,
-                stream,
-                notices,
-            };
-            tokio::spawn(incoming.run(frames));
-        }
+        let incoming = IncomingStream {
+            streams: Arc::clone(self),
+            caller,
+            stream,
+            notices,
+        };
+        tokio::spawn(incoming.run(frames));
         Ok(answers)
     }
 
-    /// Checks that a caller belongs to the same cluster.
-    ///
-    /// # Errors
-    /// If the caller names another cluster or lineage.
-    pub fn check_cluster(&self, cluster_id: u64, lineage: u64) -> Result<(), Status> {
-        if (cluster_id, lineage) == (self.me.cluster_id, self.me.lineage) {
-            return Ok(());
-        }
-        self.metrics.count_refused_peer();
-        Err(Status::failed_precondition(format!(
-            "cluster ID mismatch: the caller belongs to cluster {cluster_id:x} lineage {lineage:x}, \
-             this member to cluster {:x} lineage {:x}",
-            self.me.cluster_id, self.me.lineage
-        )))
-    }
-
-    /// Checks that a caller wants to reach this member.
-    ///
-    /// # Errors
-    /// If the caller names another member.
-    pub fn check_receiver(&self, to: u64) -> Result<(), Status> {
-        if to == self.me.id.0 {
-            return Ok(());
-        }
-        self.metrics.count_refused_peer();
-        Err(Status::failed_precondition(format!(
-            "the caller wants to reach member {to:x}, but this is member {:x}; it may use an old URL",
-            self.me.id.0
-        )))
+    fn removal_notice(&self, to: MemberId) -> Option<proto::PeerNotice> {
+        let is_removed = self.status.borrow().membership.removed.contains(&to);
+        is_removed.then(|| self.build_notice(peer_notice::Kind::Removed))
     }
 
     fn check_handshake(&self, hello: &proto::Handshake) -> Result<(), Status> {
-        self.check_cluster(hello.cluster_id, hello.lineage)?;
-        self.check_receiver(hello.to)?;
+        self.gate.check_cluster(hello.cluster_id, hello.lineage)?;
+        self.gate.check_receiver(hello.to)?;
         if hello.protocol_min > *PROTOCOL_VERSIONS.end()
             || hello.protocol_max < *PROTOCOL_VERSIONS.start()
         {
@@ -267,8 +245,7 @@ pub(super) fn decode_message(
     let message =
         codec::decode_message(message).map_err(|e| Status::invalid_argument(e.to_string()))?;
     if message.from != from {
-        let other = message.from;
-        let why = format!("message of member {other} on the stream of member {from}");
+        let why = "message of one member on the stream of another";
         return Err(Status::invalid_argument(why));
     }
     Ok(message)
@@ -283,13 +260,13 @@ fn too_large_status(what: &str, bytes: usize, bytes_max: usize) -> Status {
 /// Reads one peer's stream.
 struct IncomingStream {
     streams: Arc<PeerStreams>,
-    from: MemberId,
+    caller: Caller,
     stream: StreamId,
     notices: NoticeSender,
 }
 
 impl IncomingStream {
-    async fn run(self, mut frames: Streaming<proto::PeerFrame>) {
+    async fn run(mut self, mut frames: Streaming<proto::PeerFrame>) {
         loop {
             let next = tokio::select! {
                 next = next_frame(&mut frames) => next,
@@ -300,12 +277,15 @@ impl IncomingStream {
                 }
             };
             match next {
-                Ok(Some(_)) if self.is_removed() => {
-                    let removed = self.streams.build_notice(peer_notice::Kind::Removed);
-                    let _ = self.notices.send(Ok(removed)).await;
-                    return;
-                }
                 Ok(Some(frame)) => {
+                    if let Some(removed) = self.streams.removal_notice(self.caller.id) {
+                        let _ = self.notices.send(Ok(removed)).await;
+                        return;
+                    }
+                    if let Err(denied) = self.streams.gate.check_caller(&mut self.caller) {
+                        let _ = self.notices.try_send(Err(denied));
+                        return;
+                    }
                     if let Err(error) = self.handle_frame(frame).await {
                         return self.refuse(error).await;
                     }
@@ -316,7 +296,7 @@ impl IncomingStream {
                     return self.refuse(status).await;
                 }
                 Err(status) => {
-                    debug!(peer = %self.from, reason = status.message(), "stream of peer ended");
+                    debug!(peer = %self.caller.id, reason = status.message(), "stream of peer ended");
                     let _ = self.notices.try_send(Err(status));
                     return;
                 }
@@ -325,22 +305,14 @@ impl IncomingStream {
     }
 
     async fn refuse(&self, error: Status) {
-        warn!(peer = %self.from, reason = error.message(), "stream of peer refused");
-        self.streams.metrics.count_refused_peer();
+        let reason = format!("stream of member {}: {}", self.caller.id, error.message());
+        self.streams.gate.refused.record(&reason);
         let _ = self.notices.send(Err(error)).await;
     }
 
     fn is_member(&self) -> bool {
-        self.streams.status.borrow().membership.contains(self.from)
-    }
-
-    fn is_removed(&self) -> bool {
-        self.streams
-            .status
-            .borrow()
-            .membership
-            .removed
-            .contains(&self.from)
+        let status = &self.streams.status;
+        self.caller.is_identified() && status.borrow().membership.contains(self.caller.id)
     }
 
     async fn handle_frame(&self, frame: proto::PeerFrame) -> Result<(), Status> {
@@ -353,7 +325,7 @@ impl IncomingStream {
         // If this member's log lags, it may not know yet that the sender is a member. It needs the
         // sender's Raft messages to catch up, but must ignore everything else from it.
         let is_member = self.is_member();
-        let id = self.from;
+        let id = self.caller.id;
         if frame.ping != 0 {
             let answer = proto::PeerNotice {
                 ping: frame.ping,
@@ -372,9 +344,9 @@ impl IncomingStream {
         let leader = self.streams.shared.leader();
         let may_judge = is_member && leader.is_none_or(|leader| leader == id);
         if let Some(verdict) = frame.verdict.filter(|_| may_judge) {
-            self.streams.on_verdict(self.from, &verdict);
+            self.streams.on_verdict(id, &verdict);
         }
-        if !frame.refusals.is_empty() {
+        if !frame.refusals.is_empty() && self.caller.is_identified() {
             let refusals = frame.refusals.into_iter().map(|refusal| {
                 let reason = codec::decode_refusal(refusal.reason)?;
                 Ok::<_, CodecError>((refusal.request, reason))
@@ -383,7 +355,7 @@ impl IncomingStream {
             let refusals = refusals.map_err(|e| Status::invalid_argument(e.to_string()))?;
             self.report(PeerEvent::Refused { by: id, refusals }).await;
         }
-        if !frame.commands.is_empty() {
+        if !frame.commands.is_empty() && self.caller.is_identified() {
             self.propose_forwarded(frame.commands).await?;
         }
         if !is_member && !frame.messages.is_empty() {
@@ -407,11 +379,12 @@ impl IncomingStream {
 
     /// Sends commands of the peer's clients to the driver, which appends them if this member leads.
     async fn propose_forwarded(&self, commands: Vec<proto::Command>) -> Result<(), Status> {
-        let from = self.from;
+        let from = self.caller.id;
         for command in &commands {
             // A command that can't be applied must never get into the log: every member would exit when
             // applying it.
-            command::check_forwarded(from, &command.data).map_err(|error| {
+            let checked = self.streams.gate.check_command(from, &command.data);
+            checked.map_err(|error| {
                 let why = format!("cannot append the forwarded command: {error}");
                 Status::invalid_argument(why)
             })?;

@@ -1,6 +1,5 @@
 //! The task that sends messages to one peer and keeps the stream to it open.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,28 +12,25 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 use tracing::{debug, info};
 
+use super::connector::{CONNECT_TIMEOUT, PeerConnector, failure_reason};
 use super::incoming::decode_message;
-use super::{
-    FRAME_MESSAGES_MAX, Outgoing, PROTOCOL_VERSIONS, PeerEvent, Refusal, codec, peer_client,
-};
+use super::{FRAME_MESSAGES_MAX, Outgoing, PROTOCOL_VERSIONS, PeerEvent, Refusal, codec};
 use crate::boots::{Boot, PeerBoots};
 use crate::clock;
 use crate::identity::LocalMember;
+use crate::log_limit::LogLimit;
 use crate::peer_versions::PeerVersions;
 use crate::reports::VerdictNotice;
 use crate::shared_status::SharedStatus;
 
-/// The longest time for establishing a connection.
-pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// The interval between HTTP/2 keep-alive pings on an idle connection.
-pub(super) const KEEP_ALIVE: Duration = Duration::from_secs(1);
-/// The connection is closed if a keep-alive ping isn't answered within this time.
-pub(super) const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a stopping node tries to send the queued messages.
 pub(super) const FLUSH_TIMEOUT: Duration = Duration::from_millis(200);
 /// How long to wait before connecting to the peer again. The time is short, because a restarted peer is
 /// needed at once.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
+/// A stream that has worked for this long is replaced without a pause. The peer is probably still there:
+/// connections are closed when a CA is replaced, for instance.
+const HEALTHY_STREAM_MIN: Duration = Duration::from_secs(1);
 /// A frame is sent as soon as its entries exceed this size.
 const FRAME_BYTES_SOFT: usize = 1 << 20;
 /// The interval between pings that measure the round-trip time.
@@ -53,6 +49,7 @@ pub(super) struct PeerTask {
     pub(super) shared: Arc<SharedStatus>,
     pub(super) peer_versions: Arc<PeerVersions>,
     pub(super) boots: Arc<PeerBoots>,
+    pub(super) connector: PeerConnector,
 }
 
 /// Measures the round-trip time of the last ping.
@@ -91,22 +88,25 @@ impl PeerTask {
         let mut was_connected = true;
         // Log each new reason at `info`, and repeated ones at `debug`. A refusal must be visible even if
         // the peer was unreachable before.
-        let mut last_reasons = BTreeMap::new();
+        let mut log_limit = LogLimit::default();
         for url in self.urls.iter().cycle() {
+            let began = clock::now();
             match self.stream(url, &mut queue, &mut was_connected).await {
                 // The peer was removed, or another task connects to its new URL.
                 StreamEnd::QueueClosed => return,
                 StreamEnd::Broken(reason) => {
                     self.peer_versions.on_disconnected(self.id);
-                    let is_new = last_reasons.get(url) != Some(&reason);
                     if std::mem::take(&mut was_connected) {
                         info!(peer = %self.id, url, reason, "connection to peer lost");
-                    } else if is_new {
+                        if clock::now().since(began) >= HEALTHY_STREAM_MIN {
+                            log_limit = LogLimit::default();
+                            continue;
+                        }
+                    } else if log_limit.allows(&reason) {
                         info!(peer = %self.id, url, reason, "cannot connect to peer");
                     } else {
                         debug!(peer = %self.id, url, reason, "cannot connect to peer");
                     }
-                    last_reasons.insert(url, reason);
                 }
             }
             tokio::time::sleep(RECONNECT_PAUSE).await;
@@ -151,9 +151,9 @@ impl PeerTask {
         queue: &mut mpsc::Receiver<Outgoing>,
         was_connected: &mut bool,
     ) -> StreamEnd {
-        let mut client = match peer_client(url) {
+        let mut client = match self.connector.client(url) {
             Ok(client) => client,
-            Err(error) => return StreamEnd::Broken(error.to_string()),
+            Err(status) => return StreamEnd::Broken(failure_reason(&status)),
         };
         let (frames, stream) = mpsc::channel(FRAMES_IN_FLIGHT);
         let hello = proto::PeerFrame {
@@ -168,9 +168,9 @@ impl PeerTask {
             let mut notices = opened.into_inner();
             Ok::<_, Status>((notices.message().await?, notices))
         };
-        let (answer, mut notices) = match tokio::time::timeout(CONNECT_TIMEOUT * 2, connect).await {
+        let (answer, mut notices) = match tokio::time::timeout(CONNECT_TIMEOUT * 3, connect).await {
             Ok(Ok(opened)) => opened,
-            Ok(Err(status)) => return StreamEnd::Broken(status.message().to_owned()),
+            Ok(Err(status)) => return StreamEnd::Broken(failure_reason(&status)),
             Err(_) => return StreamEnd::Broken("no answer to the handshake".to_owned()),
         };
         let Some(answer) = answer else {
@@ -269,7 +269,7 @@ impl PeerTask {
                         }
                     }
                     Ok(None) => return StreamEnd::Broken("closed by the peer".to_owned()),
-                    Err(status) => return StreamEnd::Broken(status.message().to_owned()),
+                    Err(status) => return StreamEnd::Broken(failure_reason(&status)),
                 },
                 received = queue.recv_many(&mut waiting, FRAME_MESSAGES_MAX) => {
                     if received == 0 {

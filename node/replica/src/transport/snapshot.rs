@@ -174,11 +174,9 @@ fn check_leader(status: &RaftStatus, hello: &proto::SnapshotHello) -> Result<(),
     let is_old_term = hello.term < status.term.0;
     let is_other_leader =
         hello.term == status.term.0 && status.leader.is_some_and(|leader| leader.0 != hello.from);
-    if is_old_term || is_other_leader {
-        return Err(Status::failed_precondition(format!(
-            "member {:x} is not the leader of term {}",
-            hello.from, status.term
-        )));
+    let is_removed = status.membership.removed.contains(&MemberId(hello.from));
+    if is_old_term || is_other_leader || is_removed {
+        return Err(Status::failed_precondition("the caller is not the leader"));
     }
     Ok(())
 }

@@ -13,8 +13,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 use tracing::{info, warn};
 
+use super::connector::{PeerConnector, failure_reason};
 use super::snapshot::SnapshotEvent;
-use super::{codec, membership_codec, peer_client};
+use super::{codec, membership_codec};
 use crate::events::EventSender;
 use crate::identity::LocalMember;
 use crate::state_lock::StateLock;
@@ -40,6 +41,7 @@ pub struct SnapshotSender {
     pub(crate) state: Arc<StateLock>,
     /// Receives the result of each transfer.
     pub events: EventSender<SnapshotEvent>,
+    pub(crate) connector: PeerConnector,
 }
 
 /// The reason why a snapshot wasn't sent.
@@ -49,9 +51,7 @@ enum SendError {
     NoAddress,
     #[error(transparent)]
     State(#[from] StateError),
-    #[error(transparent)]
-    Address(#[from] tonic::transport::Error),
-    #[error("{}", .0.message())]
+    #[error("{}", failure_reason(.0))]
     Peer(Box<Status>),
     #[error("the peer closed the stream")]
     Closed,
@@ -150,7 +150,7 @@ impl SnapshotSender {
             chunk: None,
         };
         frames.send(hello).await.map_err(|_| SendError::Closed)?;
-        let mut client = peer_client(url)?;
+        let mut client = self.connector.client(url)?;
         let opened = client.install_snapshot(ReceiverStream::new(stream));
         let opened = tokio::time::timeout(ANSWER_TIMEOUT, opened).await;
         let mut progress = opened.map_err(|_| SendError::Silence)??.into_inner();

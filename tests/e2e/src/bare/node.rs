@@ -6,13 +6,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use raftery_proto::admin::StatusResponse;
+use raftery_tls::{Profile, Usage};
 use rustix::process::Signal;
 
 use crate::admin::Admin;
+use crate::pki::{Credentials, Pki, profile};
 use crate::ports::free_port;
 use crate::process::Process;
 use crate::proxy::NodeAddress;
 use crate::{environment, etcd, http, wait};
+
+/// The address on which nodes listen, and from which their connections come.
+pub const LOOPBACK: &str = "127.0.0.1";
 
 /// The program that runs as a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -61,6 +67,10 @@ pub struct Node {
     pub(super) advertised: Option<u16>,
     metrics_port: u16,
     admin_port: u16,
+    peer_host: String,
+    /// What the test presents to the client port and to the admin port, if the node uses TLS.
+    user: Option<Credentials>,
+    operator: Option<Credentials>,
     process: Option<Process>,
 }
 
@@ -87,6 +97,9 @@ impl Node {
             advertised: None,
             metrics_port: 0,
             admin_port: 0,
+            peer_host: LOOPBACK.to_owned(),
+            user: None,
+            operator: None,
             process: None,
         };
         node.choose_ports();
@@ -106,7 +119,7 @@ impl Node {
             ("data-dir", data),
             ("listen-client-urls", self.client_url()),
             ("advertise-client-urls", self.client_url()),
-            ("listen-peer-urls", loopback_url(peer_port)),
+            ("listen-peer-urls", self.url(&self.peer_host, peer_port)),
             ("initial-advertise-peer-urls", self.peer_url()),
             ("listen-metrics-urls", self.metrics_url()),
             ("heartbeat-interval", "100".to_owned()),
@@ -115,7 +128,7 @@ impl Node {
             self.set(flag, &value);
         }
         if self.program == Program::Raftery {
-            self.set("listen-admin-urls", &loopback_url(self.admin_port));
+            self.set("listen-admin-urls", &self.admin_url());
             // Clusters mix the runtime of small machines with that of large ones, so that the tests
             // cover both on any machine.
             let threads = if self.name == "m1" { "4" } else { "1" };
@@ -123,22 +136,71 @@ impl Node {
         }
     }
 
+    /// Moves all ports to mutual TLS, and the peer port to an address of its own. Resets all flags.
+    pub(super) fn use_tls(&mut self, pki: &Pki, number: usize) -> Result<()> {
+        self.peer_host = format!("127.0.0.{}", 10 + number);
+        (self.user, self.operator) = (Some(pki.user()), Some(pki.operator()));
+        self.choose_ports();
+        self.issue_certificates(pki)
+    }
+
+    /// Writes new certificates for all ports of this node.
+    pub fn issue_certificates(&mut self, pki: &Pki) -> Result<()> {
+        self.set_credentials("", &pki.client.issue(&self.server_profile())?);
+        self.set_credentials("peer-", &pki.peer.issue(&self.peer_profile())?);
+        self.set_credentials("admin-", &pki.peer.issue(&self.admin_profile())?);
+        Ok(())
+    }
+
+    /// Describes the certificate of the client port.
+    #[must_use]
+    pub fn server_profile(&self) -> Profile {
+        profile(&self.name, &[LOOPBACK], Usage::Server)
+    }
+
+    /// Describes the certificate of the peer port.
+    #[must_use]
+    pub fn peer_profile(&self) -> Profile {
+        profile(&self.name, &[&self.peer_host, LOOPBACK], Usage::Both)
+    }
+
+    /// Describes the certificate of the admin port.
+    #[must_use]
+    pub fn admin_profile(&self) -> Profile {
+        profile(&format!("{}-admin", self.name), &[LOOPBACK], Usage::Server)
+    }
+
+    /// Sets the TLS files of one port. `prefix` is empty, `peer-` or `admin-`.
+    pub fn set_credentials(&mut self, prefix: &str, files: &Credentials) {
+        for (flag, path) in files.flags(prefix) {
+            self.set(&flag, &path);
+        }
+    }
+
     /// Sets the value of a flag. Takes effect at the next start.
     pub fn set(&mut self, flag: &str, value: &str) {
-        self.settings.retain(|(known, _)| known != flag);
+        self.unset(flag);
         self.settings.push((flag.to_owned(), value.to_owned()));
+    }
+
+    /// Removes a flag. Takes effect at the next start.
+    pub fn unset(&mut self, flag: &str) {
+        self.settings.retain(|(known, _)| known != flag);
     }
 
     /// The URL for clients.
     #[must_use]
     pub fn client_url(&self) -> String {
-        loopback_url(self.client_port)
+        self.url(LOOPBACK, self.client_port)
     }
 
     /// The URL for peers.
     #[must_use]
     pub fn peer_url(&self) -> String {
-        loopback_url(self.advertised.unwrap_or(self.address.peer_port()))
+        self.url(
+            &self.peer_host,
+            self.advertised.unwrap_or(self.address.peer_port()),
+        )
     }
 
     /// The node's process ID and peer port, which are updated when the node restarts.
@@ -159,20 +221,36 @@ impl Node {
         self.admin_port
     }
 
+    /// The URL of the admin service.
+    #[must_use]
+    pub fn admin_url(&self) -> String {
+        self.url(LOOPBACK, self.admin_port)
+    }
+
     /// The URL of probes, metrics and the ledger.
     #[must_use]
     pub fn metrics_url(&self) -> String {
-        loopback_url(self.metrics_port)
+        self.url(LOOPBACK, self.metrics_port)
     }
 
     /// Returns a client of the node's admin service.
     pub fn admin(&self) -> Result<Admin> {
-        Admin::new(&loopback_url(self.admin_port), None)
+        let tls = self.operator.as_ref().map(Credentials::tls).transpose()?;
+        Admin::new(&self.admin_url(), tls.as_ref().map(|tls| (tls, LOOPBACK)))
+    }
+
+    /// Waits until the admin service answers.
+    pub async fn wait_for_status(&self, limit: Duration) -> Result<StatusResponse> {
+        let status = async || self.admin()?.status().await;
+        Ok(wait::until("the admin service answers", limit, status)
+            .await?
+            .0)
     }
 
     /// Returns an etcd client that uses only this node.
     pub async fn client(&self) -> Result<etcd_client::Client> {
-        etcd::client(&[self.client_url()]).await
+        let tls = self.user.as_ref().map(etcd::tls_options).transpose()?;
+        etcd::client_with(&[self.client_url()], tls).await
     }
 
     /// Starts the node's process.
@@ -235,13 +313,20 @@ impl Node {
         std::fs::read_to_string(&self.log).unwrap_or_default()
     }
 
-    /// Reads a metric that has no labels.
+    /// Reads a metric that is a whole number. Its labels are part of `name`.
     pub async fn metric(&self, name: &str) -> Result<u64> {
-        let (_, page) = http::get(&format!("{}/metrics", self.metrics_url())).await?;
+        Ok(self.metric_text(name).await?.parse()?)
+    }
+
+    /// Reads the value of any metric.
+    pub async fn metric_text(&self, name: &str) -> Result<String> {
+        let tls = self.user.as_ref().map(Credentials::tls).transpose()?;
+        let url = format!("{}/metrics", self.metrics_url());
+        let (_, page) = http::get_with(&url, tls.as_ref().map(|tls| (tls, LOOPBACK))).await?;
         let mut lines = page.lines();
         let value = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
         let value = value.with_context(|| format!("the node exports no metric {name}"))?;
-        Ok(value.parse()?)
+        Ok(value.to_owned())
     }
 
     /// Waits until the node answers a linearizable read.
@@ -261,8 +346,9 @@ impl Node {
         .await?;
         Ok(took)
     }
-}
 
-fn loopback_url(port: u16) -> String {
-    format!("http://127.0.0.1:{port}")
+    fn url(&self, host: &str, port: u16) -> String {
+        let scheme = if self.user.is_some() { "https" } else { "http" };
+        format!("{scheme}://{host}:{port}")
+    }
 }

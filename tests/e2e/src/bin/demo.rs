@@ -12,11 +12,14 @@ use comfy_table::Table;
 use comfy_table::presets::ASCII_FULL_CONDENSED;
 use mongodb::bson::{Document, deserialize_from_document};
 use raftery_e2e::etcd::Etcdctl;
-use raftery_e2e::kube::{Kube, OPERATOR_NAMESPACE, PortForward, RaftCluster, Status};
+use raftery_e2e::kube::{
+    Kube, OPERATOR_NAMESPACE, PortForward, RaftCluster, Status, credentials_in,
+};
 use raftery_e2e::operator::Installation;
 use raftery_e2e::report::Progress;
-use raftery_e2e::{environment, mongo, pods, wait};
+use raftery_e2e::{environment, mongo, pods, process, wait};
 use raftery_export::{Header, INTERVALS_COLLECTION, Interval, REWARDS_COLLECTION, Reward};
+use tokio::process::Command;
 
 const STEP_COUNT: u32 = 7;
 /// Time limit of each step, generous enough for a slow machine.
@@ -46,6 +49,8 @@ struct Demo {
     cluster: RaftCluster,
     progress: Progress,
     step: u32,
+    /// Where `raftery env` saves the client certificate.
+    certificates: tempfile::TempDir,
 }
 
 impl Demo {
@@ -56,6 +61,7 @@ impl Demo {
             kube,
             progress: Progress::default(),
             step: 0,
+            certificates: tempfile::tempdir()?,
         })
     }
 
@@ -88,18 +94,19 @@ impl Demo {
     }
 
     async fn write_and_read(&mut self) -> Result<()> {
-        self.begin("write and read with etcdctl");
-        println!("    $ kubectl port-forward service/demo-client :{CLIENT_PORT} &");
-        let forward = PortForward::to_service(&self.kube, "demo-client", CLIENT_PORT).await?;
-        let url = format!("http://127.0.0.1:{}", forward.port);
-        let etcdctl = Etcdctl::new(&[&url]);
+        self.begin("write and read with etcdctl, over mutual TLS");
+        println!("    $ kubectl raftery env demo");
+        let mut env = Command::new(environment::raftery()?);
+        env.args(["env", "demo", "-n", NAMESPACE, "--dir"])
+            .arg(self.certificates.path());
+        print!("{}", indented(&process::run(&mut env).await?));
         for arguments in [
             vec!["put", "greeting", "hello from raftery"],
             vec!["get", "greeting"],
             vec!["member", "list", "--write-out=table"],
         ] {
-            println!("    $ etcdctl --endpoints {url} {}", arguments.join(" "));
-            print!("{}", indented(&etcdctl.run(&arguments).await?));
+            println!("    $ etcdctl {}", arguments.join(" "));
+            print!("{}", indented(&self.etcdctl(&arguments).await?));
         }
         Ok(())
     }
@@ -131,10 +138,8 @@ impl Demo {
                 .print(format!("demo-{leader} is the new leader"));
         }
         self.wait_until_settled().await?;
-        let forward = PortForward::to_service(&self.kube, "demo-client", CLIENT_PORT).await?;
-        let etcdctl = Etcdctl::new(&[format!("http://127.0.0.1:{}", forward.port)]);
-        let value = etcdctl
-            .run(&["get", "--print-value-only", "greeting"])
+        let value = self
+            .etcdctl(&["get", "--print-value-only", "greeting"])
             .await?;
         self.progress
             .print(format!("the value still exists: {}", value.trim()));
@@ -186,22 +191,41 @@ impl Demo {
 
     async fn show_ledger(&mut self) -> Result<()> {
         self.begin("print the newest ledger rows in MongoDB");
-        let uri = self.cluster.secret("demo-mongodb", "uri").await?;
-        let forward = PortForward::to_service(&self.kube, "demo-mongodb", MONGODB_PORT).await?;
-        let uri = mongo::with_local_port(&uri, forward.port)?;
         let status = self.cluster.status().await?;
-        let rewards = newest_rows(&uri, REWARDS_COLLECTION).await?;
+        let rewards = self.newest_rows(REWARDS_COLLECTION).await?;
         print_table(
             REWARDS_COLLECTION,
             &REWARD_COLUMNS,
             rewards.iter().map(|row| reward_cells(row, &status)),
         )?;
-        let intervals = newest_rows(&uri, INTERVALS_COLLECTION).await?;
+        let intervals = self.newest_rows(INTERVALS_COLLECTION).await?;
         print_table(
             INTERVALS_COLLECTION,
             &INTERVAL_COLUMNS,
             intervals.iter().map(|row| interval_cells(row, &status)),
         )
+    }
+
+    async fn etcdctl(&self, arguments: &[&str]) -> Result<String> {
+        let forward = PortForward::to_service(&self.kube, "demo-client", CLIENT_PORT).await?;
+        Etcdctl::new(&[format!("https://127.0.0.1:{}", forward.port)])
+            .with_credentials(Some(credentials_in(self.certificates.path())))
+            .run(arguments)
+            .await
+    }
+
+    async fn newest_rows(&self, collection: &str) -> Result<Vec<Document>> {
+        let uri = self.cluster.secrets().mongodb_uri().await?;
+        let (rows, _) = wait::until("rows are exported", STEP_TIMEOUT, async || {
+            // kubectl stops forwarding when a connection is reset, so each attempt has its own.
+            let forward = PortForward::to_service(&self.kube, "demo-mongodb", MONGODB_PORT).await?;
+            let uri = mongo::with_local_port(&uri, forward.port)?;
+            let rows = mongo::newest_rows(&uri, collection, PRINTED_ROWS).await?;
+            ensure!(!rows.is_empty(), "{collection} is empty");
+            Ok(rows)
+        })
+        .await?;
+        Ok(rows)
     }
 
     /// Waits until the cluster matches its spec, and prints every change of its status.
@@ -268,16 +292,6 @@ impl StatusPrinter {
             self.line = line;
         }
     }
-}
-
-async fn newest_rows(uri: &str, collection: &str) -> Result<Vec<Document>> {
-    let (rows, _) = wait::until("rows are exported", STEP_TIMEOUT, async || {
-        let rows = mongo::newest_rows(uri, collection, PRINTED_ROWS).await?;
-        ensure!(!rows.is_empty(), "{collection} is empty");
-        Ok(rows)
-    })
-    .await?;
-    Ok(rows)
 }
 
 const REWARD_COLUMNS: [&str; 7] = ["term", "window", "at", "member", "kind", "points", "reason"];

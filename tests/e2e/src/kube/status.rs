@@ -57,6 +57,8 @@ pub struct Handled {
     pub replace: Option<String>,
     pub restart: Option<String>,
     pub transfer: Option<String>,
+    #[serde(rename = "rotateCA")]
+    pub rotate_ca: Option<String>,
 }
 
 impl Status {
@@ -80,6 +82,7 @@ impl Status {
             |member: &Member| member.phase == "Active" && (member.ordinal as usize) < size;
         self.has("Ready", "True")
             && self.has("Stalled", "False")
+            && self.has("CertificatesReady", "True")
             && self.ready_replicas == size
             && self.members.len() == size
             && self.members.iter().all(is_in_place)

@@ -6,4 +6,5 @@
 mod control_plane;
 mod machines;
 mod rollouts;
+mod rotation;
 mod upgrade;

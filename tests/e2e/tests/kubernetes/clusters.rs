@@ -11,9 +11,10 @@ use kube::{Resource, ResourceExt};
 use raftery_e2e::etcd::Etcdctl;
 use raftery_e2e::kube::{Kube, RaftCluster};
 use raftery_e2e::pods::Disk;
-use raftery_e2e::wait;
+use raftery_e2e::{environment, process, wait};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use tokio::process::Command;
 
 use crate::{READY_LIMIT, REPLACED_LIMIT, manifest};
 
@@ -50,10 +51,24 @@ pub(crate) fn spread(name: &str) -> Value {
 
 /// Returns an etcdctl for the client Service, once kube-proxy forwards its connections.
 pub(crate) async fn etcdctl(cluster: &RaftCluster) -> Result<Etcdctl> {
-    let etcdctl = Etcdctl::new(&[cluster.client_url().await?]);
-    let read = async || etcdctl.run(&["get", "any"]).await;
-    wait::until("the client Service responds", READY_LIMIT, read).await?;
+    let (etcdctl, _) = wait::until("the client Service responds", READY_LIMIT, async || {
+        let credentials = cluster.secrets().client().await?;
+        let etcdctl = Etcdctl::new(&[cluster.client_url()]).with_credentials(Some(credentials));
+        etcdctl.run(&["get", "any"]).await?;
+        Ok(etcdctl)
+    })
+    .await?;
     Ok(etcdctl)
+}
+
+/// Runs `kubectl raftery`. kubectl finds the plugin in PATH, and allows no flags before its name.
+pub(crate) async fn plugin(demo: &RaftCluster, arguments: &[&str]) -> Result<String> {
+    let program = environment::raftery()?;
+    let directory = program.parent().context("a program is in a directory")?;
+    let path = format!("{}:{}", directory.display(), std::env::var("PATH")?);
+    let mut kubectl = Command::new(environment::tool("kubectl")?);
+    kubectl.env("PATH", path).arg("raftery").args(arguments);
+    process::run(kubectl.args(["-n", &demo.kube.namespace])).await
 }
 
 /// What stays the same as long as no member is replaced.

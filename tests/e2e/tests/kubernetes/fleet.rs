@@ -4,6 +4,7 @@
 
 mod kubelet;
 mod members;
+mod tls;
 
 use std::process::Command;
 use std::sync::Arc;
@@ -41,7 +42,7 @@ async fn two_hundred_idle_clusters_cost_the_operator_little() -> Outcome {
     let _machines = kubelet::register(kube).await?;
     let members = Arc::new(Members::default());
     let mut simulation = JoinSet::new();
-    simulation.spawn(Arc::clone(&members).serve());
+    simulation.spawn(Arc::clone(&members).serve(kube.clone()));
     simulation.spawn(kubelet::send_heartbeats(kube.clone()));
     simulation.spawn(kubelet::start_pods(kube.clone()));
 
@@ -138,7 +139,7 @@ async fn measure(kube: &Kube, operator: &Operator, members: &Members) -> Result<
 /// The operator as a child process, which can reach the members on their loopback addresses.
 struct Operator {
     process: Process,
-    http_address: String,
+    metrics_address: String,
     _log: tempfile::TempDir,
 }
 
@@ -160,17 +161,18 @@ impl Operator {
         })
         .await?;
 
-        let http_address = format!("127.0.0.1:{}", ports::free_port());
+        let metrics_address = format!("127.0.0.1:{}", ports::free_port());
         let mut command = Command::new(environment::operator()?);
         command
             .args(["--node-image", "example.invalid/node:simulated"])
             .args(["--node-repository", "example.invalid/node"])
             .args(["--lease-namespace", &kube.namespace])
-            .args(["--http-address", &http_address]);
+            .args(["--http-address", "127.0.0.1:0"])
+            .args(["--metrics-address", &metrics_address]);
         let log = tempfile::tempdir()?;
         let operator = Self {
             process: Process::start("raftery-operator", &command, &log.path().join("log"))?,
-            http_address,
+            metrics_address,
             _log: log,
         };
         wait::until("the operator runs", Duration::from_secs(30), async || {
@@ -181,7 +183,7 @@ impl Operator {
     }
 
     async fn api_requests(&self) -> Result<f64> {
-        let (_, metrics) = http::get(&format!("http://{}/metrics", self.http_address)).await?;
+        let (_, metrics) = http::get(&format!("http://{}/metrics", self.metrics_address)).await?;
         let count = metrics
             .lines()
             .find_map(|line| line.strip_prefix("raftery_operator_api_requests_total "));

@@ -1,13 +1,14 @@
-//! Members that hang or lose their disks, and a lost admin token.
+//! Members that hang or lose their disks, and lost Secrets.
 
 use std::time::{Duration, Instant};
 
-use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::report::Figure;
 use raftery_e2e::{pods, wait};
 use serde_json::json;
 
+use crate::certificates::Certificates;
 use crate::clusters::{
     self, identities, lose_disk, pod_runs, wait_for_count, wait_for_replacement,
 };
@@ -59,21 +60,24 @@ async fn two_lost_members_of_five_are_replaced() -> Outcome {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deleted_admin_secret_is_renewed_without_a_restart() -> Outcome {
-    let (_guard, sandbox) = crate::sandbox("e2e-token").await?;
-    let demo = clusters::create(&sandbox.kube, "demo", &json!({})).await?;
+async fn deleted_secrets_and_cas_return_without_a_restart() -> Outcome {
+    let (_guard, sandbox) = crate::sandbox("e2e-secrets").await?;
+    let kube = &sandbox.kube;
+    let demo = clusters::create(kube, "demo", &json!({ "tls": { "caOverlap": "5s" } })).await?;
+    let first = Certificates::of(&demo).await?;
     let before = (identities(&demo).await?, pod_runs(&demo).await?);
     let watched = Watched::start(&demo).await?;
 
-    sandbox
-        .kube
-        .kubectl(&["delete", "secret", "demo-admin"])
+    // The operator does not watch Secrets. It reads them more often if certificates live shorter.
+    demo.patch(&json!({ "tls": { "certificateLifetime": "2m" } }))
         .await?;
-    for ordinal in 0..3 {
-        let what = "the node accepts the token of the new Secret";
-        let call = async || demo.admin(ordinal).await?.status().await;
-        wait::until(what, REPLACED_LIMIT, call).await?;
+    for secret in ["demo-admin", "demo-client", "demo-ca"] {
+        kube.kubectl(&["delete", "secret", secret, "--wait=false"])
+            .await?;
+        let get = async || Ok(kube.objects::<Secret>().get(secret).await?);
+        wait::until("the Secret returns", REPLACED_LIMIT, get).await?;
     }
+    first.wait_for_new_authorities(&demo).await?;
     // A new generation shows that the status is not from the time before.
     demo.patch(&json!({ "healing": { "unresponsiveAfter": "10m" } }))
         .await?;

@@ -3,7 +3,7 @@
 use anyhow::ensure;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use raftery_e2e::outcome::Outcome;
-use raftery_e2e::{http, kube, wait};
+use raftery_e2e::wait;
 use serde_json::json;
 
 use crate::READY_LIMIT;
@@ -30,19 +30,12 @@ async fn a_wrong_mongodb_address_is_reported_and_harms_no_client() -> Outcome {
 
     let etcdctl = clusters::etcdctl(&demo).await?;
     assert_eq!(etcdctl.run(&["put", "a", "b"]).await?, "OK\n");
-    let url = format!(
-        "http://{}:2381/ledger?limit=3",
-        kube::ip(&demo.pod(0).await?)?
-    );
     wait::until(
         "a member serves what was not exported",
         READY_LIMIT,
         async || {
-            let (status, page) = http::get(&url).await?;
-            ensure!(
-                status == 200 && page.contains("acknowledged"),
-                "{status}: {page}"
-            );
+            let page = demo.get(0, "/ledger?limit=3").await?;
+            ensure!(page.contains("acknowledged"), "{page}");
             Ok(())
         },
     )

@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use raftery_e2e::kube::RaftCluster;
 use raftery_e2e::outcome::Outcome;
-use raftery_e2e::{environment, process, wait};
+use raftery_e2e::wait;
 use serde_json::json;
-use tokio::process::Command;
 
-use crate::clusters::{self, identities, wait_for_replacement};
+use crate::clusters::{self, identities, plugin, wait_for_replacement};
 use crate::watched::Watched;
 use crate::{READY_LIMIT, REPLACED_LIMIT};
 
@@ -92,14 +91,4 @@ async fn wait_for_output(demo: &RaftCluster, verb: &str, words: &[&str]) -> Resu
     })
     .await?;
     Ok(())
-}
-
-/// Runs `kubectl raftery`. kubectl finds the plugin in PATH, and allows no flags before its name.
-async fn plugin(demo: &RaftCluster, arguments: &[&str]) -> Result<String> {
-    let program = environment::raftery()?;
-    let directory = program.parent().context("a program is in a directory")?;
-    let path = format!("{}:{}", directory.display(), std::env::var("PATH")?);
-    let mut kubectl = Command::new(environment::tool("kubectl")?);
-    kubectl.env("PATH", path).arg("raftery").args(arguments);
-    process::run(kubectl.args(["-n", &demo.kube.namespace])).await
 }

@@ -106,7 +106,7 @@ async fn check_table(kube: &Kube) -> Result<()> {
 
 async fn check_members_are_managed(etcdctl: &Etcdctl) -> Result<()> {
     let added = etcdctl
-        .run(&["member", "add", "x", "--peer-urls=http://10.0.0.1:1"])
+        .run(&["member", "add", "x", "--peer-urls=https://10.0.0.1:1"])
         .await;
     let refusal = added.err().context("the cluster accepted a new member")?;
     ensure!(
@@ -123,7 +123,7 @@ async fn wait_for_export(demo: &RaftCluster) -> Result<()> {
         status.has("LedgerExported", "True")
     })
     .await?;
-    let uri = demo.secret("demo-mongodb", "uri").await?;
+    let uri = demo.secrets().mongodb_uri().await?;
     ensure!(!uri.contains("//root:"), "the members connect as root");
     for collection in ["rewards", "intervals"] {
         wait::until("rows arrive in MongoDB", READY_LIMIT, async || {

@@ -6,6 +6,7 @@
 //! at the same time, four in `make test`.
 
 mod alone;
+mod certificates;
 mod clusters;
 mod fail_slow;
 mod fleet;
@@ -19,6 +20,7 @@ mod rolling;
 mod scaling;
 mod storage;
 mod store;
+mod tls;
 mod validation;
 mod watched;
 

@@ -26,7 +26,10 @@ async fn objects_of_others_stall_the_cluster_and_stay_unchanged() -> Outcome {
 
     let conflicts = [
         ("config", "ConfigMap", config_map.as_str()),
-        ("token", "Secret", "token-admin"),
+        ("port", "Secret", "port-admin"),
+        ("root", "Secret", "root-ca"),
+        ("user", "Secret", "user-client"),
+        ("policy", "NetworkPolicy", "policy"),
         ("inner", "Service", "inner-peers"),
         ("outer", "Service", "outer-client"),
         ("set", "StatefulSet", "set"),
@@ -38,8 +41,8 @@ async fn objects_of_others_stall_the_cluster_and_stay_unchanged() -> Outcome {
     assert_eq!(read_foreign(kube).await?, before);
 
     provoke(kube, &conflicts[1..2], &spec, "Stalled").await?;
-    kube.kubectl(&["delete", "secret", "token-admin"]).await?;
-    kube.cluster("token").settled(READY_LIMIT).await?;
+    kube.kubectl(&["delete", "secret", "port-admin"]).await?;
+    kube.cluster("port").settled(READY_LIMIT).await?;
     Ok(())
 }
 
@@ -51,6 +54,8 @@ async fn a_mongodb_of_others_only_stops_the_export() -> Outcome {
     spec["ledger"] = json!({ "mongodb": { "managed": {} } });
     let conflicts = [
         ("password", "Secret", "password-mongodb"),
+        ("keys", "Secret", "keys-mongodb-tls"),
+        ("policy", "NetworkPolicy", "policy-mongodb"),
         ("address", "Service", "address-mongodb"),
         ("set", "StatefulSet", "set-mongodb"),
         ("disk", "PersistentVolumeClaim", "disk-mongodb"),
@@ -112,6 +117,11 @@ fn foreign(kind: &str, name: &str) -> Value {
             "spec",
             json!({ "selector": selector, "minAvailable": 7 }),
         ),
+        "NetworkPolicy" => (
+            "networking.k8s.io/v1",
+            "spec",
+            json!({ "podSelector": selector }),
+        ),
         "PersistentVolumeClaim" => {
             let resources = json!({ "requests": { "storage": "100Mi" } });
             let spec = json!({ "accessModes": ["ReadWriteOnce"], "resources": resources });
@@ -131,7 +141,7 @@ fn foreign(kind: &str, name: &str) -> Value {
 
 /// Reads the objects of others, without the fields that Kubernetes' own controllers change.
 async fn read_foreign(kube: &Kube) -> Result<Vec<Value>> {
-    let kinds = "configmaps,secrets,services,statefulsets,pdb,pvc";
+    let kinds = "configmaps,secrets,services,statefulsets,pdb,pvc,networkpolicies";
     let list = kube
         .kubectl(&["get", kinds, "--selector=app=shop", "--output=json"])
         .await?;

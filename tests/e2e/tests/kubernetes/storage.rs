@@ -1,8 +1,7 @@
 //! Changes of the size of the volumes and of the quota.
 
 use anyhow::{Context, Result};
-use raftery_e2e::http;
-use raftery_e2e::kube::{self, RaftCluster};
+use raftery_e2e::kube::RaftCluster;
 use raftery_e2e::outcome::Outcome;
 use serde_json::json;
 
@@ -51,8 +50,7 @@ async fn wait_for_capacity(cluster: &RaftCluster, ordinal: u32, size: &str) -> R
 
 /// Returns the quota that the first node enforces.
 async fn quota_bytes(cluster: &RaftCluster) -> Result<u64> {
-    let ip = kube::ip(&cluster.pod(0).await?)?;
-    let (_, metrics) = http::get(&format!("http://{ip}:2381/metrics")).await?;
+    let metrics = cluster.get(0, "/metrics").await?;
     let quota = metrics
         .lines()
         .find_map(|line| line.strip_prefix("etcd_server_quota_backend_bytes "));

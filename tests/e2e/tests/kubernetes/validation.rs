@@ -34,13 +34,16 @@ const REFUSED_CHANGES: &str = "
     ledger.mongodb                 | { uriSecretRef: { name: a } } | exactly one of
     ledger.mongodb.managed.storage | { size: 9Gi }                 | immutable
     ledger.mongodb.managed.storage | { storageClassName: fast }    | immutable
+    tls.peerSecretRef              | { name: a }                   | immutable
+    tls.serverSecretRef            | { name: custom-ca }           | must not name
+    tls.clientCASecretRef          | { name: custom-ca }           | must not name
+    ledger.mongodb.uriSecretRef    | { name: custom-ca }           | must not name
 ";
 
 /// Changes of a running cluster that the API server accepts, but the operator does not. The last
 /// two need Kubernetes 1.34, which checks the pod spec in a StatefulSet.
 const STALLING_CHANGES: &str = "
     storage.size                     | 512Mi              | below the capacity
-    storage.size                     | 9Ei                | below 8Ei
     version                          | 99.0.0             | newer than the operator
     version                          | 0.0.1              | older than
     podTemplate.metadata.labels      | { team: a b }      | a valid label must
@@ -117,7 +120,19 @@ async fn specs_that_only_the_operator_refuses_touch_no_pod() -> Outcome {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_example_is_accepted() -> Outcome {
     let (_guard, sandbox) = crate::sandbox("e2e-examples").await?;
-    let examples = environment::checkout("examples").display().to_string();
+    // The development cluster has no cert-manager.
+    let copies = tempfile::tempdir()?;
+    for file in std::fs::read_dir(environment::checkout("examples"))? {
+        let file = file?;
+        let text = std::fs::read_to_string(file.path())?;
+        let mut objects: Vec<_> = text.split("\n---\n").collect();
+        objects.retain(|object| !object.contains("apiVersion: cert-manager.io/"));
+        std::fs::write(
+            copies.path().join(file.file_name()),
+            objects.join("\n---\n"),
+        )?;
+    }
+    let examples = copies.path().display().to_string();
     // kubectl reports the errors of all files, and fails if there are no files.
     let apply = ["apply", "--dry-run=server", "--filename", &examples];
     sandbox.kube.kubectl(&apply).await?;

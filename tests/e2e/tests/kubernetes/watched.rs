@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use raftery_e2e::kube::RaftCluster;
 use raftery_e2e::members::{History, StatusObserver};
 use raftery_e2e::writer::Writer;
@@ -26,6 +26,7 @@ pub(crate) struct Seen {
     pub(crate) history: History,
     /// The longest time without an acknowledged put.
     pub(crate) pause: Duration,
+    pub(crate) failed_puts: usize,
 }
 
 impl Watched {
@@ -39,13 +40,14 @@ impl Watched {
             .iter()
             .map(|member| cluster.member_url(member.ordinal))
             .collect();
-        urls.push(cluster.client_url().await?);
+        urls.push(cluster.client_url());
+        let tls = cluster.secrets().follow_client().await?;
         // The keys of an earlier writer must not stand in for lost ones.
         let prefix = format!("writer-{:x}", fastrand::u64(..));
         let watched = Self {
             cluster: cluster.clone(),
             observer: StatusObserver::start(cluster).await?,
-            writer: Writer::start(urls, &prefix, puts_per_second),
+            writer: Writer::start_with(urls, Some(tls), &prefix, puts_per_second),
         };
         watched.wait_for_put().await?;
         Ok(watched)
@@ -76,8 +78,9 @@ impl Watched {
         );
         record.check_revisions()?;
         for member in self.cluster.status().await?.members {
-            let url = self.cluster.pod_client_url(member.ordinal).await?;
-            record.check_member(&url).await?;
+            let client = self.cluster.client(member.ordinal).await?;
+            let checked = record.check_through(client).await;
+            checked.with_context(|| format!("{name}-{}", member.ordinal))?;
         }
         let history = self.observer.stop().await?;
         history.check()?;
@@ -86,6 +89,10 @@ impl Watched {
             ids.len() == id_count,
             "{name} has used other than {id_count} IDs: {ids:x?}"
         );
-        Ok(Seen { history, pause })
+        Ok(Seen {
+            history,
+            pause,
+            failed_puts: record.failed.values().sum(),
+        })
     }
 }

@@ -5,10 +5,11 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use raftery_e2e::bare::{Cluster, Node};
 use raftery_e2e::outcome::Outcome;
+use raftery_e2e::ports::free_port;
 use raftery_e2e::writer::Writer;
 use raftery_e2e::{http, wait};
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit, setrlimit};
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 
 use crate::alone;
@@ -48,19 +49,19 @@ async fn connect(port: u16, from: u8, connections: usize, first: &[u8]) -> Resul
     Ok(streams)
 }
 
+/// Lets this process open as many files as the system allows.
+pub(crate) fn raise_open_files_limit() -> Result<()> {
+    let mut files = getrlimit(Resource::Nofile);
+    files.current = files.maximum;
+    Ok(setrlimit(Resource::Nofile, files)?)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_connections_stay_and_half_open_ones_end_without_delaying_others() -> Outcome {
     const IDLE: usize = 2_000;
     const HALF_OPEN: usize = 200;
     let _alone = alone().await;
-    let files = getrlimit(Resource::Nofile);
-    setrlimit(
-        Resource::Nofile,
-        Rlimit {
-            current: files.maximum,
-            ..files
-        },
-    )?;
+    raise_open_files_limit()?;
     let cluster = Cluster::started(3).await?;
     let (leader, _) = cluster.leader(TIMEOUT).await?;
     let node = &cluster.nodes[leader];
@@ -187,5 +188,22 @@ async fn a_member_without_file_descriptors_accepts_connections_when_it_has_some_
     assert_eq!(http::get(&url).await?.0, 200);
     let warnings = node.log().matches("Too many open files").count();
     assert_eq!(warnings, 1);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_connection_to_the_probe_port_ends_after_one_request_of_http1() -> Outcome {
+    let _alone = alone().await;
+    let (mut cluster, port) = (Cluster::new(1)?, free_port());
+    cluster.nodes[0].set("listen-probe-urls", &format!("http://127.0.0.1:{port}"));
+    cluster.start().await?;
+    let http1 = &b"GET /livez HTTP/1.1\r\nHost: x\r\n\r\n"[..];
+    for (request, is_served) in [(http1, true), (HTTP2_START, false)] {
+        let mut streams = connect(port, 1, 1, request).await?;
+        let mut answer = Vec::new();
+        // The connection may end with a reset.
+        let _ = tokio::time::timeout(SHORT_TIMEOUT, streams[0].read_to_end(&mut answer)).await?;
+        assert_eq!(answer.ends_with(b"ok"), is_served);
+    }
     Ok(())
 }

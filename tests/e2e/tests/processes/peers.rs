@@ -4,21 +4,18 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use etcd_client::GetOptions;
-use raftery_e2e::bare::{Cluster, Node};
+use raftery_e2e::bare::{Cluster, LOOPBACK};
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::peer_proxy::{PeerProxies, SnapshotFault};
 use raftery_e2e::wait;
-use raftery_proto::admin::StatusResponse;
-use raftery_proto::peer::peer_client::PeerClient;
 use raftery_proto::peer::{
-    Append, Command, Entry, Handshake, LogId, Membership, Message, PeerFrame, PeerNotice,
-    SnapshotChunk, SnapshotFrame, SnapshotHello, SnapshotProgress, Start, entry, message,
-    peer_notice,
+    Append, Command, Entry, Handshake, LogId, Message, PeerFrame, PeerNotice, SnapshotChunk, Start,
+    entry, message, peer_notice,
 };
-use tonic::transport::Channel;
-use tonic::{Code, Status, Streaming};
+use tonic::Code;
 
-use crate::alone;
+use crate::impostor::{Impostor, check_status, handshake};
+use crate::{alone, beside_others};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const PEERS_REFUSED: &str = "raftery_peers_refused_total";
@@ -159,6 +156,7 @@ async fn what_no_member_of_the_cluster_would_say_is_refused_and_counted_and_chan
     for (hello, reason) in &strangers {
         let refused = impostor.send(vec![handshake(hello)]).await;
         check_status(&refused, Code::FailedPrecondition, reason)?;
+        impostor.check_reveals_nothing(&refused)?;
     }
     let frames = [
         (unknown_message(), "peer message without a valid body"),
@@ -326,130 +324,60 @@ async fn a_write_that_is_lost_on_the_way_to_the_leader_is_sent_again() -> Outcom
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_catches_up_from_a_leader_that_has_moved() -> Outcome {
+    const NEW_HOST: &str = "127.0.0.21";
+    let _shared = beside_others().await;
+    let mut cluster = Cluster::with_tls(3)?;
+    for node in &mut cluster.nodes {
+        node.set("adaptive-timers", "false");
+    }
+    cluster.start().await?;
+    let (leader, _) = cluster.leader(TIMEOUT).await?;
+    let (moved, lagging) = ((leader + 1) % 3, (leader + 2) % 3);
+    cluster.nodes[lagging].kill()?;
+
+    let node = &cluster.nodes[moved];
+    let id = node.admin()?.status().await?.member_id;
+    let url = format!("https://{NEW_HOST}:{}", node.node_address().peer_port());
+    let mut profile = node.peer_profile();
+    profile.hosts = vec![NEW_HOST.to_owned(), LOOPBACK.to_owned()];
+    let mut client = cluster.nodes[leader].client().await?;
+    // The answer waits for a quorum, which needs the member at its new URL.
+    let update = client.member_update(id, [url.clone()]);
+    let restart = async {
+        wait::until("the new URL is recorded", TIMEOUT, async || {
+            let members = cluster.nodes[leader].admin()?.status().await?.members;
+            ensure!(members.iter().any(|member| member.peer_urls.contains(&url)));
+            Ok(())
+        })
+        .await?;
+        cluster.nodes[moved].kill()?;
+        cluster.pki().peer.issue(&profile)?;
+        cluster.nodes[moved].set("listen-peer-urls", &url);
+        cluster.nodes[moved].start()
+    };
+    let (updated, restarted) = tokio::join!(update, restart);
+    restarted?;
+    updated?;
+    cluster.nodes[moved].serves(TIMEOUT).await?;
+    wait::until("the moved member leads", TIMEOUT, async || {
+        let (leader, _) = cluster.leader(TIMEOUT).await?;
+        cluster.nodes[leader].admin()?.transfer(id).await
+    })
+    .await?;
+
+    cluster.nodes[lagging].start()?;
+    cluster.nodes[lagging].serves(TIMEOUT).await?;
+    Ok(())
+}
+
 async fn revision(client: &mut etcd_client::Client) -> Result<i64> {
     let read = client.get("kept", None).await?;
     Ok(read
         .header()
         .context("the answer has no header")?
         .revision())
-}
-
-/// A client that pretends to be one of the node's peers.
-struct Impostor {
-    client: PeerClient<Channel>,
-    hello: Handshake,
-}
-
-impl Impostor {
-    async fn of(node: &Node, status: &StatusResponse, from: u64) -> Result<Self> {
-        let url = format!("http://127.0.0.1:{}", node.node_address().peer_port());
-        let hello = Handshake {
-            cluster_id: status.cluster_id,
-            lineage: status.lineage,
-            from,
-            to: status.member_id,
-            protocol_min: 1,
-            protocol_max: 1,
-            cluster_version_max: status.cluster_version_max,
-            ..Handshake::default()
-        };
-        Ok(Self {
-            client: PeerClient::connect(url).await?,
-            hello,
-        })
-    }
-
-    /// Sends these frames and returns the status with which the stream ends.
-    async fn send(&self, frames: Vec<PeerFrame>) -> Status {
-        use futures::StreamExt;
-        // Keep the stream open: a node that accepts the frames doesn't answer.
-        let frames = futures::stream::iter(frames).chain(futures::stream::pending());
-        let ended = async {
-            let mut notices = self.client.clone().deliver(frames).await?.into_inner();
-            while notices.message().await?.is_some() {}
-            Err::<(), _>(Status::ok("the node accepted it"))
-        };
-        outcome(ended).await
-    }
-
-    /// Starts a snapshot without sending any chunks. Returns the answers.
-    async fn begin_snapshot(&self) -> Result<Streaming<SnapshotProgress>> {
-        use futures::StreamExt;
-        let hello = futures::stream::iter([self.snapshot_hello(1000)]);
-        let frames = hello.chain(futures::stream::pending());
-        let answers = self.client.clone().install_snapshot(frames).await?;
-        let mut answers = answers.into_inner();
-        answers.message().await?.context("the node didn't answer")?;
-        Ok(answers)
-    }
-
-    fn snapshot_hello(&self, bytes: u64) -> SnapshotFrame {
-        let Handshake {
-            cluster_id,
-            lineage,
-            from,
-            to,
-            ..
-        } = self.hello;
-        let hello = SnapshotHello {
-            cluster_id,
-            lineage,
-            from,
-            to,
-            term: 1 << 40,
-            last: Some(LogId {
-                term: 1 << 40,
-                index: 1 << 40,
-            }),
-            membership: Some(Membership::default()),
-            snapshot: fastrand::u64(..),
-            bytes,
-        };
-        SnapshotFrame {
-            hello: Some(hello),
-            chunk: None,
-        }
-    }
-
-    /// Sends a snapshot and returns the status with which the stream ends.
-    async fn send_snapshot(&self, bytes: u64, chunks: Vec<SnapshotChunk>) -> Status {
-        let hello = self.snapshot_hello(bytes);
-        let chunks = chunks.into_iter().map(|chunk| SnapshotFrame {
-            hello: None,
-            chunk: Some(chunk),
-        });
-        let frames: Vec<_> = std::iter::once(hello).chain(chunks).collect();
-        let ended = async {
-            let frames = futures::stream::iter(frames);
-            let answers = self.client.clone().install_snapshot(frames).await?;
-            let mut answers = answers.into_inner();
-            while answers.message().await?.is_some() {}
-            Err::<(), _>(Status::ok("the node accepted it"))
-        };
-        outcome(ended).await
-    }
-}
-
-async fn outcome(ended: impl Future<Output = Result<(), Status>>) -> Status {
-    let ended = tokio::time::timeout(TIMEOUT, ended).await;
-    match ended {
-        Ok(Ok(())) => Status::ok("the node accepted it"),
-        Ok(Err(status)) => status,
-        Err(_) => Status::ok("no answer"),
-    }
-}
-
-fn check_status(status: &Status, code: Code, reason: &str) -> Result<()> {
-    let fits = status.code() == code && status.message().contains(reason);
-    ensure!(fits, "expected {code:?} with {reason:?}, got {status:?}");
-    Ok(())
-}
-
-fn handshake(hello: &Handshake) -> PeerFrame {
-    PeerFrame {
-        handshake: Some(*hello),
-        ..PeerFrame::default()
-    }
 }
 
 /// Returns a message of an unknown type, as a member of a newer version might send it.

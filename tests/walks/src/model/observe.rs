@@ -14,6 +14,7 @@ impl Model {
         let members = self.listed_members();
         Observed {
             blocker: self.blocker.clone(),
+            has_bad_secret: false,
             statefulset: self.statefulset.as_ref().map(|set| StatefulSet {
                 replicas: set.replicas,
                 template: set.template.clone(),
@@ -58,14 +59,14 @@ impl Model {
             claim: claim.map(|claim| claim.object.clone()),
             machine,
             node: claim
-                .filter(|_| responds && !self.refuses_token)
+                .filter(|_| responds && !self.refuses_operator)
                 .map(|claim| NodeReport {
                     incarnation: claim.incarnation,
                     identity: claim
                         .identity
                         .map(|identity| self.report(ordinal, identity, members)),
                 }),
-            refuses_token: responds && self.refuses_token,
+            refuses_operator: responds && self.refuses_operator,
         }
     }
 
@@ -91,6 +92,7 @@ impl Model {
             config_index: raft.config_index - u64::from(raft.unlisted.is_some()),
             members: members.to_vec(),
             is_joint: raft.joint.is_some(),
+            members_may_be_stale: raft.unlisted.is_some(),
             removed: raft.removed.clone(),
             rolled_back: self.flaw(ordinal) == Some(Flaw::RolledBack),
             scoring: raft.scoring,

@@ -85,7 +85,7 @@ impl Model {
                 && self.time_since(pod.run_at) > Duration::from_secs(120)
         });
         let can_know =
-            !self.refuses_token && !self.is_operator_cut_off && self.raft.unlisted.is_none();
+            !self.refuses_operator && !self.is_operator_cut_off && self.raft.unlisted.is_none();
         self.require(
             !(is_known_to_fail && has_alternative && can_know),
             "a template that fails reaches no further pod",
@@ -162,8 +162,7 @@ impl Model {
 
     fn check_disturbance(&self, id: MemberId) {
         self.require(self.raft.leader != Some(id), "a leader hands over first");
-        let is_fine =
-            |other| other == id || self.is_caught_up(other) || self.raft.unlisted == Some(other);
+        let is_fine = |other| other == id || self.is_caught_up(other);
         self.require(
             !self.is_live(id) || self.voters().all(is_fine),
             "a live voter is only disturbed while all others are well",

@@ -140,7 +140,7 @@ impl Walk<'_> {
                     "Service demo-client has another owner".to_owned(),
                 ));
             }
-            3 => model.refuses_token = true,
+            3 => model.refuses_operator = true,
             4 => model.is_operator_cut_off = true,
             5 => model.statefulset = None,
             6 if model.raft.joint.is_none() && ordinal > 0 => {
@@ -181,7 +181,7 @@ impl Walk<'_> {
         let model = &mut self.model;
         (model.blocker, model.raft.unlisted) = (None, None);
         (
-            model.refuses_token,
+            model.refuses_operator,
             model.is_operator_cut_off,
             model.spec.paused,
         ) = (false, false, false);

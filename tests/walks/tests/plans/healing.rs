@@ -185,9 +185,9 @@ fn each_wait_ends_with_a_cause_and_a_command() {
             "logs demo-1",
         ),
         (
-            |model, _| model.refuses_token = true,
-            Obstacle::TokenRefused,
-            "admin token",
+            |model, _| model.refuses_operator = true,
+            Obstacle::OperatorRefused,
+            "TLS with the operator",
             "Clients are not affected",
         ),
         (
@@ -266,4 +266,50 @@ fn a_member_that_outlives_its_kubelet_is_replaced() {
         machine.unwrap().state = MachineState::NotReady(model.now - model.spec.node_lost_after);
     });
     assert!(plan.summary.contains("start replacing demo-1"), "{plan}");
+}
+
+#[test]
+fn a_member_cut_off_by_certificates_keeps_its_disk() {
+    for refuses_operator in [false, true] {
+        let mut model = Model::founded(3);
+        let report = model.observe().ordinals[&1].node.clone();
+        // The leader no longer hears it, but the operator sees that it runs.
+        model.freeze(1);
+        for _ in 0..100 {
+            model.pass(60);
+            let plan = plan_with(&model, |observed| {
+                let seen = observed.ordinals.get_mut(&1).unwrap();
+                seen.node = report.clone().filter(|_| !refuses_operator);
+                seen.refuses_operator = refuses_operator;
+            });
+            assert_eq!((plan.state, plan.step), (PlanState::Waiting, None));
+            model.notes = plan.notes;
+        }
+    }
+}
+
+#[test]
+fn a_refusal_does_not_hide_a_lost_machine() {
+    for (is_heard, is_deleted) in [(true, false), (false, false), (false, true)] {
+        let mut model = Model::founded(3);
+        let state = if is_deleted {
+            MachineState::Lost
+        } else {
+            MachineState::NotReady(model.now)
+        };
+        if !is_heard {
+            model.freeze(1);
+        }
+        let replaced_at = (0..1000).position(|_| {
+            model.pass(10);
+            let plan = plan_with(&model, |observed| {
+                let seen = observed.ordinals.get_mut(&1).unwrap();
+                (seen.node, seen.refuses_operator) = (None, true);
+                seen.machine.as_mut().unwrap().state = state;
+            });
+            model.notes = plan.notes;
+            plan.summary.contains("start replacing demo-1")
+        });
+        assert!(replaced_at > Some(0), "{is_heard}, {state:?}");
+    }
 }

@@ -233,3 +233,13 @@ fn a_canary_on_a_cordoned_machine_has_not_failed() {
     model.run(100);
     assert_steady(&model);
 }
+
+#[test]
+fn a_bad_secret_holds_a_rollout() {
+    let mut model = Model::founded(3);
+    model.set_template("t2");
+    run_until(&mut model, "EvictPod");
+    let plan = plan_with(&model, |observed| observed.has_bad_secret = true);
+    assert_eq!(plan.step, None);
+    assert!(plan.summary.contains("spec.tls"), "{plan}");
+}

@@ -43,3 +43,14 @@ fn a_shrunk_or_deleted_statefulset_is_restored() {
         assert_eq!(model.plan().workload.unwrap().replicas, 5);
     }
 }
+
+#[test]
+fn a_stale_member_list_does_not_lower_the_disruption_budget() {
+    let mut model = Model::founded(4);
+    model.raft.unlisted = model.member_at(3);
+    model.claims.get_mut(&3).unwrap().object.member = None;
+    model.pods.remove(&3);
+    assert_eq!(model.plan().workload.unwrap().min_available, 3);
+    model.notes = raftery_plan::Notes::default();
+    assert_eq!(model.plan().workload.unwrap().min_available, 4);
+}

@@ -7,7 +7,7 @@ use kube::ResourceExt;
 use raftery_e2e::kube::{Kube, RaftCluster};
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::report::Progress;
-use raftery_e2e::{etcd, machines, wait};
+use raftery_e2e::{machines, wait};
 use serde_json::{Value, json};
 
 use crate::clusters::{self, Identities, VERSION, identities, spread};
@@ -140,7 +140,7 @@ async fn drain(machine: &str, cases: &[Case]) -> Result<()> {
 
 /// Puts more keys than fit into the memory limit. A node reads all keys into memory when it starts.
 async fn exceed_memory_limit(cluster: &RaftCluster) -> Result<()> {
-    let mut client = etcd::client(&[cluster.pod_client_url(0).await?]).await?;
+    let mut client = cluster.client(0).await?;
     for number in 0..(MEMORY_LIMIT_MIB << 20) * 3 / 2 / KEY_BYTES {
         let key = format!("ballast/{number}/{}", "x".repeat(KEY_BYTES));
         let put = async || Ok(client.put(key.as_str(), "", None).await?);

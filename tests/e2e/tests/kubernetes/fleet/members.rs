@@ -8,28 +8,48 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use anyhow::{Context, Result};
-use raftery_e2e::kube::ADMIN_PORT;
+use futures::{StreamExt, stream};
+use raftery_e2e::kube::{ADMIN_PORT, Kube};
 use raftery_proto::admin::admin_server::{Admin, AdminServer};
 use raftery_proto::admin::{self, Role, StatusRequest, StatusResponse};
+use raftery_tls::TlsStream;
+use tokio::net::{TcpListener, TcpStream};
 use tonic::transport::Server;
 use tonic::{Request, Response, Status};
 
+use super::tls::Ports;
+
 /// Size of each cluster.
 pub(super) const MEMBERS: u8 = 3;
+const HANDSHAKES_MAX: usize = 64;
 
 /// The admin service of all members.
 #[derive(Default)]
 pub(super) struct Members {
     last_asked: Mutex<HashMap<Place, Instant>>,
+    ports: Mutex<HashMap<Place, Arc<Ports>>>,
 }
 
 impl Members {
-    pub(super) async fn serve(self: Arc<Self>) -> Result<()> {
-        Server::builder()
-            .add_service(AdminServer::from_arc(self))
-            .serve((Ipv4Addr::UNSPECIFIED, ADMIN_PORT).into())
-            .await
-            .with_context(|| format!("cannot serve port {ADMIN_PORT}"))
+    pub(super) async fn serve(self: Arc<Self>, kube: Kube) -> Result<()> {
+        let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, ADMIN_PORT)).await;
+        let listener = listener.with_context(|| format!("cannot serve port {ADMIN_PORT}"))?;
+        let server = Server::builder().add_service(AdminServer::from_arc(Arc::clone(&self)));
+        let connections = stream::poll_fn(move |context| listener.poll_accept(context).map(Some))
+            .map(move |accepted| {
+                let (members, kube) = (Arc::clone(&self), kube.clone());
+                async move { members.accept(&kube, accepted?.0).await }
+            })
+            .buffer_unordered(HANDSHAKES_MAX)
+            // The operator tries again if a member is not ready for it.
+            .filter_map(|connection| {
+                std::future::ready(match connection {
+                    Ok(TlsStream::Server(stream)) => Some(std::io::Result::Ok(stream)),
+                    Ok(TlsStream::Client(_)) | Err(_) => None,
+                })
+            })
+            .boxed();
+        Ok(server.serve_with_incoming(connections).await?)
     }
 
     /// Returns how many members were asked for their status since this time.
@@ -38,16 +58,32 @@ impl Members {
         last_asked.values().filter(|at| **at >= since).count()
     }
 
-    fn answer(&self, request: &Request<StatusRequest>) -> Option<StatusResponse> {
-        let place = Place::of_address(request.local_addr()?.ip())?;
-        let mut last_asked = self.last_asked.lock().expect("not poisoned");
-        last_asked.insert(place, Instant::now());
-        Some(place.status())
+    async fn accept(&self, kube: &Kube, stream: TcpStream) -> Result<TlsStream> {
+        stream.set_nodelay(true)?;
+        let place = Place::of_address(stream.local_addr()?.ip()).context("unknown address")?;
+        let new = Ports::new(&kube.cluster(&cluster_name(place.cluster)).secrets()).await?;
+        let admin = new.admin.clone();
+        self.ports
+            .lock()
+            .expect("not poisoned")
+            .entry(place)
+            .or_insert(Arc::new(new));
+        Ok(admin.accept(stream).await?.0)
+    }
+
+    fn receiver<T>(&self, request: &Request<T>) -> Result<(Place, Arc<Ports>), Status> {
+        let place = request
+            .local_addr()
+            .and_then(|own| Place::of_address(own.ip()));
+        let ports = self.ports.lock().expect("not poisoned");
+        place
+            .and_then(|place| Some((place, Arc::clone(ports.get(&place)?))))
+            .ok_or_else(|| Status::not_found("no member has this address"))
     }
 }
 
-/// Implements `Status` and refuses the listed calls, which a healthy cluster does not need.
-macro_rules! serve_status_and_refuse {
+/// Implements the service. It refuses the listed calls, which a healthy cluster does not need.
+macro_rules! serve_and_refuse {
     ($($call:ident($request:ident) -> $response:ident;)*) => {
         #[tonic::async_trait]
         impl Admin for Members {
@@ -55,21 +91,41 @@ macro_rules! serve_status_and_refuse {
                 &self,
                 request: Request<StatusRequest>,
             ) -> Result<Response<StatusResponse>, Status> {
-                let answer = self.answer(&request).map(Response::new);
-                answer.ok_or_else(|| Status::not_found("no member has this address"))
+                let (place, ports) = self.receiver(&request)?;
+                self.last_asked.lock().expect("not poisoned").insert(place, Instant::now());
+                Ok(Response::new(StatusResponse { tls: Some(ports.status()), ..place.status() }))
+            }
+
+            async fn request_certificate(
+                &self,
+                request: Request<admin::RequestCertificateRequest>,
+            ) -> Result<Response<admin::RequestCertificateResponse>, Status> {
+                let signing_request = self.receiver(&request)?.1.key.request.clone();
+                Ok(Response::new(admin::RequestCertificateResponse { signing_request }))
+            }
+
+            async fn install_certificate(
+                &self,
+                request: Request<admin::InstallCertificateRequest>,
+            ) -> Result<Response<admin::InstallCertificateResponse>, Status> {
+                let (_, ports) = self.receiver(&request)?;
+                let request = request.into_inner();
+                let installed = ports.install(request.port(), request.certificate);
+                installed.map_err(|error| Status::invalid_argument(error.to_string()))?;
+                Ok(Response::new(admin::InstallCertificateResponse {}))
             }
 
             $(async fn $call(
                 &self,
                 _: Request<admin::$request>,
             ) -> Result<Response<admin::$response>, Status> {
-                Err(Status::unimplemented("a simulated member only reports its status"))
+                Err(Status::unimplemented("a simulated cluster does not change"))
             })*
         }
     };
 }
 
-serve_status_and_refuse! {
+serve_and_refuse! {
     assign(AssignRequest) -> AssignResponse;
     add_learner(AddLearnerRequest) -> ChangeResponse;
     promote(PromoteRequest) -> ChangeResponse;

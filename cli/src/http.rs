@@ -1,0 +1,144 @@
+//! Sends HTTP requests to a node, with or without TLS.
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use http_body_util::{BodyExt, Empty, Limited};
+use hyper::body::Bytes;
+use hyper::client::conn::http1;
+use hyper::{Request, StatusCode, Uri};
+use hyper_util::rt::TokioIo;
+use raftery_tls::{HandshakeError, Http, Identity, Settings, Source, Tls, Trust};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+
+use crate::args::NodeArgs;
+
+/// Maximum size of the node's HTTP response.
+const RESPONSE_BYTES_MAX: usize = 256 << 20;
+/// The port if the endpoint contains none.
+const CLIENT_PORT: u16 = 2379;
+
+/// The client port or the metrics port of a node.
+#[derive(Debug)]
+pub(crate) struct Endpoint {
+    pub(crate) url: String,
+    tls: Option<Tls>,
+}
+
+impl Endpoint {
+    pub(crate) fn new(args: &NodeArgs) -> Result<Self> {
+        let url = choose_url(args, std::env::var("ETCDCTL_ENDPOINTS").ok().as_deref());
+        let tls = match url.split_once("://") {
+            Some(("https", _)) => Some(load_tls(args)?),
+            Some(("http", _)) => None,
+            _ => bail!("the endpoint {url} must start with https:// or http://"),
+        };
+        Ok(Self { url, tls })
+    }
+
+    /// Returns the body of a successful response. Has no time limit.
+    pub(crate) async fn get(&self, path: &str) -> Result<Bytes> {
+        let url = format!("{}{path}", self.url);
+        self.connect_and_get(&url).await.map_err(|error| {
+            let advice = if HandshakeError::caused(error.as_ref()) {
+                "check --cacert, --cert and --key. For a RaftCluster, get the current files with \
+                 `eval \"$(kubectl raftery env)\"`"
+            } else {
+                "check that --endpoint is the client URL of a node. A port with TLS needs https://, \
+                 --cacert, --cert and --key. From outside Kubernetes, forward the port as --help shows"
+            };
+            anyhow!("cannot read {url}: {error:#}; {advice}")
+        })
+    }
+
+    async fn connect_and_get(&self, url: &str) -> Result<Bytes> {
+        let uri: Uri = url.parse().context("invalid URL")?;
+        let authority = uri.authority().context("the URL contains no host")?;
+        let request = Request::get(uri.path_and_query().map_or("/", |path| path.as_str()))
+            .header("host", authority.as_str())
+            .body(Empty::new())?;
+        let host = authority.host().trim_matches(['[', ']']);
+        let stream = TcpStream::connect((host, uri.port_u16().unwrap_or(CLIENT_PORT))).await?;
+        match &self.tls {
+            Some(tls) => send(tls.connect(stream, host, Http::V1).await?.0, request).await,
+            None => send(stream, request).await,
+        }
+    }
+}
+
+/// As in etcdctl, an endpoint without a scheme uses TLS if a certificate is given.
+fn choose_url(args: &NodeArgs, etcdctl_endpoints: Option<&str>) -> String {
+    let first = etcdctl_endpoints.and_then(|list| list.split_terminator(',').next());
+    let local = format!("127.0.0.1:{CLIENT_PORT}");
+    let endpoint = args.endpoint.as_deref().or(first).unwrap_or(&local);
+    let scheme = if endpoint.contains("://") {
+        ""
+    } else if args.cacert.is_some() || args.cert.is_some() {
+        "https://"
+    } else {
+        "http://"
+    };
+    format!("{scheme}{}", endpoint.trim_end_matches('/'))
+}
+
+fn load_tls(args: &NodeArgs) -> Result<Tls> {
+    let [authorities, certificate, key] =
+        [&args.cacert, &args.cert, &args.key].map(|path| path.clone().map(Source::File));
+    let identity = match (certificate, key) {
+        (Some(certificate), Some(key)) => Some(Identity { certificate, key }),
+        (None, None) => None,
+        _ => bail!("--cert and --key must be set together"),
+    };
+    Ok(Tls::new(Settings {
+        identity,
+        trust: authorities.map_or(Trust::System, Trust::Authorities),
+        ..Settings::default()
+    })?)
+}
+
+async fn send(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    request: Request<Empty<Bytes>>,
+) -> Result<Bytes> {
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+    // `exchange` drops the sender when it is done. That closes the connection, so both futures end.
+    let exchange = async move {
+        let response = sender.send_request(request).await?;
+        let status = response.status();
+        let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect();
+        let body = body.await.map_err(|error| anyhow!(error))?;
+        anyhow::Ok((status, body.to_bytes()))
+    };
+    let (closed, response) = tokio::join!(connection, exchange);
+    // If the node refuses the certificate before the request is sent, only the connection knows why.
+    let (status, body) = response.map_err(|error| closed.err().map_or(error, Into::into))?;
+    ensure!(
+        status == StatusCode::OK,
+        "{status}: {}",
+        String::from_utf8_lossy(&body).trim()
+    );
+    Ok(body)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_endpoint_defaults_to_that_of_etcdctl() {
+        for (endpoint, etcdctl, cacert, expected) in [
+            (None, None, None, "http://127.0.0.1:2379"),
+            (None, Some(""), Some("ca"), "https://127.0.0.1:2379"),
+            (None, Some("https://a:1,https://b:1"), None, "https://a:1"),
+            (Some("c:1"), Some("http://a:1"), Some("ca"), "https://c:1"),
+            (Some("http://c:1/"), None, Some("ca"), "http://c:1"),
+        ] {
+            let args = NodeArgs {
+                endpoint: endpoint.map(Into::into),
+                cacert: cacert.map(Into::into),
+                cert: None,
+                key: None,
+            };
+            assert_eq!(choose_url(&args, etcdctl), expected);
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! The certificates of a node's ports: loads them, and keeps them up to date.
+
+mod issued;
+mod port;
+mod private_file;
+mod self_signed;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use raftery_config::{NodeConfig, PortTlsConfig};
+use raftery_tls::Protocol;
+
+pub(crate) use self::issued::{InstallError, IssuedCertificate};
+pub use self::port::PortTls;
+
+/// How often the files are read. Connections never cause a read, so clients can't load the disk.
+const RELOAD_PERIOD: Duration = Duration::from_secs(1);
+
+/// The TLS of all ports. Ports without TLS are `None`.
+#[derive(Clone, Default)]
+pub struct NodeTls {
+    /// Also for the ports for HTTP clients and metrics.
+    pub client: Option<Arc<PortTls>>,
+    /// Also for connections to other members.
+    pub peer: Option<Arc<PortTls>>,
+    /// Accepts only the operator.
+    pub admin: Option<Arc<PortTls>>,
+}
+
+impl NodeTls {
+    /// Reads the configured files, and the certificates in the data directory.
+    ///
+    /// # Errors
+    /// If a configured file, version or cipher suite can't be used. The data directory causes no errors.
+    pub fn load(config: &NodeConfig) -> Result<Self, raftery_tls::Error> {
+        let tls = &config.tls;
+        let (min, max) = (tls.min_version.as_deref(), tls.max_version.as_deref());
+        let protocol = Protocol::new(min, max, &tls.cipher_suites)?;
+        let load = |name, port: &Option<PortTlsConfig>| {
+            let load = |port| PortTls::load(name, port, protocol.clone(), config).map(Arc::new);
+            port.as_ref().map(load).transpose()
+        };
+        Ok(Self {
+            client: load("client", &tls.client)?,
+            peer: load("peer", &tls.peer)?,
+            admin: load("admin", &tls.admin)?,
+        })
+    }
+
+    /// Follows the changes of the files until the future is dropped. Files are read on another thread.
+    pub async fn reload_regularly(self) {
+        if self.ports().next().is_none() {
+            return;
+        }
+        loop {
+            let node = self.clone();
+            // This fails only if the runtime shuts down, or after a panic, which has been printed.
+            let _ =
+                tokio::task::spawn_blocking(move || node.ports().for_each(PortTls::reload)).await;
+            tokio::time::sleep(RELOAD_PERIOD).await;
+        }
+    }
+
+    pub(crate) fn ports(&self) -> impl Iterator<Item = &PortTls> {
+        [&self.client, &self.peer, &self.admin]
+            .into_iter()
+            .filter_map(Option::as_deref)
+    }
+
+    /// Checks that clients and peers can connect. The admin port doesn't count: all members share its
+    /// certificate, so its expiry would take a working cluster away from its clients.
+    pub(crate) fn check_ready(&self) -> Result<(), String> {
+        let mut ports = self.client.iter().chain(&self.peer);
+        ports.try_for_each(|port| port.check_certificate())
+    }
+}
+
+#[cfg(test)]
+mod tls_test;

@@ -1,0 +1,118 @@
+//! Opens connections to peers.
+
+use std::error::Error;
+use std::time::Duration;
+
+use raftery_config::{ClusterStart, NodeConfig};
+use raftery_proto::peer::peer_client::PeerClient;
+use raftery_tls::Tls;
+use tonic::Status;
+use tonic::transport::{Channel, Endpoint};
+
+use super::FRAME_BYTES_MAX;
+
+/// The longest time for establishing a TCP connection, and again for the TLS handshake.
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The interval between HTTP/2 keep-alive pings on an idle connection.
+const KEEP_ALIVE: Duration = Duration::from_secs(1);
+/// The connection is closed if a keep-alive ping isn't answered within this time.
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Opens connections to peers. The scheme of a URL decides whether TLS is used.
+#[derive(Clone, Debug)]
+pub struct PeerConnector {
+    tls: Option<Tls>,
+    allows_plaintext: bool,
+}
+
+impl PeerConnector {
+    /// Creates a connector with the TLS of the peer port. A managed node sends plaintext only if it also
+    /// accepts plaintext. Other clusters may move from http to https one member at a time, as in etcd.
+    #[must_use]
+    pub fn new(config: &NodeConfig, tls: Option<Tls>) -> Self {
+        Self {
+            tls,
+            allows_plaintext: config.start != ClusterStart::Managed
+                || config.listen_peer_urls.iter().any(|url| !url.is_https()),
+        }
+    }
+
+    /// Returns a client for a peer URL. It connects when it is first used.
+    ///
+    /// # Errors
+    /// If the URL is malformed, or its scheme doesn't fit this node's flags.
+    pub fn client(&self, url: &str) -> Result<PeerClient<Channel>, Status> {
+        let unusable = |why: &str| Status::unavailable(format!("cannot use peer URL {url}: {why}"));
+        let endpoint = Endpoint::from_shared(url.to_owned())
+            .map_err(|_| unusable("it is malformed"))?
+            .connect_timeout(CONNECT_TIMEOUT)
+            .tcp_nodelay(true)
+            .http2_keep_alive_interval(KEEP_ALIVE)
+            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
+            .keep_alive_while_idle(true);
+        let channel = match (endpoint.uri().scheme_str(), &self.tls) {
+            (Some("https"), Some(tls)) => Ok(tls.channel(endpoint, None)),
+            (Some("https"), None) => {
+                Err("TLS needs --peer-cert-file, --peer-key-file and --peer-trusted-ca-file")
+            }
+            _ if self.allows_plaintext => Ok(endpoint.connect_lazy()),
+            _ => Err("a managed node with TLS sends no plaintext; use an https URL"),
+        };
+        Ok(PeerClient::new(channel.map_err(unusable)?)
+            .max_decoding_message_size(FRAME_BYTES_MAX)
+            .max_encoding_message_size(FRAME_BYTES_MAX))
+    }
+}
+
+/// Returns why a call has failed, with all causes. The message alone doesn't show errors of TLS.
+#[must_use]
+pub fn failure_reason(status: &Status) -> String {
+    let mut reason = status.message().to_owned();
+    for cause in causes(status).map(ToString::to_string) {
+        if !reason.contains(&cause) {
+            reason = format!("{reason}: {cause}");
+        }
+    }
+    reason
+}
+
+/// Returns the local errors that have led to a status. A status that the peer has sent has none.
+pub(crate) fn causes(status: &Status) -> impl Iterator<Item = &(dyn Error + 'static)> {
+    std::iter::successors(status.source(), |&error| error.source())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn plaintext_never_replaces_tls() {
+        let connector = |allows_plaintext| PeerConnector {
+            tls: None,
+            allows_plaintext,
+        };
+        assert!(connector(true).client("http://a:2380").is_ok());
+        assert!(connector(true).client("https://a:2380").is_err());
+        assert!(connector(false).client("http://a:2380").is_err());
+    }
+
+    #[test]
+    fn only_a_managed_node_needs_a_plain_port_to_send_plaintext() {
+        let mut config = NodeConfig::default();
+        config.listen_peer_urls.clear();
+        assert!(PeerConnector::new(&config, None).allows_plaintext);
+        config.start = ClusterStart::Managed;
+        assert!(!PeerConnector::new(&config, None).allows_plaintext);
+    }
+
+    #[test]
+    fn a_reason_names_each_cause_once() {
+        for message in ["transport error", "transport error: expired"] {
+            let mut status = Status::unknown(message);
+            status.set_source(Arc::new(std::io::Error::other("expired")));
+            assert_eq!(failure_reason(&status), "transport error: expired");
+        }
+    }
+}

@@ -1,0 +1,43 @@
+//! Refuses callers of the peer port without telling them anything about the cluster.
+
+use std::sync::Arc;
+
+use tonic::Status;
+use tracing::warn;
+
+use crate::log_limit::LogLimit;
+use crate::metrics::Metrics;
+
+/// Counts and logs refused calls.
+#[derive(Debug)]
+pub struct RefusedCalls {
+    metrics: Arc<Metrics>,
+    limit: LogLimit,
+}
+
+impl RefusedCalls {
+    /// Each value has its own limit of log messages.
+    #[must_use]
+    pub fn new(metrics: &Arc<Metrics>) -> Self {
+        Self {
+            metrics: Arc::clone(metrics),
+            limit: LogLimit::default(),
+        }
+    }
+
+    /// Records a refusal, and returns an answer that is the same for all reasons.
+    pub fn deny(&self, reason: &str) -> Status {
+        self.record(reason);
+        Status::permission_denied("not authorised; the log of the called member has the reason")
+    }
+
+    pub(super) fn record(&self, reason: &str) {
+        /// A reason may quote megabytes of a caller's text.
+        const REASON_BYTES_MAX: usize = 1_024;
+        let reason = &reason[..reason.floor_char_boundary(REASON_BYTES_MAX)];
+        self.metrics.count_refused_peer();
+        if self.limit.allows(reason) {
+            warn!(reason, "call of a peer refused");
+        }
+    }
+}

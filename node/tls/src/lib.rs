@@ -1,0 +1,31 @@
+//! TLS for nodes, the operator and clients. [`Tls`] accepts and opens connections, and its
+//! certificates, CAs and revocation list can be replaced while it is in use. [`Authority`] issues
+//! certificates.
+//!
+//! rustls does the cryptography and verifies chains. This crate adds etcd's checks: allowed names,
+//! revocation by serial number, and the address of the client.
+
+mod authority;
+mod certificate;
+mod channel;
+mod credentials;
+mod error;
+mod protocol;
+mod reloadable;
+mod resolver;
+mod settings;
+mod tls;
+mod verifier;
+
+#[cfg(test)]
+mod tls_test;
+
+pub use self::authority::{
+    Authority, BACKDATING, Issued, Profile, SigningRequest, Usage, valid_for,
+};
+pub use self::certificate::Certificate;
+pub use self::error::{Error, HandshakeError};
+pub use self::protocol::Protocol;
+pub use self::settings::{Identity, Settings, Source, Trust};
+pub use self::tls::{Http, Status, Tls, TlsStream};
+pub use self::verifier::Remote;

@@ -1,0 +1,148 @@
+//! Looks up the names in clients' certificates. A lookup blocks a thread and can't be aborted, so
+//! handshakes share lookups.
+
+use std::collections::HashMap;
+use std::io;
+use std::net::{IpAddr, ToSocketAddrs};
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use tokio::sync::watch;
+
+/// The pause between lookups of one name. It is short, since a restarted pod has a new address.
+const LOOKUP_PAUSE: Duration = Duration::from_millis(100);
+/// How long the last answer is used while lookups fail.
+const ANSWER_AGE_MAX: Duration = Duration::from_secs(60);
+/// How long a client whose address is in the last answer waits for a newer one.
+const KNOWN_CLIENT_WAIT: Duration = Duration::from_millis(500);
+const NAMES_MAX: usize = 1024;
+
+type Lookup = fn(&str) -> io::Result<Vec<IpAddr>>;
+
+/// Runs at most one lookup for each name at a time.
+pub(crate) struct Resolver {
+    lookup: Lookup,
+    names: Mutex<HashMap<String, watch::Sender<Record>>>,
+}
+
+#[derive(Default)]
+struct Record {
+    is_pending: bool,
+    finished: Option<Instant>,
+    answer: Option<(Instant, Vec<IpAddr>)>,
+}
+
+impl Record {
+    fn is_due(&self) -> bool {
+        !self.is_pending && self.finished.is_none_or(|at| at.elapsed() >= LOOKUP_PAUSE)
+    }
+
+    fn contains(&self, address: IpAddr) -> bool {
+        let answer = self.answer.as_ref();
+        answer.is_some_and(|(at, all)| at.elapsed() < ANSWER_AGE_MAX && all.contains(&address))
+    }
+
+    fn finish(&mut self, found: io::Result<Vec<IpAddr>>) {
+        let now = Instant::now();
+        self.is_pending = false;
+        self.finished = Some(now);
+        if let Ok(addresses) = found {
+            self.answer = Some((now, addresses));
+        }
+    }
+}
+
+impl Resolver {
+    pub(crate) fn system() -> Self {
+        Self::new(|name| {
+            Ok((name, 0_u16)
+                .to_socket_addrs()?
+                .map(|own| own.ip())
+                .collect())
+        })
+    }
+
+    fn new(lookup: Lookup) -> Self {
+        Self {
+            lookup,
+            names: Mutex::default(),
+        }
+    }
+
+    pub(crate) async fn has_address(&self, name: &str, address: IpAddr) -> bool {
+        let Some(mut record) = self.refresh(name) else {
+            return false;
+        };
+        let is_known = record.borrow().contains(address);
+        let limit = if is_known {
+            KNOWN_CLIENT_WAIT
+        } else {
+            Duration::MAX
+        };
+        let _ = tokio::time::timeout(limit, record.wait_for(|record| !record.is_pending)).await;
+        record.borrow().contains(address)
+    }
+
+    /// Starts a lookup if one is due. Returns `None` if too many are running.
+    fn refresh(&self, name: &str) -> Option<watch::Receiver<Record>> {
+        let mut names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
+        if names.len() >= NAMES_MAX && !names.contains_key(name) {
+            names.retain(|_, record| record.borrow().is_pending);
+            if names.len() >= NAMES_MAX {
+                return None;
+            }
+        }
+        let record = names.entry(name.to_owned()).or_default();
+        if record.borrow().is_due() {
+            record.send_modify(|record| record.is_pending = true);
+            let (lookup, name, record) = (self.lookup, name.to_owned(), record.clone());
+            tokio::task::spawn_blocking(move || {
+                let found = lookup(&name);
+                record.send_modify(|record| record.finish(found));
+            });
+        }
+        Some(record.subscribe())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use futures::FutureExt;
+
+    use super::*;
+
+    const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+
+    #[tokio::test]
+    async fn lookups_are_shared_and_an_error_keeps_the_last_answer() {
+        static CALLS: AtomicUsize = AtomicUsize::new(0);
+        let resolver = Resolver::new(|_| match CALLS.fetch_add(1, Ordering::SeqCst) {
+            0 => {
+                std::thread::sleep(5 * LOOKUP_PAUSE);
+                Ok(vec![ADDRESS])
+            }
+            1 => Err(io::ErrorKind::TimedOut.into()),
+            _ => Ok(Vec::new()),
+        });
+        for _ in 0..10 {
+            assert_eq!(resolver.has_address("a", ADDRESS).now_or_never(), None);
+        }
+        for (calls, expected) in [(1, true), (2, true), (3, false)] {
+            assert_eq!(resolver.has_address("a", ADDRESS).await, expected);
+            assert_eq!(CALLS.load(Ordering::SeqCst), calls);
+            tokio::time::sleep(LOOKUP_PAUSE).await;
+        }
+    }
+
+    #[tokio::test]
+    async fn the_number_of_names_is_limited() {
+        let resolver = Resolver::new(|_| Ok(vec![ADDRESS]));
+        for name in 0..=NAMES_MAX {
+            assert!(resolver.has_address(&name.to_string(), ADDRESS).await);
+        }
+        assert!(resolver.names.lock().unwrap().len() <= NAMES_MAX);
+    }
+}

@@ -1,0 +1,312 @@
+//! Decides whether the certificate of the other side is accepted, and says why not.
+
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, SystemTime};
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::verify_server_cert_signed_by_trust_anchor;
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, SignatureScheme};
+
+use crate::certificate::{Certificate, Chain};
+use crate::credentials::Credentials;
+use crate::error::HandshakeError;
+use crate::settings::{Settings, Trust};
+
+/// The other side of a connection, which has proved that it has the key of an accepted certificate.
+#[derive(Clone, Debug)]
+pub struct Remote(Arc<Presented>);
+
+#[derive(Debug)]
+struct Presented {
+    chain: Chain,
+    /// The name that the server must have. `None`: the other side is a client.
+    server_name: Option<String>,
+    time: UnixTime,
+    credentials: Credentials,
+}
+
+/// The error that selects the alert for the other side, and the end of a sentence about its certificate.
+type Refusal = (rustls::Error, String);
+
+impl Remote {
+    /// Describes the certificate of the other side.
+    #[must_use]
+    pub fn certificate(&self) -> &Certificate {
+        &self.0.chain.described[0]
+    }
+
+    /// Returns why these credentials would have refused the handshake. The time is still that of the
+    /// handshake, so a connection outlives the expiry of its certificate, as in etcd.
+    pub(crate) fn objection(
+        &self,
+        settings: &Settings,
+        credentials: &Credentials,
+    ) -> Option<String> {
+        let mut checked = self.check_revocation(credentials);
+        if !credentials.keeps_authorities_of(&self.0.credentials) {
+            checked = checked.and_then(|()| self.check_chain(settings, credentials));
+        }
+        checked
+            .err()
+            .map(|(_, why)| format!("{} {why}", self.certificate()))
+    }
+
+    fn check(&self, settings: &Settings) -> Result<(), Refusal> {
+        let credentials = &self.0.credentials;
+        if let Trust::Anyone = settings.trust {
+            return self.check_revocation(credentials);
+        }
+        let time = SystemTime::UNIX_EPOCH + Duration::from_secs(self.0.time.as_secs());
+        if let Some(why) = self.certificate().invalidity(time) {
+            return Err((CertificateError::Expired.into(), why));
+        }
+        self.check_chain(settings, credentials)?;
+        self.check_revocation(credentials)?;
+        self.check_names(settings)
+            .map_err(|why| (CertificateError::NotValidForName.into(), why))
+    }
+
+    fn check_chain(&self, settings: &Settings, credentials: &Credentials) -> Result<(), Refusal> {
+        use CertificateError::{BadSignature, InvalidPurposeContext, UnknownIssuer};
+        use rustls::Error::InvalidCertificate;
+        self.verify_signatures(settings, credentials)
+            .map_err(|error| {
+                let why = match &error {
+                    InvalidCertificate(UnknownIssuer | BadSignature) => {
+                        "is not signed by a trusted CA".to_owned()
+                    }
+                    InvalidCertificate(InvalidPurposeContext { required, .. }) => {
+                        format!("does not have the extended key usage for {required}")
+                    }
+                    InvalidCertificate(other) => explain(other),
+                    other => format!("is not accepted: {other}"),
+                };
+                (error, why)
+            })
+    }
+
+    fn verify_signatures(
+        &self,
+        settings: &Settings,
+        credentials: &Credentials,
+    ) -> Result<(), rustls::Error> {
+        let Presented {
+            chain,
+            server_name,
+            time,
+            ..
+        } = &*self.0;
+        let (own, intermediates) = (&chain.encoded[0], &chain.encoded[1..]);
+        // As in etcd, a self-signed certificate may be its own CA.
+        if credentials
+            .authorities
+            .as_ref()
+            .is_some_and(|trusted| trusted.bundle.encoded.contains(own))
+        {
+            return Ok(());
+        }
+        let (roots, provider) = (credentials.roots(), &settings.protocol.provider);
+        if server_name.is_some() {
+            let own = ParsedCertificate::try_from(own)?;
+            let algorithms = provider.signature_verification_algorithms.all;
+            return verify_server_cert_signed_by_trust_anchor(
+                &own,
+                roots,
+                intermediates,
+                *time,
+                algorithms,
+            );
+        }
+        WebPkiClientVerifier::builder_with_provider(Arc::clone(roots), Arc::clone(provider))
+            .build()
+            .map_err(|_| CertificateError::UnknownIssuer)?
+            .verify_client_cert(own, intermediates, *time)
+            .map(drop)
+    }
+
+    fn check_revocation(&self, credentials: &Credentials) -> Result<(), Refusal> {
+        let chain = &self.0.chain.described;
+        let why = match chain.iter().position(|link| credentials.is_revoked(link)) {
+            None => return Ok(()),
+            Some(0) => "is revoked".to_owned(),
+            Some(index) => format!("depends on the revoked {}", chain[index]),
+        };
+        Err((CertificateError::Revoked.into(), why))
+    }
+
+    fn check_names(&self, settings: &Settings) -> Result<(), String> {
+        let certificate = self.certificate();
+        let (common_names, hosts) = match &self.0.server_name {
+            Some(name) => (&[][..], std::slice::from_ref(name)),
+            None => (
+                &settings.allowed_common_names[..],
+                &settings.allowed_hostnames[..],
+            ),
+        };
+        if !common_names.is_empty() && !common_names.contains(&certificate.common_name) {
+            return Err(format!(
+                "does not have an allowed common name: {}",
+                common_names.join(", ")
+            ));
+        }
+        if !hosts.is_empty() && !hosts.iter().any(|host| certificate.names_host(host)) {
+            let (wanted, named) = (hosts.join(" or "), certificate.hosts().join(", "));
+            return Err(format!("is not valid for {wanted}; it names [{named}]"));
+        }
+        Ok(())
+    }
+}
+
+/// Returns the end of a sentence about a certificate, with advice if etcd would accept it.
+fn explain(error: &CertificateError) -> String {
+    // rustls does not export the type of some of these errors.
+    let name = format!("{error:?}");
+    let advice = if name.contains("UnsupportedCertVersion") {
+        "is not of X.509 version 3; reissue it with an extension, such as extendedKeyUsage"
+    } else if name.contains("CaUsedAsEndEntity") {
+        "is a CA certificate; reissue it with basicConstraints=CA:FALSE"
+    } else if name.contains("UnsupportedSignatureAlgorithm") {
+        "is signed with an unsupported algorithm, such as ECDSA P-521; reissue it from a CA with a key \
+         of type RSA, ECDSA (P-256 or P-384) or Ed25519, with SHA-256 or SHA-384"
+    } else {
+        return format!("is not accepted: {error}");
+    };
+    advice.to_owned()
+}
+
+/// Verifies the other side of one handshake, and remembers the outcome.
+#[derive(Debug)]
+pub(crate) struct Verifier {
+    settings: Arc<Settings>,
+    pub(crate) credentials: Credentials,
+    outcome: OnceLock<Result<Remote, String>>,
+}
+
+impl Verifier {
+    pub(crate) fn new(settings: Arc<Settings>, credentials: Credentials) -> Arc<Self> {
+        Arc::new(Self {
+            settings,
+            credentials,
+            outcome: OnceLock::new(),
+        })
+    }
+
+    /// Adds the other side to the result of the handshake, or the reason why it was refused.
+    pub(crate) fn finish<S>(
+        &self,
+        handshake: std::io::Result<S>,
+    ) -> Result<(S, Option<Remote>), HandshakeError> {
+        let remote = self
+            .outcome
+            .get()
+            .cloned()
+            .transpose()
+            .map_err(HandshakeError::Refused)?;
+        Ok((handshake?, remote))
+    }
+
+    fn verify(
+        &self,
+        own: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        server_name: Option<String>,
+        time: UnixTime,
+    ) -> Result<(), rustls::Error> {
+        let encoded = std::iter::once(own)
+            .chain(intermediates)
+            .map(|der| der.clone().into_owned());
+        let chain = Chain::new(encoded.collect()).map_err(|_| CertificateError::BadEncoding)?;
+        let credentials = self.credentials.clone();
+        let remote = Remote(Arc::new(Presented {
+            chain,
+            server_name,
+            time,
+            credentials,
+        }));
+        let (result, outcome) = match remote.check(&self.settings) {
+            Ok(()) => (Ok(()), Ok(remote)),
+            Err((error, why)) => (Err(error), Err(format!("{} {why}", remote.certificate()))),
+        };
+        self.outcome.get_or_init(|| outcome);
+        result
+    }
+
+    fn algorithms(&self) -> &WebPkiSupportedAlgorithms {
+        &self
+            .settings
+            .protocol
+            .provider
+            .signature_verification_algorithms
+    }
+}
+
+/// The methods that check that the other side has the key. Both traits of rustls have them.
+macro_rules! proof_of_key {
+    () => {
+        fn verify_tls12_signature(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signature: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, rustls::Error> {
+            verify_tls12_signature(message, certificate, signature, self.algorithms())
+        }
+
+        fn verify_tls13_signature(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signature: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, rustls::Error> {
+            verify_tls13_signature(message, certificate, signature, self.algorithms())
+        }
+
+        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+            self.algorithms().supported_schemes()
+        }
+    };
+}
+
+impl ClientCertVerifier for Verifier {
+    /// A certificate that is asked for is also required.
+    fn offer_client_auth(&self) -> bool {
+        self.settings.requires_client_certificate
+    }
+
+    /// Strangers don't learn which CAs are trusted.
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &[]
+    }
+
+    fn verify_client_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, rustls::Error> {
+        self.verify(own, intermediates, None, now)?;
+        Ok(ClientCertVerified::assertion())
+    }
+
+    proof_of_key!();
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        _ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        self.verify(own, intermediates, Some(name.to_str().into_owned()), now)?;
+        Ok(ServerCertVerified::assertion())
+    }
+
+    proof_of_key!();
+}

@@ -1,0 +1,53 @@
+//! Decides which certificates to issue, and when to rotate the certificate authorities (CAs).
+//!
+//! This plan needs no quorum. It is separate from the plan for the membership, so that neither
+//! waits for the other.
+
+mod issue;
+mod observed;
+mod rotation;
+mod state;
+mod step;
+
+use jiff::Timestamp;
+
+use crate::spec::Spec;
+use observed::View;
+
+pub use observed::{
+    Authorities, CA_LIFETIME, Certificate, ClientSecret, Contact, Observed, Phase, Port,
+    PortReport, Secret, Settings,
+};
+pub use state::{Report, State};
+pub use step::Step;
+
+/// What to do about the certificates of a cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Plan {
+    /// The steps are independent: any of them may fail or be left out.
+    pub steps: Vec<Step>,
+    /// What users are told.
+    pub report: Report,
+}
+
+/// Plans the next steps. A paused cluster gets its certificates, but a rotation does not advance.
+pub fn plan(spec: &Spec, settings: &Settings, observed: &Observed, now: Timestamp) -> Plan {
+    let Some(authorities) = &observed.authorities else {
+        return Plan {
+            steps: vec![Step::CreateCa],
+            report: Report::new(State::Issuing, Step::CreateCa.describe(spec)),
+        };
+    };
+    let view = View {
+        spec,
+        settings,
+        observed,
+        authorities,
+        now,
+    };
+    let mut steps = issue::steps(&view);
+    let (step, rotation) = rotation::plan(&view).unzip();
+    let report = state::report(&view, &steps, rotation);
+    steps.extend(step.flatten());
+    Plan { steps, report }
+}

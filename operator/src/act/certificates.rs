@@ -1,0 +1,156 @@
+//! Takes the steps that keep certificates up to date.
+
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::Secret;
+use kube::ResourceExt;
+use raftery_plan::certificates::{Port, Step};
+use raftery_proto::admin;
+use raftery_tls::Issued;
+use serde_json::json;
+use tonic::Status;
+
+use super::writer::Writer;
+use crate::api::DesiredCluster;
+use crate::authorities::{Authorities, SecretData};
+use crate::error::{Error, format_error_chain};
+use crate::kubernetes::Objects;
+use crate::observe::{Credentials, DerivedSecret, Snapshot, data_of};
+use crate::resources::{
+    CERTIFICATE_KEY, CLIENT_CA_KEY, PEER_CA_KEY, PRIVATE_KEY_KEY, admin_profile, admin_secret_name,
+    ca_secret_name, certificate_secret, client_profile, client_secret_name, node_profile,
+};
+
+/// The next step of healing waits at most this long for a node whose disk hangs.
+const ISSUE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Signs certificates and writes their Secrets.
+pub(crate) struct Issuer<'a> {
+    pub(crate) objects: Objects<'a>,
+    pub(crate) desired: &'a DesiredCluster,
+    pub(crate) snapshot: &'a Snapshot,
+    /// Just read from the API server, unlike those of the snapshot.
+    pub(crate) credentials: &'a Credentials,
+}
+
+impl Issuer<'_> {
+    pub(crate) async fn take(&self, step: Step) -> Result<(), Error> {
+        let (desired, own) = (self.desired, self.credentials);
+        let (name, request) = (desired.name(), desired.tls.rotate_ca.clone());
+        let next = match step {
+            Step::Issue { ordinal, port } => return self.issue(ordinal, port).await,
+            Step::PublishAdmin { reissues } => {
+                let issued = reissues.then(|| {
+                    self.authorities()
+                        .peer
+                        .signing
+                        .issue(&admin_profile(desired))
+                });
+                return self
+                    .publish(admin_secret_name(name), &own.admin, issued.transpose()?)
+                    .await;
+            }
+            Step::PublishClient { reissues } => {
+                let issued = reissues.then(|| {
+                    self.authorities()
+                        .client
+                        .signing
+                        .issue(&client_profile(desired))
+                });
+                return self
+                    .publish(client_secret_name(name), &own.client, issued.transpose()?)
+                    .await;
+            }
+            Step::CreateCa => {
+                let data = own.admin.data();
+                let trusted = [PEER_CA_KEY, CLIENT_CA_KEY]
+                    .map(|key| data.get(key).map_or("", String::as_str));
+                Authorities::generate(name, trusted, request)?
+            }
+            Step::TrustNewCa => self.authorities().clone().trust_new(name, request)?,
+            Step::StartOverlap => self.authorities().clone().start_overlap(),
+            Step::SwitchCa => self.authorities().clone().switch(),
+            Step::DropOldCa => self.authorities().clone().drop_old(),
+        };
+        self.write(ca_secret_name(name), own.ca.as_deref(), next.to_data())
+            .await
+    }
+
+    /// The names in the certificate depend only on the pod, not on what its node asks for.
+    async fn issue(&self, ordinal: u32, port: Port) -> Result<(), Error> {
+        let profile = node_profile(self.desired, ordinal, port);
+        let (port, ca) = match port {
+            Port::Peer => (admin::Port::Peer.into(), &self.authorities().peer),
+            Port::Client => (admin::Port::Client.into(), &self.authorities().client),
+            Port::Admin => unreachable!("the admin port gets its certificate from a Secret"),
+        };
+        let report = self.snapshot.observed.ordinals[&ordinal].node.as_ref();
+        let incarnation = report.map_or(0, |report| report.incarnation.0);
+        let (pod, own) = (&self.snapshot.children.pods[&ordinal], self.credentials);
+        let client = own.signing_client.as_ref().unwrap_or(&own.node_client);
+        let installed = client.call(pod, ISSUE_TIMEOUT, |mut node| async move {
+            let request = admin::RequestCertificateRequest { port, incarnation };
+            let answer = node.request_certificate(request).await?.into_inner();
+            let certificate = ca
+                .signing
+                .sign(&answer.signing_request, &profile)
+                .map_err(|error| Status::invalid_argument(format_error_chain(&error)))?;
+            let request = admin::InstallCertificateRequest { port, certificate };
+            node.install_certificate(request).await.map(drop)
+        });
+        installed
+            .await
+            .map_err(|status| Error::from_node(pod.name_any(), "IssueCertificate", &status))
+    }
+
+    async fn publish(
+        &self,
+        name: String,
+        secret: &DerivedSecret,
+        issued: Option<Issued>,
+    ) -> Result<(), Error> {
+        let mut data = secret.data();
+        data.extend(secret.wanted.clone());
+        if let Some(issued) = issued {
+            data.insert(CERTIFICATE_KEY.to_owned(), issued.certificate);
+            data.insert(PRIVATE_KEY_KEY.to_owned(), issued.key);
+        }
+        self.write(name, secret.live.as_deref(), data).await
+    }
+
+    async fn write(
+        &self,
+        name: String,
+        live: Option<&Secret>,
+        data: SecretData,
+    ) -> Result<(), Error> {
+        let secret = certificate_secret(self.desired, name, live, data);
+        match live {
+            Some(_) => self.objects.replace(&secret).await,
+            None => self.objects.create::<Secret>(json!(secret)).await.map(drop),
+        }
+    }
+
+    fn authorities(&self) -> &Authorities {
+        let authorities = self.credentials.authorities.as_ref();
+        authorities.expect("the only step without CAs is to create them")
+    }
+}
+
+impl Writer<'_> {
+    /// Becomes the owner of Secrets that were orphaned, or restored from a backup.
+    pub(super) async fn adopt_secrets(&mut self) -> Result<(), Error> {
+        let own = &self.snapshot.credentials;
+        for live in [&own.ca, &own.admin.live, &own.client.live] {
+            if let Some(live) = live.as_deref()
+                && live.owner_references().is_empty()
+            {
+                self.secrets.forget(&live.name_any());
+                let owned =
+                    certificate_secret(self.desired, live.name_any(), Some(live), data_of(live));
+                self.objects.replace(&owned).await?;
+            }
+        }
+        Ok(())
+    }
+}

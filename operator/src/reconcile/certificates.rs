@@ -1,0 +1,162 @@
+//! Keeps the certificates of a cluster up to date. A failure here never ends the reconciliation.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use k8s_openapi::jiff::Timestamp;
+use raftery_plan::certificates::{self, Plan, Settings, Step};
+use serde_json::json;
+use tracing::info;
+
+use super::memory::{is_due, record};
+use super::pass::Pass;
+use crate::act::Issuer;
+use crate::api::{DesiredCluster, RaftCluster};
+use crate::error::Error;
+use crate::events;
+use crate::observe::{Credentials, Snapshot};
+
+/// Returns how long certificates may go unchecked. It leaves several attempts for each renewal.
+pub(super) fn check_interval(desired: &DesiredCluster) -> Duration {
+    desired.tls.certificate_lifetime / 12
+}
+
+impl Pass<'_> {
+    pub(super) async fn read_credentials(
+        &mut self,
+        desired: &DesiredCluster,
+    ) -> Result<Arc<Credentials>, Error> {
+        let memory = &mut self.memory;
+        memory.secrets.forget_older_than(check_interval(desired));
+        memory.credentials = memory
+            .credentials
+            .refresh(self.objects, self.cache, &mut memory.secrets, desired)
+            .await?;
+        Ok(Arc::clone(&memory.credentials))
+    }
+
+    /// Plans with the credentials that were read last, and forgets failures that no longer matter.
+    pub(super) fn plan_certificates(
+        &mut self,
+        desired: &DesiredCluster,
+        snapshot: &Snapshot,
+    ) -> Plan {
+        let settings = Settings {
+            lifetime: desired.tls.certificate_lifetime,
+            overlap: desired.tls.ca_overlap,
+            rotate: desired.tls.rotate_ca.clone(),
+        };
+        let (credentials, members) = (&self.memory.credentials, &self.status.notes().members);
+        let observed = snapshot.certificates(desired, credentials, members);
+        let mut plan = certificates::plan(&desired.goal, &settings, &observed, Timestamp::now());
+        if credentials.blocker.is_some() {
+            plan.steps.clear();
+        }
+        self.memory
+            .certificate_failures
+            .retain(|step, _| plan.steps.contains(step));
+        plan
+    }
+
+    /// Returns whether any step was taken.
+    pub(super) async fn keep_certificates(
+        &mut self,
+        desired: &DesiredCluster,
+        snapshot: &Snapshot,
+        plan: &Plan,
+    ) -> bool {
+        let Some(&first) = self.due_steps(plan).first() else {
+            return false;
+        };
+        let mut taken = Box::pin(self.take_current_steps(desired, snapshot)).await;
+        // The first pods should find the Secret that they mount.
+        if matches!(taken.as_deref(), Ok([Step::CreateCa])) {
+            taken = Box::pin(self.take_current_steps(desired, snapshot)).await;
+        }
+        taken
+            .map_err(|error| self.record_step(first, Err(error)))
+            .is_ok_and(|taken| !taken.is_empty())
+    }
+
+    /// Certificates must not expire because of a mistake outside `spec.tls`.
+    pub(super) async fn keep_certificates_of_invalid_spec(&mut self) -> Result<(), Error> {
+        let Some(desired) = self.cluster.0.as_ref().ok().and_then(with_tls_only) else {
+            return Ok(());
+        };
+        let credentials = self.read_credentials(&desired).await?;
+        let snapshot = Snapshot::read(
+            self.objects,
+            self.cache,
+            credentials,
+            &desired,
+            &self.status.notes(),
+        )
+        .await?;
+        if snapshot.children.statefulset.is_some() {
+            let plan = self.plan_certificates(&desired, &snapshot);
+            self.keep_certificates(&desired, &snapshot, &plan).await;
+        }
+        Ok(())
+    }
+
+    /// Reads the Secrets and plans again: a bundle from outdated CAs could lock the members out.
+    async fn take_current_steps(
+        &mut self,
+        desired: &DesiredCluster,
+        snapshot: &Snapshot,
+    ) -> Result<Vec<Step>, Error> {
+        self.memory.secrets.forget_all();
+        let credentials = self.read_credentials(desired).await?;
+        let plan = self.plan_certificates(desired, snapshot);
+        let steps = self.due_steps(&plan);
+        self.context.lease.check()?;
+        let issuer = Issuer {
+            objects: self.objects,
+            desired,
+            snapshot,
+            credentials: &credentials,
+        };
+        let results = join_all(steps.iter().map(|step| issuer.take(*step))).await;
+        let mut taken = Vec::new();
+        for (step, result) in steps.into_iter().zip(results) {
+            if !matches!(step, Step::Issue { .. }) {
+                self.memory.secrets.forget_all();
+            }
+            if result.is_ok() {
+                let summary = step.describe(&desired.goal);
+                info!(step = step.kind(), "{summary}");
+                self.context.metrics.count_step(step.kind());
+                self.events.push(events::normal(step.kind(), &summary));
+                taken.push(step);
+            }
+            self.record_step(step, result);
+        }
+        Ok(taken)
+    }
+
+    fn due_steps(&self, plan: &Plan) -> Vec<Step> {
+        let failures = &self.memory.certificate_failures;
+        let steps = plan.steps.iter().copied();
+        steps
+            .filter(|step| is_due(failures.get(step).and_then(Option::as_ref)))
+            .collect()
+    }
+
+    fn record_step(&mut self, step: Step, result: Result<(), Error>) {
+        record(
+            self.memory.certificate_failures.entry(step).or_default(),
+            result,
+        );
+    }
+}
+
+fn with_tls_only(cluster: &RaftCluster) -> Option<DesiredCluster> {
+    let spec = json!({"paused": true, "tls": cluster.spec.tls});
+    let cluster = RaftCluster {
+        metadata: cluster.metadata.clone(),
+        spec: serde_json::from_value(spec).ok()?,
+        status: None,
+    };
+    DesiredCluster::from_cluster(&cluster).ok()
+}

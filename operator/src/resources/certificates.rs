@@ -1,0 +1,129 @@
+//! What the operator's certificates say, and the Secrets that hold them.
+
+use std::net::IpAddr;
+
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1::Secret;
+use kube::ResourceExt;
+use raftery_config::OPERATOR_COMMON_NAME;
+use raftery_plan::certificates::{CA_LIFETIME, Port};
+use raftery_tls::{Certificate, Profile, Usage, valid_for};
+
+use super::names::{
+    CLIENT_PORT, COMPONENT_NODE, admin_secret_name, client_secret_name, client_service_name,
+    metadata, owner_reference, pod_host,
+};
+use crate::api::DesiredCluster;
+use crate::authorities::SecretData;
+
+/// Names in another domain belong in `spec.tls.extraNames`.
+const CLUSTER_DOMAIN: &str = "cluster.local";
+
+/// Returns a Secret with this content, without its empty values. An existing one keeps its metadata.
+pub(crate) fn certificate_secret(
+    desired: &DesiredCluster,
+    name: String,
+    live: Option<&Secret>,
+    data: SecretData,
+) -> Secret {
+    let mut secret = live.cloned().unwrap_or_else(|| Secret {
+        type_: (name == client_secret_name(desired.name())).then(|| "kubernetes.io/tls".to_owned()),
+        metadata: metadata(desired, name, COMPONENT_NODE),
+        ..Secret::default()
+    });
+    if secret.owner_references().is_empty() {
+        secret.owner_references_mut().push(owner_reference(desired));
+    }
+    let data = data.into_iter().filter(|(_, text)| !text.is_empty());
+    secret.data = Some(
+        data.map(|(key, text)| (key, ByteString(text.into())))
+            .collect(),
+    );
+    secret
+}
+
+/// Returns the URL of the Service for clients.
+pub(crate) fn client_endpoint(desired: &DesiredCluster) -> String {
+    let service = client_service_name(desired.name());
+    format!(
+        "https://{service}.{}.svc:{CLIENT_PORT}",
+        desired.namespace()
+    )
+}
+
+/// Returns the name that all admin ports of a cluster present. It is not in DNS.
+pub(crate) fn admin_host(desired: &DesiredCluster) -> String {
+    format!(
+        "{}.{}.svc",
+        admin_secret_name(desired.name()),
+        desired.namespace()
+    )
+}
+
+/// Only the peer certificate can open connections, so a member cannot act as a client.
+pub(crate) fn node_profile(desired: &DesiredCluster, ordinal: u32, port: Port) -> Profile {
+    let pod = desired.goal.pod_name(ordinal);
+    let host = pod_host(desired, &pod);
+    let (hosts, usage) = match port {
+        Port::Peer => (vec![host], Usage::Both),
+        Port::Client => (server_hosts(desired, host), Usage::Server),
+        Port::Admin => return admin_profile(desired),
+    };
+    Profile {
+        common_name: pod,
+        hosts,
+        usage,
+        validity: valid_for(desired.tls.certificate_lifetime),
+    }
+}
+
+/// It lasts as long as its CA, so that the operator can always renew the other certificates.
+pub(crate) fn admin_profile(desired: &DesiredCluster) -> Profile {
+    Profile {
+        common_name: admin_secret_name(desired.name()),
+        hosts: vec![admin_host(desired)],
+        usage: Usage::Server,
+        validity: valid_for(CA_LIFETIME),
+    }
+}
+
+pub(crate) fn client_profile(desired: &DesiredCluster) -> Profile {
+    Profile {
+        common_name: client_secret_name(desired.name()),
+        hosts: Vec::new(),
+        usage: Usage::Client,
+        validity: valid_for(desired.tls.certificate_lifetime),
+    }
+}
+
+/// Its key exists only in the operator's memory.
+/// It is valid since its CA is, so that it still works after a clock that was ahead is corrected.
+pub(crate) fn operator_profile(ca: &Certificate) -> Profile {
+    let validity = valid_for(CA_LIFETIME);
+    Profile {
+        common_name: OPERATOR_COMMON_NAME.to_owned(),
+        hosts: Vec::new(),
+        usage: Usage::Client,
+        validity: validity.start.min(ca.not_before)..validity.end,
+    }
+}
+
+fn server_hosts(desired: &DesiredCluster, pod_host: String) -> Vec<String> {
+    let (service, namespace) = (client_service_name(desired.name()), desired.namespace());
+    let mut hosts = vec![
+        format!("{pod_host}.{CLUSTER_DOMAIN}"),
+        pod_host,
+        format!("{service}.{namespace}.svc.{CLUSTER_DOMAIN}"),
+        format!("{service}.{namespace}.svc"),
+        format!("{service}.{namespace}"),
+        service,
+        "localhost".to_owned(),
+        "127.0.0.1".to_owned(),
+    ];
+    // An address must be spelled as nodes report it, or it would be issued again and again.
+    hosts.extend(desired.tls.extra_names.iter().map(|name| {
+        name.parse::<IpAddr>()
+            .map_or_else(|_| name.clone(), |ip| ip.to_canonical().to_string())
+    }));
+    hosts
+}

@@ -1,0 +1,99 @@
+//! Secret `<name>-mongodb-tls`: the certificates of a managed MongoDB and of its clients.
+//!
+//! They have a CA of their own, whose key is discarded. So all of them are replaced together.
+//! MongoDB then restarts, and the export pauses until the kubelet has updated the leader's files.
+
+use std::time::{Duration, SystemTime};
+
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1::Secret;
+use kube::ResourceExt;
+use raftery_tls::{Authority, Certificate, Profile, Usage, valid_for};
+
+use super::names::{
+    CA_KEY, COMPONENT_MONGODB, MONGODB_CLIENT_KEY, MONGODB_SERVER_KEY, metadata, mongodb_host,
+    mongodb_tls_secret_name,
+};
+use crate::api::DesiredCluster;
+
+const LIFETIME: Duration = Duration::from_hours(365 * 24);
+/// The value that `raftery.dev/rotate-ca` had when the certificates were issued.
+const ROTATED_ANNOTATION: &str = "raftery.dev/rotated-for";
+
+/// Returns the Secret with new keys.
+pub(crate) fn mongodb_tls_secret(desired: &DesiredCluster) -> Result<Secret, raftery_tls::Error> {
+    let authority = Authority::generate("Raftery MongoDB CA", valid_for(LIFETIME))?;
+    let server = authority.issue(&Profile {
+        common_name: "mongodb".to_owned(),
+        // The last two are for `kubectl port-forward`.
+        hosts: vec![
+            mongodb_host(desired),
+            "localhost".into(),
+            "127.0.0.1".into(),
+        ],
+        usage: Usage::Server,
+        validity: valid_for(LIFETIME),
+    })?;
+    let client = authority.issue(&Profile {
+        common_name: "raftery".to_owned(),
+        hosts: Vec::new(),
+        usage: Usage::Client,
+        validity: valid_for(LIFETIME),
+    })?;
+    let data = [
+        (CA_KEY, authority.pem().certificate.clone()),
+        (MONGODB_SERVER_KEY, server.combined()),
+        (MONGODB_CLIENT_KEY, client.combined()),
+    ]
+    .map(|(key, text)| (key.to_owned(), ByteString(text.into_bytes())));
+    let name = mongodb_tls_secret_name(desired.name());
+    let mut metadata = metadata(desired, name, COMPONENT_MONGODB);
+    let request = desired.tls.rotate_ca.clone();
+    metadata.annotations = request.map(|time| [(ROTATED_ANNOTATION.to_owned(), time)].into());
+    Ok(Secret {
+        metadata,
+        data: Some(data.into()),
+        ..Secret::default()
+    })
+}
+
+/// Returns false if the Secret is damaged, has lived two thirds of its time, or precedes a request
+/// for new CAs. One that was restored into another namespace names the wrong host.
+pub(crate) fn is_mongodb_tls_current(
+    desired: &DesiredCluster,
+    secret: &Secret,
+    now: SystemTime,
+) -> bool {
+    let request = desired.tls.rotate_ca.as_ref();
+    let fresh = |key| certificate(secret, key).filter(|found| now + LIFETIME / 3 < found.not_after);
+    request.is_none_or(|time| secret.annotations().get(ROTATED_ANNOTATION) == Some(time))
+        && fresh(CA_KEY).is_some()
+        && fresh(MONGODB_CLIENT_KEY).is_some()
+        && fresh(MONGODB_SERVER_KEY).is_some_and(|server| server.names_host(&mongodb_host(desired)))
+}
+
+pub(super) fn certificate(secret: &Secret, key: &str) -> Option<Certificate> {
+    let pem = &secret.data.as_ref()?.get(key)?.0;
+    Certificate::parse(str::from_utf8(pem).ok()?).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn old_damaged_and_moved_secrets_are_replaced() {
+        let mut desired = DesiredCluster::example(json!({})).unwrap();
+        let secret = mongodb_tls_secret(&desired).unwrap();
+        let day = |days: u64| SystemTime::now() + Duration::from_hours(24 * days);
+        assert!(is_mongodb_tls_current(&desired, &secret, day(243)));
+        assert!(!is_mongodb_tls_current(&desired, &secret, day(244)));
+        let mut damaged = secret.clone();
+        damaged.data.as_mut().unwrap().remove(MONGODB_CLIENT_KEY);
+        assert!(!is_mongodb_tls_current(&desired, &damaged, day(0)));
+        desired.goal.namespace = "other".to_owned();
+        assert!(!is_mongodb_tls_current(&desired, &secret, day(0)));
+    }
+}

@@ -1,0 +1,100 @@
+//! NetworkPolicies `<name>` and `<name>-mongodb`: who may connect to which port.
+
+use k8s_openapi::api::networking::v1::{
+    NetworkPolicy, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort,
+    NetworkPolicySpec,
+};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+
+use super::names::{
+    ADMIN_PORT, CLIENT_PORT, COMPONENT_MONGODB, COMPONENT_NODE, LABEL_NAME, METRICS_PORT,
+    MONGODB_PORT, PEER_PORT, PROBES_PORT, RENDERED_ANNOTATION, managed_mongodb_name, metadata,
+    pod_selector,
+};
+use crate::api::DesiredCluster;
+use crate::template::fingerprint;
+
+/// Returns the policy of the members. It recognises the operator's pods by their namespace, and by
+/// a label that the chart sets.
+pub(crate) fn network_policy(desired: &DesiredCluster, operator_namespace: &str) -> NetworkPolicy {
+    let operator = NetworkPolicyPeer {
+        namespace_selector: Some(labelled("kubernetes.io/metadata.name", operator_namespace)),
+        ..pods(labelled(LABEL_NAME, "raftery-operator"))
+    };
+    let mut rules = vec![
+        rule(PEER_PORT, Some(vec![members(desired)])),
+        rule(PROBES_PORT, None),
+        rule(ADMIN_PORT, Some(vec![operator])),
+    ];
+    let network = &desired.spec.network;
+    for (port, peers) in [
+        (CLIENT_PORT, &network.clients),
+        (METRICS_PORT, &network.monitoring),
+    ] {
+        let whole_namespace = || vec![pods(LabelSelector::default())];
+        let peers = peers.clone().unwrap_or_else(whole_namespace);
+        // A rule with an empty list would admit everybody.
+        if !peers.is_empty() {
+            rules.push(rule(port, Some(peers)));
+        }
+    }
+    policy(desired, desired.name().to_owned(), COMPONENT_NODE, rules)
+}
+
+pub(crate) fn mongodb_network_policy(desired: &DesiredCluster) -> NetworkPolicy {
+    let rules = vec![rule(MONGODB_PORT, Some(vec![members(desired)]))];
+    let name = managed_mongodb_name(desired.name());
+    policy(desired, name, COMPONENT_MONGODB, rules)
+}
+
+fn policy(
+    desired: &DesiredCluster,
+    name: String,
+    component: &str,
+    rules: Vec<NetworkPolicyIngressRule>,
+) -> NetworkPolicy {
+    let mut metadata = metadata(desired, name, component);
+    // Additional fields in a live object are no drift. Without the fingerprint, removing a selector
+    // from a peer would therefore have no effect.
+    metadata.annotations = Some([(RENDERED_ANNOTATION.to_owned(), fingerprint(&rules))].into());
+    NetworkPolicy {
+        metadata,
+        spec: Some(NetworkPolicySpec {
+            pod_selector: Some(pod_selector(desired.name(), component)),
+            policy_types: Some(vec!["Ingress".to_owned()]),
+            ingress: Some(rules),
+            egress: None,
+        }),
+    }
+}
+
+/// Without `from`, the rule admits everybody.
+fn rule(port: u16, from: Option<Vec<NetworkPolicyPeer>>) -> NetworkPolicyIngressRule {
+    NetworkPolicyIngressRule {
+        from,
+        ports: Some(vec![NetworkPolicyPort {
+            port: Some(IntOrString::Int(port.into())),
+            protocol: Some("TCP".to_owned()),
+            end_port: None,
+        }]),
+    }
+}
+
+fn members(desired: &DesiredCluster) -> NetworkPolicyPeer {
+    pods(pod_selector(desired.name(), COMPONENT_NODE))
+}
+
+fn pods(selector: LabelSelector) -> NetworkPolicyPeer {
+    NetworkPolicyPeer {
+        pod_selector: Some(selector),
+        ..NetworkPolicyPeer::default()
+    }
+}
+
+fn labelled(key: &str, value: &str) -> LabelSelector {
+    LabelSelector {
+        match_labels: Some([(key.to_owned(), value.to_owned())].into()),
+        ..LabelSelector::default()
+    }
+}

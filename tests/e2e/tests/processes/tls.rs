@@ -1,0 +1,12 @@
+//! Tests of TLS on all ports of a node.
+
+mod clients;
+mod flood;
+mod issued;
+mod load;
+mod members;
+mod openssl;
+mod port;
+mod refusals;
+mod reload;
+mod rotation;
