@@ -122,7 +122,10 @@ impl<'a> ClusterView<'a> {
             self.notes.proven_template.as_ref(),
             self.notes.previous_template.as_ref(),
         );
-        let ready = running().filter(|pod| pod.ready && pod.template != *wanted);
+        let is_writable =
+            |template: &&String| *template == wanted || self.observed.templates.contains(*template);
+        let ready = running()
+            .filter(|pod| pod.ready && pod.template != *wanted && is_writable(&&pod.template));
         let candidates = [
             noted
                 .filter(|noted| !fails || *noted != wanted)
@@ -136,8 +139,6 @@ impl<'a> ClusterView<'a> {
             noted,
             self.observed.statefulset.as_ref().map(|set| &set.template),
         ];
-        let is_writable =
-            |template: &&String| *template == wanted || self.observed.templates.contains(*template);
         let proven = candidates.into_iter().flatten().find(is_writable)?;
         let is_useless = !has_failed && self.works_for_no_pod(proven);
         Some(if is_useless { wanted } else { proven }.clone())

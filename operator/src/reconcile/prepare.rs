@@ -94,7 +94,9 @@ impl Pass<'_> {
             .err()
             .map(|error| self.invalid_spec(error));
         let policy = snapshot.children.foreign_policy.as_ref();
-        let policy = policy.map(|object| Problem::policy_taken(self.objects.namespace, object));
+        let policy = policy
+            .filter(|_| snapshot.observed.blocker.is_none())
+            .map(|object| Problem::policy_taken(self.objects.namespace, object));
         let problems = [
             refusal,
             bad_secret,
