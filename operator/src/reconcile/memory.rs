@@ -19,7 +19,7 @@ pub(super) const SHORT_INTERVAL: Duration = Duration::from_millis(300);
 const WAIT_INTERVAL: Duration = Duration::from_secs(1);
 const LONG_WAIT_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) const IDLE_INTERVAL: Duration = Duration::from_secs(10);
-const STEADY_INTERVAL: Duration = Duration::from_secs(15);
+const STEADY_INTERVAL: Duration = Duration::from_secs(20);
 
 const SHORT_WAIT: Duration = Duration::from_secs(5);
 const LONG_WAIT: Duration = Duration::from_secs(60);
