@@ -104,7 +104,7 @@ impl fmt::Debug for Authority {
     }
 }
 
-/// What a new certificate says.
+/// The names, usage and validity of a new certificate.
 #[derive(Clone, Debug)]
 pub struct Profile {
     /// The name of the holder.

@@ -10,7 +10,7 @@ pub enum Error {
     Unusable {
         /// The kind of content, and the file if there is one.
         what: String,
-        /// What is wrong with it.
+        /// The reason why the content is unusable.
         reason: String,
     },
     /// Versions or cipher suites are unknown or contradict each other.

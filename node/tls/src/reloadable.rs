@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::error::Error;
 use crate::settings::Source;
 
-/// What a [`Reloadable`] can hold.
+/// A value that a [`Reloadable`] parses from its sources.
 pub(crate) trait Content: Display + Sized {
     /// The name of the content in messages.
     const KIND: &str;

@@ -1,4 +1,4 @@
-//! What one side of a connection presents, and whom it accepts.
+//! The certificate of one side of a connection, and its rules for accepting the other side.
 
 use std::fmt;
 use std::path::PathBuf;

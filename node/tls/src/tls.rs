@@ -39,7 +39,7 @@ pub struct Tls {
     resolver: Arc<Resolver>,
 }
 
-/// What a [`Tls`] uses at present.
+/// The certificate and CAs that a [`Tls`] currently uses.
 #[derive(Clone, Debug)]
 pub struct Status {
     /// The own certificate for accepted connections.

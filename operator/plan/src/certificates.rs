@@ -21,12 +21,12 @@ pub use observed::{
 pub use state::{Report, State};
 pub use step::Step;
 
-/// What to do about the certificates of a cluster.
+/// The next steps for the certificates of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
     /// The steps are independent: any of them may fail or be left out.
     pub steps: Vec<Step>,
-    /// What users are told.
+    /// The state and message for the status.
     pub report: Report,
 }
 

@@ -1,4 +1,4 @@
-//! What the plan for the certificates depends on. A CA is identified by its common name.
+//! The inputs of the plan for the certificates. A CA is identified by its common name.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -12,7 +12,7 @@ use crate::spec::Spec;
 /// Lifetime of the CAs, and of the certificates on both ends of the admin port.
 pub const CA_LIFETIME: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
-/// What the user asks for.
+/// The certificate settings of the RaftCluster.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// `spec.tls.certificateLifetime`.
@@ -133,7 +133,7 @@ impl fmt::Display for Port {
     }
 }
 
-/// What one port uses at the moment.
+/// The certificate and CAs that one port currently uses.
 #[derive(Clone, Debug)]
 pub struct PortReport {
     /// The port that this describes.
