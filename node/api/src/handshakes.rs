@@ -12,7 +12,7 @@ use std::task::Poll;
 
 use raftery_replica::log_limit::LogLimit;
 use raftery_replica::metrics::PortMetrics;
-use raftery_tls::{Remote, Tls, TlsStream};
+use raftery_tls::{HandshakeError, Remote, Tls, TlsStream};
 use tokio::net::TcpStream;
 use tokio::runtime::{self, Runtime};
 use tokio_util::sync::CancellationToken;
@@ -25,7 +25,10 @@ pub(crate) struct Handshakes {
     port: &'static str,
     tls: Tls,
     metrics: PortMetrics,
+    /// Limits messages about certificates of the trusted CAs.
     logged: Arc<LogLimit>,
+    /// Limits all other messages. Strangers can use it up.
+    logged_of_strangers: LogLimit,
     thread: runtime::Handle,
     /// Owns `thread`. `None` only while it is dropped.
     runtime: Option<Runtime>,
@@ -44,6 +47,7 @@ impl Handshakes {
             tls,
             metrics,
             logged: Arc::default(),
+            logged_of_strangers: LogLimit::default(),
             thread: runtime.handle().clone(),
             runtime: Some(runtime),
         })
@@ -66,7 +70,11 @@ impl Handshakes {
         {
             self.metrics.refused_handshakes.inc();
             let reason = error.to_string();
-            if self.logged.allows(&reason) {
+            let logged = match error {
+                HandshakeError::Distrusted(_) => &self.logged,
+                HandshakeError::Refused(_) | HandshakeError::Broken(_) => &self.logged_of_strangers,
+            };
+            if logged.allows(&reason) {
                 warn!(port = self.port, address = %place.address, %reason, "TLS handshake refused");
             }
         }

@@ -99,6 +99,21 @@ impl Credentials {
             .map_or_else(|| &*SYSTEM, |authorities| &authorities.roots)
     }
 
+    /// Like [`Credentials::roots`], without configured CAs that are not valid at this time. rustls would
+    /// trust a CA for ever.
+    pub(crate) fn roots_valid_at(&self, time: SystemTime) -> Arc<RootCertStore> {
+        let Some(authorities) = &self.authorities else {
+            return Arc::clone(self.roots());
+        };
+        let all = authorities
+            .roots
+            .roots
+            .iter()
+            .zip(&authorities.bundle.described);
+        let valid = all.filter(|(_, described)| described.invalidity(time).is_none());
+        Arc::new(valid.map(|(root, _)| root.clone()).collect())
+    }
+
     pub(crate) fn is_revoked(&self, certificate: &Certificate) -> bool {
         self.revoked
             .as_ref()
@@ -170,6 +185,7 @@ impl fmt::Display for OwnCertificate {
 #[derive(Debug)]
 pub(crate) struct Authorities {
     pub(crate) bundle: Chain,
+    /// One for each certificate of `bundle`, in the same order.
     roots: Arc<RootCertStore>,
 }
 
@@ -188,6 +204,13 @@ impl Content for Authorities {
             bundle,
             roots: Arc::new(roots),
         })
+    }
+
+    fn objection(&self) -> Option<String> {
+        let now = SystemTime::now();
+        let invalidity = |ca: &Certificate| Some(format!("{ca} {}", ca.invalidity(now)?));
+        let all: Option<Vec<_>> = self.bundle.described.iter().map(invalidity).collect();
+        all?.pop()
     }
 }
 

@@ -27,6 +27,9 @@ pub enum HandshakeError {
     /// One side does not accept the other.
     #[error("{0}")]
     Refused(String),
+    /// This side does not accept a certificate of one of its own CAs. Strangers can't make these up.
+    #[error("{0}")]
+    Distrusted(String),
     /// The connection broke.
     #[error(transparent)]
     Broken(io::Error),
@@ -36,7 +39,7 @@ impl HandshakeError {
     /// Returns false if the other side has only left, as health checks of load balancers do.
     #[must_use]
     pub fn is_refusal(&self) -> bool {
-        matches!(self, Self::Refused(_))
+        matches!(self, Self::Refused(_) | Self::Distrusted(_))
     }
 
     /// Returns whether TLS caused this error or one of its sources. With TLS 1.3, a client learns only

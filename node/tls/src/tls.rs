@@ -148,7 +148,7 @@ impl Tls {
             && self.settings.verifies_client_address
             && !certificate.allows_address(address, &self.resolver).await
         {
-            return Err(HandshakeError::Refused(format!(
+            return Err(HandshakeError::Distrusted(format!(
                 "{certificate} is used from {address}, which is not an address of its hosts [{}]",
                 certificate.hosts().join(", ")
             )));

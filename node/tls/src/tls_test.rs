@@ -175,6 +175,117 @@ async fn a_client_with_a_ca_certificate_is_told_to_reissue_it() {
     assert!(refusal.contains("CA:FALSE"), "{refusal}");
 }
 
+fn ca_params(name: &str) -> rcgen::CertificateParams {
+    let mut params = rcgen::CertificateParams::default();
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let subject = &mut params.distinguished_name;
+    subject.push(rcgen::DnType::CommonName, name);
+    params
+}
+
+/// Returns a CA certificate that `signer` has signed, or else its own key.
+fn ca_named(
+    name: &str,
+    signer: Option<&rcgen::Issuer<'_, rcgen::KeyPair>>,
+) -> (String, rcgen::Issuer<'static, rcgen::KeyPair>) {
+    let key = rcgen::KeyPair::generate().unwrap();
+    let params = ca_params(name);
+    let certificate = match signer {
+        Some(signer) => params.signed_by(&key, signer),
+        None => params.self_signed(&key),
+    };
+    (certificate.unwrap().pem(), rcgen::Issuer::new(params, key))
+}
+
+/// Returns a root CA, and a certificate below `layers` of intermediate CAs with `width` CAs each.
+fn chain(layers: usize, width: usize) -> (String, Issued) {
+    let (root, mut signer) = ca_named("root", None);
+    let mut intermediates = String::new();
+    for layer in 0..layers {
+        let issue = |_| ca_named(&format!("layer {layer}"), Some(&signer));
+        for (certificate, issuer) in (0..width).map(issue).collect::<Vec<_>>() {
+            intermediates.insert_str(0, &certificate);
+            signer = issuer;
+        }
+    }
+    let key = rcgen::KeyPair::generate().unwrap();
+    let own = rcgen::CertificateParams::default().signed_by(&key, &signer);
+    let issued = Issued {
+        certificate: own.unwrap().pem() + &intermediates,
+        key: key.serialize_pem(),
+    };
+    (root, issued)
+}
+
+#[tokio::test]
+async fn long_and_large_chains_are_refused_unread() {
+    let ours = authority();
+    let (root, longest) = chain(4, 1);
+    let server = Tls::new(Settings {
+        trust: Trust::Authorities(Source::Pem(root)),
+        allowed_common_names: Vec::new(),
+        ..member(&ours)
+    })
+    .unwrap();
+    handshake(&server, settings(&ours, &longest)).await.unwrap();
+
+    let (_, maze) = chain(6, 20);
+    let (_, mut large) = chain(0, 0);
+    large.certificate += &ca_named(&"x".repeat(10_000), None).0;
+    for issued in [maze, large] {
+        let refusal = handshake(&server, settings(&ours, &issued)).await;
+        let refusal = refusal.unwrap_err();
+        assert!(refusal.contains("chain is too long"), "{refusal}");
+    }
+}
+
+#[tokio::test]
+async fn an_expired_ca_is_not_trusted_and_replaces_no_other() {
+    let ours = authority();
+    let old = Authority::generate("old CA", expired().validity).unwrap();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(
+        &file,
+        old.pem().certificate.clone() + &ours.pem().certificate,
+    )
+    .unwrap();
+    let server = Tls::new(Settings {
+        trust: Trust::Authorities(Source::File(file.path().to_owned())),
+        ..member(&ours)
+    })
+    .unwrap();
+    let of_old = settings(&ours, &old.issue(&profile("a", "localhost")).unwrap());
+    let refusal = handshake(&server, of_old).await.unwrap_err();
+    assert!(refusal.contains("), which expired at"), "{refusal}");
+
+    std::fs::write(&file, &old.pem().certificate).unwrap();
+    assert!(matches!(server.reload()[..], [Err(_)]));
+    handshake(&server, member(&ours)).await.unwrap();
+}
+
+#[tokio::test]
+async fn renewing_a_ca_keeps_its_open_connections() {
+    let ours = authority();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, &ours.pem().certificate).unwrap();
+    let server = Tls::new(Settings {
+        trust: Trust::Authorities(Source::File(file.path().to_owned())),
+        ..member(&ours)
+    })
+    .unwrap();
+    let client = handshake(&server, member(&ours)).await.unwrap();
+
+    let mut renewed = ca_params(&ours.certificate().common_name);
+    renewed.not_before = (SystemTime::now() + Duration::from_secs(1)).into();
+    let renewed = renewed.self_signed(&rcgen::KeyPair::from_pem(&ours.pem().key).unwrap());
+    // The other CA lets the file pass, although the renewed one isn't valid yet.
+    let bundle = renewed.unwrap().pem() + &authority().pem().certificate;
+    std::fs::write(&file, bundle).unwrap();
+    assert!(matches!(server.reload()[..], [Ok(_)]));
+    let closed = timeout(2 * DISTRUST_DELAY, server.distrusted(&client)).await;
+    assert!(closed.is_err(), "{closed:?}");
+}
+
 #[tokio::test]
 async fn a_channel_gives_up_on_a_silent_server() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

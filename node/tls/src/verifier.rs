@@ -9,12 +9,20 @@ use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_t
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
-use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, SignatureScheme};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, RootCertStore, SignatureScheme,
+};
 
 use crate::certificate::{Certificate, Chain};
 use crate::credentials::Credentials;
 use crate::error::HandshakeError;
 use crate::settings::{Settings, Trust};
+
+/// The most certificates that may follow the own one in a handshake. The search for a path to a CA takes time
+/// that grows exponentially with their number, and strangers can send any.
+const INTERMEDIATES_MAX: usize = 4;
+/// The most bytes of these certificates. They stay in memory before the other side has proved anything.
+const INTERMEDIATES_BYTES_MAX: usize = 16 << 10;
 
 /// The other side of a connection, which has proved that it has the key of an accepted certificate.
 #[derive(Clone, Debug)]
@@ -25,7 +33,7 @@ struct Presented {
     chain: Chain,
     /// The name that the server must have. `None`: the other side is a client.
     server_name: Option<String>,
-    time: UnixTime,
+    time: SystemTime,
     credentials: Credentials,
 }
 
@@ -48,7 +56,9 @@ impl Remote {
     ) -> Option<String> {
         let mut checked = self.check_revocation(credentials);
         if !credentials.keeps_authorities_of(&self.0.credentials) {
-            checked = checked.and_then(|()| self.check_chain(settings, credentials));
+            // A CA that was renewed with the same key may be newer than the handshake.
+            let roots = credentials.roots();
+            checked = checked.and_then(|()| self.check_chain(settings, credentials, roots));
         }
         checked
             .err()
@@ -60,25 +70,30 @@ impl Remote {
         if let Trust::Anyone = settings.trust {
             return self.check_revocation(credentials);
         }
-        let time = SystemTime::UNIX_EPOCH + Duration::from_secs(self.0.time.as_secs());
-        if let Some(why) = self.certificate().invalidity(time) {
+        if let Some(why) = self.certificate().invalidity(self.0.time) {
             return Err((CertificateError::Expired.into(), why));
         }
-        self.check_chain(settings, credentials)?;
+        let roots = credentials.roots_valid_at(self.0.time);
+        self.check_chain(settings, credentials, &roots)?;
         self.check_revocation(credentials)?;
         self.check_names(settings)
             .map_err(|why| (CertificateError::NotValidForName.into(), why))
     }
 
-    fn check_chain(&self, settings: &Settings, credentials: &Credentials) -> Result<(), Refusal> {
+    fn check_chain(
+        &self,
+        settings: &Settings,
+        credentials: &Credentials,
+        roots: &Arc<RootCertStore>,
+    ) -> Result<(), Refusal> {
         use CertificateError::{BadSignature, InvalidPurposeContext, UnknownIssuer};
         use rustls::Error::InvalidCertificate;
-        self.verify_signatures(settings, credentials)
+        self.verify_signatures(settings, credentials, roots, self.0.time)
             .map_err(|error| {
                 let why = match &error {
-                    InvalidCertificate(UnknownIssuer | BadSignature) => {
-                        "is not signed by a trusted CA".to_owned()
-                    }
+                    InvalidCertificate(UnknownIssuer | BadSignature) => self
+                        .invalid_issuer(credentials)
+                        .unwrap_or_else(|| "is not signed by a trusted CA".to_owned()),
                     InvalidCertificate(InvalidPurposeContext { required, .. }) => {
                         format!("does not have the extended key usage for {required}")
                     }
@@ -89,17 +104,38 @@ impl Remote {
             })
     }
 
+    /// Returns the end of a sentence, if the chain names a configured CA that is not valid now.
+    fn invalid_issuer(&self, credentials: &Credentials) -> Option<String> {
+        let Presented { chain, time, .. } = &*self.0;
+        let is_named = |ca: &&Certificate| {
+            let mut links = chain.described.iter();
+            links.any(|link| link.issuer == ca.common_name)
+        };
+        let configured = &credentials.authorities.as_ref()?.bundle.described;
+        let mut named = configured.iter().filter(is_named);
+        named.find_map(|ca| Some(format!("depends on {ca}, which {}", ca.invalidity(*time)?)))
+    }
+
+    /// Returns whether a configured CA has signed the certificate, even if one of them has expired.
+    fn is_from_configured_ca(&self, settings: &Settings) -> bool {
+        let (own, credentials) = (self.certificate(), &self.0.credentials);
+        let time = self.0.time.min(own.not_after).max(own.not_before);
+        self.verify_signatures(settings, credentials, credentials.roots(), time)
+            .is_ok()
+    }
+
     fn verify_signatures(
         &self,
         settings: &Settings,
         credentials: &Credentials,
+        roots: &Arc<RootCertStore>,
+        time: SystemTime,
     ) -> Result<(), rustls::Error> {
         let Presented {
-            chain,
-            server_name,
-            time,
-            ..
+            chain, server_name, ..
         } = &*self.0;
+        let since_epoch = time.duration_since(SystemTime::UNIX_EPOCH);
+        let time = UnixTime::since_unix_epoch(since_epoch.unwrap_or_default());
         let (own, intermediates) = (&chain.encoded[0], &chain.encoded[1..]);
         // As in etcd, a self-signed certificate may be its own CA.
         if credentials
@@ -109,7 +145,7 @@ impl Remote {
         {
             return Ok(());
         }
-        let (roots, provider) = (credentials.roots(), &settings.protocol.provider);
+        let provider = &settings.protocol.provider;
         if server_name.is_some() {
             let own = ParsedCertificate::try_from(own)?;
             let algorithms = provider.signature_verification_algorithms.all;
@@ -117,14 +153,14 @@ impl Remote {
                 &own,
                 roots,
                 intermediates,
-                *time,
+                time,
                 algorithms,
             );
         }
         WebPkiClientVerifier::builder_with_provider(Arc::clone(roots), Arc::clone(provider))
             .build()
             .map_err(|_| CertificateError::UnknownIssuer)?
-            .verify_client_cert(own, intermediates, *time)
+            .verify_client_cert(own, intermediates, time)
             .map(drop)
     }
 
@@ -183,7 +219,15 @@ fn explain(error: &CertificateError) -> String {
 pub(crate) struct Verifier {
     settings: Arc<Settings>,
     pub(crate) credentials: Credentials,
-    outcome: OnceLock<Result<Remote, String>>,
+    outcome: OnceLock<Outcome>,
+}
+
+/// The last two variants become those of [`HandshakeError`].
+#[derive(Debug)]
+enum Outcome {
+    Accepted(Remote),
+    Refused(String),
+    Distrusted(String),
 }
 
 impl Verifier {
@@ -200,13 +244,12 @@ impl Verifier {
         &self,
         handshake: std::io::Result<S>,
     ) -> Result<(S, Option<Remote>), HandshakeError> {
-        let remote = self
-            .outcome
-            .get()
-            .cloned()
-            .transpose()
-            .map_err(HandshakeError::Refused)?;
-        Ok((handshake?, remote))
+        match self.outcome.get() {
+            None => Ok((handshake?, None)),
+            Some(Outcome::Accepted(remote)) => Ok((handshake?, Some(remote.clone()))),
+            Some(Outcome::Refused(why)) => Err(HandshakeError::Refused(why.clone())),
+            Some(Outcome::Distrusted(why)) => Err(HandshakeError::Distrusted(why.clone())),
+        }
     }
 
     fn verify(
@@ -216,20 +259,44 @@ impl Verifier {
         server_name: Option<String>,
         time: UnixTime,
     ) -> Result<(), rustls::Error> {
+        let (count, bytes) = (
+            intermediates.len(),
+            intermediates.iter().map(|der| der.len()),
+        );
+        if count > INTERMEDIATES_MAX || bytes.sum::<usize>() > INTERMEDIATES_BYTES_MAX {
+            self.outcome.get_or_init(|| {
+                Outcome::Refused(format!(
+                    "the certificate chain is too long; send at most {INTERMEDIATES_MAX} CA \
+                     certificates with {} KiB in total",
+                    INTERMEDIATES_BYTES_MAX >> 10
+                ))
+            });
+            return Err(CertificateError::ApplicationVerificationFailure.into());
+        }
         let encoded = std::iter::once(own)
             .chain(intermediates)
             .map(|der| der.clone().into_owned());
-        let chain = Chain::new(encoded.collect()).map_err(|_| CertificateError::BadEncoding)?;
+        let mut chain = Chain::new(encoded.collect()).map_err(|_| CertificateError::BadEncoding)?;
+        for intermediate in &mut chain.described[1..] {
+            // Nothing reads them, and short names take many times their bytes.
+            intermediate.dns_names = Vec::new();
+        }
         let credentials = self.credentials.clone();
         let remote = Remote(Arc::new(Presented {
             chain,
             server_name,
-            time,
+            time: SystemTime::UNIX_EPOCH + Duration::from_secs(time.as_secs()),
             credentials,
         }));
         let (result, outcome) = match remote.check(&self.settings) {
-            Ok(()) => (Ok(()), Ok(remote)),
-            Err((error, why)) => (Err(error), Err(format!("{} {why}", remote.certificate()))),
+            Ok(()) => (Ok(()), Outcome::Accepted(remote)),
+            Err((error, why)) => {
+                let why = format!("{} {why}", remote.certificate());
+                match remote.is_from_configured_ca(&self.settings) {
+                    true => (Err(error), Outcome::Distrusted(why)),
+                    false => (Err(error), Outcome::Refused(why)),
+                }
+            }
         };
         self.outcome.get_or_init(|| outcome);
         result

@@ -24,6 +24,8 @@ pub(super) fn plan(view: &View<'_>) -> Option<(Option<Step>, Report)> {
         Phase::Stable if !is_requested && !authorities.certificate.is_due(view.now) => return None,
         _ if view.spec.paused => Err(rotating("waiting until the cluster is no longer paused")),
         Phase::Stable => Ok(Step::TrustNewCa),
+        // Nobody accepts an expired CA, so no member could report that it trusts the next one.
+        Phase::Trusting if authorities.certificate.expires < view.now => Ok(Step::SwitchCa),
         Phase::Trusting | Phase::Recovering => end_phase(view, Step::SwitchCa),
         Phase::Reissuing => end_phase(view, Step::DropOldCa),
     };

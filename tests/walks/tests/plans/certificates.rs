@@ -178,3 +178,12 @@ fn a_request_during_a_rotation_is_announced() {
         assert_eq!(summary.contains("another rotation follows"), follows);
     }
 }
+
+#[test]
+fn an_expired_ca_is_replaced_without_contact() {
+    let mut world = World::new();
+    world.now += CA_LIFETIME;
+    let steps = world.run(100);
+    assert!(steps.ends_with("DropOldCA WriteSecret"), "{steps}");
+    assert_eq!(world.plan().report.state, State::Valid);
+}

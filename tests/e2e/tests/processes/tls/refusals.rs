@@ -51,6 +51,28 @@ async fn every_port_refuses_missing_expired_and_foreign_certificates() -> Outcom
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn strangers_cannot_hide_refusals_of_trusted_certificates() -> Outcome {
+    let _beside_others = beside_others().await;
+    let mut cluster = Cluster::with_tls(1)?;
+    cluster.start().await?;
+    let (node, ca) = (&cluster.nodes[0], &cluster.pki().peer);
+    let foreign_ca = Ca::new(cluster.directory(), "foreign-ca")?;
+    let mut expired = profile("late", &[], Usage::Client);
+    expired.validity = SystemTime::UNIX_EPOCH..SystemTime::now() - LIFETIME;
+    for _ in 0..30 {
+        let mut foreign = foreign_ca.issue(&expired)?;
+        foreign.ca.clone_from(&ca.bundle);
+        assert!(Port::Peer.accepts(node, &foreign.tls()?).await.is_err());
+    }
+    let stolen = profile("stolen", &["192.0.2.1"], Usage::Both);
+    for (profile, why) in [(expired, "expired at"), (stolen, "is used from")] {
+        let tls = ca.issue(&profile)?.tls()?;
+        Port::Peer.refuses(node, &tls, why).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_certificate_opens_only_the_port_of_its_role() -> Outcome {
     let _beside_others = beside_others().await;
     let mut cluster = Cluster::with_tls(1)?;

@@ -178,7 +178,10 @@ impl World {
         if node.is_absent {
             return Contact::Absent;
         }
-        if self.ca.iter().any(|ca| !trusted.contains(&ca.signing[0])) {
+        let is_refused = |ca: &Authorities| {
+            !trusted.contains(&ca.signing[0]) || ca.certificate.expires < self.now
+        };
+        if self.ca.iter().any(is_refused) {
             return Contact::Refused;
         }
         let ports = [
