@@ -14,9 +14,10 @@ use super::resource::{Metadata, RaftCluster};
 use super::screen::{kubectl_options, printable, shell_quote};
 use crate::args::{EnvArgs, KubeArgs};
 
+const CA_KEY: &str = "ca.crt";
 /// Each variable that names a file, with the key in the Secret, which is also the name of the file.
 const FILES: [(&str, &str); 3] = [
-    ("ETCDCTL_CACERT", "ca.crt"),
+    ("ETCDCTL_CACERT", CA_KEY),
     ("ETCDCTL_CERT", "tls.crt"),
     ("ETCDCTL_KEY", "tls.key"),
 ];
@@ -71,8 +72,14 @@ fn save(secret: &Secret, dir: &Path) -> Result<String> {
     let endpoints = printable(&String::from_utf8_lossy(value(secret, "endpoints")?));
     let mut exports = export("ETCDCTL_ENDPOINTS", endpoints.trim());
     for (variable, key) in FILES {
+        let content = value(secret, key);
+        if key == CA_KEY && content.is_err() {
+            // The server's certificate is from a CA that the system trusts.
+            exports += &format!("unset {variable}\n");
+            continue;
+        }
         let path = dir.join(key).display().to_string();
-        write_private(dir, key, value(secret, key)?)
+        write_private(dir, key, content?)
             .with_context(|| format!("cannot write {path}; choose another directory with --dir"))?;
         exports += &export(variable, &path);
     }
@@ -146,6 +153,16 @@ mod tests {
             String::from_utf8(ran.stdout).unwrap(),
             format!("{hostile}\n{hostile}")
         );
+    }
+
+    #[test]
+    fn without_a_ca_the_system_cas_are_used() {
+        let (dir, mut secret) = (tempfile::tempdir().unwrap(), secret("x"));
+        secret.data.as_mut().unwrap().remove(CA_KEY);
+        let script = save(&secret, dir.path()).unwrap();
+        assert!(script.contains("\nunset ETCDCTL_CACERT\n"), "{script}");
+        secret.data.as_mut().unwrap().remove("tls.key");
+        assert!(save(&secret, dir.path()).is_err());
     }
 
     #[test]

@@ -66,6 +66,8 @@ pub struct Ordinal {
     pub node: Option<NodeReport>,
     /// The node runs, but TLS with the operator fails, whichever side refuses the other.
     pub refuses_operator: bool,
+    /// When the certificate that the node presents to clients expires.
+    pub certificate_expires: Option<Timestamp>,
 }
 
 /// One version of one Kubernetes object. Writes use it as their precondition.

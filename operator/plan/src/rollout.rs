@@ -58,6 +58,12 @@ pub(crate) fn restart_voter(view: &ClusterView<'_>) -> Option<Decision> {
             "the leader will be restarted",
         ));
     }
+    if awaits_new_certificate(view, ordinal) {
+        // The disruption budget does not count this pod, and refuses evictions while too few are ready.
+        let summary = format!("restart pod {name}, whose certificate has expired");
+        let restart = Decision::step(delete_pod(ordinal, pod), summary);
+        return Some(renew(view, restart));
+    }
     // The API server checks evictions against the disruption budget, one after the other. So a
     // drain at the same moment cannot cost the quorum. One or two voters have no budget to spend.
     let step = if view.voter_count() > 2 {
@@ -170,6 +176,12 @@ fn is_cut_off(view: &ClusterView<'_>, ordinal: u32) -> bool {
     view.cannot_elect()
 }
 
+/// Returns whether an outdated pod serves no clients because its certificate has expired.
+fn awaits_new_certificate(view: &ClusterView<'_>, ordinal: u32) -> bool {
+    let is_stuck = |pod: &Pod| !pod.ready && pod.template != view.spec.template;
+    view.has_expired_certificate(ordinal) && view.pod(ordinal).is_some_and(is_stuck)
+}
+
 fn wait_before_restart<'a>(
     view: &ClusterView<'a>,
     voter: PlacedMember<'a>,
@@ -184,7 +196,14 @@ fn wait_before_restart<'a>(
     if let Some(fault) = view.fault(voter) {
         return Some(Decision::wait(fault.to_string()));
     }
-    if let Err(wait) = gates::may_disturb(view, voter) {
+    // All members share a certificate of the user. If it expires, none is ready although Raft works.
+    let works = |other: PlacedMember<'a>| {
+        view.is_well(other)
+            || (view.is_up_to_date(other) && awaits_new_certificate(view, other.ordinal))
+    };
+    let is_repair =
+        awaits_new_certificate(view, voter.ordinal) && view.other_voters(voter).all(works);
+    if !is_repair && let Err(wait) = gates::may_disturb(view, voter) {
         return Some(*wait);
     }
     let is_open = view.leader.is_some_and(|leader| leader.identity.open);

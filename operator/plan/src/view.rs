@@ -240,6 +240,11 @@ impl<'a> ClusterView<'a> {
         self.seen(ordinal).is_some_and(|seen| seen.refuses_operator)
     }
 
+    pub(crate) fn has_expired_certificate(&self, ordinal: u32) -> bool {
+        let expires = self.seen(ordinal).and_then(|seen| seen.certificate_expires);
+        expires.is_some_and(|expires| expires < self.now)
+    }
+
     pub(crate) fn claim(&self, ordinal: u32) -> Option<&'a Claim> {
         self.seen(ordinal)?.claim.as_ref()
     }

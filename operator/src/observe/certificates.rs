@@ -78,7 +78,6 @@ pub(super) fn observed_ports(
 }
 
 fn from_wire(certificate: &admin::Certificate, is_backdated: bool) -> Certificate {
-    let time = |seconds| Timestamp::from_second(seconds).unwrap_or(Timestamp::MAX);
     let backdating = if is_backdated {
         BACKDATING.as_secs()
     } else {
@@ -94,4 +93,14 @@ fn from_wire(certificate: &admin::Certificate, is_backdated: bool) -> Certificat
         ),
         expires: time(certificate.not_after_unix_seconds),
     }
+}
+
+/// Returns when the certificate that a node presents to clients expires.
+pub(super) fn server_certificate_expiry(status: &admin::TlsStatus) -> Option<Timestamp> {
+    let certificate = status.client.as_ref()?.certificate.as_ref()?;
+    Some(time(certificate.not_after_unix_seconds))
+}
+
+fn time(unix_seconds: i64) -> Timestamp {
+    Timestamp::from_second(unix_seconds).unwrap_or(Timestamp::MAX)
 }

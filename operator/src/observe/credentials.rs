@@ -18,7 +18,7 @@ use crate::error::{Error, format_error_chain};
 use crate::kubernetes::{Cache, Objects, version_of};
 use crate::resources::{
     CA_KEY, CERTIFICATE_KEY, CLIENT_CA_KEY, COMPONENT_NODE, PEER_CA_KEY, PRIVATE_KEY_KEY,
-    admin_secret_name, ca_secret_name, client_endpoint, client_secret_name,
+    admin_host, admin_secret_name, ca_secret_name, client_endpoint, client_secret_name,
 };
 
 const ENDPOINTS_KEY: &str = "endpoints";
@@ -107,6 +107,9 @@ impl Credentials {
         if own.is_ca_outdated() {
             own.blocker = Some(outdated(desired));
         }
+        // A Secret that was restored from another namespace names the wrong host.
+        let admin = &mut own.observed.admin.certificate;
+        admin.take_if(|certificate| !certificate.hosts.contains(&admin_host(desired)));
         own.observed.client = own.admit_client(desired, &owner, client);
         Ok(Arc::new(own))
     }

@@ -11,7 +11,7 @@ use raftery_plan::{
 };
 use raftery_proto::admin::TlsStatus;
 
-use super::certificates::observed_ports;
+use super::certificates::{observed_ports, server_certificate_expiry};
 use super::children::{Children, member_of, volume_of};
 use super::credentials::Credentials;
 use super::node_client::NoStatus;
@@ -171,6 +171,7 @@ impl Snapshot {
         match self.credentials.node_client.status(object).await {
             Ok(mut answer) => {
                 tls = answer.tls.take();
+                seen.certificate_expires = tls.as_ref().and_then(server_certificate_expiry);
                 seen.node = report::from_wire(answer, desired.goal.scoring);
             }
             Err(why) => seen.refuses_operator = why == NoStatus::Refused,

@@ -1,7 +1,10 @@
 //! Tests the Secrets with the CAs and certificates.
 
+use std::time::Duration;
+
 use axum::http::Method;
-use raftery_tls::Certificate;
+use k8s_openapi::ByteString;
+use raftery_tls::{Authority, Certificate, Issued, Profile, Usage, valid_for};
 use serde_json::{Value, json};
 
 use super::world_test::{CORE, DEMO, POD, World};
@@ -169,4 +172,26 @@ async fn a_paused_cluster_without_contact_warns_about_renewals() {
     world.edit(DEMO, json!({"spec": {"paused": true}})).await;
     let message = world.condition("demo", "CertificatesReady").1;
     assert!(message.contains("not renewed"), "{message}");
+}
+
+#[tokio::test]
+async fn an_admin_certificate_from_another_namespace_is_replaced() {
+    let mut world = World::with_demo(&json!({})).await;
+    let hosts = certificates(&world, "admin", "tls.crt")[0].hosts();
+    let ca = data_of(&serde_json::from_value(world.object(&path("ca"))).unwrap());
+    let ca = Authority::load(Issued {
+        certificate: ca["peer.crt"].clone(),
+        key: ca["peer.key"].clone(),
+    });
+    let restored = ca.unwrap().issue(&Profile {
+        common_name: "demo-admin".to_owned(),
+        hosts: vec!["demo-admin.elsewhere.svc".to_owned()],
+        usage: Usage::Server,
+        validity: valid_for(Duration::from_secs(1_000_000)),
+    });
+    let Issued { certificate, key } = restored.unwrap();
+    let [certificate, key] = [certificate, key].map(|pem| ByteString(pem.into()));
+    let data = json!({"data": {"tls.crt": certificate, "tls.key": key}});
+    world.edit(&path("admin"), data).await;
+    assert_eq!(certificates(&world, "admin", "tls.crt")[0].hosts(), hosts);
 }

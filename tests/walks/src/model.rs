@@ -40,6 +40,8 @@ pub struct Model {
     /// How long a node reads its disk before it responds.
     pub start_time: Duration,
     pub refuses_operator: bool,
+    /// Templates whose certificate for clients has expired. Their pods run, but are not ready.
+    pub expired_templates: BTreeSet<String>,
     /// A network policy keeps the operator from the nodes.
     pub is_operator_cut_off: bool,
     config_maps: BTreeSet<String>,
@@ -139,6 +141,7 @@ impl Model {
             pull_time: Duration::from_secs(1),
             start_time: Duration::from_secs(1),
             refuses_operator: false,
+            expired_templates: BTreeSet::new(),
             is_operator_cut_off: false,
             config_maps: BTreeSet::new(),
             workload_version: 0,

@@ -1,5 +1,7 @@
 //! What the operator sees of the model.
 
+use std::time::Duration;
+
 use raftery_plan::{
     ClusterId, Identity, LedgerExport, Lineage, Machine, MachineState, Member, MemberId,
     NodeReport, Observed, Ordinal, Role, StatefulSet,
@@ -67,6 +69,9 @@ impl Model {
                         .map(|identity| self.report(ordinal, identity, members)),
                 }),
             refuses_operator: responds && self.refuses_operator,
+            certificate_expires: pod
+                .filter(|pod| responds && self.expired_templates.contains(&pod.object.template))
+                .map(|_| self.now - Duration::from_secs(1)),
         }
     }
 

@@ -152,7 +152,8 @@ impl Model {
             .map(|id| self.raft.members[&id].ordinal)
             .collect();
         for (ordinal, pod) in &mut self.pods {
-            if pod.object.ready != ready.contains(ordinal) {
+            let is_expired = self.expired_templates.contains(&pod.object.template);
+            if pod.object.ready != (ready.contains(ordinal) && !is_expired) {
                 pod.object.ready = !pod.object.ready;
                 pod.object.version.resource_version = self.rng.u32(..).to_string();
                 self.workload_version += 1;

@@ -243,3 +243,43 @@ fn a_bad_secret_holds_a_rollout() {
     assert_eq!(plan.step, None);
     assert!(plan.summary.contains("spec.tls"), "{plan}");
 }
+
+#[test]
+fn another_secret_repairs_a_cluster_whose_certificate_expired() {
+    for size in [1, 2, 3, 5] {
+        let mut model = Model::founded(size);
+        let before = disks(&model);
+        model.expired_templates.insert("t1".to_owned());
+        assert_eq!(steps(&mut model, 100), "");
+        model.set_template("t2");
+        model.run(200);
+        assert_steady(&model);
+        assert!(model.pods.values().all(|pod| pod.object.ready));
+        assert_eq!(disks(&model), before);
+    }
+}
+
+#[test]
+fn an_expired_certificate_reaches_only_one_pod() {
+    for expired in [&["t2"][..], &["t1", "t2"]] {
+        let mut model = Model::founded(3);
+        model.expired_templates = expired.iter().map(ToString::to_string).collect();
+        model.set_template("t2");
+        model.run(300);
+        let renewed = model.pods.values();
+        assert_eq!(renewed.filter(|pod| pod.object.template == "t2").count(), 1);
+        model.set_template("t3");
+        model.run(200);
+        assert_steady(&model);
+    }
+}
+
+#[test]
+fn an_expired_certificate_does_not_risk_the_quorum() {
+    let mut model = Model::founded(3);
+    model.expired_templates.insert("t1".to_owned());
+    model.set_power(2, Power::Down);
+    model.pass(5);
+    model.set_template("t2");
+    assert_eq!(steps(&mut model, 100), "");
+}
