@@ -13,7 +13,7 @@ starts     starts::                             figure:                 members 
 healthy    healthy_members                      verdicts,                       ten healthy minutes
 mongodb    verify_agrees                        killed.*times|differences       MongoDB and leaders killed, connections cut
 join       catches_up_while_clients_write       caught.up.in                    a member fetches 2 GB while clients write
-reads      large_reads::                        figure:                 the largest reads beside small puts, and compared with etcd
+reads      large_reads::                        figure:                 the largest reads and transactions beside small puts, and compared with etcd
 disks      nothing_is_lost_on_full_disks        hash                            an hour on nearly full disks, members killed and replaced
 leases     leases_survive                       figure:                 10,000 leases, 50 changes of leader
 watcher    reads_nothing                        figure:                 a watcher that reads nothing for two minutes

@@ -19,6 +19,8 @@ const EXIT_INTERRUPTED: u8 = 130;
 
 fn main() -> ExitCode {
     let cli = Cli::parse();
+    // Without any subscriber, h2's spans are offered to the crate `log` for each frame.
+    let _ = tracing::subscriber::set_global_default(tracing::subscriber::NoSubscriber::new());
     match run_until_signal(cli) {
         Ok(code) => code,
         Err(error) => {

@@ -20,7 +20,6 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
-use tower::Service;
 
 use crate::gateway::ServiceRouter;
 use crate::handshakes::Handshakes;
@@ -68,6 +67,8 @@ pub(crate) fn http_server(config: &NodeConfig) -> HttpServer {
     server
         .http2()
         .timer(TokioTimer::new())
+        // gRPC's servers send no date, and it would be encoded and decoded for each call.
+        .auto_date_header(false)
         .keep_alive_interval(pings.then_some(interval))
         .keep_alive_timeout(timeout)
         .initial_connection_window_size(WINDOW_BYTES)
@@ -159,7 +160,7 @@ impl Server {
             if let Some(caller) = &caller {
                 request.extensions_mut().insert(caller.clone());
             }
-            gateway.clone().call(request.map(Body::new))
+            gateway.call(request.map(Body::new))
         });
         let mut served = pin!(
             self.http

@@ -1,16 +1,13 @@
 //! Passes the requests on each port to the services. On the client port, nearly every call is for the KV
 //! service, so these calls bypass the router.
 
-use std::convert::Infallible;
+use std::future::ready;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 
 use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, Response};
-use axum::routing::future::RouteFuture;
 use futures::TryFutureExt;
-use futures::future::{Either, Ready, ready};
 use raftery_config::NodeConfig;
 use raftery_proto::etcdserverpb::kv_server::KvServer;
 use raftery_replica::error::RequestError;
@@ -18,9 +15,10 @@ use raftery_replica::handle::Handle;
 use tonic::Status;
 use tower::Service;
 
-use crate::kv::KvService;
+use crate::kv::{KvService, encoded_request_check};
 use crate::large;
 use crate::long_stream::{StreamPlaces, is_long_stream, requires_leader};
+use crate::message_bytes_max;
 use crate::request_body::{
     RequestMemory, complete_at_end, limit_incomplete_messages, limit_stalls,
 };
@@ -53,8 +51,6 @@ struct ClientPort {
 }
 
 type Answer = Response<tonic::body::Body>;
-type RefusedFuture = Ready<Result<Response<Body>, Infallible>>;
-type AnswerFuture = Either<Call, Either<RouteFuture<Infallible>, RefusedFuture>>;
 
 impl ServiceRouter {
     /// Creates the gateway of any port except the client port. `router` handles all requests.
@@ -101,36 +97,47 @@ impl ServiceRouter {
         self.client.as_ref().map(|client| client.handle.config())
     }
 
-    /// Passes a request to its service.
-    fn route(&mut self, mut request: Request<Body>) -> AnswerFuture {
-        if let Some(client) = &mut self.client {
-            if let Err(status) = client.check_metadata(&request) {
-                return Either::Right(Either::Right(ready(Ok(status.into_http()))));
-            }
-            if request.uri().path().starts_with(KV_PREFIX) {
-                if let Some(call) = small_call::start(&client.kv, &mut request) {
-                    return Either::Left(call);
-                }
-                let to_axum = |answer| large::to_axum(with_go_status(answer));
-                let request = request.map(|body| limit_stalls(body, &client.memory));
-                let answer = client.kv_server.call(request.map(complete_at_end));
-                return Either::Left(Box::pin(answer.map_ok(to_axum)));
-            }
-            if is_long_stream(request.uri().path()) {
-                if let Err(status) = client.places.take(&mut request) {
-                    return Either::Right(Either::Right(ready(Ok(status.into_http()))));
-                }
-                let limit = |body| Body::new(limit_incomplete_messages(body, &client.memory));
-                return Either::Right(Either::Left(self.others.call(request.map(limit))));
-            }
-            let request = request.map(|body| Body::new(limit_stalls(body, &client.memory)));
-            return Either::Right(Either::Left(self.others.call(request)));
+    /// Passes a request to its service, and measures it on the client port.
+    pub(crate) fn call(&self, request: Request<Body>) -> Timed<Call> {
+        let timer = self.client.as_ref().map(|port| port.slow.start(&request));
+        let refuse = |status: Status| Box::pin(ready(Ok(status.into_http()))) as Call;
+        Timed::new(self.route(request).unwrap_or_else(refuse), timer)
+    }
+
+    /// All futures are boxed. Otherwise each small call would need as much memory as the largest one.
+    fn route(&self, mut request: Request<Body>) -> Result<Call, Status> {
+        let call_others = |request| Box::pin(self.others.clone().call(request));
+        let Some(client) = &self.client else {
+            return Ok(call_others(request));
+        };
+        client.check_metadata(&request)?;
+        if request.uri().path().starts_with(KV_PREFIX) {
+            let call = small_call::start(&client.kv, &mut request);
+            return Ok(call.unwrap_or_else(|| client.call_kv_server(request)));
         }
-        Either::Right(Either::Left(self.others.call(request)))
+        if is_long_stream(request.uri().path()) {
+            client.places.take(&mut request)?;
+            let limit = |body| Body::new(limit_incomplete_messages(body, &client.memory));
+            return Ok(call_others(request.map(limit)));
+        }
+        let limit = |body| Body::new(limit_stalls(body, &client.memory));
+        Ok(call_others(request.map(limit)))
     }
 }
 
 impl ClientPort {
+    /// Passes a request of the KV service to tonic.
+    fn call_kv_server(&self, request: Request<Body>) -> Call {
+        let config = self.handle.config();
+        let check = encoded_request_check(request.uri().path(), config.max_txn_ops);
+        let request = request.map(|body| {
+            let body = limit_stalls(body, &self.memory);
+            complete_at_end(body, message_bytes_max(config), check)
+        });
+        let answer = self.kv_server.clone().call(request);
+        Box::pin(answer.map_ok(|answer| large::to_axum(with_go_status(answer))))
+    }
+
     /// Refuses requests to etcd's services with an invalid `client-api-version`, and those of clients
     /// that have asked not to wait for a leader while there is none.
     fn check_metadata(&self, request: &Request<Body>) -> Result<(), Status> {
@@ -152,21 +159,6 @@ impl ClientPort {
             return Err(RequestError::NoLeader.into());
         }
         Ok(())
-    }
-}
-
-impl Service<Request<Body>> for ServiceRouter {
-    type Response = Response<Body>;
-    type Error = Infallible;
-    type Future = Timed<AnswerFuture>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let timer = self.client.as_ref().map(|port| port.slow.start(&request));
-        Timed::new(self.route(request), timer)
     }
 }
 
@@ -193,6 +185,7 @@ fn message_too_large_status(status: &Status) -> Option<Status> {
 
 #[cfg(test)]
 mod tests {
+    use std::convert::Infallible;
     use std::sync::Arc;
     use std::time::Duration;
 
@@ -217,7 +210,7 @@ mod tests {
     }
 
     /// Sends the head of a message and never its last byte; returns the code of the answer.
-    async fn code_for_unfinished_request(mut gateway: ServiceRouter, path: &str) -> Code {
+    async fn code_for_unfinished_request(gateway: ServiceRouter, path: &str) -> Code {
         let first = Ok::<_, Infallible>(Bytes::from_static(&[0, 0, 0, 0, 2, 10]));
         let unfinished = stream::iter([first]).chain(stream::pending());
         let request = Request::post(path)
@@ -252,7 +245,7 @@ mod tests {
 
     #[tokio::test]
     async fn metadata_is_checked_as_in_etcd() {
-        let mut clients = client_service_router(blank_node(), NodeTls::default());
+        let clients = client_service_router(blank_node(), NodeTls::default());
         for (name, value, message) in [
             (
                 "client-api-version",
@@ -295,8 +288,27 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_flood_of_compares_is_refused_before_it_is_decoded() {
+        // The decoder would fail at the last byte.
+        let message = [b"\x0a\x00".repeat(700_000), vec![0xff]].concat();
+        let head = large::grpc_frame_head(message.len()).expect("fits");
+        let frames = [head.to_vec(), message].map(Ok::<_, Infallible>);
+        let request = Request::post("/etcdserverpb.KV/Txn")
+            .header("content-type", "application/grpc")
+            .body(Body::from_stream(stream::iter(frames)))
+            .expect("a request");
+        let clients = client_service_router(blank_node(), NodeTls::default());
+        let answer = clients.call(request).await.expect("an answer");
+        let status = Status::from_header_map(answer.headers()).expect("a status");
+        assert_eq!(
+            status.message(),
+            "etcdserver: too many operations in txn request"
+        );
+    }
+
+    #[tokio::test]
     async fn the_probe_port_tells_nothing_but_the_result() {
-        let mut gateway = ServiceRouter::new(probe_router(blank_node(), NodeTls::default()));
+        let gateway = ServiceRouter::new(probe_router(blank_node(), NodeTls::default()));
         for (path, status, text) in [
             ("/livez?verbose", 200, "ok"),
             ("/readyz?verbose&verbose", 503, "not ok"),
@@ -318,7 +330,7 @@ mod tests {
             ..NodeConfig::default()
         };
         let handle = node_with(own_port);
-        for (mut gateway, status) in [
+        for (gateway, status) in [
             (client_service_router(blank_node(), NodeTls::default()), 200),
             (
                 client_service_router(handle.clone(), NodeTls::default()),

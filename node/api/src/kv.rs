@@ -2,11 +2,12 @@
 
 use raftery_proto::etcdserverpb as pb;
 use raftery_proto::etcdserverpb::kv_server::Kv;
+use raftery_proto::txn_has_more_items;
 use raftery_replica::answers::ReservedMemory;
 use raftery_replica::error::RequestError;
 use raftery_replica::handle::{Handle, Header, ReadAnswer};
 use raftery_state::command::TooLarge;
-use raftery_store::{WriteOp, WriteResult};
+use raftery_store::{RequestError as InvalidRequest, WriteOp, WriteResult};
 use tonic::{Request, Response, Status};
 
 use crate::convert;
@@ -39,6 +40,21 @@ impl KvService {
         op: WriteOp,
     ) -> Result<(Header, WriteResult, Option<ReservedMemory>), Status> {
         Ok(self.handle.write(op).await?)
+    }
+}
+
+/// Returns the check that a large request to `path` must pass before it is decoded. Decoding a megabyte of
+/// empty operations would delay heartbeats.
+pub(crate) fn encoded_request_check(
+    path: &str,
+    ops_max: usize,
+) -> impl FnOnce(&[u8]) -> Result<(), Status> + use<> {
+    let is_txn = path.ends_with("/Txn");
+    // A valid transaction has `ops_max` compares, and twice as many operations that may be transactions.
+    let items_max = ops_max.saturating_mul(5);
+    move |message| match is_txn && txn_has_more_items(message, items_max) {
+        true => Err(RequestError::from(InvalidRequest::TooManyOps).into()),
+        false => Ok(()),
     }
 }
 

@@ -1,6 +1,7 @@
 //! Limits on the time and the memory of requests that haven't arrived completely. Without them, a client
 //! could make this process keep messages of megabytes for ever by never sending their last bytes.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -62,32 +63,31 @@ pub(crate) fn limit_stalls(
     with_limits(body, memory, || Instant::now() + REQUEST_STALL_MAX)
 }
 
-/// Holds back the frame that completes the message of a unary request until the request has ended. Otherwise
-/// tonic would keep the decoded message while it waits, and a decoded transaction can be 60 times as large
-/// as its bytes. Anything after that frame is ignored.
-pub(crate) fn complete_at_end<B>(body: B) -> impl HttpBody<Data = Bytes, Error = BoxError> + Send
-where
-    B: HttpBody<Data = Bytes, Error = BoxError> + Send,
-{
-    let start = Some((Box::pin(body), Vec::new(), 0));
-    StreamBody::new(stream::try_unfold(start, |state| async move {
-        let Some((mut body, mut head, mut bytes)) = state else {
-            return Ok(None);
-        };
-        let Some(frame) = body.frame().await.transpose()? else {
-            return Ok(None);
-        };
-        if let Some(data) = frame.data_ref() {
-            head.extend(data.iter().copied().take(MESSAGE_HEAD_BYTES - head.len()));
-            bytes += data.len();
+/// Holds back the message of a unary request until the request has ended and `check` has accepted the message.
+/// A decoded transaction can be 60 times as large as its bytes, so tonic must neither keep it while it waits
+/// nor decode it unchecked. Anything after the message is ignored.
+///
+/// The head of a message above `bytes_max` is passed on at once, so that tonic refuses it.
+pub(crate) fn complete_at_end(
+    body: impl HttpBody<Data = Bytes, Error = BoxError> + Send,
+    bytes_max: usize,
+    check: impl FnOnce(&[u8]) -> Result<(), Status> + Send,
+) -> impl HttpBody<Data = Bytes, Error = BoxError> + Send {
+    StreamBody::new(stream::once(async move {
+        let mut body = pin!(body);
+        let mut arrived = Vec::new();
+        while let Some(frame) = body.frame().await.transpose()? {
+            arrived.extend_from_slice(frame.data_ref().map_or(&[], |data| data));
+            if let [_, a, b, c, d, ..] = arrived[..] {
+                let length = u32::from_be_bytes([a, b, c, d]) as usize;
+                if length > bytes_max {
+                    return Ok(Frame::data(arrived.into()));
+                }
+                arrived.truncate(MESSAGE_HEAD_BYTES + length);
+            }
         }
-        if let [_, a, b, c, d] = head[..]
-            && bytes - MESSAGE_HEAD_BYTES >= u32::from_be_bytes([a, b, c, d]) as usize
-        {
-            while body.frame().await.transpose()?.is_some() {}
-            return Ok(Some((frame, None)));
-        }
-        Ok(Some((frame, Some((body, head, bytes)))))
+        check(arrived.get(MESSAGE_HEAD_BYTES..).unwrap_or_default())?;
+        Ok(Frame::data(arrived.into()))
     }))
 }
 
@@ -259,15 +259,18 @@ mod tests {
         use futures::FutureExt;
 
         let (sender, frames) = futures::channel::mpsc::unbounded();
-        for data in [&b"\0\0\0"[..], b"\0\x02a", b"b"] {
+        for data in [&b"\0\0\0"[..], b"\0\x02a", b"b", b"ignored"] {
             let frame = Frame::data(Bytes::from_static(data));
             sender.unbounded_send(Ok::<_, BoxError>(frame)).unwrap();
         }
-        let mut body = Box::pin(complete_at_end(StreamBody::new(frames)));
-        let arrived = std::iter::from_fn(|| body.frame().now_or_never()?);
-        assert_eq!(arrived.count(), 2);
+        let check = |message: &[u8]| {
+            assert_eq!(message, b"ab");
+            Ok(())
+        };
+        let mut body = Box::pin(complete_at_end(StreamBody::new(frames), 2, check));
+        assert!(body.frame().now_or_never().is_none());
         drop(sender);
-        assert_eq!(body.collect().await.unwrap().to_bytes(), "b");
+        assert_eq!(body.collect().await.unwrap().to_bytes(), "\0\0\0\0\x02ab");
     }
 
     #[tokio::test]

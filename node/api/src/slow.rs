@@ -90,7 +90,7 @@ impl Timer {
 }
 
 /// A request's answer, with a timer if requests are measured.
-pub struct Timed<F> {
+pub(crate) struct Timed<F> {
     answer: F,
     timer: Option<Timer>,
 }

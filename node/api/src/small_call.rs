@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use axum::body::{Body, HttpBody};
 use axum::http::header::CONTENT_TYPE;
-use axum::http::{HeaderValue, Request, Response};
+use axum::http::{HeaderMap, HeaderValue, Request, Response};
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt, stream};
 use http_body_util::{BodyExt, BodyStream, StreamBody};
@@ -81,8 +81,9 @@ fn encode(answer: Result<tonic::Response<impl Message>, Status>) -> Response<Bod
     match answer.and_then(unary_body) {
         Ok(body) => {
             let mut response = Response::new(body);
-            let grpc = HeaderValue::from_static("application/grpc");
-            response.headers_mut().insert(CONTENT_TYPE, grpc);
+            // Unlike an insert, this allocates room for one header only.
+            let grpc = (CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+            *response.headers_mut() = HeaderMap::from_iter([grpc]);
             response
         }
         Err(status) => status.into_http(),

@@ -1,4 +1,4 @@
-//! Counts the items in a peer's message before it is decoded. An empty item has two bytes on the wire,
+//! Counts the items in a message before it is decoded. An empty item has two bytes on the wire,
 //! but needs far more memory, so a limit on bytes is not enough.
 
 use std::any::TypeId;
@@ -11,24 +11,37 @@ use crate::peer;
 /// Well above the number of entries in the fullest frame that a member sends.
 const ITEMS_MAX: usize = 1 << 17;
 const ITEM_BYTES_MIN: usize = 2;
+/// prost refuses messages that are nested more deeply.
+const DEPTH_MAX: usize = 100;
 
-/// The numbers of the fields in `peer.proto` that are lists of messages or strings, or lead to one.
-struct Shape(&'static [(u32, Shape)]);
+/// The numbers of the fields in a `.proto` file that are lists of messages or strings, or lead to one.
+struct Shape(&'static [(u32, &'static Shape)]);
 
 const LEAF: Shape = Shape(&[]);
-const MEMBERS: Shape = Shape(&[(1, LEAF)]);
-const CONF_CHANGE: Shape = Shape(&[(1, MEMBERS), (5, MEMBERS)]);
-const ENTRY: Shape = Shape(&[(4, CONF_CHANGE)]);
-const APPEND: Shape = Shape(&[(2, ENTRY)]);
-const MESSAGE: Shape = Shape(&[(8, APPEND)]);
-const REPORT: Shape = Shape(&[(6, LEAF)]);
-const FRAME: Shape = Shape(&[(2, MESSAGE), (5, LEAF), (7, REPORT), (9, LEAF)]);
-const NOTICE: Shape = Shape(&[(6, MESSAGE)]);
-const FORWARD: Shape = Shape(&[(4, CONF_CHANGE)]);
-const JOIN: Shape = Shape(&[(3, LEAF), (4, LEAF)]);
-const BOOTSTRAP_INFO: Shape = Shape(&[(3, LEAF)]);
+const MEMBERS: Shape = Shape(&[(1, &LEAF)]);
+const CONF_CHANGE: Shape = Shape(&[(1, &MEMBERS), (5, &MEMBERS)]);
+const ENTRY: Shape = Shape(&[(4, &CONF_CHANGE)]);
+const APPEND: Shape = Shape(&[(2, &ENTRY)]);
+const MESSAGE: Shape = Shape(&[(8, &APPEND)]);
+const REPORT: Shape = Shape(&[(6, &LEAF)]);
+const FRAME: Shape = Shape(&[(2, &MESSAGE), (5, &LEAF), (7, &REPORT), (9, &LEAF)]);
+const NOTICE: Shape = Shape(&[(6, &MESSAGE)]);
+const FORWARD: Shape = Shape(&[(4, &CONF_CHANGE)]);
+const JOIN: Shape = Shape(&[(3, &LEAF), (4, &LEAF)]);
+const BOOTSTRAP_INFO: Shape = Shape(&[(3, &LEAF)]);
+static TXN: Shape = Shape(&[(1, &LEAF), (2, &REQUEST_OP), (3, &REQUEST_OP)]);
+static REQUEST_OP: Shape = Shape(&[(4, &TXN)]);
 
-/// Checks an encoded `T`. Small messages and those of other protocols are not read.
+/// Returns true if an encoded `TxnRequest` has more than `max` compares, operations and nested transactions.
+#[must_use]
+pub fn txn_has_more_items(encoded: &[u8], max: usize) -> bool {
+    let mut room = max.saturating_add(1);
+    // The decoder finds a malformed part, too, and says what is wrong.
+    let _ = count(encoded, &TXN, &mut room, DEPTH_MAX);
+    room == 0
+}
+
+/// Checks an encoded `T` of the peer protocol. Small messages and those of other protocols are not read.
 pub(crate) fn check<T: 'static>(encoded: &[u8]) -> Result<(), Status> {
     if encoded.len() <= ITEMS_MAX * ITEM_BYTES_MIN {
         return Ok(());
@@ -47,7 +60,7 @@ pub(crate) fn check<T: 'static>(encoded: &[u8]) -> Result<(), Status> {
         return Ok(());
     };
     let mut room = ITEMS_MAX;
-    count(encoded, shape, &mut room).ok_or_else(|| {
+    count(encoded, shape, &mut room, DEPTH_MAX).ok_or_else(|| {
         Status::out_of_range(format!(
             "message is malformed or exceeds the limit of {ITEMS_MAX} items"
         ))
@@ -55,7 +68,7 @@ pub(crate) fn check<T: 'static>(encoded: &[u8]) -> Result<(), Status> {
 }
 
 /// Subtracts the items from `room`. Returns `None` if they don't fit or are malformed.
-fn count(mut encoded: &[u8], shape: &Shape, room: &mut usize) -> Option<()> {
+fn count(mut encoded: &[u8], shape: &Shape, room: &mut usize, depth: usize) -> Option<()> {
     while !encoded.is_empty() && !shape.0.is_empty() {
         let (number, wire_type) = decode_key(&mut encoded).ok()?;
         match shape.0.iter().find(|field| field.0 == number) {
@@ -63,7 +76,7 @@ fn count(mut encoded: &[u8], shape: &Shape, room: &mut usize) -> Option<()> {
                 let length = usize::try_from(decode_varint(&mut encoded).ok()?).ok()?;
                 let (item, rest) = encoded.split_at_checked(length)?;
                 *room = room.checked_sub(1)?;
-                count(item, inner, room)?;
+                count(item, inner, room, depth.checked_sub(1)?)?;
                 encoded = rest;
             }
             _ => skip_field(wire_type, number, &mut encoded, DecodeContext::default()).ok()?,
@@ -121,6 +134,24 @@ mod tests {
             };
             assert_eq!([fits(&frame), fits(&notice)], [expected; 2]);
         }
+    }
+
+    #[test]
+    fn items_of_nested_transactions_count() {
+        use crate::etcdserverpb::{RequestOp, TxnRequest, request_op::Request};
+        let inner = TxnRequest {
+            compare: vec![Default::default(); 3],
+            failure: vec![Default::default(); 2],
+            ..Default::default()
+        };
+        let request = Some(Request::RequestTxn(inner));
+        let outer = prost::Message::encode_to_vec(&TxnRequest {
+            success: vec![RequestOp { request }],
+            ..Default::default()
+        });
+        assert!(txn_has_more_items(&outer, 6));
+        assert!(!txn_has_more_items(&outer, 7));
+        assert!(!txn_has_more_items(&outer[..outer.len() - 1], 6));
     }
 
     #[test]

@@ -13,6 +13,8 @@ pub mod codec;
 mod config;
 mod item_limit;
 
+pub use self::item_limit::txn_has_more_items;
+
 /// etcd's v3 API.
 pub mod etcdserverpb {
     tonic::include_proto!("etcdserverpb");

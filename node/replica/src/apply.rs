@@ -39,6 +39,8 @@ pub(crate) struct CommittedEntry {
 pub(crate) enum ApplyEvent {
     /// Entries up to this one are applied.
     Applied(LogIndex),
+    /// A large entry isn't applied yet, but the work on it goes on.
+    Progressed,
     /// A snapshot has replaced the state.
     Installed {
         /// The last entry that the snapshot contains.
@@ -180,9 +182,11 @@ impl ApplyTask {
             let before = work.waiting.len();
             let chunk = apply.apply_chunk(&mut *apply.state.write(), work, false)?;
             if chunk.is_next_long && work.waiting.len() == before {
+                // Ignore an error: the driver has ended.
+                let on_progress = || _ = apply.driver.send(ApplyEvent::Progressed);
                 return apply
                     .state
-                    .write_in_steps(|state| apply.apply_chunk(state, work, true));
+                    .write_in_steps(&on_progress, |state| apply.apply_chunk(state, work, true));
             }
             Ok(chunk)
         })

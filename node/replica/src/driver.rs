@@ -11,6 +11,7 @@ mod behaviour;
 mod claims;
 mod disk_space;
 mod effects;
+mod group_commit;
 mod inputs;
 mod old_entries;
 mod peers;
@@ -37,6 +38,7 @@ use self::behaviour::BehaviourTracker;
 use self::claims::PeerClaims;
 use self::disk_space::DiskSpace;
 use self::effects::Effects;
+use self::group_commit::GroupCommit;
 pub use self::inputs::ExitReason;
 pub(crate) use self::inputs::{DriverHandle, Inbox, Input};
 use self::old_entries::OldEntriesRead;
@@ -49,6 +51,7 @@ use crate::clock;
 use crate::error::RequestError;
 use crate::maintenance::MaintenanceEvent;
 use crate::metrics::Metrics;
+use crate::requests::ClientRequest;
 use crate::reserve::{Reserve, ReserveEvent};
 use crate::shared_status::SharedStatus;
 use crate::transport::{SnapshotEvent, SnapshotSender, Transport};
@@ -93,6 +96,7 @@ pub(crate) struct Driver {
     /// When this leader last tried to transfer leadership because its disk is full.
     transfer_tried_at: Instant,
     streams: CommandStreams,
+    group_commit: GroupCommit<ClientRequest>,
 }
 
 /// What a new driver needs besides its settings.
@@ -179,6 +183,7 @@ impl Driver {
             claims: PeerClaims::default(),
             transfer_tried_at: Instant::default(),
             streams: CommandStreams::default(),
+            group_commit: GroupCommit::new(),
         }
     }
 
@@ -193,6 +198,7 @@ impl Driver {
             if let Some(ended) = self.drain_inputs() {
                 break ended;
             }
+            self.propose_due_commands();
             self.check_claims();
             self.update_behaviour();
             self.advance_lease_clock();
@@ -221,10 +227,10 @@ impl Driver {
 
     /// Waits for an input or for Raft's next deadline, and handles it.
     async fn wait_for_input(&mut self) -> Option<ExitReason> {
-        let idle = self
-            .stall
-            .plan_sleep(clock::now(), self.raft.next_deadline());
-        let idle = idle.min(TURN_INTERVAL_MAX);
+        let now = clock::now();
+        let idle = self.stall.plan_sleep(now, self.raft.next_deadline());
+        let next_turn = self.group_commit.deadline();
+        let idle = idle.min(next_turn.map_or(TURN_INTERVAL_MAX, |at| at.since(now)));
         tokio::select! {
             biased;
             Some(input) = self.inbox.inputs.recv() => self.on_input(input),
@@ -348,6 +354,7 @@ impl Driver {
                 self.raft.on_applied(now, index);
                 self.effects.readers.on_applied(index);
             }
+            ApplyEvent::Progressed => self.raft.on_apply_progress(now),
             ApplyEvent::Installed {
                 last,
                 lease_clock_ms,

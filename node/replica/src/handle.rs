@@ -5,6 +5,7 @@ mod comparing;
 mod forward;
 mod hashing;
 mod leases;
+mod long_txns;
 mod membership;
 mod quota;
 mod reading;
@@ -19,14 +20,14 @@ use raftery_raft::{MemberId, Status};
 use raftery_state::Members;
 use raftery_state::command::{Command, Outcome};
 use raftery_store::{
-    KvHash, RangeOp, RangeResult, RequestError as InvalidRequest, StoreError, TxnOp, TxnResult,
-    WriteOp, WriteResult,
+    KvHash, RangeOp, RangeResult, StoreError, TxnOp, TxnResult, WriteOp, WriteResult,
 };
 use raftery_tls::Certificate;
-use tokio::sync::{Mutex, Semaphore, mpsc, oneshot};
+use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 pub use self::comparing::ComparedData;
 pub use self::leases::GrantedLease;
+use self::long_txns::LongTxns;
 pub use self::membership::MembershipChange;
 pub use self::reading::{EncodePair, LargeRange, LargeTxn, LeaseStatus, RangeStream, ReadAnswer};
 pub(crate) use self::views::lineage_name;
@@ -43,9 +44,6 @@ use crate::watch::{WatchRequests, WatchResponses};
 
 /// If the driver's loop hasn't run for this long, it counts as stuck.
 const DRIVER_STUCK_AFTER: Duration = Duration::from_secs(10);
-
-/// The most keys that one transaction may read while all other writes wait for it.
-const ONE_STEP_KEYS_MAX: usize = 20_000;
 
 /// The header of every response, as etcd defines it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -78,6 +76,7 @@ struct Shared {
     hashing: Arc<Mutex<()>>,
     /// Has a permit for each write with `ignore_value` that may be under way.
     keeping_values: Arc<Semaphore>,
+    long_txns: LongTxns,
 }
 
 /// Sends an assigned identity to the blank node, with a channel for the result.
@@ -114,6 +113,7 @@ impl Handle {
                 assignments,
                 hashing: Arc::default(),
                 keeping_values: Arc::new(Semaphore::new(quota::KEEPING_WRITES_MAX)),
+                long_txns: LongTxns::new(),
             }),
         }
     }
@@ -169,13 +169,27 @@ impl Handle {
         op: WriteOp,
     ) -> Result<(Header, WriteResult, Option<ReservedMemory>), RequestError> {
         let running = self.running_and_serving()?;
+        let permit = match &op {
+            WriteOp::Txn(txn) => self.shared.long_txns.admit(running, txn).await?,
+            WriteOp::Put(_) | WriteOp::DeleteRange(_) | WriteOp::Compact { .. } => None,
+        };
+        let Some(permit) = permit else {
+            return self.write_admitted(running, op).await;
+        };
+        let (handle, running) = (self.clone(), Arc::clone(running));
+        let write = async move { handle.write_admitted(&running, op).await };
+        spawn_write(permit, write).await
+    }
+
+    async fn write_admitted(
+        &self,
+        running: &Arc<RunningMember>,
+        op: WriteOp,
+    ) -> Result<(Header, WriteResult, Option<ReservedMemory>), RequestError> {
         // The quota is checked before the write is proposed, as in etcd. A write that is in the log is
         // always executed.
         if op.adds() && self.is_over_quota(running) {
             return Err(RequestError::NoSpace);
-        }
-        if let WriteOp::Txn(txn) = &op {
-            check_txn(running, txn).await?;
         }
         if op.returns_several_pairs() {
             return Box::pin(self.write_with_large_answer(running, op)).await;
@@ -250,8 +264,8 @@ impl Handle {
         encode: EncodePair,
     ) -> Result<(Header, ReadAnswer<TxnResult, LargeTxn>), RequestError> {
         let running = self.prepare_read(serializable).await?;
-        check_txn(running, &op).await?;
-        let answer = reading::execute_read_txn(running, op, encode).await?;
+        let permit = self.shared.long_txns.admit(running, &op).await?;
+        let answer = reading::execute_read_txn(running, op, permit, encode).await?;
         Ok((running.header(), answer))
     }
 
@@ -513,14 +527,14 @@ impl Handle {
     }
 }
 
-/// Refuses a transaction that reads too many keys in one step, since all other writes would have to wait
-/// for it.
-async fn check_txn(running: &RunningMember, op: &TxnOp) -> Result<(), RequestError> {
-    if op.reads_ranges_in_one_step() {
-        let state = running.read_state_between_entries().await;
-        if state.store.reads_more_in_one_step(ONE_STEP_KEYS_MAX, op) {
-            return Err(InvalidRequest::TooManyOps.into());
-        }
-    }
-    Ok(())
+/// Starts a write in a task that holds `permit`, since the write is applied even if its client leaves.
+fn spawn_write<T: Send + 'static>(
+    permit: OwnedSemaphorePermit,
+    write: impl Future<Output = Result<T, RequestError>> + Send + 'static,
+) -> impl Future<Output = Result<T, RequestError>> {
+    let written = tokio::spawn(async move {
+        let _permit = permit;
+        write.await
+    });
+    async { written.await.map_err(|_| RequestError::Stopped)? }
 }

@@ -1,5 +1,6 @@
 //! The lock of the replicated state, for threads that may block and for tasks that must not.
 
+use std::cell::Cell;
 use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError};
 use std::time::{Duration, Instant};
@@ -23,6 +24,8 @@ static LOCK_WAITER: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 pub(crate) const LOCK_TIME_MAX: Duration = Duration::from_millis(5);
 /// How long a large write pauses for readers. The lock isn't fair, so they need time to wake up.
 const READERS_TURN: Duration = Duration::from_millis(1);
+/// How often a large write reports progress. Followers replace a leader that reports none for a second.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 const NOT_POISONED: &str = "no holder of the lock panics";
 
 /// A read-write lock whose writer can let readers in without letting other writers in.
@@ -67,13 +70,19 @@ impl StateLock {
         if_free(self.state.try_write())
     }
 
-    /// Executes a write that may take long.
-    pub(crate) fn write_in_steps<T>(&self, write: impl FnOnce(LargeWrite<'_>) -> T) -> T {
+    /// Executes a write that may take long. Calls `on_progress` regularly, unless the write hangs.
+    pub(crate) fn write_in_steps<T>(
+        &self,
+        on_progress: &dyn Fn(),
+        write: impl FnOnce(LargeWrite<'_>) -> T,
+    ) -> T {
         let result = write(LargeWrite {
             _alone: self.large_write.lock().expect(NOT_POISONED),
             held: Held::Shared(self.read()),
             state: &self.state,
             locked_for: Duration::ZERO,
+            on_progress,
+            reported_at: Cell::new(Instant::now()),
         });
         self.large_write_ended.notify_waiters();
         result
@@ -86,6 +95,8 @@ pub(crate) struct LargeWrite<'a> {
     held: Held<'a>,
     /// How long earlier guards have locked readers out since the last pause.
     locked_for: Duration,
+    on_progress: &'a dyn Fn(),
+    reported_at: Cell<Instant>,
     _alone: MutexGuard<'a, ()>,
 }
 
@@ -139,10 +150,19 @@ impl DerefMut for LargeWrite<'_> {
 
 impl WriteLock for LargeWrite<'_> {
     fn pause(&mut self) {
+        Self::report_progress(self);
         if self.locked_for() > LOCK_TIME_MAX {
             self.share();
             std::thread::sleep(READERS_TURN);
             self.locked_for = Duration::ZERO;
+        }
+    }
+
+    fn report_progress(lock: &Self) {
+        let now = Instant::now();
+        if now - lock.reported_at.get() >= PROGRESS_INTERVAL {
+            lock.reported_at.set(now);
+            (lock.on_progress)();
         }
     }
 

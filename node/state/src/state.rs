@@ -308,6 +308,10 @@ impl<'a, F: Fs + 'a, L: WriteLock<Target = State<F>>> WriteLock for StoreLock<'a
         self.0.pause();
     }
 
+    fn report_progress(lock: &Self) {
+        L::report_progress(lock.0);
+    }
+
     fn share_if(&mut self, reads_long: impl FnOnce(&Store<F>) -> bool) {
         self.0.share_if(|state| reads_long(&state.store));
     }

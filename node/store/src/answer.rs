@@ -15,8 +15,8 @@ pub(crate) const PAIR_OVERHEAD_BYTES: u64 = 256;
 /// Reading so many bytes takes about as long as visiting a key.
 const BYTES_PER_VISIT: usize = 1 << 10;
 
-/// Skipping so many deleted keys takes about as long as reading a key.
-const SKIPS_PER_VISIT: usize = 100;
+/// Skipping so many deleted keys counts as reading one key.
+const SKIPS_PER_VISIT: usize = 10;
 
 /// A write that visits more keys at once lets others read meanwhile.
 pub(crate) const LONG_VISITS: usize = 1_000;
@@ -158,28 +158,41 @@ impl<F: Fs> Store<F> {
         left.is_none()
     }
 
-    /// Returns true if a transaction reads more than `max` keys in one step, so that all writes have
-    /// to wait for it. These are the keys that its comparisons look at and, if it also writes, those
-    /// of its ranges.
+    /// Returns how many visits a transaction makes in one step, for which all writes have to wait. It
+    /// visits the keys that its comparisons look at and, if it also writes, those of its ranges. Returns
+    /// `None` if it reads more than `max` keys.
     ///
     /// Deleted keys have a separate, higher limit. Each of them may be skipped twice: etcd's lock recipe
     /// does that, and must work however many keys its earlier holders have left.
     #[must_use]
-    pub fn reads_more_in_one_step(&self, max: usize, op: &TxnOp) -> bool {
+    pub fn visits_in_one_step(&self, max: usize, op: &TxnOp) -> Option<usize> {
+        let skips_max = max * SKIPS_PER_VISIT + 2 * self.index.key_count();
+        self.count_one_step(max, skips_max, op)
+    }
+
+    /// Returns true if the step of [`Store::visits_in_one_step`] is long. This call itself is always quick.
+    #[must_use]
+    pub fn has_long_step(&self, op: &TxnOp) -> bool {
+        let visits = self.count_one_step(LONG_VISITS, LONG_VISITS * SKIPS_PER_VISIT, op);
+        visits.is_none()
+    }
+
+    fn count_one_step(&self, max: usize, skips_max: usize, op: &TxnOp) -> Option<usize> {
         let mut scans = Vec::new();
         collect_scans_of_one_step(op, !op.is_read_only(), &mut scans);
-        let skips_max = max * SKIPS_PER_VISIT + 2 * self.index.key_count();
         let (mut visits, mut skips) = (0, 0);
-        let mut scans = scans.into_iter().filter(Scan::may_take_long);
-        scans.any(|scan| {
-            self.index.histories(scan.range).any(|(key, history)| {
+        for scan in scans.into_iter().filter(Scan::may_take_long) {
+            for (key, history) in self.index.histories(scan.range) {
                 match scan.visits(key, history) {
                     Some(more) => visits += more,
                     None => skips += 1,
                 }
-                visits > max || skips > skips_max
-            })
-        })
+                if visits > max || skips > skips_max {
+                    return None;
+                }
+            }
+        }
+        Some(visits + skips / SKIPS_PER_VISIT)
     }
 
     /// Returns true if the keys of these leases count for more than `max` visits.

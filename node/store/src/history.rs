@@ -146,9 +146,7 @@ impl VisibleWrite<'_> {
 #[derive(Debug)]
 pub(crate) enum KeyHistory {
     One(RecordRef, Attributes),
-    /// The attributes are boxed to keep this type small. A read of a value finds them in the record
-    /// anyway.
-    Many(Vec<RecordRef>, Box<Attributes>),
+    Many(Vec<RecordRef>, Attributes),
 }
 
 impl KeyHistory {
@@ -164,8 +162,7 @@ impl KeyHistory {
     /// Returns the attributes of the newest write.
     pub(crate) fn newest_attributes(&self) -> &Attributes {
         match self {
-            Self::One(_, newest) => newest,
-            Self::Many(_, newest) => newest,
+            Self::One(_, newest) | Self::Many(_, newest) => newest,
         }
     }
 
@@ -173,7 +170,7 @@ impl KeyHistory {
     pub(crate) fn at(&self, revision: i64) -> Option<VisibleWrite<'_>> {
         let (newest, attributes) = match self {
             Self::One(write, attributes) => (write, attributes),
-            Self::Many(writes, attributes) => (writes.last()?, &**attributes),
+            Self::Many(writes, attributes) => (writes.last()?, attributes),
         };
         let seen = if newest.main <= revision {
             VisibleWrite {
@@ -223,7 +220,7 @@ impl KeyHistory {
         match self {
             Self::One(first, newest) => {
                 let before = *newest;
-                *self = Self::Many(vec![*first, write], Box::new(attributes));
+                *self = Self::Many(vec![*first, write], attributes);
                 before
             }
             Self::Many(writes, newest) => {
@@ -244,7 +241,7 @@ impl KeyHistory {
             Self::One(..) => None,
             Self::Many(writes, newest) => {
                 let popped = writes.pop();
-                **newest = before;
+                *newest = before;
                 self.shrink();
                 popped
             }
@@ -279,7 +276,7 @@ impl KeyHistory {
     fn shrink(&mut self) {
         if let Self::Many(writes, newest) = self {
             match writes[..] {
-                [only] => *self = Self::One(only, **newest),
+                [only] => *self = Self::One(only, *newest),
                 // Free the memory of a key that used to have many more writes.
                 _ if writes.capacity() > 2 * writes.len() => {
                     writes.shrink_to(writes.len() + writes.len() / SPARE_FRACTION);
@@ -335,9 +332,9 @@ mod tests {
     }
 
     #[test]
-    fn a_key_with_one_write_takes_48_bytes_in_the_index_and_a_further_write_24() {
+    fn a_key_with_one_write_takes_56_bytes_in_the_index_and_a_further_write_24() {
         assert_eq!(size_of::<RecordRef>(), 24);
-        assert_eq!(size_of::<KeyHistory>(), 48);
+        assert_eq!(size_of::<KeyHistory>(), 56);
     }
 
     #[test]

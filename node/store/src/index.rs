@@ -1,11 +1,11 @@
 //! The in-memory index: all keys, and where to find their writes.
 
-use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use crate::chunked_queue::ChunkedQueue;
 use crate::history::{Attributes, KeyHistory, Location, RecordRef, VisibleWrite, tombstone_bytes};
 use crate::key::Key;
+use crate::key_map::KeyMap;
 use crate::key_range::KeyRange;
 use crate::lease_keys::LeaseKeys;
 use crate::record::{Record, Revision};
@@ -31,7 +31,7 @@ pub(crate) const NEVER_COMPACTED: i64 = -1;
 /// - `leases` contains every key whose newest write has a lease, and no others
 #[derive(Debug)]
 pub(crate) struct Index {
-    keys: BTreeMap<Key, KeyHistory>,
+    keys: KeyMap<KeyHistory>,
     pub(crate) revision: i64,
     pub(crate) compact_revision: i64,
     /// All writes since the last compaction, for watchers. They also tell the next compaction what
@@ -108,7 +108,7 @@ pub(crate) struct IndexedWrite {
 impl Index {
     pub(crate) fn new(revision: i64, compact_revision: i64) -> Self {
         Self {
-            keys: BTreeMap::new(),
+            keys: KeyMap::new(),
             revision,
             compact_revision,
             changed: ChunkedQueue::new(),
@@ -120,7 +120,7 @@ impl Index {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&Key, &KeyHistory)> {
-        self.keys.iter()
+        self.keys_after(None)
     }
 
     /// Returns the number of keys, including deleted ones that haven't been swept.
@@ -133,18 +133,18 @@ impl Index {
         &self,
         after: Option<&Key>,
     ) -> impl Iterator<Item = (&Key, &KeyHistory)> + use<'_> {
-        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
-        self.keys.range::<Key, _>((start, Bound::Unbounded))
+        let start = after.map_or(Bound::Unbounded, |key| Bound::Excluded(&key[..]));
+        self.keys.range((start, Bound::Unbounded))
     }
 
     /// Returns the write of `key` that is visible at `revision`.
     pub(crate) fn at(&self, key: &[u8], revision: i64) -> Option<VisibleWrite<'_>> {
-        self.keys.get(key)?.at(revision)
+        self.history(key)?.at(revision)
     }
 
     /// Returns the index's own reference to the key, and the write with exactly this revision.
     pub(crate) fn find(&self, key: &[u8], revision: Revision) -> Option<(&Key, &RecordRef)> {
-        let (key, history) = self.keys.get_key_value(key)?;
+        let (key, history) = self.keys.get(key)?;
         Some((key, history.find(revision)?))
     }
 
@@ -163,12 +163,12 @@ impl Index {
 
     /// Returns the history of a key, including what can't be read any more.
     pub(crate) fn history(&self, key: &[u8]) -> Option<&KeyHistory> {
-        self.keys.get(key)
+        Some(self.keys.get(key)?.1)
     }
 
     /// Returns the write with exactly this revision, so that its location can be changed.
     pub(crate) fn find_mut(&mut self, key: &[u8], revision: Revision) -> Option<&mut RecordRef> {
-        self.keys.get_mut(key)?.find_mut(revision)
+        self.keys.get_mut(key)?.1.find_mut(revision)
     }
 
     /// Returns the histories of all existing keys in `range`, in key order.
@@ -179,10 +179,10 @@ impl Index {
         // Looking up a single key is cheaper than finding the start and end of a range with one
         // key.
         let (one, many) = match range {
-            KeyRange::Key(key) => (self.keys.get_key_value(&key[..]), None),
+            KeyRange::Key(key) => (self.keys.get(key), None),
             KeyRange::From(_) | KeyRange::Span { .. } => (None, range.bounds()),
         };
-        let many = many.map(|bounds| self.keys.range::<[u8], _>(bounds));
+        let many = many.map(|bounds| self.keys.range(bounds));
         one.into_iter().chain(many.into_iter().flatten())
     }
 
@@ -202,9 +202,7 @@ impl Index {
         let key = record.key;
         let write = RecordRef::new(record, location);
         let attributes = Attributes::new(record);
-        let only = (Bound::Included(key), Bound::Included(key));
-        let found = self.keys.range_mut::<[u8], _>(only).next();
-        let (key, previous, before) = match found {
+        let (key, previous, before) = match self.keys.get_mut(key) {
             Some((key, history)) => {
                 let last = history.writes().last().copied();
                 if last.is_some_and(|last| last.revision() >= write.revision()) {
@@ -237,7 +235,7 @@ impl Index {
     /// Removes the write that was appended last.
     pub(crate) fn pop(&mut self, pushed: &IndexedWrite) -> Option<RecordRef> {
         let key = &pushed.key;
-        let history = self.keys.get_mut(key)?;
+        let (_, history) = self.keys.get_mut(key)?;
         let lease = history.newest_attributes().lease;
         let newest = history.pop(pushed.before);
         self.leases.move_key(key, lease, pushed.before.lease);
@@ -286,7 +284,7 @@ impl Index {
     /// compaction at exactly this revision keeps them once.
     fn kept_tombstone_bytes(&self, revision: i64) -> u64 {
         let seen = |change: &&Change| {
-            let history = self.keys.get(&change.key);
+            let history = self.history(&change.key);
             let newest = history.and_then(|history| history.newest_write_at(revision));
             change.is_tombstone() && newest.is_some_and(|write| write.revision() == change.at())
         };
@@ -363,7 +361,7 @@ impl Index {
     }
 
     fn sweep_key(&mut self, key: &[u8], released: &mut impl FnMut(&[u8], &RecordRef)) {
-        let Some(history) = self.keys.get_mut(key) else {
+        let Some((_, history)) = self.keys.get_mut(key) else {
             return;
         };
         let unreadable = history.unreadable_writes(self.compact_revision);
@@ -379,6 +377,7 @@ impl Index {
 
     /// Checks the invariants documented at [`Index`].
     pub(crate) fn check_invariants(&self) {
+        self.keys.check_invariants();
         assert!(
             self.compact_revision <= self.revision,
             "the compact revision is newer than the current revision"
@@ -390,7 +389,7 @@ impl Index {
         );
         let mut logical_bytes = 0;
         let mut readable = 0;
-        for (key, history) in &self.keys {
+        for (key, history) in self.iter() {
             assert!(!history.writes().is_empty(), "key {key:?} has no writes");
             let unreadable = history.unreadable_writes(self.compact_revision);
             assert!(

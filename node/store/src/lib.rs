@@ -77,6 +77,7 @@ mod history;
 mod index;
 mod invariants;
 mod key;
+mod key_map;
 mod key_range;
 mod lease_keys;
 mod leases;

@@ -321,7 +321,7 @@ impl TxnOp {
             .all(|op| matches!(op, TxnRequestOp::Range(_)))
     }
 
-    /// Returns true if [`crate::Store::reads_more_in_one_step`] has ranges to look at.
+    /// Returns true if [`crate::Store::visits_in_one_step`] has ranges to look at.
     #[must_use]
     pub fn reads_ranges_in_one_step(&self) -> bool {
         self.has_ranges(!self.is_read_only())

@@ -115,7 +115,7 @@ fn keys_that_compares_look_at_are_counted_with_those_of_nested_transactions() {
     let compares = |range| compare(range, CompareTarget::Version(0), CompareResult::Greater);
     let single = txn_op(vec![exists("a")], vec![], vec![]);
     assert!(!single.reads_ranges_in_one_step());
-    assert!(!store.reads_more_in_one_step(0, &single));
+    assert_eq!(store.visits_in_one_step(0, &single), Some(0));
     let nested = txn_op(vec![compares(all())], vec![], vec![]);
     let outer = txn_op(
         vec![compares(span("a", "c"))],
@@ -123,8 +123,8 @@ fn keys_that_compares_look_at_are_counted_with_those_of_nested_transactions() {
         vec![TxnRequestOp::Txn(nested)],
     );
     assert!(outer.reads_ranges_in_one_step());
-    assert!(store.reads_more_in_one_step(4, &outer));
-    assert!(!store.reads_more_in_one_step(5, &outer));
+    assert_eq!(store.visits_in_one_step(4, &outer), None);
+    assert_eq!(store.visits_in_one_step(5, &outer), Some(5));
 }
 
 #[test]
@@ -755,7 +755,7 @@ fn values_that_are_read_but_not_returned_count() {
     let is_large = |store: &TestStore, range| {
         let op = writing_txn(range, 1);
         [
-            store.reads_more_in_one_step(50, &op),
+            store.visits_in_one_step(50, &op).is_none(),
             store.txn_visits_more_than(50, &op),
         ]
     };
@@ -779,8 +779,8 @@ fn values_that_are_read_but_not_returned_count() {
 fn a_txn_may_skip_all_deleted_keys_only_twice() {
     let mut store = store_abc();
     delete(&mut store, all());
-    assert!(!store.reads_more_in_one_step(0, &writing_txn(RangeOp::new(all()), 2)));
-    assert!(store.reads_more_in_one_step(0, &writing_txn(RangeOp::new(all()), 3)));
+    let visits = |times| store.visits_in_one_step(0, &writing_txn(RangeOp::new(all()), times));
+    assert_eq!([visits(2), visits(3)], [Some(0), None]);
 }
 
 #[test]

@@ -137,6 +137,7 @@ impl<'a, F: Fs, L: WriteLock<Target = Store<F>>> RunningWrite<'a, L> {
                 return Err(StoreError::DeletesTooMuch { bytes_max }.into());
             }
             gone.push(Key::clone(key));
+            L::report_progress(self.store);
         }
         for key in &gone {
             self.push(key, None);

@@ -14,6 +14,11 @@ pub trait WriteLock: DerefMut {
     /// Called between two short steps. Gives readers a turn if they were locked out for some time.
     fn pause(&mut self);
 
+    /// Called between two steps that only read, to show that a long write doesn't hang. A pause shows that, too.
+    ///
+    /// This is no method, because a call on a `&mut Self` would select the empty implementation below.
+    fn report_progress(lock: &Self);
+
     /// Called before the writer reads. If `reads_long` returns true, others may read as well.
     fn share_if(&mut self, reads_long: impl FnOnce(&Self::Target) -> bool);
 }
@@ -21,6 +26,8 @@ pub trait WriteLock: DerefMut {
 /// A value that is borrowed mutably has no readers.
 impl<T> WriteLock for &mut T {
     fn pause(&mut self) {}
+
+    fn report_progress(_: &Self) {}
 
     fn share_if(&mut self, _: impl FnOnce(&T) -> bool) {}
 }

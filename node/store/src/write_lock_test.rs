@@ -61,6 +61,8 @@ impl WriteLock for Reader<'_> {
         *self.turns += 1;
     }
 
+    fn report_progress(_: &Self) {}
+
     fn share_if(&mut self, _: impl FnOnce(&Store<MemFs>) -> bool) {
         self.pause();
     }

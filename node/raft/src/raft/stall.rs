@@ -47,6 +47,12 @@ struct Backlog {
 }
 
 impl Raft {
+    /// The state machine works on an entry that takes long. A leader doesn't count as stalled meanwhile.
+    pub fn on_apply_progress(&mut self, now: Instant) {
+        self.advance_clock(now);
+        self.record_apply_progress();
+    }
+
     /// Handles the stall time from a heartbeat of leader `from`. Returns true if the heartbeat
     /// postpones elections and gets a promise.
     pub(super) fn accepts_heartbeat(&mut self, from: MemberId, stalled: Duration) -> bool {

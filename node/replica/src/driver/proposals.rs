@@ -21,6 +21,26 @@ impl Driver {
     pub(super) fn on_client(&mut self, input: ClientRequest) {
         let now = self.now();
         match input {
+            ClientRequest::Read(_) => self.execute_request(now, input),
+            // The opening of a stream keeps its place among the commands of that peer.
+            ClientRequest::Propose { .. }
+            | ClientRequest::Forwarded { .. }
+            | ClientRequest::StreamOpened { .. } => self.group_commit.add(now, input),
+        }
+    }
+
+    /// Appends or forwards the commands that have arrived, unless they should wait for the next batch.
+    pub(super) fn propose_due_commands(&mut self) {
+        let now = self.now();
+        let last = self.raft.last_id_if_leader();
+        let is_committing = last.is_some_and(|last| last.index > self.raft.commit());
+        for request in self.group_commit.take_due(now, is_committing) {
+            self.execute_request(now, request);
+        }
+    }
+
+    fn execute_request(&mut self, now: Instant, input: ClientRequest) {
+        match input {
             ClientRequest::Propose {
                 data,
                 is_forwarded,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use raftery_store::{WriteOp, WriteResult};
 
-use super::{Handle, Header};
+use super::{Handle, Header, spawn_write};
 use crate::answers::ReservedMemory;
 use crate::error::RequestError;
 use crate::running::RunningMember;
@@ -26,12 +26,7 @@ impl Handle {
             return Err(RequestError::TooManyRequests);
         };
         let handle = self.clone();
-        // The write is applied even if the client leaves, so a task of its own holds the permit.
-        let written = tokio::spawn(async move {
-            let _permit = permit;
-            handle.check_and_write(op).await
-        });
-        written.await.map_err(|_| RequestError::Stopped)?
+        spawn_write(permit, async move { handle.check_and_write(op).await }).await
     }
 
     pub(super) fn is_over_quota(&self, running: &RunningMember) -> bool {

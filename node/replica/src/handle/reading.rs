@@ -4,7 +4,7 @@
 
 mod range_stream;
 
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use bytes::Bytes;
 use raftery_state::QUICK_VISITS_MAX;
@@ -12,6 +12,7 @@ use raftery_store::{
     KeyValue, RangeEstimate, RangeOp, RangeRead, RangeResult, ReadError, StoreError, TxnOp,
     TxnResult, WriteOp,
 };
+use tokio::sync::OwnedSemaphorePermit;
 
 pub use self::range_stream::RangeStream;
 use crate::answers::{AnswerBudget, ReservedMemory, SMALL_ANSWER_BYTES_MAX};
@@ -83,10 +84,11 @@ pub(super) async fn read_range(
     Ok(ReadAnswer::Large(range, reserved))
 }
 
-/// Executes a transaction that only reads.
+/// Executes a transaction that only reads. Holds `permit` until its comparisons are evaluated.
 pub(super) async fn execute_read_txn(
     running: &Arc<RunningMember>,
     op: TxnOp,
+    permit: Option<OwnedSemaphorePermit>,
     encode: EncodePair,
 ) -> Result<ReadAnswer<TxnResult, LargeTxn>, RequestError> {
     {
@@ -98,13 +100,15 @@ pub(super) async fn execute_read_txn(
             return Ok(ReadAnswer::Small(state.store.read_txn(&op)?));
         }
     }
+    let permit = Mutex::new(permit);
     let read = move |running: &RunningMember, reservation: &mut Reservation<'_>| {
+        let permit = permit.lock().ok().and_then(|mut permit| permit.take());
         let state = running.state.read_between_entries();
         let revision = state.store.revision();
         let (succeeded, ops) = state.store.begin_read_txn(&op)?;
         let begin = |op: &&RangeOp| state.store.begin_range((*op).clone());
         let reads: Result<Vec<_>, _> = ops.iter().map(begin).collect();
-        drop(state);
+        drop((state, permit));
         let mut ranges: Vec<LargeRange> = Vec::new();
         for (op, read) in ops.iter().zip(reads?) {
             // All ranges are read at one revision. So equal ones have equal answers, which share memory.

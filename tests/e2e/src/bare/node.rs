@@ -58,7 +58,7 @@ pub struct Node {
     /// Flags, without the leading dashes, and their values.
     pub settings: Vec<(String, String)>,
     pub flag_style: FlagStyle,
-    /// The process's limit on open files, if it isn't that of the test.
+    /// The process's hard limit on open files, if it isn't that of the test. The soft limit is half of it.
     pub open_files_max: Option<u64>,
     pub(super) log: PathBuf,
     client_port: u16,
@@ -260,7 +260,9 @@ impl Node {
             None => Command::new(program),
             Some(files) => {
                 let mut limited = Command::new("prlimit");
-                limited.arg(format!("--nofile={files}")).arg(program);
+                limited
+                    .arg(format!("--nofile={}:{files}", files / 2))
+                    .arg(program);
                 limited
             }
         };

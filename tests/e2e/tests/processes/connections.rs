@@ -12,7 +12,7 @@ use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit, setrlimit};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 
-use crate::alone;
+use crate::{alone, beside_others};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Time in which an undisturbed member answers, with extra time for a busy machine. It is well below
@@ -188,6 +188,22 @@ async fn a_member_without_file_descriptors_accepts_connections_when_it_has_some_
     assert_eq!(http::get(&url).await?.0, 200);
     let warnings = node.log().matches("Too many open files").count();
     assert_eq!(warnings, 1);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_raises_its_soft_limit_on_open_files() -> Outcome {
+    let _beside_others = beside_others().await;
+    let mut cluster = Cluster::new(1)?;
+    cluster.nodes[0].open_files_max = Some(512);
+    cluster.start().await?;
+    let id = cluster.nodes[0].process()?.id();
+    let limits = std::fs::read_to_string(format!("/proc/{id}/limits"))?;
+    let line = limits
+        .lines()
+        .find_map(|line| line.strip_prefix("Max open files"));
+    let limits: Vec<_> = line.context("no limit")?.split_whitespace().collect();
+    assert_eq!(limits[..2], ["512", "512"]);
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! Large reads must not delay small writes, must not cost the leader its place, and must not take much
+//! Large requests must not delay small writes, must not cost the leader its place, and must not take much
 //! memory.
 
 use std::time::{Duration, Instant};
@@ -18,6 +18,8 @@ use crate::alone;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 const KEYS: usize = 300_000;
+/// Nearly as many keys as a transaction may read in one step.
+const LIVE_KEYS: usize = 19_000;
 const VALUE_BYTES: usize = 256;
 /// A divisor of all numbers of keys. etcd allows at most 128.
 const PUTS_PER_TXN: usize = 120;
@@ -39,47 +41,45 @@ async fn the_largest_reads_neither_delay_puts_nor_depose_the_leader() -> Outcome
     let mut cluster = Cluster::started(3).await?;
     let (leader, _) = cluster.leader(TIMEOUT).await?;
     fill(&cluster.nodes[leader].client().await?, KEYS).await?;
-    // Only elections during the reads count.
-    let (leader, before) = cluster.leader(TIMEOUT).await?;
-    let client = cluster.nodes[leader].client().await?;
-    let process = cluster.nodes[leader].process()?;
-    process.reset_peak_memory()?;
-    let memory_before = process.peak_memory_mib()?;
-    let end = Instant::now()
-        + match environment::is_soak() {
-            true => MEASURED_SOAK,
-            false => MEASURED,
-        };
+    Ok(put_beside(
+        &mut cluster,
+        ["large reads", "p99 of puts beside large reads"],
+        read,
+    )
+    .await?)
+}
 
-    let mut readers = JoinSet::new();
-    for number in 0..CLIENTS {
-        // Unlike the other clients of these tests, this one waits as long as it takes.
-        let client = Client::connect([cluster.nodes[leader].client_url()], None).await?;
-        readers.spawn(async move {
-            let mut answered = 0;
-            while Instant::now() < end {
-                answered += usize::from(read(&client, number).await?);
-            }
-            Ok::<_, anyhow::Error>(answered)
-        });
+#[tokio::test(flavor = "multi_thread")]
+async fn the_longest_transactions_neither_delay_puts_nor_depose_the_leader() -> Outcome {
+    let _alone = alone().await;
+    let mut cluster = Cluster::started(3).await?;
+    let (leader, _) = cluster.leader(TIMEOUT).await?;
+    let mut client = Client::connect([cluster.nodes[leader].client_url()], None).await?;
+    fill(&client, KEYS).await?;
+    let most = DeleteOptions::new().with_range("key-1");
+    client.delete(key(LIVE_KEYS), Some(most)).await?;
+    let names = ["long transactions", "p99 of puts beside long transactions"];
+    Ok(put_beside(&mut cluster, names, transact).await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_reads_a_huge_answer_stays_leader() -> Outcome {
+    let _alone = alone().await;
+    let cluster = Cluster::started(3).await?;
+    let (leader, _) = cluster.leader(TIMEOUT).await?;
+    let client = Client::connect([cluster.nodes[leader].client_url()], None).await?;
+    fill(&client, 3 * KEYS).await?;
+    let (leader, before) = cluster.leader(TIMEOUT).await?;
+    let client = Client::connect([cluster.nodes[leader].client_url()], None).await?;
+    // Only the member that answers reads the deleted values, so its followers finish much sooner.
+    let all = DeleteOptions::new().with_prefix().with_prev_key();
+    let mut kv = client.kv_client().max_decoding_message_size(usize::MAX);
+    match kv.delete("key-", Some(all)).await {
+        Ok(answer) => assert_eq!(answer.prev_kvs().len(), 3 * KEYS),
+        // A slow machine needs longer than a request may take.
+        Err(error) => assert!(error.to_string().contains("timed out"), "{error}"),
     }
-    let mut times = Vec::new();
-    while Instant::now() < end {
-        let began = Instant::now();
-        client.kv_client().put("small", "x", None).await?;
-        times.push(began.elapsed());
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    let answered: usize = readers.join_all().await.into_iter().sum::<Result<_>>()?;
-    assert!(answered > 0, "no large read was answered");
-    times.sort_unstable();
-    let mut small_puts = Figure::new("p99 of puts beside large reads", Duration::from_millis(100));
-    small_puts.add(times[times.len() * 99 / 100]);
-    small_puts.judge();
-    println!("{answered} large reads, {} puts", times.len());
-    let process = cluster.nodes[leader].process()?;
-    let grown = process.peak_memory_mib()?.saturating_sub(memory_before);
-    judge_memory("growth during large reads", grown, GROWTH_MIB);
+    cluster.wait_until_caught_up(3 * TIMEOUT).await?;
     let (_, after) = cluster.leader(TIMEOUT).await?;
     assert_eq!(after.term, before.term, "the leader changed");
     Ok(())
@@ -179,6 +179,58 @@ async fn sorting_all_keys_is_as_fast_as_in_etcd_and_needs_little_memory() -> Out
     Ok(())
 }
 
+/// Measures small puts while many clients repeat `request` on the leader. It returns whether it was answered.
+async fn put_beside<F: Future<Output = Result<bool>> + Send + 'static>(
+    cluster: &mut Cluster,
+    [name, figure]: [&'static str; 2],
+    request: fn(Client, usize) -> F,
+) -> Result<()> {
+    // Only elections during the requests count.
+    let (leader, before) = cluster.leader(TIMEOUT).await?;
+    let client = cluster.nodes[leader].client().await?;
+    let process = cluster.nodes[leader].process()?;
+    process.reset_peak_memory()?;
+    let memory_before = process.peak_memory_mib()?;
+    let end = Instant::now()
+        + match environment::is_soak() {
+            true => MEASURED_SOAK,
+            false => MEASURED,
+        };
+
+    let mut readers = JoinSet::new();
+    for number in 0..CLIENTS {
+        // Unlike the other clients of these tests, this one waits as long as it takes.
+        let client = Client::connect([cluster.nodes[leader].client_url()], None).await?;
+        readers.spawn(async move {
+            let mut answered = 0;
+            while Instant::now() < end {
+                answered += usize::from(request(client.clone(), number).await?);
+            }
+            Ok::<_, anyhow::Error>(answered)
+        });
+    }
+    let mut times = Vec::new();
+    while Instant::now() < end {
+        let began = Instant::now();
+        client.kv_client().put("small", "x", None).await?;
+        times.push(began.elapsed());
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    let answered: usize = readers.join_all().await.into_iter().sum::<Result<_>>()?;
+    assert!(answered > 0, "none of the {name} was answered");
+    times.sort_unstable();
+    let mut small_puts = Figure::new(figure, Duration::from_millis(100));
+    small_puts.add(times[times.len() * 99 / 100]);
+    small_puts.judge();
+    println!("{answered} {name}, {} puts", times.len());
+    let process = cluster.nodes[leader].process()?;
+    let grown = process.peak_memory_mib()?.saturating_sub(memory_before);
+    judge_memory(&format!("growth during {name}"), grown, GROWTH_MIB);
+    let (_, after) = cluster.leader(TIMEOUT).await?;
+    assert_eq!(after.term, before.term, "the leader changed");
+    Ok(())
+}
+
 /// Sends transactions that sort all keys by value many times, one after the other. Returns the keys in
 /// the order of the answers, and how long each transaction took.
 async fn read_sorted(client: &Client, txns: usize) -> Result<(Vec<Vec<u8>>, Vec<Duration>)> {
@@ -213,11 +265,15 @@ async fn put_until_one_fails(client: Client) -> Error {
     }
 }
 
+fn key(number: usize) -> String {
+    format!("key-{number:08}")
+}
+
 /// Writes `keys` keys. All values differ, start alike, and are in another order than their keys.
 async fn fill(client: &Client, keys: usize) -> Result<()> {
     let put = |number: usize| {
         let value = format!("{:0VALUE_BYTES$}", number * 7_919 % 1_000_003);
-        TxnOp::put(format!("key-{number:08}"), value, None)
+        TxnOp::put(key(number), value, None)
     };
     let mut writers = JoinSet::new();
     for first in 0..CLIENTS {
@@ -236,7 +292,7 @@ async fn fill(client: &Client, keys: usize) -> Result<()> {
 
 /// Sends one of the most expensive reads that are allowed. Returns false if it was refused because
 /// of too many requests.
-async fn read(client: &Client, number: usize) -> Result<bool> {
+async fn read(client: Client, number: usize) -> Result<bool> {
     let all = || GetOptions::new().with_all_keys();
     let by_value = all()
         .with_keys_only()
@@ -274,6 +330,27 @@ async fn read(client: &Client, number: usize) -> Result<bool> {
             ensure!(usize::try_from(count)? >= KEYS);
             Ok(true)
         }
+        Err(error) if error.to_string().contains("too many requests") => Ok(false),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Sends one of the most expensive transactions, while all but [`LIVE_KEYS`] keys are deleted.
+async fn transact(client: Client, number: usize) -> Result<bool> {
+    let deleted = |end| Compare::version(key(LIVE_KEYS), CompareOp::Equal, 0).with_range(key(end));
+    // 793,000 deleted keys, of 800,000 that a transaction may skip in this store.
+    let deleted = [KEYS, KEYS, 250_000].map(deleted).to_vec();
+    let live = Compare::value(key(0), CompareOp::NotEqual, "").with_range(key(LIVE_KEYS));
+    let local = TxnOp::get("small", Some(GetOptions::new().with_serializable()));
+    let put = TxnOp::put("other", "x", None);
+    let (compares, op) = match number % 3 {
+        0 => (deleted, local),
+        1 => (deleted, put),
+        _ => (vec![live], put),
+    };
+    let txn = Txn::new().when(compares).and_then([op]);
+    match client.kv_client().txn(txn).await {
+        Ok(answer) => Ok(answer.succeeded()),
         Err(error) if error.to_string().contains("too many requests") => Ok(false),
         Err(error) => Err(error.into()),
     }

@@ -1,0 +1,81 @@
+//! Transactions that read many keys in one step. All other writes wait for such a step. So its size is
+//! limited, and the steps that a member has under way share that limit: a small write waits for few of them.
+
+use std::sync::Arc;
+
+use raftery_store::{RequestError as InvalidRequest, TxnOp};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::error::RequestError;
+use crate::running::RunningMember;
+
+/// The most keys that may be read while all other writes wait.
+const ONE_STEP_KEYS_MAX: usize = 20_000;
+
+/// Admits the long transactions of a member.
+#[derive(Debug)]
+pub(super) struct LongTxns {
+    /// One transaction at a time is measured, since that locks the state.
+    measuring: Arc<Semaphore>,
+    /// Has a permit for each key.
+    keys: Arc<Semaphore>,
+}
+
+impl LongTxns {
+    pub(super) fn new() -> Self {
+        Self {
+            measuring: Arc::new(Semaphore::new(1)),
+            keys: Arc::new(Semaphore::new(ONE_STEP_KEYS_MAX)),
+        }
+    }
+
+    /// Waits until a transaction may be executed. A long one gets a permit, which the caller must hold until
+    /// its step is over.
+    ///
+    /// # Errors
+    /// If the transaction reads too many keys in one step, or has waited too long.
+    pub(super) async fn admit(
+        &self,
+        running: &Arc<RunningMember>,
+        op: &TxnOp,
+    ) -> Result<Option<OwnedSemaphorePermit>, RequestError> {
+        if !op.reads_ranges_in_one_step()
+            || !running
+                .read_state_between_entries()
+                .await
+                .store
+                .has_long_step(op)
+        {
+            return Ok(None);
+        }
+        // The future of each request is copied several times. The box keeps it small for short transactions.
+        let admitted = tokio::time::timeout(running.request_timeout, self.wait(running, op));
+        let admitted = Box::pin(admitted).await;
+        admitted
+            .map_err(|_| RequestError::TooManyRequests)?
+            .map(Some)
+    }
+
+    async fn wait(
+        &self,
+        running: &Arc<RunningMember>,
+        op: &TxnOp,
+    ) -> Result<OwnedSemaphorePermit, RequestError> {
+        let stopped = |_| RequestError::Stopped;
+        let turn = Arc::clone(&self.measuring).acquire_owned().await;
+        let turn = turn.map_err(stopped)?;
+        let (running, op) = (Arc::clone(running), op.clone());
+        // This may skip millions of deleted keys, which would delay heartbeats.
+        let measured = tokio::task::spawn_blocking(move || {
+            let state = running.state.read_between_entries();
+            (state.store.visits_in_one_step(ONE_STEP_KEYS_MAX, &op), turn)
+        });
+        // The next transaction is measured once this one is admitted, so that scans don't follow each other
+        // without a pause.
+        let (visits, _turn) = measured.await.map_err(|_| RequestError::Stopped)?;
+        let visits = visits.ok_or(InvalidRequest::TooManyOps)?;
+        let permits = visits.min(ONE_STEP_KEYS_MAX) as u32;
+        let permit = Arc::clone(&self.keys).acquire_many_owned(permits).await;
+        permit.map_err(stopped)
+    }
+}

@@ -1,0 +1,208 @@
+//! A map from keys to values that is ordered, and also finds a single key by its hash.
+//!
+//! A search in a B-tree follows the pointers of some thirty keys, and many of them miss the processor's
+//! cache. Nearly all requests name single keys, so the tree is only used for ranges and for new keys.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, RandomState};
+use std::ops::Bound;
+
+use hashbrown::HashTable;
+use slab::Slab;
+
+use crate::key::Key;
+
+/// A hash table copies all its items when it grows, while the store is locked. Each of these has only a
+/// small part of the keys.
+const TABLE_COUNT: usize = 64;
+/// The most entries of a chunk. Chunks are never copied once they are full, and are freed when they are empty.
+const CHUNK_LEN: usize = if cfg!(test) { 4 } else { 1024 };
+
+/// Nothing that a caller sees depends on the hashes, which differ from member to member.
+///
+/// Invariants:
+/// - `ordered` and `tables` have one item for each entry of `chunks`, and no others
+/// - `chunks_with_room` has the numbers of the chunks with fewer than [`CHUNK_LEN`] entries
+#[derive(Debug)]
+pub(crate) struct KeyMap<V> {
+    chunks: Vec<Slab<(Key, V)>>,
+    chunks_with_room: BTreeSet<usize>,
+    ordered: BTreeMap<Key, Position>,
+    tables: Vec<HashTable<(ShortHash, Position)>>,
+    /// Has a random seed, because clients choose the keys.
+    hasher: RandomState,
+}
+
+/// The position of an entry in the chunks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Position(u32);
+
+impl Position {
+    fn new(chunk: usize, at: usize) -> Self {
+        Self(u32::try_from(chunk * CHUNK_LEN + at).expect("there are fewer than 2^32 keys"))
+    }
+
+    /// Returns the number of the chunk, and the position in it.
+    fn split(self) -> (usize, usize) {
+        (self.0 as usize / CHUNK_LEN, self.0 as usize % CHUNK_LEN)
+    }
+}
+
+/// The part of a key's hash that a table stores, so that it can grow without reading the keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct ShortHash(u32);
+
+impl ShortHash {
+    /// A table uses both the highest and the lowest bits.
+    fn widen(self) -> u64 {
+        u64::from(self.0) << 32 | u64::from(self.0)
+    }
+}
+
+impl<V> KeyMap<V> {
+    pub(crate) fn new() -> Self {
+        Self {
+            chunks: Vec::new(),
+            chunks_with_room: BTreeSet::new(),
+            ordered: BTreeMap::new(),
+            tables: (0..TABLE_COUNT).map(|_| HashTable::new()).collect(),
+            hasher: RandomState::new(),
+        }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.ordered.len()
+    }
+
+    /// Returns the map's own reference to the key, and the value.
+    pub(crate) fn get(&self, key: &[u8]) -> Option<(&Key, &V)> {
+        Some(self.entry(self.find(key)?))
+    }
+
+    /// Like [`KeyMap::get`], so that the value can be changed.
+    pub(crate) fn get_mut(&mut self, key: &[u8]) -> Option<(&Key, &mut V)> {
+        let (chunk, at) = self.find(key)?.split();
+        let (key, value) = &mut self.chunks[chunk][at];
+        Some((key, value))
+    }
+
+    /// Returns the entries between the bounds, in key order.
+    pub(crate) fn range<'a>(
+        &'a self,
+        bounds: (Bound<&[u8]>, Bound<&[u8]>),
+    ) -> impl Iterator<Item = (&'a Key, &'a V)> + use<'a, V> {
+        let positions = self.ordered.range::<[u8], _>(bounds);
+        positions.map(|(key, position)| (key, self.entry(*position).1))
+    }
+
+    /// Adds a key that the map doesn't have.
+    pub(crate) fn insert(&mut self, key: Key, value: V) {
+        let (table, hash) = self.hash(&key);
+        let chunk = self.chunks_with_room.first().copied().unwrap_or_else(|| {
+            self.chunks_with_room.insert(self.chunks.len());
+            self.chunks.push(Slab::new());
+            self.chunks.len() - 1
+        });
+        let position = Position::new(chunk, self.chunks[chunk].insert((key.clone(), value)));
+        if self.chunks[chunk].len() == CHUNK_LEN {
+            self.chunks_with_room.remove(&chunk);
+        }
+        self.tables[table].insert_unique(hash.widen(), (hash, position), |item| item.0.widen());
+        let replaced = self.ordered.insert(key, position);
+        assert!(replaced.is_none(), "the key was in the map already");
+    }
+
+    /// Removes a key and returns its value.
+    pub(crate) fn remove(&mut self, key: &[u8]) -> Option<V> {
+        let position = self.ordered.remove(key)?;
+        let (table, hash) = self.hash(key);
+        let table = &mut self.tables[table];
+        let item = table.find_entry(hash.widen(), |item| item.1 == position);
+        item.expect("every key is in a table").remove();
+        if table.len() < table.capacity() / 4 {
+            table.shrink_to(2 * table.len(), |item| item.0.widen());
+        }
+        let (chunk, at) = position.split();
+        let (_, value) = self.chunks[chunk].remove(at);
+        if self.chunks[chunk].is_empty() {
+            self.chunks[chunk] = Slab::new();
+        }
+        self.chunks_with_room.insert(chunk);
+        Some(value)
+    }
+
+    /// Checks the invariants documented at [`KeyMap`].
+    pub(crate) fn check_invariants(&self) {
+        let entries: usize = self.chunks.iter().map(Slab::len).sum();
+        let hashed: usize = self.tables.iter().map(HashTable::len).sum();
+        assert_eq!([entries, hashed], [self.len(); 2]);
+        for (key, position) in &self.ordered {
+            assert_eq!(self.find(key), Some(*position), "position of {key:?}");
+        }
+        let has_room = |chunk: &usize| self.chunks[*chunk].len() < CHUNK_LEN;
+        let with_room = (0..self.chunks.len()).filter(has_room);
+        assert!(with_room.eq(self.chunks_with_room.iter().copied()));
+    }
+
+    fn find(&self, key: &[u8]) -> Option<Position> {
+        let (table, hash) = self.hash(key);
+        let is_key =
+            |item: &(ShortHash, Position)| item.0 == hash && **self.entry(item.1).0 == *key;
+        Some(self.tables[table].find(hash.widen(), is_key)?.1)
+    }
+
+    fn entry(&self, position: Position) -> (&Key, &V) {
+        let (chunk, at) = position.split();
+        let (key, value) = &self.chunks[chunk][at];
+        (key, value)
+    }
+
+    /// Returns the number of the key's table, and its hash there.
+    fn hash(&self, key: &[u8]) -> (usize, ShortHash) {
+        let hash = self.hasher.hash_one(key);
+        ((hash >> 32) as usize % TABLE_COUNT, ShortHash(hash as u32))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ALL: (Bound<&[u8]>, Bound<&[u8]>) = (Bound::Unbounded, Bound::Unbounded);
+
+    #[test]
+    fn it_holds_what_a_plain_map_holds() {
+        let mut random = fastrand::Rng::with_seed(1);
+        let (mut map, mut expected) = (KeyMap::new(), BTreeMap::new());
+        for step in 0..20_000 {
+            let key = random.u16(0..2_000).to_string().into_bytes();
+            assert_eq!(map.get(&key).map(|found| found.1), expected.get(&key));
+            // The map grows and shrinks in turns.
+            if random.u8(0..10) < [1, 9][step / 5_000 % 2] {
+                assert_eq!(map.remove(&key), expected.remove(&key));
+            } else {
+                match map.get_mut(&key) {
+                    Some((_, value)) => *value = step,
+                    None => map.insert(Key::from(&key[..]), step),
+                }
+                expected.insert(key, step);
+            }
+            if step % 500 == 0 {
+                map.check_invariants();
+                let found = map.range(ALL).map(|(key, value)| (key.to_vec(), *value));
+                assert!(found.eq(expected.clone()));
+            }
+        }
+    }
+
+    #[test]
+    fn memory_is_freed_with_the_keys() {
+        let mut map = KeyMap::new();
+        let keys = (0..10_000_u32).map(u32::to_be_bytes);
+        keys.clone()
+            .for_each(|key| map.insert(Key::from(&key[..]), ()));
+        keys.for_each(|key| map.remove(&key).unwrap());
+        assert!(map.chunks.iter().all(|chunk| chunk.capacity() == 0));
+        assert!(map.tables.iter().all(|table| table.capacity() < 8));
+    }
+}
