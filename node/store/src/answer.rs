@@ -16,7 +16,7 @@ pub(crate) const PAIR_OVERHEAD_BYTES: u64 = 256;
 const BYTES_PER_VISIT: usize = 1 << 10;
 
 /// Skipping so many deleted keys counts as reading one key.
-const SKIPS_PER_VISIT: usize = 10;
+const SKIPS_PER_VISIT: usize = 5;
 
 /// A write that visits more keys at once lets others read meanwhile.
 pub(crate) const LONG_VISITS: usize = 1_000;

@@ -64,14 +64,16 @@ impl LongTxns {
         let stopped = |_| RequestError::Stopped;
         let turn = Arc::clone(&self.measuring).acquire_owned().await;
         let turn = turn.map_err(stopped)?;
+        // Measuring locks the state, too. Small writes must not wait for it and for a long step in a row.
+        let half = self.keys.acquire_many(ONE_STEP_KEYS_MAX as u32 / 2).await;
+        drop(half.map_err(stopped)?);
         let (running, op) = (Arc::clone(running), op.clone());
         // This may skip millions of deleted keys, which would delay heartbeats.
         let measured = tokio::task::spawn_blocking(move || {
             let state = running.state.read_between_entries();
             (state.store.visits_in_one_step(ONE_STEP_KEYS_MAX, &op), turn)
         });
-        // The next transaction is measured once this one is admitted, so that scans don't follow each other
-        // without a pause.
+        // The next transaction is measured only once this one is admitted.
         let (visits, _turn) = measured.await.map_err(|_| RequestError::Stopped)?;
         let visits = visits.ok_or(InvalidRequest::TooManyOps)?;
         let permits = visits.min(ONE_STEP_KEYS_MAX) as u32;

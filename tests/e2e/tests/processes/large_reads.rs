@@ -338,8 +338,8 @@ async fn read(client: Client, number: usize) -> Result<bool> {
 /// Sends one of the most expensive transactions, while all but [`LIVE_KEYS`] keys are deleted.
 async fn transact(client: Client, number: usize) -> Result<bool> {
     let deleted = |end| Compare::version(key(LIVE_KEYS), CompareOp::Equal, 0).with_range(key(end));
-    // 793,000 deleted keys, of 800,000 that a transaction may skip in this store.
-    let deleted = [KEYS, KEYS, 250_000].map(deleted).to_vec();
+    // 693,000 deleted keys, of 700,000 that a transaction may skip in this store.
+    let deleted = [KEYS, KEYS, 150_000].map(deleted).to_vec();
     let live = Compare::value(key(0), CompareOp::NotEqual, "").with_range(key(LIVE_KEYS));
     let local = TxnOp::get("small", Some(GetOptions::new().with_serializable()));
     let put = TxnOp::put("other", "x", None);
