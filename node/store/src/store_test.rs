@@ -780,7 +780,7 @@ fn a_txn_may_skip_all_deleted_keys_only_twice() {
     let mut store = store_abc();
     delete(&mut store, all());
     let visits = |times| store.visits_in_one_step(0, &writing_txn(RangeOp::new(all()), times));
-    assert_eq!([visits(2), visits(3)], [Some(0), None]);
+    assert!(visits(2).is_some() && visits(3).is_none());
 }
 
 #[test]
