@@ -51,10 +51,9 @@ impl<F: Fs> State<F> {
         if self.store.sweep() {
             return SpaceWork::Swept;
         }
-        let mut rewrite = self.store.next_rewrite();
-        if rewrite.is_none() && is_full {
-            rewrite = self.store.next_rewrite_for_space();
-        }
+        // On a full disk, begin with what fits: a larger copy would fail again and again.
+        let for_space = is_full.then(|| self.store.next_rewrite_for_space());
+        let rewrite = for_space.flatten().or_else(|| self.store.next_rewrite());
         rewrite.map_or(SpaceWork::Done, SpaceWork::Rewrite)
     }
 }

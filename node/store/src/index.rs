@@ -295,12 +295,12 @@ impl Index {
     }
 
     /// Removes unreadable writes from the histories of some keys. Stops after visiting `max`
-    /// changes and writes, but always completes a key. Calls `released` for every removed write.
-    /// Returns true if there is more to do.
+    /// changes and writes, but always completes a key. Calls `released` for every removed write,
+    /// with the key's next write. Returns true if there is more to do.
     pub(crate) fn sweep(
         &mut self,
         max: usize,
-        mut released: impl FnMut(&[u8], &RecordRef),
+        mut released: impl FnMut(&[u8], &RecordRef, Option<&RecordRef>),
     ) -> bool {
         self.complete_from = self.compact_revision;
         let mut visited = 0;
@@ -312,9 +312,9 @@ impl Index {
             let is_at_compaction = change.main == self.compact_revision;
             if change.lets_compaction_free() {
                 let key = change.key.clone();
-                self.sweep_key(&key, &mut |key, write| {
+                self.sweep_key(&key, &mut |key, write, next| {
                     visited += 1;
-                    released(key, write);
+                    released(key, write, next);
                 });
             }
             if is_at_compaction {
@@ -343,12 +343,12 @@ impl Index {
     pub(crate) fn compact_while_loading(
         &mut self,
         key: &[u8],
-        mut released: impl FnMut(&[u8], &RecordRef),
+        mut released: impl FnMut(&[u8], &RecordRef, Option<&RecordRef>),
     ) {
         let mut freed = 0;
-        self.sweep_key(key, &mut |key, write| {
+        self.sweep_key(key, &mut |key, write, next| {
             freed += write.logical_bytes(key);
-            released(key, write);
+            released(key, write, next);
         });
         self.logical_bytes -= freed;
         while let Some(change) = self.changed.back()
@@ -360,13 +360,18 @@ impl Index {
         self.swept = self.changed.len();
     }
 
-    fn sweep_key(&mut self, key: &[u8], released: &mut impl FnMut(&[u8], &RecordRef)) {
+    fn sweep_key(
+        &mut self,
+        key: &[u8],
+        released: &mut impl FnMut(&[u8], &RecordRef, Option<&RecordRef>),
+    ) {
         let Some((_, history)) = self.keys.get_mut(key) else {
             return;
         };
         let unreadable = history.unreadable_writes(self.compact_revision);
-        for write in &history.writes()[..unreadable] {
-            released(key, write);
+        let writes = history.writes();
+        for (at, write) in writes[..unreadable].iter().enumerate() {
+            released(key, write, writes.get(at + 1));
         }
         if unreadable == history.writes().len() {
             self.keys.remove(key);

@@ -6,6 +6,7 @@ use raftery_fs::Fs;
 
 use crate::blobs;
 use crate::history::Slot;
+use crate::segment::DATA_START;
 use crate::store::Store;
 
 impl<F: Fs> Store<F> {
@@ -34,6 +35,22 @@ impl<F: Fs> Store<F> {
             assert_eq!(state.live_bytes, live, "{:?}", state.segment.id);
             assert!(state.live_bytes + state.orphan_bytes <= state.record_bytes);
         }
+    }
+
+    /// Checks the bound on space that holds whenever maintenance has nothing left to do: without
+    /// their headers, the sealed segments take at most twice the live bytes and two segments.
+    ///
+    /// # Errors
+    /// If they take more. The text names the sizes.
+    pub fn check_space_bound(&self) -> Result<(), String> {
+        let files: u64 = (self.log.listed())
+            .map(|state| state.bytes - DATA_START)
+            .sum();
+        let live: u64 = self.log.listed().map(|state| state.live_bytes).sum();
+        if files > 2 * live + 2 * self.log.segment_bytes {
+            return Err(format!("{live} live bytes take {files} bytes of segments"));
+        }
+        Ok(())
     }
 
     fn check_lease_keys(&self) {

@@ -87,6 +87,7 @@ mod op;
 mod options;
 mod range;
 mod receive;
+mod reclaim;
 mod record;
 mod recovery;
 mod result;
@@ -108,6 +109,8 @@ mod event_test;
 mod leases_test;
 #[cfg(test)]
 mod model_test;
+#[cfg(test)]
+mod reclaim_test;
 #[cfg(test)]
 mod store_test;
 #[cfg(test)]

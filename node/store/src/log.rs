@@ -35,6 +35,11 @@ pub(crate) struct SegmentState<F: Fs> {
     /// Total size of the tombstones that the index no longer refers to. They may hide a put in an
     /// older segment.
     pub(crate) orphan_bytes: u64,
+    /// The newest revision among these tombstones; 0 if there are none.
+    pub(crate) orphans_until: i64,
+    /// The first revision that superseded a dead put of this segment; `i64::MAX` if it has no dead
+    /// put. Tombstones of earlier revisions hide nothing here.
+    pub(crate) superseded_from: i64,
 }
 
 impl<F: Fs> SegmentState<F> {
@@ -45,6 +50,8 @@ impl<F: Fs> SegmentState<F> {
             record_bytes: 0,
             live_bytes: 0,
             orphan_bytes: 0,
+            orphans_until: 0,
+            superseded_from: i64::MAX,
         }
     }
 
@@ -53,15 +60,6 @@ impl<F: Fs> SegmentState<F> {
             id: self.segment.id,
             salt: self.segment.salt,
             bytes: self.bytes,
-        }
-    }
-
-    /// Accounts for a record that the index no longer refers to.
-    pub(crate) fn release_record(&mut self, key: &[u8], write: &RecordRef) {
-        let bytes = write.record_bytes(key);
-        self.live_bytes -= bytes;
-        if write.is_tombstone() {
-            self.orphan_bytes += bytes;
         }
     }
 }
@@ -205,6 +203,25 @@ impl<F: Fs> SegmentTable<F> {
             .expect("a segment stays in the table while something refers to it")
     }
 
+    /// Accounts for a write that the index no longer refers to. `next` is the key's next write.
+    pub(crate) fn release_write(
+        &mut self,
+        key: &[u8],
+        write: &RecordRef,
+        next: Option<&RecordRef>,
+    ) {
+        let state = self.get_mut(write.location.slot);
+        let bytes = write.record_bytes(key);
+        state.live_bytes -= bytes;
+        if write.is_tombstone() {
+            state.orphan_bytes += bytes;
+            state.orphans_until = state.orphans_until.max(write.revision().main);
+        } else {
+            let superseded = next.unwrap_or(write).revision().main;
+            state.superseded_from = state.superseded_from.min(superseded);
+        }
+    }
+
     pub(crate) fn remove(&mut self, slot: Slot) {
         self.slots[slot.0.get() as usize - 1] = None;
     }
@@ -259,6 +276,12 @@ impl<F: Fs> Log<F> {
 
     pub(crate) fn newest_number(&self) -> u64 {
         self.table.get(self.newest_slot()).segment.id.number
+    }
+
+    /// Returns the segments that the durable manifest lists, oldest first.
+    pub(crate) fn listed(&self) -> impl Iterator<Item = &SegmentState<F>> {
+        let segments = self.order.iter().map(|slot| self.table.get(*slot));
+        segments.take_while(|state| state.segment.id.number < self.listed_before)
     }
 
     /// Returns true if new entries should stay in the buffer because a sync is in progress. A file

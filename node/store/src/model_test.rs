@@ -594,6 +594,9 @@ fn disturb(
         store.checkpoint();
     }
     *rewrite = rewrite.take().or_else(|| store.store.next_rewrite());
+    if rewrite.is_none() && !store.index.is_sweep_pending() {
+        store.check_space_bound().unwrap();
+    }
     for _ in 0..random.u32(0..4) {
         let Some(running) = rewrite else { break };
         if !store.step(running) {

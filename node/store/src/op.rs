@@ -8,6 +8,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::error::RequestError;
+use crate::history::tombstone_bytes;
 use crate::key_range::KeyRange;
 
 /// The sort order of a range's answer. `None` sorts by key, or in ascending order if another sort
@@ -104,6 +105,16 @@ impl WriteOp {
         self.has_put(|_| true)
     }
 
+    /// Returns the most logical bytes that the operation's puts add, without values that they keep.
+    #[must_use]
+    pub fn added_bytes(&self) -> u64 {
+        match self {
+            Self::Put(put) => put.added_bytes(),
+            Self::DeleteRange(_) | Self::Compact { .. } => 0,
+            Self::Txn(txn) => txn.added_bytes(),
+        }
+    }
+
     /// Returns true if a put has `ignore_value`. The write may then be far larger than the request.
     #[must_use]
     pub fn keeps_values(&self) -> bool {
@@ -119,7 +130,23 @@ impl WriteOp {
     }
 }
 
+impl PutOp {
+    fn added_bytes(&self) -> u64 {
+        tombstone_bytes(&self.key) + self.value.len() as u64
+    }
+}
+
 impl TxnOp {
+    fn added_bytes(&self) -> u64 {
+        let added = |op: &TxnRequestOp| match op {
+            TxnRequestOp::Put(put) => put.added_bytes(),
+            TxnRequestOp::Txn(txn) => txn.added_bytes(),
+            TxnRequestOp::Range(_) | TxnRequestOp::DeleteRange(_) => 0,
+        };
+        let branch = |ops: &[TxnRequestOp]| ops.iter().map(added).sum::<u64>();
+        branch(&self.success).max(branch(&self.failure))
+    }
+
     fn has_put(&self, is_wanted: fn(&PutOp) -> bool) -> bool {
         let mut ops = self.success.iter().chain(&self.failure);
         ops.any(|op| match op {

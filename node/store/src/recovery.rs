@@ -274,10 +274,8 @@ impl<F: Fs> LogLoader<F> {
             self.index.revision = self.index.revision.max(record.revision.main);
             if record.revision.main <= self.index.compact_revision {
                 let table = &mut self.table;
-                self.index.compact_while_loading(&key, |key, write| {
-                    table
-                        .get_mut(write.location.slot)
-                        .release_record(key, write);
+                self.index.compact_while_loading(&key, |key, write, next| {
+                    table.release_write(key, write, next)
                 });
             }
         }
@@ -298,10 +296,8 @@ impl<F: Fs> LogLoader<F> {
             let freed = self.index.bytes_freed_by_compaction(revision);
             self.index.compact(revision, freed);
             let table = &mut self.table;
-            self.index.sweep(usize::MAX, |key, write| {
-                table
-                    .get_mut(write.location.slot)
-                    .release_record(key, write);
+            self.index.sweep(usize::MAX, |key, write, next| {
+                table.release_write(key, write, next)
             });
         }
         if let Some(meta) = frame.meta {

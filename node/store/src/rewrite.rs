@@ -24,7 +24,7 @@
 //!
 //! A tombstone that the index no longer refers to is an *orphan*. It must be copied as long as an
 //! older segment may contain a put that it hides. Without it, the next start would restore the
-//! deleted key. Only a rewrite that includes the oldest segment can drop orphans.
+//! deleted key. [`crate::reclaim`] says when an orphan can be dropped.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -77,8 +77,8 @@ pub(crate) struct RewriteProgress<F: Fs> {
     pub(crate) is_replaced: Arc<AtomicBool>,
     pub(crate) manifest: Arc<ManifestFile<F>>,
     pub(crate) inputs: Vec<InputSegment<F>>,
-    /// True if the log has no segment older than the first input.
-    pub(crate) is_oldest: bool,
+    /// Orphans of this revision and later may hide a put in a segment before the first input.
+    pub(crate) pinned_from: i64,
     pub(crate) stage: RewriteStage<F>,
     pub(crate) output: OutputSegment<F>,
 }
@@ -130,12 +130,13 @@ pub(crate) enum Liveness {
     Unknown,
     Dead,
     /// A tombstone that the index doesn't refer to, but that may hide an older put.
-    Orphan,
+    Orphan {
+        revision: i64,
+    },
     Live {
         namespace: Namespace,
         key: Key,
         revision: Revision,
-        is_tombstone: bool,
     },
 }
 
@@ -148,6 +149,7 @@ pub(crate) struct OutputSegment<F: Fs> {
     pub(crate) next_sequence: u64,
     pub(crate) record_bytes: u64,
     pub(crate) orphan_bytes: u64,
+    pub(crate) orphans_until: i64,
     pub(crate) relocations: Vec<Relocation>,
     /// The new segment's slot, once the index can refer to it.
     pub(crate) slot: Option<Slot>,
@@ -159,7 +161,6 @@ pub(crate) struct Relocation {
     pub(crate) revision: Revision,
     /// Offset of the copied record in the new segment.
     pub(crate) to: u64,
-    pub(crate) is_tombstone: bool,
 }
 
 impl<F: Fs> Rewrite<F> {
@@ -302,22 +303,22 @@ impl<F: Fs> RewriteProgress<F> {
             let encoded = &window.data[at..at + record.bytes];
             let to = output.bytes + frame.push_encoded_record(&mut buffer, encoded) as u64;
             output.record_bytes += record.bytes as u64;
-            if let Liveness::Live {
-                namespace,
-                key,
-                revision,
-                is_tombstone,
-            } = &record.liveness
-            {
-                output.relocations.push(Relocation {
+            match &record.liveness {
+                Liveness::Live {
+                    namespace,
+                    key,
+                    revision,
+                } => output.relocations.push(Relocation {
                     namespace: *namespace,
                     key: key.clone(),
                     revision: *revision,
-                    is_tombstone: *is_tombstone,
                     to,
-                });
-            } else {
-                output.orphan_bytes += record.bytes as u64;
+                }),
+                Liveness::Orphan { revision } => {
+                    output.orphan_bytes += record.bytes as u64;
+                    output.orphans_until = output.orphans_until.max(*revision);
+                }
+                Liveness::Dead | Liveness::Unknown => {}
             }
         }
         if frame.is_empty() {

@@ -1,5 +1,4 @@
-//! The store's part in a rewrite: chooses segments, decides which records are live, and updates the
-//! index.
+//! The store's part in a rewrite: begins it, decides which records are live, and updates the index.
 
 use std::sync::{Arc, Mutex};
 
@@ -9,7 +8,7 @@ use crate::error::StoreIoError;
 use crate::history::{Location, Slot};
 use crate::key::Key;
 use crate::log::{Log, SegmentState};
-use crate::record::{Namespace, Record, record_bytes};
+use crate::record::{Namespace, Record};
 use crate::rewrite::{
     InputSegment, Liveness, OutputSegment, RecordWindow, Relocation, Rewrite, RewriteProgress,
     RewriteStage,
@@ -17,15 +16,10 @@ use crate::rewrite::{
 use crate::segment::{DATA_START, SegmentId};
 use crate::store::Store;
 
-/// Adjacent segments smaller than this fraction (1/8) of the segment size are merged.
-const SMALL_SEGMENT_FRACTION: u64 = 8;
-/// On a full disk, a segment is rewritten if this frees at least this fraction (1/16) of the
-/// segment size.
-const FREED_BYTES_FRACTION: u64 = 16;
-
 impl<F: Fs> Store<F> {
     /// Returns the unfinished rewrite, or else starts a new one if it is worthwhile. It takes
-    /// sealed segments with too little live data, and small adjacent ones.
+    /// sealed segments with too little live data, small adjacent ones, and those that keep many
+    /// tombstones from being dropped.
     ///
     /// Returns `None` while another [`Rewrite`] handle exists. Also returns `None` while
     /// [`Store::sweep`] has work to do: a rewrite would copy records that are about to be freed.
@@ -35,7 +29,7 @@ impl<F: Fs> Store<F> {
 
     /// Like [`Store::next_rewrite`], but for a full disk. A new rewrite takes the segment with the
     /// most dead bytes, even if most of it is live. The disk must have space for the copy. Every
-    /// rewrite frees space, so repeated calls eventually return `None`.
+    /// rewrite drops records, so repeated calls eventually return `None`.
     pub fn next_rewrite_for_space(&mut self) -> Option<Rewrite<F>> {
         self.resume_or_begin_rewrite(Self::choose_most_reclaimable_segment)
     }
@@ -83,7 +77,7 @@ impl<F: Fs> Store<F> {
             is_replaced: Arc::clone(&log.is_replaced),
             manifest: Arc::clone(&self.manifest),
             inputs,
-            is_oldest: run.start == 0,
+            pinned_from: self.pinned_from(run.start),
             stage: RewriteStage::Done,
             output: OutputSegment {
                 id,
@@ -92,6 +86,7 @@ impl<F: Fs> Store<F> {
                 next_sequence: 1,
                 record_bytes: 0,
                 orphan_bytes: 0,
+                orphans_until: 0,
                 relocations: Vec::new(),
                 slot: None,
             },
@@ -112,68 +107,21 @@ impl<F: Fs> Store<F> {
         current.is_some_and(|current| Arc::strong_count(current) > 1 || !is_done(current))
     }
 
-    /// Returns the position in `log.order` of the segments that one rewrite should merge.
-    fn choose_worthwhile_segments(&self) -> Option<std::ops::Range<usize>> {
-        let log = &self.log;
-        let state = |at: usize| log.order.get(at).map(|slot| log.table.get(*slot));
-        let listed =
-            |at: usize| state(at).filter(|state| state.segment.id.number < log.listed_before);
-        let is_mostly_dead = |at: usize| {
-            listed(at).is_some_and(|state| {
-                let shrinkable = shrinkable_bytes(state);
-                required_bytes(state, at == 0) * 100 < shrinkable * self.options.live_percent_min
-            })
-        };
-        let small_bytes = log.segment_bytes / SMALL_SEGMENT_FRACTION;
-        let is_small = |at: usize| listed(at).is_some_and(|state| state.bytes < small_bytes);
-        let start = (0..log.order.len())
-            .find(|at| is_mostly_dead(*at) || (is_small(*at) && is_small(at + 1)))?;
-        let mut end = start;
-        let mut bytes = 0;
-        while is_mostly_dead(end) || is_small(end) {
-            bytes += listed(end).map_or(0, |state| required_bytes(state, end == 0));
-            if end > start && bytes > log.segment_bytes {
-                break;
-            }
-            end += 1;
-        }
-        Some(start..end)
-    }
-
-    /// Returns the position of the segment whose rewrite frees the most space.
-    fn choose_most_reclaimable_segment(&self) -> Option<std::ops::Range<usize>> {
-        let log = &self.log;
-        // If the free space is unknown, assume that there is none.
-        let free = self.free_bytes().unwrap_or(0);
-        let dead = |at: usize| {
-            let state = log.table.get(log.order[at]);
-            let required = required_bytes(state, at == 0);
-            let is_listed = state.segment.id.number < log.listed_before;
-            // The rewritten segment also needs space for its header and frames.
-            let copy = required + log.segment_bytes / FREED_BYTES_FRACTION;
-            let dead = shrinkable_bytes(state).saturating_sub(required);
-            (is_listed && copy <= free && dead >= log.segment_bytes / FREED_BYTES_FRACTION)
-                .then_some((dead, at))
-        };
-        let (_, at) = (0..log.order.len()).filter_map(dead).max()?;
-        Some(at..at + 1)
-    }
-
     /// Determines which of the records that the rewrite has just read are still needed.
     pub fn check_liveness(&self, rewrite: &mut Rewrite<F>) {
         let work = &mut *rewrite.lock();
-        let is_oldest = work.is_oldest;
+        let pinned_from = work.pinned_from;
         let is_replaced = work.epoch != self.log.epoch;
         if let RewriteStage::CheckLiveness(window, _) = &mut work.stage {
             if is_replaced {
                 work.stage = RewriteStage::Done;
             } else {
-                self.check_window_liveness(window, is_oldest);
+                self.check_window_liveness(window, pinned_from);
             }
         }
     }
 
-    fn check_window_liveness(&self, window: &mut RecordWindow, is_oldest: bool) {
+    fn check_window_liveness(&self, window: &mut RecordWindow, pinned_from: i64) {
         for candidate in &mut window.records {
             let at = usize::try_from(candidate.offset - window.start)
                 .expect("the record is in the window");
@@ -189,14 +137,15 @@ impl<F: Fs> Store<F> {
                 }
                 Namespace::Blobs => self.blobs.find(record.key).map(|_| Key::from(record.key)),
             };
+            let revision = record.revision.main;
+            let is_pinned = record.put.is_none() && revision >= pinned_from;
             candidate.liveness = match key {
                 Some(key) => Liveness::Live {
                     namespace: record.namespace,
                     key,
                     revision: record.revision,
-                    is_tombstone: record.put.is_none(),
                 },
-                None if record.put.is_none() && !is_oldest => Liveness::Orphan,
+                None if is_pinned => Liveness::Orphan { revision },
                 None => Liveness::Dead,
             };
         }
@@ -261,19 +210,15 @@ impl<F: Fs> Store<F> {
             key,
             revision,
             to,
-            is_tombstone,
         } = change;
         let found = match namespace {
             Namespace::Keys => self.index.find_mut(key, *revision),
             Namespace::Blobs => self.blobs.find_mut(key),
         };
         let Some(write) = found else {
-            // The write was compacted, or the blob dropped, in the meantime. A tombstone may still
-            // hide an older put.
-            if *is_tombstone {
-                let state = self.log.table.get_mut(slot);
-                state.orphan_bytes += record_bytes(key.len(), 0) as u64;
-            }
+            // The blob was dropped in the meantime. Writes of keys stay in the index until the
+            // rewrite is finished: see `Store::sweep`.
+            assert_eq!(*namespace, Namespace::Blobs, "swept during a rewrite");
             return;
         };
         let from = std::mem::replace(&mut write.location, Location::new(slot, *to)).slot;
@@ -295,6 +240,8 @@ impl<F: Fs> Log<F> {
                 record_bytes: output.record_bytes,
                 live_bytes: 0,
                 orphan_bytes: output.orphan_bytes,
+                orphans_until: output.orphans_until,
+                superseded_from: i64::MAX,
             })
         });
         let old: Vec<Slot> = work.inputs.iter().map(|input| input.slot).collect();
@@ -302,24 +249,5 @@ impl<F: Fs> Log<F> {
         let first =
             first.expect("only rewrites remove segments, and there is one rewrite at a time");
         self.order.splice(first..first + old.len(), output.slot);
-    }
-}
-
-/// Returns the size of the part of a segment that a rewrite could shrink.
-fn shrinkable_bytes<F: Fs>(state: &SegmentState<F>) -> u64 {
-    if state.segment.id.generation == 0 {
-        state.bytes - DATA_START
-    } else {
-        // A rewrite has already combined the frames, so only records can be saved.
-        state.record_bytes
-    }
-}
-
-/// Returns the size of the records that a rewrite of a segment would copy.
-fn required_bytes<F: Fs>(state: &SegmentState<F>, is_oldest: bool) -> u64 {
-    if is_oldest {
-        state.live_bytes
-    } else {
-        state.live_bytes + state.orphan_bytes
     }
 }

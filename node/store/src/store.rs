@@ -199,7 +199,7 @@ impl<F: Fs> Store<F> {
     pub fn drop_blobs_before(&mut self, number: u64) {
         while let Some((number, kept)) = self.blobs.pop_before(number) {
             let state = self.log.table.get_mut(kept.location.slot);
-            state.release_record(&blobs::blob_key(number), &kept);
+            state.live_bytes -= kept.record_bytes(&blobs::blob_key(number));
         }
     }
 
@@ -216,10 +216,8 @@ impl<F: Fs> Store<F> {
             return false;
         }
         let table = &mut self.log.table;
-        self.index.sweep(SWEEP_VISITS_MAX, |key, write| {
-            table
-                .get_mut(write.location.slot)
-                .release_record(key, write);
+        self.index.sweep(SWEEP_VISITS_MAX, |key, write, next| {
+            table.release_write(key, write, next)
         })
     }
 

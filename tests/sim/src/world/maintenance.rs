@@ -32,6 +32,11 @@ impl World<'_> {
         member.disk.check_space(self.now);
         let is_full = member.disk.is_full();
         let result = match running.maintenance.step(&mut running.state, is_full) {
+            Ok(MaintenanceStep::Nothing) => {
+                let bound = running.state.store.check_space_bound();
+                bound.map_err(|why| ("the store's files stay bounded", why))?;
+                MaintenanceStep::Nothing
+            }
             Ok(result) => result,
             Err(error) if error.is_out_of_space() => MaintenanceStep::Nothing,
             Err(error) => return self.disk_failed(id, error),
