@@ -28,6 +28,7 @@ require protobuf-compiler protoc # for the tests' etcd client only
 require libprotobuf-dev /usr/include/google/protobuf/descriptor.proto # imported by etcd's .proto files
 require util-linux unshare
 require e2fsprogs mkfs.ext4 # for tests with volumes of a fixed size
+require btrfs-progs mkfs.btrfs # for the test of a full btrfs
 require openssl openssl # for the tests of TLS and the development cluster
 require ca-certificates /etc/ssl/certs/ca-certificates.crt
 python3 -c 'import ensurepip, venv' 2> /dev/null || need+=(python3-venv) # for the tests' Python client only

@@ -15,6 +15,8 @@ mongodb    verify_agrees                        killed.*times|differences       
 join       catches_up_while_clients_write       caught.up.in                    a member fetches 2 GB while clients write
 reads      large_reads::                        figure:                 the largest reads and transactions beside small puts, and compared with etcd
 disks      nothing_is_lost_on_full_disks        hash                            an hour on nearly full disks, members killed and replaced
+steady     keys_that_come_and_go                figure:                 lasting keys beside 400,000 that come and go, and four times as many
+lagging    watches_and_sessions_leave           figure:                 kube-apiserver and a Go session while one member's disk fills or hangs
 leases     leases_survive                       figure:                 10,000 leases, 50 changes of leader
 watcher    reads_nothing                        figure:                 a watcher that reads nothing for two minutes
 watchers   idle_watchers                        figure:                 100,000 idle watchers, ten times

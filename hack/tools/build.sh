@@ -41,7 +41,7 @@ if [ ! -e "$RAFTERY_TOOLS/.complete" ]; then
   say "building helm $helm" >&2
   go build -trimpath -ldflags "-s -w -X helm.sh/helm/v3/internal/version.version=$helm" \
     -o "$RAFTERY_TOOLS/helm" helm.sh/helm/v3/cmd/helm
-  for name in coredns etcd etcdctl etcd-concurrency; do ln -sfn devtools "$RAFTERY_TOOLS/$name"; done
+  for name in coredns etcd etcdctl etcd-concurrency etcd-observer; do ln -sfn devtools "$RAFTERY_TOOLS/$name"; done
   touch "$RAFTERY_TOOLS/.complete"
 fi
 # For people and shells: a path that does not change with the pins.

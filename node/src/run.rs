@@ -12,7 +12,7 @@ use raftery_replica::identity::{AssignError, Assignment};
 use raftery_replica::metrics::Metrics;
 use raftery_replica::start::{self, MemberTasks, OpenedWal};
 use raftery_replica::transport::PeerConnector;
-use raftery_replica::{ExitReason, RunningMember, reserve};
+use raftery_replica::{ExitReason, RunningMember, reserve, volume};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -27,9 +27,10 @@ type AssignmentQueue = mpsc::Receiver<(Assignment, oneshot::Sender<Result<(), As
 
 /// Runs a node until `shutdown` resolves or the node fails.
 pub(crate) async fn run(
-    config: NodeConfig,
+    mut config: NodeConfig,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), RunError> {
+    volume::fit_segments(&mut config);
     reserve::make_room_to_start(&RealFs, &config.data_dir)?;
     // The log is opened before any port. Otherwise a node with data would look blank for a moment, and
     // the operator would replace a member that has lost nothing.

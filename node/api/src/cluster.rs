@@ -6,7 +6,7 @@ use raftery_proto::etcdserverpb as pb;
 use raftery_proto::etcdserverpb::cluster_server::Cluster;
 use raftery_raft::MemberId;
 use raftery_replica::error::RequestError;
-use raftery_replica::handle::{Handle, MembershipChange};
+use raftery_replica::handle::{Handle, MembershipChange, Overview};
 use raftery_replica::identity::random_id;
 use raftery_state::{MemberRecord, Members, MembershipError};
 use tonic::{Request, Response, Status};
@@ -39,21 +39,11 @@ impl ClusterService {
     /// change is applied here. If that fails, the list may be old: the change itself has succeeded, so
     /// the request must not fail.
     async fn members_after_change(&self) -> Vec<pb::Member> {
-        if let Err(error) = self.handle.linearizable_barrier().await {
+        let overview = self.handle.overview().await.or_else(|error| {
             tracing::debug!(%error, "membership change not applied here yet; the answer may list old members");
-        }
-        self.members().await
-    }
-
-    async fn members(&self) -> Vec<pb::Member> {
-        let raft = self.handle.status();
-        let is_learner = |id| {
-            raft.as_ref()
-                .is_some_and(|r| r.membership.learners.contains(&id))
-        };
-        let member = |(id, record)| proto_member(id, record, is_learner(id));
-        let members = self.handle.members().await;
-        members.into_iter().map(member).collect()
+            self.handle.local_overview()
+        });
+        overview.map(proto_members).unwrap_or_default()
     }
 
     /// Returns a random ID that was never used in this cluster.
@@ -70,6 +60,11 @@ impl ClusterService {
             }
         }
     }
+}
+
+fn proto_members(overview: Overview) -> Vec<pb::Member> {
+    let member = |(id, record)| proto_member(id, record, overview.learners.contains(&id));
+    overview.members.into_iter().map(member).collect()
 }
 
 fn proto_member(id: MemberId, record: MemberRecord, is_learner: bool) -> pb::Member {
@@ -112,7 +107,7 @@ impl Cluster for ClusterService {
             promote_when_ready: !request.is_learner,
             ..MemberRecord::default()
         };
-        let id = self.random_member_id(&self.handle.members().await)?;
+        let id = self.random_member_id(&self.handle.local_overview()?.members)?;
         let member = proto_member(id, record.clone(), request.is_learner);
         let change = MembershipChange::AddLearner { id, record };
         self.handle.change_membership(change).await?;
@@ -169,10 +164,10 @@ impl Cluster for ClusterService {
         request: Request<pb::MemberListRequest>,
     ) -> Result<Response<pb::MemberListResponse>, Status> {
         self.handle.check_can_serve()?;
-        if request.into_inner().linearizable {
-            self.handle.linearizable_barrier().await?;
-        }
-        let members = self.members().await;
+        let members = proto_members(match request.into_inner().linearizable {
+            true => self.handle.overview().await?,
+            false => self.handle.local_overview()?,
+        });
         Ok(Response::new(pb::MemberListResponse {
             header: Some(self.header()),
             members,

@@ -15,6 +15,7 @@ use raftery_replica::handle::Handle;
 use tonic::Status;
 use tower::Service;
 
+use crate::admission::{Admission, unless_behind};
 use crate::kv::{KvService, encoded_request_check};
 use crate::large;
 use crate::long_stream::{StreamPlaces, is_long_stream, requires_leader};
@@ -97,11 +98,34 @@ impl ServiceRouter {
         self.client.as_ref().map(|client| client.handle.config())
     }
 
+    /// Returns the node if this is the client port.
+    pub(crate) fn client_handle(&self) -> Option<&Handle> {
+        self.client.as_ref().map(|client| &client.handle)
+    }
+
     /// Passes a request to its service, and measures it on the client port.
     pub(crate) fn call(&self, request: Request<Body>) -> Timed<Call> {
         let timer = self.client.as_ref().map(|port| port.slow.start(&request));
+        Timed::new(self.admit(request), timer)
+    }
+
+    /// Routes a request once the member may serve it.
+    fn admit(&self, request: Request<Body>) -> Call {
         let refuse = |status: Status| Box::pin(ready(Ok(status.into_http()))) as Call;
-        Timed::new(self.route(request).unwrap_or_else(refuse), timer)
+        let waits = self.client_handle().and_then(|handle| {
+            Some((Admission::of(handle, request.uri().path())?, handle.clone()))
+        });
+        let Some((admission, handle)) = waits else {
+            return self.route(request).unwrap_or_else(refuse);
+        };
+        let router = self.clone();
+        Box::pin(async move {
+            let admitted = admission.wait(&handle).await.map_err(Status::from);
+            admitted
+                .and_then(|()| router.route(request))
+                .unwrap_or_else(refuse)
+                .await
+        })
     }
 
     /// All futures are boxed. Otherwise each small call would need as much memory as the largest one.
@@ -118,7 +142,8 @@ impl ServiceRouter {
         if is_long_stream(request.uri().path()) {
             client.places.take(&mut request)?;
             let limit = |body| Body::new(limit_incomplete_messages(body, &client.memory));
-            return Ok(call_others(request.map(limit)));
+            let call = call_others(request.map(limit));
+            return Ok(unless_behind(client.handle.clone(), call));
         }
         let limit = |body| Body::new(limit_stalls(body, &client.memory));
         Ok(call_others(request.map(limit)))

@@ -23,6 +23,7 @@ use axum::{Extension, Json, Router};
 use futures::future::{BoxFuture, FutureExt, Shared};
 use raftery_config::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
 use raftery_raft::{MemberId, RoleKind};
+use raftery_replica::availability::Availability;
 use raftery_replica::handle::{Handle, LedgerPart};
 use raftery_replica::metrics::MetricsSnapshot;
 use serde::{Deserialize, Serialize};
@@ -115,6 +116,10 @@ pub(crate) enum CannotServe {
     NotOpen,
     #[error("no leader")]
     NoLeader,
+    #[error("this member is catching up with the cluster")]
+    CatchingUp,
+    #[error("this member cannot keep up with the cluster")]
+    Behind,
 }
 
 /// Checks whether this node can serve clients, without asking other members.
@@ -129,7 +134,11 @@ pub(crate) fn can_serve(handle: &Handle) -> Result<(), CannotServe> {
     if raft.leader.is_none() {
         return Err(CannotServe::NoLeader);
     }
-    Ok(())
+    match handle.availability() {
+        Availability::Serving | Availability::Leaderless => Ok(()),
+        Availability::CatchingUp => Err(CannotServe::CatchingUp),
+        Availability::Behind => Err(CannotServe::Behind),
+    }
 }
 
 /// Confirms with a quorum that a linearizable read is possible. Otherwise returns the reason as text for
@@ -344,6 +353,8 @@ async fn metrics_snapshot(handle: &Handle) -> MetricsSnapshot {
         commit_index: raft.commit.0,
         applied_index: raft.applied.0,
         db_bytes: handle.db_bytes(),
+        store_file_bytes: handle.store_file_bytes(),
+        is_caught_up: handle.availability() == Availability::Serving,
         quota_bytes: handle.quota_bytes(),
         leases: handle.lease_count(),
         cluster_version: handle.cluster_version().0,

@@ -10,6 +10,7 @@
 //! ```
 
 mod admin;
+mod admission;
 mod cluster;
 mod connection;
 mod contest;
@@ -33,6 +34,7 @@ mod range_stream;
 mod request_body;
 mod slow;
 mod small_call;
+mod standby;
 mod tls;
 mod unread;
 mod watch;

@@ -6,6 +6,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
+use futures::future::join;
 use raftery_config::ListenUrl;
 use raftery_replica::metrics::Metrics;
 use tokio::net::{TcpListener, TcpSocket};
@@ -19,6 +21,7 @@ use crate::connection::{Server, http_server};
 use crate::gateway::ServiceRouter;
 use crate::handshakes::Handshakes;
 use crate::places::Places;
+use crate::standby::Standby;
 use crate::tls::PortTls;
 
 /// Connections that the system holds until they are accepted. Further clients must try again a second
@@ -81,13 +84,18 @@ impl Port<'_> {
             if let Ok(address) = socket.local_addr() {
                 info!(port = purpose, %address, tls = url.is_https(), "listening");
             }
-            tasks.spawn(accept(
-                purpose,
-                socket,
-                Arc::clone(&places),
+            let acceptor = Acceptor {
+                port: purpose,
+                places: Arc::clone(&places),
                 server,
-                stop.clone(),
-            ));
+            };
+            let Some(handle) = self.gateway.client_handle() else {
+                tasks.spawn(acceptor.accept(socket, None, stop.clone()));
+                continue;
+            };
+            let standby = Standby::start(handle.clone()).map_err(failed)?;
+            let accepting = acceptor.accept_with_standby(socket, standby, stop.clone());
+            tasks.spawn(accepting.map_err(failed)?);
         }
         Ok(())
     }
@@ -123,49 +131,81 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     socket.listen(BACKLOG)
 }
 
-/// Accepts and serves connections until `stop` is cancelled. Returns when all have ended.
-///
-/// At the limit, new connections are closed at once: their clients then try another member. Idle ones
-/// stay, since clients would only connect again.
-async fn accept(
+/// Accepts the connections to one socket.
+#[derive(Clone)]
+struct Acceptor {
     port: &'static str,
-    socket: TcpListener,
     places: Arc<Places>,
     server: Arc<Server>,
-    stop: CancellationToken,
-) {
-    let connections = TaskTracker::new();
-    let mut next_warning = Instant::now();
-    let mut report = |reason: &dyn Display| {
-        if next_warning <= Instant::now() {
-            next_warning = Instant::now() + WARNING_INTERVAL;
-            warn!(port, %reason, "cannot accept new connections");
-        }
-    };
-    while let Some(accepted) = stop.run_until_cancelled(socket.accept()).await {
-        let (stream, client) = match accepted {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                report(&error);
-                tokio::time::sleep(ACCEPT_RETRY_PAUSE).await;
-                continue;
+}
+
+impl Acceptor {
+    /// Like [`Acceptor::accept`]. `standby` takes over while the node's threads hang.
+    fn accept_with_standby(
+        self,
+        socket: TcpListener,
+        standby: Arc<Standby>,
+        stop: CancellationToken,
+    ) -> io::Result<impl Future<Output = ()>> {
+        let spare = self.clone();
+        let serve = move |socket, stop| spare.clone().accept(socket, None, stop).boxed();
+        let registration = standby.add_listener(&socket, Box::new(serve))?;
+        // The socket must close as soon as the node stops, before its connections have ended.
+        let stopped = stop.clone().cancelled_owned().map(|()| drop(registration));
+        Ok(join(stopped, self.accept(socket, Some(standby), stop)).map(drop))
+    }
+
+    /// Accepts and serves connections until `stop` is cancelled. Returns when all have ended.
+    ///
+    /// At the limit, new connections are closed at once: their clients then try another member. Idle ones
+    /// stay, since clients would only connect again.
+    async fn accept(
+        self,
+        socket: TcpListener,
+        standby: Option<Arc<Standby>>,
+        stop: CancellationToken,
+    ) {
+        let Self {
+            port,
+            places,
+            server,
+        } = self;
+        let connections = TaskTracker::new();
+        let mut next_warning = Instant::now();
+        let mut report = |reason: &dyn Display| {
+            if next_warning <= Instant::now() {
+                next_warning = Instant::now() + WARNING_INTERVAL;
+                warn!(port, %reason, "cannot accept new connections");
             }
         };
-        if let Some(address) = places.make_room(client.ip()) {
-            report(&format!(
-                "{address} has too many unfinished connections; its oldest ones are closed first"
-            ));
-            // Lets the displaced connection close.
-            tokio::task::yield_now().await;
-        }
-        match places.take(client.ip()) {
-            Ok(place) => {
-                connections.spawn(Arc::clone(&server).serve(stream, place, stop.clone()));
+        while let Some(accepted) = stop.run_until_cancelled(socket.accept()).await {
+            let (stream, client) = match accepted {
+                Ok(accepted) => accepted,
+                Err(error) => {
+                    report(&error);
+                    tokio::time::sleep(ACCEPT_RETRY_PAUSE).await;
+                    continue;
+                }
+            };
+            if let Some(address) = places.make_room(client.ip()) {
+                report(&format!(
+                    "{address} has too many unfinished connections; its oldest ones are closed first"
+                ));
+                // Lets the displaced connection close.
+                tokio::task::yield_now().await;
             }
-            Err(refused) => report(&refused),
+            match places.take(client.ip()) {
+                Ok(place) => {
+                    // Without a second descriptor, the connection only stays open during a hang.
+                    let registration = standby.as_ref().map(|to| to.add_connection(&stream));
+                    let served = Arc::clone(&server).serve(stream, place, stop.clone());
+                    connections.spawn(served.map(|()| drop(registration)));
+                }
+                Err(refused) => report(&refused),
+            }
         }
+        drop(socket);
+        connections.close();
+        connections.wait().await;
     }
-    drop(socket);
-    connections.close();
-    connections.wait().await;
 }

@@ -76,8 +76,9 @@ impl StreamPlaces {
     }
 }
 
-/// Keeps the place of a long stream until `answers` ends. If the client requires a leader, the stream fails
-/// once this member has known none for three election timeouts, as in etcd.
+/// Keeps the place of a long stream until `answers` ends. The stream fails once this member can't keep up
+/// with its cluster. If the client requires a leader, it also fails once this member has known none for
+/// three election timeouts, as in etcd.
 pub(crate) fn serve_long<M, T, A: Stream<Item = Result<T, Status>>>(
     handle: Handle,
     request: &tonic::Request<M>,
@@ -85,14 +86,13 @@ pub(crate) fn serve_long<M, T, A: Stream<Item = Result<T, Status>>>(
 ) -> impl Stream<Item = Result<T, Status>> + use<M, T, A> {
     let place = request.extensions().get::<StreamPlace>().cloned();
     let requires_leader = requires_leader(request.metadata().as_ref());
-    let leader_lost = async move {
+    let failure = async move {
         let _place = place;
-        if requires_leader {
-            handle.leader_lost().await;
-        } else {
-            std::future::pending::<()>().await;
-        }
-        Err(RequestError::NoLeader.into())
+        let error = tokio::select! {
+            () = handle.leader_lost(), if requires_leader => RequestError::NoLeader,
+            () = handle.fell_behind() => RequestError::Behind,
+        };
+        Err(error.into())
     };
-    stream::select(answers, stream::once(leader_lost))
+    stream::select(answers, stream::once(failure))
 }

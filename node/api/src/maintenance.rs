@@ -8,6 +8,7 @@ use raftery_proto::etcdserverpb as pb;
 use raftery_proto::etcdserverpb::alarm_request::AlarmAction;
 use raftery_proto::etcdserverpb::maintenance_server::Maintenance;
 use raftery_raft::{MemberId, RoleKind};
+use raftery_replica::availability::Availability;
 use raftery_replica::error::RequestError;
 use raftery_replica::handle::Handle;
 use raftery_state::{Alarm, AlarmKind};
@@ -35,8 +36,7 @@ impl MaintenanceService {
         };
         let is_raised = match request.action() {
             AlarmAction::Get => {
-                self.handle.linearizable_barrier().await?;
-                let mut alarms = self.handle.alarms().active();
+                let mut alarms = self.handle.overview().await?.alarms.active();
                 alarms.retain(|alarm| kind.is_none_or(|kind| alarm.kind == kind));
                 return Ok(alarms);
             }
@@ -119,6 +119,11 @@ impl Maintenance for MaintenanceService {
         }
         if response.leader == 0 {
             response.errors.push("etcdserver: no leader".to_owned());
+        }
+        if self.handle.availability() == Availability::Behind {
+            response
+                .errors
+                .push(Status::from(RequestError::Behind).message().to_owned());
         }
         let alarms = self.handle.alarms().active();
         response.errors.extend(alarms.into_iter().map(alarm_text));

@@ -221,6 +221,18 @@ impl peer_server::Peer for PeerService {
         }))
     }
 
+    async fn get_overview(
+        &self,
+        request: Request<proto::GetOverviewRequest>,
+    ) -> Result<Response<proto::GetOverviewResponse>, Status> {
+        let (request, remote) = split(request);
+        let gate = &self.running()?.peer_streams.gate;
+        gate.check_any_member(remote.as_ref())?;
+        gate.check_cluster(request.cluster_id, request.lineage)?;
+        let overview = self.handle.overview_for_peer().await?.into();
+        Ok(Response::new(proto::GetOverviewResponse { overview }))
+    }
+
     async fn hash_keys(
         &self,
         request: Request<proto::HashKeysRequest>,

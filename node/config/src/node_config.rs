@@ -75,6 +75,8 @@ pub struct NodeConfig {
     pub quota_backend_bytes: u64,
     /// Size of the files of the log and the store, in bytes.
     pub segment_bytes: u64,
+    /// Whether the user has chosen `segment_bytes`. Otherwise a small volume lowers it.
+    pub is_segment_size_given: bool,
     /// The most operations in a client's transaction.
     pub max_txn_ops: usize,
     /// The largest request of a client, in bytes.
@@ -150,6 +152,7 @@ impl Default for NodeConfig {
             lease_reads: false,
             quota_backend_bytes: QUOTA_BYTES_DEFAULT,
             segment_bytes: 64 << 20,
+            is_segment_size_given: false,
             max_txn_ops: 128,
             max_request_bytes: 3 << 19,
             max_response_bytes: 1 << 30,
@@ -209,6 +212,7 @@ impl NodeConfig {
         let data_dir = options.data_dir.take().filter(is_given);
         config.data_dir = data_dir.unwrap_or_else(|| default_data_dir(&config.name));
         config.wal_dir = options.wal_dir.take().filter(is_given);
+        config.is_segment_size_given = options.segment_bytes.is_some();
         set!(
             listen_client_urls,
             listen_client_http_urls,

@@ -86,8 +86,8 @@ options! {
         /// [default: 2147483648].
         #[arg(allow_negative_numbers = true)]
         quota_backend_bytes: i64 = "BYTES",
-        /// Size of the files of the log and the store in bytes, from 1 MiB to 1 GiB. Use smaller files
-        /// on volumes of only a few GiB [default: 67108864].
+        /// Size of the files of the log and the store in bytes, from 1 MiB to 1 GiB. A member needs
+        /// room for ten beside its data [default: 67108864, or 1/32 of a volume below 2 GiB].
         segment_bytes: u64 = "BYTES",
         /// Log a warning if applying entries takes longer than this [default: 100ms].
         warning_apply_duration: TimeSpan = "TIME",

@@ -11,7 +11,8 @@ use std::thread;
 use std::time::Duration;
 
 use rustix::fs::{
-    Advice, FallocateFlags, FlockOperation, OFlags, fadvise, fallocate, flock, statvfs,
+    Advice, FallocateFlags, FlockOperation, IFlags, OFlags, fadvise, fallocate, flock,
+    ioctl_getflags, ioctl_setflags, statvfs,
 };
 use rustix::io::{Errno, ReadWriteFlags, pwritev2};
 
@@ -150,6 +151,10 @@ impl FsFile for RealFile {
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
+        // Otherwise btrfs needs new space for each overwrite. Other file systems refuse the flag.
+        if let Ok(flags) = ioctl_getflags(&self.file) {
+            let _ = ioctl_setflags(&self.file, flags | IFlags::NOCOW);
+        }
         match fallocate(&self.file, FallocateFlags::empty(), 0, len) {
             // Some file systems can't reserve space. Callers write zeros to the whole file anyway.
             Err(Errno::OPNOTSUPP | Errno::NOSYS) => self.file.set_len(len),

@@ -12,6 +12,7 @@ use raftery_state::command::Command;
 use tokio::sync::watch;
 use tracing::{debug, info};
 
+use crate::availability::Availability;
 use crate::driver::Input;
 use crate::running::RunningMember;
 use crate::shared_status::SharedStatus;
@@ -26,8 +27,8 @@ const LEADERLESS_TIMEOUTS: u32 = 3;
 const PUBLISH_RETRY_AFTER: Duration = Duration::from_millis(50);
 
 /// Publishes this member's name and client URLs, then logs that clients are served. Programs that wait
-/// for this log line can rely on finding the member in the member list. Returns false if the node stops
-/// before.
+/// for this log line can rely on finding the member in the member list, and on its having caught up.
+/// Returns false if the node stops before.
 pub(crate) async fn publish_until_open(running: Arc<RunningMember>, config: NodeConfig) -> bool {
     let mut status = running.driver.status.clone();
     loop {
@@ -40,13 +41,15 @@ pub(crate) async fn publish_until_open(running: Arc<RunningMember>, config: Node
         }
         tokio::time::sleep(PUBLISH_RETRY_AFTER).await;
     }
+    let is_serving = |now| now == Availability::Serving;
+    running.shared.wait_for_availability(is_serving).await;
     info!("ready to serve client requests");
     true
 }
 
-/// Reports whether this member has space for more data, until the driver has ended. `quota_bytes` is the
-/// size of the store from which on the member accepts no more.
-pub(crate) async fn report_space(running: Arc<RunningMember>, quota_bytes: u64) {
+/// Reports whether this member has space for more data, until the driver has ended. `alarm_bytes` is the
+/// size of the store from which on the quota refuses writes.
+pub(crate) async fn report_space(running: Arc<RunningMember>, alarm_bytes: u64) {
     let mut ticks = tokio::time::interval(SPACE_CHECK_PERIOD);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let (id, shared) = (running.me.id, &running.shared);
@@ -55,7 +58,7 @@ pub(crate) async fn report_space(running: Arc<RunningMember>, quota_bytes: u64) 
         if running.driver.inputs.is_closed() {
             return;
         }
-        let has_space = shared.logical_bytes() < quota_bytes && !shared.refuses_new_data();
+        let has_space = shared.logical_bytes() < alarm_bytes && !shared.refuses_new_data();
         if has_space != shared.alarms().lacks_space(id) {
             continue; // The other members know it already.
         }

@@ -14,6 +14,7 @@ mod effects;
 mod group_commit;
 mod inputs;
 mod old_entries;
+mod pace;
 mod peers;
 mod proposals;
 mod read_waiters;
@@ -47,6 +48,7 @@ use self::read_waiters::ReadWaiters;
 use self::stall::StallGuard;
 pub(crate) use self::successors::followers;
 use crate::apply::{ApplyEvent, ApplyWork};
+use crate::availability::Pace;
 use crate::clock;
 use crate::error::RequestError;
 use crate::maintenance::MaintenanceEvent;
@@ -97,6 +99,8 @@ pub(crate) struct Driver {
     transfer_tried_at: Instant,
     streams: CommandStreams,
     group_commit: GroupCommit<ClientRequest>,
+    /// Whether the leader promotes this member by itself once it has caught up.
+    is_added_as_voter: bool,
 }
 
 /// What a new driver needs besides its settings.
@@ -106,6 +110,8 @@ pub(crate) struct DriverParts {
     pub raft: Raft,
     /// Writes the log.
     pub wal: WalWriter,
+    /// Decides how many entries the log keeps.
+    pub retention: LogRetention,
     /// Reads old entries that are no longer in memory.
     pub old_entries: OldEntryReader,
     /// Reserves disk space for operations that free space.
@@ -150,6 +156,7 @@ impl Driver {
             apply: parts.apply,
             entries: EntryWaiters::new(parts.applied),
             readers: ReadWaiters::default(),
+            pace: Pace::new(clock::now(), config.election_timeout),
             behaviour: BehaviourTracker::new(&started, ceiling, config.adaptive_timers),
             metrics: parts.metrics,
             leader: None,
@@ -159,7 +166,7 @@ impl Driver {
             is_rolled_back: false,
             changed_status: None,
             term: Term(0),
-            retention: LogRetention::default(),
+            retention: parts.retention,
             old_entries: parts.old_entries,
             received: None,
             sending: BTreeSet::new(),
@@ -184,6 +191,7 @@ impl Driver {
             transfer_tried_at: Instant::default(),
             streams: CommandStreams::default(),
             group_commit: GroupCommit::new(),
+            is_added_as_voter: false,
         }
     }
 
@@ -204,7 +212,9 @@ impl Driver {
             self.advance_lease_clock();
             self.transfer_if_disk_full();
             self.start_read_round();
+            self.ask_for_commit_index();
             self.execute_effects();
+            self.update_availability();
             if self.effects.is_removed {
                 // The entries that are committed have already been sent to the other members.
                 info!("this member was removed from the cluster");
@@ -354,7 +364,10 @@ impl Driver {
                 self.raft.on_applied(now, index);
                 self.effects.readers.on_applied(index);
             }
-            ApplyEvent::Progressed => self.raft.on_apply_progress(now),
+            ApplyEvent::Progressed => {
+                self.raft.on_apply_progress(now);
+                self.effects.pace.on_apply_progress();
+            }
             ApplyEvent::Installed {
                 last,
                 lease_clock_ms,
@@ -368,7 +381,11 @@ impl Driver {
             ApplyEvent::SpaceChanged { has_space } => {
                 self.space_changed(|space| space.store_has_space = has_space);
             }
-            ApplyEvent::MembersChanged(members) => self.effects.transport.set_members(&members),
+            ApplyEvent::MembersChanged(members) => {
+                let me = members.get(&self.effects.me);
+                self.is_added_as_voter = me.is_some_and(|me| me.promote_when_ready);
+                self.effects.transport.set_members(&members);
+            }
             ApplyEvent::SettingsChanged(settings) => self.settings = settings,
             ApplyEvent::ScoresChanged(scores) => self.act_on_scores(now, &scores),
         }

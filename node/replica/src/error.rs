@@ -45,6 +45,10 @@ pub enum RequestError {
     /// Too many requests wait to be committed, applied or answered. The client should retry later.
     #[error("too many requests")]
     TooManyRequests,
+    /// This member lags too far behind its cluster. The request had no effect, unless it was waiting
+    /// for a lock.
+    #[error("this member cannot keep up with the cluster; use another endpoint")]
+    Behind,
     /// This member knows no leader.
     #[error("no leader")]
     NoLeader,

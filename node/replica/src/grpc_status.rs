@@ -83,7 +83,9 @@ pub fn to_status(error: &RequestError) -> Status {
             return Status::new(Code::from_i32(*code), message.clone());
         }
         RequestError::Unreadable(_) => return raftery_status(Code::DataLoss, error),
-        RequestError::NotOpen => return raftery_status(Code::Unavailable, error),
+        RequestError::NotOpen | RequestError::Behind => {
+            return raftery_status(Code::Unavailable, error);
+        }
         RequestError::Store(StoreError::WriteInReadTxn | StoreError::AnswerTooLarge { .. }) => {
             return raftery_status(Code::Internal, error);
         }

@@ -1,12 +1,14 @@
 //! The node's public API, used by the gRPC and HTTP services.
 
 mod alarms;
+mod availability;
 mod comparing;
 mod forward;
 mod hashing;
 mod leases;
 mod long_txns;
 mod membership;
+mod overview;
 mod quota;
 mod reading;
 mod views;
@@ -29,6 +31,8 @@ pub use self::comparing::ComparedData;
 pub use self::leases::GrantedLease;
 use self::long_txns::LongTxns;
 pub use self::membership::MembershipChange;
+pub use self::overview::Overview;
+pub(crate) use self::quota::alarm_bytes;
 pub use self::reading::{EncodePair, LargeRange, LargeTxn, LeaseStatus, RangeStream, ReadAnswer};
 pub(crate) use self::views::lineage_name;
 pub use self::views::{LedgerPart, LedgerRows, LedgerStatus, MemberProgress};
@@ -188,7 +192,7 @@ impl Handle {
     ) -> Result<(Header, WriteResult, Option<ReservedMemory>), RequestError> {
         // The quota is checked before the write is proposed, as in etcd. A write that is in the log is
         // always executed.
-        if op.adds() && self.is_over_quota(running) {
+        if op.adds() && self.exceeds_quota(running, op.added_bytes()) {
             return Err(RequestError::NoSpace);
         }
         if op.returns_several_pairs() {

@@ -15,6 +15,7 @@
 pub mod answers;
 mod apply;
 mod auto_compaction;
+pub mod availability;
 mod background;
 mod boot_id_key;
 mod boots;
@@ -43,6 +44,7 @@ mod shared_status;
 pub mod start;
 mod state_lock;
 pub mod transport;
+pub mod volume;
 pub mod watch;
 
 pub use self::driver::ExitReason;

@@ -126,6 +126,7 @@ fn run_once(
         let free_bytes = free_bytes.unwrap_or(u64::MAX).min(log_free_bytes);
         let _ = driver.send(MaintenanceEvent::Durable { last, free_bytes });
     }
+    shared.set_file_bytes(state.read().store.disk_bytes());
     let wants_checkpoint = state.read().store.wants_checkpoint();
     if wants_checkpoint {
         match checkpoint(state) {

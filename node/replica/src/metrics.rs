@@ -72,6 +72,10 @@ pub struct MetricsSnapshot {
     pub applied_index: u64,
     /// Bytes of keys and values in the store.
     pub db_bytes: u64,
+    /// The size of the store's files.
+    pub store_file_bytes: u64,
+    /// Whether this member has caught up with its cluster.
+    pub is_caught_up: bool,
     /// The value of `--quota-backend-bytes`.
     pub quota_bytes: u64,
     /// The number of leases.
@@ -103,6 +107,8 @@ struct MirroredMetrics {
     committed: Counter,
     applied: Counter,
     db_bytes: Gauge,
+    store_file_bytes: Gauge,
+    is_caught_up: Gauge,
     quota_bytes: Gauge,
     leases: Gauge,
     cluster_version: Gauge,
@@ -403,6 +409,16 @@ impl Metrics {
                 &mirrored.db_bytes,
             ),
             (
+                "raftery_store_file_bytes",
+                "Size of the store's files, including records that wait to be reclaimed",
+                &mirrored.store_file_bytes,
+            ),
+            (
+                "raftery_caught_up",
+                "1 if this member has caught up with its cluster and keeps up, else 0",
+                &mirrored.is_caught_up,
+            ),
+            (
                 "etcd_server_quota_backend_bytes",
                 "Bytes of keys and values at which puts are refused",
                 &mirrored.quota_bytes,
@@ -563,6 +579,10 @@ impl Metrics {
             .inner()
             .store(snapshot.applied_index, Ordering::Relaxed);
         mirrored.db_bytes.set(to_i64(snapshot.db_bytes));
+        mirrored
+            .store_file_bytes
+            .set(to_i64(snapshot.store_file_bytes));
+        mirrored.is_caught_up.set(snapshot.is_caught_up.into());
         mirrored.quota_bytes.set(to_i64(snapshot.quota_bytes));
         mirrored.leases.set(to_i64(snapshot.leases));
         mirrored

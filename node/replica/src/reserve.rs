@@ -2,13 +2,13 @@
 //! and the rewriting of segments have space to work: these operations free more space.
 //!
 //! ```text
-//!   held ── the disk is full ──> released: writes that add data are refused
-//!    ^                               │
-//!    └────── enough space is free ───┘
+//!   held ─ the disk is nearly full ─> released: writes that add data are refused
+//!    ^                                  │
+//!    └─────── enough space is free ─────┘
 //! ```
 
 use std::path::{Path, PathBuf};
-use std::sync::mpsc::{self, RecvTimeoutError, Sender};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::time::Duration;
 use std::{io, thread};
 
@@ -24,6 +24,11 @@ const RESERVE_FILE: &str = "reserve";
 const RESERVE_SEGMENTS: u64 = 3;
 /// If less disk space than this is free, a start might fail.
 const START_FREE_BYTES_MIN: u64 = 16 << 20;
+/// The reserve is released if less than this fraction (1/4) of a segment is free, before a write fails.
+/// A copy-on-write file system needs free space even to overwrite the log's prepared segments.
+const MARGIN_FRACTION: u64 = 4;
+/// How often the free space is compared with that margin.
+const MARGIN_CHECK_PERIOD: Duration = Duration::from_millis(250);
 /// How long to wait before another attempt to create the reserve.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
@@ -69,9 +74,7 @@ impl Reserve {
                 }
                 last_reported = is_held;
                 let request = if is_held {
-                    release_requests
-                        .recv()
-                        .map_err(|_| RecvTimeoutError::Disconnected)
+                    wait_until_full(&release_requests, &dir, segment_bytes)
                 } else {
                     release_requests.recv_timeout(RETRY_AFTER)
                 };
@@ -97,6 +100,22 @@ impl Reserve {
         // The thread ends only with the driver.
         let _ = self.0.send(());
     }
+}
+
+/// Waits until the driver asks to release the reserve, or the free space falls below the margin.
+fn wait_until_full(
+    release_requests: &Receiver<()>,
+    dir: &Path,
+    segment_bytes: u64,
+) -> Result<(), RecvTimeoutError> {
+    let has_room = |free| free >= segment_bytes / MARGIN_FRACTION;
+    while RealFs.free_bytes(dir).map_or(true, has_room) {
+        match release_requests.recv_timeout(MARGIN_CHECK_PERIOD) {
+            Err(RecvTimeoutError::Timeout) => {}
+            request => return request,
+        }
+    }
+    Ok(())
 }
 
 /// Called before a start: releases the reserve if the disk is so full that the start might fail.

@@ -7,6 +7,8 @@ use raftery_raft::{LogIndex, MemberId, RoleKind, Status};
 use raftery_state::{Alarms, ClusterVersion, Members};
 use tokio::sync::watch;
 
+use crate::availability::Availability;
+
 const NOT_POISONED: &str = "no holder of the lock panics";
 
 /// The few values that each request needs. The driver updates role, leader, term and last index; the
@@ -36,6 +38,15 @@ pub struct SharedStatus {
     members: watch::Sender<Members>,
     /// The first revision that the watchers haven't got; 0 if there are no watchers.
     watched_from: AtomicI64,
+    /// The size of the store's files.
+    file_bytes: AtomicU64,
+    availability: watch::Sender<Availability>,
+    /// Whether `availability` is `Serving`. Requests read this without a lock.
+    is_serving: AtomicBool,
+    /// Whether the driver doesn't run, and so can't update `availability`.
+    is_hanging: AtomicBool,
+    /// The number of snapshots that are being received.
+    snapshots_incoming: AtomicU32,
 }
 
 impl SharedStatus {
@@ -69,6 +80,69 @@ impl SharedStatus {
         self.logical_bytes.store(logical_bytes, Ordering::Relaxed);
         self.is_open.store(is_open, Ordering::Relaxed);
         self.revision.store(revision, Ordering::Relaxed);
+    }
+
+    /// Publishes the availability. Returns true if it has changed.
+    pub(crate) fn set_availability(&self, availability: Availability) -> bool {
+        let is_serving = availability == Availability::Serving;
+        if self.is_serving.swap(is_serving, Ordering::Relaxed) && is_serving {
+            return false;
+        }
+        let replace = |old: &mut Availability| std::mem::replace(old, availability) != availability;
+        self.availability.send_if_modified(replace)
+    }
+
+    pub(crate) fn availability(&self) -> Availability {
+        if self.is_hanging() {
+            Availability::Behind
+        } else if self.is_serving.load(Ordering::Relaxed) {
+            Availability::Serving
+        } else {
+            *self.availability.borrow()
+        }
+    }
+
+    /// Returns the availability once `is_wanted` accepts it.
+    pub(crate) async fn wait_for_availability(
+        &self,
+        is_wanted: fn(Availability) -> bool,
+    ) -> Availability {
+        let mut changes = self.availability.subscribe();
+        loop {
+            let availability = self.availability();
+            if is_wanted(availability) {
+                return availability;
+            }
+            changes.changed().await.expect("this value owns the sender");
+        }
+    }
+
+    pub(crate) fn set_hanging(&self, is_hanging: bool) {
+        self.is_hanging.store(is_hanging, Ordering::Relaxed);
+        self.availability.send_modify(|_| {});
+    }
+
+    pub(crate) fn is_hanging(&self) -> bool {
+        self.is_hanging.load(Ordering::Relaxed)
+    }
+
+    /// Counts a snapshot as being received until `receive` has ended.
+    pub(crate) async fn while_receiving_snapshot(&self, receive: impl Future<Output = ()>) {
+        self.snapshots_incoming.fetch_add(1, Ordering::Relaxed);
+        receive.await;
+        self.snapshots_incoming.fetch_sub(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_receiving_snapshot(&self) -> bool {
+        self.snapshots_incoming.load(Ordering::Relaxed) > 0
+    }
+
+    pub(crate) fn set_file_bytes(&self, bytes: u64) {
+        self.file_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    pub(crate) fn file_bytes(&self) -> u64 {
+        self.file_bytes.load(Ordering::Relaxed)
     }
 
     /// Sets the number of leases.

@@ -11,7 +11,7 @@ use raftery_fs::RealFs;
 use raftery_raft::{
     HardState, LogId, LogIndex, PROMISE_MAX, Raft, RaftConfig, RecoveredState, Status,
 };
-use raftery_state::{ClusterVersion, LeaseClock, StateError};
+use raftery_state::{ClusterVersion, LeaseClock, LogRetention, StateError};
 use raftery_store::StoreOptions;
 use raftery_wal::{Wal, WalError, WalEvent, WalOptions, WalWriter};
 use tokio::sync::{mpsc, watch};
@@ -28,7 +28,7 @@ use crate::driver::{
 use crate::error::StartError;
 use crate::events::EventSender;
 use crate::export::ExportHandle;
-use crate::handle::lineage_name;
+use crate::handle::{alarm_bytes, lineage_name};
 use crate::identity::{LocalMember, random_id};
 use crate::lease_expiry::revoke_expired_leases;
 use crate::lease_renewals::{LeaseRenewer, renew_leases};
@@ -46,7 +46,7 @@ use crate::transport::{
     Transport,
 };
 use crate::watch::WatchTask;
-use crate::{auto_compaction, background, boots, clock, export};
+use crate::{auto_compaction, background, boots, clock, export, volume};
 
 /// The most events of peers that wait for the driver. Beyond that, the streams of peers have to wait.
 const PEER_QUEUE_LEN_MAX: usize = 4_096;
@@ -153,6 +153,7 @@ pub fn start(
 
     let shared = Arc::new(SharedStatus::default());
     shared.set_cluster_version(state.cluster.settings.cluster_version);
+    shared.set_file_bytes(state.store.disk_bytes());
     shared.set_members(state.cluster.members.clone());
     let lease_clock_ms = state.cluster.leases.clock_ms();
     let state = Arc::new(StateLock::new(state));
@@ -195,6 +196,7 @@ pub fn start(
     let parts = DriverParts {
         raft,
         wal: writer,
+        retention: LogRetention::new(volume::log_retention(config)),
         old_entries: OldEntryReader::spawn(
             &wal_dir(config),
             EventSender::new(&driver_handle.inputs),
@@ -301,7 +303,7 @@ pub fn start(
     });
     let publish = background::publish_until_open(Arc::clone(&running), config.clone());
     let leader_work = background::run_leader_work(Arc::clone(&running));
-    let space_reports = background::report_space(Arc::clone(&running), config.quota_backend_bytes);
+    let space_reports = background::report_space(Arc::clone(&running), alarm_bytes(config));
     let revoke_leases = revoke_expired_leases(Arc::clone(&running));
     let compaction = config
         .auto_compaction

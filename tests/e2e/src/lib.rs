@@ -24,6 +24,7 @@
 pub use raftery_rig::{http, ports, process, procfs, proxy, slowfs, volume, wait};
 
 pub mod admin;
+pub mod api_server;
 pub mod bare;
 pub mod churn;
 pub mod clients;

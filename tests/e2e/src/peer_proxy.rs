@@ -12,8 +12,8 @@ use raftery_proto::peer::peer_client::PeerClient;
 use raftery_proto::peer::peer_server::{Peer, PeerServer};
 use raftery_proto::peer::{
     ForwardRequest, ForwardResponse, GetBootstrapInfoRequest, GetBootstrapInfoResponse,
-    HashKeysRequest, HashKeysResponse, JoinRequest, JoinResponse, PeerFrame, PeerNotice,
-    SnapshotFrame, SnapshotProgress,
+    GetOverviewRequest, GetOverviewResponse, HashKeysRequest, HashKeysResponse, JoinRequest,
+    JoinResponse, PeerFrame, PeerNotice, SnapshotFrame, SnapshotProgress,
 };
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -268,6 +268,13 @@ impl Peer for PeerService {
             answer.get_mut().hash ^= 1;
         }
         Ok(answer)
+    }
+
+    async fn get_overview(
+        &self,
+        request: Request<GetOverviewRequest>,
+    ) -> Result<Response<GetOverviewResponse>, Status> {
+        self.0.client()?.get_overview(request.into_inner()).await
     }
 
     async fn get_bootstrap_info(

@@ -12,30 +12,44 @@ const MOUNT_SCRIPT: &str = "mount -o loop,noatime \"$1\" \"$2\" && echo mounted 
 /// Name of the file that occupies space to fill the volume.
 const BALLAST_FILE: &str = "ballast";
 
-/// An ext4 file system in an image file. It is mounted in the mount namespace of a helper process.
+/// A file system in an image file. It is mounted in the mount namespace of a helper process.
 /// The namespace ends with the helper, and the helper ends with this process. So nothing stays
 /// mounted, however this process ends.
 ///
-/// It requires root, loop devices and `mkfs.ext4`.
+/// It requires root, loop devices and the `mkfs` of the file system.
 pub struct Volume {
     helper: Child,
     directory: PathBuf,
 }
 
 impl Volume {
-    /// Creates and mounts a volume of `bytes` below `directory`.
+    /// Creates and mounts an ext4 volume of `bytes` below `directory`.
     pub fn mount(directory: &Path, name: &str, bytes: u64) -> Result<Self> {
+        // `-m 0`: reserve no space for root, because the tests run as root.
+        Self::mount_with(
+            &["mkfs.ext4", "-q", "-F", "-m", "0"],
+            directory,
+            name,
+            bytes,
+        )
+    }
+
+    /// Like `mount`, with btrfs, which copies on write.
+    pub fn mount_btrfs(directory: &Path, name: &str, bytes: u64) -> Result<Self> {
+        Self::mount_with(&["mkfs.btrfs", "-q", "-f"], directory, name, bytes)
+    }
+
+    fn mount_with(mkfs: &[&str], directory: &Path, name: &str, bytes: u64) -> Result<Self> {
         let image = directory.join(format!("{name}.image"));
         let mountpoint = directory.join(format!("{name}.volume"));
         std::fs::create_dir_all(&mountpoint)?;
         std::fs::File::create(&image)?.set_len(bytes)?;
-        // `-m 0`: reserve no space for root, because the tests run as root.
-        let made = Command::new("mkfs.ext4")
-            .args(["-q", "-F", "-m", "0"])
+        let made = Command::new(mkfs[0])
+            .args(&mkfs[1..])
             .arg(&image)
-            .status()
-            .context("cannot start mkfs.ext4")?;
-        ensure!(made.success(), "mkfs.ext4 failed with {made}");
+            .output()
+            .with_context(|| format!("cannot start {}", mkfs[0]))?;
+        ensure!(made.status.success(), "{} failed: {made:?}", mkfs[0]);
         let mut helper = Command::new("unshare")
             .args(["--mount", "sh", "-c", MOUNT_SCRIPT, "sh"])
             .args([&image, &mountpoint])

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use raftery_config::VERSION;
 use raftery_proto::admin as pb;
 use raftery_raft::{DiskRollback, MemberId, Membership, RoleKind, Status as Raft};
+use raftery_replica::availability::Availability;
 use raftery_replica::handle::{Handle, LedgerStatus};
 use raftery_state::{MemberRecord, Members};
 
@@ -44,6 +45,9 @@ pub(super) async fn status_response(handle: &Handle) -> pb::StatusResponse {
     response.cluster_config = Some(handle.scoring().await.into());
     response.rolled_back = raft.rolled_back.map(describe_rollback).unwrap_or_default();
     response.repairing = raft.repairing;
+    response.db_bytes = handle.db_bytes();
+    response.store_file_bytes = handle.store_file_bytes();
+    response.behind = handle.availability() == Availability::Behind;
     response.cluster_version = handle.cluster_version().0;
     let supported = handle.cluster_version_of(raft.id);
     response.cluster_version_max = supported.map_or(0, |supported| supported.0);

@@ -17,6 +17,7 @@ use super::behaviour::BehaviourTracker;
 use super::old_entries::OldEntryReader;
 use super::read_waiters::ReadWaiters;
 use crate::apply::{ApplyWork, CommittedEntry};
+use crate::availability::Pace;
 use crate::error::RequestError;
 use crate::metrics::Metrics;
 use crate::requests::ProposalReply;
@@ -33,6 +34,7 @@ pub(super) struct Effects {
     pub(super) apply: mpsc::UnboundedSender<ApplyWork>,
     pub(super) entries: EntryWaiters<ProposalReply>,
     pub(super) readers: ReadWaiters,
+    pub(super) pace: Pace,
     pub(super) behaviour: BehaviourTracker,
     pub(super) metrics: Arc<Metrics>,
     pub(super) leader: Option<MemberId>,
@@ -121,6 +123,7 @@ impl ReadyHandler for Effects {
         // applied that index, however late that is and whoever leads by then: its state contains every
         // write that ended before the request began, and only committed ones.
         self.readers.on_confirmed(grant.id, grant.index);
+        self.pace.on_confirmed(grant.index);
         self.readers.on_applied(self.applied);
     }
 

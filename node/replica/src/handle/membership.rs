@@ -81,7 +81,7 @@ impl Handle {
                     .map_err(|_| RequestError::TimedOut)??;
                 // The change is committed. It is no error if it isn't applied here in time: this member
                 // may be the one that was removed, and may never receive the entry.
-                if let Err(error) = self.linearizable_barrier().await {
+                if let Err(error) = self.overview().await {
                     debug!(%error, "the membership change is committed, but not applied here yet");
                 }
                 Ok(index.0)

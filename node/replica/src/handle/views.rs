@@ -268,6 +268,13 @@ impl Handle {
         running.shared.logical_bytes()
     }
 
+    /// Returns the size of the store's files, including records that wait to be reclaimed.
+    #[must_use]
+    pub fn store_file_bytes(&self) -> u64 {
+        let running = self.running_cell().get();
+        running.map_or(0, |running| running.shared.file_bytes())
+    }
+
     /// Returns the number of leases.
     #[must_use]
     pub fn lease_count(&self) -> u64 {

@@ -163,7 +163,8 @@ impl SnapshotReceivers {
             progress,
             chunk_timeout: CHUNK_TIMEOUT,
         };
-        tokio::spawn(incoming.run(frames));
+        let shared = Arc::clone(&self.shared);
+        tokio::spawn(async move { shared.while_receiving_snapshot(incoming.run(frames)).await });
         Ok(answers)
     }
 }

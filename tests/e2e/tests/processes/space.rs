@@ -302,8 +302,9 @@ async fn a_reached_quota_refuses_puts_and_clears_by_itself_after_deletes_and_a_c
     };
     assert_eq!(message(&error)?, NO_SPACE);
     for node in &cluster.nodes {
-        refused(node, NO_SPACE).await?;
+        refused_value(node, &value, NO_SPACE).await?;
     }
+    assert!(usize::try_from(client.status().await?.db_size())? <= QUOTA_BYTES);
     let mut expected = Vec::new();
     for node in &cluster.nodes {
         expected.push(node.admin()?.status().await?.member_id);
@@ -338,7 +339,7 @@ async fn a_reached_quota_refuses_puts_and_clears_by_itself_after_deletes_and_a_c
         .await?;
     assert_eq!(usize::try_from(deleted.deleted())?, accepted);
     // Old revisions still need space until they are compacted.
-    refused(&cluster.nodes[0], NO_SPACE).await?;
+    refused_value(&cluster.nodes[0], &value, NO_SPACE).await?;
     let revision = deleted
         .header()
         .context("the answer has no header")?
@@ -402,9 +403,13 @@ async fn put(node: &Node, key: &str) -> Result<()> {
 /// Waits until the node refuses a put for this reason. It may be accepted until the disk's state
 /// has spread.
 async fn refused(node: &Node, reason: &str) -> Result<()> {
+    refused_value(node, "x", reason).await
+}
+
+async fn refused_value(node: &Node, value: &str, reason: &str) -> Result<()> {
     let what = format!("node {} refuses a put: {reason}", node.name);
     wait::until(&what, TIMEOUT, async || {
-        match node.client().await?.put("refused?", "x", None).await {
+        match node.client().await?.put("refused?", value, None).await {
             Ok(_) => bail!("the put was accepted"),
             Err(error) => ensure!(message(&error)? == reason, "{error}"),
         }

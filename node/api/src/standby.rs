@@ -1,0 +1,165 @@
+//! Takes over the client port while the node's threads hang.
+//!
+//! For speed, small reads and writes of the store run on the threads that serve the network. If the
+//! disk hangs, these threads hang, too, and open watches would see nothing for as long as that lasts.
+//! So a thread that never touches the disk watches them. It closes the clients' connections, and
+//! serves new ones like any member that is behind: it refuses calls for data, and answers the others.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{Shutdown, TcpStream};
+use std::os::fd::AsFd;
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::time::Duration;
+
+use futures::future::{BoxFuture, join_all};
+use raftery_replica::availability::patience;
+use raftery_replica::handle::Handle;
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
+use tracing::{error, info};
+
+/// How often the driver's progress is checked. Checks are counted instead of time, so that a pause of
+/// the whole process doesn't look like a hang.
+const CHECK_PERIOD: Duration = Duration::from_millis(250);
+
+/// Serves the connections to a listening socket until it is told to stop.
+type Serve = Box<dyn Fn(TcpListener, CancellationToken) -> BoxFuture<'static, ()> + Send>;
+
+/// Second descriptors of a port's sockets, with which another thread can serve or close them.
+#[derive(Default)]
+pub(crate) struct Standby(Mutex<Sockets>);
+
+#[derive(Default)]
+struct Sockets {
+    listeners: BTreeMap<u64, (std::net::TcpListener, Serve)>,
+    connections: BTreeMap<u64, TcpStream>,
+    last_number: u64,
+}
+
+/// Closes the second descriptor of a socket when it is dropped.
+pub(crate) struct Registration {
+    standby: Arc<Standby>,
+    number: u64,
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        let mut sockets = self.standby.sockets();
+        sockets.connections.remove(&self.number);
+        sockets.listeners.remove(&self.number);
+    }
+}
+
+impl Standby {
+    /// Starts the thread. It ends when the returned value and all registrations are dropped.
+    pub(crate) fn start(handle: Handle) -> io::Result<Arc<Self>> {
+        let standby = Arc::new(Self::default());
+        let watched = Arc::downgrade(&standby);
+        let thread = std::thread::Builder::new().name("standby".to_owned());
+        thread.spawn(move || watch_driver(&watched, &handle))?;
+        Ok(standby)
+    }
+
+    pub(crate) fn add_listener(
+        self: &Arc<Self>,
+        socket: &TcpListener,
+        serve: Serve,
+    ) -> io::Result<Registration> {
+        let socket = socket.as_fd().try_clone_to_owned()?.into();
+        Ok(
+            self.register(|sockets, number| {
+                drop(sockets.listeners.insert(number, (socket, serve)))
+            }),
+        )
+    }
+
+    pub(crate) fn add_connection(self: &Arc<Self>, socket: &impl AsFd) -> io::Result<Registration> {
+        let socket = socket.as_fd().try_clone_to_owned()?.into();
+        Ok(self.register(|sockets, number| drop(sockets.connections.insert(number, socket))))
+    }
+
+    fn register(self: &Arc<Self>, insert: impl FnOnce(&mut Sockets, u64)) -> Registration {
+        let mut sockets = self.sockets();
+        sockets.last_number += 1;
+        let number = sockets.last_number;
+        insert(&mut sockets, number);
+        Registration {
+            standby: Arc::clone(self),
+            number,
+        }
+    }
+
+    fn sockets(&self) -> MutexGuard<'_, Sockets> {
+        self.0.lock().expect("no holder of the lock panics")
+    }
+
+    fn close_connections(&self) {
+        for connection in self.sockets().connections.values() {
+            // An error means that the client has left.
+            let _ = connection.shutdown(Shutdown::Both);
+        }
+    }
+
+    /// Serves the port until the driver has run again after `turn`.
+    fn serve_until_next_turn(&self, handle: &Handle, turn: Option<u64>) -> io::Result<()> {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?;
+        let served = runtime.block_on(async {
+            let stop = CancellationToken::new();
+            let mut ports = Vec::new();
+            for (socket, serve) in self.sockets().listeners.values() {
+                ports.push(serve(
+                    TcpListener::from_std(socket.try_clone()?)?,
+                    stop.clone(),
+                ));
+            }
+            let recovered = async {
+                while handle.last_turn() == turn {
+                    tokio::time::sleep(CHECK_PERIOD).await;
+                }
+                stop.cancel();
+            };
+            tokio::join!(join_all(ports), recovered);
+            Ok(())
+        });
+        runtime.shutdown_background();
+        served
+    }
+}
+
+fn watch_driver(standby: &Weak<Standby>, handle: &Handle) {
+    let patience = patience(handle.config().election_timeout);
+    let (mut seen, mut silent_for) = (None, Duration::ZERO);
+    loop {
+        std::thread::sleep(CHECK_PERIOD);
+        let Some(standby) = standby.upgrade() else {
+            return;
+        };
+        let turn = handle.last_turn();
+        if turn.is_none() || turn != seen {
+            (seen, silent_for) = (turn, Duration::ZERO);
+            continue;
+        }
+        silent_for += CHECK_PERIOD;
+        if silent_for < patience {
+            continue;
+        }
+        handle.set_hanging(true);
+        standby.close_connections();
+        // The log may be on the disk that hangs, so it gets a thread of its own.
+        let _ = std::thread::Builder::new().spawn(|| {
+            error!(
+                "the threads of this member hang, probably on its disk: the connections of clients \
+                 were closed, and their calls are refused"
+            );
+        });
+        match standby.serve_until_next_turn(handle, turn) {
+            Ok(()) => info!("the threads of this member run again"),
+            Err(error) => error!(%error, "cannot answer clients while the member hangs"),
+        }
+        handle.set_hanging(false);
+        silent_for = Duration::ZERO;
+    }
+}

@@ -1,0 +1,59 @@
+//! Whether this member keeps up with its cluster; see [`crate::availability`].
+
+use std::sync::atomic::Ordering;
+
+use super::Handle;
+use crate::availability::Availability;
+
+impl Handle {
+    /// Returns what this member does with calls that need its data. A node without an identity knows no
+    /// leader.
+    #[must_use]
+    pub fn availability(&self) -> Availability {
+        let running = self.running_cell().get();
+        running.map_or(Availability::Leaderless, |running| {
+            running.shared.availability()
+        })
+    }
+
+    /// Returns the availability once it isn't `CatchingUp`.
+    pub async fn catching_up_ended(&self) -> Availability {
+        self.wait_for_availability(|now| now != Availability::CatchingUp)
+            .await
+    }
+
+    /// Completes once this member can't keep up with its cluster.
+    pub async fn fell_behind(&self) {
+        self.wait_for_availability(|now| now == Availability::Behind)
+            .await;
+    }
+
+    async fn wait_for_availability(&self, is_wanted: fn(Availability) -> bool) -> Availability {
+        match self.running_cell().get() {
+            Some(running) => running.shared.wait_for_availability(is_wanted).await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Returns true if this member leads, and its threads don't hang.
+    #[must_use]
+    pub fn is_running_leader(&self) -> bool {
+        let running = self.running_cell().get();
+        running.is_some_and(|running| running.is_leader() && !running.shared.is_hanging())
+    }
+
+    /// Returns a number that changes whenever the driver's loop runs, at least twice a second. Returns
+    /// `None` if there is no driver.
+    #[must_use]
+    pub fn last_turn(&self) -> Option<u64> {
+        let driver = &self.running_cell().get()?.driver;
+        (!driver.inputs.is_closed()).then(|| driver.last_turn_ms.load(Ordering::Relaxed))
+    }
+
+    /// Records whether the driver's loop hangs. Meanwhile the member counts as behind.
+    pub fn set_hanging(&self, is_hanging: bool) {
+        if let Some(running) = self.running_cell().get() {
+            running.shared.set_hanging(is_hanging);
+        }
+    }
+}

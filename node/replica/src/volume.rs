@@ -1,0 +1,57 @@
+//! Fits the size of a member's files, and of the log that it keeps, to its volume.
+
+use std::path::Path;
+
+use raftery_config::NodeConfig;
+use raftery_state::LogRetentionOptions;
+use tracing::info;
+
+/// A volume has room for at least so many segments. The log, the reserve and the store's dead
+/// records take about ten.
+const SEGMENTS_PER_VOLUME: u64 = 32;
+const MIB: u64 = 1 << 20;
+
+/// Makes the segments smaller if the volume is small, unless the user has chosen their size.
+pub fn fit_segments(config: &mut NodeConfig) {
+    let volume_bytes = smallest_volume_bytes(config).filter(|_| !config.is_segment_size_given);
+    let Some(volume_bytes) = volume_bytes else {
+        return;
+    };
+    let segment_bytes = (volume_bytes / SEGMENTS_PER_VOLUME / MIB).max(1) * MIB;
+    if segment_bytes < config.segment_bytes {
+        config.segment_bytes = segment_bytes;
+        info!(
+            volume_bytes,
+            segment_bytes, "the volume is small: using smaller segments"
+        );
+    }
+}
+
+/// Returns how many old entries the log keeps. The defaults suit a volume of 2 GiB and more.
+pub(crate) fn log_retention(config: &NodeConfig) -> LogRetentionOptions {
+    let defaults = LogRetentionOptions::default();
+    let share = smallest_volume_bytes(config).unwrap_or(u64::MAX) / SEGMENTS_PER_VOLUME;
+    LogRetentionOptions {
+        lagging_bytes_max: defaults.lagging_bytes_max.min(2 * share),
+        spare_on_disk_bytes: defaults.spare_on_disk_bytes.min(share),
+        free_bytes_min: defaults.free_bytes_min.min(4 * share),
+        ..defaults
+    }
+}
+
+fn smallest_volume_bytes(config: &NodeConfig) -> Option<u64> {
+    let dirs = [Some(&config.data_dir), config.wal_dir.as_ref()];
+    dirs.into_iter()
+        .flatten()
+        .filter_map(|dir| volume_bytes(dir))
+        .min()
+}
+
+/// Returns the size of the volume on which `dir` is or will be, if it reports one.
+fn volume_bytes(dir: &Path) -> Option<u64> {
+    let dir = std::path::absolute(dir).ok()?;
+    let volume = dir
+        .ancestors()
+        .find_map(|dir| rustix::fs::statvfs(dir).ok())?;
+    Some(volume.f_blocks.saturating_mul(volume.f_frsize)).filter(|bytes| *bytes > 0)
+}

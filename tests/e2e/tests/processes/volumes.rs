@@ -1,0 +1,112 @@
+//! One member on volumes that are small, or that copy on write.
+
+use std::time::Duration;
+
+use anyhow::{Result, bail, ensure};
+use etcd_client::{Client, DeleteOptions, Error, Txn, TxnOp};
+use raftery_e2e::bare::Cluster;
+use raftery_e2e::outcome::Outcome;
+use raftery_e2e::volume::Volume;
+use raftery_e2e::wait;
+
+use crate::beside_others;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
+
+fn is_no_space(error: &Error) -> bool {
+    matches!(error, Error::GRpcStatus(status) if status.message() == NO_SPACE)
+}
+
+/// Writes until that is refused.
+async fn fill(client: &mut Client) -> Result<()> {
+    let value = "x".repeat(256 << 10);
+    for number in 0..4_000 {
+        match client.put(format!("fill/{number}"), &*value, None).await {
+            Ok(_) => {}
+            Err(error) if is_no_space(&error) => return Ok(()),
+            Err(error) => return Err(error.into()),
+        }
+    }
+    bail!("the volume doesn't fill up")
+}
+
+/// Deletes and compacts what `fill` wrote, and waits until writes are accepted.
+async fn make_room(client: &mut Client) -> Result<()> {
+    let deleted = client
+        .delete("fill/", Some(DeleteOptions::new().with_prefix()))
+        .await?;
+    let revision = deleted.header().map_or(0, |header| header.revision());
+    client.compact(revision, None).await?;
+    let put = async || Ok(client.put("key", "value", None).await?);
+    wait::until("writes are accepted again", TIMEOUT, put).await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn half_of_a_small_volume_is_available_for_data() -> Outcome {
+    let _beside_others = beside_others().await;
+    let mut cluster = Cluster::new(1)?;
+    let volume = Volume::mount(cluster.directory(), "m1", 128 << 20)?;
+    let capacity = usize::try_from(volume.free_bytes()?)?;
+    cluster.nodes[0].set_data_parent(volume.directory());
+    cluster.start().await?;
+    let mut client = cluster.nodes[0].client().await?;
+    // A burst may be refused for a moment, until the log is cut.
+    wait::until("half of the volume holds data", TIMEOUT, async || {
+        fill(&mut client).await?;
+        let bytes = usize::try_from(client.status().await?.db_size())?;
+        ensure!(
+            bytes > capacity / 2,
+            "full with {bytes} of {capacity} bytes"
+        );
+        Ok(())
+    })
+    .await?;
+    make_room(&mut client).await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_btrfs_does_not_end_the_member() -> Outcome {
+    let _beside_others = beside_others().await;
+    let mut cluster = Cluster::new(1)?;
+    let volume = Volume::mount_btrfs(cluster.directory(), "m1", 200 << 20)?;
+    cluster.nodes[0].set_data_parent(volume.directory());
+    cluster.nodes[0].set("segment-bytes", &(4 << 20).to_string());
+    cluster.start().await?;
+    let mut client = cluster.nodes[0].client().await?;
+
+    // Another program takes all space at once. Each delete is written to the log.
+    for _ in 0..200 {
+        volume.leave_free(0)?;
+        client.delete("key", None).await?;
+    }
+    volume.leave_free(60 << 20)?;
+    let put = async || Ok(client.put("key", "value", None).await?);
+    wait::until("writes are accepted again", TIMEOUT, put).await?;
+
+    fill(&mut client).await?;
+    make_room(&mut client).await?;
+    assert!(cluster.nodes[0].process()?.exit_status()?.is_none());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_quota_counts_the_request_itself() -> Outcome {
+    let _beside_others = beside_others().await;
+    let mut cluster = Cluster::new(1)?;
+    cluster.nodes[0].set("quota-backend-bytes", "200000");
+    cluster.start().await?;
+    let mut client = cluster.nodes[0].client().await?;
+    let refused = client.put("key", "x".repeat(200_000), None).await;
+    assert!(refused.is_err_and(|error| is_no_space(&error)));
+    let put = |key| TxnOp::put(key, "x".repeat(120_000), None);
+    let refused = client.txn(Txn::new().and_then([put("a"), put("b")])).await;
+    assert!(refused.is_err_and(|error| is_no_space(&error)));
+    // Only one branch runs.
+    client
+        .txn(Txn::new().and_then([put("a")]).or_else([put("b")]))
+        .await?;
+    Ok(())
+}
