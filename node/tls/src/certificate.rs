@@ -172,6 +172,12 @@ impl Chain {
             encoded,
         })
     }
+
+    /// Returns whether one of the certificates claims to be issued by `ca`.
+    pub(crate) fn names_issuer(&self, ca: &Certificate) -> bool {
+        let mut links = self.described.iter();
+        links.any(|link| link.issuer == ca.common_name)
+    }
 }
 
 /// URLs put IPv6 addresses in brackets.

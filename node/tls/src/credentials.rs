@@ -6,12 +6,13 @@ use std::sync::{Arc, LazyLock};
 use std::time::SystemTime;
 
 use rustls::RootCertStore;
+use rustls::pki_types::CertificateRevocationListDer;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateRevocationListDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 
 use crate::certificate::{Certificate, Chain};
 use crate::error::Error;
+use crate::key;
 use crate::reloadable::{Content, Reloadable};
 use crate::settings::{Identity, Settings, Source, Trust};
 
@@ -149,23 +150,10 @@ impl Content for OwnCertificate {
 
     fn parse(contents: &[Vec<u8>]) -> Result<Self, String> {
         let mut chain = Chain::from_pem(&contents[0])?;
-        let described = chain.described.swap_remove(0);
-        let key = PrivateKeyDer::from_pem_slice(&contents[1])
-            .map_err(|_| "no unencrypted private key in PEM format found")?;
-        let provider = rustls::crypto::ring::default_provider();
-        match CertifiedKey::from_der(chain.encoded, key, &provider) {
-            Ok(key) => Ok(Self {
-                key: Arc::new(key),
-                described,
-            }),
-            Err(rustls::Error::InconsistentKeys(_)) => {
-                Err(format!("the key does not match {described}"))
-            }
-            Err(error) => Err(format!(
-                "{error}; use an X.509 version 3 certificate with a key of type RSA (2048 to 4096 \
-                 bits), ECDSA (P-256 or P-384) or Ed25519"
-            )),
-        }
+        Ok(Self {
+            key: Arc::new(key::load(&contents[1], &chain)?),
+            described: chain.described.swap_remove(0),
+        })
     }
 
     fn objection(&self) -> Option<String> {
@@ -186,7 +174,7 @@ impl fmt::Display for OwnCertificate {
 pub(crate) struct Authorities {
     pub(crate) bundle: Chain,
     /// One for each certificate of `bundle`, in the same order.
-    roots: Arc<RootCertStore>,
+    pub(crate) roots: Arc<RootCertStore>,
 }
 
 impl Content for Authorities {

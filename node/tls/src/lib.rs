@@ -2,21 +2,27 @@
 //! certificates, CAs and revocation list can be replaced while it is in use. [`Authority`] issues
 //! certificates.
 //!
-//! rustls does the cryptography and verifies chains. This crate adds etcd's checks: allowed names,
+//! rustls does the cryptography, and webpki verifies chains. This crate adds etcd's checks: allowed names,
 //! revocation by serial number, and the address of the client.
 
 mod authority;
 mod certificate;
 mod channel;
 mod credentials;
+mod der;
 mod error;
+mod key;
+mod path;
 mod protocol;
 mod reloadable;
 mod resolver;
 mod settings;
 mod tls;
+mod unsupported;
 mod verifier;
 
+#[cfg(test)]
+mod forms_test;
 #[cfg(test)]
 mod tls_test;
 

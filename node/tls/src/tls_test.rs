@@ -50,7 +50,7 @@ fn member(authority: &Authority) -> Settings {
 }
 
 /// Returns the client as the server sees it, or the first refusal.
-async fn handshake(server: &Tls, client: Settings) -> Result<Remote, String> {
+pub(crate) async fn handshake(server: &Tls, client: Settings) -> Result<Remote, String> {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let outgoing = TcpStream::connect(listener.local_addr().unwrap())
         .await
@@ -164,15 +164,6 @@ async fn dropping_a_ca_distrusts_its_open_connections() {
         timeout(limit, server.distrusted(&of_new))
     );
     assert!(dropped.is_ok() && kept.is_err());
-}
-
-#[tokio::test]
-async fn a_client_with_a_ca_certificate_is_told_to_reissue_it() {
-    let ours = authority();
-    let server = Tls::new(member(&ours)).unwrap();
-    let client = settings(&ours, authority().pem());
-    let refusal = handshake(&server, client).await.unwrap_err();
-    assert!(refusal.contains("CA:FALSE"), "{refusal}");
 }
 
 fn ca_params(name: &str) -> rcgen::CertificateParams {

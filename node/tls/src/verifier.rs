@@ -4,19 +4,21 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, RootCertStore, SignatureScheme,
+    CertificateError, DigitallySignedStruct, DistinguishedName, OtherError, RootCertStore,
+    SignatureScheme,
 };
+use webpki::KeyUsage;
 
 use crate::certificate::{Certificate, Chain};
 use crate::credentials::Credentials;
 use crate::error::HandshakeError;
+use crate::path;
 use crate::settings::{Settings, Trust};
+use crate::unsupported::{self, KeyUse};
 
 /// The most certificates that may follow the own one in a handshake. The search for a path to a CA takes time
 /// that grows exponentially with their number, and strangers can send any.
@@ -67,6 +69,9 @@ impl Remote {
 
     fn check(&self, settings: &Settings) -> Result<(), Refusal> {
         let credentials = &self.0.credentials;
+        if let Some(why) = unsupported::key(&self.0.chain.encoded[0], KeyUse::Verifying) {
+            return Err((CertificateError::BadSignature.into(), why));
+        }
         if let Trust::Anyone = settings.trust {
             return self.check_revocation(credentials);
         }
@@ -86,33 +91,84 @@ impl Remote {
         credentials: &Credentials,
         roots: &Arc<RootCertStore>,
     ) -> Result<(), Refusal> {
-        use CertificateError::{BadSignature, InvalidPurposeContext, UnknownIssuer};
-        use rustls::Error::InvalidCertificate;
-        self.verify_signatures(settings, credentials, roots, self.0.time)
-            .map_err(|error| {
-                let why = match &error {
-                    InvalidCertificate(UnknownIssuer | BadSignature) => self
-                        .invalid_issuer(credentials)
-                        .unwrap_or_else(|| "is not signed by a trusted CA".to_owned()),
-                    InvalidCertificate(InvalidPurposeContext { required, .. }) => {
-                        format!("does not have the extended key usage for {required}")
-                    }
-                    InvalidCertificate(other) => explain(other),
-                    other => format!("is not accepted: {other}"),
-                };
-                (error, why)
+        use webpki::Error::{
+            CertExpired, CertNotValidYet, InvalidSignatureForPublicKey, RequiredEkuNotFoundContext,
+            UnknownIssuer,
+        };
+        let Err(error) = self.verify_signatures(settings, credentials, roots, self.0.time) else {
+            return Ok(());
+        };
+        let untrusted = || {
+            self.invalid_issuer(credentials)
+                .unwrap_or_else(|| "is not signed by a trusted CA".to_owned())
+        };
+        let (alert, why) = match error {
+            UnknownIssuer => (CertificateError::UnknownIssuer, untrusted()),
+            InvalidSignatureForPublicKey => {
+                let why = self.unsupported_link(credentials);
+                (
+                    CertificateError::BadSignature,
+                    why.unwrap_or_else(untrusted),
+                )
+            }
+            RequiredEkuNotFoundContext(_) => {
+                let role = self.0.server_name.as_ref().map_or("client", |_| "server");
+                let why = format!("does not have the extended key usage for {role} authentication");
+                (CertificateError::InvalidPurpose, why)
+            }
+            CertExpired { .. } | CertNotValidYet { .. } => {
+                let mut links = self.0.chain.described[1..].iter();
+                let why = links.find_map(|ca| {
+                    Some(format!(
+                        "depends on {ca}, which {}",
+                        ca.invalidity(self.0.time)?
+                    ))
+                });
+                let why = why.unwrap_or_else(|| format!("is not accepted: {error}"));
+                (CertificateError::Expired, why)
+            }
+            other => {
+                let why = self.unsupported_link(credentials);
+                let why = why.unwrap_or_else(|| format!("is not accepted: {other}"));
+                (CertificateError::Other(OtherError(Arc::new(other))), why)
+            }
+        };
+        Err((alert.into(), why))
+    }
+
+    /// Returns the end of a sentence, if the chain or a configured CA that it names needs something that
+    /// isn't supported.
+    fn unsupported_link(&self, credentials: &Credentials) -> Option<String> {
+        let chain = &self.0.chain;
+        let configured = credentials.authorities.iter().map(|all| &all.bundle);
+        let configured = configured.flat_map(|all| all.encoded.iter().zip(&all.described));
+        let mut named = configured.filter(|(_, ca)| chain.names_issuer(ca));
+        let of_root = named.find_map(|(der, ca)| {
+            let why = unsupported::key(der, KeyUse::Verifying)?;
+            Some(format!("depends on {ca}, which {why}"))
+        });
+        // A CA's key decides about the algorithm of its signatures, so the search begins at the top.
+        let mut links = chain.encoded.iter().zip(&chain.described).enumerate().rev();
+        of_root.or_else(|| {
+            links.find_map(|(index, (der, link))| {
+                // Nobody verifies the signature of a root.
+                let is_root = index > 0 && link.issuer == link.common_name;
+                let why = unsupported::key(der, KeyUse::Verifying)
+                    .or_else(|| unsupported::extension(der))
+                    .or_else(|| unsupported::signature(der).filter(|_| !is_root))?;
+                Some(match index {
+                    0 => why,
+                    _ => format!("depends on {link}, which {why}"),
+                })
             })
+        })
     }
 
     /// Returns the end of a sentence, if the chain names a configured CA that is not valid now.
     fn invalid_issuer(&self, credentials: &Credentials) -> Option<String> {
         let Presented { chain, time, .. } = &*self.0;
-        let is_named = |ca: &&Certificate| {
-            let mut links = chain.described.iter();
-            links.any(|link| link.issuer == ca.common_name)
-        };
         let configured = &credentials.authorities.as_ref()?.bundle.described;
-        let mut named = configured.iter().filter(is_named);
+        let mut named = configured.iter().filter(|ca| chain.names_issuer(ca));
         named.find_map(|ca| Some(format!("depends on {ca}, which {}", ca.invalidity(*time)?)))
     }
 
@@ -130,13 +186,13 @@ impl Remote {
         credentials: &Credentials,
         roots: &Arc<RootCertStore>,
         time: SystemTime,
-    ) -> Result<(), rustls::Error> {
+    ) -> Result<(), webpki::Error> {
         let Presented {
             chain, server_name, ..
         } = &*self.0;
         let since_epoch = time.duration_since(SystemTime::UNIX_EPOCH);
         let time = UnixTime::since_unix_epoch(since_epoch.unwrap_or_default());
-        let (own, intermediates) = (&chain.encoded[0], &chain.encoded[1..]);
+        let own = &chain.encoded[0];
         // As in etcd, a self-signed certificate may be its own CA.
         if credentials
             .authorities
@@ -146,22 +202,12 @@ impl Remote {
             return Ok(());
         }
         let provider = &settings.protocol.provider;
-        if server_name.is_some() {
-            let own = ParsedCertificate::try_from(own)?;
-            let algorithms = provider.signature_verification_algorithms.all;
-            return verify_server_cert_signed_by_trust_anchor(
-                &own,
-                roots,
-                intermediates,
-                time,
-                algorithms,
-            );
-        }
-        WebPkiClientVerifier::builder_with_provider(Arc::clone(roots), Arc::clone(provider))
-            .build()
-            .map_err(|_| CertificateError::UnknownIssuer)?
-            .verify_client_cert(own, intermediates, time)
-            .map(drop)
+        let usage = match server_name {
+            Some(_) => KeyUsage::server_auth(),
+            None => KeyUsage::client_auth(),
+        };
+        let algorithms = provider.signature_verification_algorithms.all;
+        path::verify(&chain.encoded, roots, usage, time, algorithms)
     }
 
     fn check_revocation(&self, credentials: &Credentials) -> Result<(), Refusal> {
@@ -195,23 +241,6 @@ impl Remote {
         }
         Ok(())
     }
-}
-
-/// Returns the end of a sentence about a certificate, with advice if etcd would accept it.
-fn explain(error: &CertificateError) -> String {
-    // rustls does not export the type of some of these errors.
-    let name = format!("{error:?}");
-    let advice = if name.contains("UnsupportedCertVersion") {
-        "is not of X.509 version 3; reissue it with an extension, such as extendedKeyUsage"
-    } else if name.contains("CaUsedAsEndEntity") {
-        "is a CA certificate; reissue it with basicConstraints=CA:FALSE"
-    } else if name.contains("UnsupportedSignatureAlgorithm") {
-        "is signed with an unsupported algorithm, such as ECDSA P-521; reissue it from a CA with a key \
-         of type RSA, ECDSA (P-256 or P-384) or Ed25519, with SHA-256 or SHA-384"
-    } else {
-        return format!("is not accepted: {error}");
-    };
-    advice.to_owned()
 }
 
 /// Verifies the other side of one handshake, and remembers the outcome.
@@ -320,7 +349,12 @@ macro_rules! proof_of_key {
             certificate: &CertificateDer<'_>,
             signature: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, rustls::Error> {
-            verify_tls12_signature(message, certificate, signature, self.algorithms())
+            verify_tls12_signature(
+                message,
+                &path::readable(certificate),
+                signature,
+                self.algorithms(),
+            )
         }
 
         fn verify_tls13_signature(
@@ -329,7 +363,12 @@ macro_rules! proof_of_key {
             certificate: &CertificateDer<'_>,
             signature: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, rustls::Error> {
-            verify_tls13_signature(message, certificate, signature, self.algorithms())
+            verify_tls13_signature(
+                message,
+                &path::readable(certificate),
+                signature,
+                self.algorithms(),
+            )
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
