@@ -82,6 +82,11 @@ impl AutoCompaction {
             (CompactionMode::Revision, Some(Number(count))) => Ok(Some(Self::Revision(
                 i64::try_from(count).unwrap_or(i64::MAX),
             ))),
+            // etcd counts a duration's nanoseconds as revisions, so guides recommend `1000ns`. With `5m`
+            // it would never compact.
+            (CompactionMode::Revision, Some(Span(period))) if period.as_secs() == 0 => {
+                Ok(Some(Self::Revision(period.subsec_nanos().into())))
+            }
             (CompactionMode::Revision, Some(Span(period))) => {
                 Err(ConfigError::RevisionRetention(period))
             }
@@ -106,6 +111,7 @@ mod tests {
         assert_eq!(compaction("periodic", "120m"), Ok(Some(hours(2))));
         let revisions = AutoCompaction::Revision(1_000);
         assert_eq!(compaction("revision", "1000"), Ok(Some(revisions)));
+        assert_eq!(compaction("revision", "1000ns"), Ok(Some(revisions)));
         assert_eq!(compaction("revision", "0"), Ok(None));
         assert_eq!(compaction("periodic", "0s"), Ok(None));
         let error = compaction("revision", "5m").expect_err("not a number of revisions");

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use humantime::format_duration;
 
+use crate::overrides::HarmfulOverride;
+
 /// A value that can't be parsed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ValueError {
@@ -82,14 +84,6 @@ pub enum ConfigError {
         /// The largest valid size in bytes.
         bytes_max: u64,
     },
-    /// Requests could become larger than members accept from each other.
-    #[error("--max-request-bytes={bytes} must be at most {bytes_max}")]
-    RequestBytes {
-        /// The configured size in bytes.
-        bytes: usize,
-        /// The largest valid size in bytes.
-        bytes_max: usize,
-    },
     /// A number of revisions is given as a duration.
     #[error(
         "--auto-compaction-retention={} must be a number of revisions with \
@@ -144,8 +138,9 @@ pub enum ConfigError {
     /// This node advertises other peer URLs than `--initial-cluster` contains for it, so the other
     /// members couldn't reach it.
     #[error(
-        "--initial-advertise-peer-urls={} differs from {name}'s entry in --initial-cluster, {}",
-        .advertised.join(","), .listed.join(",")
+        "--initial-advertise-peer-urls={} differs from {name}'s entry in --initial-cluster, {}{}",
+        .advertised.join(","), .listed.join(","),
+        .failed_lookup.as_ref().map(|why| format!(" (cannot look up {why})")).unwrap_or_default()
     )]
     PeerUrlsDiffer {
         /// `--name`.
@@ -154,7 +149,12 @@ pub enum ConfigError {
         advertised: Vec<String>,
         /// This node's URLs in `--initial-cluster`.
         listed: Vec<String>,
+        /// A host whose addresses are unknown, and why.
+        failed_lookup: Option<String>,
     },
+    /// Variables override the configuration file and do harm.
+    #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join(". "))]
+    Overrides(Vec<HarmfulOverride>),
     /// Two members have the same URL.
     #[error("--initial-cluster contains {url} for both {first:?} and {second:?}")]
     PeerUrlTwice {
@@ -276,12 +276,14 @@ pub enum UsageError {
         error: std::io::Error,
     },
     /// The file given by `--config-file` is invalid.
-    #[error("--config-file={}: {error}", path.display())]
+    #[error("--config-file={}: {error}{hint}", path.display())]
     ParseFile {
         /// Path of the configuration file.
         path: PathBuf,
         /// The parser's error, with field, line and column.
         error: serde_yaml::Error,
+        /// A likely cause that the parser doesn't name, or nothing.
+        hint: String,
     },
     /// A flag that is only for tests, outside of a test.
     #[error("--{flag} can make a cluster unusable and is only for tests, which set {variable}=1")]
@@ -297,6 +299,18 @@ pub enum UsageError {
         /// Path of the configuration file.
         path: PathBuf,
         /// The unknown key.
+        key: String,
+    },
+    /// The file has a key that etcd has renamed. Ignoring it, as etcd does, would leave a port open.
+    #[error(
+        "--config-file={}: {key} no longer exists; rename it to trusted-ca-file, or remove it if \
+         the port needs no client certificates",
+        path.display()
+    )]
+    OldCaFile {
+        /// Path of the configuration file.
+        path: PathBuf,
+        /// The key, with its section.
         key: String,
     },
     /// A setting of etcd that this node can't obey yet, and that isn't safe to ignore.

@@ -39,6 +39,12 @@ impl FeatureGates {
             .or_else(|| find(ALL_ALPHA))
             .is_some_and(|(_, is_on)| *is_on)
     }
+
+    /// Returns the names of the given features that have no effect.
+    pub(crate) fn ignored(&self) -> impl Iterator<Item = &'static str> {
+        let names = self.0.iter().map(|(name, _)| *name);
+        names.filter(|name| ![COMPACT_HASH_CHECK, ALL_ALPHA].contains(name))
+    }
 }
 
 impl FromStr for FeatureGates {

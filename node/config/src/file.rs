@@ -1,42 +1,115 @@
 //! Parses the configuration file: etcd's format, in which most keys are the names of flags.
 
-mod transport_security;
+mod keys;
+mod value;
 
-use std::collections::BTreeMap;
+use std::io;
 use std::path::Path;
 
 use serde_yaml::Value;
 
+pub(crate) use self::keys::Keys;
+pub(crate) use self::value::next_value;
 use crate::error::UsageError;
 use crate::options::Options;
 use crate::other_settings::{self, OtherSettings};
 
-/// Reads a file. Unlike etcd, this refuses unknown keys: a misspelt `quota-backend-bytes` would
-/// otherwise go unnoticed. Keys that earlier versions of etcd knew are accepted.
-pub(crate) fn parse_file(path: &Path) -> Result<(Options, OtherSettings), UsageError> {
-    let parse_error = |error| UsageError::ParseFile {
-        path: path.to_owned(),
-        error,
-    };
-    let text = std::fs::read_to_string(path).map_err(|error| UsageError::ReadFile {
+/// Reads a file, and adds to `warnings`. Unlike etcd, this refuses unknown keys that have a value: a
+/// misspelt `quota-backend-bytes` would otherwise go unnoticed. Keys that earlier versions of etcd knew are
+/// accepted.
+pub(crate) fn parse_file(
+    path: &Path,
+    warnings: &mut Vec<String>,
+) -> Result<(Options, OtherSettings), UsageError> {
+    let text = std::fs::read(path).and_then(|bytes| decode(&bytes));
+    let text = text.map_err(|error| UsageError::ReadFile {
         path: path.to_owned(),
         error,
     })?;
-    // Its errors name the position, which is lost in the map below.
-    let options = Options::from_yaml(&text).map_err(parse_error)?;
-    let options = options.or(transport_security::parse(&text).map_err(parse_error)?);
-    let keys: Option<BTreeMap<String, Value>> = serde_yaml::from_str(&text).map_err(parse_error)?;
+    let keys = Keys::parse(&text).map_err(|error| UsageError::ParseFile {
+        path: path.to_owned(),
+        error,
+        hint: paste_damage(&text).unwrap_or_default(),
+    })?;
+    let file = format!("--config-file={}", path.display());
+    for key in &keys.repeated {
+        warnings.push(format!(
+            "{file} has {key} more than once; the last one counts"
+        ));
+    }
+    for name in keys.flat.differing(&keys.in_sections()) {
+        warnings.push(format!("{file}: {name} overrides its key in a section"));
+    }
+    let options = keys.options();
     let mut others = OtherSettings::default();
-    for (key, value) in keys.unwrap_or_default() {
-        if Options::has(&key) || transport_security::KEYS.contains(&key.as_str()) {
-            continue;
+    for (key, value) in keys.others {
+        let is_empty = matches!(value, Value::Null) || value.as_str() == Some("");
+        if !is_empty {
+            check_key(path, &key, &options)?;
         }
-        if !other_settings::is_key(&key) {
-            let path = path.to_owned();
-            return Err(UsageError::UnknownKey { path, key });
-        }
-        let origin = format!("--config-file={}: {key}", path.display());
+        let origin = format!("{file}: {key}");
         others.add(&key, origin, other_settings::to_text(&value));
     }
     Ok((options, others))
 }
+
+/// Names a line with what editors and web pages leave in copied text. YAML's errors don't explain these.
+fn paste_damage(text: &str) -> Option<String> {
+    (1..).zip(text.lines()).find_map(|(number, line)| {
+        let line = line.split('#').next()?.trim_start_matches(' ');
+        let what = match line {
+            _ if line.starts_with('\t') => "is indented with a tab; use spaces",
+            _ if line.contains('\u{a0}') => "has a no-break space; use an ordinary one",
+            _ if line.starts_with("```") => "is a fence of Markdown; remove it",
+            _ => return None,
+        };
+        Some(format!(" (line {number} {what})"))
+    })
+}
+
+/// Checks that it is safe to accept a key that isn't a field of [`Options`].
+fn check_key(path: &Path, key: &str, options: &Options) -> Result<(), UsageError> {
+    let trusted_ca_file = match key {
+        "client-transport-security.ca-file" => &options.trusted_ca_file,
+        "peer-transport-security.ca-file" => &options.peer_trusted_ca_file,
+        _ if other_settings::is_key(key) => return Ok(()),
+        _ => {
+            let (path, key) = (path.to_owned(), key.to_owned());
+            return Err(UsageError::UnknownKey { path, key });
+        }
+    };
+    // Old versions of etcd asked for client certificates because of this key.
+    match trusted_ca_file {
+        Some(_) => Ok(()),
+        None => Err(UsageError::OldCaFile {
+            path: path.to_owned(),
+            key: key.to_owned(),
+        }),
+    }
+}
+
+/// Decodes UTF-8, or UTF-16 with a byte order mark, as YAML prescribes. Drops the mark.
+fn decode(bytes: &[u8]) -> io::Result<String> {
+    let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
+    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
+        let (pairs, rest) = bytes.as_chunks();
+        let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
+        let text = String::from_utf16(&units).ok().filter(|_| rest.is_empty());
+        text.ok_or_else(|| invalid("invalid UTF-16; save the file as UTF-8".to_owned()))
+    };
+    match bytes {
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        [0xef, 0xbb, 0xbf, rest @ ..] | rest => match std::str::from_utf8(rest) {
+            Ok(text) => Ok(text.to_owned()),
+            Err(error) => {
+                let line = rest[..error.valid_up_to()].split(|b| *b == b'\n').count();
+                let why = format!("line {line} is not UTF-8; save the file as UTF-8");
+                Err(invalid(why))
+            }
+        },
+    }
+}
+
+#[cfg(test)]
+mod file_test;

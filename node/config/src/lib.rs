@@ -6,7 +6,8 @@
 //! - [`NodeConfig`] contains the validated settings of a running node, with defaults filled in.
 //! - Other settings of etcd are accepted without effect, or refused where that would be unsafe.
 //!
-//! Flags take precedence over variables, variables over the file, and the file over the defaults.
+//! Flags take precedence over variables, variables over the file, and the file over the defaults. Each
+//! override becomes one of [`NodeConfig::warnings`] or [`NodeConfig::harmful_overrides`].
 //!
 //! ```text
 //! argv ──┐
@@ -28,6 +29,7 @@ mod names;
 mod node_config;
 mod options;
 mod other_settings;
+mod overrides;
 mod parse;
 mod tls;
 mod url;
@@ -42,6 +44,7 @@ pub use log::{LogConfig, LogOutput, LogOutputs, LogRotation};
 pub use names::Names;
 pub use node_config::NodeConfig;
 pub use options::Options;
+pub use overrides::HarmfulOverride;
 pub use parse::{Invocation, parse};
 pub use tls::{
     CertificateFiles, CertificateSource, OPERATOR_COMMON_NAME, PortTlsConfig, TlsConfig,

@@ -1,5 +1,6 @@
 //! The validated configuration of a running node.
 
+mod first_start;
 mod validate;
 
 use std::num::NonZeroU8;
@@ -11,6 +12,7 @@ use crate::compaction::AutoCompaction;
 use crate::error::ConfigError;
 use crate::log::LogConfig;
 use crate::options::Options;
+use crate::overrides::HarmfulOverride;
 use crate::tls::TlsConfig;
 use crate::url::ListenUrl;
 
@@ -19,6 +21,11 @@ const CLIENT_PORT_DEFAULT: u16 = 2379;
 const PEER_PORT_DEFAULT: u16 = 2380;
 /// etcd's default: 2 GiB.
 const QUOTA_BYTES_DEFAULT: u64 = 2 << 30;
+/// The highest limit for requests, which etcd recommends, too. Members accept somewhat larger entries
+/// from each other.
+const REQUEST_BYTES_MAX: usize = 10 << 20;
+/// The unit `M` of durations.
+const MONTH: Duration = Duration::from_secs(2_630_016);
 
 /// The settings that may differ from node to node. Limits are checked where a client's request arrives,
 /// so entries in the log can exceed the limits of some members.
@@ -27,12 +34,12 @@ const QUOTA_BYTES_DEFAULT: u64 = 2 << 30;
 /// - the name is valid in `--initial-cluster`
 /// - `1 ms <= heartbeat_interval`, `5 * heartbeat_interval <= election_timeout <= 50 s`
 /// - clients and peers have URLs to reach this node, and each listen address is used once
-/// - with a static start, `initial_cluster` contains this node with its peer URLs, and each URL
-///   once
 /// - with a managed start, there is an admin service
 /// - an admin service that is reachable from other machines uses TLS; the probe port does not
 /// - the segment size is a multiple of 4096 bytes, from 1 MiB to 1 GiB
 /// - the ledger's retention is unlimited, or from an hour to 68 years
+///
+/// A node without data must also pass [`NodeConfig::check_first_start`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeConfig {
     /// The member's name.
@@ -125,6 +132,10 @@ pub struct NodeConfig {
     /// The highest cluster version that the node claims to support, in tests. `None`: the highest one
     /// that it does support.
     pub cluster_version_max: Option<u32>,
+    /// Messages about settings that are overridden, or that aren't used as they were given.
+    pub warnings: Vec<String>,
+    /// Variables that undo a protection of the configuration file, or leave its data behind.
+    pub harmful_overrides: Vec<HarmfulOverride>,
 }
 
 impl Default for NodeConfig {
@@ -132,7 +143,7 @@ impl Default for NodeConfig {
         let peer_urls = vec![ListenUrl::localhost(PEER_PORT_DEFAULT).to_string()];
         Self {
             name: NAME_DEFAULT.to_owned(),
-            data_dir: default_data_dir(NAME_DEFAULT),
+            data_dir: data_dir_of(&Options::default()),
             wal_dir: None,
             listen_client_urls: vec![ListenUrl::localhost(CLIENT_PORT_DEFAULT)],
             listen_client_http_urls: Vec::new(),
@@ -174,13 +185,20 @@ impl Default for NodeConfig {
             ledger_mongodb_cert_key_file: None,
             ledger_retention: None,
             cluster_version_max: None,
+            warnings: Vec::new(),
+            harmful_overrides: Vec::new(),
         }
     }
 }
 
-/// Like etcd: a directory named after the member, in the working directory.
-fn default_data_dir(name: &str) -> PathBuf {
-    format!("{name}.etcd").into()
+/// Returns the data directory. As in etcd, the default is named after the member, in the working directory.
+pub(crate) fn data_dir_of(options: &Options) -> PathBuf {
+    let name = options.name.as_deref().unwrap_or(NAME_DEFAULT);
+    given_path(&options.data_dir).unwrap_or_else(|| format!("{name}.etcd").into())
+}
+
+fn given_path(path: &Option<PathBuf>) -> Option<PathBuf> {
+    path.clone().filter(|path| !path.as_os_str().is_empty())
 }
 
 impl NodeConfig {
@@ -191,6 +209,8 @@ impl NodeConfig {
         }
         let mut config = Self {
             tls: TlsConfig::from_options(&options)?,
+            data_dir: data_dir_of(&options),
+            wal_dir: given_path(&options.wal_dir),
             ..Self::default()
         };
         /// Replaces the defaults of these fields by the given options.
@@ -205,10 +225,6 @@ impl NodeConfig {
             &config.name,
             &config.initial_advertise_peer_urls,
         )?;
-        let is_given = |path: &PathBuf| !path.as_os_str().is_empty();
-        let data_dir = options.data_dir.take().filter(is_given);
-        config.data_dir = data_dir.unwrap_or_else(|| default_data_dir(&config.name));
-        config.wal_dir = options.wal_dir.take().filter(is_given);
         set!(
             listen_client_urls,
             listen_client_http_urls,
@@ -225,7 +241,6 @@ impl NodeConfig {
             segment_bytes,
             max_txn_ops,
             max_request_bytes,
-            max_concurrent_streams,
             grpc_keepalive_min_time,
             grpc_keepalive_interval,
             grpc_keepalive_timeout,
@@ -247,8 +262,67 @@ impl NodeConfig {
             options.auto_compaction_retention,
         )?;
         config.cluster_version_max = options.test_cluster_version_max;
+        config.share_ports();
+        config.cap_request_bytes();
+        config.warn_of_months();
         config.validate()?;
         Ok(config)
+    }
+
+    fn share_ports(&mut self) {
+        let lists = [
+            &mut self.listen_client_urls,
+            &mut self.listen_client_http_urls,
+            &mut self.listen_peer_urls,
+            &mut self.listen_metrics_urls,
+            &mut self.listen_probe_urls,
+            &mut self.listen_admin_urls,
+        ];
+        let urls: Vec<&mut ListenUrl> = lists.into_iter().flatten().collect();
+        let addresses: Vec<_> = urls.iter().map(|url| url.address()).collect();
+        for url in urls {
+            url.make_room_for(&addresses);
+        }
+    }
+
+    fn cap_request_bytes(&mut self) {
+        if self.max_request_bytes > REQUEST_BYTES_MAX {
+            self.warnings.push(format!(
+                "--max-request-bytes={} is more than members accept from each other; requests of \
+                 more than {REQUEST_BYTES_MAX} bytes are refused",
+                self.max_request_bytes
+            ));
+            self.max_request_bytes = REQUEST_BYTES_MAX;
+        }
+    }
+
+    /// Durations have more units here than in etcd, which refuses `5M`. It was probably meant as `5m`.
+    fn warn_of_months(&mut self) {
+        let retention = match self.auto_compaction {
+            Some(AutoCompaction::Periodic(period)) => Some(period),
+            Some(AutoCompaction::Revision(_)) | None => None,
+        };
+        for (flag, span) in [
+            ("auto-compaction-retention", retention),
+            ("corrupt-check-time", self.corrupt_check_time),
+            ("compact-hash-check-time", self.compact_hash_check_time),
+            (
+                "grpc-keepalive-interval",
+                Some(self.grpc_keepalive_interval),
+            ),
+            (
+                "watch-progress-notify-interval",
+                Some(self.watch_progress_notify_interval),
+            ),
+        ] {
+            let seconds = span.unwrap_or_default().as_secs();
+            if seconds > 0 && seconds.is_multiple_of(MONTH.as_secs()) {
+                let count = seconds / MONTH.as_secs();
+                self.warnings.push(format!(
+                    "--{flag}={count}M is measured in months; for minutes, write {count}m"
+                ));
+            }
+        }
     }
 
     /// Sets the values for which 0 has a meaning of its own.
@@ -259,6 +333,13 @@ impl NodeConfig {
         }
         if let Some(bytes) = options.max_response_bytes.filter(|bytes| *bytes > 0) {
             self.max_response_bytes = bytes;
+        }
+        // In etcd, 0 means no limit. Here, the limit bounds the memory.
+        if let Some(streams) = options
+            .max_concurrent_streams
+            .filter(|streams| *streams > 0)
+        {
+            self.max_concurrent_streams = streams;
         }
         let given = |span: Option<Duration>| span.filter(|span| !span.is_zero());
         let span = options.warning_unary_request_duration.map(Duration::from);

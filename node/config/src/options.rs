@@ -3,11 +3,13 @@
 use std::num::NonZeroU8;
 use std::path::PathBuf;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
+use serde::de::MapAccess;
 
 use crate::compaction::CompactionRetention;
 use crate::durations::{Interval, TimeSpan};
 use crate::features::FeatureGates;
+use crate::file::{Keys, next_value};
 use crate::log::{LogOutputs, LogRotation};
 use crate::names::Names;
 use crate::url::{InitialCluster, ListenUrls, Urls};
@@ -15,7 +17,8 @@ use crate::values::{ClusterState, CompactionMode, LogFormat, LogLevel};
 
 // Headings in the output of --help. Its texts are the comments of the fields below.
 const MEMBER: &str = "Member";
-const ADDRESSES: &str = "Addresses (http://host:port or https://host:port, separated by commas)";
+const ADDRESSES: &str = "Addresses (http://host:port or https://host:port, separated by commas; \
+                         0.0.0.0 and [::] each serve IPv4 and IPv6)";
 pub(crate) const TLS: &str = "TLS for https URLs (changed files take effect without a restart)";
 const FORMING: &str = "Forming a cluster (used only while the node has no data)";
 const CLIENTS: &str = "Limits for clients";
@@ -34,8 +37,8 @@ macro_rules! options {
     )*})*) => {
         /// The settings given by flags, variables or a file. The fields have the same names in all three.
         /// Settings that weren't given are `None`.
-        #[derive(Clone, PartialEq, Eq, Debug, Default, clap::Args, Serialize, Deserialize)]
-        #[serde(rename_all = "kebab-case", default)]
+        #[derive(Clone, PartialEq, Eq, Debug, Default, clap::Args, Serialize)]
+        #[serde(rename_all = "kebab-case")]
         pub struct Options {$($(
             $(#[$attribute])*
             #[arg(long, value_name = $value_name, help_heading = $heading)]
@@ -50,10 +53,27 @@ macro_rules! options {
                 Self {$($($field: self.$field.or(other.$field),)*)*}
             }
 
-            /// Returns true if a field has this name, as it is written in files.
-            pub(crate) fn has(name: &str) -> bool {
-                let field = name.replace('-', "_");
-                !name.contains('_') && [$($(stringify!($field),)*)*].contains(&field.as_str())
+            /// Returns the flags of the settings that both have, with different values.
+            pub(crate) fn differing(&self, other: &Self) -> Vec<String> {
+                let mut flags = Vec::new();
+                $($(if matches!((&self.$field, &other.$field), (Some(a), Some(b)) if a != b) {
+                    flags.push(flag_of(stringify!($field)));
+                })*)*
+                flags
+            }
+
+            /// Sets the field of `flag` to the next value of a file. Returns false, and reads nothing, if
+            /// there is no such field.
+            pub(crate) fn read_value<'de, A: MapAccess<'de>>(
+                &mut self,
+                flag: &str,
+                map: &mut A,
+            ) -> Result<bool, A::Error> {
+                $($(if flag == flag_of(stringify!($field)) {
+                    self.$field = next_value(map)?;
+                    return Ok(true);
+                })*)*
+                Ok(false)
             }
         }
     };
@@ -191,13 +211,13 @@ options! {
     CLIENTS {
         /// Most operations in a transaction [default: 128].
         max_txn_ops: usize = "COUNT",
-        /// Largest request, at most 10485760 (10 MiB) [default: 1572864].
+        /// Largest request. Values above 10485760 (10 MiB) count as that [default: 1572864].
         max_request_bytes: usize = "BYTES",
         /// Largest response. All responses above 1 MiB share 160 MiB of memory, and those that don't fit
         /// wait for others; 0 means the default [default: 1073741824].
         max_response_bytes: u64 = "BYTES",
-        /// Most concurrent requests and watches on one connection; further ones wait in the client
-        /// [default: 2048].
+        /// Most concurrent requests and watches on one connection; further ones wait in the client; 0
+        /// means the default [default: 2048].
         max_concurrent_streams: u32 = "COUNT",
         /// Close the connection of a client that sends pings more often than this [default: 5s].
         grpc_keepalive_min_time: TimeSpan = "TIME",
@@ -273,8 +293,17 @@ impl Options {
 
     /// Parses a YAML file, which may be empty. Skips keys that aren't fields.
     pub fn from_yaml(text: &str) -> Result<Self, serde_yaml::Error> {
-        Ok(serde_yaml::from_str::<Option<Self>>(text)?.unwrap_or_default())
+        Ok(Keys::parse(text)?.options())
     }
+}
+
+fn flag_of(field: &str) -> String {
+    field.replace('_', "-")
+}
+
+/// Returns a flag's variable: `ETCD_DATA_DIR` for `data-dir`.
+pub(crate) fn variable_of(flag: &str) -> String {
+    format!("ETCD_{}", flag.replace('-', "_").to_ascii_uppercase())
 }
 
 #[cfg(test)]

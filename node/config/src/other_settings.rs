@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use serde_yaml::Value;
 
 use crate::error::UsageError;
+use crate::values::yaml_switch;
 
 /// Flags without effect. They take a value.
 const IGNORED: [&str; 24] = [
@@ -55,7 +56,7 @@ const IGNORED_SWITCHES: [&str; 9] = [
     "unsafe-no-fsync",
 ];
 
-/// Flags of earlier versions that etcd ignores, too. They may stand without a value.
+/// Flags of earlier versions that etcd ignores, too. They may have any value, or none.
 const OBSOLETE: [&str; 15] = [
     "cluster-active-size",
     "cluster-remove-delay",
@@ -103,7 +104,10 @@ const UNSUPPORTED: [(&str, &str, &str); 19] = [
 ];
 
 /// Keys of files without effect that aren't flags. etcd has removed most of them.
-const IGNORED_KEYS: [&str; 12] = [
+const IGNORED_KEYS: [&str; 15] = [
+    "client-transport-security.client-cert-file",
+    "client-transport-security.client-key-file",
+    "client-transport-security.skip-client-san-verification",
     "debug",
     "enable-v2",
     "grpc-additional-server-options",
@@ -127,18 +131,23 @@ const UNSUPPORTED_KEYS: [(&str, &str); 3] = [
     ("discovery-proxy", DISCOVERY),
 ];
 
-/// Returns the names of all flags in this module, each with true if it may stand without a value.
+/// Returns the names of all flags in this module, each with true if it is on or off.
 pub(crate) fn flags() -> impl Iterator<Item = (&'static str, bool)> {
     let is_switch = |default: &str| default.parse::<bool>().is_ok();
     let unsupported = UNSUPPORTED
         .into_iter()
         .map(move |(name, _, default)| (name, is_switch(default)));
-    let switches = IGNORED_SWITCHES.into_iter().chain(OBSOLETE);
     IGNORED
         .into_iter()
+        .chain(OBSOLETE)
         .map(|name| (name, false))
-        .chain(switches.map(|name| (name, true)))
+        .chain(IGNORED_SWITCHES.map(|name| (name, true)))
         .chain(unsupported)
+}
+
+/// Returns true if this flag may stand without a value although it is no switch.
+pub(crate) fn is_obsolete(name: &str) -> bool {
+    OBSOLETE.contains(&name)
 }
 
 /// Lists the flags in this module for the output of --help.
@@ -231,7 +240,7 @@ pub(crate) fn to_text(value: &Value) -> String {
         Value::Null => String::new(),
         Value::Bool(value) => value.to_string(),
         Value::Number(value) => value.to_string(),
-        Value::String(value) => value.clone(),
+        Value::String(text) => yaml_switch(text).map_or_else(|| text.clone(), |on| on.to_string()),
         Value::Sequence(items) => join(items.iter().map(to_text).collect()),
         Value::Mapping(fields) => {
             let texts = fields.values().map(to_text);

@@ -9,10 +9,13 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, Command, CommandFactory, FromArgMatches, Parser};
 
 use crate::error::UsageError;
+use crate::features::FeatureGates;
 use crate::file::parse_file;
 use crate::node_config::NodeConfig;
-use crate::options::{Options, SWITCH, TLS};
+use crate::options::{Options, SWITCH, TLS, variable_of};
 use crate::other_settings::{self, OtherSettings};
+use crate::overrides::Origins;
+use crate::url::{ListenUrl, Urls};
 use crate::values::parse_switch;
 use crate::{ETCD_VERSION, VERSION};
 
@@ -33,6 +36,16 @@ pub enum Invocation {
 /// Flags that can't be set by a variable. Container images set `ETCD_VERSION` for other purposes.
 const FLAGS_WITHOUT_VARIABLE: [&str; 2] = ["help", "version"];
 
+/// As in etcd, these flags count as missing if their value is empty. Scripts pass them so.
+const FLAGS_THAT_MAY_BE_EMPTY: [&str; 6] = [
+    "--auto-compaction-retention",
+    "--config-file",
+    "--data-dir",
+    "--log-format",
+    "--log-level",
+    "--wal-dir",
+];
+
 /// Without this variable set to `1`, nodes refuse flags that are only for tests. Such a flag could
 /// raise the cluster version above what any build supports, and the version never goes down again.
 const TEST_FLAGS_VARIABLE: &str = "RAFTERY_ALLOW_TEST_FLAGS";
@@ -42,8 +55,10 @@ A node of a Raftery cluster: an etcd-compatible store that judges its own member
 
 Each flag can also be set by a variable (--data-dir as ETCD_DATA_DIR) or by a field of the
 YAML file given by --config-file (data-dir: /data). Flags take precedence over variables,
-and variables over the file. Unknown variables are ignored. Flags can be written as
---flag=value or --flag value, with one dash or two; those with a BOOL need the equals sign.";
+and variables over the file; each override is logged. A node without data doesn't start if a
+variable turns off the file's TLS or client certificates, or leaves its data behind. Unknown
+variables are ignored. Flags can be written as --flag=value or --flag value, with one dash or
+two; those with a BOOL need the equals sign.";
 
 const HELP_EXAMPLES: &str = "\
 Examples:
@@ -91,7 +106,7 @@ struct CommandLine {
 }
 
 /// The settings from one origin, or from several.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Settings {
     options: Options,
     others: OtherSettings,
@@ -115,7 +130,8 @@ pub fn parse(
     args: impl IntoIterator<Item = OsString>,
     variables: impl IntoIterator<Item = (OsString, OsString)>,
 ) -> Result<Invocation, UsageError> {
-    let args = args.into_iter().map(with_two_dashes);
+    let mut warnings = Vec::new();
+    let args = without_empty_flags(args.into_iter().map(with_two_dashes), &mut warnings);
     let flags = match parse_arguments(args, None) {
         Ok((_, true)) => {
             return Ok(Invocation::Print(format!(
@@ -132,14 +148,18 @@ pub fn parse(
     let allows_test_flags = variables
         .iter()
         .any(|(name, value)| name == TEST_FLAGS_VARIABLE && value == "1");
-    let mut settings = flags.or(parse_environment(variables)?);
-    if let Some(path) = &settings.config_file {
-        let (options, others) = parse_file(path)?;
+    let variables = parse_environment(variables)?;
+    let mut settings = flags.clone().or(variables.clone());
+    let mut file = None;
+    if let Some(path) = settings.config_file.clone() {
+        let (options, others) = parse_file(&path, &mut warnings)?;
         settings = settings.or(Settings {
-            options,
+            options: options.clone(),
             others,
             config_file: None,
         });
+        advertise_listen_urls(&mut settings.options, &mut warnings);
+        file = Some((path, options));
     }
     if settings.options.test_cluster_version_max.is_some() && !allows_test_flags {
         return Err(UsageError::TestFlag {
@@ -147,23 +167,55 @@ pub fn parse(
             variable: TEST_FLAGS_VARIABLE,
         });
     }
-    let ignored = settings.others.check()?;
-    let config = Box::new(NodeConfig::from_options(settings.options)?);
+    let mut ignored = settings.others.check()?;
+    let features = settings.options.feature_gates.iter();
+    let features = features.flat_map(FeatureGates::ignored);
+    ignored.extend(features.map(|name| format!("feature gate {name}")));
+    let mut config = Box::new(NodeConfig::from_options(settings.options)?);
+    config.warnings.append(&mut warnings);
+    let origins = Origins {
+        flags: &flags.options,
+        variables: &variables.options,
+        file: file
+            .as_ref()
+            .map(|(path, options)| (path.as_path(), options)),
+    };
+    origins.report(&mut config);
     Ok(Invocation::Run { config, ignored })
+}
+
+/// With a file, etcd starts without `advertise-client-urls`. Its default, port 2379 of `localhost`, may
+/// lead nowhere, so this advertises the URLs that the node listens on.
+fn advertise_listen_urls(options: &mut Options, warnings: &mut Vec<String>) {
+    if let (Some(listened), None) = (&options.listen_client_urls, &options.advertise_client_urls) {
+        let urls = Urls(
+            listened
+                .0
+                .iter()
+                .copied()
+                .map(ListenUrl::to_local_url)
+                .collect(),
+        );
+        warnings.push(format!(
+            "advertise-client-urls is not set, so the member list sends clients to {urls}"
+        ));
+        options.advertise_client_urls = Some(urls);
+    }
 }
 
 /// The command with all flags: those of [`CommandLine`], and etcd's others, which --help lists together.
 fn command() -> Command {
     let others = other_settings::flags().map(|(name, is_switch)| {
         let value_name = if is_switch { SWITCH } else { "VALUE" };
-        Arg::new(name).long(name).value_name(value_name).hide(true)
+        let arg = Arg::new(name).long(name).value_name(value_name).hide(true);
+        if other_settings::is_obsolete(name) {
+            with_optional_value(arg)
+        } else {
+            arg
+        }
     });
     let as_in_etcd = |arg: Arg| match arg.get_value_names() {
-        Some([name]) if name == SWITCH => arg
-            .num_args(0..=1)
-            .require_equals(true)
-            .default_missing_value("true")
-            .value_parser(parse_switch),
+        Some([name]) if name == SWITCH => with_optional_value(arg).value_parser(parse_switch),
         // Scripts pass empty paths when TLS is off.
         Some([name]) if name == "FILE" && arg.get_help_heading() == Some(TLS) => {
             arg.value_parser(OsStringValueParser::new().map(PathBuf::from))
@@ -174,6 +226,13 @@ fn command() -> Command {
         .args(others)
         .mut_args(as_in_etcd)
         .after_help(format!("{}\n\n{HELP_EXAMPLES}", other_settings::help()))
+}
+
+/// Lets a flag stand without a value, which means true.
+fn with_optional_value(arg: Arg) -> Arg {
+    arg.num_args(0..=1)
+        .require_equals(true)
+        .default_missing_value("true")
 }
 
 /// Parses arguments, which start with the name of the program. Returns true with the settings if the
@@ -217,6 +276,27 @@ fn with_two_dashes(argument: OsString) -> OsString {
     }
 }
 
+/// Drops those of [`FLAGS_THAT_MAY_BE_EMPTY`] that are empty, and adds a warning for each.
+fn without_empty_flags(
+    args: impl Iterator<Item = OsString>,
+    warnings: &mut Vec<String>,
+) -> Vec<OsString> {
+    let mut args = args.peekable();
+    let mut kept = Vec::new();
+    while let Some(argument) = args.next() {
+        let text = argument.to_str().unwrap_or_default();
+        let flag = text.strip_suffix('=').unwrap_or(text);
+        if FLAGS_THAT_MAY_BE_EMPTY.contains(&flag)
+            && (flag != text || args.next_if(|value| value.is_empty()).is_some())
+        {
+            warnings.push(format!("{flag} is empty, and therefore ignored"));
+        } else {
+            kept.push(argument);
+        }
+    }
+    kept
+}
+
 /// Parses each variable that corresponds to a flag as if it were that flag. Empty variables are
 /// ignored, as in etcd.
 fn parse_environment(
@@ -243,11 +323,6 @@ fn parse_environment(
         settings = settings.or(one);
     }
     Ok(settings)
-}
-
-/// Returns a flag's variable: `ETCD_DATA_DIR` for `data-dir`.
-fn variable_of(flag: &str) -> String {
-    format!("ETCD_{}", flag.replace('-', "_").to_ascii_uppercase())
 }
 
 /// Converts clap's error of several lines to a message of one line.

@@ -25,7 +25,7 @@ pub fn host_of(url: &str) -> Option<&str> {
 }
 
 /// Parses scheme, host (in brackets if it is an IPv6 address) and port. Nothing may follow.
-fn split_url(url: &str) -> Result<(&str, &str, u16), &'static str> {
+pub(crate) fn split_url(url: &str) -> Result<(&str, &str, u16), &'static str> {
     let Some((scheme @ ("http" | "https"), rest)) = url.split_once("://") else {
         return Err("it doesn't start with http:// or https://");
     };
@@ -56,6 +56,8 @@ pub struct ListenUrl {
     host: ListenHost,
     port: u16,
     is_https: bool,
+    /// Whether another URL of the node has this port in the other version of IP.
+    shares_port: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -72,16 +74,18 @@ impl ListenUrl {
             host: ListenHost::Localhost,
             port,
             is_https: false,
+            shares_port: false,
         }
     }
 
-    /// Returns `http://0.0.0.0:<port>`, which stands for all IPv4 addresses of the machine.
+    /// Returns `http://0.0.0.0:<port>`, which stands for all addresses of the machine.
     #[must_use]
     pub const fn any(port: u16) -> Self {
         Self {
             host: ListenHost::Ip(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
             port,
             is_https: false,
+            shares_port: false,
         }
     }
 
@@ -89,6 +93,29 @@ impl ListenUrl {
     #[must_use]
     pub const fn is_https(&self) -> bool {
         self.is_https
+    }
+
+    /// Returns true if this URL stands for all addresses of IPv4 and of IPv6. As in etcd, both `0.0.0.0`
+    /// and `[::]` do, unless another URL needs the port in the other version.
+    #[must_use]
+    pub const fn serves_both_ip_versions(&self) -> bool {
+        self.address().ip().is_unspecified() && !self.shares_port
+    }
+
+    /// Returns a URL under which clients on this machine reach this one.
+    pub(crate) fn to_local_url(mut self) -> String {
+        if self.address().ip().is_unspecified() {
+            self.host = ListenHost::Localhost;
+        }
+        self.to_string()
+    }
+
+    /// Restricts this URL to its own version of IP if one of `others` needs the port in the other one.
+    pub(crate) fn make_room_for(&mut self, others: &[SocketAddr]) {
+        let own = self.address();
+        let competes =
+            |other: &SocketAddr| other.port() == own.port() && other.is_ipv4() != own.is_ipv4();
+        self.shares_port = own.port() != 0 && others.iter().any(competes);
     }
 
     /// The socket address to bind. `localhost` is 127.0.0.1, as in etcd. With port 0, the system
@@ -132,6 +159,7 @@ impl FromStr for ListenUrl {
             host,
             port,
             is_https: scheme == "https",
+            shares_port: false,
         })
     }
 }
@@ -156,17 +184,21 @@ pub(crate) fn write_comma_separated(
     Ok(())
 }
 
-/// URLs to listen on, separated by commas. May be empty, as in etcd.
+/// URLs to listen on, separated by commas. As in etcd, the list may be empty and may repeat a URL.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ListenUrls(pub Vec<ListenUrl>);
 
 impl FromStr for ListenUrls {
     type Err = ValueError;
     fn from_str(text: &str) -> Result<Self, ValueError> {
-        split_list(text)
-            .map(str::parse)
-            .collect::<Result<_, _>>()
-            .map(Self)
+        let mut urls = Vec::new();
+        for url in split_list(text) {
+            let url = url.parse()?;
+            if !urls.contains(&url) {
+                urls.push(url);
+            }
+        }
+        Ok(Self(urls))
     }
 }
 
@@ -217,7 +249,8 @@ impl From<Urls> for Vec<String> {
 }
 
 /// `name=url,name=url`: peer URLs by member name. A name may occur several times, once per URL. It is empty
-/// for members that were added and never started: `etcdctl member add` prints them so.
+/// for members that were added and never started: `etcdctl member add` prints them so. The list may be empty,
+/// which suits only a node with data.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct InitialCluster(pub BTreeMap<String, Vec<String>>);
 
@@ -234,11 +267,7 @@ impl FromStr for InitialCluster {
                 .or_default()
                 .push(parse_url(url)?);
         }
-        if members.is_empty() {
-            Err(ValueError::NoUrl)
-        } else {
-            Ok(Self(members))
-        }
+        Ok(Self(members))
     }
 }
 
@@ -261,9 +290,10 @@ mod tests {
 
     #[test]
     fn listen_urls_are_addresses_or_localhost() {
-        let urls: ListenUrls = "http://localhost:2379, http://0.0.0.0:1,https://[::]:2"
-            .parse()
-            .expect("valid");
+        let urls: ListenUrls =
+            "http://localhost:2379, http://0.0.0.0:1,https://[::]:2,http://0.0.0.0:1"
+                .parse()
+                .expect("valid");
         let addresses: Vec<String> = urls.0.iter().map(|u| u.address().to_string()).collect();
         assert_eq!(addresses, ["127.0.0.1:2379", "0.0.0.0:1", "[::]:2"]);
         assert_eq!(
@@ -328,6 +358,5 @@ mod tests {
         }
         let cluster: InitialCluster = "=http://a:1,b=http://b:1".parse().expect("valid");
         assert_eq!(cluster.0[""], ["http://a:1"]);
-        assert_eq!("".parse::<InitialCluster>(), Err(ValueError::NoUrl));
     }
 }

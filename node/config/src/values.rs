@@ -61,7 +61,7 @@ macro_rules! choice {
         impl FromStr for $name {
             type Err = ValueError;
             fn from_str(text: &str) -> Result<Self, ValueError> {
-                match text {
+                match text.to_ascii_lowercase().as_str() {
                     $($text $(| $alias)* => Ok(Self::$variant),)*
                     _ => Err(ValueError::Choice { given: text.to_owned(), known: $known }),
                 }
@@ -90,9 +90,9 @@ choice!(
         /// Rare transitions, and everything more severe.
         Info = "info",
         /// Problems that may resolve themselves, and everything more severe.
-        Warn = "warn",
-        /// Only lost work or data. Also accepts etcd's `panic` and `fatal`.
-        Error = "error" | "panic" | "fatal",
+        Warn = "warn" | "warning",
+        /// Only lost work or data. Also accepts etcd's `dpanic`, `panic` and `fatal`.
+        Error = "error" | "dpanic" | "panic" | "fatal",
     }
 );
 
@@ -125,5 +125,14 @@ pub(crate) fn parse_switch(text: &str) -> Result<bool, ValueError> {
             given: text.to_owned(),
             known: "true, false",
         }),
+    }
+}
+
+/// Parses the words that YAML 1.1 has for true and false.
+pub(crate) fn yaml_switch(text: &str) -> Option<bool> {
+    match text.to_ascii_lowercase().as_str() {
+        "true" | "yes" | "y" | "on" => Some(true),
+        "false" | "no" | "n" | "off" => Some(false),
+        _ => None,
     }
 }

@@ -11,6 +11,22 @@ fn error_of(options: Options) -> String {
         .to_string()
 }
 
+fn first_start_error_of(options: Options) -> String {
+    let config = NodeConfig::from_options(options).expect("valid for a node with data");
+    let checked = config.check_first_start_with(&lookup);
+    checked.expect_err("must be an error").to_string()
+}
+
+fn lookup(host: &str) -> std::io::Result<Vec<std::net::IpAddr>> {
+    let addresses: &[&str] = match host {
+        "a" | "alias" => &["2001:db8::1", "192.0.2.1"],
+        "b" => &["192.0.2.2"],
+        "unknown" => return Err(std::io::Error::other("no such host")),
+        address => &[address],
+    };
+    Ok(addresses.iter().map(|a| a.parse().expect(a)).collect())
+}
+
 fn list<T: std::str::FromStr<Err: std::fmt::Debug>>(text: &str) -> Option<T> {
     Some(text.parse().expect("parses"))
 }
@@ -103,7 +119,7 @@ fn name_must_be_in_the_initial_cluster() {
         ..Options::default()
     };
     assert_eq!(
-        error_of(options),
+        first_start_error_of(options),
         "--name=\"c\" is not in --initial-cluster (which has [\"a\", \"b\"])"
     );
 }
@@ -117,7 +133,7 @@ fn advertised_peer_urls_must_be_those_of_the_initial_cluster() {
         ..Options::default()
     };
     assert_eq!(
-        error_of(options.clone()),
+        first_start_error_of(options.clone()),
         "--initial-advertise-peer-urls=http://a:1,http://a:2 differs from a's entry in \
          --initial-cluster, http://a:1"
     );
@@ -125,7 +141,93 @@ fn advertised_peer_urls_must_be_those_of_the_initial_cluster() {
         initial_cluster: list("a=http://a:2,b=http://b:1,a=http://a:1"),
         ..options
     };
-    assert!(NodeConfig::from_options(in_another_order).is_ok());
+    let config = NodeConfig::from_options(in_another_order).expect("valid");
+    assert_eq!(config.check_first_start_with(&lookup), Ok(()));
+}
+
+#[test]
+fn a_name_and_its_address_are_the_same_peer() {
+    let with = |advertised: &str, listed: &str| Options {
+        initial_advertise_peer_urls: list(advertised),
+        initial_cluster: list(&format!("default={listed}")),
+        ..Options::default()
+    };
+    for (advertised, listed) in [
+        ("http://192.0.2.1:1", "http://a:1"),
+        ("http://a:1", "http://[2001:db8::1]:1"),
+        ("http://alias:1", "http://a:1"),
+        ("http://UNKNOWN:1", "http://unknown:1"),
+    ] {
+        let config = NodeConfig::from_options(with(advertised, listed)).expect("valid");
+        assert_eq!(config.check_first_start_with(&lookup), Ok(()), "{listed}");
+    }
+    for (advertised, end) in [
+        ("http://b:1", ", http://a:1"),
+        ("http://192.0.2.1:2", ", http://a:1"),
+        ("https://192.0.2.1:1", ", http://a:1"),
+        ("http://unknown:1", "(cannot look up unknown: no such host)"),
+    ] {
+        let message = first_start_error_of(with(advertised, "http://a:1"));
+        assert!(message.ends_with(end), "{message}");
+    }
+}
+
+#[test]
+fn an_empty_initial_cluster_suits_only_a_node_with_data() {
+    let options = Options {
+        initial_cluster: list(""),
+        ..Options::default()
+    };
+    assert_eq!(
+        first_start_error_of(options),
+        "--name=\"default\" is not in --initial-cluster (which has [])"
+    );
+}
+
+#[test]
+fn a_wildcard_leaves_the_other_ip_version_to_other_urls() {
+    for (clients, metrics, serves_both) in [
+        ("http://0.0.0.0:1", "http://[::1]:2", true),
+        ("http://[::]:1", "", true),
+        ("http://0.0.0.0:0,http://[::]:0", "", true),
+        ("http://0.0.0.0:1,http://[::]:1", "", false),
+        ("http://[::]:1,http://127.0.0.1:1", "", false),
+        ("http://0.0.0.0:1", "http://[::1]:1", false),
+        ("http://127.0.0.1:1", "", false),
+    ] {
+        let options = Options {
+            listen_client_urls: list(clients),
+            advertise_client_urls: list("http://a:1"),
+            listen_metrics_urls: list(metrics),
+            ..Options::default()
+        };
+        let url = NodeConfig::from_options(options)
+            .expect("valid")
+            .listen_client_urls[0];
+        assert_eq!(
+            url.serves_both_ip_versions(),
+            serves_both,
+            "{clients} {metrics}"
+        );
+    }
+}
+
+#[test]
+fn months_are_accepted_with_a_warning() {
+    let warnings = |retention: &str| {
+        let options = Options {
+            auto_compaction_retention: list(retention),
+            ..Options::default()
+        };
+        NodeConfig::from_options(options).expect("valid").warnings
+    };
+    assert_eq!(
+        warnings("5M"),
+        ["--auto-compaction-retention=5M is measured in months; for minutes, write 5m"]
+    );
+    for retention in ["5m", "1d", "720h", "0"] {
+        assert_eq!(warnings(retention), [""; 0]);
+    }
 }
 
 #[test]
@@ -137,7 +239,7 @@ fn each_peer_url_belongs_to_one_member() {
         ..Options::default()
     };
     assert_eq!(
-        error_of(options),
+        first_start_error_of(options),
         "--initial-cluster contains http://a:1 for both \"a\" and \"b\""
     );
 }
@@ -263,15 +365,18 @@ fn quota_zero_is_the_default_and_a_negative_one_no_limit() {
 }
 
 #[test]
-fn requests_can_not_exceed_what_members_accept() {
-    let options = Options {
-        max_request_bytes: Some((10 << 20) + 1),
-        ..Options::default()
-    };
-    assert_eq!(
-        error_of(options),
-        "--max-request-bytes=10485761 must be at most 10485760"
-    );
+fn the_limit_of_requests_is_capped_with_a_warning() {
+    for (given, warnings) in [(10 << 20, 0), ((10 << 20) + 1, 1), (usize::MAX, 1)] {
+        let options = Options {
+            max_request_bytes: Some(given),
+            ..Options::default()
+        };
+        let config = NodeConfig::from_options(options).expect("valid");
+        assert_eq!(
+            (config.max_request_bytes, config.warnings.len()),
+            (10 << 20, warnings)
+        );
+    }
 }
 
 #[test]

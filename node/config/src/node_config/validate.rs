@@ -24,9 +24,6 @@ const LEDGER_RETENTION_MAX: Duration = Duration::from_secs(i32::MAX as u64);
 const SEGMENT_BYTES_RANGE: std::ops::RangeInclusive<u64> = 1 << 20..=1 << 30;
 const SEGMENT_ALIGNMENT_BYTES: u64 = 4096;
 
-/// The highest limit for requests, which etcd recommends, too. Members accept somewhat larger entries
-/// from each other.
-const REQUEST_BYTES_MAX: usize = 10 << 20;
 /// The largest response that etcd's clients accept.
 const RESPONSE_BYTES_MAX: u64 = i32::MAX as u64;
 
@@ -36,12 +33,6 @@ impl NodeConfig {
         self.validate_timers()?;
         self.validate_addresses()?;
         self.log.validate()?;
-        if self.max_request_bytes > REQUEST_BYTES_MAX {
-            return Err(ConfigError::RequestBytes {
-                bytes: self.max_request_bytes,
-                bytes_max: REQUEST_BYTES_MAX,
-            });
-        }
         if self.max_response_bytes > RESPONSE_BYTES_MAX {
             return Err(ConfigError::ResponseBytes {
                 bytes: self.max_response_bytes,
@@ -63,16 +54,8 @@ impl NodeConfig {
         if self.name.is_empty() || !self.name.chars().all(is_word) {
             return Err(ConfigError::Name(self.name.clone()));
         }
-        match &self.start {
-            ClusterStart::Static {
-                initial_cluster, ..
-            } => {
-                self.validate_initial_cluster(initial_cluster)?;
-            }
-            ClusterStart::Managed if self.listen_admin_urls.is_empty() => {
-                return Err(ConfigError::ManagedWithoutAdmin);
-            }
-            ClusterStart::Managed => {}
+        if self.start == ClusterStart::Managed && self.listen_admin_urls.is_empty() {
+            return Err(ConfigError::ManagedWithoutAdmin);
         }
         self.validate_schemes()
     }
@@ -147,46 +130,6 @@ impl NodeConfig {
                     });
                 }
             }
-        }
-        Ok(())
-    }
-
-    /// Same check as etcd's: if the other members had other URLs for this node, they couldn't reach
-    /// it.
-    fn validate_initial_cluster(
-        &self,
-        members: &BTreeMap<String, Vec<String>>,
-    ) -> Result<(), ConfigError> {
-        let mut owners: BTreeMap<&str, &str> = BTreeMap::new();
-        for (name, urls) in members {
-            for url in urls {
-                if let Some(first) = owners.insert(url, name) {
-                    return Err(ConfigError::PeerUrlTwice {
-                        url: url.clone(),
-                        first: first.to_owned(),
-                        second: name.clone(),
-                    });
-                }
-            }
-        }
-        let Some(listed) = members.get(&self.name) else {
-            return Err(ConfigError::NotInInitialCluster {
-                name: self.name.clone(),
-                known: members.keys().cloned().collect(),
-            });
-        };
-        let sorted = |urls: &[String]| {
-            let mut urls = urls.to_vec();
-            urls.sort();
-            urls
-        };
-        let (listed, advertised) = (sorted(listed), sorted(&self.initial_advertise_peer_urls));
-        if listed != advertised {
-            return Err(ConfigError::PeerUrlsDiffer {
-                name: self.name.clone(),
-                advertised,
-                listed,
-            });
         }
         Ok(())
     }

@@ -172,12 +172,16 @@ fn settings_that_can_not_be_obeyed_are_named_by_their_origin() {
         ("auth-token: jwt", ": auth-token is not"),
         (
             "peer-transport-security: {ca-file: /x}",
-            "unknown field `ca-file`",
+            "ca-file no longer exists; rename it to trusted-ca-file",
         ),
         ("discovery: http://a", ": discovery is not"),
         (
             "discovery-config: {endpoints: [a]}",
             ": discovery-config is not",
+        ),
+        (
+            "client-transport-security: {trusted-ca: /x}",
+            ": unknown key \"client-transport-security.trusted-ca\"",
         ),
         ("hartbeat: 1", ": unknown key \"hartbeat\""),
         ("wal_dir: /x", ": unknown key \"wal_dir\""),
@@ -275,5 +279,38 @@ fn settings_of_common_manifests_have_an_effect() {
         quota_backend_bytes: u64::MAX,
         ..NodeConfig::default()
     };
-    assert_eq!((config, ignored.len()), (expected, 0));
+    assert_eq!(config, expected);
+    assert_eq!(ignored, ["feature gate InitialCorruptCheck"]);
+}
+
+#[test]
+fn flags_may_be_empty_as_in_etcd() {
+    for flag in FLAGS_THAT_MAY_BE_EMPTY {
+        let expected = NodeConfig {
+            warnings: vec![format!("{flag} is empty, and therefore ignored")],
+            ..NodeConfig::default()
+        };
+        for args in [&[format!("{flag}=")][..], &[flag.to_owned(), String::new()]] {
+            assert_eq!(run(args, &[]).expect(flag).0, expected);
+        }
+        assert!(run(&[flag.to_owned()], &[]).is_err(), "{flag}");
+    }
+}
+
+#[test]
+fn odd_values_that_etcd_takes_are_accepted() {
+    let flags = "--max-concurrent-streams=0 --log-level=INFO --peer-election-timeout=2000 -v";
+    let flags: Vec<String> = flags.split_whitespace().map(str::to_owned).collect();
+    let (config, ignored) = run(&flags, &[("ETCD_CONFIG", "/etc/other.conf")]).expect("valid");
+    assert_eq!(config, NodeConfig::default());
+    assert_eq!(ignored, ["config", "peer-election-timeout", "v"]);
+}
+
+#[test]
+fn with_a_file_listen_urls_are_advertised_by_default() {
+    let text = "listen-client-urls: http://192.0.2.1:1,http://0.0.0.0:2";
+    let (config, _) = run_with_file(text).expect("valid");
+    let urls = ["http://192.0.2.1:1", "http://localhost:2"];
+    assert_eq!(config.advertise_client_urls, urls);
+    assert!(config.warnings[0].ends_with(&urls.join(",")), "{config:?}");
 }

@@ -272,10 +272,6 @@ fn errors_name_flag_and_value_in_one_line() {
             "--initial-cluster-state: \"old\" is not one of new, existing",
         ),
         (
-            &["--initial-cluster="],
-            "--initial-cluster: at least one URL is required",
-        ),
-        (
             &["--managed=maybe"],
             "--managed: \"maybe\" is not one of true, false",
         ),
