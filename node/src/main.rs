@@ -3,6 +3,7 @@
 
 mod bootstrap;
 mod error;
+mod first_start;
 mod incarnation;
 mod log;
 mod open_files;
@@ -54,7 +55,7 @@ fn main() -> ExitCode {
             "these settings of etcd have no effect in this node"
         );
     }
-    for warning in &config.tls.warnings {
+    for warning in config.warnings.iter().chain(&config.tls.warnings) {
         tracing::warn!("{warning}");
     }
     use_small_pages();
