@@ -16,6 +16,8 @@ pub(crate) enum RunError {
     Listen(#[from] ListenError),
     #[error("invalid TLS settings")]
     Tls(#[from] raftery_tls::Error),
+    #[error(transparent)]
+    FirstStart(#[from] raftery_config::ConfigError),
     #[error("cannot read {path}")]
     File {
         path: String,
@@ -53,7 +55,7 @@ impl RunError {
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
             Self::Listen(_) | Self::File { .. } | Self::Io(_) | Self::Task(_) => 1,
-            Self::Tls(_) => EXIT_USAGE,
+            Self::Tls(_) | Self::FirstStart(_) => EXIT_USAGE,
             Self::Removed => 10,
             Self::Start(error) => start_exit_code(error),
             Self::DiskReplaced { .. } | Self::TokenMismatch { .. } | Self::JoinRefused { .. } => 13,

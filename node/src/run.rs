@@ -20,7 +20,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::{info, warn};
 
 use crate::error::RunError;
-use crate::{bootstrap, incarnation, open_files, systemd};
+use crate::{bootstrap, first_start, incarnation, open_files, systemd};
 
 /// Identities that the operator assigns through the admin service, each with a channel for the answer.
 type AssignmentQueue = mpsc::Receiver<(Assignment, oneshot::Sender<Result<(), AssignError>>)>;
@@ -34,6 +34,7 @@ pub(crate) async fn run(
     // The log is opened before any port. Otherwise a node with data would look blank for a moment, and
     // the operator would replace a member that has lost nothing.
     let log = start::open_wal(&config)?;
+    first_start::check(&config, log.is_some())?;
     let incarnation = incarnation::load_or_create(&RealFs, &config.data_dir, log.is_some())?;
     let tls = NodeTls::load(&config)?;
     let _reloading = AbortOnDropHandle::new(tokio::spawn(tls.clone().reload_regularly()));
