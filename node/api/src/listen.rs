@@ -1,5 +1,7 @@
 //! Listening sockets. One loop accepts the connections of every port.
 
+mod sockets;
+
 use std::fmt::Display;
 use std::io;
 use std::net::SocketAddr;
@@ -8,7 +10,7 @@ use std::time::Duration;
 
 use raftery_config::ListenUrl;
 use raftery_replica::metrics::Metrics;
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -21,9 +23,6 @@ use crate::handshakes::Handshakes;
 use crate::places::Places;
 use crate::tls::PortTls;
 
-/// Connections that the system holds until they are accepted. Further clients must try again a second
-/// later. This is the most that Linux permits by default.
-const BACKLOG: u32 = 4_096;
 /// Pause after the system could not accept a connection, for example for lack of file descriptors.
 const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Shortest time between two warnings that a port accepts no connections.
@@ -56,7 +55,7 @@ pub struct Port<'a> {
 }
 
 impl Port<'_> {
-    /// Binds a socket for each URL, and serves them until `stop` is cancelled.
+    /// Binds the sockets of each URL, and serves them until `stop` is cancelled.
     ///
     /// # Errors
     /// If another process uses an address, or the machine doesn't have it.
@@ -77,17 +76,13 @@ impl Port<'_> {
                 source,
             };
             let server = Arc::new(self.server(url, metrics).map_err(failed)?);
-            let socket = bind(address).map_err(failed)?;
-            if let Ok(address) = socket.local_addr() {
-                info!(port = purpose, %address, tls = url.is_https(), "listening");
+            for socket in sockets::bind(url).map_err(failed)? {
+                if let Ok(address) = socket.local_addr() {
+                    info!(port = purpose, %address, tls = url.is_https(), "listening");
+                }
+                let (places, server) = (Arc::clone(&places), Arc::clone(&server));
+                tasks.spawn(accept(purpose, socket, places, server, stop.clone()));
             }
-            tasks.spawn(accept(
-                purpose,
-                socket,
-                Arc::clone(&places),
-                server,
-                stop.clone(),
-            ));
         }
         Ok(())
     }
@@ -111,16 +106,6 @@ impl Port<'_> {
             keeps_connections: self.keeps_connections,
         })
     }
-}
-
-fn bind(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = match address {
-        SocketAddr::V4(_) => TcpSocket::new_v4()?,
-        SocketAddr::V6(_) => TcpSocket::new_v6()?,
-    };
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)?;
-    socket.listen(BACKLOG)
 }
 
 /// Accepts and serves connections until `stop` is cancelled. Returns when all have ended.
