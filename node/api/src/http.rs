@@ -10,6 +10,9 @@
 //! | `/ledger` | x | x | batches of verdicts and intervals as JSON |
 //!
 //! The probe port is open to anyone. It has only `/livez` and `/readyz`, and tells no reasons.
+//!
+//! Load balancers also ask with HEAD and OPTIONS, and HAProxy's default is `OPTIONS /`. They get the
+//! status of a GET, so that they notice an unhealthy member.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -18,7 +21,7 @@ use std::time::{Duration, Instant};
 use axum::extract::{Query, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use axum::routing::{MethodFilter, get, on, options};
 use axum::{Extension, Json, Router};
 use futures::future::{BoxFuture, FutureExt, Shared};
 use raftery_config::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
@@ -29,8 +32,11 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
 use crate::tls::NodeTls;
+use crate::unknown_path;
 use crate::unread::{ANSWER_STALL_MAX, UnreadAnswers};
 
+/// The methods of health checks. GET includes HEAD.
+pub(crate) const CHECK: MethodFilter = MethodFilter::GET.or(MethodFilter::OPTIONS);
 /// Time in which a health check's linearizable read must succeed.
 const HEALTH_READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// Shortest time between two readiness checks for the probe port.
@@ -44,16 +50,17 @@ const UNREAD_LEDGER_BYTES_MAX: usize = 64 << 20;
 
 /// The HTTP endpoints of the client port, which also serves gRPC.
 pub(crate) fn client_routes(handle: Handle, tls: NodeTls) -> Router {
-    metrics_router(handle, tls).route("/version", get(version))
+    metrics_router(handle, tls).route("/version", on(CHECK, version))
 }
 
 /// Builds the metrics port. Must be called in a Tokio runtime.
 pub fn metrics_router(handle: Handle, tls: NodeTls) -> Router {
     let unread = UnreadAnswers::new(UNREAD_LEDGER_BYTES_MAX, ANSWER_STALL_MAX);
     Router::new()
-        .route("/health", get(health))
-        .route("/livez", get(livez))
-        .route("/readyz", get(readyz))
+        .route("/", options(health).fallback(unknown_path))
+        .route("/health", on(CHECK, health))
+        .route("/livez", on(CHECK, livez))
+        .route("/readyz", on(CHECK, readyz))
         .route("/metrics", get(metrics))
         .route("/ledger", get(ledger))
         .route_layer((Extension(unread), Extension(tls)))
@@ -69,8 +76,8 @@ pub fn probe_router(handle: Handle, tls: NodeTls) -> Router {
         probe_response(shared.passes(Instant::now(), check.boxed()).await)
     };
     Router::new()
-        .route("/livez", get(livez))
-        .route("/readyz", get(readyz))
+        .route("/livez", on(CHECK, livez))
+        .route("/readyz", on(CHECK, readyz))
         .with_state(handle)
 }
 
@@ -298,7 +305,7 @@ fn checks_response(name: &str, checks: &[CheckResult], is_verbose: bool) -> Resp
     }
 }
 
-async fn version() -> Response {
+pub(crate) async fn version() -> Response {
     #[derive(Serialize)]
     struct Version {
         etcdserver: &'static str,

@@ -1,4 +1,9 @@
+use raftery_config::NodeConfig;
+use raftery_replica::metrics::Metrics;
+use tower::Service;
+
 use super::*;
+use crate::testing::TestMember;
 
 async fn text(response: Response) -> (StatusCode, String) {
     let status = response.status();
@@ -74,4 +79,40 @@ async fn probes_share_a_recent_check() {
     assert!(shared.passes(now, async { false }.boxed()).await);
     let later = now + PROBE_CHECK_INTERVAL;
     assert!(!shared.passes(later, async { false }.boxed()).await);
+}
+
+/// Returns the status and the body of the answer to a request.
+async fn ask(router: &Router, method: &str, path: &str) -> (u16, String) {
+    let request = axum::http::Request::builder().method(method).uri(path);
+    let request = request.body(axum::body::Body::empty()).expect("a request");
+    let answer = router.clone().call(request).await.expect("an answer");
+    let (status, body) = text(answer).await;
+    (status.as_u16(), body)
+}
+
+fn blank_node() -> Handle {
+    let (metrics, assignments) = (Arc::new(Metrics::new()), tokio::sync::mpsc::channel(1).0);
+    Handle::new(NodeConfig::default(), 1, metrics, assignments)
+}
+
+#[tokio::test]
+async fn load_balancers_get_the_real_status_with_every_method() {
+    let member = TestMember::start().await;
+    for (handle, status) in [(member.handle.clone(), 200), (blank_node(), 503)] {
+        let clients = crate::client_http_router(handle.clone(), NodeTls::default());
+        let probes = probe_router(handle, NodeTls::default());
+        for method in ["GET", "HEAD", "OPTIONS"] {
+            for (router, path) in [
+                (&clients, "/health"),
+                (&clients, "/readyz"),
+                (&probes, "/readyz"),
+            ] {
+                assert_eq!(ask(router, method, path).await.0, status, "{method} {path}");
+            }
+            assert_eq!(ask(&probes, method, "/livez").await.0, 200, "{method}");
+        }
+        assert_eq!(ask(&clients, "OPTIONS", "/").await.0, status);
+        assert_eq!(ask(&clients, "GET", "/").await.0, 404);
+        assert_eq!(ask(&clients, "POST", "/health").await.0, 405);
+    }
 }
