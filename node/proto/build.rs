@@ -3,6 +3,7 @@
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let files = [
         "proto/rpc.proto",
+        "proto/auth.proto",
         "proto/lock.proto",
         "proto/election.proto",
         "proto/peer.proto",

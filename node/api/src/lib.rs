@@ -10,6 +10,7 @@
 //! ```
 
 mod admin;
+mod auth;
 mod cluster;
 mod connection;
 mod contest;
@@ -26,6 +27,7 @@ mod listen;
 mod lock;
 mod long_stream;
 mod maintenance;
+mod peer_http;
 mod peers;
 mod pings;
 mod places;
@@ -56,6 +58,7 @@ use axum::middleware::{map_request_with_state, map_response};
 use axum::response::{IntoResponse, Response};
 use raftery_config::NodeConfig;
 use raftery_proto::admin::admin_server::AdminServer;
+use raftery_proto::etcdserverpb::auth_server::AuthServer;
 use raftery_proto::etcdserverpb::cluster_server::ClusterServer;
 use raftery_proto::etcdserverpb::kv_server::KvServer;
 use raftery_proto::etcdserverpb::lease_server::LeaseServer;
@@ -118,6 +121,7 @@ pub fn client_service_router(handle: Handle, tls: NodeTls) -> ServiceRouter {
         .add_service(locks)
         .add_service(elections)
         .add_service(health)
+        .add_service(AuthServer::new(auth::AuthService(handle.clone())))
         .into_axum_router()
         .layer(map_response(async |response| large::to_axum(response)))
         .merge(watch::routes(handle.clone()))
@@ -138,11 +142,14 @@ pub fn client_http_router(handle: Handle, tls: NodeTls) -> Router {
 
 /// Builds the peer port.
 pub fn peer_router(handle: Handle, bootstrap: BootstrapInfo) -> Router {
+    let http = peer_http::routes(handle.clone());
     let service = PeerServer::new(PeerService::new(handle, bootstrap))
         .max_decoding_message_size(FRAME_BYTES_MAX)
         .max_encoding_message_size(FRAME_BYTES_MAX);
     Routes::new(service)
         .into_axum_router()
+        .merge(http)
+        .fallback(unknown_path)
         .layer(map_request_with_state(RequestMemory::new(), limit_arrival))
 }
 
