@@ -38,4 +38,6 @@ USER 65532:65532
 # Ports for clients, peers, probes and metrics, and administration.
 EXPOSE 2379 2380 2381 2382
 VOLUME /var/lib/raftery
+# The default data directory is relative.
+WORKDIR /var/lib/raftery
 ENTRYPOINT ["/raftery-node"]
