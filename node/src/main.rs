@@ -18,7 +18,7 @@ use raftery_config::{Invocation, NodeConfig};
 use tokio::runtime::Builder;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::error::EXIT_USAGE;
+use crate::error::{EXIT_USAGE, RunError};
 
 /// A request makes dozens of small allocations, which are expensive with glibc's allocator.
 #[global_allocator]
@@ -39,10 +39,7 @@ fn main() -> ExitCode {
             let _ = io::stdout().write_all(text.as_bytes());
             return ExitCode::SUCCESS;
         }
-        Err(error) => {
-            eprintln!("raftery-node: {error}");
-            return ExitCode::from(EXIT_USAGE);
-        }
+        Err(error) => return refuse_settings(&error),
     };
     if let Err(error) = log::start(&config.log) {
         eprintln!("raftery-node: {error:#}");
@@ -67,6 +64,12 @@ fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+/// Reports wrong settings in one plain line on standard error, wherever the log goes.
+fn refuse_settings(error: &dyn std::error::Error) -> ExitCode {
+    eprintln!("raftery-node: {error}");
+    ExitCode::from(EXIT_USAGE)
 }
 
 /// Disables transparent huge pages. They cost each member about 15 MiB of resident memory that the
@@ -108,6 +111,7 @@ fn run(config: NodeConfig) -> anyhow::Result<ExitCode> {
     runtime.shutdown_background();
     Ok(match ended {
         Ok(()) => ExitCode::SUCCESS,
+        Err(RunError::FirstStart(error)) => refuse_settings(&error),
         Err(error) => {
             let code = error.exit_code();
             tracing::error!("node failed: {:#}", anyhow::Error::new(error));
