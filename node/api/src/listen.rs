@@ -1,5 +1,7 @@
 //! Listening sockets. One loop accepts the connections of every port.
 
+mod sockets;
+
 use std::fmt::Display;
 use std::io;
 use std::net::SocketAddr;
@@ -10,7 +12,7 @@ use futures::FutureExt;
 use futures::future::join;
 use raftery_config::ListenUrl;
 use raftery_replica::metrics::Metrics;
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -24,9 +26,6 @@ use crate::places::Places;
 use crate::standby::Standby;
 use crate::tls::PortTls;
 
-/// Connections that the system holds until they are accepted. Further clients must try again a second
-/// later. This is the most that Linux permits by default.
-const BACKLOG: u32 = 4_096;
 /// Pause after the system could not accept a connection, for example for lack of file descriptors.
 const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Shortest time between two warnings that a port accepts no connections.
@@ -59,7 +58,7 @@ pub struct Port<'a> {
 }
 
 impl Port<'_> {
-    /// Binds a socket for each URL, and serves them until `stop` is cancelled.
+    /// Binds the sockets of each URL, and serves them until `stop` is cancelled.
     ///
     /// # Errors
     /// If another process uses an address, or the machine doesn't have it.
@@ -72,6 +71,7 @@ impl Port<'_> {
         let purpose = self.purpose;
         let has_tls = self.urls.iter().any(ListenUrl::is_https);
         let places = Places::new(metrics.port(purpose), self.connections_max, has_tls);
+        let mut standby = None;
         for url in self.urls {
             let address = url.address();
             let failed = |source| ListenError {
@@ -80,22 +80,27 @@ impl Port<'_> {
                 source,
             };
             let server = Arc::new(self.server(url, metrics).map_err(failed)?);
-            let socket = bind(address).map_err(failed)?;
-            if let Ok(address) = socket.local_addr() {
-                info!(port = purpose, %address, tls = url.is_https(), "listening");
+            for socket in sockets::bind(url).map_err(failed)? {
+                if let Ok(address) = socket.local_addr() {
+                    info!(port = purpose, %address, tls = url.is_https(), "listening");
+                }
+                let acceptor = Acceptor {
+                    port: purpose,
+                    places: Arc::clone(&places),
+                    server: Arc::clone(&server),
+                };
+                let Some(handle) = self.gateway.client_handle() else {
+                    tasks.spawn(acceptor.accept(socket, None, stop.clone()));
+                    continue;
+                };
+                let standby = match &standby {
+                    Some(standby) => standby,
+                    None => standby.insert(Standby::start(handle.clone()).map_err(failed)?),
+                };
+                let accepting =
+                    acceptor.accept_with_standby(socket, Arc::clone(standby), stop.clone());
+                tasks.spawn(accepting.map_err(failed)?);
             }
-            let acceptor = Acceptor {
-                port: purpose,
-                places: Arc::clone(&places),
-                server,
-            };
-            let Some(handle) = self.gateway.client_handle() else {
-                tasks.spawn(acceptor.accept(socket, None, stop.clone()));
-                continue;
-            };
-            let standby = Standby::start(handle.clone()).map_err(failed)?;
-            let accepting = acceptor.accept_with_standby(socket, standby, stop.clone());
-            tasks.spawn(accepting.map_err(failed)?);
         }
         Ok(())
     }
@@ -119,16 +124,6 @@ impl Port<'_> {
             keeps_connections: self.keeps_connections,
         })
     }
-}
-
-fn bind(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = match address {
-        SocketAddr::V4(_) => TcpSocket::new_v4()?,
-        SocketAddr::V6(_) => TcpSocket::new_v6()?,
-    };
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)?;
-    socket.listen(BACKLOG)
 }
 
 /// Accepts the connections to one socket.
