@@ -48,7 +48,7 @@ pub trait Fs {
     /// Removes an empty directory.
     fn remove_dir(&self, path: &Path) -> io::Result<()>;
 
-    /// Creates a directory and all missing parents.
+    /// Creates a directory and all missing parents. Only their owner can use the new directories.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
 
     /// Makes the names in a directory durable. Callers never retry it after an error.
@@ -59,6 +59,14 @@ pub trait Fs {
 
     /// Returns an unpredictable number, for example the salt in a segment's header.
     fn random(&self) -> io::Result<u64>;
+}
+
+/// Returns a function that adds the failed action and its path to an error, and keeps its kind.
+pub fn path_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> io::Error {
+    move |error| {
+        let message = format!("cannot {action} {}: {error}", path.display());
+        io::Error::new(error.kind(), message)
+    }
 }
 
 /// Returns the error of a read that hits an unreadable sector. A disk that fails as a whole causes

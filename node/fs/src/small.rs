@@ -18,7 +18,7 @@ use std::path::Path;
 use crc32c::crc32c;
 
 use crate::le::{u32_at, u64_at};
-use crate::{Fs, FsFile};
+use crate::{Fs, FsFile, path_error};
 
 const SLOT_HEADER_BYTES: usize = 16;
 /// The size of a slot in bytes is a multiple of this.
@@ -28,9 +28,9 @@ const SLOT_ALIGNMENT_BYTES: usize = 4096;
 /// bytes if no slot has a valid checksum: the caller decides whether it can use them.
 ///
 /// # Errors
-/// The file system's errors.
+/// The file system's errors, with the path.
 pub fn read<F: Fs>(fs: &F, path: &Path) -> io::Result<Option<Vec<u8>>> {
-    let Some((_, bytes)) = read_file(fs, path)? else {
+    let Some((_, bytes)) = read_file(fs, path).map_err(path_error("read", path))? else {
         return Ok(None);
     };
     let found = current_slot(&bytes).map(|slot| slot.contents.to_vec());
@@ -41,8 +41,12 @@ pub fn read<F: Fs>(fs: &F, path: &Path) -> io::Result<Option<Vec<u8>>> {
 /// the new contents.
 ///
 /// # Errors
-/// The file system's errors. The file then holds either the old or the new contents.
+/// The file system's errors, with the path. The file then holds either the old or the new contents.
 pub fn replace<F: Fs>(fs: &F, path: &Path, contents: &[u8]) -> io::Result<()> {
+    write_file(fs, path, contents).map_err(path_error("write", path))
+}
+
+fn write_file<F: Fs>(fs: &F, path: &Path, contents: &[u8]) -> io::Result<()> {
     let slot_bytes = SLOT_HEADER_BYTES + contents.len();
     if let Some((file, bytes)) = read_file(fs, path)?
         && let Some(current) = current_slot(&bytes)
@@ -196,6 +200,11 @@ mod tests {
         let longer = vec![7; SLOT_ALIGNMENT_BYTES];
         let refused = replace(&fs, path(), &longer).unwrap_err();
         assert_eq!(refused.kind(), io::ErrorKind::StorageFull);
+        assert!(
+            refused
+                .to_string()
+                .starts_with("cannot write /data/number: ")
+        );
         fs.set_capacity(None);
         replace(&fs, path(), &longer).unwrap();
         assert_eq!(read(&fs, path()).unwrap(), Some(longer));
