@@ -32,7 +32,9 @@ pub(crate) fn begin_lineage_if_forced(
     let path = config.data_dir.join(FORCED_LINEAGE_FILE);
     if !config.force_new_cluster {
         return match RealFs.remove_file(&path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error.into()),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                Err(raftery_fs::path_error("remove", &path)(error).into())
+            }
             Ok(()) | Err(_) => Ok((wal, recovered)),
         };
     }

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
 use raftery_tls::{Identity, Issued, Tls};
@@ -11,7 +11,10 @@ use tracing::warn;
 /// Replaces a file atomically and durably by one that only its owner can read.
 pub(super) fn replace(path: &Path, text: &str) -> io::Result<()> {
     let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
-    fs::create_dir_all(dir)?;
+    fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(dir)?;
     let new = path.with_extension("new");
     // The file of an interrupted attempt may have got other permissions. If it stays, `open` fails.
     let _ = fs::remove_file(&new);
