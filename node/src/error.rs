@@ -1,5 +1,7 @@
 //! Why the node stopped, and the exit code for each reason.
 
+use std::path::PathBuf;
+
 use raftery_api::ListenError;
 use raftery_replica::error::StartError;
 use raftery_state::{CommandError, StateError};
@@ -21,9 +23,15 @@ pub(crate) enum RunError {
         path: String,
         source: std::io::Error,
     },
-    /// The data directory or the system's random number generator failed.
-    #[error(transparent)]
-    Io(#[from] std::io::Error),
+    /// The cause names the path; see [`raftery_fs::path_error`].
+    #[error("cannot use the data directory")]
+    DataDir(#[source] std::io::Error),
+    #[error(
+        "found etcd's data ({}), which this node can't read; nothing was changed. Use an empty \
+         directory for --data-dir and --wal-dir, and copy the keys from a running etcd with \
+         `etcdctl make-mirror`", .file.display()
+    )]
+    EtcdData { file: PathBuf },
     /// The member's log or state can't be used.
     #[error(transparent)]
     Start(#[from] StartError),
@@ -34,8 +42,6 @@ pub(crate) enum RunError {
          (etcdctl member remove, member add) and start with --initial-cluster-state=existing"
     )]
     DiskReplaced { url: String, cluster_id: u64 },
-    #[error("the peer at {url} has another --initial-cluster-token; use the same one on all nodes")]
-    TokenMismatch { url: String },
     #[error("the member at {url} refused to let this node join: {reason}")]
     JoinRefused { url: String, reason: String },
     /// A removed member must never take part again.
@@ -52,11 +58,12 @@ impl RunError {
     /// The exit code of the process. The operator and other supervisors decide by it.
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
-            Self::Listen(_) | Self::File { .. } | Self::Io(_) | Self::Task(_) => 1,
-            Self::Tls(_) => EXIT_USAGE,
+            Self::Listen(_) | Self::File { .. } | Self::DataDir(_) | Self::Task(_) => 1,
+            // The operator blames this code on the settings. After most others it replaces the disk.
+            Self::Tls(_) | Self::EtcdData { .. } => EXIT_USAGE,
             Self::Removed => 10,
             Self::Start(error) => start_exit_code(error),
-            Self::DiskReplaced { .. } | Self::TokenMismatch { .. } | Self::JoinRefused { .. } => 13,
+            Self::DiskReplaced { .. } | Self::JoinRefused { .. } => 13,
         }
     }
 }

@@ -7,7 +7,7 @@
 use std::io;
 use std::path::Path;
 
-use raftery_fs::{Fs, small};
+use raftery_fs::{Fs, path_error, small};
 use raftery_replica::identity::random_id;
 
 const INCARNATION_FILE: &str = "incarnation";
@@ -16,7 +16,7 @@ const USED_MARK: &str = "used";
 
 struct Incarnation {
     id: u64,
-    /// Whether the node has an identity, or was about to get one.
+    /// Whether the node has had a log.
     is_used: bool,
 }
 
@@ -25,20 +25,39 @@ struct Incarnation {
 /// If the incarnation was used but the write-ahead log is gone (`has_log` is false), the disk has lost
 /// votes and entries that it had promised to keep. It then gets a new incarnation, so that it isn't
 /// mistaken for the old member.
-pub(crate) fn load_or_create<F: Fs>(fs: &F, data_dir: &Path, has_log: bool) -> io::Result<u64> {
-    fs.create_dir_all(data_dir)?;
-    match load_incarnation(fs, data_dir)? {
-        Some(known) if has_log || !known.is_used => Ok(known.id),
+///
+/// `prepare` is called with a new incarnation before that is written.
+pub(crate) fn load_or_create<F: Fs>(
+    fs: &F,
+    data_dir: &Path,
+    has_log: bool,
+    prepare: impl FnOnce(u64) -> io::Result<()>,
+) -> io::Result<u64> {
+    fs.create_dir_all(data_dir)
+        .map_err(path_error("create", data_dir))?;
+    let id = match load_incarnation(fs, data_dir)? {
+        Some(Incarnation { id, is_used: true }) if has_log => return Ok(id),
+        // An earlier process may have ended before it marked the incarnation, or before it synced it.
+        Some(Incarnation { id, is_used: false }) => id,
         Some(_) | None => {
             let id = random_id()?;
-            write_incarnation(fs, data_dir, &Incarnation { id, is_used: false })?;
-            Ok(id)
+            prepare(id)?;
+            id
         }
-    }
+    };
+    write_incarnation(
+        fs,
+        data_dir,
+        &Incarnation {
+            id,
+            is_used: has_log,
+        },
+    )?;
+    sync_dirs(fs, data_dir)?;
+    Ok(id)
 }
 
-/// Records durably that the node is about to get an identity. If it crashes before the log is written,
-/// it starts again with a new incarnation, which does no harm.
+/// Records durably that the node has a log. The member must not start before.
 pub(crate) fn mark_incarnation_used<F: Fs>(fs: &F, data_dir: &Path, id: u64) -> io::Result<()> {
     write_incarnation(fs, data_dir, &Incarnation { id, is_used: true })
 }
@@ -72,11 +91,25 @@ fn write_incarnation<F: Fs>(fs: &F, data_dir: &Path, incarnation: &Incarnation) 
         text.push_str(USED_MARK);
         text.push('\n');
     }
-    small::replace(fs, &data_dir.join(INCARNATION_FILE), text.as_bytes())?;
-    match data_dir.parent().filter(|p| !p.as_os_str().is_empty()) {
-        Some(parent) => fs.sync_dir(parent),
-        None => Ok(()),
+    small::replace(fs, &data_dir.join(INCARNATION_FILE), text.as_bytes())
+}
+
+/// Makes the names in the data directory durable, and its own name and those of its parents, which may
+/// be new.
+fn sync_dirs<F: Fs>(fs: &F, data_dir: &Path) -> io::Result<()> {
+    for dir in data_dir.ancestors() {
+        let dir = if dir.as_os_str().is_empty() {
+            Path::new(".")
+        } else {
+            dir
+        };
+        match fs.sync_dir(dir) {
+            // A directory that this process may not open wasn't created by it, so it needs no sync.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => break,
+            synced => synced.map_err(path_error("sync", dir))?,
+        }
     }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -84,6 +117,10 @@ mod tests {
     use raftery_fs::{MemFs, RealFs};
 
     use super::*;
+
+    fn load_or_create<F: Fs>(fs: &F, data_dir: &Path, has_log: bool) -> io::Result<u64> {
+        super::load_or_create(fs, data_dir, has_log, |_| Ok(()))
+    }
 
     fn dir() -> &'static Path {
         Path::new("/data/raftery")

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use raftery_api::{BootstrapInfo, NodeTls, Port, ServiceRouter};
 use raftery_config::{ClusterStart, NodeConfig};
-use raftery_fs::RealFs;
+use raftery_fs::{RealFs, path_error};
 use raftery_replica::error::StartError;
 use raftery_replica::handle::{ComparedData, Handle};
 use raftery_replica::identity::{AssignError, Assignment};
@@ -20,7 +20,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::{info, warn};
 
 use crate::error::RunError;
-use crate::{bootstrap, incarnation, open_files, systemd};
+use crate::{bootstrap, foreign_data, open_files, systemd};
 
 /// Identities that the operator assigns through the admin service, each with a channel for the answer.
 type AssignmentQueue = mpsc::Receiver<(Assignment, oneshot::Sender<Result<(), AssignError>>)>;
@@ -30,11 +30,22 @@ pub(crate) async fn run(
     config: NodeConfig,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), RunError> {
-    reserve::make_room_to_start(&RealFs, &config.data_dir)?;
+    foreign_data::check(&RealFs, &config)?;
+    reserve::make_room_to_start(&RealFs, &config.data_dir)
+        .map_err(path_error("make room in", &config.data_dir))
+        .map_err(RunError::DataDir)?;
     // The log is opened before any port. Otherwise a node with data would look blank for a moment, and
     // the operator would replace a member that has lost nothing.
     let log = start::open_wal(&config)?;
-    let incarnation = incarnation::load_or_create(&RealFs, &config.data_dir, log.is_some())?;
+    if log.is_none() {
+        foreign_data::check_no_store(&RealFs, &config)?;
+    }
+    let incarnation = bootstrap::open_disk(&RealFs, &config.data_dir, log.is_some())
+        .map_err(RunError::DataDir)?;
+    let info = BootstrapInfo::new(&config, incarnation);
+    if let Some((_, recovered)) = &log {
+        bootstrap::publish_origin(&config, incarnation, recovered.identity.cluster_id, &info);
+    }
     let tls = NodeTls::load(&config)?;
     let _reloading = AbortOnDropHandle::new(tokio::spawn(tls.clone().reload_regularly()));
     let peers = PeerConnector::new(&config, tls.peer.as_ref().map(|port| port.tls.clone()));
@@ -54,19 +65,23 @@ pub(crate) async fn run(
     let mut client_port = ServedPorts::default();
     let mut other_ports = ServedPorts::default();
     let served = (&mut client_port, &mut other_ports);
-    serve(&config, incarnation, &handle, &tls, served)?;
+    serve(&config, &info, &handle, &tls, served)?;
     tokio::pin!(shutdown);
     let started = match resumed {
         Some(started) => Some(started),
         None => tokio::select! {
-            started = start_blank(&config, incarnation, &peers, &handle, &mut assignments_in) => {
+            started = start_blank(&config, &info, &peers, &handle, &mut assignments_in) => {
                 Some(started?)
             }
             () = &mut shutdown => None,
         },
     };
     let result = match started {
-        Some((running, tasks)) => {
+        Some((running, mut tasks)) => {
+            if !handle.is_managed() {
+                let rivals = bootstrap::report_rivals(handle.clone(), peers, info);
+                tasks.others.push(tokio::spawn(rivals));
+            }
             // The member still takes part in the cluster while its clients' last requests finish.
             let finish_requests = async {
                 shutdown.await;
@@ -102,13 +117,12 @@ impl ServedPorts {
 /// Binds all ports and serves them. The client port is separate, since it closes first.
 fn serve(
     config: &NodeConfig,
-    incarnation: u64,
+    info: &BootstrapInfo,
     handle: &Handle,
     tls: &NodeTls,
     (client_port, other_ports): (&mut ServedPorts, &mut ServedPorts),
 ) -> Result<(), RunError> {
-    let bootstrap = BootstrapInfo::new(config, incarnation);
-    let peers = ServiceRouter::new(raftery_api::peer_router(handle.clone(), bootstrap));
+    let peers = ServiceRouter::new(raftery_api::peer_router(handle.clone(), info.clone()));
     let gateway =
         |router: fn(Handle, NodeTls) -> _| ServiceRouter::new(router(handle.clone(), tls.clone()));
     let admin = gateway(raftery_api::admin_router);
@@ -171,11 +185,12 @@ fn start_member(
 /// Obtains an identity for a blank node, then starts the member.
 async fn start_blank(
     config: &NodeConfig,
-    incarnation: u64,
+    info: &BootstrapInfo,
     peers: &PeerConnector,
     handle: &Handle,
     assignments: &mut AssignmentQueue,
 ) -> Result<(Arc<RunningMember>, MemberTasks), RunError> {
+    let incarnation = handle.incarnation();
     let start_from_log = || {
         let log = start::open_wal(config)?.ok_or_else(|| RunError::File {
             path: start::wal_dir(config).display().to_string(),
@@ -184,7 +199,7 @@ async fn start_blank(
         start_member(config, log, peers, handle)
     };
     if config.start != ClusterStart::Managed {
-        bootstrap::find_identity(config, incarnation, peers).await?;
+        bootstrap::find_identity(config, incarnation, peers, info).await?;
         return start_from_log();
     }
     info!(

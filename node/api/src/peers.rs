@@ -1,10 +1,13 @@
 //! The gRPC service that members call on each other.
 
+mod addresses;
+mod bootstrap_info;
+
 use std::pin::Pin;
 use std::sync::Arc;
 
 use futures::Stream;
-use raftery_config::{ClusterStart, NodeConfig};
+use raftery_config::ClusterStart;
 use raftery_proto::peer::{self as proto, peer_server};
 use raftery_raft::{LogIndex, MemberId};
 use raftery_replica::RunningMember;
@@ -16,24 +19,7 @@ use raftery_tls::Remote;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-/// Describes this node to peers that bootstrap a cluster with it.
-#[derive(Debug)]
-pub struct BootstrapInfo {
-    token: String,
-    incarnation: u64,
-}
-
-impl BootstrapInfo {
-    /// Collects the description. `incarnation` identifies this node's disk.
-    #[must_use]
-    pub fn new(config: &NodeConfig, incarnation: u64) -> Self {
-        let token = match &config.start {
-            ClusterStart::Static { token, .. } => token.clone(),
-            ClusterStart::Managed => String::new(),
-        };
-        Self { token, incarnation }
-    }
-}
+pub use self::bootstrap_info::BootstrapInfo;
 
 /// The peer service. Until the node has an identity, only `get_bootstrap_info` works.
 pub(crate) struct PeerService {
@@ -121,7 +107,11 @@ impl peer_server::Peer for PeerService {
             .await?
             .and_then(|frame| frame.handshake);
         let hello = first.ok_or_else(|| missing_first_field("handshake"))?;
-        let streams = &self.running()?.peer_streams;
+        let running = self.running()?;
+        if hello.cluster_id != running.me.cluster_id {
+            self.bootstrap.on_other_cluster();
+        }
+        let streams = &running.peer_streams;
         let notices = streams.accept(hello, remote, frames).await?;
         Ok(Response::new(Box::pin(ReceiverStream::new(notices))))
     }
@@ -175,29 +165,8 @@ impl peer_server::Peer for PeerService {
         let (caller, remote) = split(request);
         self.check_newcomer(remote.as_ref(), &caller.peer_urls)?;
         self.check_expected(remote.as_ref())?;
-        let mut answer = proto::GetBootstrapInfoResponse {
-            token: self.bootstrap.token.clone(),
-            incarnation: self.bootstrap.incarnation,
-            ..Default::default()
-        };
-        if let Some(running) = self.handle.running_cell().get() {
-            answer.cluster_id = running.me.cluster_id;
-            let state = running.read_state().await;
-            // After a start, the list of members is old or empty until the log has been applied.
-            if state.cluster.members.is_empty()
-                || state.applied().index < running.raft_status().commit
-            {
-                return Err(Status::unavailable(
-                    "this member is still applying its log after a start",
-                ));
-            }
-            let mut records = state.cluster.members.values();
-            let caller = records.find(|record| {
-                let mut urls = record.peer_urls.iter();
-                urls.any(|url| caller.peer_urls.contains(url))
-            });
-            answer.caller_incarnation = caller.and_then(|record| record.incarnation).unwrap_or(0);
-        }
+        let running = self.handle.running_cell().get();
+        let answer = self.bootstrap.answer(&caller, running).await?;
         Ok(Response::new(answer))
     }
 
@@ -208,9 +177,14 @@ impl peer_server::Peer for PeerService {
         let (caller, remote) = split(request);
         self.check_newcomer(remote.as_ref(), &caller.peer_urls)?;
         let running = Arc::clone(self.running()?);
+        let members = self.handle.members().await;
+        let recorded = addresses::recorded_urls(&members, &caller.peer_urls).await;
+        let peer_urls = recorded.unwrap_or(caller.peer_urls);
+        // Members are identified by their recorded URLs, so the certificate must name these, too.
+        self.check_newcomer(remote.as_ref(), &peer_urls)?;
         let command = Command::BindDisk {
             incarnation: caller.incarnation,
-            peer_urls: caller.peer_urls,
+            peer_urls,
         };
         let bound = self.handle.bind_disk(command).await;
         let id = bound.map_err(|error| to_status(&error))?;

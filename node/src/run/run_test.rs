@@ -22,12 +22,17 @@ fn free_url() -> ListenUrl {
     ListenUrl::localhost(probe.local_addr().unwrap().port())
 }
 
-fn identity(member: u64) -> WalIdentity {
-    WalIdentity {
-        cluster_id: 7,
-        lineage: 8,
-        member_id: MemberId(member),
-    }
+fn write_log(config: &NodeConfig, member: u64, members: &[(MemberId, MemberRecord)]) {
+    let log = bootstrap::FirstLog {
+        identity: WalIdentity {
+            cluster_id: 7,
+            lineage: 8,
+            member_id: MemberId(member),
+        },
+        initial_members: members.to_vec(),
+        is_open: true,
+    };
+    log.write(&RealFs, config, 1).unwrap();
 }
 
 /// Returns the settings of a node with free ports.
@@ -81,7 +86,7 @@ async fn a_member_without_its_majority_continues_alone_when_forced() {
         ..MemberRecord::default()
     };
     let members = [1, 2, 3].map(|id| (MemberId(id), record(id)));
-    bootstrap::write_wal(&config(directory.path()), identity(1), &members, true).unwrap();
+    write_log(&config(directory.path()), 1, &members);
 
     let waited = Duration::from_millis(1_500);
     assert!(!becomes_healthy(config(directory.path()), waited).await);
@@ -149,7 +154,15 @@ fn start_node(config: &NodeConfig) -> (Handle, MemberTasks, [ServedPorts; 2]) {
     let (_, tasks) = start_member(config, log, &PeerConnector::new(config, None), &handle).unwrap();
     let mut ports = [ServedPorts::default(), ServedPorts::default()];
     let [clients, others] = &mut ports;
-    serve(config, 1, &handle, &NodeTls::default(), (clients, others)).unwrap();
+    let info = BootstrapInfo::new(config, 1);
+    serve(
+        config,
+        &info,
+        &handle,
+        &NodeTls::default(),
+        (clients, others),
+    )
+    .unwrap();
     (handle, tasks, ports)
 }
 
@@ -169,7 +182,7 @@ async fn the_leader_finds_the_member_with_other_data() {
     });
     let mut nodes = Vec::new();
     for (config, (id, value)) in configs.iter().zip([(1, "same"), (2, "same"), (3, "other")]) {
-        bootstrap::write_wal(config, identity(id), &members, true).unwrap();
+        write_log(config, id, &members);
         append_put(config, value);
         nodes.push(start_node(config));
     }

@@ -1,0 +1,95 @@
+//! What this node tells peers that want to found a cluster with it.
+
+use std::sync::Arc;
+
+use raftery_config::{ClusterStart, NodeConfig};
+use raftery_proto::peer as proto;
+use raftery_replica::RunningMember;
+use tokio::sync::{Notify, watch};
+use tonic::Status;
+
+/// Describes this node to peers that bootstrap a cluster with it. Clones share the description.
+#[derive(Clone, Debug)]
+pub struct BootstrapInfo {
+    own: watch::Sender<proto::GetBootstrapInfoResponse>,
+    other_cluster_called: Arc<Notify>,
+}
+
+impl BootstrapInfo {
+    /// Collects the description. `incarnation` identifies this node's disk.
+    #[must_use]
+    pub fn new(config: &NodeConfig, incarnation: u64) -> Self {
+        let token = match &config.start {
+            ClusterStart::Static { token, .. } => token.clone(),
+            ClusterStart::Managed => String::new(),
+        };
+        Self {
+            own: watch::Sender::new(proto::GetBootstrapInfoResponse {
+                token,
+                incarnation,
+                ..Default::default()
+            }),
+            other_cluster_called: Arc::default(),
+        }
+    }
+
+    /// Shows peers what this disk has durably agreed to, and under which token.
+    pub fn publish(&self, token: &str, founding: proto::Founding) {
+        self.own.send_modify(|own| {
+            token.clone_into(&mut own.token);
+            own.founding = Some(founding);
+        });
+    }
+
+    /// Returns the token that peers are told.
+    #[must_use]
+    pub fn token(&self) -> String {
+        self.own.borrow().token.clone()
+    }
+
+    /// Waits until a member of another cluster has called since the last wait.
+    pub async fn other_cluster_called(&self) {
+        self.other_cluster_called.notified().await;
+    }
+
+    pub(super) fn on_other_cluster(&self) {
+        self.other_cluster_called.notify_one();
+    }
+
+    pub(super) async fn answer(
+        &self,
+        caller: &proto::GetBootstrapInfoRequest,
+        running: Option<&Arc<RunningMember>>,
+    ) -> Result<proto::GetBootstrapInfoResponse, Status> {
+        let mut answer = self.own.borrow().clone();
+        let Some(running) = running else {
+            // With this disk's incarnation, a caller of an earlier release could found a cluster of all
+            // members while a majority founds another one.
+            return if answer.founding.is_some() && caller.keeps_agreements {
+                Ok(answer)
+            } else {
+                Err(Status::unavailable("this node has no identity yet"))
+            };
+        };
+        answer.cluster_id = running.me.cluster_id;
+        let state = running.read_state().await;
+        // After a start, the list of members is old or empty until the log has been applied.
+        if state.cluster.members.is_empty() || state.applied().index < running.raft_status().commit
+        {
+            // The caller must learn that the cluster exists. It finds out the rest when it asks to join.
+            return if caller.keeps_agreements {
+                Ok(answer)
+            } else {
+                let why = "this member is still applying its log after a start";
+                Err(Status::unavailable(why))
+            };
+        }
+        let mut records = state.cluster.members.values();
+        let caller = records.find(|record| {
+            let mut urls = record.peer_urls.iter();
+            urls.any(|url| caller.peer_urls.contains(url))
+        });
+        answer.caller_incarnation = caller.and_then(|record| record.incarnation).unwrap_or(0);
+        Ok(answer)
+    }
+}

@@ -1,0 +1,112 @@
+use super::*;
+
+const START: Duration = Duration::ZERO;
+
+/// Returns the node at place 0, with incarnation 1.
+fn node(size: usize) -> Agreement {
+    let stance = Stance::Voting(Vote::default());
+    Agreement::new(START, Plan::of_size("t", size), 0, 1, stance)
+}
+
+fn blank(incarnation: u64, stance: &Stance) -> Answer {
+    Answer::Blank {
+        incarnation,
+        stance: stance.clone(),
+    }
+}
+
+fn fresh(incarnation: u64) -> Answer {
+    blank(incarnation, &Stance::Voting(Vote::default()))
+}
+
+fn member(cluster_id: u64, bound: Option<u64>) -> Answer {
+    Answer::Member {
+        incarnation: 2,
+        cluster_id,
+        founders: None,
+        bound,
+    }
+}
+
+/// Lets the disk at `place` promise, and then accept, whatever the node asks for.
+fn agree(node: &mut Agreement, now: Duration, place: usize, incarnation: u64) {
+    node.on_answer(now, place, fresh(incarnation));
+    for _ in 0..2 {
+        node.on_answer(now, place, blank(incarnation, node.stance()));
+    }
+}
+
+fn founds(disks: &[u64]) -> Stance {
+    Stance::Founds(Founders::of(disks))
+}
+
+#[test]
+fn a_node_that_is_alone_founds_at_once() {
+    assert_eq!(*node(1).stance(), founds(&[1]));
+}
+
+#[test]
+fn all_members_found_without_any_wait() {
+    let mut node = node(3);
+    node.on_answer(START, 2, fresh(3));
+    agree(&mut node, START, 1, 2);
+    assert_eq!(*node.stance(), founds(&[1, 2, 3]));
+}
+
+#[test]
+fn a_majority_founds_after_its_wait_and_a_minority_never() {
+    let mut node = node(3);
+    let met = WAIT_FOR_ALL * 100;
+    node.on_answer(met, 1, Answer::None);
+    agree(&mut node, met, 1, 2);
+    agree(&mut node, met + WAIT_FOR_ALL / 2, 1, 2);
+    assert_eq!(*node.stance(), Stance::Voting(Vote::default()));
+    agree(&mut node, met + WAIT_FOR_ALL, 1, 2);
+    assert_eq!(*node.stance(), founds(&[1, 2, 0]));
+}
+
+#[test]
+fn a_copy_of_a_disk_does_not_count() {
+    let mut node = node(3);
+    for now in [START, WAIT_FOR_ALL] {
+        agree(&mut node, now, 1, 1);
+    }
+    assert_eq!(*node.stance(), Stance::Voting(Vote::default()));
+}
+
+#[test]
+fn a_node_that_has_reached_a_cluster_founds_no_other() {
+    let gives_up = Next::GiveUp { cluster_id: 7 };
+    for (bound, next) in [
+        (None, Next::Join),
+        (Some(1), Next::Join),
+        (Some(9), gives_up),
+    ] {
+        let mut node = node(3);
+        assert_eq!(node.on_answer(START, 1, member(7, bound)), next);
+        node.on_answer(START, 2, fresh(3));
+        agree(&mut node, WAIT_FOR_ALL, 1, 4);
+        node.on_answer(WAIT_FOR_ALL, 1, blank(4, &founds(&[1, 4, 3])));
+        assert_eq!(*node.stance(), Stance::Reached(7));
+    }
+}
+
+#[test]
+fn a_founder_recognises_the_cluster_of_an_earlier_release() {
+    let cluster_id = Plan::of_size("t", 3).cluster_id(&Founders::of(&[1, 2, 3]));
+    let mut node = node(3);
+    node.on_answer(START, 2, blank(3, &Stance::WaitsForAll));
+    node.on_answer(START, 1, member(cluster_id, Some(1)));
+    assert_eq!(*node.stance(), founds(&[1, 2, 3]));
+}
+
+#[test]
+fn disks_of_an_earlier_release_found_only_with_all() {
+    let mut node = node(3);
+    for now in [START, WAIT_FOR_ALL] {
+        node.on_answer(now, 1, blank(2, &Stance::WaitsForAll));
+    }
+    assert_eq!(*node.stance(), Stance::Voting(Vote::default()));
+    node.on_answer(WAIT_FOR_ALL, 2, blank(3, &Stance::WaitsForAll));
+    assert_eq!(*node.stance(), founds(&[1, 2, 3]));
+}

@@ -1,0 +1,122 @@
+//! The file `founding`: what a disk has agreed to while it was blank. Earlier releases ignore it.
+
+use std::io;
+use std::path::Path;
+
+use raftery_fs::{Fs, small};
+use serde::{Deserialize, Serialize};
+
+use super::agreement::{Stance, Vote};
+use super::plan::Plan;
+
+const FOUNDING_FILE: &str = "founding";
+
+/// The contents of the file, as JSON.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct Record {
+    incarnation: u64,
+    /// An earlier release has created the incarnation; see [`Stance::WaitsForAll`].
+    waits_for_all: bool,
+    /// One for each plan that the node was started with. A node whose flags are changed and changed back
+    /// must not forget its promises.
+    attempts: Vec<Attempt>,
+}
+
+/// A disk's part in founding one cluster.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct Attempt {
+    pub(super) token: String,
+    /// The fingerprint of the plan.
+    pub(super) plan: u64,
+    pub(super) place: usize,
+    pub(super) stance: Stance,
+    /// The cluster that the stance refers to.
+    cluster_id: Option<u64>,
+}
+
+impl Record {
+    /// Writes the record of a new incarnation. This must be durable before the incarnation is: an
+    /// incarnation without a record counts as that of an earlier release.
+    pub(super) fn create<F: Fs>(fs: &F, data_dir: &Path, incarnation: u64) -> io::Result<()> {
+        Self::empty(incarnation, false).write(fs, data_dir)
+    }
+
+    pub(super) fn load<F: Fs>(fs: &F, data_dir: &Path, incarnation: u64) -> io::Result<Self> {
+        let path = data_dir.join(FOUNDING_FILE);
+        let parse = |bytes: Vec<u8>| {
+            serde_json::from_slice::<Self>(&bytes).map_err(|_| {
+                let message = format!("{} is damaged", path.display());
+                io::Error::new(io::ErrorKind::InvalidData, message)
+            })
+        };
+        let found = small::read(fs, &path)?.map(parse).transpose()?;
+        let own = found.filter(|record| record.incarnation == incarnation);
+        Ok(own.unwrap_or_else(|| Self::empty(incarnation, true)))
+    }
+
+    pub(super) fn stance(&self, plan: &Plan, place: usize) -> Stance {
+        match self.position(plan, place) {
+            Some(at) => self.attempts[at].stance.clone(),
+            None if self.waits_for_all => Stance::WaitsForAll,
+            None => Stance::Voting(Vote::default()),
+        }
+    }
+
+    /// Returns the attempt that has led to this cluster.
+    pub(super) fn attempt_for(&self, cluster_id: u64) -> Option<&Attempt> {
+        (self.attempts.iter()).find(|attempt| attempt.cluster_id == Some(cluster_id))
+    }
+
+    /// Makes a stance durable, unless it is already. After an error the process must end.
+    pub(super) fn save<F: Fs>(
+        &mut self,
+        fs: &F,
+        data_dir: &Path,
+        (plan, place): (&Plan, usize),
+        stance: &Stance,
+    ) -> io::Result<()> {
+        if self.stance(plan, place) == *stance {
+            return Ok(());
+        }
+        if let Some(at) = self.position(plan, place) {
+            self.attempts.remove(at);
+        }
+        self.attempts.push(Attempt {
+            token: plan.token.clone(),
+            plan: plan.fingerprint(),
+            place,
+            stance: stance.clone(),
+            cluster_id: match stance {
+                Stance::Founds(founders) => Some(plan.cluster_id(founders)),
+                Stance::Reached(cluster_id) => Some(*cluster_id),
+                Stance::Voting(_) | Stance::WaitsForAll => None,
+            },
+        });
+        self.write(fs, data_dir)
+    }
+
+    /// Writes the record. A process that was killed may have left it in the page cache only, so a node
+    /// calls this before it shows a stance that it has loaded.
+    pub(super) fn write<F: Fs>(&self, fs: &F, data_dir: &Path) -> io::Result<()> {
+        let bytes = serde_json::to_vec(self).expect("numbers, strings and lists always encode");
+        small::replace(fs, &data_dir.join(FOUNDING_FILE), &bytes)
+    }
+
+    /// Returns true if the disk has agreed to nothing yet.
+    pub(super) fn is_empty(&self) -> bool {
+        self.attempts.is_empty()
+    }
+
+    fn empty(incarnation: u64, waits_for_all: bool) -> Self {
+        Self {
+            incarnation,
+            waits_for_all,
+            attempts: Vec::new(),
+        }
+    }
+
+    fn position(&self, plan: &Plan, place: usize) -> Option<usize> {
+        let key = (plan.fingerprint(), place);
+        (self.attempts.iter()).position(|attempt| (attempt.plan, attempt.place) == key)
+    }
+}
