@@ -3,6 +3,7 @@
 
 mod bootstrap;
 mod error;
+mod foreign_data;
 mod incarnation;
 mod log;
 mod open_files;
