@@ -53,13 +53,13 @@ fn find_etcd_file<F: Fs>(fs: &F, config: &NodeConfig) -> io::Result<Option<PathB
                     || is_numbered(name, 2, ".snap")
             };
             let names = match names_in(fs, &dir) {
-                // etcd's directories have mode 700, and etcd may have run as another user.
-                Err(error)
-                    if error.kind() == io::ErrorKind::PermissionDenied
-                        && inner.starts_with("member") =>
-                {
-                    let is_there = names_in(fs, root)?.iter().any(|name| name == "member");
-                    return is_there.then(|| Some(root.join("member"))).ok_or(error);
+                Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                    // etcd's directories have mode 700, and etcd may have run as another user.
+                    let has_member = names_in(fs, root)?.iter().any(|name| name == "member");
+                    if has_member && inner.starts_with("member") {
+                        return Ok(Some(root.join("member")));
+                    }
+                    continue;
                 }
                 names => names?,
             };

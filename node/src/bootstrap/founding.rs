@@ -28,7 +28,7 @@ const BUSY_TIME: Duration = Duration::from_secs(1);
 
 /// The end of a call to one peer. Each peer has one call at a time, so none waits for a silent one.
 enum CallEnd {
-    Asked(Option<(Connection, proto::GetBootstrapInfoResponse)>),
+    Asked(Option<Box<(Connection, proto::GetBootstrapInfoResponse)>>),
     Joined { url: String, joined: Joined },
 }
 
@@ -95,7 +95,7 @@ impl Founding<'_> {
     /// Returns the log of a latecomer that has joined. Otherwise starts the next call to the peer.
     fn on_call_end(&mut self, peer: usize, end: CallEnd) -> Result<Option<FirstLog>, RunError> {
         match end {
-            CallEnd::Asked(answered) => self.on_answer(peer, answered)?,
+            CallEnd::Asked(answered) => self.on_answer(peer, answered.map(|boxed| *boxed))?,
             CallEnd::Joined { url, joined } => match joined {
                 Joined::As(identity) => {
                     let cluster = format!("{:x}", identity.cluster_id);
@@ -150,7 +150,10 @@ impl Founding<'_> {
         );
         self.running.spawn(async move {
             sleep(pause).await;
-            (peer, CallEnd::Asked(calls.ask(&urls, open).await))
+            (
+                peer,
+                CallEnd::Asked(calls.ask(&urls, open).await.map(Box::new)),
+            )
         });
     }
 

@@ -355,10 +355,7 @@ impl World {
         up.truncate(self.plan.majority());
         self.run_calmly(&up);
         let needs_others = |founders: &Founders| up.iter().any(|at| founders.0[*at].is_none());
-        let is_excused = match self.clusters.values().next() {
-            Some((founders, _)) => needs_others(founders),
-            None => false,
-        };
+        let is_excused = self.clusters.values().any(|(first, _)| needs_others(first));
         let are_members = up.iter().all(|at| self.nodes[*at].log.is_some());
         assert!(are_members || is_excused, "{up:?}: {:#?}", self.nodes);
     }

@@ -133,6 +133,14 @@ async fn permissions_are_named_when_missing_and_tight_when_new() -> Outcome {
         assert!(last.contains(&*node.data.to_string_lossy()), "{last}");
     }
 
+    // etcd has run here as another user.
+    let member = node.data.join("member");
+    fs::create_dir(&member)?;
+    set_mode(&member, 0o000)?;
+    let status = start_without_privileges(node, &log)?.ended(TIMEOUT).await?;
+    fs::remove_dir(&member)?;
+    assert_eq!(status.code(), Some(EXIT_USAGE));
+
     // The node owns its directory, but can't list the parent.
     set_mode(&parent, 0o100)?;
     let mut process = start_without_privileges(node, &log)?;
