@@ -66,6 +66,41 @@ fn a_majority_founds_after_its_wait_and_a_minority_never() {
 }
 
 #[test]
+fn a_new_ballot_repeats_the_latest_proposal_of_its_quorum() {
+    let ballot = |round, place| Ballot {
+        round,
+        place,
+        incarnation: place as u64 + 1,
+    };
+    let vote = |promised, round, disks: &[u64]| {
+        let (ballot, founders) = (ballot(round, 1), Founders::of(disks));
+        let accepted = Some(Proposal { ballot, founders });
+        Stance::Voting(Vote { promised, accepted })
+    };
+    let own = ballot(9, 0);
+    let disks = [[1, 2, 3, 4, 0], [1, 2, 3, 0, 5], [1, 2, 0, 4, 5]];
+    for latest in 0..3 {
+        let stance = |at: usize| {
+            vote(
+                own,
+                if at == latest { 8 } else { at as u64 + 1 },
+                &disks[at],
+            )
+        };
+        let mut node = Agreement::new(START, Plan::of_size("t", 5), 0, 1, stance(0));
+        node.on_answer(START, 1, blank(2, &stance(1)));
+        node.on_answer(START, 2, blank(3, &stance(2)));
+        node.on_answer(WAIT_FOR_ALL, 3, Answer::None);
+        let accepted = Some(Proposal {
+            ballot: own,
+            founders: Founders::of(&disks[latest]),
+        });
+        let promised = own;
+        assert_eq!(*node.stance(), Stance::Voting(Vote { promised, accepted }));
+    }
+}
+
+#[test]
 fn a_copy_of_a_disk_does_not_count() {
     let mut node = node(3);
     for now in [START, WAIT_FOR_ALL] {

@@ -392,11 +392,12 @@ fn simulate(seed: u64, size: usize, scenario: Scenario) -> (usize, bool) {
         }
         Scenario::WipedDisks => {
             world.run_with_faults(&all);
-            let is_voting = |node: &Node| matches!(node.stance, Stance::Voting(_));
-            let all_vote = world.nodes.iter().all(is_voting);
             world.run_calmly(&all);
+            // Disks that have reached a cluster wait for it, even if all its members were wiped since.
+            let is_voting = |node: &&Node| matches!(node.stance, Stance::Voting(_));
+            let could_found = world.nodes.iter().filter(is_voting).count() >= world.plan.majority();
             let has_member = world.nodes.iter().any(|node| node.log.is_some());
-            assert!(has_member || !all_vote, "{:#?}", world.nodes);
+            assert!(has_member || !could_found, "{:#?}", world.nodes);
         }
         Scenario::WipedMinority => {
             world.check_all_become_members();
