@@ -10,6 +10,7 @@ cases="
 leaders    see_no_error_while_leaders           figure:                 64 clients write and read, leaders are killed and stopped
 crashes    lost_while_members_are_killed        figure:                 a member restarts, then the leader is killed
 starts     starts::                             figure:                 members are founded and restarted
+founding   killed_while_founding                SEED                            nodes are killed during their first start
 healthy    healthy_members                      verdicts,                       ten healthy minutes
 mongodb    verify_agrees                        killed.*times|differences       MongoDB and leaders killed, connections cut
 join       catches_up_while_clients_write       caught.up.in                    a member fetches 2 GB while clients write
@@ -56,6 +57,12 @@ walks() {
   grep '^figure: ' "$STEP_LOG" || die "walks: the test didn't run"
 }
 
+# Simulates how blank nodes agree on founders, with twenty times as many seeds.
+founders() {
+  RAFTERY_SOAK=1 step "simulated first starts" "${cargo_tests[@]}" --bin raftery-node -- simulation_test
+  grep -E 'ok\. [1-9][0-9]* passed' "$STEP_LOG" || die "founders: the tests didn't run"
+}
+
 # Measures the operator with 200 RaftClusters. The test starts the operator itself, so it needs a new cluster without
 # the chart.
 fleet() {
@@ -99,7 +106,7 @@ kubernetes() {
   "$devcluster/down"
 }
 
-names="$(awk 'NF { print $1 }' <<< "$cases") simulator fuzz walks fleet kubernetes store store-kills"
+names="$(awk 'NF { print $1 }' <<< "$cases") simulator fuzz walks founders fleet kubernetes store store-kills"
 chosen=${CASE:-$names}
 for name in $chosen; do
   grep -qw -- "$name" <<< "$names" || die "unknown case $name; expected one of:" $names
@@ -117,7 +124,7 @@ step "building node and tools" hack/build.sh
 step "building the tests" "${processes[@]}" --no-run
 for name in $chosen; do
   case $name in
-    simulator | fuzz | walks | fleet | kubernetes | store | store-kills) "$name" ;;
+    simulator | fuzz | walks | founders | fleet | kubernetes | store | store-kills) "$name" ;;
     *) long_form "$name" ;;
   esac
 done
