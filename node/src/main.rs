@@ -4,6 +4,7 @@
 mod bootstrap;
 mod error;
 mod first_start;
+mod foreign_data;
 mod incarnation;
 mod log;
 mod open_files;
