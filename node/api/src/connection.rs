@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::gateway::ServiceRouter;
 use crate::handshakes::Handshakes;
-use crate::pings::{PingLimit, TOO_MANY_PINGS};
+use crate::pings::PingLimit;
 use crate::places::Place;
 use crate::request_body::REQUEST_HEAD_BYTES_MAX;
 
@@ -234,7 +234,9 @@ impl AsyncRead for Connection {
             && pings.exceeds(&buf.filled()[filled..])
         {
             // The connection ends in any case, so it doesn't matter whether the client gets the reason.
-            let _ = Pin::new(&mut connection.stream).poll_write(cx, TOO_MANY_PINGS);
+            if let Some(goaway) = pings.goaway() {
+                let _ = Pin::new(&mut connection.stream).poll_write(cx, &goaway);
+            }
             return Poll::Ready(Err(io::Error::other("too many pings")));
         }
         Poll::Ready(Ok(()))
@@ -247,10 +249,12 @@ impl AsyncWrite for Connection {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.stream).poll_write(cx, bytes);
         if let Some(pings) = &mut self.pings {
-            pings.on_write(bytes.len());
+            let is_complete = matches!(written, Poll::Ready(Ok(all)) if all == bytes.len());
+            pings.on_write(bytes.len(), is_complete);
         }
-        Pin::new(&mut self.stream).poll_write(cx, bytes)
+        written
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -6,6 +6,7 @@
 use std::time::{Duration, Instant};
 
 const FRAME_HEADER_BYTES: usize = 9;
+const HEADERS_TYPE: u8 = 1;
 const PING_TYPE: u8 = 6;
 const ACKNOWLEDGEMENT: u8 = 1;
 /// The size of an answered ping, which is the largest frame that isn't an answer to a request.
@@ -13,10 +14,11 @@ const PING_BYTES: usize = 17;
 /// Pings that may come too early before the connection is closed, as in gRPC's servers.
 const EARLY_PINGS_MAX: u32 = 2;
 
-/// The frame that tells a client why its connection is closed: GOAWAY with the error
-/// `ENHANCE_YOUR_CALM`. gRPC's clients then send fewer pings.
-pub(crate) const TOO_MANY_PINGS: &[u8] =
-    b"\x00\x00\x16\x07\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x0btoo_many_pings";
+/// The header of a GOAWAY frame with 22 bytes, and the error `ENHANCE_YOUR_CALM` with gRPC's reason for it.
+const GOAWAY_HEADER: &[u8] = b"\x00\x00\x16\x07\x00\x00\x00\x00\x00";
+const TOO_MANY_PINGS: &[u8] = b"\x00\x00\x00\x0btoo_many_pings";
+/// The first bit of a stream's ID is reserved.
+const STREAM_ID_MASK: u32 = u32::MAX >> 1;
 
 /// Counts the pings in what a client sends.
 pub(crate) struct PingLimit {
@@ -27,6 +29,10 @@ pub(crate) struct PingLimit {
     header_len: usize,
     last_ping: Option<Instant>,
     early_pings: u32,
+    /// The highest ID of a stream that the client has opened.
+    last_stream: u32,
+    /// The HTTP library has written only a part of what it wants to send.
+    is_within_write: bool,
 }
 
 impl PingLimit {
@@ -38,6 +44,8 @@ impl PingLimit {
             header_len: 0,
             last_ping: None,
             early_pings: 0,
+            last_stream: 0,
+            is_within_write: false,
         }
     }
 
@@ -47,8 +55,19 @@ impl PingLimit {
         (0..self.count_pings(bytes)).any(|_| self.on_ping(Instant::now()))
     }
 
-    /// Notes that bytes are sent to the client.
-    pub(crate) fn on_write(&mut self, bytes: usize) {
+    /// Returns the frame that tells the client why its connection is closed, so that it sends fewer pings.
+    /// Returns `None` if the frame would land inside another one.
+    ///
+    /// GOAWAY promises that no stream after the one that it names was processed. gRPC's clients send those
+    /// calls again without asking, even writes.
+    pub(crate) fn goaway(&self) -> Option<Vec<u8>> {
+        let last_stream = self.last_stream.to_be_bytes();
+        (!self.is_within_write).then(|| [GOAWAY_HEADER, &last_stream, TOO_MANY_PINGS].concat())
+    }
+
+    /// Notes that bytes are sent to the client, and whether the socket has taken all of them.
+    pub(crate) fn on_write(&mut self, bytes: usize, is_complete: bool) {
+        self.is_within_write = !is_complete;
         if bytes > PING_BYTES {
             self.last_ping = None;
             self.early_pings = 0;
@@ -78,7 +97,11 @@ impl PingLimit {
             self.header_len += next.len();
             bytes = rest;
             if self.header_len == FRAME_HEADER_BYTES {
-                let [a, b, c, kind, flags, ..] = self.header;
+                let [a, b, c, kind, flags, stream @ ..] = self.header;
+                if kind == HEADERS_TYPE {
+                    let stream = u32::from_be_bytes(stream) & STREAM_ID_MASK;
+                    self.last_stream = self.last_stream.max(stream);
+                }
                 self.skipped = u32::from_be_bytes([0, a, b, c]) as usize;
                 self.header_len = 0;
                 pings += usize::from(kind == PING_TYPE && flags & ACKNOWLEDGEMENT == 0);
@@ -116,15 +139,24 @@ mod tests {
     }
 
     #[test]
+    fn goaway_is_never_sent_inside_another_frame() {
+        let mut limit = PingLimit::new(Duration::ZERO);
+        limit.on_write(PING_BYTES, false);
+        assert_eq!(limit.goaway(), None);
+        limit.on_write(1, true);
+        assert!(limit.goaway().is_some());
+    }
+
+    #[test]
     fn the_third_early_ping_in_a_row_is_too_much() {
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         let mut limit = PingLimit::new(Duration::from_secs(5));
         assert!((0..100).all(|n| !limit.on_ping(at(5 * n))));
         assert!(!limit.on_ping(at(496)) && !limit.on_ping(at(497)));
-        limit.on_write(PING_BYTES + 1);
+        limit.on_write(PING_BYTES + 1, true);
         assert!((498..501).all(|second| !limit.on_ping(at(second))));
-        limit.on_write(PING_BYTES);
+        limit.on_write(PING_BYTES, true);
         assert!(limit.on_ping(at(501)));
     }
 }
