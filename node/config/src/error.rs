@@ -72,6 +72,9 @@ pub enum ConfigError {
         /// Name of the flag that has no URL.
         flag: &'static str,
     },
+    /// The pools would be too small for single requests.
+    #[error("--pool-memory-bytes={0} must be 0 or at least {min}", min = crate::POOL_MEMORY_BYTES_MIN)]
+    PoolMemoryBytes(u64),
     /// Responses could become larger than etcd's clients accept.
     #[error(
         "--max-response-bytes={bytes} must be at most {bytes_max}, the limit of etcd's clients"

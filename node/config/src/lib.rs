@@ -56,5 +56,8 @@ pub const ETCD_VERSION: &str = "3.7.3";
 /// etcd's minor version, which `/version` returns as the cluster's version.
 pub const ETCD_CLUSTER_VERSION: &str = "3.7.0";
 
+/// The smallest sum of the pools of memory that clients share.
+pub const POOL_MEMORY_BYTES_MIN: u64 = 16 << 20;
+
 /// The version of this program.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

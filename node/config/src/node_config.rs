@@ -79,8 +79,12 @@ pub struct NodeConfig {
     pub max_txn_ops: usize,
     /// The largest request of a client, in bytes.
     pub max_request_bytes: usize,
-    /// Memory for large responses, which also limits a single response.
+    /// The largest response, in bytes.
     pub max_response_bytes: u64,
+    /// The most keys that a transaction may read in one step.
+    pub max_txn_keys: usize,
+    /// The sum of the pools of memory that clients share; 0 if it follows from the container's limit.
+    pub pool_memory_bytes: u64,
     /// The most concurrent requests and watches on a connection; further ones wait in the client. The limit
     /// bounds the memory for answers that the client doesn't read.
     pub max_concurrent_streams: u32,
@@ -153,6 +157,8 @@ impl Default for NodeConfig {
             max_txn_ops: 128,
             max_request_bytes: 3 << 19,
             max_response_bytes: 1 << 30,
+            max_txn_keys: 20_000,
+            pool_memory_bytes: 0,
             max_concurrent_streams: 2_048,
             grpc_keepalive_min_time: Duration::from_secs(5),
             grpc_keepalive_interval: Duration::from_secs(60),
@@ -224,6 +230,8 @@ impl NodeConfig {
             lease_reads,
             segment_bytes,
             max_txn_ops,
+            max_txn_keys,
+            pool_memory_bytes,
             max_request_bytes,
             max_concurrent_streams,
             grpc_keepalive_min_time,

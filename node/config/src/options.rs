@@ -193,9 +193,13 @@ options! {
         max_txn_ops: usize = "COUNT",
         /// Largest request, at most 10485760 (10 MiB) [default: 1572864].
         max_request_bytes: usize = "BYTES",
-        /// Largest response. All responses above 1 MiB share 160 MiB of memory, and those that don't fit
-        /// wait for others; 0 means the default [default: 1073741824].
+        /// Largest response; 0 means the default [default: 1073741824].
         max_response_bytes: u64 = "BYTES",
+        /// Most keys that a transaction may compare or read while other writes wait [default: 20000].
+        max_txn_keys: usize = "COUNT",
+        /// Memory for all requests, answers, watchers and connections of clients; 0 means half of the
+        /// container's memory limit, or generous pools if there is none [default: 0].
+        pool_memory_bytes: u64 = "BYTES",
         /// Most concurrent requests and watches on one connection; further ones wait in the client
         /// [default: 2048].
         max_concurrent_streams: u32 = "COUNT",

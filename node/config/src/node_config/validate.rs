@@ -42,6 +42,9 @@ impl NodeConfig {
                 bytes_max: REQUEST_BYTES_MAX,
             });
         }
+        if (1..crate::POOL_MEMORY_BYTES_MIN).contains(&self.pool_memory_bytes) {
+            return Err(ConfigError::PoolMemoryBytes(self.pool_memory_bytes));
+        }
         if self.max_response_bytes > RESPONSE_BYTES_MAX {
             return Err(ConfigError::ResponseBytes {
                 bytes: self.max_response_bytes,
