@@ -42,6 +42,24 @@ pub enum RequestError {
         /// This member's memory budget for answers in bytes.
         bytes_max: u64,
     },
+    /// The answer needs more memory than this member has for one answer.
+    #[error(
+        "the answer has more than {bytes_max} bytes, which is all that this member's memory allows. Request \
+         fewer keys at a time, or raise the memory limit or --pool-memory-bytes"
+    )]
+    AnswerExceedsMemory {
+        /// The size of the largest such answer in bytes.
+        bytes_max: u64,
+    },
+    /// A transaction reads more keys than this while all other writes wait.
+    #[error(
+        "the transaction compares or reads more than {0} keys in one step, even if it returns fewer. Use \
+         narrower ranges, or raise --max-txn-keys"
+    )]
+    TxnReadsTooMuch(usize),
+    /// The client has its share of the pool with this name, or others have the rest. It should retry later.
+    #[error("too many requests for the pool {0}")]
+    PoolFull(&'static str),
     /// Too many requests wait to be committed, applied or answered. The client should retry later.
     #[error("too many requests")]
     TooManyRequests,

@@ -50,8 +50,16 @@ pub fn to_status(error: &RequestError) -> Status {
         ) => {
             return raftery_status(Code::ResourceExhausted, error);
         }
-        RequestError::AnswerTooLarge { .. } => {
+        RequestError::AnswerTooLarge { .. } | RequestError::AnswerExceedsMemory { .. } => {
             return raftery_status(Code::ResourceExhausted, error);
+        }
+        RequestError::TxnReadsTooMuch(_) => return raftery_status(Code::InvalidArgument, error),
+        RequestError::PoolFull(pool) => {
+            // Clients recognise the message, so the name of the pool travels beside it.
+            let mut status = to_status(&RequestError::TooManyRequests);
+            let pool = tonic::metadata::MetadataValue::from_static(pool);
+            status.metadata_mut().insert("raftery-pool", pool);
+            return status;
         }
         RequestError::NoSpace => (Code::ResourceExhausted, "mvcc: database space exceeded"),
         RequestError::Corrupt => (Code::DataLoss, "corrupt cluster"),
