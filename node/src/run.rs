@@ -9,6 +9,7 @@ use raftery_fs::RealFs;
 use raftery_replica::error::StartError;
 use raftery_replica::handle::{ComparedData, Handle};
 use raftery_replica::identity::{AssignError, Assignment};
+use raftery_replica::memory::MemoryPlan;
 use raftery_replica::metrics::Metrics;
 use raftery_replica::start::{self, MemberTasks, OpenedWal};
 use raftery_replica::transport::PeerConnector;
@@ -118,6 +119,7 @@ fn serve(
     let clients = raftery_api::client_service_router(handle.clone(), tls.clone());
     let http_urls = &config.listen_client_http_urls;
     let connections_max = open_files::connections_per_port(4 + u64::from(!http_urls.is_empty()));
+    let connections_max = connections_max.min(MemoryPlan::new(config).connections_max());
     let port = |purpose, urls, tls, gateway| Port {
         purpose,
         urls,

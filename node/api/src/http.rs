@@ -29,7 +29,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
 use crate::tls::NodeTls;
-use crate::unread::{ANSWER_STALL_MAX, UnreadAnswers};
+use crate::unread::UnreadAnswers;
 
 /// Time in which a health check's linearizable read must succeed.
 const HEALTH_READ_TIMEOUT: Duration = Duration::from_secs(1);
@@ -39,8 +39,6 @@ const PROBE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const LEDGER_BATCHES_DEFAULT: usize = 1_000;
 /// Limit on the number of ledger batches in an answer.
 const LEDGER_BATCHES_MAX: usize = 10_000;
-/// Memory for ledger pages that clients haven't read completely.
-const UNREAD_LEDGER_BYTES_MAX: usize = 64 << 20;
 
 /// The HTTP endpoints of the client port, which also serves gRPC.
 pub(crate) fn client_routes(handle: Handle, tls: NodeTls) -> Router {
@@ -49,7 +47,7 @@ pub(crate) fn client_routes(handle: Handle, tls: NodeTls) -> Router {
 
 /// Builds the metrics port. Must be called in a Tokio runtime.
 pub fn metrics_router(handle: Handle, tls: NodeTls) -> Router {
-    let unread = UnreadAnswers::new(UNREAD_LEDGER_BYTES_MAX, ANSWER_STALL_MAX);
+    let unread = UnreadAnswers::for_ledger(&handle);
     Router::new()
         .route("/health", get(health))
         .route("/livez", get(livez))

@@ -33,6 +33,7 @@ pub use self::reading::{EncodePair, LargeRange, LargeTxn, LeaseStatus, RangeStre
 pub(crate) use self::views::lineage_name;
 pub use self::views::{LedgerPart, LedgerRows, LedgerStatus, MemberProgress};
 use crate::answers::{ReservedMemory, SMALL_ANSWER_BYTES_MAX};
+use crate::caller::Caller;
 use crate::driver::Input;
 use crate::error::RequestError;
 use crate::identity::{AssignError, Assignment};
@@ -104,6 +105,7 @@ impl Handle {
         assignments: Assignments,
     ) -> Self {
         let running = OnceLock::new();
+        let long_txns = LongTxns::new(&config, &metrics);
         Self {
             shared: Arc::new(Shared {
                 config,
@@ -113,7 +115,7 @@ impl Handle {
                 assignments,
                 hashing: Arc::default(),
                 keeping_values: Arc::new(Semaphore::new(quota::KEEPING_WRITES_MAX)),
-                long_txns: LongTxns::new(),
+                long_txns,
             }),
         }
     }
@@ -532,9 +534,9 @@ fn spawn_write<T: Send + 'static>(
     permit: OwnedSemaphorePermit,
     write: impl Future<Output = Result<T, RequestError>> + Send + 'static,
 ) -> impl Future<Output = Result<T, RequestError>> {
-    let written = tokio::spawn(async move {
+    let written = tokio::spawn(Caller::current().scope(async move {
         let _permit = permit;
         write.await
-    });
+    }));
     async { written.await.map_err(|_| RequestError::Stopped)? }
 }

@@ -248,7 +248,7 @@ pub fn start(
         applied_in,
     );
     let (export, export_task) = export.unzip();
-    let answers = Arc::new(AnswerBudget::new(config.max_response_bytes));
+    let answers = Arc::new(AnswerBudget::new(config, metrics));
     let (watch, watch_task) = WatchTask::new(
         Arc::clone(&state),
         Arc::clone(&shared),
