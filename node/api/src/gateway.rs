@@ -1,63 +1,50 @@
 //! Passes the requests on each port to the services. On the client port, nearly every call is for the KV
 //! service, so these calls bypass the router.
 
+mod client_port;
+
+use std::convert::Infallible;
 use std::future::ready;
 use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, Response};
-use futures::TryFutureExt;
+use futures::FutureExt;
+use futures::future::Either;
 use raftery_config::NodeConfig;
 use raftery_proto::etcdserverpb::kv_server::KvServer;
-use raftery_replica::error::RequestError;
+use raftery_replica::caller::Caller;
 use raftery_replica::handle::Handle;
-use tonic::Status;
 use tower::Service;
 
-use crate::kv::{KvService, encoded_request_check};
-use crate::large;
-use crate::long_stream::{StreamPlaces, is_long_stream, requires_leader};
-use crate::message_bytes_max;
-use crate::request_body::{
-    RequestMemory, complete_at_end, limit_incomplete_messages, limit_stalls,
-};
-use crate::slow::{SlowRequests, Timed};
-use crate::small_call::{self, Call};
-
-/// Path prefix of most of etcd's services.
-const ETCD_PREFIX: &str = "/etcdserverpb.";
-/// Path prefixes of the services for locks and elections. They execute several requests for each of theirs.
-const CONTEST_PREFIXES: [&str; 2] = ["/v3lockpb.", "/v3electionpb."];
-/// Path prefix of etcd's KV service.
-const KV_PREFIX: &str = "/etcdserverpb.KV/";
+use self::client_port::{ClientPort, Origin};
+use crate::deadline;
+use crate::kv::KvService;
+use crate::long_stream::StreamPlaces;
+use crate::slow::Timed;
+use crate::small_call::Call;
 
 /// The services of one port. All ports use this type, so that the HTTP server is compiled only once.
 #[derive(Clone)]
 pub struct ServiceRouter {
-    /// The services of the client port only; `None` on all other ports.
-    client: Option<ClientPort>,
-    others: Router,
+    services: Services,
+    /// The connection that this gateway serves.
+    caller: Caller,
 }
 
 #[derive(Clone)]
-struct ClientPort {
-    handle: Handle,
-    kv: Arc<KvService>,
-    kv_server: KvServer<KvService>,
-    memory: RequestMemory,
-    slow: SlowRequests,
-    places: StreamPlaces,
+enum Services {
+    Client(Arc<ClientPort>, StreamPlaces),
+    Other(Router),
 }
-
-type Answer = Response<tonic::body::Body>;
 
 impl ServiceRouter {
     /// Creates the gateway of any port except the client port. `router` handles all requests.
     pub fn new(router: Router) -> Self {
         Self {
-            client: None,
-            others: router,
+            services: Services::Other(router),
+            caller: Caller::default(),
         }
     }
 
@@ -69,135 +56,77 @@ impl ServiceRouter {
         kv_server: KvServer<KvService>,
         others: Router,
     ) -> Self {
-        let slow = SlowRequests::new(handle.config().warning_unary_request_duration);
         let places = StreamPlaces::new(handle.config());
+        let port = ClientPort::new(handle, kv, kv_server, others);
         Self {
-            client: Some(ClientPort {
-                handle,
-                kv,
-                kv_server,
-                memory: RequestMemory::new(),
-                slow,
-                places,
-            }),
-            others,
+            services: Services::Client(Arc::new(port), places),
+            caller: Caller::default(),
         }
     }
 
     /// Creates the gateway for one connection of this port.
     pub(crate) fn for_connection(mut self) -> Self {
-        if let Some(client) = &mut self.client {
-            client.places = StreamPlaces::new(client.handle.config());
+        self.caller = Caller::unique();
+        if let Services::Client(port, places) = &mut self.services {
+            *places = StreamPlaces::new(port.handle.config());
         }
         self
     }
 
     /// Returns the node's settings if this is the client port.
     pub(crate) fn client_config(&self) -> Option<&NodeConfig> {
-        self.client.as_ref().map(|client| client.handle.config())
-    }
-
-    /// Passes a request to its service, and measures it on the client port.
-    pub(crate) fn call(&self, request: Request<Body>) -> Timed<Call> {
-        let timer = self.client.as_ref().map(|port| port.slow.start(&request));
-        let refuse = |status: Status| Box::pin(ready(Ok(status.into_http()))) as Call;
-        Timed::new(self.route(request).unwrap_or_else(refuse), timer)
-    }
-
-    /// All futures are boxed. Otherwise each small call would need as much memory as the largest one.
-    fn route(&self, mut request: Request<Body>) -> Result<Call, Status> {
-        let call_others = |request| Box::pin(self.others.clone().call(request));
-        let Some(client) = &self.client else {
-            return Ok(call_others(request));
-        };
-        client.check_metadata(&request)?;
-        if request.uri().path().starts_with(KV_PREFIX) {
-            let call = small_call::start(&client.kv, &mut request);
-            return Ok(call.unwrap_or_else(|| client.call_kv_server(request)));
+        match &self.services {
+            Services::Client(port, _) => Some(port.handle.config()),
+            Services::Other(_) => None,
         }
-        if is_long_stream(request.uri().path()) {
-            client.places.take(&mut request)?;
-            let limit = |body| Body::new(limit_incomplete_messages(body, &client.memory));
-            return Ok(call_others(request.map(limit)));
-        }
-        let limit = |body| Body::new(limit_stalls(body, &client.memory));
-        Ok(call_others(request.map(limit)))
-    }
-}
-
-impl ClientPort {
-    /// Passes a request of the KV service to tonic.
-    fn call_kv_server(&self, request: Request<Body>) -> Call {
-        let config = self.handle.config();
-        let check = encoded_request_check(request.uri().path(), config.max_txn_ops);
-        let request = request.map(|body| {
-            let body = limit_stalls(body, &self.memory);
-            complete_at_end(body, message_bytes_max(config), check)
-        });
-        let answer = self.kv_server.clone().call(request);
-        Box::pin(answer.map_ok(|answer| large::to_axum(with_go_status(answer))))
     }
 
-    /// Refuses requests to etcd's services with an invalid `client-api-version`, and those of clients
-    /// that have asked not to wait for a leader while there is none.
-    fn check_metadata(&self, request: &Request<Body>) -> Result<(), Status> {
-        let path = request.uri().path();
-        if !path.starts_with(ETCD_PREFIX) {
-            if !CONTEST_PREFIXES
-                .iter()
-                .any(|prefix| path.starts_with(prefix))
-            {
-                return Ok(());
+    /// Passes a request to its service. On the client port, measures it and ends it at its deadline.
+    pub(crate) fn call(
+        &self,
+        request: Request<Body>,
+    ) -> impl Future<Output = Result<Response<Body>, Infallible>> + use<> {
+        let caller = self.caller;
+        let (call, timer, deadline) = match &self.services {
+            Services::Other(router) => (Box::pin(router.clone().call(request)) as Call, None, None),
+            Services::Client(port, places) => {
+                let timer = port.slow.start(&request);
+                let deadline = deadline::of(request.headers());
+                let origin = Origin {
+                    caller,
+                    places,
+                    deadline,
+                };
+                let call = port.route(request, &origin);
+                let call = call.unwrap_or_else(|status| Box::pin(ready(Ok(status.into_http()))));
+                (call, Some(timer), deadline)
             }
-            self.handle.check_can_serve()?;
-        }
-        let client_version = request.headers().get("client-api-version");
-        if client_version.is_some_and(|version| std::str::from_utf8(version.as_bytes()).is_err()) {
-            return Err(RequestError::InvalidClientVersion.into());
-        }
-        if requires_leader(request.headers()) && !self.handle.has_leader() {
-            return Err(RequestError::NoLeader.into());
-        }
-        Ok(())
+        };
+        let call = Timed::new(call, timer);
+        // This future becomes part of the call's task, so neither deadline nor caller needs an allocation.
+        caller.scope(match deadline {
+            None => Either::Left(call),
+            Some(deadline) => Either::Right(
+                tokio::time::timeout_at(deadline, call)
+                    .map(|answer| answer.unwrap_or_else(|_| Ok(deadline::exceeded().into_http()))),
+            ),
+        })
     }
-}
-
-/// If tonic refused a request because of its size, replaces the error by that of Go's gRPC library,
-/// which etcd's clients recognise.
-fn with_go_status(answer: Answer) -> Answer {
-    let refused = answer.extensions().get::<Status>();
-    match refused.and_then(message_too_large_status) {
-        Some(status) => status.into_http(),
-        None => answer,
-    }
-}
-
-fn message_too_large_status(status: &Status) -> Option<Status> {
-    let sizes = status
-        .message()
-        .strip_prefix("Error, decoded message length too large: found ")?
-        .strip_suffix(" bytes")?;
-    let (bytes, bytes_max) = sizes.split_once(" bytes, the limit is: ")?;
-    Some(Status::resource_exhausted(format!(
-        "grpc: received message larger than max ({bytes} vs. {bytes_max})"
-    )))
 }
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
-    use std::sync::Arc;
     use std::time::Duration;
 
     use bytes::Bytes;
     use futures::{StreamExt, stream};
     use tokio::sync::mpsc;
-    use tonic::Code;
+    use tonic::{Code, Status};
 
     use super::*;
     use crate::{
         BootstrapInfo, MESSAGE_OVERHEAD_BYTES_MAX, NodeTls, admin_router, client_http_router,
-        client_service_router, peer_router, probe_router,
+        client_service_router, large, peer_router, probe_router,
     };
     use raftery_replica::metrics::Metrics;
 

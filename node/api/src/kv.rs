@@ -1,11 +1,17 @@
 //! etcd's KV service.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use raftery_proto::etcdserverpb as pb;
 use raftery_proto::etcdserverpb::kv_server::Kv;
 use raftery_proto::txn_has_more_items;
 use raftery_replica::answers::ReservedMemory;
+use raftery_replica::caller::Caller;
 use raftery_replica::error::RequestError;
 use raftery_replica::handle::{Handle, Header, ReadAnswer};
+use raftery_replica::memory::MemoryPlan;
+use raftery_replica::pool::{Held, Pool};
 use raftery_state::command::TooLarge;
 use raftery_store::{RequestError as InvalidRequest, WriteOp, WriteResult};
 use tonic::{Request, Response, Status};
@@ -15,47 +21,94 @@ use crate::large::{encode_pair, encode_range, encode_txn, respond, respond_encod
 use crate::range_stream::{self, RangeResponses};
 use crate::unread::UnreadAnswers;
 
+/// Writes up to this size are proposed at once. Those of one connection can't fill the leader's log.
+const SMALL_WRITE_BYTES_MAX: usize = 16 << 10;
+/// The most bytes of larger writes that a member has under way. Five members together stay below what the
+/// leader accepts, so that it never refuses small writes because of large ones.
+const LARGE_WRITES_BYTES_MAX: u64 = 12 << 20;
+/// How many writes with `ignore_value` fill that pool. Their size is unknown.
+const KEEPING_WRITES_MAX: u64 = 4;
+/// How long a large write keeps its turn after its client has left.
+const ABANDONED_WRITE_TIME: Duration = Duration::from_secs(1);
+
+type Written = (Header, WriteResult, Option<ReservedMemory>);
+
 pub(crate) struct KvService {
     handle: Handle,
     unread: UnreadAnswers,
+    large_writes: Arc<Pool>,
 }
 
 impl KvService {
     pub(crate) fn new(handle: Handle, unread: UnreadAnswers) -> Self {
-        Self { handle, unread }
+        // Each write under way has copies in the log and on the way to other members.
+        let bytes = LARGE_WRITES_BYTES_MAX.min(MemoryPlan::new(handle.config()).requests / 4);
+        Self {
+            large_writes: Arc::new(Pool::in_turns("large_writes", bytes, handle.metrics())),
+            handle,
+            unread,
+        }
     }
 
-    /// Refuses requests that are too large, before they are copied.
-    fn check_size(&self, request: &impl prost::Message) -> Result<(), RequestError> {
+    /// Refuses requests that are too large, before they are copied. Returns the size.
+    fn check_size(&self, request: &impl prost::Message) -> Result<usize, RequestError> {
         let bytes = request.encoded_len();
         let bytes_max = self.handle.config().max_request_bytes;
         if bytes > bytes_max {
             return Err(TooLarge { bytes, bytes_max }.into());
         }
-        Ok(())
+        Ok(bytes)
     }
 
-    async fn write(
-        &self,
-        op: WriteOp,
-    ) -> Result<(Header, WriteResult, Option<ReservedMemory>), Status> {
+    async fn write(&self, op: WriteOp, bytes: usize) -> Result<Written, Status> {
+        if bytes > SMALL_WRITE_BYTES_MAX || op.keeps_values() {
+            // The future of each request is copied several times. The box keeps it small.
+            return Ok(Box::pin(self.write_in_turn(op, bytes as u64)).await?);
+        }
         Ok(self.handle.write(op).await?)
+    }
+
+    async fn write_in_turn(&self, op: WriteOp, mut bytes: u64) -> Result<Written, RequestError> {
+        let (pool, caller) = (&self.large_writes, Caller::current());
+        if op.keeps_values() {
+            bytes = bytes.max(pool.counted_max() / KEEPING_WRITES_MAX);
+        }
+        let running = self.handle.running_cell().get();
+        let timeout = running.ok_or(RequestError::NotOpen)?.request_timeout;
+        let mut turn = WriteTurn(Some(pool.take_within(caller, bytes, timeout).await?));
+        let written = self.handle.write(op).await;
+        turn.0 = None;
+        written
     }
 }
 
-/// Returns the check that a large request to `path` must pass before it is decoded. Decoding a megabyte of
-/// empty operations would delay heartbeats.
-pub(crate) fn encoded_request_check(
+/// The turn of a large write. A proposed write goes on even if its client leaves, so its turn ends only later
+/// then. Otherwise a client could fill the leader's log with writes that it cancels.
+struct WriteTurn(Option<Held>);
+
+impl Drop for WriteTurn {
+    fn drop(&mut self) {
+        if let (Some(turn), Ok(runtime)) = (self.0.take(), tokio::runtime::Handle::try_current()) {
+            runtime.spawn(async move {
+                tokio::time::sleep(ABANDONED_WRITE_TIME).await;
+                drop(turn);
+            });
+        }
+    }
+}
+
+/// Checks a large request to `path` before it is decoded. A decoded transaction can be 60 times as large as its
+/// bytes, and decoding a megabyte of empty operations would delay heartbeats.
+pub(crate) fn check_encoded_request(
     path: &str,
     ops_max: usize,
-) -> impl FnOnce(&[u8]) -> Result<(), Status> + use<> {
-    let is_txn = path.ends_with("/Txn");
+    message: &[u8],
+) -> Result<(), Status> {
     // A valid transaction has `ops_max` compares, and twice as many operations that may be transactions.
-    let items_max = ops_max.saturating_mul(5);
-    move |message| match is_txn && txn_has_more_items(message, items_max) {
-        true => Err(RequestError::from(InvalidRequest::TooManyOps).into()),
-        false => Ok(()),
+    if path.ends_with("/Txn") && txn_has_more_items(message, ops_max.saturating_mul(5)) {
+        return Err(RequestError::from(InvalidRequest::TooManyOps).into());
     }
+    Ok(())
 }
 
 /// Reports a bug: each kind of write has its own kind of result.
@@ -106,8 +159,8 @@ impl Kv for KvService {
         let op = convert::range_op(request)?;
         op.validate().map_err(RequestError::from)?;
         range_stream::check_streamable(&op)?;
-        let chunks = self.handle.range_stream(op, is_serializable).await?;
-        Ok(range_stream::respond(&self.unread, chunks))
+        let (chunks, reserved) = self.handle.range_stream(op, is_serializable).await?;
+        Ok(range_stream::respond(chunks, reserved))
     }
 
     async fn put(
@@ -116,10 +169,10 @@ impl Kv for KvService {
     ) -> Result<Response<pb::PutResponse>, Status> {
         self.handle.check_can_serve()?;
         let request = request.into_inner();
-        self.check_size(&request)?;
+        let bytes = self.check_size(&request)?;
         let op = convert::put_op(request);
         op.validate().map_err(RequestError::from)?;
-        match self.write(WriteOp::Put(op)).await? {
+        match self.write(WriteOp::Put(op), bytes).await? {
             (header, WriteResult::Put(result), reserved) => {
                 let header = convert::header(&header, result.revision);
                 let response = move || convert::put_response(header, result);
@@ -135,10 +188,10 @@ impl Kv for KvService {
     ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
         self.handle.check_can_serve()?;
         let request = request.into_inner();
-        self.check_size(&request)?;
+        let bytes = self.check_size(&request)?;
         let op = convert::delete_range_op(request);
         op.validate().map_err(RequestError::from)?;
-        match self.write(WriteOp::DeleteRange(op)).await? {
+        match self.write(WriteOp::DeleteRange(op), bytes).await? {
             (header, WriteResult::DeleteRange(result), reserved) => {
                 let header = convert::header(&header, result.revision);
                 let response = move || convert::delete_range_response(header, result);
@@ -154,7 +207,7 @@ impl Kv for KvService {
     ) -> Result<Response<pb::TxnResponse>, Status> {
         self.handle.check_can_serve()?;
         let request = request.into_inner();
-        self.check_size(&request)?;
+        let bytes = self.check_size(&request)?;
         let is_serializable = convert::is_serializable(&request);
         let op = convert::txn_op(request)?;
         op.validate(self.handle.config().max_txn_ops)
@@ -169,7 +222,7 @@ impl Kv for KvService {
                 }
             }
         } else {
-            match self.write(WriteOp::Txn(op)).await? {
+            match self.write(WriteOp::Txn(op), bytes).await? {
                 (header, WriteResult::Txn(result), reserved) => (header, result, reserved),
                 (_, other, _) => return Err(wrong_result_status(&other)),
             }
@@ -187,7 +240,7 @@ impl Kv for KvService {
         // The request's field `physical` asks to wait until the compacted space counts as free. That is
         // so once the entry is applied.
         let revision = request.into_inner().revision;
-        let (header, result, _) = self.write(WriteOp::Compact { revision }).await?;
+        let (header, result, _) = self.write(WriteOp::Compact { revision }, 0).await?;
         let header = convert::header(&header, result.revision());
         Ok(Response::new(pb::CompactionResponse {
             header: Some(header),

@@ -24,7 +24,7 @@ use raftery_store::KeyValue;
 use tonic::{Response, Status};
 
 use crate::convert;
-use crate::unread::{SMALL_ANSWER_BYTES_MAX, UnreadAnswers};
+use crate::unread::{SMALL_ANSWER_BYTES_MAX, UnreadAnswers, stream_in_pieces};
 
 /// Protobuf's wire type of fields that are messages.
 const LENGTH_DELIMITED: u8 = 2;
@@ -152,13 +152,13 @@ fn total_bytes(parts: &[Bytes]) -> usize {
 }
 
 /// Converts tonic's response for axum. If [`respond`] has encoded the answer already, that replaces the
-/// empty message. Streamed answers that carry an [`UnreadAnswers`] are sent through it.
+/// empty message. Streamed answers that carry reserved memory are sent in pieces.
 pub(super) fn to_axum<B>(mut response: HttpResponse<B>) -> HttpResponse<Body>
 where
     B: HttpBody<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
 {
-    if let Some(unread) = response.extensions_mut().remove::<UnreadAnswers>() {
-        return response.map(|body| unread.stream(body));
+    if let Some(reserved) = response.extensions_mut().remove::<Arc<ReservedMemory>>() {
+        return response.map(|body| stream_in_pieces(reserved, Body::new(body)));
     }
     let Some(encoded) = response.extensions_mut().remove::<EncodedAnswer>() else {
         return response.map(Body::new);
@@ -194,8 +194,7 @@ fn with_ok_status(
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
+    use raftery_replica::metrics::Metrics;
     use raftery_store::{RangeResult, TxnResponseOp, TxnResult};
 
     use super::*;
@@ -232,8 +231,8 @@ mod tests {
     }
 
     /// Returns the HTTP answer for a large range.
-    async fn answer(stall_max: Duration) -> HttpResponse<Body> {
-        let unread = UnreadAnswers::new(1 << 20, stall_max);
+    fn answer() -> HttpResponse<Body> {
+        let unread = UnreadAnswers::new("test", 1 << 20, &Metrics::new());
         let message = encode_range(pb::ResponseHeader::default(), large(result()));
         let response = respond_encoded::<pb::RangeResponse>(&unread, None, message);
         let (_, _, extensions) = response.expect("an answer").into_parts();
@@ -244,7 +243,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_large_range_arrives_with_grpc_trailers() {
-        let answer = answer(Duration::MAX).await;
+        let answer = answer();
         let read = answer.into_body().collect().await.expect("read");
         let trailers = read.trailers().expect("trailers");
         assert_eq!(trailers["grpc-status"], "0");
@@ -258,15 +257,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_of_which_the_client_takes_nothing_is_dropped() {
-        let body = answer(Duration::from_millis(10)).await.into_body();
-        crate::testing::run_for(Duration::from_millis(200)).await;
-        assert!(body.collect().await.is_err());
-    }
-
-    #[tokio::test]
     async fn a_large_message_is_sent_like_a_large_range() {
-        let unread = UnreadAnswers::new(1 << 20, Duration::MAX);
+        let unread = UnreadAnswers::new("test", 1 << 20, &Metrics::new());
         let message = || convert::range_response(pb::ResponseHeader::default(), result());
         let response = respond(&unread, None, message).await.expect("an answer");
         let encoded = response.extensions().get::<EncodedAnswer>();

@@ -14,8 +14,10 @@ mod cluster;
 mod connection;
 mod contest;
 mod convert;
+mod deadline;
 mod election;
 mod gateway;
+mod gzip;
 mod handshakes;
 mod health;
 mod http;
@@ -26,6 +28,7 @@ mod listen;
 mod lock;
 mod long_stream;
 mod maintenance;
+mod messages;
 mod peers;
 mod pings;
 mod places;
@@ -39,6 +42,8 @@ mod watch;
 
 #[cfg(test)]
 mod fuzz_test;
+#[cfg(test)]
+mod gzip_test;
 #[cfg(test)]
 mod kv_test;
 #[cfg(test)]
@@ -64,6 +69,7 @@ use raftery_proto::peer::peer_server::PeerServer;
 use raftery_proto::v3electionpb::election_server::ElectionServer;
 use raftery_proto::v3lockpb::lock_server::LockServer;
 use raftery_replica::handle::Handle;
+use raftery_replica::memory::{MESSAGE_OVERHEAD_BYTES_MAX, MemoryPlan};
 use raftery_replica::transport::FRAME_BYTES_MAX;
 use tonic::Status;
 use tonic::service::Routes;
@@ -76,22 +82,19 @@ pub use self::peers::BootstrapInfo;
 use self::peers::PeerService;
 use self::request_body::{RequestMemory, limit_arrival};
 pub use self::tls::{NodeTls, PortTls};
-use self::unread::{ANSWER_STALL_MAX, UnreadAnswers};
+use self::unread::UnreadAnswers;
 
-/// How much larger than `--max-request-bytes` a request message may be, as in etcd.
-const MESSAGE_OVERHEAD_BYTES_MAX: usize = 512 * 1024;
 /// Size limit for gRPC answers: etcd's clients accept no larger ones.
 const ANSWER_BYTES_MAX: usize = i32::MAX as usize;
 /// Size limit for requests of the Lease service, which contain only numbers.
 const LEASE_MESSAGE_BYTES_MAX: usize = 4 << 10;
-/// Memory for answers that clients are slow to read. Answers of more than 1 MiB with many keys don't
-/// count: they share `--max-response-bytes`.
-const UNREAD_ANSWER_BYTES_MAX: usize = 512 << 20;
 
 /// Builds the client port: etcd's services, gRPC health checks, and HTTP endpoints unless these have a
 /// port of their own. Like the other functions for ports, it must be called in a Tokio runtime.
 pub fn client_service_router(handle: Handle, tls: NodeTls) -> ServiceRouter {
-    let unread = UnreadAnswers::new(UNREAD_ANSWER_BYTES_MAX, ANSWER_STALL_MAX);
+    let plan = MemoryPlan::new(handle.config());
+    plan.log(handle.config());
+    let unread = UnreadAnswers::new("unread_answers", plan.unread_answers, handle.metrics());
     let message_bytes_max = message_bytes_max(handle.config());
     let kv = Arc::new(kv::KvService::new(handle.clone(), unread.clone()));
     let kv_server = KvServer::from_arc(Arc::clone(&kv))
@@ -138,20 +141,24 @@ pub fn client_http_router(handle: Handle, tls: NodeTls) -> Router {
 
 /// Builds the peer port.
 pub fn peer_router(handle: Handle, bootstrap: BootstrapInfo) -> Router {
+    let bytes = MemoryPlan::new(handle.config()).peer_requests;
+    let memory = RequestMemory::new("peer_requests", bytes, handle.metrics());
     let service = PeerServer::new(PeerService::new(handle, bootstrap))
         .max_decoding_message_size(FRAME_BYTES_MAX)
         .max_encoding_message_size(FRAME_BYTES_MAX);
     Routes::new(service)
         .into_axum_router()
-        .layer(map_request_with_state(RequestMemory::new(), limit_arrival))
+        .layer(map_request_with_state(memory, limit_arrival))
 }
 
 /// Builds the admin port. Its TLS handshake decides who may call.
 pub fn admin_router(handle: Handle, tls: NodeTls) -> Router {
+    let bytes = MemoryPlan::new(handle.config()).admin_requests;
+    let memory = RequestMemory::new("admin_requests", bytes, handle.metrics());
     Routes::new(AdminServer::new(admin::AdminService::new(handle, tls)))
         .into_axum_router()
         .fallback(unknown_path)
-        .layer(map_request_with_state(RequestMemory::new(), limit_arrival))
+        .layer(map_request_with_state(memory, limit_arrival))
 }
 
 /// Answers requests for unknown paths. gRPC clients need the gRPC status `Unimplemented`, since etcd's

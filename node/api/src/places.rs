@@ -91,6 +91,7 @@ impl Places {
         }
         let (_, close) = taken.by_address.get_mut(&address)?.opening.pop_first()?;
         taken.opening -= 1;
+        self.port.opening_connections.dec();
         close.cancel();
         self.port.refused_connections.inc();
         Some(address)
@@ -115,6 +116,7 @@ impl Places {
         let displaced = CancellationToken::new();
         taken.last_number += 1;
         taken.opening += 1;
+        self.port.opening_connections.inc();
         client.opening.insert(taken.last_number, displaced.clone());
         client.connections += 1;
         self.port.connections.inc();
@@ -167,6 +169,7 @@ impl Place {
             && client.opening.remove(&self.number).is_some()
         {
             taken.opening -= 1;
+            self.places.port.opening_connections.dec();
         }
     }
 }
@@ -240,6 +243,7 @@ mod tests {
             );
             flood.clear();
             assert_eq!(places.taken().opening, 1);
+            assert_eq!(places.port.opening_connections.get(), 1);
         }
     }
 

@@ -1,15 +1,17 @@
 //! The answer to etcd's RangeStream: a range as a stream of chunks, which is read as fast as the client
 //! takes it.
 
+use std::sync::Arc;
+
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use raftery_proto::etcdserverpb as pb;
+use raftery_replica::answers::ReservedMemory;
 use raftery_replica::handle::{Header, RangeStream};
 use raftery_store::{RangeChunk, RangeOp, SortOrder, SortTarget};
 use tonic::{Response, Status};
 
 use crate::convert;
-use crate::unread::UnreadAnswers;
 
 pub(crate) type RangeResponses = BoxStream<'static, Result<pb::RangeStreamResponse, Status>>;
 
@@ -34,8 +36,11 @@ pub(super) fn check_streamable(op: &RangeOp) -> Result<(), Status> {
     Ok(())
 }
 
-/// Answers a request with these chunks. Those that the client doesn't read count as unread answers.
-pub(super) fn respond(unread: &UnreadAnswers, chunks: RangeStream) -> Response<RangeResponses> {
+/// Answers a request with these chunks. The answer holds the reserved memory until it ends.
+pub(super) fn respond(
+    chunks: RangeStream,
+    reserved: Option<ReservedMemory>,
+) -> Response<RangeResponses> {
     let responses = stream::try_unfold(Some(chunks), |chunks| async move {
         let Some(mut chunks) = chunks else {
             return Ok(None);
@@ -46,7 +51,9 @@ pub(super) fn respond(unread: &UnreadAnswers, chunks: RangeStream) -> Response<R
         Ok::<_, Status>(Some((response, (!is_last).then_some(chunks))))
     });
     let mut response = Response::new(responses.boxed());
-    response.extensions_mut().insert(unread.clone());
+    if let Some(reserved) = reserved {
+        response.extensions_mut().insert(Arc::new(reserved));
+    }
     response
 }
 

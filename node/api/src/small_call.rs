@@ -1,8 +1,8 @@
 //! Calls the KV service directly if a request has arrived in one frame, as nearly all do.
 //!
 //! While such a request waits for a quorum, tonic would keep its headers, a buffer and several large
-//! futures. With hundreds of requests, these no longer fit into the processor's cache. tonic still handles
-//! all other requests.
+//! futures. With hundreds of requests, these no longer fit into the processor's cache. Larger requests come
+//! here once they are whole. tonic handles all other methods.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -24,8 +24,8 @@ use crate::large::{grpc_frame_head, unary_body};
 /// The future of a call's response.
 pub(crate) type Call = BoxFuture<Response<Body>, Infallible>;
 
-/// Starts a call of Range, Put or Txn. Returns `None` if tonic has to handle the request, whose content
-/// is unchanged then.
+/// Starts a call of Range, Put or Txn. Returns `None` for other methods and for incomplete or compressed
+/// requests, whose content is unchanged then.
 pub(crate) fn start(kv: &Arc<KvService>, request: &mut Request<Body>) -> Option<Call> {
     let kv = Arc::clone(kv);
     match request.uri().path() {

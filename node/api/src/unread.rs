@@ -1,16 +1,14 @@
-//! Answers that clients have not read completely, with limits on their time and memory.
+//! Answers that clients have not read completely.
 //!
-//! HTTP/2 lets a client ask for many values over one connection and read none of the answers. Those
-//! above [`SMALL_ANSWER_BYTES_MAX`] are therefore kept here, not in the HTTP library. An answer is
-//! dropped, which resets its stream, in two cases:
-//!
-//! - The client has taken nothing of it for [`ANSWER_STALL_MAX`].
-//! - All answers together exceed the limit on memory, and this one has waited longest since the client
-//!   last took a part of it.
+//! HTTP/2 lets a client ask for many values over one connection and read none of the answers. Those above
+//! [`SMALL_ANSWER_BYTES_MAX`] are therefore kept here, not in the HTTP library, and count towards a pool. If
+//! the pool drops one, its stream is reset.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
-use std::time::Duration;
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use axum::BoxError;
 use axum::body::{Body, HttpBody};
@@ -19,227 +17,123 @@ use futures::{Stream, StreamExt, stream};
 use http_body_util::{BodyStream, StreamBody};
 use hyper::body::Frame;
 use raftery_replica::answers::ReservedMemory;
-use tokio::time::Instant;
-use tracing::debug;
+use raftery_replica::caller::Caller;
+use raftery_replica::handle::Handle;
+use raftery_replica::memory::MemoryPlan;
+use raftery_replica::metrics::Metrics;
+use raftery_replica::pool::{InTransit, Pool, Transfer};
 
 /// Answers up to this size are left to the HTTP library. A connection has at most 2,048 of them.
 pub(crate) const SMALL_ANSWER_BYTES_MAX: usize = 8 << 10;
-/// Time in which a client must take another piece of an answer. Long enough for hundreds of large
-/// answers that share one slow connection.
-pub(crate) const ANSWER_STALL_MAX: Duration = Duration::from_secs(30);
-/// Interval at which stalled answers are looked for.
-const CHECK_INTERVAL: Duration = if cfg!(test) {
-    Duration::from_millis(10)
-} else {
-    Duration::from_secs(3)
-};
-/// Size of the pieces in which the HTTP library gets an answer. It asks for the next piece when the
-/// client can receive more.
-pub(crate) const ANSWER_PIECE_BYTES: usize = 64 << 10;
+/// The largest piece in which the HTTP library gets an answer. It asks for the next piece when the client can
+/// receive more.
+const PIECE_BYTES_MAX: usize = 64 << 10;
+/// The HTTP library keeps one piece of each stream, where no pool can drop it. So pieces begin small, and grow
+/// while the client takes them.
+pub(crate) const FIRST_PIECE_BYTES: usize = SMALL_ANSWER_BYTES_MAX;
 
-/// The unread answers of one port.
+/// Returns the size limit for the piece that follows one of `bytes`.
+pub(crate) fn next_piece_bytes(bytes: usize) -> usize {
+    (2 * bytes).clamp(FIRST_PIECE_BYTES, PIECE_BYTES_MAX)
+}
+
+/// The pool for answers that exist before memory was reserved for them.
 #[derive(Clone)]
-pub(crate) struct UnreadAnswers {
-    answers: Arc<Mutex<Answers>>,
+pub(crate) struct UnreadAnswers(Arc<Pool>);
+
+impl UnreadAnswers {
+    pub(crate) fn new(name: &'static str, bytes: u64, metrics: &Metrics) -> Self {
+        Self(Arc::new(Pool::in_turns(name, bytes, metrics).impatient()))
+    }
+
+    /// Creates the pool for the pages of the ledger on one port.
+    pub(crate) fn for_ledger(handle: &Handle) -> Self {
+        let bytes = MemoryPlan::new(handle.config()).ledger_pages;
+        Self::new("ledger_pages", bytes, handle.metrics())
+    }
+
+    /// An HTTP body that sends the parts of `answer` piece by piece, as fast as the current caller reads.
+    pub(crate) fn body(&self, answer: Vec<Bytes>, reserved: Option<Arc<ReservedMemory>>) -> Body {
+        let memory = reserved.unwrap_or_else(|| {
+            let bytes = answer.iter().map(|part| part.len() as u64).sum();
+            Arc::new(self.0.take_anyway(Caller::current(), bytes))
+        });
+        let frames = pieces(answer).map(|piece| Ok::<_, Infallible>(Frame::data(piece)));
+        holding(memory, Body::new(StreamBody::new(frames)))
+    }
 }
 
-struct Answers {
-    /// The most memory that the answers counted in `bytes` may take.
-    bytes_max: usize,
-    /// Memory of all answers that have no reservation of their own.
-    bytes: usize,
-    /// The next unused key of `by_progress`.
-    next: u64,
-    /// All unread answers. The one whose client has taken nothing for the longest time comes first.
-    by_progress: BTreeMap<u64, Answer>,
+/// An HTTP body that sends the frames of a streamed answer piece by piece. The next frame is asked for once
+/// the client has taken the previous one.
+pub(crate) fn stream_in_pieces(memory: Arc<ReservedMemory>, answer: Body) -> Body {
+    let frames = BodyStream::new(answer).flat_map(|frame| {
+        let frame = match frame.map(Frame::into_data) {
+            Ok(Ok(data)) => {
+                let frames = pieces(vec![data]).map(|piece| Ok(Frame::data(piece)));
+                return frames.left_stream();
+            }
+            Ok(Err(trailers)) => Ok(trailers),
+            Err(error) => Err(error),
+        };
+        stream::iter([frame]).right_stream()
+    });
+    holding(memory, Body::new(StreamBody::new(frames)))
 }
 
-struct Answer {
-    /// The encoded answer from the next byte on. Each part has memory of its own.
-    rest: VecDeque<Bytes>,
-    rest_bytes: usize,
-    last_progress: Instant,
-    /// Memory that counts towards [`Answers::bytes`]: all of the answer until its last piece is taken.
-    bytes: usize,
-    /// Memory that was reserved before the answer was read; given back when this is dropped.
-    _reserved: Option<Arc<ReservedMemory>>,
+/// Returns a body that pools can drop through `transfer`, with all that it owns.
+pub(crate) fn droppable(transfer: Arc<Transfer>, body: Body) -> Body {
+    Body::new(Droppable(InTransit::new(transfer, (body, None))))
+}
+
+fn holding(memory: Arc<ReservedMemory>, body: Body) -> Body {
+    let transfer = Arc::default();
+    memory.depends_on(&transfer);
+    Body::new(Droppable(InTransit::new(transfer, (body, Some(memory)))))
 }
 
 /// An answer was dropped because its client read it too slowly.
 #[derive(Debug, thiserror::Error)]
 #[error("the client did not read the answer in time")]
-pub(crate) struct AnswerDropped;
+struct AnswerDropped;
 
-impl UnreadAnswers {
-    /// Creates an empty collection. Answers without reserved memory may take `bytes_max` in total.
-    /// Answers that make no progress for `stall_max` are dropped. Must be called in a Tokio runtime.
-    pub(crate) fn new(bytes_max: usize, stall_max: Duration) -> Self {
-        let answers = Arc::new(Mutex::new(Answers {
-            bytes_max,
-            bytes: 0,
-            next: 0,
-            by_progress: BTreeMap::new(),
-        }));
-        tokio::spawn(drop_stalled(Arc::downgrade(&answers), stall_max));
-        Self { answers }
-    }
+struct Droppable(InTransit<(Body, Option<Arc<ReservedMemory>>)>);
 
-    /// An HTTP body that sends the parts of `answer` piece by piece, as fast as the client reads.
-    pub(crate) fn body(&self, answer: Vec<Bytes>, reserved: Option<Arc<ReservedMemory>>) -> Body {
-        Body::from_stream(self.answer_pieces(answer, reserved))
-    }
+impl HttpBody for Droppable {
+    type Data = Bytes;
+    type Error = BoxError;
 
-    /// An HTTP body that sends the frames of a streamed answer in the same way. The next frame is asked
-    /// for once the client has taken the previous one.
-    pub(crate) fn stream<B>(self, answer: B) -> Body
-    where
-        B: HttpBody<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
-    {
-        let frames = BodyStream::new(answer).flat_map(move |frame| {
-            let frame = match frame.map(Frame::into_data) {
-                Ok(Ok(data)) => {
-                    let pieces = self.answer_pieces(vec![data], None);
-                    return pieces
-                        .map(|piece| Ok::<_, BoxError>(Frame::data(piece?)))
-                        .left_stream();
-                }
-                Ok(Err(trailers)) => Ok(trailers),
-                Err(error) => Err(error.into()),
-            };
-            stream::iter([frame]).right_stream()
-        });
-        Body::new(StreamBody::new(frames))
-    }
-
-    fn answer_pieces(
-        &self,
-        answer: Vec<Bytes>,
-        reserved: Option<Arc<ReservedMemory>>,
-    ) -> impl Stream<Item = Result<Bytes, AnswerDropped>> + use<> {
-        let rest_bytes = answer.iter().map(Bytes::len).sum();
-        let bytes = if reserved.is_some() { 0 } else { rest_bytes };
-        let key = lock_answers(&self.answers).insert(Answer {
-            rest: answer.into(),
-            rest_bytes,
-            last_progress: Instant::now(),
-            bytes,
-            _reserved: reserved,
-        });
-        let ticket = AnswerTicket {
-            answers: Arc::clone(&self.answers),
-            key,
-        };
-        stream::unfold(Some(ticket), |ticket| async move {
-            let mut ticket = ticket?;
-            let taken = lock_answers(&ticket.answers).take_piece(ticket.key);
-            Some(match taken {
-                Some((piece, Some(key))) => {
-                    ticket.key = key;
-                    (Ok(piece), Some(ticket))
-                }
-                Some((piece, None)) => (Ok(piece), None),
-                None => (Err(AnswerDropped), None),
-            })
-        })
-    }
-}
-
-/// Removes the answer when its HTTP body is dropped, for example because the client has left.
-struct AnswerTicket {
-    answers: Arc<Mutex<Answers>>,
-    key: u64,
-}
-
-impl Drop for AnswerTicket {
-    fn drop(&mut self) {
-        lock_answers(&self.answers).remove(self.key);
-    }
-}
-
-impl Answers {
-    /// Keeps an answer and returns its key. Drops others if there are too many bytes.
-    fn insert(&mut self, answer: Answer) -> u64 {
-        let key = self.next;
-        self.next += 1;
-        self.bytes += answer.bytes;
-        self.by_progress.insert(key, answer);
-        while self.bytes > self.bytes_max {
-            let longest_waiting = self.by_progress.iter().find(|(_, answer)| answer.bytes > 0);
-            let Some((&key, _)) = longest_waiting else {
-                break;
-            };
-            self.drop_unread(key);
-        }
-        key
-    }
-
-    fn drop_unread(&mut self, key: u64) {
-        if let Some(answer) = self.remove(key) {
-            debug!(
-                unread_bytes = answer.rest_bytes,
-                "dropping an answer that its client does not read"
-            );
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
+        match self.0.advance(|(body, _)| Pin::new(body).poll_frame(cx)) {
+            Some(polled) => polled.map_err(axum::Error::into_inner),
+            None => Poll::Ready(Some(Err(AnswerDropped.into()))),
         }
     }
-
-    fn remove(&mut self, key: u64) -> Option<Answer> {
-        let answer = self.by_progress.remove(&key)?;
-        self.bytes -= answer.bytes;
-        Some(answer)
-    }
-
-    /// Returns the next piece of an answer, and the answer's new key unless this was the last piece.
-    /// Returns `None` if the answer was dropped.
-    fn take_piece(&mut self, key: u64) -> Option<(Bytes, Option<u64>)> {
-        let mut answer = self.remove(key)?;
-        let piece = answer.take_piece();
-        if answer.rest_bytes == 0 {
-            return Some((piece, None));
-        }
-        answer.last_progress = Instant::now();
-        Some((piece, Some(self.insert(answer))))
-    }
 }
 
-impl Answer {
-    /// Returns the next piece. It is a copy, since a slice would keep the memory of a whole part alive
-    /// in the HTTP library.
-    fn take_piece(&mut self) -> Bytes {
-        let length = self.rest_bytes.min(ANSWER_PIECE_BYTES);
+/// Cuts and joins parts into pieces. They are copies, since a slice would keep the memory of a whole part
+/// alive in the HTTP library.
+fn pieces(parts: Vec<Bytes>) -> impl Stream<Item = Bytes> {
+    let mut rest_bytes: usize = parts.iter().map(Bytes::len).sum();
+    let mut rest = VecDeque::from(parts);
+    let mut length = 0;
+    stream::iter(std::iter::from_fn(move || {
+        length = rest_bytes.min(next_piece_bytes(length));
         let mut piece = Vec::with_capacity(length);
         while piece.len() < length
-            && let Some(part) = self.rest.front_mut()
+            && let Some(part) = rest.front_mut()
         {
             let fitting = part.len().min(length - piece.len());
             piece.extend_from_slice(&part.split_to(fitting));
             if part.is_empty() {
-                self.rest.pop_front();
+                rest.pop_front();
             }
         }
-        self.rest_bytes -= length;
-        piece.into()
-    }
-}
-
-/// Drops answers of which clients take nothing, until the port is closed.
-async fn drop_stalled(answers: Weak<Mutex<Answers>>, stall_max: Duration) {
-    loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
-        let Some(answers) = answers.upgrade() else {
-            return;
-        };
-        let mut answers = lock_answers(&answers);
-        while let Some((&key, answer)) = answers.by_progress.first_key_value()
-            && answer.last_progress.elapsed() >= stall_max
-        {
-            answers.drop_unread(key);
-        }
-    }
-}
-
-/// No code panics while it holds the lock, so a poisoned lock is still consistent.
-fn lock_answers(answers: &Mutex<Answers>) -> MutexGuard<'_, Answers> {
-    answers.lock().unwrap_or_else(PoisonError::into_inner)
+        rest_bytes -= length;
+        (length > 0).then(|| piece.into())
+    }))
 }
 
 #[cfg(test)]
@@ -250,39 +144,31 @@ mod tests {
 
     use super::*;
 
-    const ANSWER: Bytes = Bytes::from_static(&[7; 3 * ANSWER_PIECE_BYTES]);
+    const ANSWER: Bytes = Bytes::from_static(&[7; 3 * PIECE_BYTES_MAX]);
 
     /// Returns [`ANSWER`] in parts of different sizes.
     fn parts() -> Vec<Bytes> {
-        let cuts = [0, 5, 6, ANSWER_PIECE_BYTES, ANSWER.len()];
+        let cuts = [0, 5, 6, PIECE_BYTES_MAX, ANSWER.len()];
         cuts.windows(2)
             .map(|cut| ANSWER.slice(cut[0]..cut[1]))
             .collect()
     }
 
-    fn bytes(answers: &UnreadAnswers) -> usize {
-        lock_answers(&answers.answers).bytes
+    fn with_room_for(answers: usize) -> UnreadAnswers {
+        UnreadAnswers::new("test", (answers * ANSWER.len()) as u64, &Metrics::new())
     }
 
     #[tokio::test]
     async fn an_answer_arrives_whole_and_its_memory_is_free_again() {
-        let answers = UnreadAnswers::new(ANSWER.len(), ANSWER_STALL_MAX);
+        let answers = with_room_for(1);
+        let is_free = || answers.0.try_take(Caller::default(), 1).is_some();
         let body = answers.body(parts(), None);
-        assert_eq!(bytes(&answers), ANSWER.len());
+        assert!(!is_free());
         let read = body.collect().await.expect("read at once").to_bytes();
         assert_eq!(read, ANSWER);
-        assert_eq!(bytes(&answers), 0);
+        assert!(is_free());
         drop(answers.body(parts(), None));
-        assert_eq!(bytes(&answers), 0, "the client has left");
-    }
-
-    #[tokio::test]
-    async fn an_answer_that_nobody_reads_is_dropped_after_a_while() {
-        let answers = UnreadAnswers::new(ANSWER.len(), Duration::from_millis(10));
-        let body = answers.body(parts(), None);
-        crate::testing::run_for(Duration::from_millis(200)).await;
-        assert_eq!(bytes(&answers), 0);
-        assert!(body.collect().await.is_err());
+        assert!(is_free(), "the client has left");
     }
 
     #[tokio::test]
@@ -292,29 +178,28 @@ mod tests {
             let produced = Arc::clone(&produced);
             move |_| {
                 produced.fetch_add(1, Ordering::Relaxed);
-                Ok::<_, tonic::Status>(Frame::data(ANSWER))
+                Ok::<_, Infallible>(ANSWER)
             }
         });
-        let answers = UnreadAnswers::new(ANSWER.len(), Duration::from_millis(200));
-        let mut body = answers
-            .clone()
-            .stream(tonic::body::Body::new(StreamBody::new(frames)));
-        for _ in 0..4 {
+        let answers = with_room_for(1);
+        let memory = Arc::new(answers.0.take_anyway(Caller::default(), 1));
+        let mut body = stream_in_pieces(memory, Body::from_stream(frames));
+        for kib in [8, 16, 32, 64, 64, 8, 8] {
             let piece = body.frame().await.expect("a piece").expect("not dropped");
-            assert_eq!(piece.into_data().expect("data").len(), ANSWER_PIECE_BYTES);
+            assert_eq!(piece.into_data().expect("data").len(), kib << 10);
         }
         assert_eq!(produced.load(Ordering::Relaxed), 2);
-        assert_eq!(bytes(&answers), ANSWER.len());
-        crate::testing::run_for(Duration::from_millis(500)).await;
-        assert_eq!(bytes(&answers), 0, "the client has stopped reading");
+        let _displacing = answers.body(parts(), None);
+        assert_eq!(Arc::strong_count(&produced), 1, "the stream is dropped");
         assert!(body.collect().await.is_err());
     }
 
     #[tokio::test]
     async fn too_many_bytes_drop_the_answer_that_has_waited_longest() {
-        let answers = UnreadAnswers::new(2 * ANSWER.len(), ANSWER_STALL_MAX);
+        let answers = with_room_for(2);
         let mut slow = answers.body(parts(), None);
         let unread = answers.body(parts(), None);
+        crate::testing::run_for(std::time::Duration::from_millis(10)).await;
         slow.frame().await.expect("a piece").expect("not dropped");
         let new = answers.body(parts(), None);
         assert!(unread.collect().await.is_err());

@@ -37,7 +37,7 @@ use tonic::{Status, Streaming};
 
 use crate::large::grpc_frame_head;
 use crate::long_stream::serve_long;
-use crate::unread::ANSWER_PIECE_BYTES;
+use crate::unread::{FIRST_PIECE_BYTES, droppable, next_piece_bytes};
 use crate::{convert, message_bytes_max};
 
 /// More events than this are encoded on a blocking thread.
@@ -57,7 +57,7 @@ async fn watch(State(handle): State<Handle>, request: Request) -> Response {
     let bytes_max = Some(message_bytes_max(handle.config()));
     let request = request.map(|body| Streaming::new_request(decoder, body, None, bytes_max));
     match start_stream(&handle, tonic::Request::from_http(request)) {
-        Ok(answers) => ([(CONTENT_TYPE, "application/grpc")], to_body(answers)).into_response(),
+        Ok(body) => ([(CONTENT_TYPE, "application/grpc")], body).into_response(),
         Err(status) => status.into_http(),
     }
 }
@@ -77,11 +77,15 @@ fn to_body(answers: Answers) -> Body {
     let pieces = ResponsePieces {
         answers,
         rest: Bytes::new(),
+        piece_bytes_max: FIRST_PIECE_BYTES,
     };
     let frames = stream::unfold(Some(Ok(pieces)), |next| async move {
         let mut piece = Vec::new();
         let next: Result<ResponsePieces, Status> = match next? {
-            Ok(mut pieces) => pieces.fill(&mut piece).await.map(|()| pieces),
+            Ok(mut pieces) => pieces.fill(&mut piece).await.map(|()| ResponsePieces {
+                piece_bytes_max: next_piece_bytes(piece.len()),
+                ..pieces
+            }),
             ended => ended,
         };
         Some(match next {
@@ -102,13 +106,14 @@ struct ResponsePieces {
     answers: Answers,
     /// The events of the last response that aren't in a piece yet.
     rest: Bytes,
+    piece_bytes_max: usize,
 }
 
 impl ResponsePieces {
     /// Adds responses until the piece is full or no further one is ready. Waits only for the first one.
     async fn fill(&mut self, piece: &mut Vec<u8>) -> Result<(), Status> {
         loop {
-            let room = ANSWER_PIECE_BYTES.saturating_sub(piece.len());
+            let room = self.piece_bytes_max.saturating_sub(piece.len());
             if self.rest.len() >= room {
                 piece.extend_from_slice(&self.rest.split_to(room));
                 return Ok(());
@@ -133,8 +138,9 @@ impl ResponsePieces {
 fn start_stream(
     handle: &Handle,
     request: tonic::Request<Streaming<pb::WatchRequest>>,
-) -> Result<Answers, Status> {
+) -> Result<Body, Status> {
     let (requests, responses) = handle.watch()?;
+    let transfer = responses.transfer();
     let answers = AnswerStream {
         handle: handle.clone(),
         responses,
@@ -160,7 +166,8 @@ fn start_stream(
             Err(_) => std::future::pending().await,
         }
     });
-    Ok(Box::pin(stream::select(answers, failure)))
+    let body = to_body(Box::pin(stream::select(answers, failure)));
+    Ok(droppable(transfer, body))
 }
 
 async fn forward_requests(
@@ -244,7 +251,7 @@ fn response_head(handle: &Handle, response: &WatchResponse) -> pb::WatchResponse
             canceled: true,
             cancel_reason: format!(
                 "etcdserver: the events of revision {revision} are too large for one response. Watch fewer \
-                 keys, or raise --max-response-bytes"
+                 keys, or raise --max-response-bytes and --pool-memory-bytes"
             ),
             ..head
         },
@@ -327,11 +334,11 @@ mod tests {
         };
         let answers = [
             Ok(response(10)),
-            Ok(response(2 * ANSWER_PIECE_BYTES)),
+            Ok(response(3 * FIRST_PIECE_BYTES)),
             Err(Status::unavailable("no leader")),
         ];
         let mut body = to_body(Box::pin(stream::iter(answers)));
-        for bytes in [ANSWER_PIECE_BYTES, ANSWER_PIECE_BYTES, 5 + 10 + 5] {
+        for bytes in [FIRST_PIECE_BYTES, 2 * FIRST_PIECE_BYTES, 5 + 10 + 5] {
             let frame = body.frame().await.unwrap().unwrap();
             assert_eq!(frame.into_data().unwrap().len(), bytes);
         }

@@ -1,43 +1,44 @@
-//! Limits the memory for large answers: all requests to this member share one budget of bytes.
+//! Limits the memory and the threads for large answers.
 //!
-//! The store's index tells the size of an answer before any value is read. A large answer waits until
-//! enough of the budget is free. Its part of the budget is released once the client has received the
-//! answer.
+//! An answer reserves memory before it is read, or while it grows. If there is none, its request waits. The
+//! memory is released once the client has received the answer.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use raftery_config::NodeConfig;
 use tokio::runtime::Handle;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
+use tokio::sync::{Semaphore, SemaphorePermit};
 
+use crate::caller::Caller;
 use crate::error::RequestError;
+use crate::memory::MemoryPlan;
+use crate::metrics::Metrics;
+use crate::pool::{Held, Pool};
 
-/// Answers up to this size reserve no memory, since a single value may be as large.
+/// Answers to writes up to this size reserve no memory, since a single value may be as large. No limit on
+/// the size of an answer is lower.
 pub const SMALL_ANSWER_BYTES_MAX: u64 = 1 << 20;
-/// The most answers that may wait for memory. Further requests are refused at once.
-const WAITING_ANSWERS_MAX: usize = 128;
-/// The memory that all large answers share. A single one counts for at most half of it, so that a client
-/// that is slow to read doesn't block all others.
-const SHARED_BYTES: u64 = 160 << 20;
 /// How many threads may prepare large answers. Further requests wait. Applying entries needs threads, too.
-const THREADS_MAX: usize = 64;
+const THREADS_MAX: u64 = 64;
+/// The allocator keeps memory for each thread that has read large values. So with a limit on memory, there is
+/// one thread for so many bytes of answers, but no fewer than `THREADS_MIN`.
+const ANSWER_BYTES_PER_THREAD: u64 = 8 << 20;
+const THREADS_MIN: u64 = 8;
 /// How many of these threads run at the same time. They share the processors with the threads that send
 /// heartbeats and apply entries.
 const RUNNING_THREADS_MAX: usize = 4;
 /// How long a thread runs before it is the next one's turn. So short reads don't wait for long ones.
 const TURN_TIME: Duration = Duration::from_millis(20);
-/// The budget is counted in units of this many bytes.
-const BUDGET_UNIT_BYTES: u64 = 1 << 10;
 
-/// The memory budget for large answers.
+/// The memory and the threads for large answers.
 #[derive(Debug)]
 pub struct AnswerBudget {
-    /// The size of the largest answer that is allowed.
-    bytes_max: u64,
-    units_max: u32,
-    units: Arc<Semaphore>,
-    waiting_slots: Semaphore,
-    threads: Arc<Semaphore>,
+    /// The value of `--max-response-bytes`.
+    response_bytes_max: u64,
+    pub(crate) plan: MemoryPlan,
+    pub(crate) memory: Arc<Pool>,
+    pub(crate) threads: Arc<Pool>,
     turns: Semaphore,
 }
 
@@ -56,88 +57,60 @@ impl Turn<'_> {
     }
 }
 
-/// A reserved part of the budget. Dropping it releases the memory.
-#[derive(Debug)]
-pub struct ReservedMemory {
-    units: OwnedSemaphorePermit,
-}
-
-impl ReservedMemory {
-    /// Releases all but `bytes`.
-    #[must_use]
-    pub fn shrink_to(mut self, bytes: u64) -> Self {
-        let kept = self.units.split(budget_units(bytes) as usize);
-        kept.map_or(self, |units| Self { units })
-    }
-}
+/// Memory for an answer. Dropping it releases the memory.
+pub type ReservedMemory = Held;
 
 impl AnswerBudget {
-    /// Creates the budget. No answer may be larger than `bytes_max`.
+    /// Creates the budget of a member.
     #[must_use]
-    pub fn new(bytes_max: u64) -> Self {
-        let units_max = budget_units(bytes_max.min(SHARED_BYTES));
+    pub fn new(config: &NodeConfig, metrics: &Metrics) -> Self {
+        let plan = MemoryPlan::new(config);
+        let mut memory = Pool::shared("answers", plan.answers, metrics).impatient();
+        let mut threads = THREADS_MAX;
+        if plan.is_limited {
+            threads = (plan.answers / ANSWER_BYTES_PER_THREAD).clamp(THREADS_MIN, THREADS_MAX);
+        } else {
+            // Two clients can have answers of any size at the same time.
+            let half = memory.counted_max() / 2;
+            memory = memory.counting_at_most(half);
+        }
         Self {
-            bytes_max,
-            units_max,
-            units: Arc::new(Semaphore::new(units_max as usize)),
-            waiting_slots: Semaphore::new(WAITING_ANSWERS_MAX),
-            threads: Arc::new(Semaphore::new(THREADS_MAX)),
+            response_bytes_max: config.max_response_bytes,
+            plan,
+            memory: Arc::new(memory),
+            threads: Arc::new(Pool::shared("read_threads", threads, metrics)),
             turns: Semaphore::new(RUNNING_THREADS_MAX),
         }
     }
 
-    /// Returns the size of the largest answer that is allowed.
+    /// Returns the value of `--max-response-bytes`.
     #[must_use]
-    pub fn bytes_max(&self) -> u64 {
-        self.bytes_max
+    pub fn response_bytes_max(&self) -> u64 {
+        self.response_bytes_max
     }
 
-    /// Reserves memory for an answer. Returns `None` if other answers use it at the moment.
-    ///
-    /// # Errors
-    /// [`RequestError::AnswerTooLarge`] if the answer is larger than allowed.
-    pub fn try_reserve(&self, bytes: u64) -> Result<Option<ReservedMemory>, RequestError> {
-        let units = self.units_for(bytes)?;
-        let permit = Arc::clone(&self.units).try_acquire_many_owned(units);
-        Ok(permit.ok().map(|permit| ReservedMemory { units: permit }))
+    /// Returns the most memory that one answer may take.
+    fn memory_bytes_max(&self) -> u64 {
+        match self.plan.is_limited {
+            true => self.memory.counted_max(),
+            false => u64::MAX,
+        }
     }
 
-    /// Reserves memory for an answer and waits for it if necessary.
+    /// Reserves memory for the answer to a write of the current caller, and waits for it if necessary. Such an
+    /// answer exists twice while it is encoded.
     ///
     /// # Errors
-    /// Like [`AnswerBudget::try_reserve`]; [`RequestError::TooManyRequests`] if too many answers are
-    /// waiting already, or if the memory isn't available within `timeout`.
+    /// If the answer is larger than allowed, or if the memory isn't available within `timeout`.
     pub async fn reserve(
         &self,
         bytes: u64,
         timeout: Duration,
     ) -> Result<ReservedMemory, RequestError> {
-        if let Some(reserved) = self.try_reserve(bytes)? {
-            return Ok(reserved);
-        }
-        let units = self.units_for(bytes)?;
-        let too_many = |_| RequestError::TooManyRequests;
-        let _waiting_slot = self.waiting_slots.try_acquire().map_err(too_many)?;
-        let permit = Arc::clone(&self.units).acquire_many_owned(units);
-        match tokio::time::timeout(timeout, permit).await {
-            Ok(Ok(permit)) => Ok(ReservedMemory { units: permit }),
-            Ok(Err(_)) | Err(_) => Err(RequestError::TooManyRequests),
-        }
-    }
-
-    /// Waits until a further thread may prepare an answer. The thread must keep the permit until it ends.
-    ///
-    /// # Errors
-    /// [`RequestError::TooManyRequests`] if that takes longer than `timeout`.
-    pub async fn wait_for_thread(
-        &self,
-        timeout: Duration,
-    ) -> Result<OwnedSemaphorePermit, RequestError> {
-        let permit = Arc::clone(&self.threads).acquire_owned();
-        match tokio::time::timeout(timeout, permit).await {
-            Ok(Ok(permit)) => Ok(permit),
-            Ok(Err(_)) | Err(_) => Err(RequestError::TooManyRequests),
-        }
+        let copies = if self.plan.is_limited { 2 } else { 1 };
+        self.check_copies(bytes, copies)?;
+        let caller = Caller::current();
+        (self.memory.take_within(caller, bytes * copies, timeout)).await
     }
 
     /// Blocks this thread until it is its turn.
@@ -150,73 +123,67 @@ impl AnswerBudget {
         }
     }
 
-    /// Returns how much memory to reserve after `bytes` weren't enough: twice as much, but at most what
-    /// one answer may take. If `bytes` is that much already, the result exceeds it, so that reserving it
+    /// Returns how much memory to reserve for a write after `bytes` weren't enough: twice as much, but at most
+    /// what its answer may take. If `bytes` is that much already, the result exceeds it, so that reserving it
     /// fails.
     #[must_use]
     pub fn next_size(&self, bytes: u64) -> u64 {
-        bytes.saturating_mul(2).min(self.bytes_max).max(bytes + 1)
+        let bytes_max = self.response_bytes_max.min(self.memory_bytes_max() / 2);
+        bytes.saturating_mul(2).min(bytes_max).max(bytes + 1)
     }
 
-    /// Checks the size of an answer.
+    /// Checks the size of the answer to a read.
     ///
     /// # Errors
-    /// [`RequestError::AnswerTooLarge`] if the answer is larger than allowed.
+    /// If the answer is larger than allowed.
     pub fn check_size(&self, bytes: u64) -> Result<(), RequestError> {
-        if bytes > self.bytes_max {
-            return Err(RequestError::AnswerTooLarge {
-                bytes,
-                bytes_max: self.bytes_max,
-            });
+        self.check_copies(bytes, 1)
+    }
+
+    /// Checks the size of an answer whose parts may share memory.
+    pub(crate) fn check_response_size(&self, bytes: u64) -> Result<(), RequestError> {
+        let bytes_max = self.response_bytes_max;
+        if bytes > bytes_max.max(SMALL_ANSWER_BYTES_MAX) {
+            return Err(RequestError::AnswerTooLarge { bytes, bytes_max });
         }
         Ok(())
     }
 
-    fn units_for(&self, bytes: u64) -> Result<u32, RequestError> {
-        self.check_size(bytes)?;
-        Ok(budget_units(bytes).min(self.units_max / 2))
+    fn check_copies(&self, bytes: u64, copies: u64) -> Result<(), RequestError> {
+        self.check_response_size(bytes)?;
+        let bytes_max = self.memory_bytes_max() / copies;
+        if bytes > bytes_max {
+            self.memory.refuse();
+            return Err(RequestError::AnswerExceedsMemory { bytes_max });
+        }
+        Ok(())
     }
-}
-
-fn budget_units(bytes: u64) -> u32 {
-    u32::try_from(bytes.div_ceil(BUDGET_UNIT_BYTES)).unwrap_or(u32::MAX)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const LONG_TIMEOUT: Duration = Duration::from_secs(5);
-    const NO_TIMEOUT: Duration = Duration::ZERO;
-
-    #[tokio::test]
-    async fn a_large_answer_waits_until_another_has_been_sent() {
-        let budget = AnswerBudget::new(10 << 20);
-        let first = budget.reserve(4 << 20, LONG_TIMEOUT).await.unwrap();
-        let _other = budget.reserve(4 << 20, LONG_TIMEOUT).await.unwrap();
-        assert!(budget.try_reserve(3 << 20).unwrap().is_none());
-        let refused = budget.reserve(3 << 20, NO_TIMEOUT).await;
-        assert_eq!(refused.err(), Some(RequestError::TooManyRequests));
-        let (second, ()) = tokio::join!(budget.reserve(3 << 20, LONG_TIMEOUT), async {
-            drop(first);
-        });
-        second.unwrap();
-    }
-
-    #[tokio::test]
-    async fn the_largest_answer_leaves_memory_for_others() {
-        let budget = AnswerBudget::new(2 * SHARED_BYTES);
-        let _largest = budget.try_reserve(2 * SHARED_BYTES).unwrap().unwrap();
-        let _small = budget.try_reserve(2 << 20).unwrap().unwrap();
-        assert!(budget.try_reserve(2 * SHARED_BYTES).unwrap().is_none());
+    async fn refusal(config: &NodeConfig, bytes: u64) -> String {
+        let budget = AnswerBudget::new(config, &Metrics::new());
+        budget.reserve(10 << 20, Duration::ZERO).await.unwrap();
+        let refused = budget.reserve(bytes, Duration::MAX).await.err();
+        refused.expect("too large").to_string()
     }
 
     #[tokio::test]
     async fn an_answer_larger_than_allowed_is_refused_at_once() {
-        let budget = AnswerBudget::new(10 << 20);
-        budget.reserve(10 << 20, LONG_TIMEOUT).await.unwrap();
-        let refused = budget.reserve((10 << 20) + 1, LONG_TIMEOUT).await.err();
-        let refused = refused.expect("too large").to_string();
+        let config = NodeConfig {
+            max_response_bytes: 10 << 20,
+            ..NodeConfig::default()
+        };
+        let refused = refusal(&config, (10 << 20) + 1).await;
         assert!(refused.contains("--max-response-bytes"), "{refused}");
+        let config = NodeConfig {
+            pool_memory_bytes: 256 << 20,
+            ..NodeConfig::default()
+        };
+        let refused = refusal(&config, 31 << 20).await;
+        assert!(refused.contains("--pool-memory-bytes"), "{refused}");
     }
 }

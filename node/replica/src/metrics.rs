@@ -1,6 +1,8 @@
 //! The node's metrics. Where etcd has the same metric, the name is etcd's, so that its dashboards and
 //! tools work. The other names begin with `raftery_`. All labels have a fixed set of values.
 
+mod pools;
+
 use std::fmt::{self, Write as _};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -16,6 +18,9 @@ use prometheus_client::registry::Registry;
 use raftery_config::{ETCD_VERSION, VERSION};
 use raftery_raft::Timers;
 use raftery_watch::WatcherCounts;
+
+use self::pools::PoolFamilies;
+pub(crate) use self::pools::PoolMetrics;
 
 /// A duration in seconds.
 type Seconds = Gauge<f64, AtomicU64>;
@@ -37,7 +42,9 @@ pub struct Metrics {
     verdict_points: Gauge,
     verdicts: Family<VerdictKindLabel, Counter>,
     connections: Family<PortLabel, Gauge>,
+    opening_connections: Family<PortLabel, Gauge>,
     refused_connections: Family<PortLabel, Counter>,
+    pools: PoolFamilies,
     tls: TlsMetrics,
     watch: WatchMetrics,
     process: ProcessMetrics,
@@ -49,6 +56,8 @@ pub struct Metrics {
 pub struct PortMetrics {
     /// The open connections.
     pub connections: Gauge,
+    /// Those of them that haven't completed their handshake or sent their first bytes.
+    pub opening_connections: Gauge,
     /// Connections that were refused because too many others were open.
     pub refused_connections: Counter,
     /// TLS handshakes that one of the two sides refused.
@@ -191,7 +200,9 @@ impl Metrics {
             verdict_points: Gauge::default(),
             verdicts: Family::default(),
             connections: Family::default(),
+            opening_connections: Family::default(),
             refused_connections: Family::default(),
+            pools: PoolFamilies::default(),
             tls: TlsMetrics::default(),
             watch: WatchMetrics::default(),
             process: ProcessMetrics::default(),
@@ -211,6 +222,7 @@ impl Metrics {
         metrics.process.started.set(to_i64(started.as_secs()));
         metrics.register_counted();
         metrics.register_tls();
+        metrics.pools.register(&mut metrics.registry);
         metrics.register_mirrored();
         metrics
     }
@@ -296,6 +308,11 @@ impl Metrics {
             "raftery_connections",
             "Number of open connections by port",
             self.connections.clone(),
+        );
+        registry.register(
+            "raftery_connections_opening",
+            "Number of connections that haven't completed their handshake or sent their first bytes, by port",
+            self.opening_connections.clone(),
         );
         registry.register(
             "raftery_connections_refused",
@@ -517,9 +534,15 @@ impl Metrics {
         let label = PortLabel { port };
         PortMetrics {
             connections: self.connections.get_or_create_owned(&label),
+            opening_connections: self.opening_connections.get_or_create_owned(&label),
             refused_connections: self.refused_connections.get_or_create_owned(&label),
             refused_handshakes: self.tls.refused_handshakes.get_or_create_owned(&label),
         }
+    }
+
+    /// Returns the metrics of a pool of this size.
+    pub(crate) fn pool(&self, name: &'static str, size: u64) -> PoolMetrics {
+        self.pools.of(name, to_i64(size))
     }
 
     /// Sets the state of a port's TLS files. `days_left` is `None` until the port has a certificate.

@@ -10,6 +10,7 @@
 //!                             └── history.rs <──────────────────────────┘
 //! ```
 
+mod disk_pace;
 mod history;
 mod queue;
 
@@ -19,16 +20,21 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use raftery_raft::LogIndex;
-use raftery_store::{Event, HistoryPosition, LocatedEvents, StoreIoError};
-use raftery_watch::{CatchUp, StreamId, WatchRequest, WatchResponse, Watchers};
+use raftery_store::{HistoryPosition, LocatedEvent, LocatedEvents, StoreIoError};
+use raftery_watch::{
+    CatchUp, NO_WATCH_ID, StreamId, WatchContent, WatchError, WatchRequest, WatchResponse, Watchers,
+};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 use tracing::error;
 
+use self::disk_pace::DiskPace;
 use self::history::{HistoryReader, ReadPart};
-use self::queue::StreamQueue;
+use self::queue::{Claim, StreamQueue};
 pub use self::queue::{WatchRequests, WatchResponses};
 use crate::answers::AnswerBudget;
+use crate::caller::Caller;
 use crate::metrics::Metrics;
+use crate::pool::Pool;
 use crate::shared_status::SharedStatus;
 use crate::state_lock::{self, StateLock};
 
@@ -67,13 +73,16 @@ enum StreamRequest {
 pub(crate) struct WatchOpener {
     inputs: mpsc::UnboundedSender<WatchInput>,
     next_stream: AtomicU64,
+    /// The memory for unread events.
+    events: Arc<Pool>,
 }
 
 impl WatchOpener {
-    /// Opens a stream, which is closed when the responses are dropped.
+    /// Opens a stream for the current caller. It is closed when the responses are dropped.
     pub(crate) fn open(&self) -> (WatchRequests, WatchResponses) {
         let id = StreamId(self.next_stream.fetch_add(1, Ordering::Relaxed));
-        let (queue, requests, responses) = queue::new_stream(id, &self.inputs);
+        let (queue, requests, responses) =
+            queue::new_stream(id, Caller::current(), &self.events, &self.inputs);
         // An error means that the node is stopping. The responses end at once then.
         let _ = self.inputs.send(WatchInput::Open(id, queue));
         (requests, responses)
@@ -92,7 +101,10 @@ pub(crate) struct WatchTask {
     history_out: mpsc::UnboundedSender<WatchInput>,
     history: Arc<HistoryReader>,
     notify_interval: Duration,
+    pace: Arc<DiskPace>,
     watchers: Watchers,
+    /// The memory for the watchers themselves.
+    watcher_memory: Arc<Pool>,
     queues: HashMap<StreamId, StreamQueue>,
 }
 
@@ -107,12 +119,18 @@ impl WatchTask {
         notify_interval: Duration,
     ) -> (WatchOpener, Self) {
         let (inputs_out, inputs) = mpsc::unbounded_channel();
+        let pace = Arc::new(DiskPace::default());
+        let watcher_memory = Arc::new(Pool::shared("watchers", answers.plan.watchers, &metrics));
+        let history = HistoryReader::new(Arc::clone(&state), answers, Arc::clone(&pace), &metrics);
         let opener = WatchOpener {
             inputs: inputs_out.clone(),
             next_stream: AtomicU64::new(0),
+            events: Arc::clone(&history.memory),
         };
         let task = Self {
-            history: Arc::new(HistoryReader::new(Arc::clone(&state), answers)),
+            history: Arc::new(history),
+            pace,
+            watcher_memory,
             state,
             shared,
             metrics,
@@ -198,7 +216,7 @@ impl WatchTask {
                 if let Some(response) = self.answer(stream, &request)
                     && let Some(queue) = self.queues.get(&stream)
                 {
-                    queue.push(response, Some(Arc::new(permit)));
+                    queue.push(response, Some(Claim::Request { _permit: permit }));
                 }
             }
             WatchInput::Close(stream) => self.close(stream),
@@ -210,7 +228,7 @@ impl WatchTask {
                 let memory = read.memory.map(Arc::new);
                 self.watchers
                     .on_history(&catch_up, read.part, applied, |response| {
-                        queue.push(response, memory.clone());
+                        queue.push(response, memory.clone().map(Claim::memory));
                     });
             }
             WatchInput::History(catch_up, Err(error)) => {
@@ -225,10 +243,24 @@ impl WatchTask {
         let applied = self.shared.revision();
         match request {
             StreamRequest::Create(request) => {
-                self.watchers
-                    .create(stream, request, applied, Instant::now())
+                let now = Instant::now();
+                let created = self.watchers.create(stream, request, applied, now)?;
+                if self.try_count_watchers(stream) {
+                    return Some(created);
+                }
+                self.watchers.cancel(stream, created.watch_id, applied);
+                self.watcher_memory.refuse();
+                Some(WatchResponse {
+                    watch_id: NO_WATCH_ID,
+                    content: WatchContent::Refused(WatchError::TooManyWatchers),
+                    ..created
+                })
             }
-            StreamRequest::Cancel(watch_id) => self.watchers.cancel(stream, *watch_id, applied),
+            StreamRequest::Cancel(watch_id) => {
+                let cancelled = self.watchers.cancel(stream, *watch_id, applied);
+                self.try_count_watchers(stream);
+                cancelled
+            }
             StreamRequest::Progress => {
                 let queues = &self.queues;
                 let send = |stream, response| try_push(queues, stream, response);
@@ -236,6 +268,14 @@ impl WatchTask {
                 None
             }
         }
+    }
+
+    /// Makes a stream hold as much memory as its watchers take. Returns false if it can't have that much.
+    fn try_count_watchers(&mut self, stream: StreamId) -> bool {
+        let bytes = self.watchers.bytes_of(stream) as u64;
+        let queue = self.queues.get_mut(&stream);
+        bytes <= self.watcher_memory.counted_max()
+            && queue.is_some_and(|queue| queue.try_hold_watchers(&self.watcher_memory, bytes))
     }
 
     /// Closes a stream. Its client sees an error, and can continue at another member.
@@ -261,7 +301,7 @@ impl WatchTask {
             let located = store.locate_events(from, NEW_EVENTS_VISITS, is_watched);
             (located, store.compact_revision())
         };
-        let Ok(LocatedEvents { events, next }) = located else {
+        let Ok(LocatedEvents { mut events, next }) = located else {
             let queues = &self.queues;
             self.watchers
                 .on_compacted(compact_revision, |stream, response| {
@@ -280,10 +320,11 @@ impl WatchTask {
         }
         let needs_prev_kv = self.watchers.counts().with_prev_kv > 0;
         // If the last revision isn't complete, it is read again.
-        let is_complete = |revision| revision < next;
-        let complete = events.iter().filter(|event| is_complete(event.revision()));
-        let events = complete.map(|event| event.read(needs_prev_kv).map(Arc::new));
-        let events: Vec<Arc<Event>> = events.collect::<Result<_, _>>()?;
+        events.retain(|event| event.revision() < next);
+        let read = move |event: &LocatedEvent<_>| event.read(needs_prev_kv).map(Arc::new);
+        let Some(events) = self.pace.read_all(events, read).await.transpose()? else {
+            return Ok(true); // The node is stopping.
+        };
         let queues = &self.queues;
         let send = |stream, response| try_push(queues, stream, response);
         self.watchers.on_new_events(&events, next, send);

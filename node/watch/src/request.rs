@@ -55,7 +55,7 @@ pub enum WatchError {
     /// The stream has a watcher with this ID.
     #[error("mvcc: duplicate watch ID provided on the WatchStream")]
     DuplicateId,
-    /// The watchers of this member take as much memory as they may.
+    /// The client's watchers, or those of all clients, take as much memory as they may.
     #[error("etcdserver: too many requests")]
     TooManyWatchers,
 }

@@ -94,6 +94,8 @@ impl Watcher {
 #[derive(Debug)]
 pub(crate) struct Stream {
     pub(crate) watchers: HashMap<i64, Watcher>,
+    /// The memory that `watchers` take.
+    pub(crate) bytes: usize,
     /// The lagging watchers, by their positions.
     pub(crate) lagging: BTreeSet<(i64, i64)>,
     /// The lagging watchers for which the history is being read.
@@ -110,6 +112,7 @@ impl Stream {
     pub(crate) fn new(notify_interval: Duration) -> Self {
         Self {
             watchers: HashMap::new(),
+            bytes: 0,
             lagging: BTreeSet::new(),
             reading: None,
             next_id: 0,

@@ -16,8 +16,6 @@ use crate::stream::{Stream, StreamId, Watcher, WatcherId, WatcherState};
 
 /// Memory that a watcher takes besides the keys of its range.
 const WATCHER_BYTES: usize = 400;
-/// Memory for all watchers of a member. This is enough for a million watchers.
-const WATCHER_BYTES_MAX: usize = 512 << 20;
 
 /// All watchers of a member, and how far each has got.
 ///
@@ -36,7 +34,6 @@ pub struct Watchers {
     /// When the watchers of a stream are told of progress.
     notifications: BTreeSet<(Instant, StreamId)>,
     counts: WatcherCounts,
-    bytes: usize,
 }
 
 /// Numbers for metrics.
@@ -111,14 +108,10 @@ impl Watchers {
         let Some(range) = WatchedRange::new(&request.range) else {
             return Some(Err(WatchError::EmptyRange));
         };
-        let bytes = self.bytes + WATCHER_BYTES + range.bytes();
-        if bytes > WATCHER_BYTES_MAX {
-            return Some(Err(WatchError::TooManyWatchers));
-        }
         let Some(watch_id) = stream.choose_id(request.watch_id) else {
             return Some(Err(WatchError::DuplicateId));
         };
-        self.bytes = bytes;
+        stream.bytes += WATCHER_BYTES + range.bytes();
         self.counts.watchers += 1;
         self.counts.with_prev_kv += usize::from(request.options.prev_kv);
         if request.options.progress_notify && stream.notify_at.is_none() {
@@ -162,6 +155,7 @@ impl Watchers {
     ) -> Option<WatchResponse> {
         let state = self.streams.get_mut(&stream)?;
         let watcher = state.watchers.remove(&watch_id)?;
+        state.bytes -= WATCHER_BYTES + watcher.range.bytes();
         match watcher.state {
             WatcherState::UpToDate => {
                 let id = WatcherId { stream, watch_id };
@@ -184,7 +178,6 @@ impl Watchers {
     }
 
     fn forget(&mut self, watcher: &Watcher) {
-        self.bytes -= WATCHER_BYTES + watcher.range.bytes();
         self.counts.watchers -= 1;
         self.counts.with_prev_kv -= usize::from(watcher.options.prev_kv);
         self.counts.lagging -= usize::from(watcher.state == WatcherState::Lagging);
@@ -194,6 +187,12 @@ impl Watchers {
     #[must_use]
     pub fn next_revision(&self) -> Option<i64> {
         (!self.up_to_date.is_empty()).then_some(self.next_revision)
+    }
+
+    /// Returns the memory that the watchers of a stream take.
+    #[must_use]
+    pub fn bytes_of(&self, stream: StreamId) -> usize {
+        self.streams.get(&stream).map_or(0, |stream| stream.bytes)
     }
 
     /// Returns the present numbers of streams and watchers.

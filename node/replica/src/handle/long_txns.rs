@@ -3,29 +3,36 @@
 
 use std::sync::Arc;
 
-use raftery_store::{RequestError as InvalidRequest, TxnOp};
+use raftery_config::NodeConfig;
+use raftery_store::TxnOp;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::caller::Caller;
 use crate::error::RequestError;
+use crate::metrics::Metrics;
+use crate::pool::Pool;
 use crate::running::RunningMember;
 
-/// The most keys that may be read while all other writes wait.
-const ONE_STEP_KEYS_MAX: usize = 20_000;
+const POOL: &str = "long_txns";
 
 /// Admits the long transactions of a member.
 #[derive(Debug)]
 pub(super) struct LongTxns {
-    /// One transaction at a time is measured, since that locks the state.
-    measuring: Arc<Semaphore>,
+    /// The most keys that may be read while all other writes wait.
+    keys_max: u32,
+    /// One transaction at a time is measured, since that locks the state. Clients take turns.
+    measuring: Arc<Pool>,
     /// Has a permit for each key.
     keys: Arc<Semaphore>,
 }
 
 impl LongTxns {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(config: &NodeConfig, metrics: &Metrics) -> Self {
+        let keys_max = u32::try_from(config.max_txn_keys).unwrap_or(u32::MAX);
         Self {
-            measuring: Arc::new(Semaphore::new(1)),
-            keys: Arc::new(Semaphore::new(ONE_STEP_KEYS_MAX)),
+            keys_max,
+            measuring: Arc::new(Pool::in_turns(POOL, 1, metrics)),
+            keys: Arc::new(Semaphore::new(keys_max as usize)),
         }
     }
 
@@ -52,7 +59,7 @@ impl LongTxns {
         let admitted = tokio::time::timeout(running.request_timeout, self.wait(running, op));
         let admitted = Box::pin(admitted).await;
         admitted
-            .map_err(|_| RequestError::TooManyRequests)?
+            .map_err(|_| RequestError::PoolFull(POOL))?
             .map(Some)
     }
 
@@ -62,21 +69,21 @@ impl LongTxns {
         op: &TxnOp,
     ) -> Result<OwnedSemaphorePermit, RequestError> {
         let stopped = |_| RequestError::Stopped;
-        let turn = Arc::clone(&self.measuring).acquire_owned().await;
-        let turn = turn.map_err(stopped)?;
+        let keys_max = self.keys_max as usize;
+        let turn = self.measuring.take(Caller::current(), 1).await;
         // Measuring locks the state, too. Small writes must not wait for it and for a long step in a row.
-        let half = self.keys.acquire_many(ONE_STEP_KEYS_MAX as u32 / 2).await;
+        let half = self.keys.acquire_many(self.keys_max / 2).await;
         drop(half.map_err(stopped)?);
         let (running, op) = (Arc::clone(running), op.clone());
         // This may skip millions of deleted keys, which would delay heartbeats.
         let measured = tokio::task::spawn_blocking(move || {
             let state = running.state.read_between_entries();
-            (state.store.visits_in_one_step(ONE_STEP_KEYS_MAX, &op), turn)
+            (state.store.visits_in_one_step(keys_max, &op), turn)
         });
         // The next transaction is measured only once this one is admitted.
         let (visits, _turn) = measured.await.map_err(|_| RequestError::Stopped)?;
-        let visits = visits.ok_or(InvalidRequest::TooManyOps)?;
-        let permits = visits.min(ONE_STEP_KEYS_MAX) as u32;
+        let visits = visits.ok_or(RequestError::TxnReadsTooMuch(keys_max))?;
+        let permits = visits.min(keys_max) as u32;
         let permit = Arc::clone(&self.keys).acquire_many_owned(permits).await;
         permit.map_err(stopped)
     }

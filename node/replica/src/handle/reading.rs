@@ -15,7 +15,8 @@ use raftery_store::{
 use tokio::sync::OwnedSemaphorePermit;
 
 pub use self::range_stream::RangeStream;
-use crate::answers::{AnswerBudget, ReservedMemory, SMALL_ANSWER_BYTES_MAX};
+use crate::answers::{AnswerBudget, ReservedMemory};
+use crate::caller::Caller;
 use crate::error::RequestError;
 use crate::pieces::Pieces;
 use crate::running::RunningMember;
@@ -25,7 +26,11 @@ use crate::state_lock::State;
 const FIRST_STEP_VISITS: usize = 100;
 /// How many keys each further step visits, which takes a millisecond or less.
 const STEP_VISITS: usize = 2_000;
-/// Memory that each key of a lease takes in an answer in addition to its bytes.
+/// Answers up to this size reserve no memory.
+const UNRESERVED_BYTES_MAX: u64 = 8 << 10;
+/// A transaction with a larger answer is read on a separate thread, where it can wait for memory.
+const QUICK_TXN_BYTES_MAX: u64 = 64 << 10;
+/// Memory that each key takes in an answer in addition to its bytes and its value.
 const KEY_OVERHEAD_BYTES: u64 = 64;
 /// Memory that the ID of a lease takes in an answer.
 const LEASE_ID_BYTES: u64 = 32;
@@ -71,8 +76,10 @@ pub(super) async fn read_range(
     {
         let state = running.read_state().await;
         let mut read = state.store.begin_range(op.clone())?;
-        if read.step(&state.store, FIRST_STEP_VISITS)? {
-            return Ok(ReadAnswer::Small(read.into_result()));
+        if read.step(&state.store, FIRST_STEP_VISITS)?
+            && let Some(answer) = try_answer(&running.answers, read.into_result(), encode)
+        {
+            return Ok(answer);
         }
     }
     let read = move |running: &RunningMember, reservation: &mut Reservation<'_>| {
@@ -82,6 +89,34 @@ pub(super) async fn read_range(
     // The future of each request is copied several times. The box keeps it small for small reads.
     let (range, reserved) = Box::pin(run_blocking(running, read)).await?;
     Ok(ReadAnswer::Large(range, reserved))
+}
+
+/// Returns the answer for a range that was read at once; `None` if it has to wait for memory.
+fn try_answer(
+    budget: &AnswerBudget,
+    mut result: RangeResult,
+    encode: EncodePair,
+) -> Option<ReadAnswer<RangeResult, LargeRange>> {
+    let bytes = pairs_bytes(&result.kvs);
+    if bytes <= UNRESERVED_BYTES_MAX {
+        return Some(ReadAnswer::Small(result));
+    }
+    let reserved = budget.memory.try_take(Caller::current(), bytes)?;
+    let mut encoded = Vec::with_capacity(bytes as usize);
+    for kv in std::mem::take(&mut result.kvs) {
+        encode(kv, &mut encoded);
+    }
+    let pairs = vec![encoded.into()];
+    Some(ReadAnswer::Large(
+        LargeRange { result, pairs },
+        Some(reserved),
+    ))
+}
+
+/// Returns the size of these pairs in an answer, at most.
+fn pairs_bytes(kvs: &[KeyValue]) -> u64 {
+    let bytes = |kv: &KeyValue| KEY_OVERHEAD_BYTES + (kv.key.len() + kv.value.len()) as u64;
+    kvs.iter().map(bytes).sum()
 }
 
 /// Executes a transaction that only reads. Holds `permit` until its comparisons are evaluated.
@@ -95,7 +130,7 @@ pub(super) async fn execute_read_txn(
         // During a large write, comparisons could cost far more than is estimated here.
         let state = running.read_state_between_entries().await;
         if !state.store.txn_visits_more_than(FIRST_STEP_VISITS, &op)
-            && state.store.txn_answer_bytes(&op) <= SMALL_ANSWER_BYTES_MAX
+            && state.store.txn_answer_bytes(&op) <= QUICK_TXN_BYTES_MAX
         {
             return Ok(ReadAnswer::Small(state.store.read_txn(&op)?));
         }
@@ -121,7 +156,7 @@ pub(super) async fn execute_read_txn(
         }
         let pieces = ranges.iter().flat_map(|range| &range.pairs);
         let bytes = pieces.map(|piece| piece.len() as u64).sum();
-        running.answers.check_size(bytes)?;
+        running.answers.check_response_size(bytes)?;
         let result = TxnResult {
             succeeded,
             responses: Vec::new(),
@@ -312,6 +347,7 @@ impl From<StoreError> for ReadFailure {
 /// Reserves memory for an answer that is being read.
 struct Reservation<'a> {
     budget: &'a AnswerBudget,
+    caller: Caller,
     reserved: Option<(u64, ReservedMemory)>,
     /// The bytes of the answer so far.
     used: u64,
@@ -325,14 +361,27 @@ impl Reservation<'_> {
     fn grow_to(&mut self, bytes: u64) -> Result<(), ReadFailure> {
         self.used = bytes;
         let is_enough = |(reserved, _): &(u64, ReservedMemory)| *reserved >= bytes;
-        if bytes <= SMALL_ANSWER_BYTES_MAX || self.reserved.as_ref().is_some_and(is_enough) {
+        self.budget.check_size(bytes)?;
+        if bytes <= UNRESERVED_BYTES_MAX || self.reserved.as_ref().is_some_and(is_enough) {
             return Ok(());
         }
-        self.reserved = None;
-        let bytes = self.budget.next_size(bytes);
-        let reserved = self.budget.try_reserve(bytes)?;
-        self.reserved = Some((bytes, reserved.ok_or(ReadFailure::NoMemory(bytes))?));
-        Ok(())
+        if self.try_reserve(2 * bytes) || self.try_reserve(bytes) {
+            return Ok(());
+        }
+        Err(ReadFailure::NoMemory(2 * bytes))
+    }
+
+    fn try_reserve(&mut self, bytes: u64) -> bool {
+        let Some((size, reserved)) = &mut self.reserved else {
+            let reserved = self.budget.memory.try_take(self.caller, bytes);
+            self.reserved = reserved.map(|reserved| (bytes, reserved));
+            return self.reserved.is_some();
+        };
+        let has_grown = reserved.try_resize(bytes);
+        if has_grown {
+            *size = bytes;
+        }
+        has_grown
     }
 
     /// Returns the reserved memory without the part that the answer doesn't need.
@@ -343,7 +392,7 @@ impl Reservation<'_> {
 }
 
 /// Runs `read` on a thread that may block. If memory for the answer is lacking, waits until it is
-/// available and begins again.
+/// available and begins again. Only the client's deadline limits the wait.
 async fn run_blocking<T: Send + 'static>(
     running: &Arc<RunningMember>,
     read: impl Fn(&RunningMember, &mut Reservation<'_>) -> Result<T, ReadFailure>
@@ -355,15 +404,16 @@ async fn run_blocking<T: Send + 'static>(
     let mut reserved = None;
     let mut restarts = 0;
     let request = Arc::new(());
+    let caller = Caller::current();
     loop {
-        let thread = running.answers.wait_for_thread(running.request_timeout);
-        let thread = thread.await?;
+        let thread = running.answers.threads.take(caller, 1).await;
         let awaited_by = Arc::downgrade(&request);
         let (reader, read) = (Arc::clone(running), Arc::clone(&read));
         let done = tokio::task::spawn_blocking(move || {
             let _thread = thread;
             let mut reservation = Reservation {
                 budget: &reader.answers,
+                caller,
                 reserved,
                 used: 0,
                 awaited_by,
@@ -376,8 +426,7 @@ async fn run_blocking<T: Send + 'static>(
             Ok(done) => return Ok(done),
             Err(ReadFailure::Failed(error)) => return Err(error),
             Err(ReadFailure::NoMemory(bytes)) => {
-                let reservation = running.answers.reserve(bytes, running.request_timeout);
-                reserved = Some((bytes, reservation.await?));
+                reserved = Some((bytes, running.answers.memory.take(caller, bytes).await));
             }
             Err(ReadFailure::Compacted) if restarts < RESTARTS_MAX => {
                 restarts += 1;

@@ -1,16 +1,18 @@
 //! Reads the history for lagging watchers, in parts of limited size.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use raftery_fs::RealFs;
-use raftery_store::{Event, HistoryPosition, LocatedEvents, StoreError, StoreIoError};
+use raftery_store::{
+    Event, HistoryPosition, LocatedEvent, LocatedEvents, StoreError, StoreIoError,
+};
 use raftery_watch::{CatchUp, HistoryPart, event_bytes};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tracing::warn;
 
-use super::queue::Room;
+use super::disk_pace::DiskPace;
+use super::queue::{BLOCK_BYTES, EVENT_COPIES, Room};
 use crate::answers::AnswerBudget;
+use crate::metrics::Metrics;
+use crate::pool::{Held, Pool};
 use crate::state_lock::{self, State, StateLock};
 
 /// How many writes may be visited on the thread that also sends heartbeats. Each may need the disk.
@@ -20,44 +22,42 @@ const STEP_VISITS: usize = 500;
 /// A part of the history ends after so many bytes of events, with a whole revision.
 const PART_BYTES: usize = 256 << 10;
 /// How many parts are read at the same time on threads of their own.
-const THREADS_MAX: usize = 8;
-/// A part has at least one whole revision, so it can be much larger than `PART_BYTES`. Parts above this size
-/// share a budget of memory until their clients have read them.
-const SMALL_PART_MIB_MAX: usize = 4;
-/// The budget for large parts, unless `--max-response-bytes` is lower.
-const LARGE_PARTS_MIB: usize = 512;
-/// A part counts for at most this fraction of the budget, so that a few slow clients delay no others.
-pub(super) const LARGE_PARTS_MIN: usize = 8;
-/// How long a large part waits for memory. Then its stream is closed, so that the client can use another member.
-const MEMORY_TIMEOUT: Duration = Duration::from_secs(30);
+const THREADS_MAX: u64 = 8;
+/// Without a limit on memory, a part counts for at most this fraction of the pool, however large its revision.
+const LARGE_PARTS_MIN: u64 = 8;
 
 /// Reads the history of the store.
 #[derive(Debug)]
 pub(super) struct HistoryReader {
     state: Arc<StateLock>,
     answers: Arc<AnswerBudget>,
-    threads: Semaphore,
-    /// Has a permit for each MiB of the budget for large parts.
-    memory: Arc<Semaphore>,
-    memory_mib: usize,
+    pace: Arc<DiskPace>,
+    threads: Arc<Pool>,
+    /// The memory for unread events.
+    pub(super) memory: Arc<Pool>,
+    /// The most bytes of events that one revision may have.
+    revision_bytes_max: u64,
 }
 
 /// A part of the history that was read.
 #[derive(Debug)]
 pub(super) struct ReadPart {
     pub(super) part: HistoryPart,
-    bytes: usize,
     /// The memory of a large part. It must be held until the client has read the part.
-    pub(super) memory: Option<OwnedSemaphorePermit>,
+    pub(super) memory: Option<Held>,
 }
 
-impl ReadPart {
-    fn new(part: HistoryPart, bytes: usize) -> Self {
-        Self {
-            part,
-            bytes,
-            memory: None,
-        }
+/// The result of one attempt to read a part.
+enum Attempt {
+    Read(ReadPart),
+    /// The part needs at least so much memory, which isn't available at the moment.
+    NoMemory(u64),
+    ClientLeft,
+}
+
+impl Attempt {
+    fn without_events(part: HistoryPart) -> Self {
+        Self::Read(ReadPart { part, memory: None })
     }
 }
 
@@ -66,89 +66,103 @@ struct Part {
     events: Vec<Arc<Event>>,
     bytes: usize,
     next: HistoryPosition,
+    /// The reserved memory and its size.
+    memory: Option<(u64, Held)>,
 }
 
 /// The events that a step has found, and the newest revision.
 type Step = (LocatedEvents<RealFs>, i64);
 
 impl HistoryReader {
-    pub(super) fn new(state: Arc<StateLock>, answers: Arc<AnswerBudget>) -> Self {
-        let memory_mib = ((answers.bytes_max() >> 20) as usize).min(LARGE_PARTS_MIB);
+    pub(super) fn new(
+        state: Arc<StateLock>,
+        answers: Arc<AnswerBudget>,
+        pace: Arc<DiskPace>,
+        metrics: &Metrics,
+    ) -> Self {
+        let size = answers.plan.watch_events;
+        let mut memory = Pool::shared("watch_events", size, metrics);
+        let mut revision_bytes_max = answers.response_bytes_max();
+        if answers.plan.is_limited {
+            revision_bytes_max = revision_bytes_max.min(memory.counted_max() / EVENT_COPIES as u64);
+        } else {
+            memory = memory.counting_at_most(size / LARGE_PARTS_MIN);
+        }
         Self {
-            memory: Arc::new(Semaphore::new(memory_mib)),
-            memory_mib,
             state,
             answers,
-            threads: Semaphore::new(THREADS_MAX),
+            pace,
+            threads: Arc::new(Pool::in_turns("history_threads", THREADS_MAX, metrics)),
+            memory: Arc::new(memory),
+            revision_bytes_max,
         }
     }
 
-    /// Reads the part that `catch_up` needs. Returns `None` if the stream must be closed: the client has
-    /// left, memory is lacking, or the node is stopping.
+    /// Reads the part that `catch_up` needs, and waits for memory as long as that takes. Returns `None` if the
+    /// client has left or the node is stopping.
     pub(super) async fn read(
         self: &Arc<Self>,
-        catch_up: CatchUp,
+        mut catch_up: CatchUp,
         room: &Arc<Room>,
     ) -> Option<(CatchUp, Result<ReadPart, StoreIoError>)> {
-        let (mut catch_up, mut read) = self.read_part(catch_up, room).await?;
-        let mib = read.as_ref().map_or(0, |read| read.bytes.div_ceil(1 << 20));
-        if mib <= SMALL_PART_MIB_MAX {
+        if let Some(read) = self.read_quickly(&catch_up, room).await.transpose() {
             return Some((catch_up, read));
         }
-        let permits = mib.min(self.memory_mib / LARGE_PARTS_MIN) as u32;
-        let mut memory = Arc::clone(&self.memory)
-            .try_acquire_many_owned(permits)
-            .ok();
-        if memory.is_none() {
-            // Wait without the events, and then read them again.
-            drop(read);
-            memory = tokio::select! {
-                memory = Arc::clone(&self.memory).acquire_many_owned(permits) => memory.ok(),
-                () = room.closed() => return None,
-                () = tokio::time::sleep(MEMORY_TIMEOUT) => {
-                    warn!(mib, "closing a watch stream: unread events of other clients take the memory it needs");
-                    return None;
-                }
+        let mut memory = None;
+        loop {
+            let thread = self.threads.take(room.caller, 1).await;
+            let (reader, for_room) = (Arc::clone(self), Arc::clone(room));
+            let read = tokio::task::spawn_blocking(move || {
+                let _thread = thread;
+                let attempt = reader.read_in_steps(&catch_up, &for_room, memory);
+                (catch_up, attempt)
+            });
+            let attempt;
+            (catch_up, attempt) = read.await.ok()?;
+            let bytes = match attempt {
+                Ok(Attempt::Read(part)) => return Some((catch_up, Ok(part.unread_by(room)))),
+                Ok(Attempt::NoMemory(bytes)) => 2 * bytes,
+                Ok(Attempt::ClientLeft) => return None,
+                Err(error) => return Some((catch_up, Err(error))),
             };
-            (catch_up, read) = self.read_part(catch_up, room).await?;
+            memory = tokio::select! {
+                held = self.memory.take(room.caller, bytes) => Some((bytes, held)),
+                () = room.closed() => return None,
+            };
         }
-        Some((catch_up, read.map(|read| ReadPart { memory, ..read })))
     }
 
-    async fn read_part(
-        self: &Arc<Self>,
-        catch_up: CatchUp,
-        room: &Arc<Room>,
-    ) -> Option<(CatchUp, Result<ReadPart, StoreIoError>)> {
-        let first = HistoryPosition::start_of(catch_up.from());
-        let step = {
-            let state = state_lock::lock_for_reading(&self.state).await;
-            locate(&state, &catch_up, first, FIRST_STEP_VISITS)
-        };
-        if let Ok((located, newest)) = step
-            && located.next.revision() > newest
-        {
-            let mut part = Part::new(first);
-            let read = part.add(&catch_up, &located);
-            let part = read.map(|()| part.finish(&catch_up));
-            return Some((catch_up, part));
-        }
-        let _thread = self.threads.acquire().await.ok()?;
-        let (reader, room) = (Arc::clone(self), Arc::clone(room));
-        let read = tokio::task::spawn_blocking(move || {
-            let part = reader.read_in_steps(&catch_up, &room).transpose()?;
-            Some((catch_up, part))
-        });
-        read.await.ok()?
-    }
-
-    /// Returns `None` if the client has left.
-    fn read_in_steps(
+    /// Reads a short part on this thread. Returns `None` if it needs more time or must wait for memory.
+    async fn read_quickly(
         &self,
         catch_up: &CatchUp,
         room: &Room,
     ) -> Result<Option<ReadPart>, StoreIoError> {
-        let mut part = Part::new(HistoryPosition::start_of(catch_up.from()));
+        let first = HistoryPosition::start_of(catch_up.from());
+        let step = {
+            let state = state_lock::lock_for_reading(&self.state).await;
+            locate(&state, catch_up, first, FIRST_STEP_VISITS)
+        };
+        let located = match step {
+            Ok((located, newest)) if located.next.revision() > newest => located,
+            Ok(_) | Err(_) => return Ok(None),
+        };
+        let read = |event: &LocatedEvent<_>| event.read(catch_up.needs_prev_kv());
+        let events = self.pace.read_quickly(&located.events, read)?;
+        let is_complete = events.len() == located.events.len();
+        let mut part = Part::new(located.next, None);
+        events.into_iter().for_each(|event| part.push(event));
+        let is_ready = is_complete && part.try_reserve(&self.memory, room);
+        Ok(is_ready.then(|| part.finish(catch_up).unread_by(room)))
+    }
+
+    fn read_in_steps(
+        &self,
+        catch_up: &CatchUp,
+        room: &Room,
+        memory: Option<(u64, Held)>,
+    ) -> Result<Attempt, StoreIoError> {
+        let mut part = Part::new(HistoryPosition::start_of(catch_up.from()), memory);
         let mut turn = self.answers.wait_for_turn();
         while !room.is_closed() {
             if turn.is_over() {
@@ -163,26 +177,43 @@ impl HistoryReader {
                 Ok(step) => step,
                 // The watchers get what was read before. The next part is compacted then.
                 Err(_) if part.omit_incomplete_revision() => {
-                    return Ok(Some(part.finish(catch_up)));
+                    return Ok(Attempt::Read(part.finish(catch_up)));
                 }
                 Err(compact_revision) => {
                     let compacted = HistoryPart::Compacted { compact_revision };
-                    return Ok(Some(ReadPart::new(compacted, 0)));
+                    return Ok(Attempt::without_events(compacted));
                 }
             };
-            part.add(catch_up, &located)?;
+            for event in &located.events {
+                part.push(event.read(catch_up.needs_prev_kv())?);
+            }
+            part.next = located.next;
+            if !part.try_reserve(&self.memory, room) {
+                return Ok(Attempt::NoMemory(part.memory_bytes()));
+            }
             let is_whole = !part.next.is_inside_revision();
             if part.next.revision() > newest
                 || (part.bytes >= PART_BYTES && (is_whole || part.omit_incomplete_revision()))
             {
-                return Ok(Some(part.finish(catch_up)));
+                return Ok(Attempt::Read(part.finish(catch_up)));
             }
-            if part.bytes as u64 > self.answers.bytes_max() {
+            if part.bytes as u64 > self.revision_bytes_max {
+                self.memory.refuse();
                 let revision = part.next.revision();
-                return Ok(Some(ReadPart::new(HistoryPart::TooLarge { revision }, 0)));
+                return Ok(Attempt::without_events(HistoryPart::TooLarge { revision }));
             }
         }
-        Ok(None)
+        Ok(Attempt::ClientLeft)
+    }
+}
+
+impl ReadPart {
+    /// Lets the pool end the stream if the client doesn't read this part.
+    fn unread_by(self, room: &Room) -> Self {
+        if let Some(memory) = &self.memory {
+            memory.depends_on(&room.transfer);
+        }
+        self
     }
 }
 
@@ -212,26 +243,35 @@ fn locate(
 }
 
 impl Part {
-    fn new(next: HistoryPosition) -> Self {
+    fn new(next: HistoryPosition, memory: Option<(u64, Held)>) -> Self {
         Self {
             events: Vec::new(),
             bytes: 0,
             next,
+            memory,
         }
     }
 
-    fn add(
-        &mut self,
-        catch_up: &CatchUp,
-        located: &LocatedEvents<RealFs>,
-    ) -> Result<(), StoreIoError> {
-        for event in &located.events {
-            let event = event.read(catch_up.needs_prev_kv())?;
-            self.bytes += event_bytes(&event);
-            self.events.push(Arc::new(event));
+    fn push(&mut self, event: Event) {
+        self.bytes += event_bytes(&event);
+        self.events.push(Arc::new(event));
+    }
+
+    fn memory_bytes(&self) -> u64 {
+        (EVENT_COPIES * self.bytes) as u64
+    }
+
+    /// Reserves memory for the events so far. Never waits: other parts could wait for the memory of this one.
+    fn try_reserve(&mut self, pool: &Arc<Pool>, room: &Room) -> bool {
+        let bytes = self.memory_bytes();
+        match &mut self.memory {
+            Some((size, held)) => bytes <= *size || held.try_resize(bytes),
+            None if self.bytes < BLOCK_BYTES => true,
+            None => {
+                self.memory = pool.try_take(room.caller, bytes).map(|held| (bytes, held));
+                self.memory.is_some()
+            }
         }
-        self.next = located.next;
-        Ok(())
     }
 
     /// Removes the events of the last revision, which wasn't read completely. Returns false if there are no
@@ -252,6 +292,8 @@ impl Part {
             events: catch_up.sort(&self.events),
             next: self.next.revision(),
         };
-        ReadPart::new(part, self.bytes)
+        let bytes = self.memory_bytes();
+        let memory = self.memory.map(|(_, held)| held.shrink_to(bytes));
+        ReadPart { part, memory }
     }
 }

@@ -10,13 +10,19 @@ use raftery_watch::{StreamId, WatchContent, WatchRequest, WatchResponse};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 
 use super::{StreamRequest, WatchInput};
+use crate::caller::Caller;
 use crate::error::RequestError;
+use crate::pool::{Held, Pool, Transfer};
 
 /// The most memory that unread responses of a stream take. Beyond that, its watchers read the history
 /// later. A single response may be larger.
 const UNREAD_BYTES_MAX: usize = 256 << 10;
 /// Lagging watchers read on once fewer bytes than this are unread.
 const UNREAD_BYTES_LOW: usize = UNREAD_BYTES_MAX / 2;
+/// New events take memory from the pool in blocks of this size, so that most small ones needn't lock it.
+pub(super) const BLOCK_BYTES: usize = 16 << 10;
+/// Events take memory twice: as they were read, and encoded.
+pub(super) const EVENT_COPIES: usize = 2;
 /// Memory that a response takes besides its events.
 const RESPONSE_OVERHEAD_BYTES: usize = 256;
 /// The most requests of a stream whose responses are unread. Further ones wait in the connection.
@@ -27,6 +33,8 @@ const REQUESTS_MAX: usize = 16;
 pub(super) struct Room {
     unread_bytes: AtomicUsize,
     has_room: Notify,
+    pub(super) caller: Caller,
+    pub(super) transfer: Arc<Transfer>,
 }
 
 /// The client of a stream has left.
@@ -69,9 +77,22 @@ impl Room {
 struct QueuedResponse {
     response: WatchResponse,
     bytes: usize,
-    /// The permit of the request, or for the memory of a large revision. Released when the client has read
-    /// the response.
-    permit: Option<Arc<OwnedSemaphorePermit>>,
+    claim: Option<Claim>,
+}
+
+/// What a response holds until the client has read it.
+#[derive(Debug)]
+pub(super) enum Claim {
+    /// The place of the request that it answers.
+    Request { _permit: OwnedSemaphorePermit },
+    /// Memory for events, which several responses may share.
+    Memory { _held: Arc<Held> },
+}
+
+impl Claim {
+    pub(super) fn memory(held: Arc<Held>) -> Self {
+        Self::Memory { _held: held }
+    }
 }
 
 /// The watch task's end of a stream.
@@ -79,29 +100,55 @@ struct QueuedResponse {
 pub(super) struct StreamQueue {
     responses: mpsc::UnboundedSender<QueuedResponse>,
     room: Arc<Room>,
+    events: Arc<Pool>,
+    /// The bytes of new events since the last whole block.
+    uncounted_bytes: AtomicUsize,
+    /// The memory of the stream's watchers.
+    watchers: Option<Held>,
 }
 
 impl StreamQueue {
     /// Adds a response, whether there is room or not.
-    pub(super) fn push(&self, response: WatchResponse, permit: Option<Arc<OwnedSemaphorePermit>>) {
+    pub(super) fn push(&self, response: WatchResponse, claim: Option<Claim>) {
         let bytes = response_bytes(&response);
         self.room.unread_bytes.fetch_add(bytes, Ordering::Relaxed);
         // An error means that the client has left. The watch task will learn that.
         let _ = self.responses.send(QueuedResponse {
             response,
             bytes,
-            permit,
+            claim,
         });
     }
 
-    /// Adds a response. Returns false if there is no room for it.
+    /// Adds a response. Returns false if there is no room or no memory for it.
     pub(super) fn try_push(&self, response: WatchResponse) -> bool {
         let unread = self.room.unread_bytes.load(Ordering::Relaxed);
-        if unread > 0 && unread + response_bytes(&response) > UNREAD_BYTES_MAX {
+        let bytes = response_bytes(&response);
+        if unread > 0 && unread + bytes > UNREAD_BYTES_MAX {
             return false;
         }
-        self.push(response, None);
+        let mut uncounted = self.uncounted_bytes.load(Ordering::Relaxed) + bytes;
+        let mut claim = None;
+        if uncounted >= BLOCK_BYTES {
+            let amount = (EVENT_COPIES * std::mem::take(&mut uncounted)) as u64;
+            let Some(held) = self.events.try_take(self.room.caller, amount) else {
+                return false;
+            };
+            held.depends_on(&self.room.transfer);
+            claim = Some(Claim::memory(Arc::new(held)));
+        }
+        self.uncounted_bytes.store(uncounted, Ordering::Relaxed);
+        self.push(response, claim);
         true
+    }
+
+    /// Holds `bytes` of `pool` for the stream's watchers. Returns false if the client can't have that much.
+    pub(super) fn try_hold_watchers(&mut self, pool: &Arc<Pool>, bytes: u64) -> bool {
+        if let Some(held) = &mut self.watchers {
+            return held.try_resize(bytes);
+        }
+        self.watchers = pool.try_take(self.room.caller, bytes);
+        self.watchers.is_some()
     }
 
     pub(super) fn room(&self) -> Arc<Room> {
@@ -171,15 +218,24 @@ pub struct WatchResponses {
     /// The size of the response that was returned last. It counts as unread until the caller wants the next
     /// one.
     last_bytes: usize,
-    /// The permit of that response.
-    last_permit: Option<Arc<OwnedSemaphorePermit>>,
+    /// What that response holds.
+    last_claim: Option<Claim>,
+}
+
+impl WatchResponses {
+    /// Returns the transfer that the memory of unread events depends on. Its content should own these
+    /// responses, so that the stream can give way if the client reads nothing.
+    #[must_use]
+    pub fn transfer(&self) -> Arc<Transfer> {
+        Arc::clone(&self.room.transfer)
+    }
 }
 
 impl Stream for WatchResponses {
     type Item = WatchResponse;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<WatchResponse>> {
-        self.last_permit = None;
+        self.last_claim = None;
         let last_bytes = std::mem::take(&mut self.last_bytes);
         if last_bytes > 0 {
             self.room.on_read(last_bytes);
@@ -187,7 +243,7 @@ impl Stream for WatchResponses {
         let next = ready!(self.responses.poll_recv(cx));
         Poll::Ready(next.map(|next| {
             self.last_bytes = next.bytes;
-            self.last_permit = next.permit;
+            self.last_claim = next.claim;
             next.response
         }))
     }
@@ -204,13 +260,21 @@ impl Drop for WatchResponses {
 /// Creates all ends of a stream.
 pub(super) fn new_stream(
     stream: StreamId,
+    caller: Caller,
+    events: &Arc<Pool>,
     inputs: &mpsc::UnboundedSender<WatchInput>,
 ) -> (StreamQueue, WatchRequests, WatchResponses) {
     let (responses_out, responses) = mpsc::unbounded_channel();
-    let room = Arc::new(Room::default());
+    let room = Arc::new(Room {
+        caller,
+        ..Room::default()
+    });
     let queue = StreamQueue {
         responses: responses_out,
         room: Arc::clone(&room),
+        events: Arc::clone(events),
+        uncounted_bytes: AtomicUsize::new(0),
+        watchers: None,
     };
     let requests = WatchRequests {
         stream,
@@ -223,7 +287,7 @@ pub(super) fn new_stream(
         responses,
         room,
         last_bytes: 0,
-        last_permit: None,
+        last_claim: None,
     };
     (queue, requests, responses)
 }

@@ -2,12 +2,14 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use futures::StreamExt;
+use raftery_config::NodeConfig;
 use raftery_fs::RealFs;
 use raftery_state::ClusterVersion;
 use raftery_store::{AppliedId, DeleteRangeOp, KeyRange, PutOp, StoreOptions, WriteOp};
 use raftery_watch::{EventList, NO_WATCH_ID, WatchContent, WatchOptions};
 
 use super::*;
+use crate::pool::{InTransit, STALL_MAX};
 use crate::state_lock::State;
 
 /// Longer than any response takes.
@@ -26,7 +28,14 @@ struct Member {
 }
 
 impl Member {
-    fn new(response_bytes_max: u64) -> Self {
+    fn new(max_response_bytes: u64) -> Self {
+        Self::with_config(&NodeConfig {
+            max_response_bytes,
+            ..NodeConfig::default()
+        })
+    }
+
+    fn with_config(config: &NodeConfig) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let options = StoreOptions::default();
         let state = State::open(RealFs, dir.path(), options, ClusterVersion::HIGHEST).unwrap();
@@ -38,7 +47,7 @@ impl Member {
             Arc::clone(&state),
             Arc::clone(&shared),
             Arc::new(Metrics::new()),
-            Arc::new(AnswerBudget::new(response_bytes_max)),
+            Arc::new(AnswerBudget::new(config, &Metrics::new())),
             applied_in,
             Duration::from_millis(100),
         );
@@ -263,32 +272,33 @@ fn put_and_delete(member: &Member, keys: usize) -> i64 {
 }
 
 #[tokio::test]
-async fn unread_large_revisions_share_a_budget_of_memory() {
+async fn an_unread_large_revision_gives_way_to_another_client() {
     const KEYS: usize = 5_000;
-    let member = Member::new(16 << 20);
+    // The pool has room for one such revision.
+    let member = Member::with_config(&NodeConfig {
+        pool_memory_bytes: 128 << 20,
+        ..NodeConfig::default()
+    });
     let revision = put_and_delete(&member, KEYS);
     let options = WatchOptions {
         prev_kv: true,
         ..WatchOptions::default()
     };
-    let mut unread = Vec::new();
-    for _ in 0..history::LARGE_PARTS_MIN {
-        let mut client = member.watch(revision, options).await;
-        // A response counts as unread until the next one is asked for.
-        client.next_events().await;
-        unread.push(client);
-    }
-    let mut waiting = member.watch(revision, options).await;
+    let watch = |from| Caller::unique().scope(member.watch(from, options));
+    let mut frozen = watch(revision).await;
+    // A response counts as unread until the next one is asked for.
+    frozen.next_events().await;
+    let mut waiting = watch(revision).await;
     let early = tokio::time::timeout(Duration::from_millis(500), waiting.next_events());
-    assert!(early.await.is_err(), "the budget is used up");
+    assert!(early.await.is_err(), "the memory is used up");
     let small = member.put("a");
-    let mut other = member.watch(small, options).await;
-    other.read_puts(small, small).await;
-    unread[0].read_puts(small, small).await;
-    assert_eq!(
-        waiting.next_events().await.events()[0].kv.mod_revision,
-        revision
-    );
+    watch(small).await.read_puts(small, small).await;
+
+    let frozen = InTransit::new(frozen.responses.transfer(), frozen);
+    let later = Instant::now() + STALL_MAX;
+    member.opener.events.drop_stalled(later, None);
+    assert_eq!(waiting.next_events().await.events().len(), KEYS);
+    assert!(frozen.finish().is_none());
 }
 
 #[tokio::test]

@@ -6,18 +6,25 @@ use std::sync::{Arc, Mutex};
 use raftery_store::{ChunkedRange, RangeChunk, RangeOp};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{FIRST_STEP_VISITS, STEP_VISITS, run_blocking, run_in_steps};
+use super::{
+    FIRST_STEP_VISITS, STEP_VISITS, UNRESERVED_BYTES_MAX, pairs_bytes, run_blocking, run_in_steps,
+};
+use crate::answers::ReservedMemory;
+use crate::caller::Caller;
 use crate::error::RequestError;
 use crate::handle::{Handle, Header};
 use crate::running::RunningMember;
 
 /// The size of a chunk. Its last value may exceed it.
 const CHUNK_BYTES: u64 = 512 << 10;
+/// Memory of a stream: the chunk that is sent, its encoded form, and the next chunk.
+const STREAM_BYTES: u64 = 4 * CHUNK_BYTES;
 
 /// A range that is read chunk by chunk, at one revision.
 #[derive(Debug)]
 pub struct RangeStream {
     running: Arc<RunningMember>,
+    caller: Caller,
     /// The first chunk, if it was complete after a few visits.
     first: Option<RangeChunk>,
     read: Arc<Mutex<ChunkedRange>>,
@@ -27,7 +34,8 @@ pub struct RangeStream {
 
 impl Handle {
     /// Begins to read a range as a stream. The read is linearizable unless `serializable` is set.
-    /// Ignores the sort options and the filters of `op`.
+    /// Ignores the sort options and the filters of `op`. The caller must hold the reserved memory until the
+    /// stream ends.
     ///
     /// # Errors
     /// See [`RequestError`].
@@ -35,17 +43,38 @@ impl Handle {
         &self,
         op: RangeOp,
         serializable: bool,
-    ) -> Result<RangeStream, RequestError> {
+    ) -> Result<(RangeStream, Option<ReservedMemory>), RequestError> {
         let running = self.prepare_read(serializable).await?;
-        let state = running.read_state().await;
-        let mut read = state.store.begin_chunks(&op)?;
-        let first = read.step(&state.store, FIRST_STEP_VISITS, CHUNK_BYTES)?;
-        Ok(RangeStream {
-            running: Arc::clone(running),
-            first,
-            read: Arc::new(Mutex::new(read)),
-            reading: None,
-        })
+        let (caller, memory) = (Caller::current(), &running.answers.memory);
+        let mut reserved = None;
+        loop {
+            let (read, first) = {
+                let state = running.read_state().await;
+                let mut read = state.store.begin_chunks(&op)?;
+                let first = read.step(&state.store, FIRST_STEP_VISITS, CHUNK_BYTES)?;
+                (read, first)
+            };
+            let is_small = |chunk: &RangeChunk| {
+                chunk.end.is_some() && pairs_bytes(&chunk.kvs) <= UNRESERVED_BYTES_MAX
+            };
+            if reserved.is_none() && !first.as_ref().is_some_and(is_small) {
+                reserved = memory.try_take(caller, STREAM_BYTES);
+                if reserved.is_none() {
+                    // Wait without the chunk, and then begin again.
+                    drop((read, first));
+                    reserved = Some(memory.take(caller, STREAM_BYTES).await);
+                    continue;
+                }
+            }
+            let stream = RangeStream {
+                running: Arc::clone(running),
+                caller,
+                first,
+                read: Arc::new(Mutex::new(read)),
+                reading: None,
+            };
+            return Ok((stream, reserved));
+        }
     }
 }
 
@@ -71,16 +100,16 @@ impl RangeStream {
 
     fn begin_chunk(&self) -> AbortOnDropHandle<Result<RangeChunk, RequestError>> {
         let (running, read) = (Arc::clone(&self.running), Arc::clone(&self.read));
-        AbortOnDropHandle::new(tokio::spawn(async move {
+        AbortOnDropHandle::new(tokio::spawn(self.caller.scope(async move {
             let chunk = run_blocking(&running, move |running, reservation| {
                 let mut read = read.lock().expect("no holder of the lock panics");
-                // A chunk is small, so no memory is reserved for it.
+                // The stream's memory covers the chunk.
                 run_in_steps(running, reservation, |_| {
                     Ok(read.step(&running.lock_state().store, STEP_VISITS, CHUNK_BYTES)?)
                 })
             });
             Ok(chunk.await?.0)
-        }))
+        })))
     }
 
     /// Returns the header for a response that is sent now.

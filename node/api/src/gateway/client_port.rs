@@ -1,0 +1,194 @@
+//! What a call on the client port passes before its service gets it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::http::{Request, Response};
+use futures::FutureExt;
+use http_body_util::BodyExt;
+use raftery_proto::etcdserverpb::kv_server::KvServer;
+use raftery_replica::caller::Caller;
+use raftery_replica::error::RequestError;
+use raftery_replica::handle::Handle;
+use raftery_replica::memory::{MemoryPlan, STREAM_BYTES};
+use raftery_replica::pool::{Held, Pool};
+use tokio::time::Instant;
+use tonic::Status;
+use tower::Service;
+
+use crate::kv::{KvService, check_encoded_request};
+use crate::long_stream::{StreamPlaces, is_long_stream, requires_leader};
+use crate::messages::{Messages, Reception};
+use crate::slow::SlowRequests;
+use crate::small_call::{self, Call};
+use crate::{LEASE_MESSAGE_BYTES_MAX, deadline, gzip, large, message_bytes_max};
+
+/// Path prefix of most of etcd's services.
+const ETCD_PREFIX: &str = "/etcdserverpb.";
+/// Path prefixes of the services for locks and elections. They execute several requests for each of theirs.
+const CONTEST_PREFIXES: [&str; 2] = ["/v3lockpb.", "/v3electionpb."];
+const KV_PREFIX: &str = "/etcdserverpb.KV/";
+const LEASE_PREFIX: &str = "/etcdserverpb.Lease/";
+const HEALTH_PREFIX: &str = "/grpc.health.";
+/// Path prefix of Hash and HashKV. A member computes one hash at a time.
+const HASH_PREFIX: &str = "/etcdserverpb.Maintenance/Hash";
+/// Paths of the methods whose clients send many messages.
+const REQUEST_STREAMS: [&str; 2] = [
+    "/etcdserverpb.Watch/Watch",
+    "/etcdserverpb.Lease/LeaseKeepAlive",
+];
+/// The number of streams if memory doesn't limit it: more than all connections together may have.
+const STREAMS_UNLIMITED: u64 = 1 << 48;
+
+/// The services and the pools of the client port.
+pub(super) struct ClientPort {
+    pub(super) handle: Handle,
+    pub(super) slow: SlowRequests,
+    kv: Arc<KvService>,
+    kv_server: KvServer<KvService>,
+    others: Router,
+    reception: Reception,
+    streams: Arc<Pool>,
+    hashes: Arc<Pool>,
+}
+
+/// What the port knows about a request besides its content.
+pub(super) struct Origin<'a> {
+    pub(super) caller: Caller,
+    pub(super) places: &'a StreamPlaces,
+    pub(super) deadline: Option<Instant>,
+}
+
+impl ClientPort {
+    pub(super) fn new(
+        handle: Handle,
+        kv: Arc<KvService>,
+        kv_server: KvServer<KvService>,
+        others: Router,
+    ) -> Self {
+        let (plan, metrics) = (MemoryPlan::new(handle.config()), handle.metrics());
+        let streams = (plan.streams).map_or(STREAMS_UNLIMITED, |bytes| bytes / STREAM_BYTES);
+        Self {
+            slow: SlowRequests::new(handle.config().warning_unary_request_duration),
+            kv,
+            kv_server,
+            others,
+            reception: Reception::new(plan.requests, metrics),
+            streams: Arc::new(Pool::shared("streams", streams, metrics)),
+            hashes: Arc::new(Pool::in_turns("hashes", 1, metrics)),
+            handle,
+        }
+    }
+
+    /// All futures are boxed. Otherwise each small call would need as much memory as the largest one.
+    pub(super) fn route(
+        self: &Arc<Self>,
+        mut request: Request<Body>,
+        origin: &Origin<'_>,
+    ) -> Result<Call, Status> {
+        self.check_metadata(&request)?;
+        if let Some(call) = small_call::start(&self.kv, &mut request) {
+            return Ok(call);
+        }
+        let path = request.uri().path();
+        let mut prefixes = [ETCD_PREFIX, HEALTH_PREFIX].iter().chain(&CONTEST_PREFIXES);
+        if !prefixes.any(|prefix| path.starts_with(prefix)) {
+            // No HTTP endpoint reads a body.
+            let request = request.map(|_| Body::empty());
+            return Ok(Box::pin(self.others.clone().call(request)));
+        }
+        let bytes_max = match path.starts_with(LEASE_PREFIX) {
+            true => LEASE_MESSAGE_BYTES_MAX,
+            false => message_bytes_max(self.handle.config()),
+        };
+        let is_long = is_long_stream(path);
+        let is_gzip = gzip::take_encoding(request.headers_mut())?;
+        let place = is_long.then(|| self.take_place(&mut request, origin));
+        let place = place.transpose()?;
+        let (caller, deadline) = (origin.caller, origin.deadline);
+        let request = request.map(|body| self.reception.messages(caller, body, bytes_max, is_gzip));
+        let answer = Arc::clone(self).serve(request).map(move |answer| {
+            let answer = answer.unwrap_or_else(Status::into_http);
+            Ok(deadline::limit_answer(holding(place, answer), deadline))
+        });
+        Ok(Box::pin(answer))
+    }
+
+    /// Refuses requests to etcd's services with an invalid `client-api-version`, and those of clients
+    /// that have asked not to wait for a leader while there is none.
+    fn check_metadata(&self, request: &Request<Body>) -> Result<(), Status> {
+        let path = request.uri().path();
+        if !path.starts_with(ETCD_PREFIX) {
+            if !CONTEST_PREFIXES
+                .iter()
+                .any(|prefix| path.starts_with(prefix))
+            {
+                return Ok(());
+            }
+            self.handle.check_can_serve()?;
+        }
+        let client_version = request.headers().get("client-api-version");
+        if client_version.is_some_and(|version| std::str::from_utf8(version.as_bytes()).is_err()) {
+            return Err(RequestError::InvalidClientVersion.into());
+        }
+        if requires_leader(request.headers()) && !self.handle.has_leader() {
+            return Err(RequestError::NoLeader.into());
+        }
+        Ok(())
+    }
+
+    /// Takes a place for a long stream among those of its connection, and among those of the member.
+    fn take_place(&self, request: &mut Request<Body>, origin: &Origin<'_>) -> Result<Held, Status> {
+        origin.places.take(request).inspect_err(|_| {
+            self.streams.refuse();
+        })?;
+        Ok(self.streams.take_now(origin.caller, 1)?)
+    }
+
+    /// Passes a request to its service. A unary one holds its memory until it is answered.
+    async fn serve(self: Arc<Self>, request: Request<Messages>) -> Result<Response<Body>, Status> {
+        if REQUEST_STREAMS.contains(&request.uri().path()) {
+            let request = request.map(Messages::into_stream);
+            let Ok(answer) = self.others.clone().call(request).await;
+            return Ok(answer);
+        }
+        let (head, messages) = request.into_parts();
+        let message = messages.only().await?;
+        let path = head.uri.path();
+        check_encoded_request(path, self.handle.config().max_txn_ops, message.content())?;
+        let _turn = match path.starts_with(HASH_PREFIX) {
+            true => Some(self.wait_for_hashing().await?),
+            false => None,
+        };
+        let is_kv = path.starts_with(KV_PREFIX);
+        let mut request = Request::from_parts(head, Body::from(message.frame));
+        let Ok(answer) = match small_call::start(&self.kv, &mut request) {
+            Some(call) => call.await,
+            None if is_kv => (self.kv_server.clone().call(request).await).map(large::to_axum),
+            None => self.others.clone().call(request).await,
+        };
+        drop(message.memory);
+        Ok(answer)
+    }
+
+    async fn wait_for_hashing(&self) -> Result<Held, RequestError> {
+        let running = self.handle.running_cell().get();
+        let timeout = running.map_or(Duration::ZERO, |running| running.request_timeout);
+        self.hashes.take_within(Caller::current(), 1, timeout).await
+    }
+}
+
+/// Keeps a place until the answer has ended.
+fn holding(place: Option<Held>, answer: Response<Body>) -> Response<Body> {
+    let Some(place) = place else {
+        return answer;
+    };
+    answer.map(|body| {
+        Body::new(body.map_frame(move |frame| {
+            let _place = &place;
+            frame
+        }))
+    })
+}

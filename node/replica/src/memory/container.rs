@@ -1,0 +1,86 @@
+//! Finds the memory limit of this process's control group, in cgroup v1 and v2.
+
+use std::path::Path;
+
+/// cgroup v1 shows "no limit" as a number near 2^63.
+const UNLIMITED_BYTES_MIN: u64 = 1 << 60;
+
+/// Returns the lowest limit of the process's group and the groups above it.
+pub(super) fn limit_bytes() -> Option<u64> {
+    find_limit(|path| std::fs::read_to_string(path).ok())
+}
+
+fn find_limit(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
+    let groups = read(Path::new("/proc/self/cgroup"))?;
+    let mounts = read(Path::new("/proc/self/mountinfo"))?;
+    let limit_below = |mount: &str| {
+        // ID, parent, device, root, mount point, options - type, source, options of the file system
+        let (place, file_system) = mount.split_once(" - ")?;
+        let mut place = place.split(' ').skip(3);
+        let (root, mount_point) = (place.next()?, Path::new(place.next()?));
+        let (controller, file) = match file_system.split(' ').collect::<Vec<_>>()[..] {
+            ["cgroup2", ..] => ("", "memory.max"),
+            ["cgroup", _, options] if lists(options, "memory") => {
+                ("memory", "memory.limit_in_bytes")
+            }
+            _ => return None,
+        };
+        let group = groups.lines().find_map(|line| {
+            let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
+            lists(controllers, controller).then_some(Path::new(group))
+        })?;
+        let directories = group.strip_prefix(root).ok()?.ancestors();
+        let limits = directories.filter_map(|below| read(&mount_point.join(below).join(file)));
+        limits.filter_map(|text| text.trim().parse().ok()).min()
+    };
+    let lowest = mounts.lines().filter_map(limit_below).min();
+    lowest.filter(|bytes| *bytes < UNLIMITED_BYTES_MIN)
+}
+
+fn lists(list: &str, name: &str) -> bool {
+    list.split(',').any(|listed| listed == name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const V2: &str = "30 24 0:26 / /cg rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate";
+    const V1: &str = "37 36 0:33 / /cg/cpu rw - cgroup cgroup rw,cpu\n\
+                      40 36 0:36 /pods/a /cg/memory ro master:9 - cgroup cgroup rw,memory\n\
+                      46 36 0:42 / /cg/unified rw - cgroup2 cgroup2 rw";
+
+    fn limit(groups: &str, mounts: &str, files: &[(&str, &str)]) -> Option<u64> {
+        let process = [
+            ("/proc/self/cgroup", groups),
+            ("/proc/self/mountinfo", mounts),
+        ];
+        find_limit(|path| {
+            let mut all = process.iter().chain(files);
+            let (_, text) = all.find(|(name, _)| Path::new(name) == path)?;
+            Some(format!("{text}\n"))
+        })
+    }
+
+    #[test]
+    fn version_2_takes_the_lowest_limit_above_the_process() {
+        assert_eq!(limit("0::/", V2, &[("/cg/memory.max", "512")]), Some(512));
+        assert_eq!(limit("0::/", V2, &[("/cg/memory.max", "max")]), None);
+        let nested = [
+            ("/cg/a/b/c/memory.max", "max"),
+            ("/cg/a/b/memory.max", "900"),
+            ("/cg/a/memory.max", "700"),
+            ("/cg/other/memory.max", "1"),
+        ];
+        assert_eq!(limit("0::/a/b/c", V2, &nested), Some(700));
+    }
+
+    #[test]
+    fn version_1_is_found_below_the_root_of_its_mount() {
+        let groups = "4:memory:/pods/a\n1:cpu:/\n0::/";
+        let file = "/cg/memory/memory.limit_in_bytes";
+        assert_eq!(limit(groups, V1, &[(file, "512")]), Some(512));
+        assert_eq!(limit(groups, V1, &[(file, "9223372036854771712")]), None);
+        assert_eq!(limit(groups, "", &[]), None);
+    }
+}

@@ -1,0 +1,78 @@
+//! Memory whose release depends on a client: a request that it sends, or answers that it reads.
+//!
+//! The HTTP library doesn't run a call while its client takes nothing, so the call can't free its own memory.
+//! It keeps the memory in an [`InTransit`], where a pool can reach it.
+
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::task::Poll;
+use std::time::{Duration, Instant};
+
+/// The progress of one call, as pools see it.
+#[derive(Debug, Default)]
+pub struct Transfer {
+    /// Since when it is the client's turn. `None` while the client waits for the member.
+    stalled_since: Mutex<Option<Instant>>,
+    content: OnceLock<Weak<dyn Discard>>,
+}
+
+impl Transfer {
+    pub(super) fn stalled_for(&self, now: Instant) -> Duration {
+        lock(&self.stalled_since).map_or(Duration::ZERO, |since| now.duration_since(since))
+    }
+
+    /// Drops the content. Returns false if there is none, or if it is advancing right now.
+    pub(super) fn end(&self) -> bool {
+        let content = self.content.get().and_then(Weak::upgrade);
+        content.is_some_and(|content| content.discard())
+    }
+}
+
+trait Discard: Send + Sync {
+    fn discard(&self) -> bool;
+}
+
+impl<T: Send> Discard for Mutex<Option<T>> {
+    fn discard(&self) -> bool {
+        let content = self.try_lock().ok().and_then(|mut content| content.take());
+        content.is_some()
+    }
+}
+
+/// The content of a transfer, until a pool ends it.
+#[derive(Debug)]
+pub struct InTransit<T> {
+    transfer: Arc<Transfer>,
+    content: Arc<Mutex<Option<T>>>,
+}
+
+impl<T: Send + 'static> InTransit<T> {
+    /// Sets the content of a transfer that has none yet. It is the client's turn.
+    #[must_use]
+    pub fn new(transfer: Arc<Transfer>, content: T) -> Self {
+        let content = Arc::new(Mutex::new(Some(content)));
+        let weak = Arc::downgrade(&content);
+        transfer.content.get_or_init(|| weak);
+        *lock(&transfer.stalled_since) = Some(Instant::now());
+        Self { transfer, content }
+    }
+
+    /// Notes that the client has made progress, and calls `step`. If that is ready, it is the client's turn
+    /// again. Returns `None` if a pool has ended the transfer.
+    pub fn advance<R>(&self, step: impl FnOnce(&mut T) -> Poll<R>) -> Option<Poll<R>> {
+        let mut content = lock(&self.content);
+        let result = step(content.as_mut()?);
+        *lock(&self.transfer.stalled_since) = result.is_ready().then(Instant::now);
+        Some(result)
+    }
+
+    /// Completes the transfer. Returns `None` if a pool has ended it.
+    #[must_use]
+    pub fn finish(self) -> Option<T> {
+        *lock(&self.transfer.stalled_since) = None;
+        lock(&self.content).take()
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,100 @@
+//! Decides whether events are read on the thread that also sends heartbeats.
+//!
+//! A few events in the page cache take less time than waking another thread. But previous values can be old,
+//! and then each needs the disk. So reads begin on this thread and leave it when they take long.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+/// How long events may be read before the rest is left to another thread.
+const QUICK_TIME_MAX: Duration = Duration::from_millis(2);
+/// Reads that take this long on average don't come from the page cache.
+const SLOW_READ_MIN: Duration = Duration::from_micros(250);
+/// For this time after slow reads, all events are read on other threads.
+const CAUTION_TIME: Duration = Duration::from_secs(5);
+
+/// Remembers when reads were slow.
+#[derive(Debug, Default)]
+pub(super) struct DiskPace {
+    slow_until: Mutex<Option<Instant>>,
+}
+
+impl DiskPace {
+    /// Reads all `items`. Returns `None` if the runtime is shutting down.
+    pub(super) async fn read_all<I: Send + 'static, T: Send + 'static, E: Send + 'static>(
+        self: &Arc<Self>,
+        items: Vec<I>,
+        read: impl Fn(&I) -> Result<T, E> + Send + 'static,
+    ) -> Option<Result<Vec<T>, E>> {
+        let mut values = match self.read_quickly(&items, &read) {
+            Ok(values) if values.len() < items.len() => values,
+            complete_or_failed => return Some(complete_or_failed),
+        };
+        let pace = Arc::clone(self);
+        let rest = tokio::task::spawn_blocking(move || {
+            let (began, rest) = (Instant::now(), &items[values.len()..]);
+            for item in rest {
+                values.push(read(item)?);
+            }
+            pace.observe(began, rest.len());
+            Ok(values)
+        });
+        rest.await.ok()
+    }
+
+    /// Reads as many of the first `items` as this thread has time for.
+    pub(super) fn read_quickly<I, T, E>(
+        &self,
+        items: &[I],
+        read: impl Fn(&I) -> Result<T, E>,
+    ) -> Result<Vec<T>, E> {
+        let mut values = Vec::with_capacity(items.len());
+        let began = Instant::now();
+        if self.slow_until().is_some_and(|until| began < until) {
+            return Ok(values);
+        }
+        for item in items {
+            values.push(read(item)?);
+            if began.elapsed() > QUICK_TIME_MAX {
+                self.observe(began, values.len());
+                break;
+            }
+        }
+        Ok(values)
+    }
+
+    fn observe(&self, began: Instant, reads: usize) {
+        let took = began.elapsed();
+        if took > QUICK_TIME_MAX && took > SLOW_READ_MIN.mul_f64(reads as f64) {
+            *self.slow_until() = Some(Instant::now() + CAUTION_TIME);
+        }
+    }
+
+    fn slow_until(&self) -> std::sync::MutexGuard<'_, Option<Instant>> {
+        self.slow_until
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+    use std::thread;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_the_first_slow_read_blocks_this_thread() {
+        let pace = Arc::new(DiskPace::default());
+        let here = thread::current().id();
+        let read = move |item: &usize| {
+            thread::sleep(2 * QUICK_TIME_MAX);
+            Ok::<_, Infallible>((*item, thread::current().id() == here))
+        };
+        let Ok(first) = pace.read_all(vec![1, 2, 3], read).await.unwrap();
+        assert_eq!(first, [(1, true), (2, false), (3, false)]);
+        let Ok(next) = pace.read_all(vec![4], read).await.unwrap();
+        assert_eq!(next, [(4, false)]);
+    }
+}
