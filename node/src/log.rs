@@ -18,10 +18,11 @@ use self::json::EtcdJson;
 /// # Errors
 /// If a log file can't be opened.
 pub(crate) fn start(config: &LogConfig) -> anyhow::Result<()> {
-    // Keep libraries at `info`: their debug output would drown ours.
+    // Keep libraries at `info`: their debug output would drown ours. Only `h2::server` says why a
+    // malformed request was reset.
     let filter = match config.level {
         LogLevel::Debug => {
-            "info,raftery_node=debug,raftery_api=debug,raftery_replica=debug,raftery_export=debug,raftery_wal=debug"
+            "info,raftery_node=debug,raftery_api=debug,raftery_replica=debug,raftery_export=debug,raftery_wal=debug,h2::server=debug"
         }
         LogLevel::Info => "info",
         LogLevel::Warn => "warn",
