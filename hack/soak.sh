@@ -18,6 +18,7 @@ disks      nothing_is_lost_on_full_disks        hash                            
 leases     leases_survive                       figure:                 10,000 leases, 50 changes of leader
 watcher    reads_nothing                        figure:                 a watcher that reads nothing for two minutes
 watchers   idle_watchers                        figure:                 100,000 idle watchers, ten times
+memory     members_with_a_memory_limit          figure:                 the worst requests on members limited to 512 MiB
 answers    random_requests_are_answered         SEED                            random requests to Raftery and to etcd
 etcdctl    etcdctl_prints                       1.passed                        etcdctl, with its own test of performance
 "

@@ -27,6 +27,8 @@ pub struct SlowFs {
 pub enum Fault {
     /// Each sync takes this much longer (in whole milliseconds).
     SlowSyncs(Duration),
+    /// Each read that misses the page cache takes this much longer (in whole milliseconds).
+    SlowReads(Duration),
     /// Syncs fail with EIO.
     FailingSyncs,
     /// Operations that need more space fail with ENOSPC.
@@ -75,6 +77,7 @@ impl SlowFs {
     pub fn inject(&mut self, fault: Fault) -> Result<()> {
         match fault {
             Fault::SlowSyncs(delay) => self.command(&format!("delay {}", delay.as_millis())),
+            Fault::SlowReads(delay) => self.command(&format!("delay-reads {}", delay.as_millis())),
             Fault::FailingSyncs => self.command("fail-syncs"),
             Fault::Full => self.command("full"),
             Fault::Room(bytes) => self.command(&format!("room {bytes}")),

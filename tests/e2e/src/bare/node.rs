@@ -60,6 +60,8 @@ pub struct Node {
     pub flag_style: FlagStyle,
     /// The process's hard limit on open files, if it isn't that of the test. The soft limit is half of it.
     pub open_files_max: Option<u64>,
+    /// The directory of the control group in which the process starts, if it isn't that of the test.
+    pub control_group: Option<PathBuf>,
     pub(super) log: PathBuf,
     client_port: u16,
     address: Arc<NodeAddress>,
@@ -91,6 +93,7 @@ impl Node {
             settings: Vec::new(),
             flag_style: FlagStyle::Joined,
             open_files_max: None,
+            control_group: None,
             log: directory.join(format!("{name}.log")),
             client_port: 0,
             address: Arc::default(),
@@ -266,6 +269,12 @@ impl Node {
                 limited
             }
         };
+        if let Some(group) = &self.control_group {
+            let inner = std::mem::replace(&mut command, Command::new("sh"));
+            command.args(["-c", r#"echo $$ > "$0/cgroup.procs" && exec "$@""#]);
+            command.arg(group).arg(inner.get_program());
+            command.args(inner.get_args());
+        }
         for (name, _) in std::env::vars_os() {
             if name.to_string_lossy().starts_with("ETCD_") {
                 command.env_remove(name);

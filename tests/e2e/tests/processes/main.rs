@@ -26,6 +26,7 @@ mod membership;
 mod peers;
 mod range_stream;
 mod rollback;
+mod shares;
 mod space;
 mod starts;
 mod stolen_key;

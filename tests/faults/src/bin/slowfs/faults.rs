@@ -8,6 +8,7 @@ use fuser::Errno;
 #[derive(Clone, Copy, Default, Debug)]
 struct FaultState {
     sync_delay: Duration,
+    read_delay: Duration,
     syncs_fail: bool,
     is_full: bool,
     /// Maximum total size of all files, in bytes.
@@ -39,6 +40,14 @@ impl Faults {
     /// Delays every sync.
     pub(crate) fn delay_syncs(&self, delay: Duration) {
         self.update_state(|state| state.sync_delay = delay);
+    }
+
+    pub(crate) fn delay_reads(&self, delay: Duration) {
+        self.update_state(|state| state.read_delay = delay);
+    }
+
+    pub(crate) fn read_delay(&self) -> Duration {
+        self.state().read_delay
     }
 
     pub(crate) fn fail_syncs(&self) {

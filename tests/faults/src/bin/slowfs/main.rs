@@ -5,6 +5,7 @@
 //! far:
 //!
 //! - `delay MS`: every sync of a file or directory takes this much longer.
+//! - `delay-reads MS`: every read that misses the page cache takes this much longer.
 //! - `fail-syncs`: syncs fail with EIO.
 //! - `full`: creating files, allocating space and writing beyond the end of a file fail with
 //!   ENOSPC. Existing parts of a file can still be written.
@@ -82,6 +83,7 @@ fn execute(line: &str, faults: &Faults, storage: &Path) -> Result<()> {
     let mut words = line.split_whitespace();
     match (words.next(), words.next()) {
         (Some("delay"), Some(ms)) => faults.delay_syncs(Duration::from_millis(ms.parse()?)),
+        (Some("delay-reads"), Some(ms)) => faults.delay_reads(Duration::from_millis(ms.parse()?)),
         (Some("fail-syncs"), None) => faults.fail_syncs(),
         (Some("full"), None) => faults.fill(),
         (Some("room"), Some(bytes)) => {

@@ -405,7 +405,16 @@ impl Filesystem for Passthrough {
             bytes.truncate(filled);
             Ok(bytes)
         });
-        answer!(reply, read, bytes => reply.data(&bytes));
+        let delay = self.faults.read_delay();
+        let answer = move || {
+            std::thread::sleep(delay);
+            answer!(reply, read, bytes => reply.data(&bytes));
+        };
+        // A slow read must not block other operations.
+        match delay.is_zero() {
+            true => answer(),
+            false => drop(std::thread::spawn(answer)),
+        }
     }
 
     fn write(
