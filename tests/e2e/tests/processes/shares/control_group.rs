@@ -1,0 +1,58 @@
+//! A control group with a limit on memory, in cgroup v1 or v2. Making one needs root.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+
+/// Dropping it removes the group. Its processes must have ended by then.
+pub(super) struct ControlGroup(PathBuf);
+
+impl ControlGroup {
+    pub(super) fn limited(name: &str, bytes: u64) -> Result<Self> {
+        let (parent, limit, swap) = find_parent()?;
+        let path = parent.join(format!("raftery-test-{}-{name}", std::process::id()));
+        fs::create_dir(&path).with_context(|| format!("cannot create {}", path.display()))?;
+        let group = Self(path);
+        fs::write(group.0.join(limit), bytes.to_string())?;
+        if group.0.join(swap).exists() {
+            fs::write(group.0.join(swap), "0")?;
+        }
+        Ok(group)
+    }
+
+    pub(super) fn directory(&self) -> &Path {
+        &self.0
+    }
+}
+
+/// Returns the nearest group of this process whose children can have a limit, and the files for memory and swap.
+fn find_parent() -> Result<(PathBuf, &'static str, &'static str)> {
+    let groups = fs::read_to_string("/proc/self/cgroup")?;
+    let own = |mount: &str, marker: &str| {
+        let (_, group) = groups.lines().find_map(|line| line.split_once(marker))?;
+        Some(Path::new(mount).join(group))
+    };
+    if let Some(own) = own("/sys/fs/cgroup/memory", ":memory:/") {
+        // A container sees its own group as the root.
+        let parent = own.ancestors().find(|group| group.exists());
+        let parent = parent.context("cgroup v1 isn't mounted")?;
+        return Ok((parent.into(), "memory.limit_in_bytes", "memory.swappiness"));
+    }
+    let own = own("/sys/fs/cgroup", "0::/").context("this process has no control group")?;
+    let limits_children = |group: &&Path| {
+        let controllers = fs::read_to_string(group.join("cgroup.subtree_control"));
+        controllers.is_ok_and(|controllers| controllers.contains("memory"))
+    };
+    let parent = own.ancestors().find(limits_children);
+    let parent = parent.context("no control group passes on the controller for memory")?;
+    Ok((parent.into(), "memory.max", "memory.swap.max"))
+}
+
+impl Drop for ControlGroup {
+    fn drop(&mut self) {
+        if let Err(error) = fs::remove_dir(&self.0) {
+            eprintln!("cannot remove {}: {error}", self.0.display());
+        }
+    }
+}

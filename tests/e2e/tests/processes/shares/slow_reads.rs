@@ -1,0 +1,76 @@
+//! A disk that is slow to read the values for watchers must not hold up heartbeats.
+
+use std::fs::{self, File};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use etcd_client::{Client, WatchOptions};
+use raftery_e2e::bare::Cluster;
+use raftery_e2e::outcome::Outcome;
+use raftery_e2e::slowfs::Fault;
+use rustix::fs::{Advice, fadvise};
+
+use super::{TIMEOUT, delete, fill};
+use crate::alone;
+use crate::space::disks;
+
+/// Few enough for one step of the watch task.
+const KEYS: usize = 40;
+/// All reads together take longer than two election timeouts.
+const READ_DELAY: Duration = Duration::from_millis(100);
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_reads_for_watchers_do_not_depose_the_leader() -> Outcome {
+    let _alone = alone().await;
+    let mut cluster = Cluster::new(3)?;
+    let mut disks = disks(&mut cluster)?;
+    for node in &mut cluster.nodes {
+        // A short stall of the machine must not cause an election.
+        node.set("adaptive-timers", "false");
+    }
+    cluster.start().await?;
+    for number in (0..KEYS).rev() {
+        fill(&cluster.nodes[0], &format!("old/{number:02}"), 1, 1).await?;
+        // Keeps the kernel from reading the next value ahead.
+        fill(&cluster.nodes[0], "gap", 1, 200 << 10).await?;
+    }
+    let (leader, before) = cluster.leader(TIMEOUT).await?;
+    let node = &cluster.nodes[leader];
+    let mut client = Client::connect([node.client_url()], None).await?;
+    disks[leader].inject(Fault::SlowReads(READ_DELAY))?;
+    let mut revision = 0;
+    // The first watcher is up to date. The second one reads the history.
+    for _ in 0..2 {
+        let options = WatchOptions::new().with_prefix().with_prev_key();
+        let options = options.with_start_revision(revision);
+        forget_cached_pages(&node.data.join("store"))?;
+        let began = Instant::now();
+        let mut watch = client.watch("old/", Some(options)).await?;
+        watch.message().await?.context("the watch has ended")?;
+        if revision == 0 {
+            revision = delete(node, "old/").await?;
+        }
+        let response = tokio::time::timeout(TIMEOUT, watch.message()).await??;
+        let response = response.context("the watch has ended")?;
+        let previous = response.events().iter().filter_map(|event| event.prev_kv());
+        assert_eq!(previous.count(), KEYS);
+        let took = began.elapsed();
+        assert!(took > READ_DELAY * KEYS as u32 / 2, "the reads were cached");
+    }
+    let (_, after) = cluster.leader(TIMEOUT).await?;
+    assert_eq!(after.term, before.term, "the leader changed");
+    Ok(())
+}
+
+fn forget_cached_pages(directory: &Path) -> Result<()> {
+    for entry in fs::read_dir(directory)? {
+        let path = entry?.path();
+        if path.is_dir() {
+            forget_cached_pages(&path)?;
+        } else if let Ok(file) = File::open(&path) {
+            fadvise(&file, 0, None, Advice::DontNeed)?;
+        }
+    }
+    Ok(())
+}
