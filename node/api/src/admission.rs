@@ -1,14 +1,15 @@
 //! Holds or refuses the calls that need this member's data while it lags behind its cluster. Calls
 //! for its status, for alarms and for members always pass.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
+use axum::body::Body;
+use axum::http::Response;
 use raftery_replica::availability::{Availability, patience};
 use raftery_replica::error::RequestError;
 use raftery_replica::handle::Handle;
 use tonic::Status;
-
-use crate::small_call::Call;
 
 /// Streams that clients open again by themselves, on another member if they know one.
 const RESUMED_STREAMS: [&str; 2] = [
@@ -69,12 +70,13 @@ impl Admission {
 }
 
 /// Cancels a call that may wait for ever, such as for a lock, once the member can't keep up.
-pub(crate) fn unless_behind(handle: Handle, call: Call) -> Call {
-    Box::pin(async move {
-        tokio::select! {
-            biased;
-            answer = call => answer,
-            () = handle.fell_behind() => Ok(Status::from(RequestError::Behind).into_http()),
-        }
-    })
+pub(crate) async fn unless_behind(
+    handle: Handle,
+    call: impl Future<Output = Result<Response<Body>, Infallible>>,
+) -> Result<Response<Body>, Infallible> {
+    tokio::select! {
+        biased;
+        answer = call => answer,
+        () = handle.fell_behind() => Ok(Status::from(RequestError::Behind).into_http()),
+    }
 }

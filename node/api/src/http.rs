@@ -34,7 +34,7 @@ use tokio::sync::Mutex;
 
 use crate::tls::NodeTls;
 use crate::unknown_path;
-use crate::unread::{ANSWER_STALL_MAX, UnreadAnswers};
+use crate::unread::UnreadAnswers;
 
 /// The methods of health checks. GET includes HEAD.
 pub(crate) const CHECK: MethodFilter = MethodFilter::GET.or(MethodFilter::OPTIONS);
@@ -46,8 +46,6 @@ const PROBE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const LEDGER_BATCHES_DEFAULT: usize = 1_000;
 /// Limit on the number of ledger batches in an answer.
 const LEDGER_BATCHES_MAX: usize = 10_000;
-/// Memory for ledger pages that clients haven't read completely.
-const UNREAD_LEDGER_BYTES_MAX: usize = 64 << 20;
 
 /// The HTTP endpoints of the client port, which also serves gRPC.
 pub(crate) fn client_routes(handle: Handle, tls: NodeTls) -> Router {
@@ -56,7 +54,7 @@ pub(crate) fn client_routes(handle: Handle, tls: NodeTls) -> Router {
 
 /// Builds the metrics port. Must be called in a Tokio runtime.
 pub fn metrics_router(handle: Handle, tls: NodeTls) -> Router {
-    let unread = UnreadAnswers::new(UNREAD_LEDGER_BYTES_MAX, ANSWER_STALL_MAX);
+    let unread = UnreadAnswers::for_ledger(&handle);
     Router::new()
         .route("/", options(health).fallback(unknown_path))
         .route("/health", on(CHECK, health))

@@ -30,6 +30,7 @@ mod peers;
 mod range_stream;
 mod rollback;
 mod settings;
+mod shares;
 mod space;
 mod starts;
 mod steady;
