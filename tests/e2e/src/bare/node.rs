@@ -53,6 +53,8 @@ pub struct Node {
     /// Name of the member.
     pub name: String,
     pub(super) program: Program,
+    /// The file to run instead of the program's usual one, such as an earlier release.
+    pub executable: Option<PathBuf>,
     /// Data directory.
     pub data: PathBuf,
     /// Flags, without the leading dashes, and their values.
@@ -87,6 +89,7 @@ impl Node {
         let mut node = Self {
             name: name.to_owned(),
             program,
+            executable: None,
             data: directory.join(name),
             settings: Vec::new(),
             flag_style: FlagStyle::Joined,
@@ -255,7 +258,10 @@ impl Node {
 
     /// Starts the node's process.
     pub fn start(&mut self) -> Result<()> {
-        let program = self.program.path()?;
+        let program = self
+            .executable
+            .clone()
+            .map_or_else(|| self.program.path(), Ok)?;
         let mut command = match self.open_files_max {
             None => Command::new(program),
             Some(files) => {
