@@ -1,0 +1,169 @@
+#!/usr/bin/env python3
+"""write-samples.py NODE ETCDCTL DIRECTORY: lets a released raftery-node write the samples of its data.
+
+Takes about six minutes, most of which the ledger needs to fill its first block. See README.md.
+"""
+import json
+import subprocess
+import sys
+import tarfile
+import tempfile
+import time
+import urllib.request
+from pathlib import Path
+
+NODE, ETCDCTL, OUTPUT = sys.argv[1], sys.argv[2], Path(sys.argv[3])
+SEGMENT_BYTES = 1 << 20
+# The leases must outlast any test.
+YEAR_S = 365 * 24 * 3600
+# More than the 256 batches after which the ledger moves a block into the store.
+LEDGER_BATCHES = 270
+HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+
+class Member:
+    """Peer URLs are part of the data, so they use addresses and ports that no other test uses."""
+
+    def __init__(self, root, name, host):
+        self.name, self.data = name, root / name
+        self.peer_url, self.url = f"http://{host}:11480", f"http://{host}:11479"
+        self.metrics_url = f"http://{host}:11481"
+        self.process = None
+
+    def start(self, members):
+        flags = {
+            "name": self.name,
+            "data-dir": self.data,
+            "segment-bytes": SEGMENT_BYTES,
+            "listen-client-urls": self.url,
+            "advertise-client-urls": self.url,
+            "listen-metrics-urls": self.metrics_url,
+            "listen-peer-urls": self.peer_url,
+            "initial-advertise-peer-urls": self.peer_url,
+            "initial-cluster": ",".join(f"{it.name}={it.peer_url}" for it in members),
+            "initial-cluster-token": "e2e",
+        }
+        arguments = [f"--{flag}={value}" for flag, value in flags.items()]
+        self.process = subprocess.Popen([NODE, *arguments], stderr=subprocess.DEVNULL)
+
+    def kill(self):
+        if self.process:
+            self.process.kill()
+            self.process.wait()
+
+    def http(self, path):
+        with HTTP.open(self.metrics_url + path, timeout=20) as answer:
+            return json.load(answer)
+
+    def ctl(self, *arguments, lines=""):
+        command = [ETCDCTL, f"--endpoints={self.url}", "--command-timeout=20s", "--write-out=json", *arguments]
+        output = subprocess.check_output(command, input=lines.encode())
+        return output if arguments[0] == "compaction" else json.loads(output)
+
+    def wait_until_ready(self):
+        for _ in range(300):
+            try:
+                return self.http("/health")
+            except OSError:
+                time.sleep(0.1)
+        sys.exit(f"member {self.name} isn't healthy after 30 s")
+
+    def put(self, pairs, lease="0"):
+        """Writes one revision for each 100 pairs. Returns the last revision."""
+        puts = [f'put "{key}" "{value}" --lease={lease}\n' for key, value in pairs]
+        for at in range(0, len(puts), 100):
+            answer = self.ctl("txn", lines="\n" + "".join(puts[at : at + 100]) + "\n\n")
+        return answer["header"]["revision"]
+
+    def delete(self, prefix):
+        self.ctl("del", prefix, "--prefix")
+
+    def compact(self):
+        revision = self.put([("compacted", "before this revision")])
+        self.ctl("compaction", str(revision))
+        return revision
+
+    def grant(self, years):
+        return f"{self.ctl('lease', 'grant', str(years * YEAR_S))['ID']:x}"
+
+
+def pack(name, root, members, commands):
+    """Records the first member's answers, kills all members and packs their directories."""
+    expected = {
+        "members": [{"name": it.name, "peer_url": it.peer_url} for it in members],
+        "answers": [{"arguments": it, "output": members[0].ctl(*it)} for it in commands],
+        "ledger": members[0].http("/ledger?from=0&limit=1000")["rows"],
+    }
+    for member in members:
+        member.kill()
+    (root / "expected.json").write_text(json.dumps(expected))
+
+    def without_owner(file):
+        file.uid, file.gid, file.uname, file.gname = 0, 0, "", ""
+        return file
+
+    # Mode x fails if the sample exists.
+    with tarfile.open(OUTPUT / f"{name}.tar.gz", "x:gz") as archive:
+        for path in sorted(root.iterdir()):
+            archive.add(path, path.name, filter=without_owner)
+
+
+def cluster(root, members):
+    first = members[0]
+    old, shared, revoked, unused = (first.grant(years) for years in (1, 2, 3, 4))
+    for step in range(4):
+        first.put([(f"lasting/{step}/{key}", f"value {step} {key}") for key in range(20)])
+        first.put([(f"filler/{step}/{key}", "x" * 8192) for key in range(100)])
+    first.put([("leased/old", "from before the compaction")], lease=old)
+    first.delete("filler/")
+    compacted = first.compact()
+    first.put([("lasting/0/0", "changed"), (r"binary/\x00\xfe", r"\x00\xff")])
+    first.delete("lasting/1/")
+    first.put([("lasting/1/0", "created again")])
+    first.put([("leased/a", "a"), ("leased/b", "b")], lease=shared)
+    first.put([("leased/revoked", "gone")], lease=revoked)
+    first.ctl("lease", "revoke", revoked)
+    while len(first.http("/ledger?from=0&limit=1000")["rows"]) < LEDGER_BATCHES:
+        time.sleep(1)
+    # The last member misses the last writes.
+    members[2].kill()
+    time.sleep(3)
+    late = first.grant(5)
+    first.put([("leased/late", "late")], lease=late)
+    last = first.put([("lasting/0/0", "changed again")])
+    commands = [["get", "", "--from-key", f"--rev={revision}"] for revision in range(compacted, last + 1)]
+    commands += [["lease", "timetolive", lease, "--keys"] for lease in (old, shared, revoked, unused, late)]
+    commands += [["endpoint", "hashkv", f"--rev={last}"], ["lease", "list"], ["member", "list"]]
+    pack("cluster", root, members, commands)
+
+
+def tombstones(root, members):
+    only = members[0]
+    # These keep the oldest segment alive.
+    only.put([(f"lasting/{key}", f"{key:04}" * 1024) for key in range(200)])
+    for step in range(12):
+        only.put([(f"passing/{'n' * 1000}/{step}/{key}", "v") for key in range(1000)])
+        only.delete("passing/")
+        only.compact()
+        time.sleep(2)
+    last = only.put([("last", "v")])
+    time.sleep(5)
+    pack("tombstones", root, members, [["get", "", "--from-key"], ["endpoint", "hashkv", f"--rev={last}"]])
+
+
+def write(sample, hosts):
+    with tempfile.TemporaryDirectory() as root:
+        members = [Member(Path(root), f"m{number}", host) for number, host in enumerate(hosts, 1)]
+        try:
+            for member in members:
+                member.start(members)
+            for member in members:
+                member.wait_until_ready()
+            sample(Path(root), members)
+        finally:
+            for member in members:
+                member.kill()
+
+
+write(tombstones, ["127.0.48.4"])
+write(cluster, ["127.0.48.1", "127.0.48.2", "127.0.48.3"])
