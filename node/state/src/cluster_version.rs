@@ -3,7 +3,8 @@
 //!
 //! | version | enables |
 //! |---|---|
-//! | 1 | everything so far |
+//! | 1 | everything that has no higher version |
+//! | 2 | [`crate::command::Command::RestartLeases`] |
 //!
 //! Each member reports the highest version that it supports in its handshakes. The leader proposes a
 //! higher cluster version once all members are connected and support it. The version never goes down.
@@ -24,8 +25,10 @@ pub struct ClusterVersion(pub u32);
 impl ClusterVersion {
     /// The version of a new cluster.
     pub const FIRST: Self = Self(1);
+    /// From this version on, leases have their whole time again after an outage.
+    pub const RESTARTS_LEASES: Self = Self(2);
     /// The highest version that this build supports.
-    pub const HIGHEST: Self = Self::FIRST;
+    pub const HIGHEST: Self = Self(2);
 }
 
 impl Default for ClusterVersion {

@@ -126,6 +126,12 @@ pub enum Command {
         /// The IDs of the leases.
         leases: Vec<i64>,
     },
+    /// Advances the lease clock after an outage, and gives each lease its whole time to live again. Needs
+    /// [`ClusterVersion::RESTARTS_LEASES`].
+    RestartLeases {
+        /// The present value of the lease clock, in milliseconds.
+        to_ms: u64,
+    },
 }
 
 /// How a command uses the lease clock.
@@ -160,7 +166,8 @@ impl Command {
             | Self::LedgerExported { .. }
             | Self::SetClusterVersion { .. }
             | Self::AdvanceLeaseClock { .. }
-            | Self::ExpireLeases { .. } => false,
+            | Self::ExpireLeases { .. }
+            | Self::RestartLeases { .. } => false,
         }
     }
 
@@ -182,7 +189,7 @@ impl Command {
     fn clock_use(&self) -> ClockUse {
         match self {
             Self::GrantLease { .. } | Self::RenewLeases { .. } => ClockUse::Reads,
-            Self::AdvanceLeaseClock { .. } => ClockUse::Advances,
+            Self::AdvanceLeaseClock { .. } | Self::RestartLeases { .. } => ClockUse::Advances,
             Self::Write { .. }
             | Self::OpenCluster
             | Self::SetScoring(_)
@@ -279,7 +286,8 @@ pub fn check_forwarded(from: MemberId, data: &[u8]) -> Result<Command, ForwardEr
         | Command::LedgerExported { .. }
         | Command::SetClusterVersion { .. }
         | Command::AdvanceLeaseClock { .. }
-        | Command::ExpireLeases { .. } => return Err(ForwardError::LeaderOnly),
+        | Command::ExpireLeases { .. }
+        | Command::RestartLeases { .. } => return Err(ForwardError::LeaderOnly),
     }
     Ok(command)
 }
@@ -326,12 +334,16 @@ pub enum Outcome {
     /// The result of [`Command::SetAlarm`]: whether the alarm is active after it was raised, or was active
     /// before it ended.
     Alarm(bool),
-    /// The result of [`Command::GrantLease`]: the ID of the lease.
+    /// The result of [`Command::GrantLease`] in the table of leases: the ID of the lease. A client gets
+    /// [`Outcome::LeaseChanged`].
     Granted(Result<i64, LeaseError>),
     /// The result of [`Command::RenewLeases`]: the times to live in seconds; 0 for leases that don't exist.
     Renewed(Vec<u64>),
-    /// The result of [`Command::RevokeLease`].
+    /// The result of [`Command::RevokeLease`] in the table of leases. A client gets
+    /// [`Outcome::LeaseChanged`].
     Revoked(Result<(), LeaseError>),
+    /// The result of [`Command::GrantLease`] or [`Command::RevokeLease`]: the store's revision right after it.
+    LeaseChanged(Result<i64, LeaseError>),
     /// A membership change was applied.
     Membership,
     /// A command that can't fail was applied.
@@ -419,7 +431,8 @@ pub fn adds_data(data: &[u8]) -> bool {
             | Command::AdvanceLeaseClock { .. }
             | Command::RenewLeases { .. }
             | Command::RevokeLease { .. }
-            | Command::ExpireLeases { .. },
+            | Command::ExpireLeases { .. }
+            | Command::RestartLeases { .. },
         ) => false,
     }
 }

@@ -34,8 +34,10 @@
 //! # How long a lease can outlive its deadline
 //! - With each change of the leader, the clock loses the time in which an entry travels between two members,
 //!   and up to 100 ms if the last such entry used an older value.
-//! - While no leader has a majority, nothing expires. That time counts nevertheless, unless the next
-//!   leader was restarted since it received the last value.
+//! - While no leader has a majority, nothing expires. A short time counts nevertheless. After an outage, or
+//!   if the next leader can't tell whether there was one, each lease has its whole time again
+//!   ([`Command::RestartLeases`]; the module `outages` decides). Below cluster version 2 an outage counts,
+//!   too, unless the next leader was restarted since it received the last value.
 //! - If the leader's clock stands still, for example because its virtual machine is paused, all leases live
 //!   longer by that time. If the others elect a new leader meanwhile, only by the time until then.
 //! - Clocks may run apart. A lease is up to that much shorter or longer.
@@ -45,8 +47,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use raftery_raft::{Entry, Instant, LogId, Payload, ProposeError, Raft, Term};
 
+use crate::cluster_version::ClusterVersion;
 use crate::command::{self, ClockUse, Command, NO_CLIENT};
 use crate::leases::CLOCK_LAG_MAX;
+use crate::outages::Outages;
 
 /// How often the leader appends the clock's value while there are leases.
 const ADVANCE_INTERVAL: Duration = Duration::from_millis(500);
@@ -64,23 +68,42 @@ pub struct LeaseClock {
     committed_in: Term,
     /// The last value that this member has appended, and the term in which it led.
     appended: Option<(Term, u64)>,
+    outages: Outages,
+    /// What the last call of [`LeaseClock::tick`] has told about the applied state.
+    has_leases: bool,
+    version: ClusterVersion,
+    /// The restarts of leases that this member has appended since that call.
+    restarts: u64,
 }
 
 impl LeaseClock {
-    /// Starts with the value in the state, which contains the entries up to `applied`.
+    /// Starts with the value in the state, which contains the entries up to `applied`. `election_timeout` is
+    /// the configured one.
     #[must_use]
-    pub fn new(now: Instant, applied: LogId, value_ms: u64) -> Self {
+    pub fn new(now: Instant, applied: LogId, value_ms: u64, election_timeout: Duration) -> Self {
         Self {
             value_ms,
             since: now,
             arrived: None,
             committed_in: applied.term,
             appended: None,
+            outages: Outages::new(now, applied.term, election_timeout),
+            has_leases: false,
+            version: ClusterVersion::FIRST,
+            restarts: 0,
         }
+    }
+
+    /// Called when this member learns who leads in `term`.
+    pub fn on_leader_known(&mut self, term: Term) {
+        self.outages.on_leader_known(term);
     }
 
     /// Called when entries are added to the log.
     pub fn on_written(&mut self, now: Instant, entries: &[Entry]) {
+        if let Some(first) = entries.first() {
+            self.outages.on_written(first.id.index);
+        }
         let involves_clock = |entry: &&Entry| clock_use(entry) != ClockUse::None;
         let newest = entries.iter().rev().find(involves_clock);
         if let Some(entry) = newest {
@@ -92,11 +115,14 @@ impl LeaseClock {
     pub fn on_committed(&mut self, now: Instant, entry: &Entry) {
         self.committed_in = entry.id.term;
         let is_own = |(term, _)| term == entry.id.term;
-        if clock_use(entry) == ClockUse::None || self.appended.is_some_and(is_own) {
+        let involves_clock = clock_use(entry) != ClockUse::None;
+        self.outages.on_committed(now, entry.id, involves_clock);
+        if !involves_clock || self.appended.is_some_and(is_own) {
             return;
         }
         if let Payload::Data(data) = &entry.payload
-            && let Ok(Command::AdvanceLeaseClock { to_ms }) = command::decode(data)
+            && let Ok(Command::AdvanceLeaseClock { to_ms } | Command::RestartLeases { to_ms }) =
+                command::decode(data)
         {
             self.value_ms = to_ms;
         }
@@ -109,7 +135,10 @@ impl LeaseClock {
 
     /// Called when a snapshot up to `last`, which contains this value, has replaced the state.
     pub fn on_installed(&mut self, now: Instant, last: LogId, value_ms: u64) {
-        *self = Self::new(now, last, value_ms);
+        (self.value_ms, self.since) = (value_ms, now);
+        (self.arrived, self.appended) = (None, None);
+        self.committed_in = last.term;
+        self.outages.on_committed(now, last, false);
     }
 
     /// Appends a command to the log of this leader. If the command needs the clock, appends the clock's
@@ -125,18 +154,33 @@ impl LeaseClock {
     ) -> Result<LogId, ProposeError> {
         if command::clock_use(&data) == ClockUse::Reads {
             self.append_value(now, raft, CLOCK_LAG_MAX)?;
+        } else if self.has_leases && self.needs_restart(now, raft.term()) {
+            // This command may revoke the leases that have expired in the outage.
+            let _ = self.append_value(now, raft, CLOCK_LAG_MAX);
         }
         raft.propose(now, Payload::Data(data))
     }
 
-    /// Appends the clock's value if this member leads and the last value is old. Call this often while
-    /// there are leases.
-    pub fn tick(&mut self, now: Instant, raft: &mut Raft) {
-        // If this isn't possible at the moment, the next call tries it again.
-        let _ = self.append_value(now, raft, ADVANCE_INTERVAL);
+    /// Appends the clock's value if this member leads, there are leases, and the last value is old. Call this
+    /// often, with the facts of the applied state. Returns the number of restarts of the leases that this
+    /// member has appended since the last call.
+    pub fn tick(
+        &mut self,
+        now: Instant,
+        raft: &mut Raft,
+        version: ClusterVersion,
+        has_leases: bool,
+    ) -> u64 {
+        (self.version, self.has_leases) = (version, has_leases);
+        if has_leases {
+            // If this isn't possible at the moment, the next call tries it again.
+            let _ = self.append_value(now, raft, ADVANCE_INTERVAL);
+        }
+        std::mem::take(&mut self.restarts)
     }
 
-    /// Appends the clock's value, unless the last one is younger than `age_max`.
+    /// Appends the clock's value, unless the last one is younger than `age_max`. After an outage, the
+    /// entry also restarts the leases.
     fn append_value(
         &mut self,
         now: Instant,
@@ -147,17 +191,31 @@ impl LeaseClock {
         let value_ms = raft.last_id_if_leader().and(self.value_at(now, term));
         let to_ms = value_ms.ok_or(ProposeError::NotLeader { leader: None })?;
         let age = |last_ms| Duration::from_millis(to_ms.saturating_sub(last_ms));
-        if let Some((appended_in, last_ms)) = self.appended
+        let is_restart = self.needs_restart(now, term);
+        if !is_restart
+            && let Some((appended_in, last_ms)) = self.appended
             && appended_in == term
             && age(last_ms) < age_max
         {
             return Ok(());
         }
-        let data = command::encode(NO_CLIENT, &Command::AdvanceLeaseClock { to_ms });
-        let data = data.expect("a number always encodes");
+        let command = if is_restart {
+            Command::RestartLeases { to_ms }
+        } else {
+            Command::AdvanceLeaseClock { to_ms }
+        };
+        let data = command::encode(NO_CLIENT, &command).expect("a number always encodes");
         raft.propose(now, Payload::Data(data))?;
         self.appended = Some((term, to_ms));
+        if is_restart {
+            self.outages.on_restarted(term);
+            self.restarts += u64::from(self.has_leases);
+        }
         Ok(())
+    }
+
+    fn needs_restart(&self, now: Instant, term: Term) -> bool {
+        self.version >= ClusterVersion::RESTARTS_LEASES && self.outages.needs_restart(now, term)
     }
 
     /// Returns the value that the leader of `term` calculates. Returns `None` until an entry of that term
@@ -180,6 +238,8 @@ mod tests {
     use raftery_raft::LogIndex;
 
     use super::*;
+
+    const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
     fn id(term: u64, index: u64) -> LogId {
         LogId {
@@ -205,7 +265,7 @@ mod tests {
 
     #[test]
     fn a_new_leader_counts_from_the_arrival_of_the_last_value() {
-        let mut clock = LeaseClock::new(at(0), id(1, 4), 500);
+        let mut clock = LeaseClock::new(at(0), id(1, 4), 500, ELECTION_TIMEOUT);
         let (first, second) = (advance(id(1, 5), 1_000), advance(id(1, 6), 1_500));
         clock.on_written(at(10), &[first.clone(), blank(id(1, 7))]);
         clock.on_written(at(510), std::slice::from_ref(&second));
@@ -221,7 +281,7 @@ mod tests {
 
     #[test]
     fn a_new_leader_counts_from_the_arrival_of_the_last_renewal() {
-        let mut clock = LeaseClock::new(at(0), id(1, 4), 500);
+        let mut clock = LeaseClock::new(at(0), id(1, 4), 500, ELECTION_TIMEOUT);
         let renewals = Vec::new();
         let renewal = command::encode(NO_CLIENT, &Command::RenewLeases { renewals });
         let renewal = Entry {
@@ -239,7 +299,7 @@ mod tests {
 
     #[test]
     fn a_value_that_was_replaced_or_installed_counts_from_now() {
-        let mut clock = LeaseClock::new(at(0), id(1, 4), 500);
+        let mut clock = LeaseClock::new(at(0), id(1, 4), 500, ELECTION_TIMEOUT);
         clock.on_written(at(10), &[advance(id(1, 5), 1_000)]);
         clock.on_committed(at(900), &advance(id(2, 5), 1_200));
         assert_eq!(clock.value_at(at(1_000), Term(2)), Some(1_300));
@@ -249,7 +309,7 @@ mod tests {
 
     #[test]
     fn a_leader_ignores_the_values_that_it_has_appended() {
-        let mut clock = LeaseClock::new(at(0), id(1, 4), 0);
+        let mut clock = LeaseClock::new(at(0), id(1, 4), 0, ELECTION_TIMEOUT);
         clock.on_committed(at(10), &blank(id(2, 5)));
         clock.appended = Some((Term(2), 100));
         clock.on_committed(at(300), &advance(id(2, 6), 100));

@@ -138,6 +138,17 @@ impl Leases {
         self.clock_ms = self.clock_ms.max(to_ms);
     }
 
+    /// Advances the clock and gives each lease its whole time to live from then on, even if it has expired.
+    pub(crate) fn restart(&mut self, to_ms: u64) {
+        self.advance_clock(to_ms);
+        let mut leases = std::mem::take(&mut self.leases);
+        for lease in leases.values_mut() {
+            lease.deadline_ms = self.deadline_after(lease.ttl_s, 0);
+        }
+        let clock_ms = self.clock_ms;
+        *self = RecordedLeases { clock_ms, leases }.into();
+    }
+
     /// Adds a lease and returns its ID.
     pub(crate) fn grant(&mut self, id: i64, ttl_s: u64) -> Result<i64, LeaseError> {
         if self.leases.contains_key(&id) {
@@ -242,6 +253,20 @@ mod tests {
             expired(&leases).is_empty(),
             "a late renewal shortens nothing"
         );
+    }
+
+    #[test]
+    fn a_restart_gives_each_lease_its_whole_time() {
+        let mut leases = Leases::default();
+        leases.grant(7, 10).unwrap();
+        leases.grant(8, 2).unwrap();
+        leases.advance_clock(3_000);
+        assert_eq!(expired(&leases), [8]);
+        leases.restart(60_000);
+        for (clock_ms, expected) in [(62_099, &[][..]), (70_099, &[8]), (70_100, &[8, 7])] {
+            leases.advance_clock(clock_ms);
+            assert_eq!(expired(&leases), expected);
+        }
     }
 
     #[test]

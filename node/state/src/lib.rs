@@ -23,6 +23,7 @@ mod leases;
 mod log_retention;
 mod maintenance;
 mod members;
+mod outages;
 mod state;
 
 pub use self::alarms::{Alarm, AlarmKind, Alarms};

@@ -168,11 +168,7 @@ impl<F: Fs + Clone> State<F> {
             Payload::ConfChange(change) => Change::Membership(change.clone()),
         };
         let revoked = state.cluster.revoked_by(&change);
-        if !options.may_take_long
-            && state
-                .store
-                .lease_visits_more_than(QUICK_VISITS_MAX, &revoked)
-        {
+        if !options.may_take_long && state.takes_long(&change, &revoked) {
             return Ok(None);
         }
         // Write to the store before changing anything in memory: if the disk is full, the caller retries
@@ -197,7 +193,19 @@ impl<F: Fs + Clone> State<F> {
         }
         check_version(&state.cluster, state.cluster_version_max)?;
         state.drop_old_ledger_blocks();
-        Ok(Some(outcome))
+        let revision = state.store.revision();
+        Ok(Some(match outcome {
+            Outcome::Granted(granted) => Outcome::LeaseChanged(granted.map(|_| revision)),
+            Outcome::Revoked(revoked) => Outcome::LeaseChanged(revoked.map(|()| revision)),
+            other => other,
+        }))
+    }
+
+    /// Returns true if a change, which revokes these leases, is too long for a thread that sends heartbeats.
+    fn takes_long(&self, change: &Change, revoked: &[i64]) -> bool {
+        let visits_all_leases = matches!(change, Change::Command(Command::RestartLeases { .. }));
+        (visits_all_leases && self.cluster.leases.len() > QUICK_VISITS_MAX)
+            || self.store.lease_visits_more_than(QUICK_VISITS_MAX, revoked)
     }
 
     /// Returns the alarm because of which a client's command must be refused.

@@ -25,7 +25,8 @@ impl StoredState {
 
     fn grant(&mut self, lease: i64, ttl_s: u64) {
         let granted = self.run(&Command::GrantLease { lease, ttl_s });
-        assert!(matches!(granted, Outcome::Granted(Ok(id)) if id == lease));
+        let revision = self.state.store.revision();
+        assert!(matches!(granted, Outcome::LeaseChanged(Ok(at)) if at == revision));
     }
 
     fn put(&mut self, key: String, lease: i64) -> Result<(), StoreError> {
@@ -90,11 +91,11 @@ fn a_revoked_lease_is_gone_after_a_checkpoint_and_a_snapshot() {
     leader.checkpoint();
     let revoke = Command::RevokeLease { lease: 1 };
     let revoked = leader.run(&revoke);
-    assert!(matches!(revoked, Outcome::Revoked(Ok(()))));
+    assert!(matches!(revoked, Outcome::LeaseChanged(Ok(3))));
     let revoked = leader.run(&revoke);
     assert!(matches!(
         revoked,
-        Outcome::Revoked(Err(LeaseError::NotFound(1)))
+        Outcome::LeaseChanged(Err(LeaseError::NotFound(1)))
     ));
     leader.put("b".to_owned(), -2).unwrap();
     let mut leader = leader.restart();
@@ -105,6 +106,28 @@ fn a_revoked_lease_is_gone_after_a_checkpoint_and_a_snapshot() {
     assert_eq!(member.keys(), ["b"]);
     member.run(&Command::RevokeLease { lease: -2 });
     assert!(member.keys().is_empty());
+}
+
+#[test]
+fn a_restart_of_many_leases_may_block_and_is_durable() {
+    let mut stored = StoredState::new();
+    for lease in (1..).take(QUICK_VISITS_MAX + 1) {
+        stored.grant(lease, 5);
+    }
+    stored.put("key".to_owned(), 1).unwrap();
+    let restart = Command::RestartLeases { to_ms: 60_000 };
+    let quick = ApplyOptions {
+        may_take_long: false,
+        ..FULL_OPTIONS
+    };
+    assert!(stored.apply_next(&restart, quick).is_none());
+    stored.run(&restart);
+    let mut stored = stored.restart();
+    for (to_ms, keys) in [(65_099, 1), (65_100, 0)] {
+        stored.run(&Command::AdvanceLeaseClock { to_ms });
+        stored.run(&expire(&[1]));
+        assert_eq!(stored.keys().len(), keys);
+    }
 }
 
 #[test]

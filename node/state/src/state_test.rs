@@ -341,6 +341,7 @@ impl CommandGenerator {
             19 => Command::RevokeLease {
                 lease: self.number(),
             },
+            20 if self.0.bool() => Command::RestartLeases { to_ms: u64::MAX },
             20 => Command::AdvanceLeaseClock { to_ms: u64::MAX },
             21 => Command::ExpireLeases { leases: vec![1, 1] },
             _ => Command::Ledger(LedgerBatch {

@@ -87,7 +87,8 @@ impl Running {
         log: Vec<Entry>,
     ) -> Self {
         let applied = state.applied();
-        let lease_clock = LeaseClock::new(now, applied, state.cluster.leases.clock_ms());
+        let clock_ms = state.cluster.leases.clock_ms();
+        let lease_clock = LeaseClock::new(now, applied, clock_ms, raft.timers().election_timeout);
         Self {
             leases: LeaseWork::new(lease_clock),
             raft,

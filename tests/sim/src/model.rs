@@ -135,6 +135,12 @@ impl Model {
             Some(Command::AdvanceLeaseClock { to_ms }) => {
                 self.lease_clock = self.lease_clock.max(to_ms);
             }
+            Some(Command::RestartLeases { to_ms }) => {
+                self.lease_clock = self.lease_clock.max(to_ms);
+                for lease in self.leases.values_mut() {
+                    lease.deadline = self.lease_clock + 100 + lease.ttl;
+                }
+            }
             Some(Command::ExpireLeases { leases }) => {
                 for lease in leases {
                     let known = self.leases.get(&lease);

@@ -68,6 +68,10 @@ pub struct Report {
     pub revocations: u64,
     /// Runs that ended with the death of a leader and of a client that had a lease.
     pub buried: u64,
+    /// Commands that give each lease its whole time again.
+    pub lease_restarts: u64,
+    /// Runs that ended with an outage that a lease had to survive.
+    pub outages: u64,
     /// Commands that leaders appended for clients of other members.
     pub forwarded: u64,
     /// Writes that were sent again because they were certainly lost.
@@ -119,6 +123,8 @@ impl Report {
         self.renewed_late += other.renewed_late;
         self.revocations += other.revocations;
         self.buried += other.buried;
+        self.lease_restarts += other.lease_restarts;
+        self.outages += other.outages;
         self.forwarded += other.forwarded;
         self.repeated += other.repeated;
         self.unknown += other.unknown;
@@ -176,6 +182,8 @@ impl Report {
             ("renewals that came too late", self.renewed_late),
             ("commands that revoke expired leases", self.revocations),
             ("leaders that died with a holder", self.buried),
+            ("commands that restart leases", self.lease_restarts),
+            ("outages that a lease survived", self.outages),
             ("writes appended for other members", self.forwarded),
             ("writes sent again", self.repeated),
             ("writes with an unknown outcome", self.unknown),

@@ -10,6 +10,7 @@ mod judging;
 mod leases;
 mod maintenance;
 mod operator;
+mod outage;
 mod scenario;
 mod snapshots;
 mod start;
@@ -190,6 +191,10 @@ impl<'a> World<'a> {
         }
         if self.bury_final_holder()? {
             self.report.buried += 1;
+            return Ok(());
+        }
+        if self.outlast_final_outage()? {
+            self.report.outages += 1;
             return Ok(());
         }
         self.isolate_final_leader()

@@ -7,6 +7,7 @@ use super::reading::{self, LeaseStatus};
 use super::{Handle, Header};
 use crate::answers::ReservedMemory;
 use crate::error::RequestError;
+use crate::running::RunningMember;
 
 /// A lease that was granted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,9 +42,8 @@ impl Handle {
         command::check_grant(id, ttl_s)?;
         let command = Command::GrantLease { lease: id, ttl_s };
         match running.proposer.replicate(&command).await? {
-            (_, Outcome::Granted(granted)) => {
-                let id = granted?;
-                Ok((running.header(), GrantedLease { id, ttl_s }))
+            (_, Outcome::LeaseChanged(revision)) => {
+                Ok((header_at(running, revision?), GrantedLease { id, ttl_s }))
             }
             _ => Err(RequestError::LeaderChanged),
         }
@@ -57,10 +57,7 @@ impl Handle {
         let running = self.running_and_serving()?;
         let command = Command::RevokeLease { lease };
         match running.proposer.replicate(&command).await? {
-            (_, Outcome::Revoked(revoked)) => {
-                revoked?;
-                Ok(running.header())
-            }
+            (_, Outcome::LeaseChanged(revision)) => Ok(header_at(running, revision?)),
             _ => Err(RequestError::LeaderChanged),
         }
     }
@@ -88,8 +85,8 @@ impl Handle {
         with_keys: bool,
     ) -> Result<(Header, Option<LeaseStatus>, Option<ReservedMemory>), RequestError> {
         let running = self.prepare_read(false).await?;
-        let (status, reserved) = reading::read_lease(running, lease, with_keys).await?;
-        Ok((running.header(), status, reserved))
+        let ((revision, status), reserved) = reading::read_lease(running, lease, with_keys).await?;
+        Ok((header_at(running, revision), status, reserved))
     }
 
     /// Returns the IDs of all leases that exist on this member. The one that expires first comes first.
@@ -98,8 +95,16 @@ impl Handle {
     /// As for serializable reads.
     pub async fn leases(&self) -> Result<(Header, Vec<i64>, Option<ReservedMemory>), RequestError> {
         let running = self.running_and_serving()?;
-        let (leases, reserved) = reading::read_leases(running).await?;
-        Ok((running.header(), leases, reserved))
+        let ((revision, leases), reserved) = reading::read_leases(running).await?;
+        Ok((header_at(running, revision), leases, reserved))
+    }
+}
+
+/// Returns the header for a request that took effect at `revision`. The store may be further by now.
+fn header_at(running: &RunningMember, revision: i64) -> Header {
+    Header {
+        revision,
+        ..running.header()
     }
 }
 

@@ -207,9 +207,8 @@ impl World<'_> {
         let (took_effect, revision) = match outcome {
             Outcome::Write(Ok(WriteResult::Txn(txn))) => (txn.succeeded, txn.revision),
             Outcome::Write(Ok(result)) => (true, result.revision()),
-            Outcome::Granted(granted) => (granted.is_ok(), 0),
+            Outcome::LeaseChanged(revision) => (revision.is_ok(), 0),
             Outcome::Renewed(ttls) => (ttls.iter().all(|ttl| *ttl > 0), 0),
-            Outcome::Revoked(revoked) => (revoked.is_ok(), 0),
             _ => (false, 0),
         };
         self.clients.written(&write, took_effect, revision);

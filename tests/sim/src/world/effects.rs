@@ -280,6 +280,9 @@ impl World<'_> {
             .as_ref()
             .is_some_and(|before| before.role == RoleKind::Leader && before.term == status.term);
         let (is_elected, term) = (status.role == RoleKind::Leader && !led, status.term);
+        if status.leader.is_some() {
+            running.leases.clock.on_leader_known(term);
+        }
         running.status = Some(status);
         if is_elected {
             self.report.elections += 1;

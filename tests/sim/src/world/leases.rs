@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use raftery_raft::{MemberId, RoleKind};
-use raftery_state::command::{self, NO_CLIENT};
+use raftery_state::ClusterVersion;
+use raftery_state::command::{self, Command, NO_CLIENT};
 
 use super::crash::Crash;
 use super::{BrokenProperty, World};
@@ -14,26 +15,32 @@ use crate::queue::Event;
 
 /// How often a leader looks for expired leases, as in the server.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// One in this many runs spends its first half at cluster version 1.
+const RUNS_PER_LATE_UPGRADE: u64 = 5;
 /// One in this many runs ends with the death of a holder.
 const RUNS_PER_DEATH: u8 = 4;
 /// The time to live of the last lease. Usually there is a new leader before it has passed.
-const LAST_TTL: Duration = Duration::from_secs(4);
+pub(super) const LAST_TTL: Duration = Duration::from_secs(4);
 /// How much longer than its time to live a lease may exist, and how long after the election of a
 /// leader: the clock is advanced twice a second, and clocks run apart.
-const OUTLIVES_MAX: Duration = Duration::from_millis(1_100);
+pub(super) const OUTLIVES_MAX: Duration = Duration::from_millis(1_100);
+/// A change of leader that ends this soon after a grant is no outage, even by a fast clock.
+const ORDINARY_CHANGE_MAX: Duration = Duration::from_millis(1_950);
 
 impl World<'_> {
     /// Advances the lease clock and revokes expired leases, if this member leads.
     pub(super) fn work_on_leases(&mut self, id: MemberId) -> Result<(), BrokenProperty> {
         let now = self.local_time(id);
+        let is_upgraded = !self.options.seed.is_multiple_of(RUNS_PER_LATE_UPGRADE)
+            || self.report.events > self.options.events / 2;
         let member = self.members.get_mut(&id).expect("installed");
         let Some(running) = &mut member.running else {
             return Ok(());
         };
         let (raft, state, work) = (&mut running.raft, &running.state, &mut running.leases);
-        if !state.cluster.leases.is_empty() {
-            work.clock.tick(now, raft);
-        }
+        let version = state.cluster.settings.cluster_version;
+        let has_leases = !state.cluster.leases.is_empty();
+        self.report.lease_restarts += work.clock.tick(now, raft, version, has_leases);
         let is_pending =
             work.revocation.term == raft.term() && work.revocation.index > state.applied().index;
         if now.since(work.checked_at) < CHECK_INTERVAL || is_pending {
@@ -42,6 +49,14 @@ impl World<'_> {
         work.checked_at = now;
         let status = running.status.as_ref().expect("the first effect");
         let term = (status.role == RoleKind::Leader).then_some(status.term);
+        if term.is_some() && is_upgraded && version < ClusterVersion::HIGHEST {
+            let version = ClusterVersion::HIGHEST;
+            let data = command::encode(NO_CLIENT, &Command::SetClusterVersion { version });
+            // If this fails, the next check repeats it.
+            let _ = work
+                .clock
+                .propose(now, raft, data.expect("commands always encode"));
+        }
         if let Some(command) = work.expiry.next(now, term, state) {
             let data = command::encode(NO_CLIENT, &command).expect("commands always encode");
             if let Ok(proposed) = work.clock.propose(now, raft, data) {
@@ -63,16 +78,10 @@ impl World<'_> {
         let Some(leader) = self.leader().filter(|leader| self.can_lose(*leader)) else {
             return Ok(false);
         };
-        let grant = self.clients.grant(self.now, LAST_TTL.as_secs());
-        let (granted_at, lease) = (self.now, grant.id.lease());
-        self.ask(leader, grant)?;
-        let attach = self
-            .clients
-            .attach(self.now, Key::random(&mut self.rng), lease);
-        self.ask(leader, attach)?;
-        if self.members[&leader].running.is_none() || !self.has_keys(leader, lease) {
-            return Ok(false); // leadership has moved meanwhile
-        }
+        let granted_at = self.now;
+        let Some(lease) = self.grant_final_lease(leader)? else {
+            return Ok(false);
+        };
         self.print(format_args!("{leader} and the holder of lease {lease} die"));
         let never = Duration::from_secs(3600);
         let away = u64::try_from(never.as_micros()).expect("fits");
@@ -89,7 +98,9 @@ impl World<'_> {
             if !self.is_led() {
                 led_at = self.now;
             }
-            let deadline = (granted_at + LAST_TTL).max(led_at) + OUTLIVES_MAX;
+            let is_ordinary = led_at.since(granted_at) < ORDINARY_CHANGE_MAX;
+            let counts_from = if is_ordinary { granted_at } else { led_at };
+            let deadline = counts_from + LAST_TTL + OUTLIVES_MAX;
             if self.now > deadline {
                 let what = format!("lease {lease} was granted at {granted_at:?} and still exists");
                 return Err(("no lease outlives its holder", what));
@@ -99,8 +110,23 @@ impl World<'_> {
         Ok(true)
     }
 
+    /// Grants a lease that nobody renews, with a key. Returns `None` if leadership has moved meanwhile.
+    pub(super) fn grant_final_lease(
+        &mut self,
+        leader: MemberId,
+    ) -> Result<Option<i64>, BrokenProperty> {
+        let grant = self.clients.grant(self.now, LAST_TTL.as_secs());
+        let lease = grant.id.lease();
+        self.ask(leader, grant)?;
+        let attach = self
+            .clients
+            .attach(self.now, Key::random(&mut self.rng), lease);
+        self.ask(leader, attach)?;
+        Ok(self.has_keys(leader, lease).then_some(lease))
+    }
+
     /// Whether the other members can elect a leader after this member's death.
-    fn can_lose(&self, id: MemberId) -> bool {
+    pub(super) fn can_lose(&self, id: MemberId) -> bool {
         let Some(status) = self.members[&id].status() else {
             return false;
         };
@@ -131,7 +157,11 @@ impl World<'_> {
             write,
         };
         self.schedule_in(Duration::ZERO, event);
-        let until = self.now + Duration::from_millis(100);
+        self.run_for(Duration::from_millis(100))
+    }
+
+    pub(super) fn run_for(&mut self, time: Duration) -> Result<(), BrokenProperty> {
+        let until = self.now + time;
         while self.now < until {
             self.next_event()?;
         }
