@@ -174,6 +174,7 @@ impl ClusterState {
                 }
             }
             Command::AdvanceLeaseClock { to_ms } => self.leases.advance_clock(to_ms),
+            Command::RestartLeases { to_ms } => self.leases.restart(to_ms),
             Command::GrantLease { lease, ttl_s } => {
                 return Outcome::Granted(self.leases.grant(lease, ttl_s));
             }
