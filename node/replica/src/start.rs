@@ -215,7 +215,12 @@ pub fn start(
             events: EventSender::new(&driver_handle.inputs),
         },
         applied,
-        lease_clock: LeaseClock::new(clock::now(), applied, lease_clock_ms),
+        lease_clock: LeaseClock::new(
+            clock::now(),
+            applied,
+            lease_clock_ms,
+            config.election_timeout,
+        ),
     };
     let timers = DriverConfig {
         heartbeat_interval: config.heartbeat_interval,

@@ -133,6 +133,7 @@ impl ReadyHandler for Effects {
             self.lost_leader |= self.leader.is_some();
             if status.leader.is_some() {
                 self.metrics.count_leader_change();
+                self.lease_clock.on_leader_known(status.term);
             }
             self.leader = status.leader;
         }

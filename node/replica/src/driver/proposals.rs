@@ -131,8 +131,7 @@ impl Driver {
         if !self.accepts_new_data() && command::adds_data(&data) {
             return Err(RequestError::NoSpace);
         }
-        let unapplied = self.raft.commit().0.saturating_sub(self.effects.applied.0);
-        if unapplied > UNAPPLIED_MAX || self.raft.is_apply_behind() {
+        if self.has_apply_backlog() {
             return Err(RequestError::TooManyRequests);
         }
         let lease_clock = &mut self.effects.lease_clock;
@@ -142,16 +141,30 @@ impl Driver {
             .map_err(RequestError::from)
     }
 
+    /// Returns true if so many entries wait to be applied that commands are refused.
+    fn has_apply_backlog(&self) -> bool {
+        let unapplied = self.raft.commit().0.saturating_sub(self.effects.applied.0);
+        unapplied > UNAPPLIED_MAX || self.raft.is_apply_behind()
+    }
+
     /// Appends the value of the lease clock now and then while there are leases, if this member leads.
     pub(super) fn advance_lease_clock(&mut self) {
+        // Renewals are refused, too. Without commits, a long backlog counts as an outage.
+        if self.has_apply_backlog() {
+            return;
+        }
         let Effects {
             now,
             lease_clock,
             shared,
             ..
         } = &mut self.effects;
-        if shared.lease_count() > 0 {
-            lease_clock.tick(*now, &mut self.raft);
+        let (version, leases) = (shared.cluster_version(), shared.lease_count());
+        if lease_clock.tick(*now, &mut self.raft, version, leases > 0) > 0 {
+            info!(
+                leases,
+                "each lease has its whole time again after a start or an outage"
+            );
         }
     }
 
