@@ -170,15 +170,16 @@ pub struct LeaseStatus {
 }
 
 impl LeaseStatus {
-    fn read(state: &State, lease: i64, with_keys: bool) -> Option<Self> {
+    /// Also returns the revision at which the lease was read.
+    fn read(state: &State, lease: i64, with_keys: bool) -> (i64, Option<Self>) {
         let leases = &state.cluster.leases;
-        let known = leases.get(lease)?;
         let keys = state.store.lease_keys(lease).take_while(|_| with_keys);
-        Some(Self {
+        let status = leases.get(lease).map(|known| Self {
             remaining_s: leases.remaining_s(known),
             ttl_s: known.ttl_s,
             keys: keys.map(Bytes::copy_from_slice).collect(),
-        })
+        });
+        (state.store.revision(), status)
     }
 }
 
@@ -187,7 +188,7 @@ pub(super) async fn read_lease(
     running: &Arc<RunningMember>,
     lease: i64,
     with_keys: bool,
-) -> Result<(Option<LeaseStatus>, Option<ReservedMemory>), RequestError> {
+) -> Result<((i64, Option<LeaseStatus>), Option<ReservedMemory>), RequestError> {
     {
         let state = running.read_state_between_entries().await;
         if !with_keys
@@ -208,15 +209,18 @@ pub(super) async fn read_lease(
     run_blocking(running, read).await
 }
 
-/// Reads the IDs of all leases.
+/// Reads the revision and the IDs of all leases.
 pub(super) async fn read_leases(
     running: &Arc<RunningMember>,
-) -> Result<(Vec<i64>, Option<ReservedMemory>), RequestError> {
+) -> Result<((i64, Vec<i64>), Option<ReservedMemory>), RequestError> {
     {
         let state = running.read_state().await;
         let leases = &state.cluster.leases;
         if leases.len() <= STEP_VISITS {
-            return Ok((leases.ids_by_deadline().collect(), None));
+            return Ok((
+                (state.store.revision(), leases.ids_by_deadline().collect()),
+                None,
+            ));
         }
     }
     let read = |running: &RunningMember, reservation: &mut Reservation<'_>| {
@@ -224,7 +228,7 @@ pub(super) async fn read_leases(
         let state = running.lock_state();
         let leases = &state.cluster.leases;
         reservation.grow_to(leases.len() as u64 * LEASE_ID_BYTES)?;
-        Ok(leases.ids_by_deadline().collect())
+        Ok((state.store.revision(), leases.ids_by_deadline().collect()))
     };
     run_blocking(running, read).await
 }
