@@ -5,10 +5,12 @@
 //! keys, so their users and those of these services can contend for the same lock.
 //!
 //! A call that fails or is cancelled deletes its key, possibly much later. By then the client may have called
-//! again and got the lock with the same key. So every call writes the key, and deletes only what it wrote.
+//! again and got the lock with the same key. So every call writes the key, and only what was written for calls
+//! that have all failed is deleted ([`claim`]).
+
+mod claim;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
@@ -24,9 +26,9 @@ use raftery_store::{
     SortOrder, SortTarget, TxnOp, TxnRequestOp, TxnResponseOp, TxnResult, WriteOp, WriteResult,
 };
 use raftery_watch::{WatchContent, WatchRequest};
-use tokio::sync::{Semaphore, oneshot};
 use tonic::Status;
 
+use self::claim::{Call, Claims, Written};
 use crate::convert;
 use crate::large::{encode_pair, encode_range};
 
@@ -34,15 +36,19 @@ use crate::large::{encode_pair, encode_range};
 const OWN_LEASE_TTL_S: i64 = 60;
 /// How often the transaction that writes a client's key contains the name.
 const NAMES_PER_TXN: usize = 5;
-/// Limits the keys that are being created. This work continues after its client has left, so the limits
-/// on requests don't cover it.
-static CREATIONS: Semaphore = Semaphore::const_new(128);
-const CREATION_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// All contests, as the clients of this member enter them.
+#[derive(Clone)]
+pub(super) struct Contests {
+    pub(super) handle: Handle,
+    claims: Claims,
+}
 
 /// All keys under a name.
 #[derive(Clone)]
 pub(super) struct Contest {
     handle: Handle,
+    claims: Claims,
     range: KeyRange,
 }
 
@@ -55,21 +61,28 @@ pub(super) struct Entry {
     pub(super) lease: i64,
 }
 
-/// The state of a contest when a client entered it.
-#[derive(Clone)]
+/// A call that has written its key. Dropping it before its turn gives the key up.
 pub(super) struct Entered {
     pub(super) entry: Entry,
     /// Its revision is the one at which this call wrote the key.
     pub(super) header: pb::ResponseHeader,
     /// Whether this is the oldest key.
     is_first: bool,
+    call: Call,
 }
 
 /// The result of an attempt to write a client's key.
 enum Attempt {
-    Entered(Entered),
-    /// Nothing was written, because the key has this create revision; 0 if it doesn't exist.
-    Found(i64),
+    Written(Written),
+    /// Nothing was written, because the key has other revisions than expected.
+    Found(Revisions),
+}
+
+/// When a key was created and last written. Both are 0 if it doesn't exist.
+#[derive(Clone, Copy, Default)]
+struct Revisions {
+    created: i64,
+    modified: i64,
 }
 
 /// Converts an error to the status that etcd's clients get. There these services are clients themselves, so
@@ -131,17 +144,11 @@ impl Entry {
         })
     }
 
-    /// Writes the key again with the value that it has then. Returns false if it doesn't exist any more.
-    async fn touch(&self, handle: &Handle) -> Result<(pb::ResponseHeader, bool), Status> {
-        let put = PutOp {
-            key: self.key.clone(),
-            lease: self.lease,
-            ignore_value: true,
-            ..PutOp::default()
-        };
-        let exists = CompareTarget::CreateRevision(self.created);
-        self.execute_if(handle, exists, TxnRequestOp::Put(put))
-            .await
+    /// Deletes the key unless it was written after `revision`. If that fails, as in a long outage, the key
+    /// stays until the lease ends.
+    async fn give_up(&self, handle: &Handle, revision: i64) {
+        let unchanged = CompareTarget::ModRevision(revision);
+        let _ = self.execute_if(handle, unchanged, self.delete_op()).await;
     }
 
     /// Changes the value. Returns false if the key doesn't exist any more.
@@ -171,35 +178,16 @@ fn key_has(key: &Bytes, target: CompareTarget) -> Compare {
     }
 }
 
-impl Entered {
-    /// Deletes the key, unless another call has written it since. If that fails, as in a long outage, the
-    /// key stays until the lease ends.
-    async fn give_up(&self, handle: &Handle) {
-        let unchanged = CompareTarget::ModRevision(self.header.revision);
-        let delete = self.entry.delete_op();
-        let _ = self.entry.execute_if(handle, unchanged, delete).await;
+impl Contests {
+    pub(super) fn new(handle: Handle) -> Self {
+        let claims = Claims::default();
+        Self { handle, claims }
     }
-}
 
-/// Deletes the key of a client that stops waiting, so that it doesn't come first later.
-struct Waiting {
-    handle: Handle,
-    entered: Option<Entered>,
-}
-
-impl Drop for Waiting {
-    fn drop(&mut self) {
-        if let Some(entered) = self.entered.take() {
-            let handle = self.handle.clone();
-            tokio::spawn(async move { entered.give_up(&handle).await });
-        }
-    }
-}
-
-impl Contest {
-    pub(super) fn new(handle: &Handle, name: &[u8]) -> Self {
-        Self {
-            handle: handle.clone(),
+    pub(super) fn named(&self, name: &[u8]) -> Contest {
+        Contest {
+            handle: self.handle.clone(),
+            claims: self.claims.clone(),
             range: KeyRange::Span {
                 start: [name, b"/"].concat().into(),
                 // The byte after the slash.
@@ -207,7 +195,9 @@ impl Contest {
             },
         }
     }
+}
 
+impl Contest {
     /// Writes the key of a lease. An existing key keeps its place.
     pub(super) async fn enter(&self, lease: i64, value: Bytes) -> Result<Entered, Status> {
         let bytes = NAMES_PER_TXN * self.range.start().len() + value.len();
@@ -215,45 +205,40 @@ impl Contest {
         if bytes > bytes_max {
             return Err(to_status(TooLarge { bytes, bytes_max }.into()));
         }
-        let mut attempt = Attempt::Found(0);
-        loop {
-            attempt = match attempt {
-                Attempt::Entered(entered) => return Ok(entered),
-                Attempt::Found(0) => self.create(lease, value.clone()).await?,
-                // Only a call whose client still waits takes the key over from an earlier call.
-                Attempt::Found(created) => self.try_enter(lease, value.clone(), created).await?,
-            };
-        }
-    }
-
-    /// Creates the key unless it exists. If the client leaves meanwhile, a new key is deleted.
-    async fn create(&self, lease: i64, value: Bytes) -> Result<Attempt, Status> {
-        let contest = self.clone();
-        let (reply, answer) = oneshot::channel();
-        let place = tokio::time::timeout(CREATION_WAIT_MAX, CREATIONS.acquire()).await;
-        let place = place.map_err(|_| to_status(RequestError::TooManyRequests))?;
-        tokio::spawn(async move {
-            let _place = place;
-            let attempt = contest.try_enter(lease, value, 0).await;
-            if let Err(Ok(Attempt::Entered(entered))) = reply.send(attempt) {
-                entered.give_up(&contest.handle).await;
-            }
-        });
-        answer.await.map_err(|_| to_status(RequestError::Stopped))?
-    }
-
-    /// Writes the key if it was created at this revision; 0 if it must not exist.
-    async fn try_enter(&self, lease: i64, value: Bytes, created: i64) -> Result<Attempt, Status> {
-        let key = Bytes::from([self.range.start(), lease_name(lease).as_bytes()].concat());
         let put = PutOp {
-            key: key.clone(),
+            key: Bytes::from([self.range.start(), lease_name(lease).as_bytes()].concat()),
             value,
             lease,
             ..PutOp::default()
         };
+        let call = self.claims.begin_call(&self.handle, &put.key);
+        // The first attempt only creates the key. So a call takes it over from an earlier call only if its
+        // client still waits after that attempt.
+        let mut expected = Revisions::default();
+        loop {
+            match call
+                .write(self.clone().try_write(put.clone(), expected))
+                .await?
+            {
+                Attempt::Found(found) => expected = found,
+                Attempt::Written(written) => {
+                    return Ok(Entered {
+                        entry: written.entry,
+                        header: written.header,
+                        is_first: written.is_first,
+                        call,
+                    });
+                }
+            }
+        }
+    }
+
+    /// Writes a client's key if it has the expected revisions.
+    async fn try_write(self, put: PutOp, expected: Revisions) -> Result<Attempt, Status> {
+        let (key, lease) = (put.key.clone(), put.lease);
         let read = RangeOp::new(KeyRange::Key(key.clone()));
         let txn = TxnOp {
-            compare: vec![key_has(&key, CompareTarget::CreateRevision(created))],
+            compare: vec![key_has(&key, CompareTarget::ModRevision(expected.modified))],
             success: vec![TxnRequestOp::Put(put), TxnRequestOp::Range(self.first_op())],
             failure: vec![TxnRequestOp::Range(read)],
         };
@@ -263,40 +248,49 @@ impl Contest {
                 "a transaction lacks the result of a range",
             ));
         };
-        let found = read.kvs.first().map_or(0, |kv| kv.create_revision);
+        let found = read.kvs.first().map(|kv| Revisions {
+            created: kv.create_revision,
+            modified: kv.mod_revision,
+        });
+        let found = found.unwrap_or_default();
         if !result.succeeded {
             return Ok(Attempt::Found(found));
         }
-        let created = if created == 0 {
-            result.revision
-        } else {
-            created
+        let created = match expected.created {
+            0 => result.revision,
+            created => created,
         };
-        Ok(Attempt::Entered(Entered {
+        Ok(Attempt::Written(Written {
             entry: Entry {
                 key,
                 created,
                 lease,
             },
             header,
-            is_first: found == created,
+            replaced: expected.modified,
+            is_first: found.created == created,
         }))
     }
 
-    /// Waits until the entry is the oldest one. Deletes it if the client gives up. Returns the header of the
-    /// last read, or `None` if the entry has lost its lease.
+    /// Waits until the entry is the oldest one. Returns the header of the last read or write, or `None` if
+    /// the entry has lost its lease. After a header, the key stays: the caller must answer without waiting.
     pub(super) async fn wait_for_turn(
         &self,
         entered: &Entered,
     ) -> Result<Option<pb::ResponseHeader>, Status> {
-        if entered.is_first {
-            return Ok(Some(entered.header));
-        }
-        let entry = &entered.entry;
-        let mut waiting = Waiting {
-            handle: self.handle.clone(),
-            entered: Some(entered.clone()),
+        let header = if entered.is_first {
+            Some(entered.header)
+        } else {
+            self.wait_for_older_keys(&entered.entry).await?;
+            self.secure_key(entered).await?
         };
+        if header.is_some() {
+            entered.call.succeed(&entered.entry);
+        }
+        Ok(header)
+    }
+
+    async fn wait_for_older_keys(&self, entry: &Entry) -> Result<(), Status> {
         loop {
             let youngest_before = RangeOp {
                 max_create_revision: entry.created - 1,
@@ -305,7 +299,7 @@ impl Contest {
             };
             let (header, predecessor) = self.read(youngest_before).await?;
             let Some(predecessor) = predecessor else {
-                break;
+                return Ok(());
             };
             let watched = KeyRange::Key(predecessor.key);
             let mut events = Events::after(&self.handle, watched, header.revision).await?;
@@ -315,18 +309,38 @@ impl Contest {
                 }
             }
         }
-        // The lease may have expired meanwhile.
+    }
+
+    /// Makes sure that the key still exists, and that this call has written it last. Another call with the
+    /// same lease could delete it otherwise. Returns `None` if the key is gone, as after the end of its lease.
+    async fn secure_key(&self, entered: &Entered) -> Result<Option<pb::ResponseHeader>, Status> {
+        let entry = &entered.entry;
         let own = RangeOp::new(KeyRange::Key(entry.key.clone()));
         let (header, own) = self.read(own).await?;
-        let (header, exists) = match own.filter(|kv| kv.create_revision == entry.created) {
-            // Another call with the same lease has written the key, and could still delete it.
-            Some(own) if own.mod_revision != entered.header.revision => {
-                entry.touch(&self.handle).await?
+        let mut found = own.map_or_else(Revisions::default, |kv| Revisions {
+            created: kv.create_revision,
+            modified: kv.mod_revision,
+        });
+        if found.modified == entered.header.revision {
+            return Ok(Some(header));
+        }
+        while found.created == entry.created {
+            let touch = PutOp {
+                key: entry.key.clone(),
+                lease: entry.lease,
+                ignore_value: true,
+                ..PutOp::default()
+            };
+            match entered
+                .call
+                .write(self.clone().try_write(touch, found))
+                .await?
+            {
+                Attempt::Written(written) => return Ok(Some(written.header)),
+                Attempt::Found(other) => found = other,
             }
-            own => (header, own.is_some()),
-        };
-        waiting.entered = None;
-        Ok(exists.then_some(header))
+        }
+        Ok(None)
     }
 
     /// Reads the oldest entry.
@@ -423,10 +437,14 @@ fn lease_name(lease: i64) -> String {
 }
 
 #[cfg(test)]
+mod cancel_test;
+
+#[cfg(test)]
 mod tests {
     use super::*;
     use crate::testing::TestMember;
 
+    /// Each call has its own `Contests`, as if it had reached another member.
     #[tokio::test]
     async fn an_abandoned_call_cannot_delete_a_held_lock() {
         let member = TestMember::start().await;
@@ -435,20 +453,17 @@ mod tests {
             handle.grant_lease(lease, 600).await.unwrap();
         }
         for (abandoned, granted) in [(0, 1), (1, 0)] {
-            let contest = Contest::new(handle, format!("lock {granted}").as_bytes());
-            let enter = async |lease| contest.enter(lease, Bytes::new()).await.unwrap();
+            let name = format!("lock {granted}");
+            let contest = || Contests::new(handle.clone()).named(name.as_bytes());
+            let enter = async |lease| contest().enter(lease, Bytes::new()).await.unwrap();
             let holder = enter(1).await;
             let calls = [enter(2).await, enter(2).await];
             holder.entry.leave(handle).await.unwrap();
-            assert!(
-                contest
-                    .wait_for_turn(&calls[granted])
-                    .await
-                    .unwrap()
-                    .is_some()
-            );
-            calls[abandoned].give_up(handle).await;
-            let (_, first) = contest.first().await.unwrap();
+            let turn = contest().wait_for_turn(&calls[granted]).await;
+            assert!(turn.unwrap().is_some());
+            let Entered { entry, header, .. } = &calls[abandoned];
+            entry.give_up(handle, header.revision).await;
+            let (_, first) = contest().first().await.unwrap();
             assert_eq!(
                 first.map(|kv| kv.lease),
                 Some(2),
@@ -462,7 +477,8 @@ mod tests {
         let member = TestMember::start().await;
         member.handle.grant_lease(1, 600).await.unwrap();
         let name = vec![b'x'; member.handle.config().max_request_bytes / 2];
-        let entered = Contest::new(&member.handle, &name)
+        let entered = Contests::new(member.handle.clone())
+            .named(&name)
             .enter(1, Bytes::new())
             .await;
         assert_eq!(

@@ -11,11 +11,11 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use crate::contest::{Contest, Entry, Events, lease_or_new};
+use crate::contest::{Contest, Contests, Entry, Events, lease_or_new};
 use crate::convert;
 use crate::long_stream::serve_long;
 
-pub(super) struct ElectionService(pub(super) Handle);
+pub(super) struct ElectionService(pub(super) Contests);
 
 const NOT_LEADER: &str = "election: not leader";
 
@@ -42,8 +42,8 @@ impl Election for ElectionService {
         request: Request<pb::CampaignRequest>,
     ) -> Result<Response<pb::CampaignResponse>, Status> {
         let (_, _place, request) = request.into_parts();
-        let lease = lease_or_new(&self.0, request.lease).await?;
-        let contest = Contest::new(&self.0, &request.name);
+        let lease = lease_or_new(&self.0.handle, request.lease).await?;
+        let contest = self.0.named(&request.name);
         let entered = contest.enter(lease, request.value).await?;
         let entry = &entered.entry;
         // Unlike etcd, this notices that the lease has expired while the client was waiting.
@@ -66,8 +66,8 @@ impl Election for ElectionService {
     ) -> Result<Response<pb::ProclaimResponse>, Status> {
         let pb::ProclaimRequest { leader, value } = request.into_inner();
         let mut entry = entry_of(leader)?;
-        entry.lease = lease_or_new(&self.0, entry.lease).await?;
-        let (header, exists) = entry.set_value(&self.0, value).await?;
+        entry.lease = lease_or_new(&self.0.handle, entry.lease).await?;
+        let (header, exists) = entry.set_value(&self.0.handle, value).await?;
         if !exists {
             return Err(Status::unknown(NOT_LEADER));
         }
@@ -80,7 +80,7 @@ impl Election for ElectionService {
         &self,
         request: Request<pb::LeaderRequest>,
     ) -> Result<Response<pb::LeaderResponse>, Status> {
-        let contest = Contest::new(&self.0, &request.into_inner().name);
+        let contest = self.0.named(&request.into_inner().name);
         let (header, kv) = contest.first().await?;
         let kv = kv.ok_or_else(|| Status::unknown("election: no leader"))?;
         Ok(Response::new(pb::LeaderResponse {
@@ -94,8 +94,8 @@ impl Election for ElectionService {
         &self,
         request: Request<pb::LeaderRequest>,
     ) -> Result<Response<Self::ObserveStream>, Status> {
-        let contest = Contest::new(&self.0, &request.get_ref().name);
-        let handle = self.0.clone();
+        let contest = self.0.named(&request.get_ref().name);
+        let handle = self.0.handle.clone();
         let (leaders, observed) = mpsc::channel(1);
         tokio::spawn(async move {
             let followed = follow_leaders(&handle, &contest, &leaders);
@@ -108,7 +108,11 @@ impl Election for ElectionService {
                 let _ = leaders.send(Err(status)).await;
             }
         });
-        let answers = serve_long(self.0.clone(), &request, ReceiverStream::new(observed));
+        let answers = serve_long(
+            self.0.handle.clone(),
+            &request,
+            ReceiverStream::new(observed),
+        );
         Ok(Response::new(answers.boxed()))
     }
 
@@ -117,7 +121,7 @@ impl Election for ElectionService {
         request: Request<pb::ResignRequest>,
     ) -> Result<Response<pb::ResignResponse>, Status> {
         let entry = entry_of(request.into_inner().leader)?;
-        let (header, _) = entry.leave(&self.0).await?;
+        let (header, _) = entry.leave(&self.0.handle).await?;
         Ok(Response::new(pb::ResignResponse {
             header: Some(header),
         }))

@@ -3,14 +3,13 @@
 use bytes::Bytes;
 use raftery_proto::v3lockpb as pb;
 use raftery_proto::v3lockpb::lock_server::Lock;
-use raftery_replica::handle::Handle;
 use raftery_store::{DeleteRangeOp, KeyRange, RequestError, WriteOp};
 use tonic::{Request, Response, Status};
 
-use crate::contest::{Contest, lease_or_new, to_status};
+use crate::contest::{Contests, lease_or_new, to_status};
 use crate::convert;
 
-pub(super) struct LockService(pub(super) Handle);
+pub(super) struct LockService(pub(super) Contests);
 
 #[tonic::async_trait]
 impl Lock for LockService {
@@ -20,8 +19,8 @@ impl Lock for LockService {
         request: Request<pb::LockRequest>,
     ) -> Result<Response<pb::LockResponse>, Status> {
         let (_, _place, request) = request.into_parts();
-        let lease = lease_or_new(&self.0, request.lease).await?;
-        let contest = Contest::new(&self.0, &request.name);
+        let lease = lease_or_new(&self.0.handle, request.lease).await?;
+        let contest = self.0.named(&request.name);
         let entered = contest.enter(lease, Bytes::new()).await?;
         let header = contest.wait_for_turn(&entered).await?;
         let expired = || Status::unknown("mutex: session is expired");
@@ -41,7 +40,7 @@ impl Lock for LockService {
         };
         let valid = delete.validate();
         valid.map_err(|error: RequestError| to_status(error.into()))?;
-        let written = self.0.write(WriteOp::DeleteRange(delete)).await;
+        let written = self.0.handle.write(WriteOp::DeleteRange(delete)).await;
         let (header, result, _) = written.map_err(to_status)?;
         let header = convert::header(&header, result.revision());
         Ok(Response::new(pb::UnlockResponse {
