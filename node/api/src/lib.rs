@@ -101,9 +101,10 @@ pub fn client_service_router(handle: Handle, tls: NodeTls) -> ServiceRouter {
     let lease = LeaseServer::new(lease::LeaseService::new(handle.clone(), unread))
         .max_decoding_message_size(LEASE_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(ANSWER_BYTES_MAX);
-    let locks = LockServer::new(lock::LockService(handle.clone()))
+    let contests = contest::Contests::new(handle.clone());
+    let locks = LockServer::new(lock::LockService(contests.clone()))
         .max_decoding_message_size(message_bytes_max);
-    let elections = ElectionServer::new(election::ElectionService(handle.clone()))
+    let elections = ElectionServer::new(election::ElectionService(contests))
         .max_decoding_message_size(message_bytes_max);
     let maintenance = MaintenanceServer::new(maintenance::MaintenanceService::new(handle.clone()));
     let health = HealthServer::new(health::HealthService::new(handle.clone()));
