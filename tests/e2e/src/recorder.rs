@@ -1,5 +1,7 @@
 //! Clients that record all their requests and answers, which [`crate::linear`] checks.
 
+pub mod leases;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};

@@ -6,6 +6,7 @@
 //! - [`check`]: searches an order of each key's operations that agrees with their times and
 //!   explains every answer ([linearizability][hw]). It also checks that revisions, which cover all
 //!   keys, never decrease.
+//! - [`leases`]: the same question for histories with leases, whose revocations change many keys at once.
 //!
 //! The search is [Wing and Gong's][wg] algorithm with [Lowe's][lowe] cache of configurations that
 //! led to a dead end. It handles one key at a time, because linearizability is a local property.
@@ -16,6 +17,7 @@
 
 mod error;
 mod history;
+pub mod leases;
 mod register;
 mod revisions;
 mod search;

@@ -23,8 +23,8 @@ async fn the_cluster_version_is_raised_only_once_every_member_supports_it() -> O
     let _alone = alone().await;
     let mut cluster = Cluster::new(3)?;
     let proxies = PeerProxies::in_front_of(&mut cluster).await?;
-    for node in &mut cluster.nodes[..2] {
-        node.set(SUPPORTED, "2");
+    for (node, supported) in cluster.nodes.iter_mut().zip(["2", "2", "1"]) {
+        node.set(SUPPORTED, supported);
     }
     cluster.start().await?;
     wait::until("the leader knows all versions", TIMEOUT, async || {

@@ -1,0 +1,132 @@
+//! After an outage, each lease has its whole time again. Members that restart one by one restart no lease.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use raftery_e2e::bare::{Cluster, Node};
+use raftery_e2e::outcome::Outcome;
+use raftery_e2e::wait;
+use rustix::process::Signal;
+
+use crate::{alone, beside_others};
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// The tests read the time that is left, so no lease has to expire.
+const TTL_S: i64 = 600;
+/// How much of its time the lease has used when the outage begins.
+const USED: Duration = Duration::from_secs(3);
+/// More than three election timeouts.
+const OUTAGE: Duration = Duration::from_millis(3_500);
+
+#[derive(Clone, Copy, Debug)]
+enum Outage {
+    FollowersKilled,
+    FollowersFrozen,
+    AllKilled,
+    AllFrozen,
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_an_outage_each_lease_has_its_whole_time() -> Outcome {
+    let _others = beside_others().await;
+    tokio::try_join!(
+        survive(3, Outage::FollowersKilled, OUTAGE),
+        survive(3, Outage::FollowersFrozen, OUTAGE),
+        survive(3, Outage::AllFrozen, OUTAGE),
+        survive(1, Outage::AllFrozen, OUTAGE),
+        // Nobody can tell how long these outages were.
+        survive(3, Outage::AllKilled, Duration::ZERO),
+        survive(1, Outage::AllKilled, Duration::ZERO),
+    )?;
+    Ok(())
+}
+
+async fn survive(size: usize, outage: Outage, lasts: Duration) -> Result<()> {
+    let (mut cluster, lease) = cluster_with_lease(size).await?;
+    tokio::time::sleep(USED).await;
+    let (leader, _) = cluster.leader(TIMEOUT).await?;
+    let mut victims: Vec<&mut Node> = cluster.nodes.iter_mut().collect();
+    if matches!(outage, Outage::FollowersKilled | Outage::FollowersFrozen) {
+        victims.remove(leader);
+    }
+    let is_killed = matches!(outage, Outage::FollowersKilled | Outage::AllKilled);
+    for node in &mut victims {
+        if is_killed {
+            node.kill()
+        } else {
+            node.freeze()
+        }?;
+    }
+    tokio::time::sleep(lasts).await;
+    let ended = Instant::now();
+    // Only a bare majority returns.
+    if size > 1 {
+        victims.pop();
+    }
+    for node in &mut victims {
+        if is_killed { node.start() } else { node.thaw() }?;
+    }
+    let member = &victims[0];
+    let what = format!("the lease has its whole time after {outage:?} with {size} members");
+    wait::until(&what, TIMEOUT, async || {
+        let used = used_time(member, lease).await?;
+        // The answer is rounded down to whole seconds.
+        ensure!(
+            used <= ended.elapsed() + Duration::from_millis(1_100),
+            "it has used {used:?}"
+        );
+        Ok(())
+    })
+    .await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rolling_restarts_give_no_lease_more_time() -> Outcome {
+    // A stall of the whole machine would be an outage.
+    let _alone = alone().await;
+    let (mut cluster, lease) = cluster_with_lease(3).await?;
+    tokio::time::sleep(USED).await;
+    let mut used = used_time(&cluster.nodes[0], lease).await?;
+    for index in (0..3).cycle().take(6) {
+        let node = &mut cluster.nodes[index];
+        node.process()?.signal(Signal::TERM)?;
+        node.process()?.ended(TIMEOUT).await?;
+        node.start()?;
+        node.serves(TIMEOUT).await?;
+        let before = std::mem::replace(&mut used, used_time(node, lease).await?);
+        assert!(
+            used >= before,
+            "the lease had used {before:?}, and now {used:?}"
+        );
+    }
+    for node in &cluster.nodes {
+        assert!(
+            !node.log().contains("has its whole time again"),
+            "{}",
+            node.name
+        );
+    }
+    Ok(())
+}
+
+/// Starts a cluster and grants a lease that nobody renews.
+async fn cluster_with_lease(size: usize) -> Result<(Cluster, i64)> {
+    let cluster = Cluster::started(size).await?;
+    for node in &cluster.nodes {
+        wait::until("the cluster version is raised", TIMEOUT, async || {
+            ensure!(node.metric("raftery_cluster_version").await? >= 2);
+            Ok(())
+        })
+        .await?;
+    }
+    let mut client = cluster.nodes[0].client().await?;
+    let lease = client.lease_grant(TTL_S, None).await?.id();
+    Ok((cluster, lease))
+}
+
+async fn used_time(member: &Node, lease: i64) -> Result<Duration> {
+    let mut client = member.client().await?;
+    let left_s = client.lease_time_to_live(lease, None).await?.ttl();
+    Ok(Duration::from_secs((TTL_S - left_s).try_into()?))
+}
