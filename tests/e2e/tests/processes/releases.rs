@@ -1,0 +1,216 @@
+//! Data directories that earlier releases have written (`tests/releases`) open whole.
+
+mod upgrade;
+
+use std::fs::File;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use raftery_e2e::bare::{Cluster, Node};
+use raftery_e2e::environment::checkout;
+use raftery_e2e::etcd::Etcdctl;
+use raftery_e2e::outcome::Outcome;
+use raftery_e2e::{http, process, wait};
+use raftery_state::ClusterVersion;
+use serde::Deserialize;
+use serde_json::Value;
+use tokio::process::Command;
+
+use crate::beside_others;
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// The size of segments with which the samples were written.
+const SEGMENT_BYTES: u64 = 1 << 20;
+
+/// What the release itself reported before it was killed.
+#[derive(Deserialize)]
+struct Expected {
+    members: Vec<ExpectedMember>,
+    answers: Vec<ExpectedAnswer>,
+    /// The rows of `GET /ledger`.
+    ledger: Vec<Value>,
+}
+
+#[derive(Deserialize)]
+struct ExpectedMember {
+    peer_url: String,
+}
+
+/// A run of etcdctl.
+#[derive(Deserialize)]
+struct ExpectedAnswer {
+    arguments: Vec<String>,
+    output: Value,
+}
+
+/// The members of a sample, run by this build.
+struct Sample {
+    cluster: Cluster,
+    expected: Expected,
+    /// Peer URLs are part of the data, so only one test on this machine can run a sample at a time.
+    _lock: File,
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_killed_cluster_of_c1f489c_opens_whole() -> Outcome {
+    let _others = beside_others().await;
+    let mut sample = Sample::unpack("c1f489c/cluster", 3).await?;
+    sample.start().await?;
+    sample.check().await?;
+    wait_for_version(&sample.cluster, ClusterVersion::HIGHEST).await?;
+    sample.restart().await?;
+    sample.check().await?;
+
+    // The leases still know their keys.
+    let mut client = sample.cluster.nodes[2].client().await?;
+    for lease in client.leases().await?.leases() {
+        client.lease_revoke(lease.id()).await?;
+    }
+    let left = sample
+        .cluster
+        .etcdctl()
+        .run(&["get", "leased/", "--prefix"])
+        .await?;
+    assert_eq!(left.trim(), "");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_that_c1f489c_has_bloated_opens_whole() -> Outcome {
+    let _others = beside_others().await;
+    let mut sample = Sample::unpack("c1f489c/tombstones", 1).await?;
+    let bloated = sample.store_bytes();
+    assert!(
+        bloated > 10 * SEGMENT_BYTES,
+        "the store has {bloated} bytes"
+    );
+    sample.start().await?;
+    sample.check().await?;
+    sample.restart().await?;
+    sample.check().await?;
+    Ok(())
+}
+
+impl Sample {
+    async fn unpack(name: &str, size: usize) -> Result<Self> {
+        let lock = std::env::temp_dir().join(format!("raftery-{}.lock", name.replace('/', "-")));
+        let lock = File::open(&lock).or_else(|_| File::create(&lock))?;
+        let lock = tokio::task::spawn_blocking(|| lock.lock().map(|()| lock)).await??;
+        let mut cluster = Cluster::new(size)?;
+        let mut tar = Command::new("tar");
+        tar.args(["--extract", "--gzip", "--no-same-owner", "--file"]);
+        tar.arg(checkout(&format!("tests/releases/{name}.tar.gz")));
+        process::run(tar.current_dir(cluster.directory())).await?;
+        let expected = std::fs::read(cluster.directory().join("expected.json"))?;
+        let expected: Expected = serde_json::from_slice(&expected)?;
+        let members = cluster.nodes.iter().zip(&expected.members);
+        let members: Vec<_> = members
+            .map(|(node, it)| format!("{}={}", node.name, it.peer_url))
+            .collect();
+        for (node, member) in cluster.nodes.iter_mut().zip(&expected.members) {
+            node.set("segment-bytes", &SEGMENT_BYTES.to_string());
+            node.set("listen-peer-urls", &member.peer_url);
+            node.set("initial-advertise-peer-urls", &member.peer_url);
+            node.set("initial-cluster", &members.join(","));
+        }
+        Ok(Self {
+            cluster,
+            expected,
+            _lock: lock,
+        })
+    }
+
+    /// Unlike `Cluster::start`, never deletes the data to try again.
+    async fn start(&mut self) -> Result<()> {
+        self.cluster.nodes.iter_mut().try_for_each(Node::start)?;
+        self.cluster.wait_until_all_ready(TIMEOUT).await
+    }
+
+    async fn restart(&mut self) -> Result<()> {
+        self.cluster.nodes.iter_mut().try_for_each(Node::kill)?;
+        self.start().await
+    }
+
+    /// Checks that each member answers as the release did.
+    async fn check(&self) -> Result<()> {
+        for node in &self.cluster.nodes {
+            let checked = self.check_member(node).await;
+            checked.with_context(|| format!("member {}", node.name))?;
+        }
+        Ok(())
+    }
+
+    async fn check_member(&self, node: &Node) -> Result<()> {
+        let etcdctl = Etcdctl::new(&[node.client_url()]);
+        for ExpectedAnswer { arguments, output } in &self.expected.answers {
+            let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+            let (found, expected) = (lasting(&etcdctl.json(&arguments).await?), lasting(output));
+            ensure!(
+                found == expected,
+                "{arguments:?}: {found} instead of {expected}"
+            );
+        }
+        let batches = self.expected.ledger.len();
+        let (_, page) =
+            http::get(&format!("{}/ledger?limit={batches}", node.metrics_url())).await?;
+        let page: Value = serde_json::from_str(&page)?;
+        ensure!(
+            page["rows"].as_array() == Some(&self.expected.ledger),
+            "the ledger differs"
+        );
+        Ok(())
+    }
+
+    /// Returns the size of the files of the first member's store.
+    fn store_bytes(&self) -> u64 {
+        bytes_under(&self.cluster.nodes[0].data.join("store"))
+    }
+}
+
+/// Ignores files that a running member deletes meanwhile.
+fn bytes_under(path: &Path) -> u64 {
+    match std::fs::read_dir(path) {
+        Ok(entries) => entries
+            .flatten()
+            .map(|entry| bytes_under(&entry.path()))
+            .sum(),
+        Err(_) => path.metadata().map_or(0, |file| file.len()),
+    }
+}
+
+/// Returns etcdctl's output without what depends on the member, its ports and the time.
+fn lasting(output: &Value) -> Value {
+    const PASSING: [&str; 4] = ["member_id", "raft_term", "Endpoint", "clientURLs"];
+    match output {
+        Value::Array(items) => items.iter().map(lasting).collect(),
+        Value::Object(fields) => {
+            let fields = fields
+                .iter()
+                .filter(|(name, _)| !PASSING.contains(&name.as_str()));
+            let field = |(name, value): (&String, &Value)| match (name.as_str(), value.as_i64()) {
+                // What is left of a lease, in hours: each has whole years, less a few minutes.
+                ("ttl", Some(left_s)) => (name.clone(), (left_s / 3_600).into()),
+                _ => (name.clone(), lasting(value)),
+            };
+            Value::Object(fields.map(field).collect())
+        }
+        other => other.clone(),
+    }
+}
+
+async fn wait_for_version(cluster: &Cluster, expected: ClusterVersion) -> Result<()> {
+    for node in &cluster.nodes {
+        wait::until("the node has the cluster version", TIMEOUT, async || {
+            let version = node.metric("raftery_cluster_version").await?;
+            ensure!(
+                version == u64::from(expected.0),
+                "{} has version {version}",
+                node.name
+            );
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
+}
