@@ -19,6 +19,7 @@ leases     leases_survive                       figure:                 10,000 l
 watcher    reads_nothing                        figure:                 a watcher that reads nothing for two minutes
 watchers   idle_watchers                        figure:                 100,000 idle watchers, ten times
 answers    random_requests_are_answered         SEED                            random requests to Raftery and to etcd
+upgrade    upgraded_one_by_one                  figure:                 members are upgraded from c1f489c under load, and back
 etcdctl    etcdctl_prints                       1.passed                        etcdctl, with its own test of performance
 "
 cargo_tests=(cargo test --release --locked --workspace --no-fail-fast)
@@ -28,7 +29,7 @@ processes=("${cargo_tests[@]}" --test processes)
 long_form() {
   local name test pattern description
   read -r name test pattern description <<< "$(grep "^$1 " <<< "$cases")"
-  RAFTERY_SOAK=1 step "$description" "${processes[@]}" -- --show-output "$test"
+  RAFTERY_SOAK=1 step "$description" "${processes[@]}" -- --show-output --include-ignored "$test"
   grep -E "$pattern" "$STEP_LOG" | tail -n 10 || die "$name: the test didn't run"
 }
 

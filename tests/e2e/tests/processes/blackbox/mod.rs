@@ -6,6 +6,7 @@
 
 mod disks;
 mod kills;
+mod leases;
 mod mixed;
 mod network;
 mod pauses;
