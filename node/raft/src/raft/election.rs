@@ -146,6 +146,13 @@ impl Raft {
         if self.has_recent_leader() || self.is_bound_by_promise(term, None) {
             return;
         }
+        // This member's leader has restarted or stepped down. Members that kept running go first, since they
+        // can tell how long there was no leader. This delays an election by the random part of a timer.
+        let is_from_leader =
+            self.leader() == Some(from) && term.0.checked_sub(1) == Some(self.term.0);
+        if is_from_leader && self.now < self.election_due() {
+            return;
+        }
         let granted =
             (term > self.term || self.is_vote_available_to(from)) && self.is_up_to_date(last);
         // A granted answer carries the proposed term, so that the candidate can't take it for an

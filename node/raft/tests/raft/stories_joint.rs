@@ -142,6 +142,7 @@ fn joint_quorum_needs_old_and_new_voters() {
         c.fire(A);
     }
     assert_ne!(c.status(A).role, RoleKind::Leader);
+    c.advance_time(ELECTION_TIMEOUT * 2);
     c.fire(A);
     assert_ne!(c.status(A).role, RoleKind::Leader);
     assert_eq!(c.status(A).commit, LogIndex(4));
