@@ -42,7 +42,7 @@ async fn after_an_outage_each_lease_has_its_whole_time() -> Outcome {
 }
 
 async fn survive(size: usize, outage: Outage, lasts: Duration) -> Result<()> {
-    let (mut cluster, lease) = cluster_with_lease(size).await?;
+    let (mut cluster, lease) = start_with_lease(Cluster::new(size)?).await?;
     tokio::time::sleep(USED).await;
     let (leader, _) = cluster.leader(TIMEOUT).await?;
     let mut victims: Vec<&mut Node> = cluster.nodes.iter_mut().collect();
@@ -85,7 +85,7 @@ async fn survive(size: usize, outage: Outage, lasts: Duration) -> Result<()> {
 async fn rolling_restarts_give_no_lease_more_time() -> Outcome {
     // A stall of the whole machine would be an outage.
     let _alone = alone().await;
-    let (mut cluster, lease) = cluster_with_lease(3).await?;
+    let (mut cluster, lease) = start_with_lease(Cluster::new(3)?).await?;
     tokio::time::sleep(USED).await;
     let mut used = used_time(&cluster.nodes[0], lease).await?;
     for index in (0..3).cycle().take(6) {
@@ -100,19 +100,47 @@ async fn rolling_restarts_give_no_lease_more_time() -> Outcome {
             "the lease had used {before:?}, and now {used:?}"
         );
     }
-    for node in &cluster.nodes {
+    assert_eq!(count_restarts(&cluster), 0);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_crashes_and_returns_restarts_no_lease() -> Outcome {
+    let _alone = alone().await;
+    let mut cluster = Cluster::new(3)?;
+    for node in &mut cluster.nodes {
+        // The leader is back before the others time out.
+        node.set("adaptive-timers", "false");
+    }
+    let (mut cluster, _) = start_with_lease(cluster).await?;
+    let (mut crashes, mut restarts) = (0, 0);
+    // A split vote can make an election so long that it is an outage, so one restart is allowed.
+    while crashes < 3 + restarts {
+        let (leader, _) = cluster.leader(TIMEOUT).await?;
+        cluster.nodes[leader].kill()?;
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        cluster.nodes[leader].start()?;
+        cluster.wait_until_all_ready(TIMEOUT).await?;
+        crashes += 1;
+        restarts = count_restarts(&cluster);
         assert!(
-            !node.log().contains("has its whole time again"),
-            "{}",
-            node.name
+            restarts <= 1,
+            "{restarts} restarts of leases in {crashes} crashes"
         );
     }
     Ok(())
 }
 
+/// Returns how often a leader has given each lease its whole time again.
+fn count_restarts(cluster: &Cluster) -> usize {
+    let logs = cluster.nodes.iter().map(Node::log);
+    logs.map(|log| log.matches("has its whole time again").count())
+        .sum()
+}
+
 /// Starts a cluster and grants a lease that nobody renews.
-async fn cluster_with_lease(size: usize) -> Result<(Cluster, i64)> {
-    let cluster = Cluster::started(size).await?;
+async fn start_with_lease(mut cluster: Cluster) -> Result<(Cluster, i64)> {
+    cluster.start().await?;
     for node in &cluster.nodes {
         wait::until("the cluster version is raised", TIMEOUT, async || {
             ensure!(node.metric("raftery_cluster_version").await? >= 2);
