@@ -169,9 +169,11 @@ pub struct LeaseStatus {
     pub keys: Vec<Bytes>,
 }
 
+/// The revision at which something was read, and the result.
+type AtRevision<T> = (i64, T);
+
 impl LeaseStatus {
-    /// Also returns the revision at which the lease was read.
-    fn read(state: &State, lease: i64, with_keys: bool) -> (i64, Option<Self>) {
+    fn read(state: &State, lease: i64, with_keys: bool) -> AtRevision<Option<Self>> {
         let leases = &state.cluster.leases;
         let keys = state.store.lease_keys(lease).take_while(|_| with_keys);
         let status = leases.get(lease).map(|known| Self {
@@ -188,7 +190,7 @@ pub(super) async fn read_lease(
     running: &Arc<RunningMember>,
     lease: i64,
     with_keys: bool,
-) -> Result<((i64, Option<LeaseStatus>), Option<ReservedMemory>), RequestError> {
+) -> Result<(AtRevision<Option<LeaseStatus>>, Option<ReservedMemory>), RequestError> {
     {
         let state = running.read_state_between_entries().await;
         if !with_keys
@@ -212,7 +214,7 @@ pub(super) async fn read_lease(
 /// Reads the revision and the IDs of all leases.
 pub(super) async fn read_leases(
     running: &Arc<RunningMember>,
-) -> Result<((i64, Vec<i64>), Option<ReservedMemory>), RequestError> {
+) -> Result<(AtRevision<Vec<i64>>, Option<ReservedMemory>), RequestError> {
     {
         let state = running.read_state().await;
         let leases = &state.cluster.leases;
