@@ -23,6 +23,7 @@ watcher    reads_nothing                        figure:                 a watche
 watchers   idle_watchers                        figure:                 100,000 idle watchers, ten times
 memory     members_with_a_memory_limit          figure:                 the worst requests on members limited to 512 MiB
 answers    random_requests_are_answered         SEED                            random requests to Raftery and to etcd
+upgrade    upgraded_one_by_one                  figure:                 members are upgraded from c1f489c under load, and back
 etcdctl    etcdctl_prints                       1.passed                        etcdctl, with its own test of performance
 "
 cargo_tests=(cargo test --release --locked --workspace --no-fail-fast)
@@ -32,7 +33,7 @@ processes=("${cargo_tests[@]}" --test processes)
 long_form() {
   local name test pattern description
   read -r name test pattern description <<< "$(grep "^$1 " <<< "$cases")"
-  RAFTERY_SOAK=1 step "$description" "${processes[@]}" -- --show-output "$test"
+  RAFTERY_SOAK=1 step "$description" "${processes[@]}" -- --show-output --include-ignored "$test"
   grep -E "$pattern" "$STEP_LOG" | tail -n 10 || die "$name: the test didn't run"
 }
 
