@@ -180,7 +180,7 @@ fn key_has(key: &Bytes, target: CompareTarget) -> Compare {
 
 impl Contests {
     pub(super) fn new(handle: Handle) -> Self {
-        let claims = Claims::default();
+        let claims = Claims::new(&handle);
         Self { handle, claims }
     }
 

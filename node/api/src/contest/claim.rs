@@ -13,21 +13,25 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raftery_proto::etcdserverpb as pb;
+use raftery_replica::caller::Caller;
 use raftery_replica::error::RequestError;
 use raftery_replica::handle::Handle;
-use tokio::sync::Semaphore;
+use raftery_replica::pool::Pool;
 use tonic::Status;
 
 use super::{Attempt, Entry, to_status};
 
 /// Limits the keys that are being written. This work continues after its client has left, so the limits
 /// on requests don't cover it.
-static WRITES: Semaphore = Semaphore::const_new(128);
+const WRITES_MAX: u64 = 128;
 const WRITE_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// The claims of this member's calls, by their keys.
-#[derive(Clone, Default)]
-pub(super) struct Claims(Arc<Mutex<HashMap<Bytes, Claim>>>);
+#[derive(Clone)]
+pub(super) struct Claims {
+    by_key: Arc<Mutex<HashMap<Bytes, Claim>>>,
+    writes: Arc<Pool>,
+}
 
 /// Invariants: a claim exists while `calls + cleanups > 0`.
 #[derive(Default)]
@@ -59,6 +63,13 @@ pub(super) struct Call {
 }
 
 impl Claims {
+    pub(super) fn new(handle: &Handle) -> Self {
+        Self {
+            by_key: Arc::default(),
+            writes: Arc::new(Pool::in_turns("lock_writes", WRITES_MAX, handle.metrics())),
+        }
+    }
+
     pub(super) fn begin_call(&self, handle: &Handle, key: &Bytes) -> Call {
         let mut claims = self.lock();
         let claim = claims.entry(key.clone()).or_default();
@@ -78,7 +89,7 @@ impl Claims {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<Bytes, Claim>> {
-        self.0.lock().expect("no holder of the lock panics")
+        self.by_key.lock().expect("no holder of the lock panics")
     }
 
     /// Changes the claim of a key, and forgets it if nothing needs it any more.
@@ -114,7 +125,7 @@ impl Call {
         let admitted = async {
             (
                 Arc::clone(&self.turn).lock_owned().await,
-                WRITES.acquire().await,
+                self.claims.writes.take(Caller::current(), 1).await,
             )
         };
         let admitted = tokio::time::timeout(WRITE_WAIT_MAX, admitted).await;

@@ -77,7 +77,7 @@ async fn a_killed_cluster_of_c1f489c_opens_whole() -> Outcome {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_that_c1f489c_has_bloated_opens_whole() -> Outcome {
+async fn a_store_that_c1f489c_has_bloated_opens_whole_and_shrinks() -> Outcome {
     let _others = beside_others().await;
     let mut sample = Sample::unpack("c1f489c/tombstones", 1).await?;
     let bloated = sample.store_bytes();
@@ -87,6 +87,7 @@ async fn a_store_that_c1f489c_has_bloated_opens_whole() -> Outcome {
     );
     sample.start().await?;
     sample.check().await?;
+    crate::steady::bounded_files(&sample.cluster.nodes[0], SEGMENT_BYTES).await?;
     sample.restart().await?;
     sample.check().await?;
     Ok(())
