@@ -67,11 +67,9 @@ impl Standby {
         serve: Serve,
     ) -> io::Result<Registration> {
         let socket = socket.as_fd().try_clone_to_owned()?.into();
-        Ok(
-            self.register(|sockets, number| {
-                drop(sockets.listeners.insert(number, (socket, serve)))
-            }),
-        )
+        Ok(self.register(|sockets, number| {
+            drop(sockets.listeners.insert(number, (socket, serve)));
+        }))
     }
 
     pub(crate) fn add_connection(self: &Arc<Self>, socket: &impl AsFd) -> io::Result<Registration> {

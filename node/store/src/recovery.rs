@@ -275,7 +275,7 @@ impl<F: Fs> LogLoader<F> {
             if record.revision.main <= self.index.compact_revision {
                 let table = &mut self.table;
                 self.index.compact_while_loading(&key, |key, write, next| {
-                    table.release_write(key, write, next)
+                    table.release_write(key, write, next);
                 });
             }
         }
@@ -297,7 +297,7 @@ impl<F: Fs> LogLoader<F> {
             self.index.compact(revision, freed);
             let table = &mut self.table;
             self.index.sweep(usize::MAX, |key, write, next| {
-                table.release_write(key, write, next)
+                table.release_write(key, write, next);
             });
         }
         if let Some(meta) = frame.meta {

@@ -217,7 +217,7 @@ impl<F: Fs> Store<F> {
         }
         let table = &mut self.log.table;
         self.index.sweep(SWEEP_VISITS_MAX, |key, write, next| {
-            table.release_write(key, write, next)
+            table.release_write(key, write, next);
         })
     }
 
