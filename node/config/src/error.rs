@@ -5,7 +5,19 @@ use std::time::Duration;
 
 use humantime::format_duration;
 
-use crate::overrides::HarmfulOverride;
+/// A variable that overrides the configuration file, and thereby does harm.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error(
+    "{variable} overrides {key} of --config-file={} and {harm}; unset the variable, or make the file agree \
+     with it",
+    .file.display()
+)]
+pub struct HarmfulOverride {
+    pub(crate) variable: String,
+    pub(crate) key: String,
+    pub(crate) file: PathBuf,
+    pub(crate) harm: String,
+}
 
 /// A value that can't be parsed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -1,18 +1,23 @@
 //! Parses the configuration file: etcd's format, in which most keys are the names of flags.
 
 mod keys;
-mod value;
 
 use std::io;
 use std::path::Path;
 
 use serde_yaml::Value;
 
-pub(crate) use self::keys::Keys;
-pub(crate) use self::value::next_value;
+use self::keys::Keys;
 use crate::error::UsageError;
 use crate::options::Options;
 use crate::other_settings::{self, OtherSettings};
+
+impl Options {
+    /// Parses a YAML file, which may be empty. Skips keys that aren't fields.
+    pub fn from_yaml(text: &str) -> Result<Self, serde_yaml::Error> {
+        Ok(Keys::parse(text)?.options())
+    }
+}
 
 /// Reads a file, and adds to `warnings`. Unlike etcd, this refuses unknown keys that have a value: a
 /// misspelt `quota-backend-bytes` would otherwise go unnoticed. Keys that earlier versions of etcd knew are

@@ -24,6 +24,7 @@ mod durations;
 mod error;
 mod features;
 mod file;
+mod file_value;
 mod log;
 mod names;
 mod node_config;
@@ -38,13 +39,12 @@ mod values;
 pub use cluster_start::ClusterStart;
 pub use compaction::{AutoCompaction, CompactionRetention};
 pub use durations::{Interval, TimeSpan};
-pub use error::{ConfigError, UsageError, ValueError};
+pub use error::{ConfigError, HarmfulOverride, UsageError, ValueError};
 pub use features::FeatureGates;
 pub use log::{LogConfig, LogOutput, LogOutputs, LogRotation};
 pub use names::Names;
 pub use node_config::NodeConfig;
 pub use options::Options;
-pub use overrides::HarmfulOverride;
 pub use parse::{Invocation, parse};
 pub use tls::{
     CertificateFiles, CertificateSource, OPERATOR_COMMON_NAME, PortTlsConfig, TlsConfig,

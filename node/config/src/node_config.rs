@@ -9,10 +9,9 @@ use std::time::Duration;
 
 use crate::cluster_start::ClusterStart;
 use crate::compaction::AutoCompaction;
-use crate::error::ConfigError;
+use crate::error::{ConfigError, HarmfulOverride};
 use crate::log::LogConfig;
 use crate::options::Options;
-use crate::overrides::HarmfulOverride;
 use crate::tls::TlsConfig;
 use crate::url::ListenUrl;
 

@@ -9,7 +9,7 @@ use serde::de::MapAccess;
 use crate::compaction::CompactionRetention;
 use crate::durations::{Interval, TimeSpan};
 use crate::features::FeatureGates;
-use crate::file::{Keys, next_value};
+use crate::file_value::next_value;
 use crate::log::{LogOutputs, LogRotation};
 use crate::names::Names;
 use crate::url::{InitialCluster, ListenUrls, Urls};
@@ -293,11 +293,6 @@ impl Options {
     #[must_use]
     pub fn to_yaml(&self) -> String {
         serde_yaml::to_string(self).expect("text, numbers and booleans always serialise")
-    }
-
-    /// Parses a YAML file, which may be empty. Skips keys that aren't fields.
-    pub fn from_yaml(text: &str) -> Result<Self, serde_yaml::Error> {
-        Ok(Keys::parse(text)?.options())
     }
 }
 

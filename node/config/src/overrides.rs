@@ -6,23 +6,11 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use crate::error::HarmfulOverride;
 use crate::node_config::{NodeConfig, data_dir_of};
 use crate::options::{Options, variable_of};
 use crate::tls::PortTlsConfig;
 use crate::url::ListenUrls;
-
-/// A variable that overrides the configuration file, and thereby does harm.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error(
-    "{} overrides {key} of --config-file={} and {harm}; unset the variable, or make the file agree \
-     with it",
-    variable_of(.key), .file.display()
-)]
-pub struct HarmfulOverride {
-    key: String,
-    file: PathBuf,
-    harm: String,
-}
 
 /// The settings by their origin, in the order of precedence.
 pub(crate) struct Origins<'a> {
@@ -62,6 +50,7 @@ impl Origins<'_> {
         for key in actual.differing(&intended) {
             match harm(&key, &intended, &actual, config) {
                 Some(harm) => config.harmful_overrides.push(HarmfulOverride {
+                    variable: variable_of(&key),
                     key,
                     file: path.to_owned(),
                     harm,
