@@ -1,5 +1,5 @@
 #!/bin/bash
-# Lints the chart, and checks that its README describes exactly the values that exist.
+# Lints the chart with Helm 3 and 4, and checks that its README describes exactly the values that exist.
 set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 chart=$ROOT/charts/raftery
@@ -21,9 +21,11 @@ values() {
 
 described() { sed -n '/^## Values/,$ s/^| `\([^`]*\)`.*/\1/p' "$chart/README.md"; }
 
-helm lint --strict "$chart" "${images[@]}"
-helm lint --strict "$chart" "${images[@]}" --set 'watchNamespaces={a,b},example.enabled=true,crds.install=false,replicas=1' \
-  --set metrics.tlsSecretName=metrics
-[[ $(helm template "$chart" --kube-version 1.30.0 2>&1) == *"image.repository is not set"* ]] ||
-  die "without an image repository, the chart must fail and name the missing value"
+for helm in helm "$("$ROOT/hack/tools/linters.sh")/helm"; do
+  "$helm" lint --strict "$chart" "${images[@]}"
+  "$helm" lint --strict "$chart" "${images[@]}" --set 'watchNamespaces={a,b},example.enabled=true,crds.install=false,replicas=1' \
+    --set metrics.tlsSecretName=metrics
+  [[ $("$helm" template "$chart" --kube-version 1.30.0 2>&1) == *"image.repository is not set"* ]] ||
+    die "without an image repository, the chart must fail and name the missing value"
+done
 diff <(values | sort -u) <(described | sort) || die "values.yaml (<) and README.md (>) in $chart list different values"

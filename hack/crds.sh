@@ -6,7 +6,7 @@ set -euo pipefail
 cd "$ROOT"
 own_target
 files=(crds/raftclusters.raftery.dev.yaml charts/raftery/files/raftclusters.raftery.dev.yaml)
-cargo build --quiet --release --locked --workspace --bins
+cargo build --quiet --release --locked --workspace --bin crdgen
 crdgen=("$CARGO_TARGET_DIR/$(host_triple)/release/crdgen")
 if [ "${1:-}" = --check ]; then
   "${crdgen[@]}" --check "${files[@]}"

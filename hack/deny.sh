@@ -1,14 +1,18 @@
 #!/bin/bash
-# deny.sh CHECK...: runs checks of the pinned cargo-deny with deny.toml. Builds cargo-deny the first time.
+# deny.sh CHECK...: runs checks of the pinned cargo-deny with deny.toml. Without micromamba, builds
+# cargo-deny the first time.
 set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
-version=0.20.2
+version=$(grep -oP 'cargo-deny=\K\S+' <<< "$LINTERS")
 home=$RAFTERY_CACHE/cargo-deny-$version
 
-if [ ! -x "$home/bin/cargo-deny" ]; then
+if command -v micromamba > /dev/null; then
+  "$ROOT/hack/tools/linters.sh" > /dev/null
+  home=$LINTERS_HOME
+elif [ ! -x "$home/bin/cargo-deny" ]; then
   # Build outside the checkout, because its .cargo/config.toml must not apply.
   cd /
-  CARGO_TARGET_DIR=$home/target cargo install cargo-deny --version $version --locked --root "$home"
+  CARGO_TARGET_DIR=$home/target cargo install cargo-deny --version "$version" --locked --root "$home"
   rm -rf "$home/target"
 fi
 cd "$ROOT"

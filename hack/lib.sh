@@ -27,6 +27,10 @@ AETCD_VERSION=1.0.0
 AETCD_HOME=$RAFTERY_CACHE/aetcd-$AETCD_VERSION
 export RAFTERY_PYTHON=$AETCD_HOME/bin/python
 
+# Linters for `make verify`. See hack/tools/linters.sh.
+LINTERS="actionlint=1.7.12 cargo-deny=0.19.0 kubernetes-helm=4.2.0 ruff=0.16.9 shellcheck=0.11.0"
+LINTERS_HOME=$RAFTERY_CACHE/linters-$(sha256sum <<< "$LINTERS" | cut -c1-16)
+
 # Several checkouts may share the cache, so each has a directory for its own outputs.
 CHECKOUT_ID=$(printf %s "$ROOT" | sha256sum | cut -c1-6)
 CHECKOUT_CACHE=$RAFTERY_CACHE/checkouts/$CHECKOUT_ID

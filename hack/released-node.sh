@@ -2,6 +2,7 @@
 # released-node.sh COMMIT: builds the raftery-node of an earlier release from Git into the cache, once, and prints
 # its path. RAFTERY_RELEASED_NODE may name such a program instead.
 set -euo pipefail
+# shellcheck source=hack/lib.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 [ $# = 1 ] || die "usage: released-node.sh COMMIT"
 program=${RAFTERY_RELEASED_NODE:-$RAFTERY_CACHE/releases/$1/raftery-node}

@@ -21,6 +21,8 @@ syntax() {
 go_vet() {
   local module
   for module in hack/devcluster/{mongodb,provisioner} hack/cycles; do (cd $module && go vet .); done
+  # With the settings of hack/tools/build.sh, so that nothing is compiled again.
+  CGO_ENABLED=0 go -C hack/tools vet -trimpath .
   local unformatted
   unformatted=$(gofmt -l hack/tools hack/devcluster hack/cycles)
   [ -z "$unformatted" ] || { say "not formatted: $unformatted"; return 1; }
@@ -42,6 +44,7 @@ defects() {
 failed=0
 check() { step "$@" || failed=1; }
 check "shell scripts" syntax
+check "shellcheck, ruff and actionlint" hack/lint.sh
 check "patches with deliberate defects apply" defects
 check "the patch for operator-next applies" git apply --check tests/e2e/operator-next.patch
 check "rustfmt" cargo fmt --all --check

@@ -1,0 +1,23 @@
+#!/bin/bash
+# Lints shell scripts, Python and workflows, apart from the files that hack/unlinted.txt lists.
+set -euo pipefail
+# shellcheck source=hack/lib.sh
+. "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
+cd "$ROOT"
+linters=$(hack/tools/linters.sh)
+
+scripts=() python=()
+while read -r file; do
+  [ -f "$file" ] || continue
+  # Scripts without a suffix are recognised by their first line.
+  case "$file $(head -c 30 "$file" | head -n 1 | tr -d '\0')" in
+    *.sh\ * | *' #!'*sh) scripts+=("$file") ;;
+    *.py\ * | *' #!'*python*) python+=("$file") ;;
+  esac
+done < <(git ls-files --cached --others --exclude-standard | grep -vxFf hack/unlinted.txt)
+
+status=0
+"$linters/shellcheck" --external-sources "${scripts[@]}" || status=1
+"$linters/ruff" check --no-cache "${python[@]}" || status=1
+"$linters/actionlint" -shellcheck "$linters/shellcheck" || status=1
+exit $status
