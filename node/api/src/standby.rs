@@ -27,8 +27,10 @@ const CHECK_PERIOD: Duration = Duration::from_millis(250);
 type Serve = Box<dyn Fn(TcpListener, CancellationToken) -> BoxFuture<'static, ()> + Send>;
 
 /// Second descriptors of a port's sockets, with which another thread can serve or close them.
-#[derive(Default)]
-pub(crate) struct Standby(Mutex<Sockets>);
+pub(crate) struct Standby {
+    handle: Handle,
+    sockets: Mutex<Sockets>,
+}
 
 #[derive(Default)]
 struct Sockets {
@@ -54,10 +56,13 @@ impl Drop for Registration {
 impl Standby {
     /// Starts the thread. It ends when the returned value and all registrations are dropped.
     pub(crate) fn start(handle: Handle) -> io::Result<Arc<Self>> {
-        let standby = Arc::new(Self::default());
+        let standby = Arc::new(Self {
+            handle,
+            sockets: Mutex::default(),
+        });
         let watched = Arc::downgrade(&standby);
         let thread = std::thread::Builder::new().name("standby".to_owned());
-        thread.spawn(move || watch_driver(&watched, &handle))?;
+        thread.spawn(move || watch_driver(&watched))?;
         Ok(standby)
     }
 
@@ -89,7 +94,7 @@ impl Standby {
     }
 
     fn sockets(&self) -> MutexGuard<'_, Sockets> {
-        self.0.lock().expect("no holder of the lock panics")
+        self.sockets.lock().expect("no holder of the lock panics")
     }
 
     fn close_connections(&self) {
@@ -100,7 +105,7 @@ impl Standby {
     }
 
     /// Serves the port until the driver has run again after `turn`.
-    fn serve_until_next_turn(&self, handle: &Handle, turn: Option<u64>) -> io::Result<()> {
+    fn serve_until_next_turn(&self, turn: Option<u64>) -> io::Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()?;
@@ -114,7 +119,7 @@ impl Standby {
                 ));
             }
             let recovered = async {
-                while handle.last_turn() == turn {
+                while self.handle.last_turn() == turn {
                     tokio::time::sleep(CHECK_PERIOD).await;
                 }
                 stop.cancel();
@@ -127,21 +132,21 @@ impl Standby {
     }
 }
 
-fn watch_driver(standby: &Weak<Standby>, handle: &Handle) {
-    let patience = patience(handle.config().election_timeout);
+fn watch_driver(standby: &Weak<Standby>) {
     let (mut seen, mut silent_for) = (None, Duration::ZERO);
     loop {
         std::thread::sleep(CHECK_PERIOD);
         let Some(standby) = standby.upgrade() else {
             return;
         };
+        let handle = &standby.handle;
         let turn = handle.last_turn();
         if turn.is_none() || turn != seen {
             (seen, silent_for) = (turn, Duration::ZERO);
             continue;
         }
         silent_for += CHECK_PERIOD;
-        if silent_for < patience {
+        if silent_for < patience(handle.config().election_timeout) {
             continue;
         }
         handle.set_hanging(true);
@@ -153,7 +158,7 @@ fn watch_driver(standby: &Weak<Standby>, handle: &Handle) {
                  were closed, and their calls are refused"
             );
         });
-        match standby.serve_until_next_turn(handle, turn) {
+        match standby.serve_until_next_turn(turn) {
             Ok(()) => info!("the threads of this member run again"),
             Err(error) => error!(%error, "cannot answer clients while the member hangs"),
         }

@@ -4,7 +4,7 @@
 //! variables, which here take precedence over what the user wrote into the file.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use crate::error::HarmfulOverride;
 use crate::node_config::{NodeConfig, data_dir_of};
@@ -47,7 +47,18 @@ impl Origins<'_> {
             .clone()
             .or(self.variables.clone())
             .or(file.clone());
-        for key in actual.differing(&intended) {
+        let differing = actual.differing(&intended);
+        // A file that names no directory means the default one, which a variable changes, too.
+        let defaults = [
+            (
+                "data-dir",
+                intended.data_dir.is_none() && actual.data_dir.is_some(),
+            ),
+            ("name", intended.name.is_none() && actual.name.is_some()),
+        ];
+        let defaults = defaults.iter().filter(|(_, is_changed)| *is_changed);
+        let defaults = defaults.map(|(key, _)| (*key).to_owned());
+        for key in defaults.chain(differing.iter().cloned()) {
             match harm(&key, &intended, &actual, config) {
                 Some(harm) => config.harmful_overrides.push(HarmfulOverride {
                     variable: variable_of(&key),
@@ -55,7 +66,10 @@ impl Origins<'_> {
                     file: path.to_owned(),
                     harm,
                 }),
-                None => config.warnings.push(overrides(variable_of(&key), &key)),
+                None if differing.contains(&key) => {
+                    config.warnings.push(overrides(variable_of(&key), &key))
+                }
+                None => {}
             }
         }
     }

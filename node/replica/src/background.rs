@@ -10,7 +10,7 @@ use raftery_config::NodeConfig;
 use raftery_raft::{ConfChange, MemberId};
 use raftery_state::command::Command;
 use tokio::sync::watch;
-use tracing::{debug, info};
+use tracing::{debug, info, warn};
 
 use crate::availability::Availability;
 use crate::driver::Input;
@@ -45,6 +45,28 @@ pub(crate) async fn publish_until_open(running: Arc<RunningMember>, config: Node
     running.shared.wait_for_availability(is_serving).await;
     info!("ready to serve client requests");
     true
+}
+
+/// Warns if this member finds no leader after its start, and its peers know it under other URLs than those
+/// in its settings. With a leader, the settings are merely out of date.
+pub(crate) async fn warn_of_changed_urls(
+    shared: Arc<SharedStatus>,
+    id: MemberId,
+    advertised: Vec<String>,
+) {
+    let has_settled = |now| matches!(now, Availability::Serving | Availability::Leaderless);
+    if shared.wait_for_availability(has_settled).await == Availability::Serving {
+        return;
+    }
+    let members = shared.members();
+    let known = members.borrow().get(&id).map(|me| me.peer_urls.clone());
+    if let Some(known) = known.filter(|known| !known.iter().any(|url| advertised.contains(url))) {
+        let (known, advertised) = (known.join(","), advertised.join(","));
+        warn!(
+            "the peers call this member at {known}, not at --initial-advertise-peer-urls. If it has \
+             moved, run on another member: etcdctl member update {id} --peer-urls={advertised}"
+        );
+    }
 }
 
 /// Reports whether this member has space for more data, until the driver has ended. `alarm_bytes` is the
@@ -114,10 +136,11 @@ fn raise_cluster_version(running: &RunningMember) {
     }
     let membership = running.driver.status.borrow().membership.clone();
     let me = &running.me;
+    let records = running.shared.members().borrow().clone();
     let supported =
         running
             .peer_versions
-            .highest_common(me.id, me.cluster_version_max, &membership);
+            .highest_common(me.id, me.cluster_version_max, &membership, &records);
     if let Some(to) = supported.filter(|to| *to > running.shared.cluster_version()) {
         // Ignore an error: the driver has ended.
         let _ = running.driver.inputs.send(Input::RaiseClusterVersion {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 
 use raftery_raft::{MemberId, Membership};
-use raftery_state::ClusterVersion;
+use raftery_state::{ClusterVersion, Members};
 
 /// The highest supported cluster version of each connected peer, from its handshake.
 #[derive(Debug, Default)]
@@ -37,15 +37,22 @@ impl PeerVersions {
     }
 
     /// Returns the highest version that all members support. This member `me` supports `highest`. Returns
-    /// `None` if a member isn't connected.
+    /// `None` if a member isn't connected. One that has never had a disk has run no build, and doesn't count.
     #[must_use]
     pub(crate) fn highest_common(
         &self,
         me: MemberId,
         highest: ClusterVersion,
         membership: &Membership,
+        records: &Members,
     ) -> Option<ClusterVersion> {
-        let mut others = membership.members().filter(|id| *id != me);
+        let has_disk = |id: &MemberId| {
+            records
+                .get(id)
+                .is_none_or(|record| record.incarnation.is_some())
+        };
+        let others = membership.members().filter(|id| *id != me);
+        let mut others = others.filter(|id| self.is_connected(*id) || has_disk(id));
         others.try_fold(highest, |common, id| Some(common.min(self.get(id)?)))
     }
 }
@@ -68,7 +75,7 @@ mod tests {
     fn the_common_version_needs_every_voter_and_learner_connected() {
         let members = three_with_a_learner();
         let versions = PeerVersions::default();
-        let common = || versions.highest_common(ME, ClusterVersion(3), &members);
+        let common = || versions.highest_common(ME, ClusterVersion(3), &members, &Members::new());
         versions.on_connected(MemberId(2), ClusterVersion(3));
         versions.on_connected(MemberId(3), ClusterVersion(7));
         assert_eq!(common(), None, "member 4 isn't connected yet");

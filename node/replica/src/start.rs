@@ -309,6 +309,9 @@ pub fn start(
     let publish = background::publish_until_open(Arc::clone(&running), config.clone());
     let leader_work = background::run_leader_work(Arc::clone(&running));
     let space_reports = background::report_space(Arc::clone(&running), alarm_bytes(config));
+    let urls = config.initial_advertise_peer_urls.clone();
+    let check_urls =
+        background::warn_of_changed_urls(Arc::clone(&running.shared), running.me.id, urls);
     let revoke_leases = revoke_expired_leases(Arc::clone(&running));
     let compaction = config
         .auto_compaction
@@ -316,6 +319,7 @@ pub fn start(
     let others = export_task
         .into_iter()
         .chain(compaction)
+        .chain([tokio::spawn(check_urls)])
         .chain([tokio::spawn(leader_work), tokio::spawn(space_reports)])
         .chain([tokio::spawn(leader), tokio::spawn(watch_task.run())])
         .chain([tokio::spawn(renew_leases), tokio::spawn(revoke_leases)])

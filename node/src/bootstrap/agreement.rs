@@ -134,6 +134,19 @@ impl Agreement {
         (0..self.plan.size()).filter(|place| self.disk_at(*place).is_none())
     }
 
+    /// Returns the places of blank peers that have reached a cluster, and so found no other.
+    pub(super) fn committed_elsewhere(&self) -> impl Iterator<Item = usize> {
+        (0..self.plan.size()).filter(|place| {
+            matches!(
+                self.answers[*place],
+                Answer::Blank {
+                    stance: Stance::Reached(_),
+                    ..
+                }
+            )
+        })
+    }
+
     /// Takes the answer of the peer at `place`, or the lack of one.
     pub(super) fn on_answer(&mut self, now: Duration, place: usize, answer: Answer) -> Next {
         if matches!(self.stance, Stance::Founds(_)) {

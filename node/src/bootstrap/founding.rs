@@ -169,7 +169,14 @@ impl Founding<'_> {
         let missing = self.agreement.missing();
         let missing: Vec<_> = missing.map(|at| &self.plan.members[at].name).collect();
         let dir = config.data_dir.display();
+        let peers = self.agreement.committed_elsewhere();
+        let peers: Vec<_> = peers.map(|at| &self.plan.members[at].name).collect();
         match self.agreement.stance() {
+            Stance::Voting(_) if !peers.is_empty() && self.log_limit.allows("elsewhere") => warn!(
+                ?peers,
+                "these peers wait for an earlier cluster with this token, and found no other. If it \
+                 is gone for good, empty their data directories"
+            ),
             Stance::Voting(_) if self.log_limit.allows(&format!("{missing:?}")) => info!(
                 ?missing,
                 needed = self.plan.majority(),

@@ -170,3 +170,14 @@ fn another_name_may_leave_the_default_directory_behind() {
         "{message}"
     );
 }
+
+#[test]
+fn a_variable_must_not_leave_the_default_directory_behind_either() {
+    let root = tempfile::tempdir().expect("temporary directory");
+    let name = root.path().join("member").display().to_string();
+    let outcome = || outcome(&format!("name: {name}"), &[], &[("ETCD_DATA_DIR", "other")]);
+    assert_eq!(outcome(), (Vec::new(), None));
+    std::fs::create_dir_all(format!("{name}.etcd/member")).expect("created");
+    let message = outcome().1.expect("refused");
+    assert!(message.contains("member.etcd behind"), "{message}");
+}

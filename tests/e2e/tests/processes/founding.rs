@@ -60,6 +60,13 @@ async fn a_majority_serves_and_a_latecomer_is_bound_once() -> Outcome {
     };
     assert!(first.log().contains(WITHOUT_ALL));
     first.client().await?.put("early", "yes", None).await?;
+    // Leases survive an outage from version 2 on.
+    wait::until("the cluster version is raised", TIMEOUT, async || {
+        let version = first.admin()?.status().await?.cluster_version;
+        ensure!(version >= 2, "it is {version}");
+        Ok(())
+    })
+    .await?;
 
     late.start()?;
     late.serves(TIMEOUT).await?;
@@ -78,6 +85,7 @@ async fn a_majority_serves_and_a_latecomer_is_bound_once() -> Outcome {
     first.start()?;
     late.start()?;
     logs(late, "waiting to join cluster").await?;
+    logs(first, "wait for an earlier cluster").await?;
     assert!(first.serves(Duration::from_secs(4)).await.is_err());
     Ok(())
 }
@@ -191,5 +199,29 @@ async fn a_node_joins_under_another_name_for_its_address() -> Outcome {
     new.serves(TIMEOUT).await?;
     let own = etcd::read_locally(&new.client_url(), "before").await?;
     assert_eq!(own["before"], "it came");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_has_moved_names_the_command_that_helps() -> Outcome {
+    let _beside_others = beside_others().await;
+    let mut cluster = Cluster::started(3).await?;
+    let id = cluster.nodes[2].admin()?.status().await?.member_id;
+    let url = format!("http://{LOOPBACK}:{}", raftery_e2e::ports::free_port());
+    let moved = &mut cluster.nodes[2];
+    moved.kill()?;
+    moved.set("listen-peer-urls", &url);
+    moved.set("initial-advertise-peer-urls", &url);
+    moved.start()?;
+    logs(moved, &format!("{id:x} --peer-urls={url}")).await?;
+    let update = async || {
+        Ok(cluster.nodes[0]
+            .client()
+            .await?
+            .member_update(id, [url.clone()])
+            .await?)
+    };
+    wait::until("the member is updated", TIMEOUT, update).await?;
+    cluster.nodes[2].serves(TIMEOUT).await?;
     Ok(())
 }
