@@ -295,6 +295,7 @@ impl Contest {
             let youngest_before = RangeOp {
                 max_create_revision: entry.created - 1,
                 sort_order: SortOrder::Descend,
+                keys_only: true,
                 ..self.first_op()
             };
             let (header, predecessor) = self.read(youngest_before).await?;

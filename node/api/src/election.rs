@@ -1,21 +1,24 @@
 //! etcd's Election service.
 
+use std::collections::VecDeque;
 use std::pin::Pin;
+use std::sync::Arc;
 
-use futures::{Stream, StreamExt};
+use futures::{Stream, stream};
+use raftery_proto::etcdserverpb::ResponseHeader;
 use raftery_proto::v3electionpb as pb;
 use raftery_proto::v3electionpb::election_server::Election;
 use raftery_replica::handle::Handle;
-use raftery_store::KeyRange;
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
+use raftery_store::{Event, KeyRange};
 use tonic::{Request, Response, Status};
 
 use crate::contest::{Contest, Contests, Entry, Events, lease_or_new};
 use crate::convert;
+use crate::large::{respond, respond_stream};
 use crate::long_stream::serve_long;
+use crate::unread::UnreadAnswers;
 
-pub(super) struct ElectionService(pub(super) Contests);
+pub(super) struct ElectionService(pub(super) Contests, pub(super) UnreadAnswers);
 
 const NOT_LEADER: &str = "election: not leader";
 
@@ -83,10 +86,8 @@ impl Election for ElectionService {
         let contest = self.0.named(&request.into_inner().name);
         let (header, kv) = contest.first().await?;
         let kv = kv.ok_or_else(|| Status::unknown("election: no leader"))?;
-        Ok(Response::new(pb::LeaderResponse {
-            header: Some(header),
-            kv: Some(kv),
-        }))
+        let (header, kv) = (Some(header), Some(kv));
+        respond(&self.1, None, move || pb::LeaderResponse { header, kv }).await
     }
 
     /// Sends the leader's value, whenever it or the leader changes. May omit values that were replaced soon.
@@ -94,26 +95,20 @@ impl Election for ElectionService {
         &self,
         request: Request<pb::LeaderRequest>,
     ) -> Result<Response<Self::ObserveStream>, Status> {
-        let contest = self.0.named(&request.get_ref().name);
         let handle = self.0.handle.clone();
-        let (leaders, observed) = mpsc::channel(1);
-        tokio::spawn(async move {
-            let followed = follow_leaders(&handle, &contest, &leaders);
-            let ended = tokio::select! {
-                ended = followed => ended,
-                () = leaders.closed() => return,
-            };
-            if let Err(status) = ended {
-                // Ignore a client that has left.
-                let _ = leaders.send(Err(status)).await;
-            }
+        let observer = Observer {
+            handle: handle.clone(),
+            contest: self.0.named(&request.get_ref().name),
+            leader: None,
+            unsent: VecDeque::new(),
+        };
+        let answers = stream::try_unfold(observer, |mut observer| async move {
+            Ok(Some((observer.next().await?, observer)))
         });
-        let answers = serve_long(
-            self.0.handle.clone(),
-            &request,
-            ReceiverStream::new(observed),
-        );
-        Ok(Response::new(answers.boxed()))
+        Ok(respond_stream(
+            &self.1,
+            serve_long(handle, &request, answers),
+        ))
     }
 
     async fn resign(
@@ -128,39 +123,53 @@ impl Election for ElectionService {
     }
 }
 
-type Leaders = mpsc::Sender<Result<pb::LeaderResponse, Status>>;
+/// Follows one leader after the other.
+struct Observer {
+    handle: Handle,
+    contest: Contest,
+    /// The writes of the present leader's key.
+    leader: Option<Events>,
+    unsent: VecDeque<(ResponseHeader, Arc<Event>)>,
+}
 
-/// Sends the values of one leader after the other. Ends only with an error.
-async fn follow_leaders(
-    handle: &Handle,
-    contest: &Contest,
-    leaders: &Leaders,
-) -> Result<(), Status> {
-    loop {
-        let (header, first) = contest.first().await?;
-        let Some(leader) = first else {
-            // Any event ends the wait, because the next leader is read anyway.
-            contest.events_after(header.revision).await?.next().await?;
-            continue;
+impl Observer {
+    /// Waits for the next value of a leader.
+    async fn next(&mut self) -> Result<pb::LeaderResponse, Status> {
+        let response = |header, kv| pb::LeaderResponse {
+            header: Some(header),
+            kv: Some(kv),
         };
-        let key = KeyRange::Key(leader.key.clone());
-        let mut events = Events::after(handle, key, header.revision).await?;
-        let response = |header, kv| {
-            Ok(pb::LeaderResponse {
-                header: Some(header),
-                kv: Some(kv),
-            })
-        };
-        // Ignore a client that has left: the caller notices it.
-        let _ = leaders.send(response(header, leader)).await;
-        'leads: while let Some((header, written)) = events.next().await? {
-            for event in written {
-                if event.is_delete {
-                    break 'leads;
+        loop {
+            if let Some((header, event)) = self.unsent.pop_front() {
+                if !event.is_delete {
+                    return Ok(response(header, convert::key_value(event.kv.clone())));
                 }
-                let kv = convert::key_value(event.kv.clone());
-                let _ = leaders.send(response(header, kv)).await;
+                self.unsent.clear();
+                self.leader = None;
             }
+            if let Some(writes) = &mut self.leader {
+                match writes.next().await? {
+                    Some((header, written)) => {
+                        self.unsent = written.into_iter().map(|event| (header, event)).collect();
+                    }
+                    None => self.leader = None,
+                }
+                continue;
+            }
+            let (header, first) = self.contest.first().await?;
+            let Some(leader) = first else {
+                // Any event ends the wait, because the next leader is read anyway.
+                self.contest
+                    .events_after(header.revision)
+                    .await?
+                    .next()
+                    .await?;
+                continue;
+            };
+            // A copy, since the key may share its memory with the value.
+            let key = KeyRange::Key(leader.key.to_vec().into());
+            self.leader = Some(Events::after(&self.handle, key, header.revision).await?);
+            return Ok(response(header, leader));
         }
     }
 }

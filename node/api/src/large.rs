@@ -6,18 +6,20 @@
 
 use std::convert::Infallible;
 use std::iter;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use axum::BoxError;
 use axum::body::{Body, HttpBody};
 use axum::http::{HeaderMap, HeaderValue, Response as HttpResponse};
 use bytes::Bytes;
-use futures::stream;
-use http_body_util::{BodyExt, StreamBody};
+use futures::stream::{self, BoxStream};
+use futures::{Stream, StreamExt};
+use http_body_util::{BodyExt, BodyStream, StreamBody};
 use hyper::body::Frame;
 use prost::Message;
 use raftery_proto::etcdserverpb as pb;
 use raftery_replica::answers::ReservedMemory;
+use raftery_replica::caller::Caller;
 use raftery_replica::error::RequestError;
 use raftery_replica::handle::{LargeRange, LargeTxn};
 use raftery_store::KeyValue;
@@ -28,6 +30,13 @@ use crate::unread::{SMALL_ANSWER_BYTES_MAX, UnreadAnswers, stream_in_pieces};
 
 /// Protobuf's wire type of fields that are messages.
 const LENGTH_DELIMITED: u8 = 2;
+
+/// An answer for which more than this was reserved is encoded on a blocking thread.
+const QUICK_BYTES_MAX: u64 = 1 << 20;
+
+/// The body of a streamed answer, in the extensions of tonic's response. Extensions must be cloneable.
+#[derive(Clone)]
+struct EncodedStream(Arc<Mutex<Body>>);
 
 /// An encoded answer. It travels in the extensions of tonic's response, whose own message is empty.
 #[derive(Clone)]
@@ -44,14 +53,15 @@ impl EncodedAnswer {
     }
 }
 
-/// Answers a request with the message that `message` builds. If memory was `reserved` for it, the answer
-/// can be so large that it is encoded on a blocking thread.
+/// Answers a request with the message that `message` builds. If much memory was `reserved` for it, it is
+/// encoded on a blocking thread.
 pub(super) async fn respond<M: Message + Default + 'static>(
     unread: &UnreadAnswers,
     reserved: Option<ReservedMemory>,
     message: impl FnOnce() -> M + Send + 'static,
 ) -> Result<Response<M>, Status> {
-    let frame = if reserved.is_some() {
+    let is_large = (reserved.as_ref()).is_some_and(|held| held.amount() > QUICK_BYTES_MAX);
+    let frame = if is_large {
         let frame = tokio::task::spawn_blocking(move || encode_grpc_frame(&message()));
         frame.await.map_err(|_| RequestError::Stopped)??
     } else {
@@ -61,7 +71,10 @@ pub(super) async fn respond<M: Message + Default + 'static>(
         }
         encode_grpc_frame(&message)?
     };
-    let reserved = reserved.map(|reserved| reserved.shrink_to(frame.len() as u64));
+    let bytes = frame.len() as u64;
+    // A value may have grown since a small amount was reserved for it.
+    let reserved = reserved.filter(|held| is_large || held.amount() >= bytes);
+    let reserved = reserved.map(|reserved| reserved.shrink_to(bytes));
     Ok(encoded_response(unread, reserved, vec![frame]))
 }
 
@@ -74,6 +87,35 @@ pub(super) fn respond_encoded<M: Default>(
     let head = grpc_frame_head(total_bytes(&message))?;
     let frame = iter::once(Bytes::copy_from_slice(&head)).chain(message);
     Ok(encoded_response(unread, reserved, frame.collect()))
+}
+
+/// Answers a request with a stream that ends only with an error. Each message is asked for once the client
+/// has taken the previous one, and counts as unread until then.
+pub(super) fn respond_stream<M: Message + 'static>(
+    unread: &UnreadAnswers,
+    messages: impl Stream<Item = Result<M, Status>> + Send + 'static,
+) -> Response<BoxStream<'static, Result<M, Status>>> {
+    let (unread, caller) = (unread.clone(), Caller::current());
+    let frames = messages.flat_map(move |message| {
+        match message.and_then(|message| encode_grpc_frame(&message)) {
+            Ok(frame) if frame.len() > SMALL_ANSWER_BYTES_MAX => {
+                BodyStream::new(unread.unreserved_body(caller, vec![frame])).left_stream()
+            }
+            Ok(frame) => stream::iter([Ok(Frame::data(frame))]).right_stream(),
+            Err(status) => {
+                let mut trailers = HeaderMap::new();
+                // This fails only for invalid metadata.
+                let _ = status.add_header(&mut trailers);
+                stream::iter([Ok(Frame::trailers(trailers))]).right_stream()
+            }
+        }
+    });
+    let body = Mutex::new(Body::new(StreamBody::new(frames)));
+    let mut response = Response::new(stream::empty().boxed());
+    response
+        .extensions_mut()
+        .insert(EncodedStream(Arc::new(body)));
+    response
 }
 
 fn encoded_response<M: Default>(
@@ -159,6 +201,10 @@ where
 {
     if let Some(reserved) = response.extensions_mut().remove::<Arc<ReservedMemory>>() {
         return response.map(|body| stream_in_pieces(reserved, Body::new(body)));
+    }
+    if let Some(EncodedStream(body)) = response.extensions_mut().remove() {
+        let body = std::mem::take(&mut *body.lock().expect("no holder of the lock panics"));
+        return response.map(|_| body);
     }
     let Some(encoded) = response.extensions_mut().remove::<EncodedAnswer>() else {
         return response.map(Body::new);

@@ -106,13 +106,13 @@ pub fn client_service_router(handle: Handle, tls: NodeTls) -> ServiceRouter {
         .max_decoding_message_size(message_bytes_max)
         .max_encoding_message_size(ANSWER_BYTES_MAX);
     let cluster = ClusterServer::new(cluster::ClusterService::new(handle.clone()));
-    let lease = LeaseServer::new(lease::LeaseService::new(handle.clone(), unread))
+    let lease = LeaseServer::new(lease::LeaseService::new(handle.clone(), unread.clone()))
         .max_decoding_message_size(LEASE_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(ANSWER_BYTES_MAX);
     let contests = contest::Contests::new(handle.clone());
     let locks = LockServer::new(lock::LockService(contests.clone()))
         .max_decoding_message_size(message_bytes_max);
-    let elections = ElectionServer::new(election::ElectionService(contests))
+    let elections = ElectionServer::new(election::ElectionService(contests, unread))
         .max_decoding_message_size(message_bytes_max);
     let maintenance = MaintenanceServer::new(maintenance::MaintenanceService::new(handle.clone()));
     let health = HealthServer::new(health::HealthService::new(handle.clone()));

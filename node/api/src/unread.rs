@@ -54,13 +54,22 @@ impl UnreadAnswers {
 
     /// An HTTP body that sends the parts of `answer` piece by piece, as fast as the current caller reads.
     pub(crate) fn body(&self, answer: Vec<Bytes>, reserved: Option<Arc<ReservedMemory>>) -> Body {
-        let memory = reserved.unwrap_or_else(|| {
-            let bytes = answer.iter().map(|part| part.len() as u64).sum();
-            Arc::new(self.0.take_anyway(Caller::current(), bytes))
-        });
-        let frames = pieces(answer).map(|piece| Ok::<_, Infallible>(Frame::data(piece)));
-        holding(memory, Body::new(StreamBody::new(frames)))
+        match reserved {
+            Some(memory) => in_pieces(answer, memory),
+            None => self.unreserved_body(Caller::current(), answer),
+        }
     }
+
+    /// Like [`UnreadAnswers::body`], for an answer to `caller` that counts towards this pool.
+    pub(crate) fn unreserved_body(&self, caller: Caller, answer: Vec<Bytes>) -> Body {
+        let bytes = answer.iter().map(|part| part.len() as u64).sum();
+        in_pieces(answer, Arc::new(self.0.take_anyway(caller, bytes)))
+    }
+}
+
+fn in_pieces(answer: Vec<Bytes>, memory: Arc<ReservedMemory>) -> Body {
+    let frames = pieces(answer).map(|piece| Ok::<_, Infallible>(Frame::data(piece)));
+    holding(memory, Body::new(StreamBody::new(frames)))
 }
 
 /// An HTTP body that sends the frames of a streamed answer piece by piece. The next frame is asked for once

@@ -16,8 +16,9 @@ use crate::memory::MemoryPlan;
 use crate::metrics::Metrics;
 use crate::pool::{Held, Pool};
 
-/// Answers to writes up to this size reserve no memory, since a single value may be as large. No limit on
-/// the size of an answer is lower.
+/// Answers to writes up to this size reserve no memory.
+pub(crate) const UNRESERVED_BYTES_MAX: u64 = 8 << 10;
+/// No limit on the size of an answer is lower than this, since a single value may be as large.
 pub const SMALL_ANSWER_BYTES_MAX: u64 = 1 << 20;
 /// How many threads may prepare large answers. Further requests wait. Applying entries needs threads, too.
 const THREADS_MAX: u64 = 64;

@@ -10,7 +10,7 @@
 //!            Behind                                   falls far behind   Behind
 //! ```
 //!
-//! Without a leader, a member in these states becomes `Leaderless`: no other member is known to do
+//! Without a leader, a member in any state becomes `Leaderless`: no other member is known to do
 //! better.
 
 use std::time::Duration;
@@ -41,7 +41,7 @@ pub enum Availability {
     Serving,
     /// It can't keep up with its cluster. It ends its streams and refuses calls.
     Behind,
-    /// It hasn't caught up, but knows no leader either. It serves what needs none.
+    /// It has known no leader for a while. It serves what needs none.
     Leaderless,
 }
 
@@ -136,12 +136,12 @@ impl Pace {
         }
         self.last = turn;
         self.follow_target();
-        if self.has_caught_up && !self.is_behind {
-            Availability::Serving
-        } else if !turn.has_leader && self.is_long_ago(self.leader_changed_at) {
+        if !turn.has_leader && self.is_long_ago(self.leader_changed_at) {
             Availability::Leaderless
         } else if self.is_behind {
             Availability::Behind
+        } else if self.has_caught_up {
+            Availability::Serving
         } else {
             Availability::CatchingUp
         }

@@ -36,7 +36,7 @@ pub(crate) use self::quota::alarm_bytes;
 pub use self::reading::{EncodePair, LargeRange, LargeTxn, LeaseStatus, RangeStream, ReadAnswer};
 pub(crate) use self::views::lineage_name;
 pub use self::views::{LedgerPart, LedgerRows, LedgerStatus, MemberProgress};
-use crate::answers::{ReservedMemory, SMALL_ANSWER_BYTES_MAX};
+use crate::answers::{ReservedMemory, SMALL_ANSWER_BYTES_MAX, UNRESERVED_BYTES_MAX};
 use crate::caller::Caller;
 use crate::driver::Input;
 use crate::error::RequestError;
@@ -200,12 +200,20 @@ impl Handle {
         if op.returns_several_pairs() {
             return Box::pin(self.write_with_large_answer(running, op)).await;
         }
+        let mut reserved = None;
+        if op.returns_pairs() {
+            let reserve = async {
+                let bytes = reading::answer_bytes(running, &op).await?;
+                reserve_for_answer(running, bytes).await
+            };
+            reserved = Box::pin(reserve).await?;
+        }
         let command = Command::Write {
             op,
             answer_bytes_max: None,
         };
         match running.proposer.replicate(&command).await? {
-            (_, Outcome::Write(result)) => Ok((self.header(), result?, None)),
+            (_, Outcome::Write(result)) => Ok((self.header(), result?, reserved)),
             _ => Err(RequestError::LeaderChanged),
         }
     }
@@ -218,24 +226,17 @@ impl Handle {
         running: &Arc<RunningMember>,
         op: WriteOp,
     ) -> Result<(Header, WriteResult, Option<ReservedMemory>), RequestError> {
-        let mut bytes = reading::answer_bytes(running, &op)
-            .await?
-            .max(SMALL_ANSWER_BYTES_MAX);
+        let mut expected = reading::answer_bytes(running, &op).await?;
         loop {
-            let reserved = match bytes {
-                ..=SMALL_ANSWER_BYTES_MAX => None,
-                _ => {
-                    let reserved = running.answers.reserve(bytes, running.request_timeout);
-                    Some(reserved.await?)
-                }
-            };
+            let reserved = reserve_for_answer(running, expected).await?;
+            let bytes = expected.max(SMALL_ANSWER_BYTES_MAX);
             let command = Command::Write {
                 op: op.clone(),
                 answer_bytes_max: Some(bytes),
             };
             match running.proposer.replicate(&command).await? {
                 (_, Outcome::Write(Err(StoreError::AnswerTooLarge { .. }))) => {
-                    bytes = running.answers.next_size(bytes);
+                    expected = running.answers.next_size(bytes);
                 }
                 (_, Outcome::Write(result)) => return Ok((self.header(), result?, reserved)),
                 _ => return Err(RequestError::LeaderChanged),
@@ -531,6 +532,19 @@ impl Handle {
         };
         running.read_state().await.cluster.settings.scoring
     }
+}
+
+/// Reserves memory for the answer to a write, unless it is tiny. The write waits for that, rather than its
+/// answer being dropped once it is applied.
+async fn reserve_for_answer(
+    running: &RunningMember,
+    bytes: u64,
+) -> Result<Option<ReservedMemory>, RequestError> {
+    if bytes <= UNRESERVED_BYTES_MAX {
+        return Ok(None);
+    }
+    let reserved = running.answers.reserve(bytes, running.request_timeout);
+    reserved.await.map(Some)
 }
 
 /// Starts a write in a task that holds `permit`, since the write is applied even if its client leaves.

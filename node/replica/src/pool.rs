@@ -275,6 +275,12 @@ impl Held {
         is_granted
     }
 
+    /// Returns the amount that is held.
+    #[must_use]
+    pub fn amount(&self) -> u64 {
+        self.grant.amount
+    }
+
     /// Gives back all but `amount`.
     #[must_use]
     pub fn shrink_to(mut self, amount: u64) -> Self {

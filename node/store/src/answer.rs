@@ -92,13 +92,22 @@ impl WriteOp {
     /// Returns true if the answer can contain more than one key-value pair.
     #[must_use]
     pub fn returns_several_pairs(&self) -> bool {
-        let pairs_max = match self {
+        self.pairs_max() > 1
+    }
+
+    /// Returns true if the answer can contain a key-value pair.
+    #[must_use]
+    pub fn returns_pairs(&self) -> bool {
+        self.pairs_max() > 0
+    }
+
+    fn pairs_max(&self) -> usize {
+        match self {
             Self::Put(op) => usize::from(op.prev_kv),
             Self::DeleteRange(op) => pairs_max(&op.range, op.prev_kv),
             Self::Txn(op) => op.pairs_max(),
             Self::Compact { .. } => 0,
-        };
-        pairs_max > 1
+        }
     }
 }
 

@@ -17,6 +17,7 @@ use super::*;
 use crate::election::ElectionService;
 use crate::lock::LockService;
 use crate::testing::TestMember;
+use crate::unread::UnreadAnswers;
 
 const HOLDER: i64 = 1;
 const CLIENT: i64 = 2;
@@ -60,7 +61,16 @@ impl Scene {
         }
         let value = Bytes::from_static(b"value");
         let request = Request::new(CampaignRequest { name, lease, value });
-        async move { drop(ElectionService(contests).campaign(request).await.unwrap()) }.boxed()
+        let unread = UnreadAnswers::for_ledger(&contests.handle);
+        async move {
+            drop(
+                ElectionService(contests, unread)
+                    .campaign(request)
+                    .await
+                    .unwrap(),
+            )
+        }
+        .boxed()
     }
 
     async fn release(&self) {

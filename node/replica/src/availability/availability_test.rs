@@ -88,7 +88,10 @@ fn without_a_leader_no_client_is_held_or_sent_away() {
 
     let mut serving = Member::serving();
     serving.turn.has_leader = false;
-    assert_eq!(serving.run(600, 10), Serving);
+    assert_eq!(serving.run(29, 10), Serving);
+    assert_eq!(serving.run(600, 10), Leaderless);
+    serving.turn.has_leader = true;
+    assert_eq!(serving.run(1, 10), Serving);
 
     let mut behind = Member::serving();
     assert_eq!(behind.run(50, 0), Behind);

@@ -99,6 +99,30 @@ async fn three_hundred_lists_at_once_are_all_answered() -> Outcome {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_burst_of_writes_loses_no_previous_value() -> Outcome {
+    const KEYS: usize = 60;
+    const VALUE_BYTES: usize = 900 << 10;
+    let _beside_others = crate::beside_others().await;
+    let mut cluster = Cluster::new(1)?;
+    cluster.nodes[0].set("pool-memory-bytes", &POOL_BYTES.to_string());
+    cluster.start().await?;
+    let node = &cluster.nodes[0];
+    fill(node, "old/", KEYS, VALUE_BYTES).await?;
+    let client = node.client().await?;
+    let delete = async |number| {
+        let with_previous = etcd_client::DeleteOptions::new().with_prev_key();
+        client
+            .clone()
+            .delete(format!("old/{number}"), Some(with_previous))
+            .await
+    };
+    for deleted in try_join_all((0..KEYS).map(delete)).await? {
+        assert_eq!(deleted.prev_kvs()[0].value().len(), VALUE_BYTES);
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_limit_on_keys_of_a_transaction_names_its_flag() -> Outcome {
     let _beside_others = crate::beside_others().await;
     let mut cluster = Cluster::new(1)?;

@@ -20,6 +20,7 @@ pub(super) const RANGE_STREAM: &str = "/etcdserverpb.KV/RangeStream";
 pub(super) const PUT: &str = "/etcdserverpb.KV/Put";
 pub(super) const TXN: &str = "/etcdserverpb.KV/Txn";
 pub(super) const WATCH: &str = "/etcdserverpb.Watch/Watch";
+pub(super) const OBSERVE: &str = "/v3electionpb.Election/Observe";
 pub(super) const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 const HASH: &str = "/etcdserverpb.Maintenance/HashKV";
 /// The pause of a slow client after each frame. It never counts as stalled.
@@ -85,7 +86,8 @@ impl Greed {
                 Self::new("answers", manner, 60, RANGE, &page),
                 Self::new("answers", manner, 60, RANGE, &value),
                 Self::new("answers", manner, 60, RANGE_STREAM, &all),
-                Self::new("unread_answers", manner, 30, TXN, &write_and_get()),
+                Self::new("answers", manner, 60, TXN, &write_and_get()),
+                Self::new("unread_answers", manner, 60, OBSERVE, &observe("large")),
                 Self::new("watch_events", manner, 8, WATCH, &events),
             ]);
         }
@@ -168,6 +170,12 @@ fn put_request(bytes: usize) -> pb::PutRequest {
         value: vec![7; bytes].into(),
         ..Default::default()
     }
+}
+
+/// Observes the election whose entries are the keys below `name`.
+pub(super) fn observe(name: &str) -> Bytes {
+    let name = Bytes::copy_from_slice(name.as_bytes());
+    frame(&raftery_proto::v3electionpb::LeaderRequest { name })
 }
 
 pub(super) fn put(bytes: usize) -> Bytes {
