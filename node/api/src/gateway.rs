@@ -102,7 +102,7 @@ impl ServiceRouter {
                     places,
                     deadline,
                 };
-                let call = port.admit(request, &origin);
+                let call = port.call(request, &origin);
                 let call = call.unwrap_or_else(|status| Box::pin(ready(Ok(status.into_http()))));
                 (call, Some(timer), deadline)
             }

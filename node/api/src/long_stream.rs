@@ -19,6 +19,9 @@ const LONG_STREAMS: [&str; 5] = [
     "/v3electionpb.Election/Campaign",
     "/v3electionpb.Election/Observe",
 ];
+/// So many ordinary calls of a connection need no place in a pool.
+const FREE_CALLS: usize = 8;
+
 /// Returns true if a request to this path opens a stream that may be idle.
 pub(crate) fn is_long_stream(path: &str) -> bool {
     LONG_STREAMS.contains(&path)
@@ -38,6 +41,8 @@ pub(crate) fn requires_leader(headers: &HeaderMap) -> bool {
 pub(crate) struct StreamPlaces {
     places: Arc<Semaphore>,
     total: u32,
+    /// The calls of the connection that need no place in a pool.
+    free_calls: Arc<Semaphore>,
 }
 
 /// A place that a stream or a waiting request takes until it ends. It travels in the extensions of the
@@ -54,7 +59,13 @@ impl StreamPlaces {
         Self {
             places: Arc::new(Semaphore::new(total as usize)),
             total,
+            free_calls: Arc::new(Semaphore::new(FREE_CALLS)),
         }
+    }
+
+    /// Takes one of the places for ordinary calls that each connection has, whatever others do.
+    pub(crate) fn take_free_call(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.free_calls).try_acquire_owned().ok()
     }
 
     /// Takes a place for the stream that `request` opens.

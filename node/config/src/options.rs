@@ -217,7 +217,7 @@ options! {
         max_response_bytes: u64 = "BYTES",
         /// Most keys that a transaction may compare or read while other writes wait [default: 20000].
         max_txn_keys: usize = "COUNT",
-        /// Memory for all requests, answers, watchers and connections of clients; 0 means half of the
+        /// Memory for all requests, answers, watchers and connections of clients; 0 means a part of the
         /// container's memory limit, or generous pools if there is none [default: 0].
         pool_memory_bytes: u64 = "BYTES",
         /// Most concurrent requests and watches on one connection; further ones wait in the client; 0

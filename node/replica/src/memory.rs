@@ -8,8 +8,11 @@ use raftery_config::{NodeConfig, POOL_MEMORY_BYTES_MIN};
 use tracing::info;
 
 const MIB: u64 = 1 << 20;
-/// The pools get the container's limit divided by this. The rest is for keys, the log and the allocator.
-const CONTAINER_DIVISOR: u64 = 2;
+/// What a member takes under the heaviest load besides keys and pools: the log in memory, buffers and open
+/// calls.
+const WORKING_BYTES: u64 = 192 * MIB;
+/// One call may be open for so many bytes of the pools.
+const POOL_BYTES_PER_CALL: u64 = 32 << 10;
 /// What an open stream or a waiting lock counts for, without its events.
 pub const STREAM_BYTES: u64 = 16 << 10;
 /// What a connection counts for, without its calls.
@@ -54,7 +57,7 @@ impl MemoryPlan {
     }
 
     fn within(config: &NodeConfig, container_limit: Option<u64>) -> Self {
-        let derived = container_limit.map(|limit| limit / CONTAINER_DIVISOR);
+        let derived = container_limit.map(pool_bytes_within);
         let given = Some(config.pool_memory_bytes).filter(|bytes| *bytes > 0);
         match given.or(derived) {
             Some(sum) => Self::divide(config, sum.max(POOL_MEMORY_BYTES_MIN)),
@@ -125,11 +128,18 @@ impl MemoryPlan {
             .map_or(u64::MAX, |bytes| bytes / CONNECTION_BYTES)
     }
 
+    /// Returns how many calls may be open besides the first ones of each connection; `None` if only each
+    /// connection has a limit.
+    #[must_use]
+    pub fn calls_max(&self) -> Option<u64> {
+        self.is_limited.then(|| self.sum() / POOL_BYTES_PER_CALL)
+    }
+
     /// Logs the sizes, and where they come from.
     pub fn log(&self, config: &NodeConfig) {
         let source = match (config.pool_memory_bytes, self.is_limited) {
             (1.., _) => "--pool-memory-bytes",
-            (0, true) => "half of the container's memory limit",
+            (0, true) => "the container's memory limit",
             (0, false) => "defaults, since there is no memory limit",
         };
         info!(
@@ -148,14 +158,21 @@ impl MemoryPlan {
     }
 }
 
+/// Returns the pools' part of a container's limit: half of what the member's own work leaves, and at least a
+/// quarter. The rest is for keys and the allocator.
+fn pool_bytes_within(limit: u64) -> u64 {
+    (limit.saturating_sub(WORKING_BYTES) / 2).max(limit / 4)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn the_pools_add_up_to_the_flag_or_half_the_limit() {
+    fn the_pools_add_up_to_the_flag_or_follow_the_limit() {
         for (flag_mib, limit_mib, sum_mib) in [
-            (0, Some(512), 256),
+            (0, Some(512), 160),
+            (0, Some(256), 64),
             (0, Some(20), 16),
             (100, Some(512), 100),
             (9_000, None, 9_000),

@@ -6,7 +6,8 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, Response};
-use futures::FutureExt;
+use futures::future::Either;
+use futures::{FutureExt, TryFutureExt};
 use http_body_util::BodyExt;
 use raftery_proto::etcdserverpb::kv_server::KvServer;
 use raftery_replica::caller::Caller;
@@ -52,6 +53,8 @@ pub(super) struct ClientPort {
     others: Router,
     reception: Reception,
     streams: Arc<Pool>,
+    /// Only with a limit on memory. Even a small call takes some, and each connection may have thousands.
+    calls: Option<Arc<Pool>>,
     hashes: Arc<Pool>,
 }
 
@@ -78,13 +81,36 @@ impl ClientPort {
             others,
             reception: Reception::new(plan.requests, metrics),
             streams: Arc::new(Pool::shared("streams", streams, metrics)),
+            calls: (plan.calls_max()).map(|calls| Arc::new(Pool::shared("calls", calls, metrics))),
             hashes: Arc::new(Pool::in_turns("hashes", 1, metrics)),
             handle,
         }
     }
 
+    /// Starts a call. With a limit on memory, it holds a place until it is answered.
+    pub(super) fn call(
+        self: &Arc<Self>,
+        request: Request<Body>,
+        origin: &Origin<'_>,
+    ) -> Result<Call, Status> {
+        let path = request.uri().path();
+        let calls = self
+            .calls
+            .as_ref()
+            .filter(|_| is_grpc(path) && !is_long_stream(path));
+        let Some(calls) = calls else {
+            return self.admit(request, origin);
+        };
+        let place = match origin.places.take_free_call() {
+            Some(free) => Either::Left(free),
+            None => Either::Right(calls.take_now(origin.caller, 1)?),
+        };
+        let call = self.admit(request, origin)?;
+        Ok(Box::pin(call.map_ok(|answer| holding(Some(place), answer))))
+    }
+
     /// Routes a request once the member may serve it.
-    pub(super) fn admit(
+    fn admit(
         self: &Arc<Self>,
         request: Request<Body>,
         origin: &Origin<'_>,
@@ -121,8 +147,7 @@ impl ClientPort {
             return Ok(call);
         }
         let path = request.uri().path();
-        let mut prefixes = [ETCD_PREFIX, HEALTH_PREFIX].iter().chain(&CONTEST_PREFIXES);
-        if !prefixes.any(|prefix| path.starts_with(prefix)) {
+        if !is_grpc(path) {
             // No HTTP endpoint reads a body.
             let request = request.map(|_| Body::empty());
             return Ok(Box::pin(self.others.clone().call(request)));
@@ -211,8 +236,13 @@ impl ClientPort {
     }
 }
 
+fn is_grpc(path: &str) -> bool {
+    let mut prefixes = [ETCD_PREFIX, HEALTH_PREFIX].iter().chain(&CONTEST_PREFIXES);
+    prefixes.any(|prefix| path.starts_with(prefix))
+}
+
 /// Keeps a place until the answer has ended.
-fn holding(place: Option<Held>, answer: Response<Body>) -> Response<Body> {
+fn holding(place: Option<impl Send + 'static>, answer: Response<Body>) -> Response<Body> {
     let Some(place) = place else {
         return answer;
     };

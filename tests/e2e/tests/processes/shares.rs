@@ -23,7 +23,6 @@ use crate::alone;
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Time for all ordinary requests together. A pool that waited for its stalled holders would need longer.
 const ORDINARY_TIMEOUT: Duration = Duration::from_secs(25);
-/// The pools of a member that is limited to 512 MiB.
 const POOL_BYTES: u64 = 256 << 20;
 /// So many keys make a transaction long.
 const SMALL_KEYS: usize = 2_000;
@@ -119,6 +118,32 @@ async fn a_burst_of_writes_loses_no_previous_value() -> Outcome {
     for deleted in try_join_all((0..KEYS).map(delete)).await? {
         assert_eq!(deleted.prev_kvs()[0].value().len(), VALUE_BYTES);
     }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connections_with_many_open_calls_starve_no_other() -> Outcome {
+    let _beside_others = crate::beside_others().await;
+    let mut cluster = Cluster::new(1)?;
+    cluster.nodes[0].set("pool-memory-bytes", &(16 << 20).to_string());
+    cluster.start().await?;
+    let node = &cluster.nodes[0];
+    let unfinished = greed::put(100).slice(..5);
+    let mut open = Vec::new();
+    for _ in 0..16 {
+        let client = RawClient::connect(node).await?;
+        let calls = (0..300).map(|_| client.send(greed::PUT, &[], unfinished.clone(), false));
+        open.push((try_join_all(calls).await?, client));
+    }
+    wait::until("the pool of calls is full", TIMEOUT, async || {
+        let size = pool_metric(node, "size", "calls").await?;
+        let used = pool_metric(node, "used", "calls").await?;
+        ensure!(used <= size && used > size * 9 / 10, "{used} of {size}");
+        ensure!(pool_metric(node, "refused_total", "calls").await? > 0);
+        Ok(())
+    })
+    .await?;
+    node.client().await?.put("ordinary", "x", None).await?;
     Ok(())
 }
 

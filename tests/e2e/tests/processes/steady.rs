@@ -117,10 +117,21 @@ async fn run_rounds(
     Ok(highest)
 }
 
+/// Returns the mean time of a start over further rounds, in microseconds. It rises and falls with the
+/// tombstones that wait to be reclaimed.
+async fn mean_start_time(node: &mut Node, first_round: usize) -> Result<u64> {
+    let mut sum = 0;
+    for round in first_round..first_round + MEASURED_ROUNDS {
+        run_round(&mut node.client().await?, round).await?;
+        sum += start_time(node).await?;
+    }
+    Ok(sum / MEASURED_ROUNDS as u64)
+}
+
 /// Returns the shortest of some starts, in microseconds, until the member has opened its files.
 async fn start_time(node: &mut Node) -> Result<u64> {
     let mut shortest = Duration::MAX;
-    for _ in 0..5 {
+    for _ in 0..2 {
         node.kill()?;
         let began = Instant::now();
         node.start()?;
@@ -149,7 +160,7 @@ async fn measure(scale: &Scale, rounds: usize) -> Result<[u64; 4]> {
     .await?;
     let [files, memory, open] = run_rounds(node, scale, 0..rounds).await?;
     let start = if is_soak() {
-        start_time(node).await?
+        mean_start_time(node, rounds).await?
     } else {
         0
     };

@@ -1,5 +1,5 @@
-//! Members with a limit of 512 MiB. The long form puts them into control groups. The short form gives them the
-//! same pools with a flag, and leaves out the loads.
+//! Members with a limit of 512 MiB. The long form puts them into control groups. The short form limits their
+//! pools with a flag, and leaves out the loads.
 
 use std::time::Duration;
 
@@ -45,13 +45,15 @@ async fn members_with_a_memory_limit_refuse_what_exceeds_it() -> Outcome {
     }
     cluster.start().await?;
     let node = &cluster.nodes[0];
-    let is_sum = |line: &str| line.contains("sum_mib") && line.contains("256");
+    let sum_mib = if is_soak() { "160" } else { "256" };
+    let is_sum = |line: &str| line.contains("sum_mib") && line.contains(sum_mib);
     assert!(node.log().lines().any(is_sum), "{}", node.log());
     let deleted_at = fill_for_greed(node).await?;
     fill(node, "larger/", 40, 1 << 20).await?;
     fill(node, "many/", 21_000, 1).await?;
     tokio::time::timeout(ORDINARY_TIMEOUT, exceed_each_limit(node)).await??;
     if is_soak() {
+        fill(node, "largest-allowed/", 36, 1 << 20).await?;
         let mut greeds = Greed::all(deleted_at);
         greeds.extend(worst_allowed());
         for greed in &greeds {
@@ -131,7 +133,13 @@ fn worst_allowed() -> Vec<Greed> {
     let written_with_all = greed::write_and(greed::range_request("large/"));
     let new_events = greed::watch("greedy", 0);
     vec![
-        Greed::new("answers", Repeats, 100, RANGE, &greed::range("larger/")),
+        Greed::new(
+            "answers",
+            Repeats,
+            100,
+            RANGE,
+            &greed::range("largest-allowed/"),
+        ),
         Greed::new("answers", Repeats, 100, RANGE, &greed::sorted("large/", 0)),
         Greed::new("answers", Repeats, 100, TXN, &written_with_all),
         Greed::new(
