@@ -129,6 +129,8 @@ step "building the tests" "${processes[@]}" --no-run
 for name in $chosen; do
   case $name in
     simulator | fuzz | walks | founders | fleet | kubernetes | store | store-kills) "$name" ;;
+    # Otherwise the freed memory that the allocator keeps would hide the member's own.
+    steady) MIMALLOC_PURGE_DELAY=0 long_form "$name" ;;
     *) long_form "$name" ;;
   esac
 done

@@ -1,6 +1,7 @@
 //! The `raftery-node` process: reads its configuration, starts logging, and runs the node until a
 //! signal stops it.
 
+mod allocator;
 mod bootstrap;
 mod error;
 mod first_start;
@@ -21,10 +22,6 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::error::{EXIT_USAGE, RunError};
 
-/// A request makes dozens of small allocations, which are expensive with glibc's allocator.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 /// With at most this many cores, one thread runs all asynchronous tasks, and others do file I/O. A
 /// second thread would cost more in wake-ups than it could contribute.
 const SINGLE_THREAD_CORES_MAX: usize = 2;
@@ -32,6 +29,7 @@ const SINGLE_THREAD_CORES_MAX: usize = 2;
 const ASYNC_THREADS_MAX: usize = 4;
 
 fn main() -> ExitCode {
+    let fitted = allocator::fit_to_container();
     let parsed = raftery_config::parse(std::env::args_os(), std::env::vars_os());
     let (config, ignored) = match parsed {
         Ok(Invocation::Run { config, ignored }) => (*config, ignored),
@@ -55,6 +53,9 @@ fn main() -> ExitCode {
     }
     for warning in config.warnings.iter().chain(&config.tls.warnings) {
         tracing::warn!("{warning}");
+    }
+    if let Err(error) = fitted {
+        tracing::warn!(%error, "cannot start again with MIMALLOC_PURGE_DELAY=0; set it to stay within the memory limit");
     }
     use_small_pages();
     open_files::raise_limit();

@@ -22,6 +22,12 @@ pub const MESSAGE_OVERHEAD_BYTES_MAX: usize = 512 << 10;
 
 static CONTAINER_LIMIT: LazyLock<Option<u64>> = LazyLock::new(container::limit_bytes);
 
+/// Returns the memory limit of this process's control group, if it has one.
+#[must_use]
+pub fn container_limit_bytes() -> Option<u64> {
+    *CONTAINER_LIMIT
+}
+
 /// The size of each pool in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MemoryPlan {
