@@ -67,7 +67,7 @@ impl Origins<'_> {
                     harm,
                 }),
                 None if differing.contains(&key) => {
-                    config.warnings.push(overrides(variable_of(&key), &key))
+                    config.warnings.push(overrides(variable_of(&key), &key));
                 }
                 None => {}
             }

@@ -68,7 +68,7 @@ impl Scene {
                     .campaign(request)
                     .await
                     .unwrap(),
-            )
+            );
         }
         .boxed()
     }

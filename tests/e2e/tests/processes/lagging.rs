@@ -145,10 +145,11 @@ impl Observed {
     }
 }
 
-fn check_refused<T: std::fmt::Debug>(answer: Result<T, Error>) -> Result<()> {
-    let is_refusal = matches!(&answer, Err(Error::GRpcStatus(status))
+fn check_refused<T>(answer: Result<T, Error>) -> Result<()> {
+    let error = answer.err().context("the call was served")?;
+    let is_refusal = matches!(&error, Error::GRpcStatus(status)
         if status.code() == tonic::Code::Unavailable && status.message().contains(BEHIND));
-    ensure!(is_refusal, "{answer:?}");
+    ensure!(is_refusal, "{error:?}");
     Ok(())
 }
 
