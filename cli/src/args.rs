@@ -6,6 +6,7 @@ use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
+use clap_complete::Shell;
 
 pub(crate) use self::cluster::{ClusterCommand, EnvArgs, KubeArgs};
 
@@ -46,6 +47,13 @@ impl Cli {
     pub(crate) fn parse_as(program: &str) -> Self {
         let matches = Self::command_as(program).get_matches();
         Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
+    }
+
+    /// Returns the completion script for a shell.
+    pub(crate) fn completion(shell: Shell) -> Vec<u8> {
+        let mut script = Vec::new();
+        clap_complete::generate(shell, &mut Self::command(), "raftery", &mut script);
+        script
     }
 
     fn command_as(program: &str) -> clap::Command {
@@ -94,6 +102,15 @@ To save the files for another program:
     /// all.
     #[command(after_help = LEDGER_EXAMPLES)]
     Ledger(LedgerArgs),
+    /// Prints a script that completes the commands and options of `raftery` in a shell.
+    #[command(after_help = "\
+Examples:
+  raftery completion bash > ~/.local/share/bash-completion/completions/raftery
+  raftery completion fish > ~/.config/fish/completions/raftery.fish")]
+    Completion {
+        /// The shell that reads the script.
+        shell: Shell,
+    },
 }
 
 #[derive(Debug, Args)]

@@ -16,7 +16,7 @@ mod ledger;
 mod node;
 mod output;
 
-use std::io;
+use std::io::{self, Write};
 use std::process::ExitCode;
 
 use anyhow::Context;
@@ -52,6 +52,10 @@ async fn run(command: Command, program: &'static str) -> anyhow::Result<bool> {
         Command::Cluster(command) => cluster::run(&command, program).await.map(|()| true),
         Command::Env(args) => cluster::env::run(args).await.map(|()| true),
         Command::Ledger(args) => ledger::run(args).await,
+        Command::Completion { shell } => {
+            io::stdout().write_all(&Cli::completion(shell))?;
+            Ok(true)
+        }
     }
 }
 

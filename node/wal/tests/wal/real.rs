@@ -1,12 +1,11 @@
 //! The log on the operating system's file system.
-#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
-
-mod common;
 
 use std::fs;
 use std::path::Path;
 
-use common::{IDENTITY, Model, OPTIONS, Step, batch, data, hard_state, initial_entries, story};
+use crate::common::{
+    IDENTITY, Model, OPTIONS, Step, batch, data, hard_state, initial_entries, story,
+};
 use raftery_fs::RealFs;
 use raftery_raft::{HardState, LogId, LogIndex};
 use raftery_wal::{HousekeepingResult, RecoveredState, Wal, WalError, WalOptions};

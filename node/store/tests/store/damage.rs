@@ -1,13 +1,10 @@
 //! Damage to data that the manifest lists as durable is reported and never cut off. Incomplete
 //! writes at the end of the log aren't damage.
-#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
-
-mod common;
 
 use std::path::{Path, PathBuf};
 
+use crate::common::{Entry, Generator, Node, State, create, dir, open, put, reopen};
 use bytes::Bytes;
-use common::{Entry, Generator, Node, State, create, dir, open, put, reopen};
 use raftery_fs::{Fs, MemFs};
 use raftery_store::{KeyRange, RangeOp, ReadError, SortTarget, Store, StoreIoError};
 
@@ -305,7 +302,7 @@ fn an_entry_that_needs_a_rotten_value_is_not_applied() {
         node.store.revision(),
         node.store.logical_bytes(),
     );
-    let mut op = common::put_op("rotten", "new");
+    let mut op = crate::common::put_op("rotten", "new");
     op.prev_kv = true;
     let error = node.apply(&Entry::Write(raftery_store::WriteOp::Put(op.clone())));
     assert!(error.unwrap_err().is_damage());
@@ -347,6 +344,6 @@ fn a_store_is_made_once() {
     let fs = MemFs::new(9);
     assert!(open(&fs).unwrap().is_none());
     drop(create(&fs).unwrap());
-    let again = Store::create(fs, dir(), common::OPTIONS, Bytes::new());
+    let again = Store::create(fs, dir(), crate::common::OPTIONS, Bytes::new());
     assert!(matches!(again, Err(StoreIoError::Exists { .. })));
 }

@@ -1,5 +1,4 @@
 //! A log with known contents on an in-memory disk.
-#![allow(dead_code, reason = "each test uses only a part of this module")]
 
 use std::collections::BTreeMap;
 use std::ops::Range;

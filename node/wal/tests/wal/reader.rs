@@ -1,9 +1,6 @@
 //! Reading old entries from the log's files while the log is being written.
-#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
-mod common;
-
-use common::{batch, create, data, dir, hard_state, reopen};
+use crate::common::{batch, create, data, dir, hard_state, reopen};
 use raftery_fs::{Fs, MemFs};
 use raftery_raft::{Entry, LogId, LogIndex, OldEntries, Term};
 use raftery_wal::{HousekeepingResult, LogReader, Wal};
@@ -39,7 +36,7 @@ fn read_behind(
 /// A log in which later leaders replaced entries, within a segment and across segments.
 fn with_replaced_entries(fs: &MemFs) -> (Wal<MemFs>, Vec<Entry>) {
     let mut wal = create(fs).unwrap();
-    let mut log = common::initial_entries();
+    let mut log = crate::common::initial_entries();
     let mut rng = fastrand::Rng::with_seed(7);
     let (mut term, mut seq) = (1, 0);
     while log.len() < 300 {

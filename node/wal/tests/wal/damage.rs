@@ -1,12 +1,9 @@
 //! Damage to acknowledged data is reported with its location, and the files stay unchanged.
-#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
-
-mod common;
 
 use std::ops::Range;
 use std::path::PathBuf;
 
-use common::{
+use crate::common::{
     IDENTITY, Model, batch, create, data, dir, files, hard_state, long_story, open, reopen,
     repair::check_repair, run, segment, story, written,
 };
@@ -296,7 +293,7 @@ fn a_segment_of_another_member_is_an_error() {
         foreign.clone(),
         dir(),
         other,
-        common::OPTIONS,
+        crate::common::OPTIONS,
         LogId::default(),
         &[],
         hard_state(1, 0),
@@ -350,7 +347,7 @@ fn a_log_with_an_unknown_end_is_an_error() {
         let before = files(&fs);
         for error in [
             open(&fs).unwrap_err(),
-            Wal::begin_repair(fs.clone(), dir(), common::OPTIONS).unwrap_err(),
+            Wal::begin_repair(fs.clone(), dir(), crate::common::OPTIONS).unwrap_err(),
         ] {
             let reported = match &error {
                 WalError::SegmentMissing { file }

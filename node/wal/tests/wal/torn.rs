@@ -1,10 +1,7 @@
 //! Interrupted writes are discarded and reported, and never reappear.
-#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
-mod common;
-
+use crate::common::{Model, batch, create, data, entry, hard_state, reopen, segment, written};
 use bytes::Bytes;
-use common::{Model, batch, create, data, entry, hard_state, reopen, segment, written};
 use raftery_fs::{CrashOutcome, MemFs};
 use raftery_raft::{LogIndex, Payload};
 use raftery_wal::WalError;

@@ -1,13 +1,10 @@
 //! Repairing a log after damage to acknowledged data.
-#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
-
-mod common;
 
 use std::io;
 use std::path::Path;
 
-use common::repair::{check_promises, check_repair};
-use common::{
+use crate::common::repair::{check_promises, check_repair};
+use crate::common::{
     Model, OPTIONS, batch, create, data, dir, files_in, hard_state, long_story, open, reopen, run,
     segment, written,
 };

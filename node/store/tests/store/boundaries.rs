@@ -1,12 +1,9 @@
 //! Crashes and errors at every write, sync and rename, combined with the ways in which a disk may
 //! keep unsynced data.
-#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
-
-mod common;
 
 use std::io;
 
-use common::{Entry, Generator, Node, State, at, create, delete, open, put, reopen};
+use crate::common::{Entry, Generator, Node, State, at, create, delete, open, put, reopen};
 use raftery_fs::{CrashOutcome, MemFs};
 use raftery_store::{SnapshotError, StoreIoError, WriteOp};
 

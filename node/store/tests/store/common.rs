@@ -1,6 +1,4 @@
 //! Test setup: a store on an in-memory disk with some state of the caller, and random entries.
-#![allow(dead_code, reason = "each test uses its part")]
-#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use std::ops::RangeInclusive;
 use std::path::Path;

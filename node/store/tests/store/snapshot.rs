@@ -1,11 +1,8 @@
 //! Snapshots: a store accepts a snapshot as a whole or not at all, and keeps either the old or the
 //! new state.
-#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
-mod common;
-
+use crate::common::{Entry, Generator, Node, OPTIONS, State, create, dir, open, put, reopen, send};
 use bytes::Bytes;
-use common::{Entry, Generator, Node, OPTIONS, State, create, dir, open, put, reopen, send};
 use raftery_fs::{Fs, MemFs};
 use raftery_store::{SnapshotError, StoreIoError};
 

@@ -5,7 +5,7 @@
     reason = "helpers of tests fail like the tests themselves"
 )]
 
-#[path = "../../node/export/tests/server/mod.rs"]
+#[path = "../../../node/export/tests/server/mod.rs"]
 #[expect(
     dead_code,
     reason = "shared with the exporter's tests, which need more of it"

@@ -1,9 +1,6 @@
 //! Bases, cuts and resets, and the reuse of released segments.
-#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
-mod common;
-
-use common::{
+use crate::common::{
     IDENTITY, Model, OPTIONS, batch, create, data, dir, hard_state, open, reopen, segment,
 };
 use raftery_fs::{Fs, MemFs};

@@ -1,12 +1,9 @@
 //! Errors of every file system operation, and a disk that fills up.
-#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
-
-mod common;
 
 use std::io;
 use std::path::Path;
 
-use common::{
+use crate::common::{
     Model, OPTIONS, Run, Step, batch, create, data, dir, hard_state, long_story, open, reopen, run,
     segment, staged,
 };

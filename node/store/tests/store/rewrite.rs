@@ -1,12 +1,11 @@
 //! Rewrites: what they may drop, and what they must copy.
-#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
-
-mod common;
 
 use std::path::Path;
 
+use crate::common::{
+    Entry, MemStore, Node, OPTIONS, State, create, delete, dir, open, put, reopen,
+};
 use bytes::Bytes;
-use common::{Entry, MemStore, Node, OPTIONS, State, create, delete, dir, open, put, reopen};
 use raftery_fs::{Fs, MemFs};
 use raftery_store::{KeyRange, RangeOp, Rewrite, RewriteNeeds, StoreIoError, WriteOp};
 

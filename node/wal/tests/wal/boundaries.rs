@@ -1,9 +1,6 @@
 //! Crashes at every write and every sync, with every subset of the unsynced writes on disk.
-#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
-mod common;
-
-use common::{
+use crate::common::{
     Model, Run, Step, batch, create, data, hard_state, long_story, open, reopen, run, staged, story,
 };
 use raftery_fs::MemFs;

@@ -1,13 +1,10 @@
 //! The writer thread.
-#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
-
-mod common;
 
 use std::io;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
-use common::{Model, batch, create, data, dir, hard_state, open, reopen, segment};
+use crate::common::{Model, batch, create, data, dir, hard_state, open, reopen, segment};
 use raftery_fs::{Fs, MemFs};
 use raftery_raft::{LogIndex, PersistBatch, PersistSeq};
 use raftery_wal::{WalError, WalEvent, WalWriter};

@@ -1,5 +1,4 @@
 //! Tests with the operating system's file system.
-#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use bytes::Bytes;
 use raftery_fs::RealFs;

@@ -1,10 +1,7 @@
 //! Runs one log through many short processes, each ended by a crash at a random operation. Frames
 //! that an earlier process left after the log's end, or in a recycled file, must never reappear.
-#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
-mod common;
-
-use common::{Model, Run, batch, create, data, hard_state, open};
+use crate::common::{Model, Run, batch, create, data, hard_state, open};
 use fastrand::Rng;
 use raftery_fs::MemFs;
 use raftery_raft::{LogId, LogIndex, PersistBatch, PersistSeq, Term};

@@ -2,14 +2,11 @@
 //! rejected without a panic.
 //!
 //! `RAFTERY_FUZZ_SECONDS=3600` sets the duration; `SEED=n` repeats a single run.
-#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
-
-mod common;
 
 use std::time::{Duration, Instant};
 
+use crate::common::{Generator, create};
 use bytes::Bytes;
-use common::{Generator, create};
 use crc32c::{crc32c, crc32c_append};
 use fastrand::Rng;
 use raftery_fs::MemFs;

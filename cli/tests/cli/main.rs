@@ -1,0 +1,5 @@
+//! Runs the program `raftery`.
+
+mod api_server;
+mod tls;
+mod verify;

@@ -1,0 +1,10 @@
+//! Tests the store through its public interface, mostly on an in-memory disk with faults.
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
+
+mod boundaries;
+mod common;
+mod damage;
+mod forged;
+mod real;
+mod rewrite;
+mod snapshot;

@@ -1,0 +1,5 @@
+//! Checks the models of elections, and that they detect deliberate defects.
+
+mod defects;
+mod liveness;
+mod safety;
