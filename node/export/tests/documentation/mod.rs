@@ -1,5 +1,5 @@
-//! Tests of `docs/ledger.md`: the sample data matches the current format, and each query returns
-//! the documented result.
+//! Tests of the manual: the sample data matches the current format, each query returns the
+//! documented result, and each field is described.
 //!
 //! `RAFTERY_UPDATE_DOCS=1` rewrites the sample data and the results.
 
@@ -13,6 +13,8 @@ use raftery_export::{COLLECTIONS, documents};
 use super::{LINEAGE, MongoServer, collection};
 
 const QUERIES: usize = 10;
+const QUERIES_PAGE: &str = "guides/mongodb.md";
+const SCHEMA_PAGE: &str = "reference/ledger.md";
 
 fn is_updating() -> bool {
     std::env::var_os("RAFTERY_UPDATE_DOCS").is_some()
@@ -40,7 +42,7 @@ fn assert_content(name: &str, expected: &str) {
 async fn the_documented_queries_return_the_documented_results() {
     let server = MongoServer::start();
     for name in COLLECTIONS {
-        let file = format!("ledger/{name}.jsonl");
+        let file = format!("guides/mongodb/{name}.jsonl");
         assert_content(&file, &sample_data(name));
         let text = std::fs::read_to_string(docs(&file)).unwrap();
         let documents = text
@@ -49,7 +51,7 @@ async fn the_documented_queries_return_the_documented_results() {
         let collection = collection(&server, name).await;
         collection.insert_many(documents).await.unwrap();
     }
-    let page = std::fs::read_to_string(docs("ledger.md")).unwrap();
+    let page = std::fs::read_to_string(docs(QUERIES_PAGE)).unwrap();
     let (before, queries) = page.split_once("### 1. ").unwrap();
     let (queries, after) = queries.split_once("\n## ").unwrap();
     let mut expected = before.to_owned();
@@ -70,12 +72,12 @@ async fn the_documented_queries_return_the_documented_results() {
     }
     assert_eq!(count, QUERIES);
     expected.push_str(&format!("## {after}"));
-    assert_content("ledger.md", &expected);
+    assert_content(QUERIES_PAGE, &expected);
 }
 
 #[test]
 fn every_field_of_a_document_is_documented() {
-    let page = std::fs::read_to_string(docs("ledger.md")).unwrap();
+    let page = std::fs::read_to_string(docs(SCHEMA_PAGE)).unwrap();
     let made = documents(LINEAGE, &sample::rows()[0]);
     let all = [made.rewards, made.intervals, made.scorings].concat();
     for field in all.iter().flat_map(|document| document.keys()) {
@@ -85,7 +87,7 @@ fn every_field_of_a_document_is_documented() {
             .find_map(|end| field.strip_suffix(end));
         let named = short.map_or_else(|| field.clone(), |kind| format!("{kind}_p50_us"));
         let is_documented = page.contains(&format!("`{named}`")) || named == "_id";
-        assert!(is_documented, "{field} isn't in docs/ledger.md");
+        assert!(is_documented, "{field} isn't in docs/{SCHEMA_PAGE}");
     }
 }
 
