@@ -1,8 +1,8 @@
-# Builds two images: `docker build --target node .` and `--target operator`. `make image` builds the
-# same targets without a Docker engine or a registry: it passes prebuilt binaries to buildah in
-# place of the stage "build".
+# Builds two images: `docker build --target node .` and `--target operator`. `make image` and `make dist`
+# build the same targets without a Docker engine or a registry, with prebuilt binaries in place of the
+# stage "build". The targets may use only the instructions that hack/scratch-image.sh knows.
 #
-# Set the labels with: --build-arg VERSION=0.1.0 --build-arg REVISION=$(git rev-parse HEAD)
+# Set the labels with: --build-arg VERSION=0.2.0 --build-arg REVISION=$(git rev-parse HEAD)
 # Look up the digest of another base image with: docker buildx imagetools inspect rust:TAG
 FROM docker.io/library/rust:1.95.0@sha256:f49565f188ee00bc2a18dd418183f2c5f23ef7d6e691890517ed341a598f67c3 AS build
 WORKDIR /src
@@ -10,6 +10,8 @@ COPY . .
 # .cargo/config.toml selects a static target, so the binaries are in target/TRIPLE/release.
 RUN cargo build --release --locked -p raftery-node -p raftery-operator \
  && mkdir -p /out/data \
+ && cp LICENSE /out/ \
+ && hack/licenses.sh /out/licenses \
  && for b in raftery-node raftery-operator; do strip -o /out/$b target/*/release/$b; done
 
 FROM scratch AS operator
@@ -20,6 +22,8 @@ LABEL org.opencontainers.image.title="raftery-operator" \
       org.opencontainers.image.version="$VERSION" \
       org.opencontainers.image.revision="$REVISION" \
       org.opencontainers.image.licenses="Apache-2.0"
+COPY --from=build /out/LICENSE /LICENSE
+COPY --from=build /out/licenses /licenses
 COPY --from=build --chmod=0755 /out/raftery-operator /raftery-operator
 USER 65532:65532
 ENTRYPOINT ["/raftery-operator"]
@@ -32,11 +36,13 @@ LABEL org.opencontainers.image.title="raftery-node" \
       org.opencontainers.image.version="$VERSION" \
       org.opencontainers.image.revision="$REVISION" \
       org.opencontainers.image.licenses="Apache-2.0"
+COPY --from=build /out/LICENSE /LICENSE
+COPY --from=build /out/licenses /licenses
 COPY --from=build --chmod=0755 /out/raftery-node /raftery-node
 COPY --from=build --chown=65532:65532 /out/data /var/lib/raftery
 USER 65532:65532
-# Ports for clients, peers, probes and metrics, and administration.
-EXPOSE 2379 2380 2381 2382
+# The ports that the operator configures: clients, peers, probes, administration and metrics.
+EXPOSE 2379 2380 2381 2382 2383
 VOLUME /var/lib/raftery
 # The default data directory is relative.
 WORKDIR /var/lib/raftery

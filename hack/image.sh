@@ -62,7 +62,9 @@ package() {
   local target=$1 tag=$2 version=$3 binary=$4 name=raftery-$1-$2 revision inputs
   name=${name%-dev}
   revision=$(git -C "$ROOT" describe --always --dirty --abbrev=40 --exclude '*' 2> /dev/null || echo unknown)
-  mkdir -p "$work/$name/out/data" "$work/context"
+  # Only the images of a release contain the licences of others. See hack/dist.sh.
+  mkdir -p "$work/$name/out"/{data,licenses} "$work/context"
+  cp "$ROOT/LICENSE" "$work/$name/out/"
   strip -o "$work/$name/out/raftery-$target" "$binary"
   inputs=$(hash_of "$work/$name/out/raftery-$target" "$ROOT/Dockerfile" "$0" <(echo "$version $revision"))
   if unchanged "$name" "$inputs"; then return; fi

@@ -1,6 +1,6 @@
 # README.md describes every value.
 
-# Raftery's images are not published, so both repositories are required. Tags default to the chart's appVersion.
+# Both repositories are required; `make dist` sets them in the packaged chart. Tags default to the chart's appVersion.
 image:
   repository: ""
   tag: ""

@@ -1,0 +1,108 @@
+#!/bin/bash
+# Builds the files of a release for this machine's architecture: the archive, both images, the chart, install.yaml and
+# their checksums. Needs no root. Equal programs give equal archives and images.
+#
+#   REGISTRY  where the images will be, as in registry.example/team (default: localhost)
+#   DIST      the directory for the files (default: dist in the checkout); its other files stay
+#   PROGRAMS  a directory with raftery-node, raftery-operator and raftery (default: build them)
+set -euo pipefail
+# shellcheck source=hack/release.sh
+. "$(dirname "${BASH_SOURCE[0]}")/release.sh"
+[ $# = 0 ] || die "usage: [REGISTRY=registry.example/team] [DIST=DIRECTORY] [PROGRAMS=DIRECTORY] hack/dist.sh"
+registry=${REGISTRY:-localhost} dist=${DIST:-$ROOT/dist} programs=${PROGRAMS:-}
+check_registry "$registry"
+architecture=$(architecture)
+suffix=$VERSION-linux-$architecture
+for tool in cargo cc strip readelf tar gzip; do
+  command -v $tool > /dev/null || die "$tool is missing; a release needs Rust, a C compiler with binutils, tar and gzip"
+done
+for field in version appVersion; do
+  grep -qxF "$field: $VERSION" "$ROOT/charts/raftery/Chart.yaml" ||
+    die "$field in charts/raftery/Chart.yaml must be $VERSION, as in Cargo.toml"
+done
+helm=$(command -v helm) || helm=$("$ROOT/hack/tools/conda.sh" helm)/helm
+{ mkdir -p "$dist" && [ -w "$dist" ]; } || die "cannot write to $dist; choose another directory with DIST=..."
+[ -n "$programs" ] || programs=$("$ROOT/hack/build.sh" raftery-node raftery-operator raftery)
+
+umask 022
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+# `out` is what the Dockerfile's stage "build" would produce.
+out=$work/build/out files=$work/files
+mkdir -p "$out/data" "$files"
+
+strip_programs() {
+  local name
+  for name in raftery-node raftery-operator raftery; do
+    [ -x "$programs/$name" ] || die "$programs/$name is missing"
+    strip -o "$out/$name" "$programs/$name"
+    [[ $(readelf --program-headers "$out/$name") != *INTERP* ]] ||
+      die "$programs/$name is linked dynamically, and can't run in an image. Unset RUSTFLAGS, which overrides .cargo/config.toml"
+    [[ $("$out/$name" --version) == *" $VERSION" ]] || die "$programs/$name is not version $VERSION; build it again"
+  done
+}
+
+archive() {
+  local top=$work/raftery-$suffix
+  mkdir -p "$top"/{bin,completions,systemd}
+  cp "$out"/{raftery-node,raftery} "$top/bin/"
+  ln -s raftery "$top/bin/kubectl-raftery"
+  "$out/raftery" completion bash > "$top/completions/raftery.bash"
+  "$out/raftery" completion fish > "$top/completions/raftery.fish"
+  "$out/raftery" completion zsh > "$top/completions/_raftery"
+  cp "$ROOT/packaging/raftery-node.service" "$top/systemd/"
+  cp -r "$out"/{LICENSE,licenses} "$top/"
+  tar --create --directory="$work" --sort=name --mtime="@$committed" --owner=0 --group=0 --numeric-owner \
+    --mode=u=rwX,go=rX "raftery-$suffix" | gzip --no-name > "$files/raftery-$suffix.tar.gz"
+}
+
+images() {
+  local stage
+  for stage in node operator; do
+    "$ROOT/hack/scratch-image.sh" $stage "$work/build" "$registry/raftery-$stage:$VERSION" "$architecture" \
+      "$files/raftery-$stage-$suffix.image.tar" "VERSION=$VERSION" "REVISION=$revision"
+  done
+}
+
+chart() {
+  cp -r "$ROOT/charts/raftery" "$work/chart"
+  sed -i -e "/^image:/,/repository:/ s|repository: \"\"|repository: \"$registry/raftery-operator\"|" \
+    -e "/^nodeImage:/,/repository:/ s|repository: \"\"|repository: \"$registry/raftery-node\"|" "$work/chart/values.yaml"
+  "$helm" package "$work/chart" --destination "$files" > /dev/null
+}
+
+# Rendering also proves that the packaged chart needs no values.
+manifest() {
+  cat << END
+# The Raftery operator $VERSION, with the default values of its chart. Install or upgrade it with:
+#   kubectl apply -f install.yaml
+# \`kubectl delete -f install.yaml\` also deletes the CRD, and with it every RaftCluster.
+apiVersion: v1
+kind: Namespace
+metadata:
+  name: raftery-system
+END
+  # Helm doesn't manage these objects.
+  "$helm" template raftery "$files/raftery-$VERSION.tgz" --namespace raftery-system \
+    --kube-version "$(sed -n 's/^kubeVersion: ">=\([0-9.]*\).*/\1/p' "$work/chart/Chart.yaml")" |
+    grep -vE '^# Source: |^ *(app\.kubernetes\.io/managed-by: Helm$|helm\.sh/)'
+}
+
+revision=$(git -C "$ROOT" describe --always --dirty --abbrev=40 --exclude '*' 2> /dev/null || echo unknown)
+committed=$(git -C "$ROOT" log -1 --format=%ct 2> /dev/null || date +%s)
+say "stripping the programs"
+strip_programs
+say "collecting licences"
+cp "$ROOT/LICENSE" "$out/"
+"$ROOT/hack/licenses.sh" "$out/licenses"
+say "packing the archive"
+archive
+say "writing the images $registry/raftery-{node,operator}:$VERSION"
+images
+say "packaging the chart and install.yaml"
+chart
+manifest > "$files/install.yaml"
+(cd "$files" && sha256sum -- * > "$work/SHA256SUMS")
+mv -f "$files"/* "$work/SHA256SUMS" "$dist/"
+say "Raftery $VERSION is in $dist:"
+(cd "$dist" && cut -c67- SHA256SUMS | xargs du -h --apparent-size SHA256SUMS)

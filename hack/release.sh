@@ -1,0 +1,29 @@
+# shellcheck shell=bash
+# Sourced by the scripts that build, push and test a release.
+
+# shellcheck source=hack/lib.sh
+. "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
+
+VERSION=$(sed -n 's/^version = "\(.*\)"/\1/p' "$ROOT/Cargo.toml")
+export VERSION
+
+# Prints this machine's architecture as images name it.
+architecture() {
+  case $(uname -sm) in
+    'Linux x86_64') say amd64 ;;
+    'Linux aarch64') say arm64 ;;
+    *) die "releases are built on Linux for x86_64 and aarch64; this machine is $(uname -sm)" ;;
+  esac
+}
+
+# check_registry REGISTRY: fails unless REGISTRY/NAME is the name of an image, with a host.
+check_registry() {
+  local label='[a-z0-9]([a-z0-9-]*[a-z0-9])?' port=':[0-9]{1,5}' path='(/[a-z0-9]+(([._]|__|-+)[a-z0-9]+)*)*'
+  local LC_ALL=C pattern="^(localhost|$label$port|$label(\\.$label)+($port)?)$path\$"
+  [[ $1 =~ $pattern && ${#1} -le 238 ]] ||
+    die "REGISTRY=$1 is not HOST[:PORT][/PATH]. Use lower case, a host with a dot or a port, and no scheme, tag or" \
+      "final slash, as in REGISTRY=registry.example/team"
+}
+
+# image_name ARCHIVE: prints the name of the image in a docker archive.
+image_name() { tar --extract --to-stdout manifest.json < "$1" | sed 's/.*"RepoTags":\["\([^"]*\)".*/\1/'; }
