@@ -1,8 +1,14 @@
 #!/bin/bash
-# Compares Raftery and etcd on this machine and writes docs/benchmarks.md. Builds both first.
-# Arguments are passed to raftery-bench, for example: hack/bench.sh --help, hack/bench.sh steady
-# --minutes 10, hack/bench.sh faults --case leader-killed --times 3.
+# Compares Raftery and etcd on this machine and writes docs/reference/benchmarks.md. Builds both first.
+# Arguments are passed to raftery-bench, for example:
+#
+#   hack/bench.sh --help
+#   hack/bench.sh steady --minutes 10
+#   hack/bench.sh faults --case leader-killed --times 3
+#   hack/bench.sh compare --only put --rounds 5 --update-docs docs/reference   # renews one workload on the page
+#   hack/bench.sh report                                                       # the pages, from the stored results
 set -euo pipefail
+# shellcheck source=hack/lib.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 cd "$ROOT"
 start_log bench
@@ -15,6 +21,11 @@ etcd_alone() {
   CGO_ENABLED=0 go build -trimpath -ldflags "-s -w" -o "$RAFTERY_TOOLS/etcd-alone" go.etcd.io/etcd/server/v3
 }
 
+if [ "${1:-}" = report ]; then
+  step "building the load generator" hack/build.sh raftery-bench
+  trap - EXIT
+  exec "$RAFTERY_BIN_DIR/raftery-bench" "$@"
+fi
 step "checking this machine" hack/preflight.sh
 step "building Go programs" hack/tools/build.sh
 step "building etcd" etcd_alone
@@ -26,8 +37,8 @@ export TMPDIR=$CHECKOUT_CACHE/bench
 mkdir -p "$TMPDIR"
 bench=$RAFTERY_BIN_DIR/raftery-bench
 commit=$(git describe --always --dirty --exclude '*' 2> /dev/null || true)
-case ${1:-} in
-  '') exec "$bench" compare --growth --write-docs docs ${commit:+--commit "$commit"} ;;
-  faults) exec "$bench" "$@" ${commit:+--commit "$commit"} ;;
+case $* in
+  '') exec "$bench" compare --growth --write-docs docs/reference ${commit:+--commit "$commit"} ;;
+  faults* | compare*--update-docs*) exec "$bench" "$@" ${commit:+--commit "$commit"} ;;
   *) exec "$bench" "$@" ;;
 esac

@@ -45,7 +45,7 @@ Example:
 Examples:
   raftery-bench faults --case leader-killed --times 3   time until puts succeed again, all systems
   raftery-bench faults --systems raftery --case jitter --minutes 1
-  raftery-bench faults --times 100 --write-docs docs    all cases, for docs/faults.md: many hours
+  raftery-bench faults --times 100 --write-docs docs/reference   all cases: many hours
 
 Traffic between members passes through proxies, and data directories are on a FUSE file system, so
 /dev/fuse and the permission to mount are required. Each case starts a new cluster of each system.
@@ -54,6 +54,12 @@ for a while (--settle). Clients are spread evenly over the members. After a fail
 a client doesn't retry it but connects to the next member at once. The exit code is 1 if an
 acknowledged put was lost, a read was stale, or a case couldn't be measured.")]
     Faults(FaultsArgs),
+    /// Write benchmarks.md, faults.md and their plots again from the stored results; measures nothing
+    Report {
+        /// Directory that holds benchmarks/results.json and faults/results.json
+        #[arg(value_name = "DIR", default_value = "docs/reference")]
+        directory: PathBuf,
+    },
 }
 
 /// Paths of the measured programs and of their data.
@@ -119,6 +125,9 @@ pub(crate) struct CompareArgs {
     /// Write benchmarks.md and benchmarks/*.svg to this directory
     #[arg(long, value_name = "DIR", requires = "growth", conflicts_with_all = ["only", "quick", "tls"])]
     pub(crate) write_docs: Option<PathBuf>,
+    /// Replace the workloads of --only in this directory's benchmarks.md, and keep its other figures
+    #[arg(long, value_name = "DIR", requires = "only", conflicts_with_all = ["write_docs", "growth", "quick", "tls"])]
+    pub(crate) update_docs: Option<PathBuf>,
     /// Commit of the measured build, shown in the written page
     #[arg(long, value_name = "TEXT")]
     pub(crate) commit: Option<String>,

@@ -1,5 +1,6 @@
 //! `compare`: runs the same load on both systems, alternating, and prints a comparison.
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use crate::machine::{Machine, today};
 use crate::programs::Programs;
 use crate::progress::Progress;
 use crate::report;
-use crate::results::ComparisonResults;
+use crate::results::{ComparisonResults, Stamp};
 use crate::runner::Runner;
 use crate::workload::Workload;
 
@@ -33,6 +34,8 @@ pub(crate) async fn compare(mut args: CompareArgs) -> Result<ExitCode> {
         args.size.warm_up = QUICK_WARM_UP;
         args.size.keys = QUICK_KEYS;
     }
+    let stored = args.update_docs.as_deref().map(report::results_file);
+    let stored = stored.as_deref().map(ComparisonResults::read).transpose()?;
     let mut programs = Programs::new(args.paths.clone())?;
     let mut cluster = format!("{} members", args.members);
     if args.tls {
@@ -40,13 +43,16 @@ pub(crate) async fn compare(mut args: CompareArgs) -> Result<ExitCode> {
         cluster.push_str(" with mutual TLS");
     }
     let mut results = ComparisonResults {
-        date: today(),
-        machine: Machine::this(programs.directory())?,
-        commit: args.commit.clone(),
-        raftery_version: programs.version(System::Raftery)?,
-        etcd_version: programs.version(System::Etcd)?,
+        stamp: Stamp {
+            date: today(),
+            machine: Machine::this(programs.directory())?,
+            commit: args.commit.clone(),
+            raftery_version: programs.version(System::Raftery)?,
+            etcd_version: programs.version(System::Etcd)?,
+            rounds: args.rounds,
+        },
+        updates: BTreeMap::new(),
         seconds: args.seconds.as_secs_f64(),
-        rounds: args.rounds,
         members: args.members,
         keys: args.size.keys,
         value_bytes: args.size.value_bytes,
@@ -58,6 +64,9 @@ pub(crate) async fn compare(mut args: CompareArgs) -> Result<ExitCode> {
         ),
         growth: None,
     };
+    if let Some(stored) = &stored {
+        stored.check_same_load(&results)?;
+    }
     let runner = Runner {
         programs,
         progress: Progress::start(),
@@ -68,10 +77,11 @@ pub(crate) async fn compare(mut args: CompareArgs) -> Result<ExitCode> {
     };
     runner.progress.print(&format!(
         "{} and {} on {}",
-        results.raftery_version,
-        results.etcd_version,
-        results.machine.describe()
+        results.stamp.raftery_version,
+        results.stamp.etcd_version,
+        results.stamp.machine.describe()
     ));
+    let mut measured = Vec::new();
     let large = Keys::new(args.size.keys as usize, growth::VALUE_BYTES);
     for (table, workloads, keys) in [
         (&mut results.workloads, Workload::SINGLE_KEYS, runner.keys()),
@@ -93,15 +103,22 @@ pub(crate) async fn compare(mut args: CompareArgs) -> Result<ExitCode> {
                 .await?;
         }
         println!("\n{}", report::format_for_terminal(table));
+        if args.members as usize == growth::MEMBER_COUNT {
+            measured.extend(chosen);
+        }
     }
     if args.growth {
-        let tables = growth::measure_growth(runner, args.quick).await?;
-        for table in tables.all() {
+        let tables = growth::measure_growth(runner, &measured, args.quick).await?;
+        for table in tables.completed_by(&results.workloads).all() {
             println!("\n{}", report::format_for_terminal(table));
         }
         results.growth = Some(tables);
     }
-    if let Some(directory) = &args.write_docs {
+    if let Some(mut stored) = stored {
+        stored.update(&args.only, &results);
+        results = stored;
+    }
+    if let Some(directory) = args.write_docs.as_ref().or(args.update_docs.as_ref()) {
         report::write_docs(&results, directory)
             .with_context(|| format!("cannot write to {}", directory.display()))?;
         println!("wrote {}", directory.join("benchmarks.md").display());

@@ -227,7 +227,7 @@ impl CaseResult {
     }
 }
 
-/// Results of all cases, as shown in `docs/faults.md`.
+/// Results of all cases, as shown in `faults.md`.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct FaultResults {
     /// Description of the machine.

@@ -1,9 +1,9 @@
 //! Measured figures, their spread over the rounds, and their formatting.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// A kind of measured figure, with its unit.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum FigureKind {
     /// Operations per second.
@@ -88,7 +88,7 @@ impl Spread {
 }
 
 /// One figure of both systems, with a value for each round.
-#[derive(Clone, PartialEq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct Row {
     /// The measured workload, or the value of the parameter that grows, such as a number of keys.
     pub(crate) subject: String,
@@ -127,7 +127,7 @@ impl Row {
     }
 }
 
-#[derive(Clone, PartialEq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct Table {
     pub(crate) title: String,
     /// Heading of the first column, which lists the subjects.
@@ -171,6 +171,24 @@ impl Table {
             &mut row.etcd
         };
         values.push(value);
+    }
+
+    pub(crate) fn rows_of(&self, subject: &str) -> impl Iterator<Item = &Row> {
+        self.rows.iter().filter(move |row| row.subject == subject)
+    }
+
+    /// Replaces the rows and marks of a subject by those of `newer`. Ignores an unknown subject.
+    pub(crate) fn replace(&mut self, subject: &str, newer: &Self) {
+        let Some(first) = self.rows.iter().position(|row| row.subject == subject) else {
+            return;
+        };
+        let end = first + self.rows_of(subject).count();
+        self.rows
+            .splice(first..end, newer.rows_of(subject).cloned());
+        let label = format!(", {subject}: ");
+        self.marks.retain(|mark| !mark.contains(&label));
+        let marks = newer.marks.iter().filter(|mark| mark.contains(&label));
+        self.marks.extend(marks.cloned());
     }
 }
 
@@ -252,6 +270,23 @@ mod tests {
             row(FigureKind::P50, &[900.0], &[]).cells(),
             ["900 µs", "–", "–"]
         );
+    }
+
+    #[test]
+    fn replacing_a_subject_leaves_the_others_alone() {
+        let table = |value, marks: &[&str]| {
+            let mut table = Table::new("t", "s");
+            for subject in ["get", "put", "memory"] {
+                table.add(subject, FigureKind::P50, true, value);
+            }
+            table.marks = marks.iter().map(|mark| format!("etcd, {mark}")).collect();
+            table
+        };
+        let mut stored = table(1.0, &["put: old", "get: old"]);
+        stored.replace("put", &table(2.0, &["put: new", "get: new"]));
+        let values: Vec<_> = stored.rows.iter().map(|row| row.raftery[0]).collect();
+        assert_eq!(values, [1.0, 2.0, 1.0]);
+        assert_eq!(stored.marks, ["etcd, get: old", "etcd, put: new"]);
     }
 
     #[test]

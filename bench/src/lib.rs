@@ -44,6 +44,7 @@ pub async fn run(cli: Cli) -> Result<ExitCode> {
         Command::Load(args) => run_load(args).await,
         Command::Steady(args) => steady::steady(args).await,
         Command::Faults(args) => faults::faults(args).await,
+        Command::Report { directory } => report::rewrite(&directory).map(|()| ExitCode::SUCCESS),
     }
 }
 

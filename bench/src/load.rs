@@ -3,6 +3,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
+use std::ops::Range;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -56,7 +57,8 @@ pub(crate) struct RunSettings {
 pub(crate) struct RunResult {
     /// Actual duration of the measurement.
     pub(crate) elapsed: Duration,
-    /// Operations during the measurement: requests, keys of lists, or events of watchers.
+    /// Operations during the measurement: requests, keys of lists, or events of watchers. A list
+    /// counts with the share of its time that lies within the measurement.
     pub(crate) operations: u64,
     /// Latencies of the requests answered during the measurement, in microseconds.
     pub(crate) latency: Histogram<u64>,
@@ -195,10 +197,10 @@ impl LoadGenerator {
         let own = [std::process::id()];
         let (server_before, load_before) = (procfs::cpu_time(servers)?, procfs::cpu_time(&own)?);
         let began = Instant::now();
-        counters.phase.set(RunPhase::Measured);
+        counters.began.set(Some(began));
         tokio::time::sleep(plan.measured).await;
-        counters.phase.set(RunPhase::Over);
         let elapsed = began.elapsed();
+        counters.ended.set(Some(began + elapsed));
         let (server_after, load_after) = (procfs::cpu_time(servers)?, procfs::cpu_time(&own)?);
 
         let all_answered = async { while callers.join_next().await.is_some() {} };
@@ -342,16 +344,24 @@ async fn fill_key(
     }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum RunPhase {
-    WarmUp,
-    Measured,
-    Over,
+/// Returns the share of a call's time that lies within the measurement, from 0 to 1.
+fn share_within(call: Range<Instant>, measurement: Range<Instant>) -> f64 {
+    let (start, end) = (
+        call.start.max(measurement.start),
+        call.end.min(measurement.end),
+    );
+    if start >= end {
+        return 0.0;
+    }
+    (end - start).div_duration_f64(call.end - call.start)
 }
 
 /// Counters shared by all callers of a run, which run on one thread.
 struct RunCounters {
-    phase: Cell<RunPhase>,
+    /// The end of the warm-up, once it has passed.
+    began: Cell<Option<Instant>>,
+    /// The end of the measurement, once it has passed.
+    ended: Cell<Option<Instant>>,
     operations: Cell<u64>,
     latency: RefCell<Histogram<u64>>,
     conflicts: Cell<u64>,
@@ -367,7 +377,8 @@ impl RunCounters {
         let latency = Histogram::new_with_bounds(1, LATENCY_MAX_MICROS, 3)
             .expect("the bounds are in order and three digits are allowed");
         Self {
-            phase: Cell::new(RunPhase::WarmUp),
+            began: Cell::new(None),
+            ended: Cell::new(None),
             operations: Cell::new(0),
             latency: RefCell::new(latency),
             conflicts: Cell::new(0),
@@ -379,8 +390,24 @@ impl RunCounters {
         }
     }
 
+    fn is_measuring(&self) -> bool {
+        self.began.get().is_some() && self.ended.get().is_none()
+    }
+
+    /// Counts the keys of a list that has just ended. A measurement has room for only a few lists,
+    /// so counting whole ones would round the rate by up to a half.
+    fn count_list(&self, sent: Instant, keys: u64) {
+        let Some(began) = self.began.get() else {
+            return;
+        };
+        let now = Instant::now();
+        let share = share_within(sent..now, began..self.ended.get().unwrap_or(now));
+        let keys = (keys as f64 * share).round() as u64;
+        self.operations.set(self.operations.get() + keys);
+    }
+
     fn count_operations(&self, operations: u64) {
-        if self.phase.get() == RunPhase::Measured {
+        if self.is_measuring() {
             self.operations.set(self.operations.get() + operations);
         }
     }
@@ -389,7 +416,7 @@ impl RunCounters {
         let (lowest, highest) = self.terms.get();
         let term = answer.term;
         self.terms.set((lowest.min(term), highest.max(term)));
-        if self.phase.get() == RunPhase::Measured {
+        if self.is_measuring() {
             let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
             self.latency.borrow_mut().saturating_record(micros);
             let conflicts = self.conflicts.get() + u64::from(answer.is_conflict);
@@ -428,7 +455,7 @@ struct Caller {
 impl Caller {
     async fn repeat_operation(mut self) {
         let mut turn = 0;
-        while self.counters.phase.get() != RunPhase::Over {
+        while self.counters.ended.get().is_none() {
             let index = turn % self.connections.len();
             turn += 1;
             let began = Instant::now();
@@ -448,8 +475,10 @@ impl Caller {
             match answer {
                 Ok(answer) => {
                     self.counters.count_answer(began.elapsed(), &answer);
-                    // The watchers count the events.
-                    if self.workload != Workload::Watch {
+                    if self.workload.is_list() {
+                        self.counters.count_list(began, answer.operations);
+                    } else if self.workload != Workload::Watch {
+                        // In that workload, the watchers count their events instead.
                         self.counters.count_operations(answer.operations);
                     }
                 }
@@ -480,5 +509,19 @@ impl Caller {
         }
         self.renewals = Some(stream);
         Ok(Answer::new(answer.header, 1))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_counts_by_its_time_within_the_measurement() {
+        let zero = Instant::now();
+        let span = |from, to| zero + Duration::from_secs(from)..zero + Duration::from_secs(to);
+        let calls = [(0, 1), (1, 5), (5, 9), (9, 13), (0, 16), (10, 12)];
+        let shares = calls.map(|(from, to)| share_within(span(from, to), span(2, 10)));
+        assert_eq!(shares, [0.0, 0.75, 1.0, 0.25, 0.5, 0.0]);
     }
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use raftery_rig::procfs;
 
@@ -16,7 +16,7 @@ const MEASURED_SYNCS: usize = 200;
 const SYNC_BYTES: usize = 4096;
 
 /// Properties of the machine that influence the results.
-#[derive(Serialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Machine {
     pub(crate) processor: String,
     pub(crate) cores: usize,

@@ -1,14 +1,19 @@
 //! The results of `compare`, as written to `benchmarks/results.json`.
 
-use serde::Serialize;
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+use serde::{Deserialize, Serialize};
 
 use crate::figures::Table;
 use crate::growth;
 use crate::machine::Machine;
+use crate::workload::Workload;
 
-/// Results and settings of a comparison.
-#[derive(Serialize)]
-pub(crate) struct ComparisonResults {
+/// When and where a run took place, and which programs it measured.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Stamp {
     /// Date of the run, in UTC.
     pub(crate) date: String,
     pub(crate) machine: Machine,
@@ -16,9 +21,19 @@ pub(crate) struct ComparisonResults {
     pub(crate) commit: Option<String>,
     pub(crate) raftery_version: String,
     pub(crate) etcd_version: String,
+    pub(crate) rounds: u32,
+}
+
+/// Results and settings of a comparison.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ComparisonResults {
+    #[serde(flatten)]
+    pub(crate) stamp: Stamp,
+    /// The workloads whose figures come from a later run, by their names.
+    #[serde(default)]
+    pub(crate) updates: BTreeMap<String, Stamp>,
     /// Duration of each measurement, in seconds.
     pub(crate) seconds: f64,
-    pub(crate) rounds: u32,
     /// Number of members of each cluster, except in measurements with a growing number of members.
     pub(crate) members: u32,
     /// Number of initial keys, except in measurements with a growing number of keys.
@@ -31,4 +46,41 @@ pub(crate) struct ComparisonResults {
     pub(crate) lists_leases_watches: Table,
     /// Results for growing numbers of keys, members, callers and threads.
     pub(crate) growth: Option<growth::GrowthTables>,
+}
+
+impl ComparisonResults {
+    pub(crate) fn read(file: &Path) -> Result<Self> {
+        let read = || anyhow::Ok(serde_json::from_slice(&std::fs::read(file)?)?);
+        read().with_context(|| format!("cannot read {}, which `make bench` writes", file.display()))
+    }
+
+    /// Fails unless both comparisons put the same load on clusters of the same size.
+    pub(crate) fn check_same_load(&self, newer: &Self) -> Result<()> {
+        let flags = |results: &Self| {
+            format!(
+                "--seconds {} --members {} --keys {} --value-bytes {} --connections {}",
+                results.seconds,
+                results.members,
+                results.keys,
+                results.value_bytes,
+                results.connections
+            )
+        };
+        let stored = flags(self);
+        ensure!(
+            stored == flags(newer),
+            "the stored results were measured with another load; add {stored}"
+        );
+        Ok(())
+    }
+
+    /// Takes the figures of these workloads from a later run.
+    pub(crate) fn update(&mut self, workloads: &[Workload], newer: &Self) {
+        for name in workloads.iter().map(Workload::to_string) {
+            self.workloads.replace(&name, &newer.workloads);
+            self.lists_leases_watches
+                .replace(&name, &newer.lists_leases_watches);
+            self.updates.insert(name, newer.stamp.clone());
+        }
+    }
 }

@@ -72,6 +72,10 @@ impl Workload {
         Self::Watch,
     ];
 
+    pub(crate) fn is_list(self) -> bool {
+        matches!(self, Self::List | Self::ListPages | Self::ListStream)
+    }
+
     /// Default number of callers.
     pub(crate) fn default_callers(self) -> usize {
         match self {

@@ -176,11 +176,11 @@ impl FaultSuite {
         let settles = settles.join("; ");
         match measure {
             MeasurementKind::Recovery => format!(
-                "{} repetitions; undisturbed before each fault: {settles}",
+                "repetitions: {}; undisturbed before each fault: {settles}",
                 self.settings.times
             ),
             MeasurementKind::Throughput => format!(
-                "{} repetitions; undisturbed before each fault: {settles}",
+                "repetitions: {}; undisturbed before each fault: {settles}",
                 self.settings.rounds
             ),
             MeasurementKind::Stability => format!(

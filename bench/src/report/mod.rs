@@ -5,15 +5,18 @@ mod page;
 mod plot;
 mod timeline;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use anyhow::Result;
+use anyhow::{Context, Result, ensure};
 use comfy_table::presets::ASCII_FULL_CONDENSED;
 use comfy_table::{CellAlignment, Table as Grid};
 
+use crate::fault_results::FaultResults;
 use crate::figures::Table;
 use crate::results::ComparisonResults;
 
+/// Directory of the plots and of `results.json`.
+const PLOT_DIRECTORY: &str = "benchmarks";
 /// Headings of the columns with values, which follow the columns for subject and figure.
 const VALUE_COLUMNS: [&str; 3] = ["raftery", "etcd", "raftery / etcd"];
 
@@ -47,24 +50,71 @@ pub(crate) fn format_for_terminal(table: &Table) -> String {
     text
 }
 
+/// Returns the path of the comparison's `results.json`.
+pub(crate) fn results_file(directory: &Path) -> PathBuf {
+    directory.join(PLOT_DIRECTORY).join("results.json")
+}
+
 /// Writes `benchmarks.md`, the plots and `results.json`.
 pub(crate) fn write_docs(results: &ComparisonResults, directory: &Path) -> Result<()> {
-    let plot_directory = directory.join("benchmarks");
-    std::fs::create_dir_all(&plot_directory)?;
-    let plots = plot::draw_all(results, &plot_directory)?;
-    std::fs::write(
-        directory.join("benchmarks.md"),
-        page::markdown(results, &plots),
-    )?;
+    write_page_and_plots(results, directory)?;
     let raw = serde_json::to_string_pretty(results)?;
-    std::fs::write(plot_directory.join("results.json"), raw + "\n")?;
+    std::fs::write(results_file(directory), raw + "\n")?;
     Ok(())
+}
+
+/// Writes both pages and their plots again from the results that are stored beside them.
+pub(crate) fn rewrite(directory: &Path) -> Result<()> {
+    let comparison = ComparisonResults::read(&results_file(directory))?;
+    let file = faults::results_file(directory);
+    let cases = FaultResults::read(&file)?;
+    ensure!(
+        !cases.cases.is_empty(),
+        "no results in {}, which `make faults` writes",
+        file.display()
+    );
+    write_page_and_plots(&comparison, directory)
+        .and_then(|()| faults::write_page_and_plots(&cases, directory))
+        .with_context(|| format!("cannot write to {}", directory.display()))?;
+    println!(
+        "wrote benchmarks.md and faults.md in {}",
+        directory.display()
+    );
+    Ok(())
+}
+
+fn write_page_and_plots(results: &ComparisonResults, directory: &Path) -> Result<()> {
+    let plot_directory = directory.join(PLOT_DIRECTORY);
+    std::fs::create_dir_all(&plot_directory)?;
+    let growth = results.growth.as_ref();
+    let growth = growth.map(|tables| tables.completed_by(&results.workloads));
+    let plots = plot::draw_all(&results.workloads, growth.as_ref(), &plot_directory)?;
+    let page = page::markdown(results, growth.as_ref(), &plots);
+    Ok(std::fs::write(directory.join("benchmarks.md"), page)?)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::figures::FigureKind;
+
+    #[test]
+    fn the_published_pages_follow_from_the_stored_results() {
+        let published = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference");
+        let copy = tempfile::tempdir().unwrap();
+        for file in [results_file, faults::results_file] {
+            std::fs::create_dir(file(copy.path()).parent().unwrap()).unwrap();
+            std::fs::copy(file(&published), file(copy.path())).unwrap();
+        }
+        rewrite(copy.path()).unwrap();
+        for page in ["benchmarks.md", "faults.md"] {
+            let read = |directory: &Path| std::fs::read_to_string(directory.join(page)).unwrap();
+            assert!(
+                read(&published) == read(copy.path()),
+                "{page} differs from what its results give; run hack/bench.sh report"
+            );
+        }
+    }
 
     #[test]
     fn a_subject_is_named_once_and_marks_follow() {

@@ -11,7 +11,7 @@ use plotters::prelude::*;
 use crate::cluster::System;
 
 use crate::figures::{FigureKind, Row, Spread, Table};
-use crate::results::ComparisonResults;
+use crate::growth::GrowthTables;
 
 const PLOT_SIZE: (u32, u32) = (760, 380);
 const RAFTERY_COLOR: RGBColor = RGBColor(0xc2, 0x4d, 0x1f);
@@ -41,28 +41,32 @@ pub(super) fn color_of(system: System) -> RGBColor {
 }
 
 /// Draws all plots into the directory.
-pub(super) fn draw_all(results: &ComparisonResults, directory: &Path) -> Result<Vec<Plot>> {
+pub(super) fn draw_all(
+    workloads: &Table,
+    growth: Option<&GrowthTables>,
+    directory: &Path,
+) -> Result<Vec<Plot>> {
     let mut wanted = vec![
         (
             "throughput",
             "Operations per second",
-            &results.workloads,
+            workloads,
             FigureKind::PerSecond,
         ),
         (
             "p99",
             "99th percentile of the latency",
-            &results.workloads,
+            workloads,
             FigureKind::P99,
         ),
         (
             "cpu",
             "CPU time of the servers per operation",
-            &results.workloads,
+            workloads,
             FigureKind::ServerCpu,
         ),
     ];
-    if let Some(growth) = &results.growth {
+    if let Some(growth) = growth {
         wanted.extend([
             (
                 "keys",
@@ -105,7 +109,7 @@ pub(super) fn draw_all(results: &ComparisonResults, directory: &Path) -> Result<
     let mut plots = Vec::new();
     for (name, title, table, figure) in wanted {
         let file = format!("{name}.svg");
-        let is_line = !std::ptr::eq(table, &results.workloads);
+        let is_line = !std::ptr::eq(table, workloads);
         draw(&directory.join(&file), title, table, figure, is_line)
             .map_err(|error| anyhow!("cannot draw {file}: {error}"))?;
         plots.push(Plot {
