@@ -1,7 +1,7 @@
-# All build outputs go below RAFTERY_CACHE (default ~/.cache/raftery), none into the checkout.
+# Build outputs go below RAFTERY_CACHE (default ~/.cache/raftery). Only `make dist` writes into the checkout.
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-.PHONY: help demo demo-down test sim mutants soak bench faults verify advisories fix crds image devcluster-up devcluster-down
+.PHONY: help demo demo-down check test test-unit sim mutants soak bench promises faults verify advisories fix crds image dist push devcluster-up devcluster-down
 
 help: ## list all commands
 	@echo "Raftery: an etcd-compatible Raft cluster for Kubernetes that judges its own members."
@@ -18,8 +18,14 @@ demo: ## run a RaftCluster on a real Kubernetes and watch a failed member being 
 
 demo-down: devcluster-down ## remove the cluster that demo started
 
-test: ## run all tests, from unit tests to a real Kubernetes, and print their number
+check: ## for each commit: formatting, lints, and the quick tests of what has changed; BASE=COMMIT compares with it
+	@BASE="$(BASE)" hack/check.sh
+
+test: ## run every kind of test, from unit tests to a real Kubernetes; DEPTH=full adds those that take minutes
 	@hack/test.sh
+
+test-unit: ## run the part of the tests that needs no root
+	@hack/test.sh unit
 
 sim: ## simulate clusters with faults, with new seeds for FOR=180 seconds; SEED=n repeats one run
 	@SEED=$(SEED) EVENTS=$(EVENTS) FOR=$(FOR) hack/sim.sh
@@ -30,11 +36,14 @@ mutants: ## check that the simulator detects deliberate defects; DEFECT=VoteTwic
 soak: ## run the long tests, for hours; CASE=disks runs one of them (see hack/soak.sh)
 	@CASE="$(CASE)" FOR=$(FOR) hack/soak.sh
 
-bench: ## compare the performance of Raftery and etcd, for an hour; writes docs/benchmarks.md
+bench: ## compare the performance of Raftery and etcd, for an hour; writes docs/reference/benchmarks.md
 	@hack/bench.sh
 
-faults: ## compare Raftery and etcd under faults, for hours; writes docs/faults.md; CASE=leader-killed TIMES=100
-	@hack/bench.sh faults --write-docs docs $(if $(CASE),--case $(CASE)) $(if $(TIMES),--times $(TIMES))
+promises: ## measure the promised times and sizes on a quiet machine; fails if one is missed
+	@hack/promises.sh
+
+faults: ## compare Raftery and etcd under faults, for hours; writes docs/reference/faults.md; CASE=leader-killed TIMES=100
+	@hack/bench.sh faults --write-docs docs/reference $(if $(CASE),--case $(CASE)) $(if $(TIMES),--times $(TIMES))
 
 verify: ## check formatting, lints, generated files, licences and the chart; changes nothing
 	@hack/verify.sh
@@ -50,6 +59,12 @@ crds: ## generate the CRD in crds/ and in the chart from the Rust types
 
 image: ## build both images as docker archives, without Docker or a registry
 	@hack/preflight.sh && hack/build.sh && hack/image.sh product
+
+dist: ## build the files of a release into DIST=dist, with images named after REGISTRY=registry.example/team
+	@hack/dist.sh
+
+push: ## push the images of make dist to REGISTRY=registry.example/team
+	@hack/push.sh
 
 devcluster-up: ## start the development cluster; its Kubernetes runs on Raftery, or with STORE=etcd on etcd
 	@hack/devcluster/up

@@ -5,10 +5,6 @@ set -euo pipefail
 chart=$ROOT/charts/raftery
 images=(--values "$RAFTERY_DEVCLUSTER/values.yaml")
 
-if [ ! -x "$RAFTERY_TOOLS/helm" ]; then
-  helm() { CGO_ENABLED=0 go -C "$ROOT/hack/tools" run -trimpath helm.sh/helm/v3/cmd/helm "$@"; }
-fi
-
 # Prints the path of each value. Kubernetes' own structures count as one value.
 values() {
   awk -F : '/^ *[a-zA-Z0-9]+:/ {
@@ -21,7 +17,8 @@ values() {
 
 described() { sed -n '/^## Values/,$ s/^| `\([^`]*\)`.*/\1/p' "$chart/README.md"; }
 
-for helm in helm "$("$ROOT/hack/tools/linters.sh")/helm"; do
+for version in helm3 helm; do
+  helm=$("$ROOT/hack/tools/conda.sh" $version)/helm
   "$helm" lint --strict "$chart" "${images[@]}"
   "$helm" lint --strict "$chart" "${images[@]}" --set 'watchNamespaces={a,b},example.enabled=true,crds.install=false,replicas=1' \
     --set metrics.tlsSecretName=metrics

@@ -3,12 +3,11 @@
 # cargo-deny the first time.
 set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
-version=$(grep -oP 'cargo-deny=\K\S+' <<< "$LINTERS")
+version=$(grep -oP 'cargo-deny=\K[0-9.]+' "$ROOT/hack/tools/conda.sh")
 home=$RAFTERY_CACHE/cargo-deny-$version
 
 if command -v micromamba > /dev/null; then
-  "$ROOT/hack/tools/linters.sh" > /dev/null
-  home=$LINTERS_HOME
+  home=$("$ROOT/hack/tools/conda.sh" linters)/..
 elif [ ! -x "$home/bin/cargo-deny" ]; then
   # Build outside the checkout, because its .cargo/config.toml must not apply.
   cd /

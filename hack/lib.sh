@@ -12,7 +12,7 @@ if [[ ${GOFLAGS:-} != *-dwarf=false* ]] && command -v go > /dev/null; then
 fi
 
 # Programs of others for tests. Each state of their pinned versions and sources has a directory of its own.
-TOOLS_HASH=$(cd "$ROOT/hack/tools" && cat go.sum *.go build.sh kubernetes/* <(echo "${KUBERNETES:-}") | sha256sum | cut -c1-16)
+TOOLS_HASH=$(cd "$ROOT/hack/tools" && cat go.sum *.go build.sh conda.sh kubernetes/* <(echo "${KUBERNETES:-}") | sha256sum | cut -c1-16)
 export RAFTERY_TOOLS=$RAFTERY_CACHE/tools/$TOOLS_HASH/bin
 # The subset that a client of an existing cluster needs. See hack/tools/clients.sh.
 RAFTERY_CLIENTS=$RAFTERY_CACHE/tools/$TOOLS_HASH/clients
@@ -27,9 +27,7 @@ AETCD_VERSION=1.0.0
 AETCD_HOME=$RAFTERY_CACHE/aetcd-$AETCD_VERSION
 export RAFTERY_PYTHON=$AETCD_HOME/bin/python
 
-# Linters for `make verify`. See hack/tools/linters.sh.
-LINTERS="actionlint=1.7.12 cargo-deny=0.19.0 kubernetes-helm=4.2.0 ruff=0.16.9 shellcheck=0.11.0"
-LINTERS_HOME=$RAFTERY_CACHE/linters-$(sha256sum <<< "$LINTERS" | cut -c1-16)
+export MICROMAMBA_HINT="curl -Ls https://micro.mamba.pm/api/micromamba/linux-64/latest | tar -xj -C /usr/local bin/micromamba"
 
 # Several checkouts may share the cache, so each has a directory for its own outputs.
 CHECKOUT_ID=$(printf %s "$ROOT" | sha256sum | cut -c1-6)
@@ -72,6 +70,8 @@ copy_checkout() {
 STEP_NUMBER=0
 STEP_PID=
 STEPS_BEGAN=$SECONDS
+# A line for each step that has ended: its seconds and its name.
+STEP_TIMES=()
 
 # step NAME COMMAND...: runs COMMAND with its output in a log file. Prints the latest line of the
 # log every ten seconds, and the end of the log if COMMAND fails. Returns the status of COMMAND.
@@ -101,9 +101,10 @@ step() {
   done
   wait $pid || status=$?
   STEP_PID=
+  STEP_TIMES+=("$(printf '%5d s  %s' $((SECONDS - began)) "$name")")
   if ((status != 0)); then
     printf '\nFAILED after %ds: %s (exit status %d). End of %s:\n\n' $((SECONDS - began)) "$name" $status "$log" >&2
-    { grep -nE '^(error|FAILED|failures:|test .* FAILED)' "$log" | head -n 10 || true
+    { grep -nE '^(error|FAILED|failures:|test .* FAILED| +(FAIL|TIMEOUT|SIG[A-Z]+) \[)' "$log" | head -n 10 || true
       tail -n 40 "$log"; } | sed 's/^/    /' >&2
   elif ((SECONDS - began >= 10)); then
     printf '          done in %ds\n' $((SECONDS - began))

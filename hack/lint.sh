@@ -4,7 +4,7 @@ set -euo pipefail
 # shellcheck source=hack/lib.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 cd "$ROOT"
-linters=$(hack/tools/linters.sh)
+linters=$(hack/tools/conda.sh linters)
 
 scripts=() python=()
 while read -r file; do

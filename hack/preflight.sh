@@ -75,8 +75,7 @@ fi
 # ---- packages of conda-forge
 if [ "${RAFTERY_USE_KUBECONFIG:-}" != 1 ] && ! { [ -e "$RAFTERY_TOOLS/.complete" ] && [ -x "$RAFTERY_MONGOD" ]; } &&
   ! command -v micromamba > /dev/null; then
-  report_missing "micromamba, which installs Kubernetes and MongoDB" \
-    "curl -Ls https://micro.mamba.pm/api/micromamba/linux-64/latest | tar -xj -C /usr/local bin/micromamba"
+  report_missing "micromamba, which installs Kubernetes, Helm and MongoDB" "$MICROMAMBA_HINT"
 fi
 
 # ---- free space for build outputs

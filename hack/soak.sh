@@ -7,20 +7,22 @@ cd "$ROOT"
 
 # CASE TEST PATTERN DESCRIPTION: the long forms of tests. PATTERN must match the output of the test.
 cases="
-leaders    see_no_error_while_leaders           figure:                 64 clients write and read, leaders are killed and stopped
-crashes    lost_while_members_are_killed        figure:                 a member restarts, then the leader is killed
-starts     starts::                             figure:                 members are founded and restarted
+leaders    see_no_error_while_leaders           promised                64 clients write and read, leaders are killed and stopped
+crashes    lost_while_members_are_killed        promised                a member restarts, then the leader is killed
+starts     starts::                             promised                members are founded and restarted
 founding   killed_while_founding                SEED                            nodes are killed during their first start
+histories  anything_happens_to_anyone           operations:                     ten minutes of random faults, checked for linearizability
+pauses     sleep_about_as_long                  operations:                     a hundred pauses, checked for linearizability
 healthy    healthy_members                      verdicts,                       ten healthy minutes
 mongodb    verify_agrees                        killed.*times|differences       MongoDB and leaders killed, connections cut
 join       catches_up_while_clients_write       caught.up.in                    a member fetches 2 GB while clients write
-reads      large_reads::                        figure:                 the largest reads and transactions beside small puts, and compared with etcd
+reads      large_reads::                        promised                the largest reads and transactions beside small puts, and compared with etcd
 disks      nothing_is_lost_on_full_disks        hash                            an hour on nearly full disks, members killed and replaced
 steady     keys_that_come_and_go                figure:                 lasting keys beside 400,000 that come and go, and four times as many
-lagging    watches_and_sessions_leave           figure:                 kube-apiserver and a Go session while one member's disk fills or hangs
-leases     leases_survive                       figure:                 10,000 leases, 50 changes of leader
-watcher    reads_nothing                        figure:                 a watcher that reads nothing for two minutes
-watchers   idle_watchers                        figure:                 100,000 idle watchers, ten times
+lagging    watches_and_sessions_leave           promised                kube-apiserver and a Go session while one member's disk fills or hangs
+leases     leases_survive                       promised                10,000 leases, 50 changes of leader
+watcher    reads_nothing                        promised                a watcher that reads nothing for two minutes
+watchers   idle_watchers                        promised                100,000 idle watchers, ten times
 memory     members_with_a_memory_limit          figure:                 the worst requests on members limited to 512 MiB
 answers    random_requests_are_answered         SEED                            random requests to Raftery and to etcd
 upgrade    upgraded_one_by_one                  figure:                 members are upgraded from c1f489c under load, and back
@@ -33,7 +35,7 @@ processes=("${cargo_tests[@]}" --test processes)
 long_form() {
   local name test pattern description
   read -r name test pattern description <<< "$(grep "^$1 " <<< "$cases")"
-  RAFTERY_SOAK=1 step "$description" "${processes[@]}" -- --show-output --include-ignored "$test"
+  RAFTERY_SOAK=1 step "$description" "${processes[@]}" -- --test-threads=1 --show-output --include-ignored "$test"
   grep -E "$pattern" "$STEP_LOG" | tail -n 10 || die "$name: the test didn't run"
 }
 
@@ -47,8 +49,8 @@ simulator() {
 # FOR=seconds.
 fuzz() {
   local test
-  for test in fuzz forged; do
-    RAFTERY_FUZZ_SECONDS=${FOR:-3600} step "random input: $test" "${cargo_tests[@]}" --test "$test" -- --show-output
+  for test in fuzz: store:forged; do
+    RAFTERY_FUZZ_SECONDS=${FOR:-3600} step "random input: $test" "${cargo_tests[@]}" --test "${test%:*}" -- --show-output "${test#*:}"
     grep '^figure: ' "$STEP_LOG" || die "$test: the test didn't run"
   done
   RAFTERY_FUZZ_SECONDS=${FOR:-3600} step "random requests" "${cargo_tests[@]}" --lib -- --show-output no_request_harms
@@ -99,18 +101,27 @@ store() {
 # Kills members of the store of Kubernetes for an hour, or for FOR=seconds.
 store-kills() { KILLS=$((${FOR:-3600} / 20)) load_store raftery; }
 
-# Runs all tests with a real Kubernetes, the newest one, on a cluster that stores its objects in Raftery.
-kubernetes() {
+# all_kubernetes_tests STORE: runs all tests with a real Kubernetes that keeps its objects in this store.
+all_kubernetes_tests() {
   local devcluster=$RAFTERY_DEVCLUSTER
-  local -x KUBERNETES=newest
   step "building images" hack/image.sh
-  step "starting a cluster that stores its objects in Raftery" env STORE=raftery "$devcluster/up"
-  step "loading images into its nodes" "$devcluster/images-load" "${TEST_IMAGES[@]}"
-  CARGO_NET_OFFLINE=true step "Kubernetes on Raftery" "$devcluster/run" "${cargo_tests[@]}" --test kubernetes -- --test-threads=4 --show-output
+  step "starting a cluster with the store $1" env STORE="$1" "$devcluster/up" "${TEST_IMAGES[@]}"
+  step "building the tests" hack/nextest.sh --no-run --test kubernetes
+  CARGO_NET_OFFLINE=true step "Kubernetes on $1" \
+    "$devcluster/run" hack/nextest.sh --test kubernetes --profile kubernetes --ignore-default-filter
   "$devcluster/down"
 }
 
-names="$(awk 'NF { print $1 }' <<< "$cases") simulator fuzz walks founders fleet kubernetes store store-kills"
+# The newest Kubernetes, on Raftery.
+kubernetes() { KUBERNETES=newest all_kubernetes_tests raftery; }
+
+# If a test fails on Raftery but not here, the store is the cause.
+kubernetes-etcd() { all_kubernetes_tests etcd; }
+
+cargo-install() { step "cargo install --git" tests/release/cargo-install.sh; }
+
+others="simulator fuzz walks founders fleet kubernetes kubernetes-etcd store store-kills cargo-install"
+names="$(awk 'NF { print $1 }' <<< "$cases") $others"
 chosen=${CASE:-$names}
 for name in $chosen; do
   grep -qw -- "$name" <<< "$names" || die "unknown case $name; expected one of:" $names
@@ -128,7 +139,7 @@ step "building node and tools" hack/build.sh
 step "building the tests" "${processes[@]}" --no-run
 for name in $chosen; do
   case $name in
-    simulator | fuzz | walks | founders | fleet | kubernetes | store | store-kills) "$name" ;;
+    simulator | fuzz | walks | founders | fleet | kubernetes* | store* | cargo-install) "$name" ;;
     # Otherwise the freed memory that the allocator keeps would hide the member's own.
     steady) MIMALLOC_PURGE_DELAY=0 long_form "$name" ;;
     *) long_form "$name" ;;

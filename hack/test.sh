@@ -1,10 +1,17 @@
 #!/bin/bash
-# Runs all tests: unit tests, tests with processes on this machine, and tests with a real Kubernetes
-# cluster. This is the development cluster, or with RAFTERY_USE_KUBECONFIG=1 the cluster of
-# KUBECONFIG. Ends with the line "N passed, N failed".
+# Runs every kind of test: unit tests and simulations, deliberate defects, processes on this machine, the release
+# archive, and a real Kubernetes cluster. This is the development cluster, or with RAFTERY_USE_KUBECONFIG=1 the cluster
+# of KUBECONFIG. Ends with the times of its steps, the slowest tests, and the line "N passed, N failed".
+#
+#   DEPTH=full      also the tests that take minutes; .ci/run sets it
+#   test.sh unit    only the tests that need no root
 set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 cd "$ROOT"
+case "${DEPTH:=normal} ${1:-}" in
+  'normal ' | 'normal unit' | 'full ' | 'full unit') ;;
+  *) die "usage: [DEPTH=full] test.sh [unit]" ;;
+esac
 start_log test
 passed=0 failed=0
 # Use a separate development cluster, so that the one of `make demo` is neither used nor removed.
@@ -15,7 +22,12 @@ finish() {
   local status=$?
   stop_step
   if [ -z "${done:-}" ] && ((status == 0 || failed == 0)); then failed=$((failed + 1)); fi
-  if [ "${RAFTERY_USE_KUBECONFIG:-}" != 1 ]; then "$devcluster/down" || failed=$((failed + 1)); fi
+  if [ -n "${has_cluster:-}" ]; then "$devcluster/down" || failed=$((failed + 1)); fi
+  printf '\nSteps:\n'
+  printf '%s\n' "${STEP_TIMES[@]}"
+  printf '\nSlowest tests:\n'
+  sed -nE 's/^ +(PASS|FAIL|LEAK|TIMEOUT) \[ *([0-9]+)\.[0-9]+s\] +(\([ 0-9/]+\) )?raftery-/\2 /p' "$LOG_DIR"/*.log |
+    sort -rn | awk '!seen[$2, $3]++ && ++n <= 10 { printf "%5d s  %s %s\n", $1, $2, $3 }' || true
   say
   say "took $(((SECONDS - STEPS_BEGAN) / 60)) min $(((SECONDS - STEPS_BEGAN) % 60)) s; logs: $LOG_DIR"
   say "$passed passed, $failed failed"
@@ -23,17 +35,15 @@ finish() {
 }
 trap finish EXIT
 
-# suite NAME COMMAND...: a step that runs Rust tests; a failure is counted, not fatal.
+# suite NAME COMMAND...: a step that runs nextest; a failure is counted, not fatal.
 suite() {
-  local status=0 counts p f
+  local status=0 run p f
   step "$@" || status=$?
-  counts=$(sed -n 's/^test result: .* \([0-9]*\) passed; \([0-9]*\) failed;.*/\1 \2/p' "$STEP_LOG" |
-    awk '{ p += $1; f += $2 } END { print p + 0, f + 0 }')
-  read -r p f <<< "$counts"
-  # The build failed, or a test ended the whole process.
-  if ((status != 0 && f == 0)); then f=1; fi
+  read -r run p <<< "$(sed -nE 's/^ +Summary .*[] /]([0-9]+) tests? run: ([0-9]+) passed.*/\1 \2/p' "$STEP_LOG")"
+  p=${p:-0} f=$((${run:-0} - p))
+  # The build failed, or nextest itself.
+  if (((status != 0 || p == 0) && f == 0)); then f=1; fi
   passed=$((passed + p)) failed=$((failed + f))
-  sed -n 's/^figure: /          /p' "$STEP_LOG"
   say "          $p passed, $f failed"
 }
 
@@ -56,12 +66,6 @@ evidence() {
 
 unchanged_host() { "$devcluster/hoststate" | diff "$LOG_DIR/host-before" -; }
 
-# Runs Kubernetes tests on the development cluster. There is no internet access inside its network, so Cargo
-# must not try to fetch anything.
-on_devcluster() { # name test...
-  CARGO_NET_OFFLINE=true suite "$1" "$devcluster/run" "${cargo_tests[@]}" --test kubernetes -- --test-threads=4 --show-output "${@:2}"
-}
-
 # Runs a command. Meanwhile, the search for deliberate defects gets the CPU time that the command leaves.
 beside_mutants() {
   local status=0
@@ -74,39 +78,57 @@ beside_mutants() {
 
 mutants_passed() { cat "$LOG_DIR/mutants.log" && rm "$LOG_DIR/mutants.passed"; }
 
-cargo_tests=(cargo test --release --locked --workspace --no-fail-fast)
+unit=(hack/nextest.sh)
+kubernetes=(hack/nextest.sh --test kubernetes --profile kubernetes)
+if [ "$DEPTH" = full ]; then
+  unit+=(--ignore-default-filter) kubernetes+=(--ignore-default-filter)
+else
+  # One defect of each patch.
+  export DEFECT=AnswerVoteBeforeSync,AppendFromOldStream,DropTombstone,AcknowledgeBeforeSync,DeleteReadyPod
+fi
+
+if [ "${1:-}" = unit ]; then
+  step "installing MongoDB" hack/tools/mongodb.sh
+  step "building the tests" hack/nextest.sh --no-run
+  suite "unit tests and simulations" "${unit[@]}"
+  check "deliberate defects are found" hack/mutants.sh
+  done=1
+  exit
+fi
 
 step "checking this machine" hack/preflight.sh
-step "installing Kubernetes, building etcd and helm" hack/tools/build.sh
+step "installing Kubernetes and Helm, building etcd" hack/tools/build.sh
 step "installing MongoDB" hack/tools/mongodb.sh
 step "installing the Python client" hack/tools/python-client.sh
 step "building node and operator" hack/build.sh
-# Always select the same packages. Another selection may enable other features, so that everything
-# would be built again.
-step "building the tests" "${cargo_tests[@]}" --no-run
-step "building the end-to-end tests" "${cargo_tests[@]}" --no-run --test processes --test kubernetes
-# The end-to-end tests have `test = false`, so they only run when they are named.
-suite "unit tests and simulations" beside_mutants "${cargo_tests[@]}"
-check "simulator: every deliberate defect is found" mutants_passed
-suite "tests with processes" "${cargo_tests[@]}" --test processes -- --show-output
+step "building the tests" hack/nextest.sh --no-run
+# These have `test = false`, so they are only built and run when they are named.
+step "building the end-to-end tests" hack/nextest.sh --no-run --test processes --test kubernetes
+check "links of the manual" tests/manual/links.py
+suite "unit tests and simulations" "${unit[@]}"
+suite "tests with processes" beside_mutants hack/nextest.sh --test processes --profile processes
+check "deliberate defects are found" mutants_passed
 step "building images" hack/image.sh
+dist=$CHECKOUT_CACHE/dist
+step "building the release" env -u REGISTRY DIST="$dist" hack/dist.sh
+check "the release archive serves" tests/release/archive.sh "$dist"
 
 if [ "${RAFTERY_USE_KUBECONFIG:-}" = 1 ]; then
   unset RAFTERY_DEVCLUSTER
-  suite "Kubernetes (of $KUBECONFIG)" "${cargo_tests[@]}" --test kubernetes -- --test-threads=4 --show-output --skip store:: --skip alone::
+  suite "Kubernetes (of $KUBECONFIG)" "${kubernetes[@]}" --filterset 'not test(/^(alone|store)::/)'
 else
   "$devcluster/down"
   "$devcluster/hoststate" > "$LOG_DIR/host-before"
-  step "starting a cluster that stores its objects in etcd" env STORE=etcd "$devcluster/up"
-  step "loading images into its nodes" "$devcluster/images-load" "${TEST_IMAGES[@]}"
+  has_cluster=1
+  step "starting a cluster that stores its objects in Raftery" env STORE=raftery "$devcluster/up" "${TEST_IMAGES[@]}"
   before=$failed
-  on_devcluster "Kubernetes" --skip store::
-  ((failed == before)) || evidence
-  step "starting a cluster that stores its objects in Raftery" env STORE=raftery "$devcluster/up"
-  step "loading images into its nodes" "$devcluster/images-load" "$IMAGES_DIR"/{raftery-node,raftery-operator,mongodb}.tar
-  before=$failed
-  check "demo on it" "$devcluster/run" "$RAFTERY_BIN_DIR/demo"
-  on_devcluster "Kubernetes on Raftery" scaling keeps_all_objects
+  # There is no internet access inside the cluster's network, so Cargo must not try to fetch anything.
+  export CARGO_NET_OFFLINE=true
+  if [ "$DEPTH" = full ]; then
+    check "install.yaml of the release" "$devcluster/run" tests/release/cluster.sh "$dist"
+    check "the guides for installing and connecting" "$devcluster/run" tests/manual/guides.sh "$dist"
+  fi
+  suite "Kubernetes" "$devcluster/run" "${kubernetes[@]}"
   ((failed == before)) || evidence
   check "removing the development cluster" "$devcluster/down"
   check "the host's state is unchanged" unchanged_host

@@ -1,13 +1,12 @@
 #!/bin/bash
 # Provides the pinned programs of others that tests and demo run, in one directory of the cache, and prints that
-# directory. Does nothing if it is complete. Kubernetes comes from conda-forge within seconds; Go builds the rest
-# in a few minutes. With KUBERNETES=newest, Go also builds a newer Kubernetes, in about ten minutes.
+# directory. Does nothing if it is complete. Kubernetes and Helm come from conda-forge within seconds; Go builds
+# the rest in a few minutes. With KUBERNETES=newest, Go also builds a newer Kubernetes, in about ten minutes.
 set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/../lib.sh"
 
 packaged=1.34.3
 newest=1.37.2
-helm=v3.22.0
 kubernetes="kubectl kube-apiserver kube-controller-manager kube-proxy kube-scheduler kubelet"
 
 install_kubernetes() {
@@ -38,9 +37,8 @@ if [ ! -e "$RAFTERY_TOOLS/.complete" ]; then
   cd "$ROOT/hack/tools"
   say "building etcd and CoreDNS" >&2
   go build -trimpath -ldflags "-s -w" -o "$RAFTERY_TOOLS/devtools" .
-  say "building helm $helm" >&2
-  go build -trimpath -ldflags "-s -w -X helm.sh/helm/v3/internal/version.version=$helm" \
-    -o "$RAFTERY_TOOLS/helm" helm.sh/helm/v3/cmd/helm
+  helm=$("$ROOT/hack/tools/conda.sh" helm)
+  ln -sfn "$helm/helm" "$RAFTERY_TOOLS/helm"
   for name in coredns etcd etcdctl etcd-concurrency etcd-observer; do ln -sfn devtools "$RAFTERY_TOOLS/$name"; done
   touch "$RAFTERY_TOOLS/.complete"
 fi

@@ -1,6 +1,6 @@
 #!/bin/bash
-# Provides kubectl, helm and etcdctl for an existing cluster. Uses the programs in PATH, and builds the pinned
-# helm and etcdctl if they are missing. Links them in one directory and prints it.
+# Provides kubectl, helm and etcdctl for an existing cluster. Uses the programs in PATH, and installs the pinned
+# helm and builds etcdctl if they are missing. Links them in one directory and prints it.
 set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/../lib.sh"
 mkdir -p "$RAFTERY_CLIENTS"
@@ -14,10 +14,14 @@ for name in kubectl helm etcdctl; do
   fi
   case $name in
     kubectl) die "kubectl is missing: install the version of your cluster" ;;
-    helm) package=helm.sh/helm/v3/cmd/helm ;;
-    etcdctl) package=go.etcd.io/etcd/etcdctl/v3 ;;
+    helm)
+      helm=$("$ROOT/hack/tools/conda.sh" helm) || die "helm is missing: install Helm 3 or 4, or micromamba"
+      ln -sfn "$helm/helm" "$RAFTERY_CLIENTS/helm"
+      ;;
+    etcdctl)
+      say "building etcdctl" >&2
+      CGO_ENABLED=0 go build -trimpath -ldflags "-s -w" -o "$RAFTERY_CLIENTS/etcdctl" go.etcd.io/etcd/etcdctl/v3
+      ;;
   esac
-  say "building $name" >&2
-  CGO_ENABLED=0 go build -trimpath -ldflags "-s -w" -o "$RAFTERY_CLIENTS/$name" "$package"
 done
 say "$RAFTERY_CLIENTS"

@@ -179,19 +179,22 @@ defects! { node {
     HoldNewTemplate,
 } }
 
-/// Returns these defects, or only the one among them that the variable `DEFECT` names.
+/// Returns these defects, or only those among them that the variable `DEFECT` names, separated by commas.
 ///
 /// # Panics
-/// If the variable names no defect at all.
+/// If the variable contains an unknown name.
 #[must_use]
 pub fn selected(defects: &[Defect]) -> Vec<Defect> {
-    let Ok(name) = std::env::var("DEFECT") else {
+    let Ok(names) = std::env::var("DEFECT") else {
         return defects.to_vec();
     };
-    let is_named = |defect: &&Defect| name == format!("{defect:?}");
-    let mut all = Defect::NODE.iter().chain(Defect::PLANNER);
-    assert!(all.any(|defect| is_named(&defect)), "unknown defect {name}");
-    defects.iter().filter(is_named).copied().collect()
+    let find = |name| {
+        let mut all = Defect::NODE.iter().chain(Defect::PLANNER).copied();
+        all.find(|defect| name == format!("{defect:?}"))
+            .unwrap_or_else(|| panic!("unknown defect {name}"))
+    };
+    let named = names.split(',').map(find);
+    named.filter(|defect| defects.contains(defect)).collect()
 }
 
 thread_local! {

@@ -35,6 +35,15 @@ impl Cluster {
         Self::running(Program::Raftery, size)
     }
 
+    /// Like `new`, with the product's default: timers adapt. On a busy machine, the leader may then change.
+    pub fn adaptive(size: usize) -> Result<Self> {
+        let mut cluster = Self::new(size)?;
+        for node in &mut cluster.nodes {
+            node.set("adaptive-timers", "true");
+        }
+        Ok(cluster)
+    }
+
     /// Like `new`, but the nodes run the given program.
     pub fn running(program: Program, size: usize) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("raftery-").tempdir()?;
@@ -87,6 +96,13 @@ impl Cluster {
     /// Starts a new cluster and waits until all nodes answer reads.
     pub async fn started(size: usize) -> Result<Self> {
         let mut cluster = Self::new(size)?;
+        cluster.start().await?;
+        Ok(cluster)
+    }
+
+    /// Like `started`, with timers that adapt.
+    pub async fn started_adaptive(size: usize) -> Result<Self> {
+        let mut cluster = Self::adaptive(size)?;
         cluster.start().await?;
         Ok(cluster)
     }

@@ -14,8 +14,8 @@
 //!   history for linearizability.
 //! - [`environment`]: paths of programs. [`report`], [`wait`]: times and time limits.
 //!
-//! Tests assert safety strictly, based on recorded histories. Times are reported with their median,
-//! and a test fails only if they exceed a multiple of the promised value ([`report::Figure`]).
+//! Tests assert safety strictly, based on recorded histories. Times are only reported
+//! ([`report::Figure`]).
 //! Errors are `anyhow` here, unlike in the product, because people read them and no code matches on
 //! them.
 

@@ -1,26 +1,26 @@
-//! Reports times and memory, and fails tests that are far beyond the promise.
+//! Prints times and sizes beside their promises. No test fails because of a time: `make promises` runs these
+//! tests on a quiet machine, and fails on each line that begins with `missed:`.
 
 use std::time::{Duration, Instant};
 
-/// A test fails only if its median time exceeds the promised time by this factor. Slow machines
-/// stay below it, design errors do not.
-const TOLERANCE: u32 = 3;
-
-/// A test fails only if it takes this many times the promised memory.
+/// A test fails if a member takes this many times the promised memory. No load on the machine explains that.
 const MEMORY_TOLERANCE: u64 = 3;
+
+/// Prints a measurement that the documentation promises.
+pub fn print_promise(text: &str, is_kept: bool) {
+    println!("{}: {text}", if is_kept { "kept" } else { "missed" });
+}
 
 /// Prints how much memory was used. Panics if that is far beyond the promise.
 pub fn judge_memory(name: &str, mib: u64, promised_mib: u64) {
-    println!("figure: {name}: {mib} MiB (promised {promised_mib} MiB)");
-    assert!(
-        mib <= promised_mib * MEMORY_TOLERANCE,
-        "{name}: {mib} MiB, more than {MEMORY_TOLERANCE} times the promised {promised_mib} MiB"
-    );
+    let text = format!("{name}: {mib} MiB (promised {promised_mib} MiB)");
+    print_promise(&text, mib <= promised_mib);
+    assert!(mib <= promised_mib * MEMORY_TOLERANCE, "{text}");
 }
 
 /// A time that the documentation promises, with its measurements.
 pub struct Figure {
-    name: &'static str,
+    name: String,
     promised: Duration,
     measured: Vec<Duration>,
 }
@@ -28,9 +28,9 @@ pub struct Figure {
 impl Figure {
     /// Creates a figure without measurements.
     #[must_use]
-    pub fn new(name: &'static str, promised: Duration) -> Self {
+    pub fn new(name: impl Into<String>, promised: Duration) -> Self {
         Self {
-            name,
+            name: name.into(),
             promised,
             measured: Vec::new(),
         }
@@ -40,34 +40,28 @@ impl Figure {
         self.measured.push(measured);
     }
 
-    /// Returns the median measurement.
-    #[must_use]
-    pub fn median(&self) -> Duration {
+    /// Prints the measurements, and whether their median keeps the promise. Panics if there are none.
+    pub fn print(&self) {
+        let longest = self.measured.iter().max();
+        let text = format!(
+            "{}: median {:.3} s of {}, longest {:.3} s (promised {:?})",
+            self.name,
+            self.median().as_secs_f64(),
+            self.measured.len(),
+            longest.expect("something was measured").as_secs_f64(),
+            self.promised,
+        );
+        print_promise(&text, self.is_kept());
+    }
+
+    fn is_kept(&self) -> bool {
+        self.median() <= self.promised
+    }
+
+    fn median(&self) -> Duration {
         let mut sorted = self.measured.clone();
         sorted.sort_unstable();
         sorted.get(sorted.len() / 2).copied().unwrap_or_default()
-    }
-
-    /// Prints the measurements. Panics if there are none, or if the median is far beyond the
-    /// promise.
-    pub fn judge(&self) {
-        let median = self.median();
-        let longest = self.measured.iter().max().copied().unwrap_or_default();
-        println!(
-            "figure: {}: median {:.3} s of {}, longest {:.3} s (promised {:?})",
-            self.name,
-            median.as_secs_f64(),
-            self.measured.len(),
-            longest.as_secs_f64(),
-            self.promised,
-        );
-        assert!(!self.measured.is_empty(), "{}: not measured", self.name);
-        assert!(
-            median <= self.promised * TOLERANCE,
-            "{}: median {median:?}, more than {TOLERANCE} times the promised {:?}",
-            self.name,
-            self.promised,
-        );
     }
 }
 
@@ -105,20 +99,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_median_is_the_middle_of_what_was_measured() {
-        let mut figure = Figure::new("x", Duration::from_secs(1));
-        for seconds in [9, 1, 2] {
-            figure.add(Duration::from_secs(seconds));
+    fn a_promise_is_missed_once_the_median_exceeds_it() {
+        let mut figure = Figure::new("x", Duration::from_millis(1000));
+        for ms in [9000, 1, 1000] {
+            figure.add(Duration::from_millis(ms));
         }
-        assert_eq!(figure.median(), Duration::from_secs(2));
-        figure.judge();
-    }
-
-    #[test]
-    #[should_panic(expected = "more than 3 times")]
-    fn a_median_far_beyond_the_promise_fails() {
-        let mut figure = Figure::new("x", Duration::from_secs(1));
-        figure.add(Duration::from_secs(6));
-        figure.judge();
+        assert!(figure.is_kept());
+        figure.add(Duration::from_millis(1001));
+        assert!(!figure.is_kept());
     }
 }

@@ -29,7 +29,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 /// Length to which requests are cut in messages.
 const REQUEST_CHARS_MAX: usize = 500;
 
-/// A difference that is intended. It is a row in docs/compatibility.md.
+/// A difference that is intended. It is a row in docs/reference/compatibility.md.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct KnownDifference {
     pub what: &'static str,

@@ -1,4 +1,4 @@
-//! Checks that the simulator's properties detect each deliberate defect within a limited time.
+//! Checks that the simulator's properties detect each deliberate defect within a number of seeds.
 //! `make mutants` runs this in a copy of the source tree that contains the defects.
 
 use std::collections::BTreeMap;
@@ -13,8 +13,8 @@ use raftery_sim::{NO_PANIC, Options, Violation, run};
 
 const EVENTS: u64 = 10_000;
 const THREADS: usize = 2;
-/// Time limit for each defect. Most take seconds; the rarest one takes 40 s on an idle core.
-const TIME_MAX: Duration = Duration::from_secs(240);
+/// Most defects take fewer than 200 seeds, the rarest one about 7,000.
+const SEEDS_MAX: u64 = 15_000;
 
 /// The result of the search for one defect.
 struct Search {
@@ -30,7 +30,7 @@ struct Search {
 fn search(defect: Defect) -> Search {
     let begun = Instant::now();
     let (mut seeds, mut panics, mut found) = (0, 0, None);
-    while found.is_none() && begun.elapsed() < TIME_MAX {
+    while found.is_none() && seeds < SEEDS_MAX {
         seeds += 1;
         match with(defect, || run(Options::new(seeds, EVENTS))) {
             Ok(_) => {}
@@ -50,7 +50,8 @@ fn search(defect: Defect) -> Search {
 
 #[test]
 fn without_a_defect_nothing_is_found() {
-    for seed in 1..=200 {
+    // The test in `seeds.rs` runs many more seeds without the patches.
+    for seed in 1..=20 {
         run(Options::new(seed, EVENTS)).unwrap_or_else(|violation| panic!("{violation}"));
     }
 }

@@ -139,6 +139,8 @@ impl Node {
             // cover both on any machine.
             let threads = if self.name == "m1" { "4" } else { "1" };
             self.set("runtime-threads", threads);
+            // With short timeouts, the load of other tests would cause elections.
+            self.set("adaptive-timers", "false");
         }
     }
 

@@ -16,7 +16,7 @@ const NOTICED_LIMIT: Duration = Duration::from_secs(480);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slow_member_is_replaced_without_losing_a_voter() -> Outcome {
-    let (_guard, sandbox) = crate::sandbox("e2e-slow").await?;
+    let sandbox = crate::sandbox("e2e-slow").await?;
     let progress = Progress::default();
     let spec = json!({ "healing": { "failSlow": "Replace" } });
     let demo = clusters::create(&sandbox.kube, "demo", &spec).await?;

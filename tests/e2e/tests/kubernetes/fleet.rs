@@ -36,7 +36,6 @@ const MEASURING_TIME: Duration = Duration::from_secs(90);
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a development cluster without the chart: CASE=fleet make soak"]
 async fn two_hundred_idle_clusters_cost_the_operator_little() -> Outcome {
-    let _machine = crate::MACHINE.write().await;
     let sandbox = Sandbox::new("e2e-fleet").await?;
     let kube = &sandbox.kube;
     let _machines = kubelet::register(kube).await?;

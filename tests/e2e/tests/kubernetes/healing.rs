@@ -17,7 +17,7 @@ use crate::{READY_LIMIT, REPLACED_LIMIT};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn frozen_and_emptied_members_are_replaced_under_load() -> Outcome {
-    let (_guard, sandbox) = crate::sandbox("e2e-healing").await?;
+    let sandbox = crate::sandbox("e2e-healing").await?;
     let demo = clusters::create(&sandbox.kube, "demo", &json!({})).await?;
     let mut replaced = Figure::new("a frozen member is replaced", Duration::from_secs(60));
     let watched = Watched::start(&demo).await?;
@@ -40,13 +40,13 @@ async fn frozen_and_emptied_members_are_replaced_under_load() -> Outcome {
     lose_disk(&demo, 0).await?;
     watched.finish(3 + 4 + 1).await?;
     wait_for_count::<PersistentVolumeClaim>(&sandbox.kube, 3).await?;
-    replaced.judge();
+    replaced.print();
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_lost_members_of_five_are_replaced() -> Outcome {
-    let (_guard, sandbox) = crate::sandbox("e2e-two-of-five").await?;
+    let sandbox = crate::sandbox("e2e-two-of-five").await?;
     let demo = clusters::create(&sandbox.kube, "demo", &json!({ "replicas": 5 })).await?;
     let watched = Watched::start(&demo).await?;
     demo.lead(1).await?;
@@ -61,7 +61,7 @@ async fn two_lost_members_of_five_are_replaced() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn deleted_secrets_and_cas_return_without_a_restart() -> Outcome {
-    let (_guard, sandbox) = crate::sandbox("e2e-secrets").await?;
+    let sandbox = crate::sandbox("e2e-secrets").await?;
     let kube = &sandbox.kube;
     let demo = clusters::create(kube, "demo", &json!({ "tls": { "caOverlap": "5s" } })).await?;
     let first = Certificates::of(&demo).await?;

@@ -15,7 +15,7 @@ const SECOND: Installation = Installation {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_second_installation_is_reported_and_changes_nothing() -> Outcome {
-    let (_guard, sandbox) = crate::sandbox(SECOND.namespace).await?;
+    let sandbox = crate::sandbox(SECOND.namespace).await?;
     let demo = clusters::create(&sandbox.kube, "demo", &json!({ "replicas": 1 })).await?;
     let pods = pod_runs(&demo).await?;
 

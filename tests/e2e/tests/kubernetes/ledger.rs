@@ -11,7 +11,7 @@ use crate::clusters::{self, lose_disk, wait_for_count};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wrong_mongodb_address_is_reported_and_harms_no_client() -> Outcome {
-    let (_guard, sandbox) = crate::sandbox("e2e-ledger").await?;
+    let sandbox = crate::sandbox("e2e-ledger").await?;
     let uri = "--from-literal=uri=mongodb://nowhere.invalid:27017/?serverSelectionTimeoutMS=2000";
     sandbox
         .kube
@@ -45,7 +45,7 @@ async fn a_wrong_mongodb_address_is_reported_and_harms_no_client() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn healing_continues_while_the_claim_of_mongodb_is_refused() -> Outcome {
-    let (_guard, sandbox) = crate::sandbox("e2e-refused").await?;
+    let sandbox = crate::sandbox("e2e-refused").await?;
     let kube = &sandbox.kube;
     kube.kubectl(&["create", "quota", "disks", "--hard=requests.storage=10Gi"])
         .await?;

@@ -16,7 +16,7 @@ const TRANSFER_LIMIT: Duration = Duration::from_secs(30);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_plugin_shows_transfers_restarts_and_replaces() -> Outcome {
-    let (_guard, sandbox) = crate::sandbox("e2e-levers").await?;
+    let sandbox = crate::sandbox("e2e-levers").await?;
     let demo = clusters::create(&sandbox.kube, "demo", &json!({})).await?;
     let (id, machine) = (demo.member_id(1).await?, demo.machine(1).await?);
     let words = ["3 of 3 members ready", "Leader", "1Gi", "QuorumHealthy"];

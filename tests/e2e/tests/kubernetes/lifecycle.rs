@@ -16,7 +16,7 @@ use crate::{READY_LIMIT, REPLACED_LIMIT};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_demo_serves_clients_exports_its_ledger_and_can_be_deleted() -> Outcome {
-    let (_guard, sandbox) = crate::sandbox("e2e-beginning").await?;
+    let sandbox = crate::sandbox("e2e-beginning").await?;
     let kube = &sandbox.kube;
     let example = std::fs::read_to_string(environment::checkout("examples/demo.yaml"))?;
     let demo = kube.cluster("demo");
@@ -39,13 +39,13 @@ async fn the_demo_serves_clients_exports_its_ledger_and_can_be_deleted() -> Outc
     kube.kubectl(&["delete", "raftcluster", "demo"]).await?;
     wait_for_count::<Pod>(kube, 0).await?;
     wait_for_count::<PersistentVolumeClaim>(kube, 0).await?;
-    figure.judge();
+    figure.print();
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_recreated_cluster_finds_its_data_again() -> Outcome {
-    let (_guard, sandbox) = crate::sandbox("e2e-again").await?;
+    let sandbox = crate::sandbox("e2e-again").await?;
     let kube = &sandbox.kube;
     let demo = clusters::create(kube, "demo", &json!({})).await?;
     clusters::etcdctl(&demo)
@@ -68,7 +68,7 @@ async fn a_recreated_cluster_finds_its_data_again() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_founding_without_room_for_all_pods_can_shrink() -> Outcome {
-    let (_guard, sandbox) = crate::sandbox("e2e-founding").await?;
+    let sandbox = crate::sandbox("e2e-founding").await?;
     let rule = json!({
         "topologyKey": "kubernetes.io/hostname",
         "labelSelector": { "matchLabels": { "raftery.dev/cluster": "demo" } },

@@ -1,9 +1,8 @@
 //! Tests a RaftCluster on the development cluster, with the Helm chart and real clients.
 //!
-//! `make test` loads the images and runs these tests. To run them yourself, the pods must be
-//! reachable: `hack/devcluster/run cargo test -p raftery-e2e --test kubernetes`. Each test has its
-//! own namespace. Tests that disturb Kubernetes or the operator are in [`alone`]. All others run
-//! at the same time, four in `make test`.
+//! `make test` loads the images and runs these tests; CONTRIBUTING.md shows how to run a single one. Each test
+//! has its own namespace. Tests that disturb Kubernetes or the operator are in [`alone`] and [`store`]. All
+//! others run side by side, as `.config/nextest.toml` says.
 
 mod alone;
 mod certificates;
@@ -24,42 +23,38 @@ mod tls;
 mod validation;
 mod watched;
 
+use std::fs::File;
+use std::io::{Write, read_to_string};
+use std::path::Path;
 use std::time::Duration;
 
 use raftery_e2e::kube::Sandbox;
 use raftery_e2e::operator::Installation;
-use tokio::sync::{OnceCell, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 /// Time limit for a cluster of three members to become ready: twice the time on a slow machine.
 const READY_LIMIT: Duration = Duration::from_secs(150);
 /// Time limit for the replacement of one member, also twice the time on a slow machine.
 const REPLACED_LIMIT: Duration = Duration::from_secs(300);
 
-static MACHINE: RwLock<()> = RwLock::const_new(());
-static CHART: OnceCell<()> = OnceCell::const_new();
-
-/// Installs the operator and creates a namespace. No other test runs until the guard is dropped.
-async fn exclusive_sandbox(
-    namespace: &str,
-) -> anyhow::Result<(RwLockWriteGuard<'static, ()>, Sandbox)> {
-    let guard = MACHINE.write().await;
-    prepare_operator().await?;
-    Ok((guard, Sandbox::new(namespace).await?))
+/// Installs the operator, waits until it has recovered from the previous test, and creates a namespace.
+async fn sandbox(namespace: &str) -> anyhow::Result<Sandbox> {
+    install_operator_once().await?;
+    Installation::MAIN.settled().await?;
+    Sandbox::new(namespace).await
 }
 
-/// Installs the operator and creates a namespace. Other tests may run at the same time.
-async fn sandbox(namespace: &str) -> anyhow::Result<(RwLockReadGuard<'static, ()>, Sandbox)> {
-    let guard = MACHINE.read().await;
-    prepare_operator().await?;
-    Ok((guard, Sandbox::new(namespace).await?))
-}
-
-/// Installs the operator once, and waits until it has recovered from the previous test.
-async fn prepare_operator() -> anyhow::Result<()> {
-    CHART
-        .get_or_try_init(|| Installation::MAIN.install(&[]))
-        .await?;
-    Installation::MAIN.settled().await
+/// Each test is a process. The first one of a run installs the chart, and notes the run in a locked file.
+async fn install_operator_once() -> anyhow::Result<()> {
+    let run = std::env::var("NEXTEST_RUN_ID").unwrap_or_else(|_| fastrand::u64(..).to_string());
+    let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join("runs-with-operator");
+    let mut options = File::options();
+    let mut file = options.read(true).append(true).create(true).open(path)?;
+    file.lock()?;
+    if !read_to_string(&file)?.lines().any(|line| line == run) {
+        Installation::MAIN.install(&[]).await?;
+        writeln!(file, "{run}")?;
+    }
+    Ok(())
 }
 
 /// Returns the manifest of a cluster that replaces members after a short time, and without an

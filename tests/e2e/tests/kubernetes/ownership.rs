@@ -15,7 +15,7 @@ type Conflict<'a> = (&'a str, &'a str, &'a str);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn objects_of_others_stall_the_cluster_and_stay_unchanged() -> Outcome {
-    let (_guard, sandbox) = crate::sandbox("e2e-ownership").await?;
+    let sandbox = crate::sandbox("e2e-ownership").await?;
     let kube = &sandbox.kube;
     let spec = owning_spec();
     // The name of the ConfigMap contains a hash. Learn it from a cluster with the same spec.
@@ -48,7 +48,7 @@ async fn objects_of_others_stall_the_cluster_and_stay_unchanged() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_mongodb_of_others_only_stops_the_export() -> Outcome {
-    let (_guard, sandbox) = crate::sandbox("e2e-their-mongodb").await?;
+    let sandbox = crate::sandbox("e2e-their-mongodb").await?;
     let kube = &sandbox.kube;
     let mut spec = owning_spec();
     spec["ledger"] = json!({ "mongodb": { "managed": {} } });

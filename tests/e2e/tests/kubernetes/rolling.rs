@@ -15,7 +15,7 @@ const NEXT_IMAGE: &str = "localhost/raftery-node:next";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn changed_settings_restart_each_member_once_and_no_leader() -> Outcome {
-    let (_guard, sandbox) = crate::sandbox("e2e-rolling").await?;
+    let sandbox = crate::sandbox("e2e-rolling").await?;
     let spec = json!({ "podTemplate": { "metadata": { "annotations": { "color": "red" } } } });
     let demo = clusters::create(&sandbox.kube, "demo", &spec).await?;
     assert!(demo.pod(0).await?.annotations().contains_key("color"));

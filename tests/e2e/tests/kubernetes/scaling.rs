@@ -10,7 +10,7 @@ use crate::watched::Watched;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn scaling_loses_no_write_and_no_removed_member_returns() -> Outcome {
-    let (_guard, sandbox) = crate::sandbox("e2e-scaling").await?;
+    let sandbox = crate::sandbox("e2e-scaling").await?;
     let kube = &sandbox.kube;
     let demo = clusters::create(kube, "demo", &json!({})).await?;
     let before = identities(&demo).await?;

@@ -10,7 +10,7 @@ use crate::clusters::{self, identities, pod_runs};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn volumes_and_quota_grow_but_volumes_never_shrink() -> Outcome {
-    let (_guard, sandbox) = crate::sandbox("e2e-storage").await?;
+    let sandbox = crate::sandbox("e2e-storage").await?;
     let spec = json!({ "replicas": 1, "storage": { "size": "1Gi", "quota": "512Mi" } });
     let demo = clusters::create(&sandbox.kube, "demo", &spec).await?;
     assert_eq!(quota_bytes(&demo).await?, 512 << 20);

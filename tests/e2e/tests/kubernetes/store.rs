@@ -86,7 +86,6 @@ impl Seen {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_store_keeps_all_objects_while_its_members_are_killed() -> Outcome {
-    let _machine = crate::MACHINE.write().await;
     let size = Size::chosen()?;
     let sandbox = Sandbox::new("e2e-store").await?;
     let progress = Progress::default();

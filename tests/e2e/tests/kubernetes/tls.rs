@@ -22,7 +22,7 @@ use crate::clusters::{self, pod_runs};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_default_installation_admits_only_holders_of_credentials() -> Outcome {
-    let (_guard, sandbox) = crate::sandbox("e2e-tls").await?;
+    let sandbox = crate::sandbox("e2e-tls").await?;
     let spec = json!({ "ledger": { "mongodb": { "managed": {} } } });
     let demo = clusters::create(&sandbox.kube, "demo", &spec).await?;
     demo.wait_until("peers and MongoDB are connected", READY_LIMIT, |status| {
@@ -41,7 +41,7 @@ async fn a_default_installation_admits_only_holders_of_credentials() -> Outcome 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn certificates_are_renewed_before_they_expire() -> Outcome {
-    let (_guard, sandbox) = crate::sandbox("e2e-renewal").await?;
+    let sandbox = crate::sandbox("e2e-renewal").await?;
     let spec = json!({ "replicas": 1, "tls": { "certificateLifetime": "1m" } });
     let demo = clusters::create(&sandbox.kube, "demo", &spec).await?;
     let first = Certificates::of(&demo).await?;
@@ -55,7 +55,7 @@ async fn certificates_are_renewed_before_they_expire() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn secrets_like_those_of_cert_manager_serve_unchanged() -> Outcome {
-    let (_guard, sandbox) = crate::sandbox("e2e-own-tls").await?;
+    let sandbox = crate::sandbox("e2e-own-tls").await?;
     let (kube, directory) = (&sandbox.kube, tempfile::tempdir()?);
     let pki = Pki::new(directory.path())?;
     let members = format!("*.demo-peers.{}.svc", kube.namespace);

@@ -56,7 +56,7 @@ const STALLED_LIMIT: Duration = Duration::from_secs(30);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_specs_are_refused_with_field_and_rule() -> Outcome {
-    let (_guard, sandbox) = crate::sandbox("e2e-input").await?;
+    let sandbox = crate::sandbox("e2e-input").await?;
     let kube = &sandbox.kube;
     clusters::apply(kube, "plain", &json!({ "paused": true })).await?;
     clusters::apply(kube, "custom", &serde_yaml::from_str(BEFORE_CHANGES)?).await?;
@@ -92,7 +92,7 @@ async fn invalid_specs_are_refused_with_field_and_rule() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn specs_that_only_the_operator_refuses_touch_no_pod() -> Outcome {
-    let (_guard, sandbox) = crate::sandbox("e2e-invalid").await?;
+    let sandbox = crate::sandbox("e2e-invalid").await?;
     let cluster = clusters::create(&sandbox.kube, "demo", &json!({ "replicas": 1 })).await?;
     let valid = cluster.object().await?.data["spec"].take();
     let undo = format!(
@@ -119,7 +119,7 @@ async fn specs_that_only_the_operator_refuses_touch_no_pod() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_example_is_accepted() -> Outcome {
-    let (_guard, sandbox) = crate::sandbox("e2e-examples").await?;
+    let sandbox = crate::sandbox("e2e-examples").await?;
     // The development cluster has no cert-manager.
     let copies = tempfile::tempdir()?;
     for file in std::fs::read_dir(environment::checkout("examples"))? {

@@ -10,15 +10,12 @@ use raftery_e2e::outcome::Outcome;
 use raftery_e2e::peer_proxy::PeerProxies;
 use raftery_e2e::{http, wait};
 
-use crate::beside_others;
-
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Time limit for an alarm to reach all members.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_raised_alarm_refuses_writes_on_every_member_until_it_is_disarmed() -> Outcome {
-    let _beside_others = beside_others().await;
     let cluster = Cluster::started(3).await?;
     let etcdctl = cluster.etcdctl();
     etcdctl.run(&["put", "k", "v"]).await?;
@@ -64,7 +61,6 @@ async fn a_raised_alarm_refuses_writes_on_every_member_until_it_is_disarmed() ->
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_whose_data_differs_from_the_others_is_reported_as_corrupt() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut cluster = Cluster::new(3)?;
     for node in &mut cluster.nodes {
         node.set("corrupt-check-time", "1s");
@@ -99,7 +95,6 @@ async fn a_member_whose_data_differs_from_the_others_is_reported_as_corrupt() ->
 
 #[tokio::test(flavor = "multi_thread")]
 async fn defragmenting_succeeds_and_members_have_the_same_hash() -> Outcome {
-    let _beside_others = beside_others().await;
     let cluster = Cluster::started(3).await?;
     let etcdctl = cluster.etcdctl();
     etcdctl.run(&["put", "k", "v"]).await?;

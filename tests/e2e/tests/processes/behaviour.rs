@@ -12,7 +12,6 @@ use raftery_e2e::writer::Writer;
 use raftery_e2e::{environment, http, wait};
 use raftery_proto::admin::StatusResponse;
 
-use crate::alone;
 use crate::space::disks;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -27,11 +26,11 @@ const ADAPTATION_LIMIT: Duration = Duration::from_secs(60);
 const PUTS_PER_SECOND: u32 = 200;
 /// A load under which a machine with two cores is still partly idle.
 const PUTS_PER_SECOND_HEALTHY: u32 = 2_000;
+const HEALTHY: Duration = Duration::from_secs(8);
 const HEALTHY_SOAK: Duration = Duration::from_secs(600);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_whose_disk_alone_is_slow_hands_over_and_the_ledger_says_why() -> Outcome {
-    let _alone = alone().await;
     let mut cluster = Cluster::new(3)?;
     for node in &mut cluster.nodes {
         // Only scores may move leadership here, not a short stall of the machine.
@@ -97,8 +96,7 @@ async fn a_leader_whose_disk_alone_is_slow_hands_over_and_the_ledger_says_why() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_whose_disk_hangs_is_replaced_while_its_process_lives() -> Outcome {
-    let _alone = alone().await;
-    let mut cluster = Cluster::new(3)?;
+    let mut cluster = Cluster::adaptive(3)?;
     let mut disks = disks(&mut cluster)?;
     cluster.start().await?;
     let writer = Writer::start(cluster.client_urls(), "w", PUTS_PER_SECOND);
@@ -137,14 +135,13 @@ async fn a_leader_whose_disk_hangs_is_replaced_while_its_process_lives() -> Outc
 
 #[tokio::test(flavor = "multi_thread")]
 async fn healthy_members_under_load_are_rewarded_alike_and_the_leader_stays() -> Outcome {
-    let _alone = alone().await;
-    let cluster = Cluster::started(3).await?;
+    let cluster = Cluster::started_adaptive(3).await?;
     let progress = Progress::default();
     let (leader, before) = cluster.leader(TIMEOUT).await?;
     let writer = Writer::start(cluster.client_urls(), "w", PUTS_PER_SECOND_HEALTHY);
     let lasts = match environment::is_soak() {
         true => HEALTHY_SOAK,
-        false => OBSERVED,
+        false => HEALTHY,
     };
     tokio::time::sleep(lasts).await;
     let (still, after) = cluster.leader(TIMEOUT).await?;
@@ -199,8 +196,7 @@ async fn healthy_members_under_load_are_rewarded_alike_and_the_leader_stays() ->
 
 #[tokio::test(flavor = "multi_thread")]
 async fn timers_follow_what_is_measured_unless_they_are_fixed() -> Outcome {
-    let _alone = alone().await;
-    let mut cluster = Cluster::new(3)?;
+    let mut cluster = Cluster::adaptive(3)?;
     cluster.nodes[2].set("adaptive-timers", "false");
     cluster.start().await?;
     wait::until("the timeout falls", ADAPTATION_LIMIT, async || {

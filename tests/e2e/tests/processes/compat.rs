@@ -1,5 +1,5 @@
 //! Side-by-side tests: etcd and Raftery get the same requests and must answer alike. Only the differences
-//! in `known` are allowed, each with its reason. docs/compatibility.md lists them.
+//! in `known` are allowed, each with its reason. docs/reference/compatibility.md lists them.
 
 mod cluster;
 mod docs;

@@ -12,8 +12,6 @@ use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit, setrlimit};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 
-use crate::{alone, beside_others};
-
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Time in which an undisturbed member answers, with extra time for a busy machine. It is well below
 /// the 10 s for which half-open connections stay.
@@ -60,7 +58,6 @@ pub(crate) fn raise_open_files_limit() -> Result<()> {
 async fn idle_connections_stay_and_half_open_ones_end_without_delaying_others() -> Outcome {
     const IDLE: usize = 2_000;
     const HALF_OPEN: usize = 200;
-    let _alone = alone().await;
     raise_open_files_limit()?;
     let cluster = Cluster::started(3).await?;
     let (leader, _) = cluster.leader(TIMEOUT).await?;
@@ -111,7 +108,6 @@ async fn a_flood_of_connections_takes_no_files_from_a_member_that_writes() -> Ou
     const FILES: u64 = 256;
     const FLOOD: usize = 300;
     const ROUNDS: usize = 10;
-    let _alone = alone().await;
     let mut cluster = Cluster::new(3)?;
     for node in &mut cluster.nodes {
         node.open_files_max = Some(FILES);
@@ -160,7 +156,6 @@ async fn a_flood_of_connections_takes_no_files_from_a_member_that_writes() -> Ou
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_without_file_descriptors_accepts_connections_when_it_has_some_again() -> Outcome {
-    let _alone = alone().await;
     let mut cluster = Cluster::started(1).await?;
     let node = &mut cluster.nodes[0];
     let id = Pid::from_raw(node.process()?.id().cast_signed()).context("no process")?;
@@ -193,7 +188,6 @@ async fn a_member_without_file_descriptors_accepts_connections_when_it_has_some_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_raises_its_soft_limit_on_open_files() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut cluster = Cluster::new(1)?;
     cluster.nodes[0].open_files_max = Some(512);
     cluster.start().await?;
@@ -209,7 +203,6 @@ async fn a_member_raises_its_soft_limit_on_open_files() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_connection_to_the_probe_port_ends_after_one_request_of_http1() -> Outcome {
-    let _alone = alone().await;
     let (mut cluster, port) = (Cluster::new(1)?, free_port());
     cluster.nodes[0].set("listen-probe-urls", &format!("http://127.0.0.1:{port}"));
     cluster.start().await?;

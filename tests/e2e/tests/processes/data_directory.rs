@@ -13,8 +13,6 @@ use raftery_e2e::outcome::Outcome;
 use raftery_e2e::process::Process;
 use raftery_e2e::{environment, wait};
 
-use crate::beside_others;
-
 const TIMEOUT: Duration = Duration::from_secs(30);
 const EXIT_USAGE: i32 = 2;
 const EXIT_DAMAGED: i32 = 12;
@@ -35,7 +33,6 @@ async fn exit_code(node: &mut Node) -> Result<Option<i32>> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn etcds_data_is_refused_unless_the_node_has_its_own() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut etcd = Cluster::running(Program::Etcd, 1)?;
     let (data, wal) = (etcd.nodes[0].data.clone(), etcd.directory().join("wal"));
     etcd.nodes[0].set("wal-dir", &wal.display().to_string());
@@ -74,7 +71,6 @@ async fn etcds_data_is_refused_unless_the_node_has_its_own() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_without_log_and_manifest_is_not_empty() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut cluster = Cluster::started(1).await?;
     let node = &mut cluster.nodes[0];
     node.client().await?.put("key", "value", None).await?;
@@ -112,7 +108,6 @@ fn start_without_privileges(node: &Node, log: &Path) -> Result<Process> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn permissions_are_named_when_missing_and_tight_when_new() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut cluster = Cluster::new(1)?;
     let [parent, log] = ["parent", "log"].map(|name| cluster.directory().join(name));
     let set_mode = |path: &Path, mode| fs::set_permissions(path, Permissions::from_mode(mode));

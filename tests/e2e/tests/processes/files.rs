@@ -10,8 +10,6 @@ use raftery_e2e::bare::Cluster;
 use raftery_e2e::outcome::Outcome;
 use raftery_rig::wait;
 
-use crate::alone;
-
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Exit code of a node with a damaged store.
 const EXIT_DAMAGED: i32 = 12;
@@ -20,7 +18,6 @@ const MARK: &str = "a mark that is found again in the file";
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_damaged_below_its_watermark_is_kept_aside_unchanged_and_repaired_from_the_leader()
 -> Outcome {
-    let _alone = alone().await;
     let mut cluster = Cluster::started(3).await?;
     let (leader, _) = cluster.leader(TIMEOUT).await?;
     let follower = (leader + 1) % 3;
@@ -90,7 +87,6 @@ async fn a_log_damaged_below_its_watermark_is_kept_aside_unchanged_and_repaired_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_torn_tail_is_left_behind_and_the_node_comes_back_whole() -> Outcome {
-    let _alone = alone().await;
     let mut cluster = Cluster::started(3).await?;
     let mut client = cluster.nodes[0].client().await?;
     for number in 0..50 {
@@ -119,7 +115,6 @@ async fn a_torn_tail_is_left_behind_and_the_node_comes_back_whole() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_store_ends_the_node_with_its_own_code_and_the_rest_goes_on() -> Outcome {
-    let _alone = alone().await;
     let mut cluster = Cluster::started(3).await?;
     let (leader, _) = cluster.leader(TIMEOUT).await?;
     cluster.wait_until_caught_up(TIMEOUT).await?;
@@ -147,7 +142,6 @@ async fn a_damaged_store_ends_the_node_with_its_own_code_and_the_rest_goes_on() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_value_ends_the_node_that_reads_it() -> Outcome {
-    let _alone = alone().await;
     let mut cluster = Cluster::started(3).await?;
     let (leader, _) = cluster.leader(TIMEOUT).await?;
     let mut client = cluster.nodes[leader].client().await?;

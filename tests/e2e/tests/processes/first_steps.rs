@@ -10,13 +10,10 @@ use raftery_e2e::etcd::Etcdctl;
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::{http, wait};
 
-use crate::alone;
-
 const SHORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_started_with_flags_in_all_three_forms_form_a_cluster_that_etcdctl_uses() -> Outcome {
-    let _alone = alone().await;
     let mut cluster = Cluster::new(3)?;
     cluster.nodes[1].flag_style = FlagStyle::Separate;
     cluster.nodes[2].flag_style = FlagStyle::Environment;
@@ -65,7 +62,6 @@ async fn nodes_started_with_flags_in_all_three_forms_form_a_cluster_that_etcdctl
 
 #[tokio::test(flavor = "multi_thread")]
 async fn etcdctl_sees_one_leader_and_moves_it_to_every_member() -> Outcome {
-    let _alone = alone().await;
     let cluster = Cluster::started(3).await?;
     let (first, _) = cluster.leader(SHORT_TIMEOUT).await?;
     for step in 1..=3 {
@@ -107,7 +103,6 @@ async fn etcdctl_sees_one_leader_and_moves_it_to_every_member() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn probes_version_and_metrics_are_served_over_http() -> Outcome {
-    let _alone = alone().await;
     let cluster = Cluster::started(3).await?;
     for node in &cluster.nodes {
         for base in [node.client_url(), node.metrics_url()] {
@@ -148,7 +143,6 @@ async fn probes_version_and_metrics_are_served_over_http() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn bad_requests_get_the_errors_that_etcd_gives() -> Outcome {
-    let _alone = alone().await;
     let cluster = Cluster::started(3).await?;
     for node in &cluster.nodes {
         let mut client = node.client().await?;

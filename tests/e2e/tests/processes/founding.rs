@@ -10,8 +10,6 @@ use raftery_proto::peer::GetBootstrapInfoRequest;
 use raftery_proto::peer::peer_client::PeerClient;
 use tonic::Code;
 
-use crate::beside_others;
-
 const TIMEOUT: Duration = Duration::from_secs(30);
 const EXIT_REFUSED: i32 = 13;
 const WITHOUT_ALL: &str = "founding the cluster without all members";
@@ -52,7 +50,6 @@ async fn cluster_id(node: &Node) -> Result<u64> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_majority_serves_and_a_latecomer_is_bound_once() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut cluster = Cluster::with_tls(3)?;
     start_and_serve(&mut cluster.nodes[..2]).await?;
     let [first, second, late] = &mut cluster.nodes[..] else {
@@ -92,7 +89,6 @@ async fn a_majority_serves_and_a_latecomer_is_bound_once() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_are_replaced_in_place_under_another_token() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut cluster = Cluster::started(3).await?;
     let old = cluster_id(&cluster.nodes[0]).await?;
     for index in 0..3 {
@@ -116,7 +112,6 @@ async fn members_are_replaced_in_place_under_another_token() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_clusters_with_one_token_report_each_other() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut cluster = Cluster::started(3).await?;
     let (old, blank) = cluster.nodes.split_first_mut().expect("three nodes");
     old.kill()?;
@@ -133,7 +128,6 @@ async fn two_clusters_with_one_token_report_each_other() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_that_are_killed_while_founding_form_one_cluster() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut rng = fastrand::Rng::with_seed(raftery_e2e::environment::seed()?);
     let rounds = if raftery_e2e::environment::is_soak() {
         40
@@ -163,7 +157,6 @@ async fn nodes_that_are_killed_while_founding_form_one_cluster() -> Outcome {
 /// Such a caller would found a cluster as soon as it knows all incarnations.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_blank_node_hides_its_disk_from_earlier_releases() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut cluster = Cluster::new(3)?;
     let node = &mut cluster.nodes[0];
     node.start()?;
@@ -183,7 +176,6 @@ async fn a_blank_node_hides_its_disk_from_earlier_releases() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_joins_under_another_name_for_its_address() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut cluster = Cluster::started(1).await?;
     let etcdctl = cluster.etcdctl();
     etcdctl.run(&["put", "before", "it came"]).await?;
@@ -204,7 +196,6 @@ async fn a_node_joins_under_another_name_for_its_address() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_has_moved_names_the_command_that_helps() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut cluster = Cluster::started(3).await?;
     let id = cluster.nodes[2].admin()?.status().await?.member_id;
     let url = format!("http://{LOOPBACK}:{}", raftery_e2e::ports::free_port());

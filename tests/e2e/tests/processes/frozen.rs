@@ -9,16 +9,14 @@ use raftery_e2e::outcome::Outcome;
 use raftery_e2e::report::Figure;
 use raftery_e2e::wait;
 
-use crate::alone;
 use crate::behaviour::election_timeout;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_frozen_leader_is_replaced_and_serves_no_stale_read_when_it_thaws() -> Outcome {
-    let _alone = alone().await;
     let mut replaced = Figure::new("a new leader serves after SIGSTOP", Duration::from_secs(2));
-    let mut cluster = Cluster::started(3).await?;
+    let mut cluster = Cluster::started_adaptive(3).await?;
     for round in 0..5 {
         let (old, before) = cluster.leader(TIMEOUT).await?;
         cluster.nodes[old]
@@ -68,13 +66,12 @@ async fn a_frozen_leader_is_replaced_and_serves_no_stale_read_when_it_thaws() ->
         cluster.wait_until_caught_up(TIMEOUT).await?;
         assert!(cluster.leader(TIMEOUT).await?.1.term > before.term);
     }
-    replaced.judge();
+    replaced.print();
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_notices_a_frozen_follower_and_shows_it_as_inactive() -> Outcome {
-    let _alone = alone().await;
     let mut cluster = Cluster::started(3).await?;
     cluster.wait_until_caught_up(TIMEOUT).await?;
     let (leader, _) = cluster.leader(TIMEOUT).await?;
@@ -137,11 +134,10 @@ async fn the_leader_notices_a_frozen_follower_and_shows_it_as_inactive() -> Outc
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stall_of_all_members_does_not_change_the_leader() -> Outcome {
-    let _alone = alone().await;
     // A stall raises the election timeouts, so each round needs a new cluster.
     let mut changes = 0;
     for _ in 0..3 {
-        let mut cluster = Cluster::new(3)?;
+        let mut cluster = Cluster::adaptive(3)?;
         for node in &mut cluster.nodes {
             // The leader steps down after this time. The followers' timers adapt and expire earlier.
             node.set("election-timeout", "3000");

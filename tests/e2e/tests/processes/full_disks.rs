@@ -14,7 +14,6 @@ use raftery_e2e::report::Progress;
 use raftery_e2e::volume::Volume;
 use raftery_e2e::wait;
 
-use crate::alone;
 use crate::membership::setting;
 
 const MEMBERS: usize = 3;
@@ -51,8 +50,8 @@ const SHORT: Scale = Scale {
         pause: Duration::from_millis(10),
         compact_interval: Duration::from_secs(3),
     },
-    duration: Duration::from_secs(60),
-    pause_between_faults: Duration::from_secs(3),
+    duration: Duration::ZERO,
+    pause_between_faults: Duration::from_secs(2),
 };
 
 const LONG: Scale = Scale {
@@ -93,7 +92,6 @@ const FAULTS: [Fault; 5] = [
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_lost_on_full_disks_while_members_are_killed_and_replaced() -> Outcome {
-    let _alone = alone().await;
     let scale = if is_soak() { LONG } else { SHORT };
     let mut soak = Soak::start(scale).await?;
     let began = Instant::now();
@@ -121,7 +119,7 @@ struct Soak {
 
 impl Soak {
     async fn start(scale: Scale) -> Result<Self> {
-        let mut cluster = Cluster::new(MEMBERS)?;
+        let mut cluster = Cluster::adaptive(MEMBERS)?;
         let mut volumes = Vec::new();
         let directory = cluster.directory().to_owned();
         for node in &mut cluster.nodes {

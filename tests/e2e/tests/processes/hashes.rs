@@ -11,8 +11,6 @@ use raftery_e2e::outcome::Outcome;
 use raftery_e2e::wait;
 use serde_json::Value;
 
-use crate::beside_others;
-
 const REQUESTS: usize = 800;
 /// Number of requests between two comparisons.
 const COMPARE_EVERY: usize = 40;
@@ -21,7 +19,6 @@ const KEYS: u8 = 12;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_have_the_hash_of_an_etcd_with_the_same_history() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut etcd = Cluster::running(Program::Etcd, 1)?;
     etcd.start().await?;
     let cluster = Cluster::started(3).await?;

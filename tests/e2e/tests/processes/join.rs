@@ -15,8 +15,6 @@ use raftery_e2e::proxy::{Link, Network, Shape};
 use raftery_e2e::wait;
 use tokio::task::JoinSet;
 
-use crate::alone;
-
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Number of writers, each with one put at a time.
 const WRITERS: usize = 4;
@@ -51,7 +49,6 @@ const LONG: Scale = Scale {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_needs_a_snapshot_catches_up_while_clients_write() -> Outcome {
-    let _alone = alone().await;
     let form = if is_soak() { LONG } else { SHORT };
     let mut cluster = Cluster::new(3)?;
     // The default quota is 2 GiB, as etcd's.

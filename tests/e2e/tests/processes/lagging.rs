@@ -11,12 +11,12 @@ use raftery_e2e::bare::{Cluster, Node};
 use raftery_e2e::environment::{self, is_soak};
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::process::Process;
+use raftery_e2e::report::Figure;
 use raftery_e2e::slowfs::{Fault, SlowFs};
 use raftery_e2e::volume::Volume;
 use raftery_e2e::{etcd, wait};
 
 use self::kubernetes::Kubernetes;
-use crate::{alone, beside_others};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const READY: &str = "ready to serve client requests";
@@ -111,11 +111,10 @@ impl Observed {
             self.watch_sees_a_write().await?;
             tokio::time::sleep(WRITE_PAUSE).await;
         }
-        println!(
-            "figure: {name}: the watches saw each write within {:.1?}",
-            self.slowest
-        );
-        ensure!(!is_soak() || self.slowest < Duration::from_secs(5));
+        let name = format!("{name}: time until the watches see a write");
+        let mut seen = Figure::new(name, Duration::from_secs(5));
+        seen.add(self.slowest);
+        seen.print();
         let lost = self.observer.exit_status()?;
         ensure!(lost.is_none(), "{}", self.observer.last_log_lines());
 
@@ -155,8 +154,7 @@ fn check_refused<T>(answer: Result<T, Error>) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn watches_and_sessions_leave_a_member_with_a_full_disk() -> Outcome {
-    let _alone = alone().await;
-    let mut cluster = Cluster::new(3)?;
+    let mut cluster = Cluster::adaptive(3)?;
     let volume = Volume::mount(cluster.directory(), "m3", 64 << 20)?;
     cluster.nodes[2].set_data_parent(volume.directory());
     let mut observed = Observed::start(cluster, 2, false).await?;
@@ -188,7 +186,7 @@ async fn watches_and_sessions_leave_a_member_with_a_full_disk() -> Outcome {
 
 /// `m1` has four threads, the others have one.
 async fn disk_hangs(faulty: usize, is_leader: bool) -> Result<()> {
-    let mut cluster = Cluster::new(3)?;
+    let mut cluster = Cluster::adaptive(3)?;
     let mut disk = SlowFs::mount(&environment::slowfs()?, cluster.directory(), "faulty")?;
     cluster.nodes[faulty].set_data_parent(disk.directory());
     let mut observed = Observed::start(cluster, faulty, is_leader).await?;
@@ -203,7 +201,6 @@ async fn disk_hangs(faulty: usize, is_leader: bool) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn watches_and_sessions_leave_a_member_whose_disk_hangs() -> Outcome {
-    let _alone = alone().await;
     let cases = [(0, false), (0, true), (2, false), (2, true)];
     for cases in cases.chunks(if is_soak() { 1 } else { cases.len() }) {
         let runs = cases
@@ -237,7 +234,6 @@ async fn first_client(node: &Node) -> Result<Client> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restarted_member_holds_calls_until_it_has_caught_up() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut cluster = Cluster::started(3).await?;
     let (leader, _) = cluster.leader(TIMEOUT).await?;
     let mut writer = cluster.nodes[leader].client().await?;
@@ -280,7 +276,6 @@ async fn a_restarted_member_holds_calls_until_it_has_caught_up() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_added_as_voter_takes_writes_once_it_is_ready() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut cluster = Cluster::new(1)?;
     cluster.nodes[0].set("strict-reconfig-check", "false");
     cluster.start().await?;

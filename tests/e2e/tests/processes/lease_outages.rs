@@ -8,8 +8,6 @@ use raftery_e2e::outcome::Outcome;
 use raftery_e2e::wait;
 use rustix::process::Signal;
 
-use crate::{alone, beside_others};
-
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The tests read the time that is left, so no lease has to expire.
 const TTL_S: i64 = 600;
@@ -28,7 +26,6 @@ enum Outage {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn after_an_outage_each_lease_has_its_whole_time() -> Outcome {
-    let _others = beside_others().await;
     tokio::try_join!(
         survive(3, Outage::FollowersKilled, OUTAGE),
         survive(3, Outage::FollowersFrozen, OUTAGE),
@@ -83,8 +80,6 @@ async fn survive(size: usize, outage: Outage, lasts: Duration) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rolling_restarts_give_no_lease_more_time() -> Outcome {
-    // A stall of the whole machine would be an outage.
-    let _alone = alone().await;
     let (mut cluster, lease) = start_with_lease(Cluster::new(3)?).await?;
     tokio::time::sleep(USED).await;
     let mut used = used_time(&cluster.nodes[0], lease).await?;
@@ -106,7 +101,6 @@ async fn rolling_restarts_give_no_lease_more_time() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_crashes_and_returns_restarts_no_lease() -> Outcome {
-    let _alone = alone().await;
     let mut cluster = Cluster::new(3)?;
     for node in &mut cluster.nodes {
         // The leader is back before the others time out.

@@ -16,8 +16,6 @@ use raftery_proto::admin::{ClusterConfig, LedgerRow, Points};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 
-use crate::beside_others;
-
 const TIMEOUT: Duration = Duration::from_secs(60);
 const OUTAGE: Duration = Duration::from_secs(30);
 const WINDOWS_IN_OUTAGE_MIN: usize = 20;
@@ -28,7 +26,6 @@ type Windows = BTreeMap<u64, BTreeSet<u64>>;
 #[tokio::test(flavor = "multi_thread")]
 async fn rewards_and_intervals_equal_the_ledger_after_mongodb_was_gone_and_leaders_died() -> Outcome
 {
-    let _others = beside_others().await;
     let progress = Progress::default();
     let mut cluster = Cluster::new(3)?;
     let mut mongodb =
@@ -225,7 +222,6 @@ fn unix_ms() -> u64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wrong_mongodb_address_leaves_the_cluster_serving_and_is_shown() -> Outcome {
-    let _others = beside_others().await;
     let mut cluster = Cluster::new(3)?;
     let nobody = free_port();
     cluster.export_to(&format!(
@@ -254,7 +250,6 @@ async fn a_wrong_mongodb_address_leaves_the_cluster_serving_and_is_shown() -> Ou
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_mongodb_the_ledger_is_read_from_every_node() -> Outcome {
-    let _others = beside_others().await;
     let cluster = Cluster::started(3).await?;
     for node in &cluster.nodes {
         wait::until("verdicts exist", TIMEOUT, async || {
@@ -279,7 +274,6 @@ async fn without_mongodb_the_ledger_is_read_from_every_node() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn another_way_of_judging_is_the_same_on_all_members_and_stands_in_the_ledger() -> Outcome {
-    let _others = beside_others().await;
     let mut cluster = Cluster::new(3)?;
     // A short stall must not change the leader: each leader records the settings again.
     for node in &mut cluster.nodes {
@@ -351,7 +345,6 @@ async fn another_way_of_judging_is_the_same_on_all_members_and_stands_in_the_led
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_command_line_shows_the_ledger_in_every_form() -> Outcome {
-    let _others = beside_others().await;
     let cluster = Cluster::started(3).await?;
     let node = &cluster.nodes[0];
     wait::until("some windows are judged", TIMEOUT, async || {

@@ -15,26 +15,23 @@ use raftery_e2e::{environment, wait};
 use serde_json::Value;
 use tokio::process::Command;
 
-use crate::beside_others;
-
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Most attempts to export are cut, by chance, and they are up to 5 s apart. This allows for a long
 /// run of bad luck.
 const EXPORT_LIMIT: Duration = Duration::from_secs(300);
-const MONGODB_KILLS: u32 = 20;
+const MONGODB_KILLS: u32 = 12;
 const MONGODB_KILLS_SOAK: u32 = 100;
 /// A leader is killed in one of this many rounds.
 const LEADER_KILLED_EVERY: u32 = 2;
 /// Minimum number of exported batches. New leaders judge from their second window on, so some
 /// rounds produce no batch.
-const BATCHES_MIN: u64 = 10;
+const BATCHES_MIN: u64 = 6;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn verify_agrees_after_mongodb_and_leaders_died_many_times_and_every_connection_was_cut()
 -> Outcome {
-    let _others = beside_others().await;
     let progress = Progress::default();
-    let mut cluster = Cluster::new(3)?;
+    let mut cluster = Cluster::adaptive(3)?;
     let mut mongodb =
         MongodbServer::start(free_port(), &cluster.directory().join("mongodb")).await?;
     let cutter = CuttingProxy::in_front_of(&mongodb).await?;

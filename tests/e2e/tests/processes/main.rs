@@ -1,8 +1,8 @@
 //! Tests of nodes as plain processes on this machine, with real clients. Nodes are killed, frozen
 //! and damaged.
 //!
-//! Tests that measure times, or that check who leads or that nobody was penalised, need the whole
-//! machine and call `alone`. All others spend most of their time waiting and run concurrently.
+//! Most tests spend their time waiting, and run side by side. `.config/nextest.toml` names those that need
+//! more of the machine.
 
 mod alarms;
 mod behaviour;
@@ -43,17 +43,3 @@ mod transactions;
 mod versions;
 mod volumes;
 mod watchers;
-
-use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
-
-static MACHINE: RwLock<()> = RwLock::const_new(());
-
-/// Waits until no other test runs, and keeps others from starting.
-async fn alone() -> RwLockWriteGuard<'static, ()> {
-    MACHINE.write().await
-}
-
-/// Waits until no test runs that needs the whole machine. Others may run concurrently.
-async fn beside_others() -> RwLockReadGuard<'static, ()> {
-    MACHINE.read().await
-}

@@ -8,14 +8,11 @@ use raftery_e2e::etcd::{self, Etcdctl};
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::{http, wait};
 
-use crate::alone;
-
 const TIMEOUT: Duration = Duration::from_secs(30);
 const READY: &str = "ready to serve client requests";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_is_added_and_removed_with_etcdctl_and_a_removed_one_ends() -> Outcome {
-    let _alone = alone().await;
     let mut cluster = Cluster::started(3).await?;
     let etcdctl = cluster.etcdctl();
     etcdctl.run(&["put", "before", "it came"]).await?;
@@ -56,7 +53,6 @@ async fn a_member_is_added_and_removed_with_etcdctl_and_a_removed_one_ends() -> 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_was_away_follows_a_leader_that_was_added_meanwhile() -> Outcome {
-    let _alone = alone().await;
     let mut cluster = Cluster::started(3).await?;
     cluster.wait_until_names_published(TIMEOUT).await?;
     cluster.wait_until_caught_up(TIMEOUT).await?;
@@ -80,7 +76,6 @@ async fn a_member_that_was_away_follows_a_leader_that_was_added_meanwhile() -> O
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_members_can_be_added_before_the_first_is_started() -> Outcome {
-    let _alone = alone().await;
     let mut cluster = Cluster::started(3).await?;
     let etcdctl = cluster.etcdctl();
     let mut new_members = Vec::new();
@@ -106,7 +101,6 @@ async fn two_members_can_be_added_before_the_first_is_started() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_living_member_can_not_be_removed_while_another_is_down() -> Outcome {
-    let _alone = alone().await;
     let mut cluster = Cluster::started(3).await?;
     cluster.wait_until_caught_up(TIMEOUT).await?;
     let (leader, _) = cluster.leader(TIMEOUT).await?;
@@ -160,7 +154,6 @@ async fn wait_until_voter(cluster: &Cluster, new_member: &mut Node) -> Result<u6
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_member_continues_alone_and_gets_new_members() -> Outcome {
-    let _alone = alone().await;
     let mut cluster = Cluster::started(3).await?;
     cluster.wait_until_names_published(TIMEOUT).await?;
     // With another follower down, the put is acknowledged only once it is on the first member's disk.
@@ -194,7 +187,6 @@ async fn the_last_member_continues_alone_and_gets_new_members() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_leader_hands_over_and_the_rest_goes_on() -> Outcome {
-    let _alone = alone().await;
     let mut cluster = Cluster::started(3).await?;
     cluster.wait_until_names_published(TIMEOUT).await?;
     let (leader, status) = cluster.leader(TIMEOUT).await?;
@@ -211,7 +203,6 @@ async fn a_removed_leader_hands_over_and_the_rest_goes_on() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_can_be_removed_right_after_a_change_of_leader() -> Outcome {
-    let _alone = alone().await;
     let mut cluster = Cluster::started(4).await?;
     cluster.wait_until_names_published(TIMEOUT).await?;
     while cluster.nodes.len() > 2 {
@@ -232,7 +223,6 @@ async fn a_member_can_be_removed_right_after_a_change_of_leader() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_learner_says_that_it_is_ready_and_is_healthy() -> Outcome {
-    let _alone = alone().await;
     let cluster = Cluster::started(1).await?;
     let etcdctl = cluster.etcdctl();
     let mut learner = Node::new(cluster.directory(), "m2");
@@ -281,7 +271,6 @@ async fn a_learner_says_that_it_is_ready_and_is_healthy() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_says_that_it_is_ready_is_listed_with_its_client_urls() -> Outcome {
-    let _alone = alone().await;
     let mut cluster = Cluster::new(1)?;
     let node = &mut cluster.nodes[0];
     node.start()?;
@@ -297,7 +286,6 @@ async fn a_member_that_says_that_it_is_ready_is_listed_with_its_client_urls() ->
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_with_an_emptied_data_directory_is_refused_by_the_cluster_it_founded() -> Outcome {
-    let _alone = alone().await;
     let mut cluster = Cluster::started(3).await?;
     let (leader, before) = cluster.leader(TIMEOUT).await?;
     cluster.wait_until_caught_up(TIMEOUT).await?;

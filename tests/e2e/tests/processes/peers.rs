@@ -15,7 +15,6 @@ use raftery_proto::peer::{
 use tonic::Code;
 
 use crate::impostor::{Impostor, check_status, handshake};
-use crate::{alone, beside_others};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const PEERS_REFUSED: &str = "raftery_peers_refused_total";
@@ -26,7 +25,6 @@ async fn a_spoiled_or_broken_snapshot_is_refused_and_counted_and_a_whole_one_is_
     /// Number of values of 1 MiB, which need more than one segment of the log.
     const VALUES: usize = 160;
     const INSTALLED: &str = "installed the leader's snapshot";
-    let _alone = alone().await;
     let mut cluster = Cluster::new(3)?;
     // A short stall must not change the leader: that would break off one more snapshot.
     for node in &mut cluster.nodes {
@@ -101,7 +99,6 @@ async fn a_spoiled_or_broken_snapshot_is_refused_and_counted_and_a_whole_one_is_
 #[tokio::test(flavor = "multi_thread")]
 async fn what_no_member_of_the_cluster_would_say_is_refused_and_counted_and_changes_nothing()
 -> Outcome {
-    let _alone = alone().await;
     let mut cluster = Cluster::started(3).await?;
     cluster.wait_until_caught_up(TIMEOUT).await?;
     let (leader, status) = cluster.leader(TIMEOUT).await?;
@@ -202,7 +199,6 @@ async fn what_no_member_of_the_cluster_would_say_is_refused_and_counted_and_chan
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_members_word_neither_ends_another_nor_takes_its_vote() -> Outcome {
-    let _alone = alone().await;
     let mut cluster = Cluster::new(3)?;
     let proxies = PeerProxies::in_front_of(&mut cluster).await?;
     cluster.start().await?;
@@ -246,7 +242,6 @@ async fn one_members_word_neither_ends_another_nor_takes_its_vote() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_handshake_in_another_members_name_does_not_take_its_vote() -> Outcome {
-    let _alone = alone().await;
     let mut cluster = Cluster::started(3).await?;
     cluster.wait_until_caught_up(TIMEOUT).await?;
     let (leader, status) = cluster.leader(TIMEOUT).await?;
@@ -278,7 +273,6 @@ async fn a_handshake_in_another_members_name_does_not_take_its_vote() -> Outcome
 async fn a_stream_in_another_members_name_does_not_cut_off_its_clients() -> Outcome {
     /// The member connects again, which takes a tenth of a second.
     const SHORT_TIMEOUT: Duration = Duration::from_secs(3);
-    let _alone = alone().await;
     let cluster = Cluster::started(3).await?;
     cluster.wait_until_names_published(TIMEOUT).await?;
     let (leader, status) = cluster.leader(TIMEOUT).await?;
@@ -302,7 +296,6 @@ async fn a_stream_in_another_members_name_does_not_cut_off_its_clients() -> Outc
 async fn a_write_that_is_lost_on_the_way_to_the_leader_is_sent_again() -> Outcome {
     /// Well below the time that a request may take: 5 s and two election timeouts.
     const SHORT_TIMEOUT: Duration = Duration::from_secs(3);
-    let _alone = alone().await;
     let mut cluster = Cluster::new(3)?;
     let proxies = PeerProxies::in_front_of(&mut cluster).await?;
     cluster.start().await?;
@@ -327,7 +320,6 @@ async fn a_write_that_is_lost_on_the_way_to_the_leader_is_sent_again() -> Outcom
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_catches_up_from_a_leader_that_has_moved() -> Outcome {
     const NEW_HOST: &str = "127.0.0.21";
-    let _shared = beside_others().await;
     let mut cluster = Cluster::with_tls(3)?;
     for node in &mut cluster.nodes {
         node.set("adaptive-timers", "false");

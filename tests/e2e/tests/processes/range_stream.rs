@@ -14,8 +14,6 @@ use raftery_proto::etcdserverpb::{RangeRequest, RangeResponse};
 use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 
-use crate::alone;
-
 const KEYS: usize = 100_000;
 const VALUE_BYTES: usize = 1 << 10;
 const PUTS_PER_TXN: usize = 125;
@@ -29,7 +27,6 @@ const LIST_GROWTH_MIB: u64 = 64;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stream_has_the_keys_of_a_range_and_takes_little_memory() -> Outcome {
-    let _alone = alone().await;
     let mut cluster = Cluster::started(1).await?;
     let node = &mut cluster.nodes[0];
     let client = node.client().await?;
@@ -85,7 +82,6 @@ async fn a_stream_has_the_keys_of_a_range_and_takes_little_memory() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stream_that_would_have_to_be_sorted_is_unimplemented() -> Outcome {
-    let _alone = alone().await;
     let cluster = Cluster::started(1).await?;
     let mut kv = kv(&cluster.nodes[0]).await?;
     for request in [

@@ -17,8 +17,6 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::process::Command;
 
-use crate::beside_others;
-
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The size of segments with which the samples were written.
 const SEGMENT_BYTES: u64 = 1 << 20;
@@ -54,7 +52,6 @@ struct Sample {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_cluster_of_c1f489c_opens_whole() -> Outcome {
-    let _others = beside_others().await;
     let mut sample = Sample::unpack("c1f489c/cluster", 3).await?;
     sample.start().await?;
     sample.check().await?;
@@ -78,7 +75,6 @@ async fn a_killed_cluster_of_c1f489c_opens_whole() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_that_c1f489c_has_bloated_opens_whole_and_shrinks() -> Outcome {
-    let _others = beside_others().await;
     let mut sample = Sample::unpack("c1f489c/tombstones", 1).await?;
     let bloated = sample.store_bytes();
     assert!(

@@ -13,8 +13,6 @@ use raftery_e2e::wait;
 use raftery_proto::admin::{Role, StatusResponse};
 use rustix::process::Signal;
 
-use crate::alone;
-
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// Observation time in which no leader may be elected: two election timeouts.
 const ELECTIONS: Duration = Duration::from_secs(2);
@@ -22,7 +20,6 @@ const ELECTIONS: Duration = Duration::from_secs(2);
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_whose_volume_was_put_back_is_told_so_and_votes_no_more_while_the_rest_goes_on()
 -> Outcome {
-    let _alone = alone().await;
     let mut cluster = Cluster::started(3).await?;
     let (leader, _) = cluster.leader(TIMEOUT).await?;
     let victim = (leader + 1) % 3;
@@ -81,7 +78,6 @@ async fn a_member_whose_volume_was_put_back_is_told_so_and_votes_no_more_while_t
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_whose_volume_was_put_back_votes_no_more_however_often_it_and_its_peers_restart()
 -> Outcome {
-    let _alone = alone().await;
     let mut cluster = Cluster::new(3)?;
     let (network, ports) = Network::between(cluster.node_addresses()).await?;
     cluster.advertise(&ports);

@@ -12,8 +12,6 @@ use raftery_e2e::ports::free_port;
 use raftery_tls::Usage;
 use serde_json::{Value, json};
 
-use crate::beside_others;
-
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Starts a node without data, which must refuse its settings before it writes anything.
@@ -35,7 +33,6 @@ fn logs(node: &Node, level: &str, text: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn harmful_variables_stop_a_first_start_but_no_member() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut cluster = Cluster::new(1)?;
     let file = cluster.directory().join("node.yaml");
     let old_data = cluster.directory().join("old");
@@ -84,7 +81,6 @@ async fn harmful_variables_stop_a_first_start_but_no_member() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stale_founding_flags_stop_a_first_start_but_no_member() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut cluster = Cluster::new(1)?;
     let node = &mut cluster.nodes[0];
     let by_name = node.peer_url().replace(LOOPBACK, "localhost");
@@ -121,7 +117,6 @@ async fn stale_founding_flags_stop_a_first_start_but_no_member() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn limits_that_etcd_takes_leave_a_working_node() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut cluster = Cluster::new(1)?;
     cluster.nodes[0].set("max-concurrent-streams", "0");
     cluster.nodes[0].set("max-request-bytes", "33554432");
@@ -138,7 +133,6 @@ async fn limits_that_etcd_takes_leave_a_working_node() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn wildcards_serve_ipv4_and_ipv6_on_all_ports() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut cluster = Cluster::with_tls(1)?;
     let (user, operator) = (cluster.pki().user(), cluster.pki().operator());
     let mut own = cluster.nodes[0].peer_profile();
@@ -175,7 +169,6 @@ async fn wildcards_serve_ipv4_and_ipv6_on_all_ports() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_about_users_are_answered_as_by_etcd_without_any() -> Outcome {
-    let _beside_others = beside_others().await;
     let (mut ours, mut etcd) = (Cluster::new(1)?, Cluster::running(Program::Etcd, 1)?);
     tokio::try_join!(ours.start(), etcd.start())?;
     let output = async |cluster: &Cluster, line: &str| {
@@ -214,7 +207,6 @@ async fn calls_about_users_are_answered_as_by_etcd_without_any() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_peer_port_serves_its_version_and_members() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut cluster = Cluster::with_tls(1)?;
     cluster.start().await?;
     cluster.wait_until_names_published(TIMEOUT).await?;

@@ -18,7 +18,6 @@ use raftery_e2e::wait;
 
 use self::greed::Greed;
 use self::raw_client::RawClient;
-use crate::alone;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Time for all ordinary requests together. A pool that waited for its stalled holders would need longer.
@@ -31,7 +30,6 @@ const PAGE_VALUE_BYTES: usize = 64 << 10;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_takes_all_of_a_pool_starves_no_other() -> Outcome {
-    let _alone = alone().await;
     let mut cluster = Cluster::new(1)?;
     cluster.nodes[0].set("pool-memory-bytes", &POOL_BYTES.to_string());
     cluster.start().await?;
@@ -62,7 +60,6 @@ async fn a_client_that_takes_all_of_a_pool_starves_no_other() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn frozen_clients_that_fill_a_pool_give_way() -> Outcome {
-    let _alone = alone().await;
     let mut cluster = Cluster::new(1)?;
     cluster.nodes[0].set("pool-memory-bytes", &POOL_BYTES.to_string());
     cluster.start().await?;
@@ -84,7 +81,6 @@ async fn frozen_clients_that_fill_a_pool_give_way() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_hundred_lists_at_once_are_all_answered() -> Outcome {
-    let _alone = alone().await;
     let cluster = Cluster::started(1).await?;
     let node = &cluster.nodes[0];
     fill(node, "page/", PAGE_KEYS, PAGE_VALUE_BYTES).await?;
@@ -101,7 +97,6 @@ async fn three_hundred_lists_at_once_are_all_answered() -> Outcome {
 async fn a_burst_of_writes_loses_no_previous_value() -> Outcome {
     const KEYS: usize = 60;
     const VALUE_BYTES: usize = 900 << 10;
-    let _beside_others = crate::beside_others().await;
     let mut cluster = Cluster::new(1)?;
     cluster.nodes[0].set("pool-memory-bytes", &POOL_BYTES.to_string());
     cluster.start().await?;
@@ -123,7 +118,6 @@ async fn a_burst_of_writes_loses_no_previous_value() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn connections_with_many_open_calls_starve_no_other() -> Outcome {
-    let _beside_others = crate::beside_others().await;
     let mut cluster = Cluster::new(1)?;
     cluster.nodes[0].set("pool-memory-bytes", &(16 << 20).to_string());
     cluster.start().await?;
@@ -149,7 +143,6 @@ async fn connections_with_many_open_calls_starve_no_other() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_limit_on_keys_of_a_transaction_names_its_flag() -> Outcome {
-    let _beside_others = crate::beside_others().await;
     let mut cluster = Cluster::new(1)?;
     cluster.nodes[0].set("max-txn-keys", "1500");
     cluster.start().await?;

@@ -11,7 +11,7 @@ use raftery_e2e::outcome::Outcome;
 use raftery_e2e::slowfs::{Fault, SlowFs};
 use raftery_e2e::{http, wait};
 
-use crate::{alarms, alone};
+use crate::alarms;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// Time limit for writes and refusals that should happen immediately.
@@ -21,7 +21,6 @@ const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_with_a_full_disk_hands_over_to_one_with_room_and_recovers_without_a_restart()
 -> Outcome {
-    let _alone = alone().await;
     let mut cluster = Cluster::new(3)?;
     let mut disks = disks(&mut cluster)?;
     cluster.start().await?;
@@ -126,7 +125,6 @@ async fn check(node: &Node) -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_are_refused_while_a_majority_is_full_and_no_member_ends() -> Outcome {
     const VALUE_BYTES: usize = 1 << 20;
-    let _alone = alone().await;
     let mut cluster = Cluster::new(3)?;
     let mut disks = disks(&mut cluster)?;
     for node in &mut cluster.nodes {
@@ -229,7 +227,6 @@ async fn writes_are_refused_while_a_majority_is_full_and_no_member_ends() -> Out
 async fn deletes_and_a_compaction_make_room_on_disks_that_are_all_full() -> Outcome {
     const VALUE_BYTES: usize = 1 << 20;
     const ROOM_BYTES: u64 = 300 << 20;
-    let _alone = alone().await;
     let mut cluster = Cluster::new(3)?;
     let mut disks = disks(&mut cluster)?;
     cluster.start().await?;
@@ -278,7 +275,6 @@ async fn a_reached_quota_refuses_puts_and_clears_by_itself_after_deletes_and_a_c
 -> Outcome {
     const QUOTA_BYTES: usize = 1 << 20;
     const VALUE_BYTES: usize = 64 << 10;
-    let _alone = alone().await;
     let mut cluster = Cluster::new(3)?;
     for node in &mut cluster.nodes {
         node.set("quota-backend-bytes", &QUOTA_BYTES.to_string());

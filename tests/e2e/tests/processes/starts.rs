@@ -14,8 +14,6 @@ use rustix::process::Signal;
 use tokio::task::JoinSet;
 use tonic::transport::Endpoint;
 
-use crate::alone;
-
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval between the reads that a starting member gets.
 const READ_INTERVAL: Duration = Duration::from_millis(5);
@@ -24,19 +22,17 @@ const KEYS: usize = 10_000;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_new_members_answer_reads_soon() -> Outcome {
-    let _alone = alone().await;
     let mut founded = Figure::new("three new members answer reads", Duration::from_secs(1));
     for _ in 0..rounds() {
-        let mut cluster = Cluster::new(3)?;
+        let mut cluster = Cluster::adaptive(3)?;
         founded.add(start(&mut cluster.nodes).await?);
     }
-    founded.judge();
+    founded.print();
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restarted_members_answer_reads_soon_and_have_all_data() -> Outcome {
-    let _alone = alone().await;
     let mut all = Figure::new(
         "three members started at once answer reads",
         Duration::from_secs(1),
@@ -45,7 +41,7 @@ async fn restarted_members_answer_reads_soon_and_have_all_data() -> Outcome {
         "a member restarted into a live cluster answers reads",
         Duration::from_millis(500),
     );
-    let mut cluster = Cluster::started(3).await?;
+    let mut cluster = Cluster::started_adaptive(3).await?;
     let id = cluster.leader(TIMEOUT).await?.1.cluster_id;
     let writer = start_writing(&cluster, "keys", KEYS).await?;
     let mut records = vec![writer.stop().await];
@@ -71,8 +67,8 @@ async fn restarted_members_answer_reads_soon_and_have_all_data() -> Outcome {
             record.check_member(&node.client_url()).await?;
         }
     }
-    all.judge();
-    one.judge();
+    all.print();
+    one.print();
     Ok(())
 }
 

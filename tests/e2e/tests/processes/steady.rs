@@ -10,8 +10,6 @@ use raftery_e2e::environment::is_soak;
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::{procfs, wait};
 
-use crate::{alone, beside_others};
-
 const TIMEOUT: Duration = Duration::from_secs(60);
 const KEYS_PER_TXN: usize = 125;
 /// The keys of one round are created, deleted and compacted together.
@@ -181,11 +179,9 @@ async fn measure(scale: &Scale, rounds: usize) -> Result<[u64; 4]> {
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_that_come_and_go_leave_nothing_behind() -> Outcome {
     if !is_soak() {
-        let _beside_others = beside_others().await;
         measure(&SHORT, 4 * SHORT.passing_keys / KEYS_PER_ROUND).await?;
         return Ok(());
     }
-    let _alone = alone().await;
     let rounds = LONG.passing_keys / KEYS_PER_ROUND;
     let (once, four_times) = (
         measure(&LONG, rounds).await?,

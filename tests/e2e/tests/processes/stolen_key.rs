@@ -13,7 +13,6 @@ use raftery_proto::admin::Member;
 use tonic::Code;
 
 use self::thief::{PLANTED_KEY, Thief};
-use crate::alone;
 use crate::impostor::check_status;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -21,7 +20,6 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stolen_key_is_useless_at_another_address() -> Outcome {
     const FOREIGN_ADDRESS: &str = "127.0.0.99";
-    let _alone = alone().await;
     let cluster = start_cluster().await?;
     let before = observe(&cluster).await?;
     let thief = Thief::new(&cluster, FOREIGN_ADDRESS).await?;
@@ -45,7 +43,6 @@ async fn a_stolen_key_is_useless_at_another_address() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn at_its_address_a_stolen_key_speaks_for_one_member() -> Outcome {
-    let _alone = alone().await;
     let mut cluster = start_cluster().await?;
     let before = observe(&cluster).await?;
     let thief = Thief::new(&cluster, LOOPBACK).await?;

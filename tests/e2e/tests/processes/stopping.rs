@@ -9,8 +9,6 @@ use raftery_e2e::outcome::Outcome;
 use raftery_e2e::report::Figure;
 use rustix::process::Signal;
 
-use crate::alone;
-
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Time limit for a node to exit: three seconds to transfer leadership, one to close connections,
 /// and extra time on a busy machine.
@@ -22,7 +20,6 @@ async fn clients_of_followers_see_no_error_while_leaders_stop() -> Outcome {
     const ELECTION_TIMEOUT: Duration = Duration::from_secs(4);
     /// Time from the restart of a member until the next leader stops. The member votes by then.
     const UNDISTURBED: Duration = Duration::from_secs(1);
-    let _alone = alone().await;
     let stops = if is_soak() { 20 } else { 5 };
     let mut cluster = Cluster::new(3)?;
     for node in &mut cluster.nodes {
@@ -56,13 +53,12 @@ async fn clients_of_followers_see_no_error_while_leaders_stop() -> Outcome {
         node.start()?;
     }
     clients.finish(&cluster.client_urls()).await?;
-    pause.judge();
+    pause.print();
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_nobody_can_take_over_from_still_ends_soon() -> Outcome {
-    let _alone = alone().await;
     let mut alone = Cluster::started(1).await?;
     let signalled = Instant::now();
     alone.nodes[0].process()?.signal(Signal::TERM)?;

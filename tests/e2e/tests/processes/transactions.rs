@@ -11,8 +11,6 @@ use raftery_e2e::bare::Cluster;
 use raftery_e2e::outcome::Outcome;
 use tokio::task::JoinSet;
 
-use crate::alone;
-
 const TIMEOUT: Duration = Duration::from_secs(20);
 const CLIENTS: usize = 10;
 /// Number of values under the prefix `big-`.
@@ -26,7 +24,6 @@ const GROWTH_MAX_MIB: u64 = 64;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_largest_transactions_cost_only_the_member_that_answers() -> Outcome {
-    let _alone = alone().await;
     let mut cluster = Cluster::new(3)?;
     for node in &mut cluster.nodes {
         node.set("max-response-bytes", &RESPONSE_BYTES_MAX.to_string());

@@ -10,8 +10,6 @@ use raftery_e2e::peer_proxy::PeerProxies;
 use raftery_e2e::wait;
 use raftery_proto::peer::{PeerNotice, peer_notice};
 
-use crate::alone;
-
 /// The flag that makes a node claim to support another cluster version than its build does.
 const SUPPORTED: &str = "test-cluster-version-max";
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -20,7 +18,6 @@ const TWO_CHECKS: Duration = Duration::from_secs(1);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_cluster_version_is_raised_only_once_every_member_supports_it() -> Outcome {
-    let _alone = alone().await;
     let mut cluster = Cluster::new(3)?;
     let proxies = PeerProxies::in_front_of(&mut cluster).await?;
     for (node, supported) in cluster.nodes.iter_mut().zip(["2", "2", "1"]) {

@@ -9,8 +9,6 @@ use raftery_e2e::outcome::Outcome;
 use raftery_e2e::volume::Volume;
 use raftery_e2e::wait;
 
-use crate::beside_others;
-
 const TIMEOUT: Duration = Duration::from_secs(60);
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 
@@ -45,7 +43,6 @@ async fn make_room(client: &mut Client) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn half_of_a_small_volume_is_available_for_data() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut cluster = Cluster::new(1)?;
     let volume = Volume::mount(cluster.directory(), "m1", 128 << 20)?;
     let capacity = usize::try_from(volume.free_bytes()?)?;
@@ -69,7 +66,6 @@ async fn half_of_a_small_volume_is_available_for_data() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_btrfs_does_not_end_the_member() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut cluster = Cluster::new(1)?;
     let volume = Volume::mount_btrfs(cluster.directory(), "m1", 200 << 20)?;
     cluster.nodes[0].set_data_parent(volume.directory());
@@ -94,7 +90,6 @@ async fn a_full_btrfs_does_not_end_the_member() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_quota_counts_the_request_itself() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut cluster = Cluster::new(1)?;
     cluster.nodes[0].set("quota-backend-bytes", "200000");
     cluster.start().await?;

@@ -10,15 +10,13 @@ use raftery_e2e::bare::{Cluster, Node};
 use raftery_e2e::environment::is_soak;
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::procfs;
-use raftery_e2e::report::Figure;
+use raftery_e2e::report::{Figure, print_promise};
 use raftery_proto::etcdserverpb::watch_client::WatchClient;
 use raftery_proto::etcdserverpb::watch_request::RequestUnion;
 use raftery_proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 use tonic::Streaming;
-
-use crate::alone;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const PREFIX: &str = "watched/";
@@ -31,9 +29,7 @@ const VALUE_BYTES: usize = 4 << 10;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watcher_that_reads_nothing_delays_no_other_and_misses_no_event() -> Outcome {
-    let _alone = alone().await;
-    // A few slow syncs decide the p99 of a short phase, so the median of several rounds counts.
-    let (rounds, seconds) = if is_soak() { (1, 60) } else { (3, 8) };
+    let (rounds, seconds) = if is_soak() { (3, 60) } else { (1, 8) };
     let mut figure = Figure::new(
         "p99 of events that an unread watcher costs others",
         Duration::from_millis(10),
@@ -42,7 +38,7 @@ async fn a_watcher_that_reads_nothing_delays_no_other_and_misses_no_event() -> O
         let cluster = Cluster::started(3).await?;
         figure.add(cost_of_unread_watcher(&cluster, Duration::from_secs(seconds)).await?);
     }
-    figure.judge();
+    figure.print();
     Ok(())
 }
 
@@ -150,34 +146,26 @@ fn p99(delays: &mut [Duration]) -> Result<Duration> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn idle_watchers_take_little_memory_and_no_time_from_puts() -> Outcome {
-    const STREAMS: usize = 100;
-    const WATCHERS_PER_STREAM: usize = 1_000;
+async fn idle_watchers_take_little_memory() -> Outcome {
     /// Memory of each watcher, besides its stream.
     const WATCHER_BYTES_MAX: u64 = 400;
+    let mut cluster = start_warm_member().await?;
+    let (_streams, bytes) = add_idle_watchers(&mut cluster.nodes[0]).await?;
+    let text = format!("an idle watcher takes {bytes} bytes (promised {WATCHER_BYTES_MAX})");
+    print_promise(&text, bytes < WATCHER_BYTES_MAX);
+    assert!(bytes < WATCHER_BYTES_MAX, "{bytes} bytes");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "a benchmark: `make promises` and `make soak` run it"]
+async fn idle_watchers_take_no_time_from_puts() -> Outcome {
     const PERCENT_MAX: f64 = 5.0;
     const TURNS: usize = 8;
-    let _alone = alone().await;
-    let rounds = if is_soak() { 10 } else { 3 };
-    let (mut watched, mut unwatched) = (Cluster::new(1)?, Cluster::new(1)?);
-    for cluster in [&mut watched, &mut unwatched] {
-        // With more threads than cores, the CPU time depends on how the kernel schedules them.
-        cluster.nodes[0].set("runtime-threads", "1");
-        cluster.start().await?;
-        cpu_time_of_puts(&mut cluster.nodes[0]).await?;
-    }
+    let rounds = if is_soak() { 10 } else { 5 };
+    let (mut watched, mut unwatched) = (start_warm_member().await?, start_warm_member().await?);
     let (watched, unwatched) = (&mut watched.nodes[0], &mut unwatched.nodes[0]);
-    let id = watched.process()?.id();
-    let mut streams = Vec::new();
-    for stream in 0..STREAMS {
-        streams.push(IdleStream::open(watched, stream).await?);
-    }
-    let before = procfs::resident_bytes(&[id])?;
-    for stream in &mut streams {
-        stream.add_watchers(WATCHERS_PER_STREAM).await?;
-    }
-    let grown = procfs::resident_bytes(&[id])?.saturating_sub(before);
-    let bytes = grown / (STREAMS * WATCHERS_PER_STREAM) as u64;
+    let _streams = add_idle_watchers(watched).await?;
     let mut ratios = Vec::new();
     for _ in 0..rounds {
         // The speed of a shared machine varies by more than the limit within seconds. So the two members
@@ -190,21 +178,40 @@ async fn idle_watchers_take_little_memory_and_no_time_from_puts() -> Outcome {
         ratios.push(with.as_secs_f64() / without.as_secs_f64());
     }
     ratios.sort_by(f64::total_cmp);
-    println!("figure: CPU time with idle watchers, divided by that without: {ratios:.3?}");
+    println!("CPU time with idle watchers, divided by that without: {ratios:.3?}");
     let percent = (ratios[ratios.len() / 2] - 1.0) * 100.0;
-    println!("figure: an idle watcher takes {bytes} bytes (promised {WATCHER_BYTES_MAX})");
-    println!(
-        "figure: 100,000 idle watchers cost each put {percent:.1} % more CPU time (promised {PERCENT_MAX} %)"
+    let text = format!(
+        "100,000 idle watchers cost each put {percent:.1} % more CPU time (promised {PERCENT_MAX} %)"
     );
-    assert!(bytes < WATCHER_BYTES_MAX, "{bytes} bytes");
-    // Single pairs vary by more than the limit, so the median of three says little. A real cost raises all.
-    let judged = if is_soak() {
-        percent
-    } else {
-        (ratios[0] - 1.0) * 100.0
-    };
-    assert!(judged < 3.0 * PERCENT_MAX, "{ratios:?}");
+    print_promise(&text, percent <= PERCENT_MAX);
     Ok(())
+}
+
+/// Starts a single member, and lets it allocate what puts need.
+async fn start_warm_member() -> Result<Cluster> {
+    let mut cluster = Cluster::new(1)?;
+    // With more threads than cores, the CPU time depends on how the kernel schedules them.
+    cluster.nodes[0].set("runtime-threads", "1");
+    cluster.start().await?;
+    cpu_time_of_puts(&mut cluster.nodes[0]).await?;
+    Ok(cluster)
+}
+
+/// Creates 100,000 watchers. Returns their streams, and the memory of each watcher in bytes.
+async fn add_idle_watchers(node: &mut Node) -> Result<(Vec<IdleStream>, u64)> {
+    const STREAMS: usize = 100;
+    const WATCHERS_PER_STREAM: usize = 1_000;
+    let id = node.process()?.id();
+    let mut streams = Vec::new();
+    for stream in 0..STREAMS {
+        streams.push(IdleStream::open(node, stream).await?);
+    }
+    let before = procfs::resident_bytes(&[id])?;
+    for stream in &mut streams {
+        stream.add_watchers(WATCHERS_PER_STREAM).await?;
+    }
+    let grown = procfs::resident_bytes(&[id])?.saturating_sub(before);
+    Ok((streams, grown / (STREAMS * WATCHERS_PER_STREAM) as u64))
 }
 
 /// A stream of watches whose keys nobody writes.

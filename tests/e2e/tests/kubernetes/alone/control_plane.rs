@@ -10,15 +10,15 @@ use raftery_e2e::pods::{self, Disk};
 use raftery_e2e::report::Progress;
 use serde_json::json;
 
+use crate::REPLACED_LIMIT;
 use crate::clusters::{self, wait_for_count, wait_for_replacement};
 use crate::watched::Watched;
-use crate::{REPLACED_LIMIT, exclusive_sandbox};
 
 const OUTAGE: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disk_lost_during_an_api_outage_is_replaced_once() -> Outcome {
-    let (_guard, sandbox) = exclusive_sandbox("e2e-api-server").await?;
+    let sandbox = crate::sandbox("e2e-api-server").await?;
     // Shorter than the outage, but enough for the kubelet to restart the container afterwards.
     let spec = json!({ "healing": { "unresponsiveAfter": "45s" } });
     let demo = clusters::create(&sandbox.kube, "demo", &spec).await?;
@@ -37,7 +37,7 @@ async fn a_disk_lost_during_an_api_outage_is_replaced_once() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_second_replica_finishes_a_replacement() -> Outcome {
-    let (_guard, sandbox) = exclusive_sandbox("e2e-takeover").await?;
+    let sandbox = crate::sandbox("e2e-takeover").await?;
     let demo = clusters::create(&sandbox.kube, "demo", &json!({})).await?;
     let watched = Watched::start(&demo).await?;
     let progress = Progress::default();

@@ -10,9 +10,9 @@ use raftery_e2e::outcome::Outcome;
 use raftery_e2e::report::Figure;
 use serde_json::json;
 
+use crate::READY_LIMIT;
 use crate::clusters::{self, identities, spread, wait_for_count, wait_for_replacement};
 use crate::watched::Watched;
-use crate::{READY_LIMIT, exclusive_sandbox};
 
 /// Well above the 8 s after which Kubernetes notices that a machine is down. Until then, its member
 /// looks like one that hangs on a healthy machine.
@@ -22,7 +22,7 @@ const PUTS_PER_SECOND: u32 = 200;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn drains_and_a_reboot_cost_no_member_and_no_disk() -> Outcome {
-    let (_guard, sandbox) = exclusive_sandbox("e2e-drains").await?;
+    let sandbox = crate::sandbox("e2e-drains").await?;
     let mut spec = spread("demo");
     spec["healing"] = json!({ "unresponsiveAfter": format!("{}s", UNRESPONSIVE_AFTER.as_secs()) });
     let demo = clusters::create(&sandbox.kube, "demo", &spec).await?;
@@ -36,13 +36,13 @@ async fn drains_and_a_reboot_cost_no_member_and_no_disk() -> Outcome {
     }
     reboot_leader(&demo).await?;
     assert_eq!(identities(&demo).await?, before);
-    pause.judge();
+    pause.print();
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_member_of_a_deleted_machine_is_replaced() -> Outcome {
-    let (_guard, sandbox) = exclusive_sandbox("e2e-lost-machine").await?;
+    let sandbox = crate::sandbox("e2e-lost-machine").await?;
     let demo = clusters::create(&sandbox.kube, "demo", &spread("demo")).await?;
     wait_for_spread(&demo, "True").await?;
     let watched = Watched::start(&demo).await?;

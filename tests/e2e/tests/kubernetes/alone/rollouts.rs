@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::clusters::{self, Identities, VERSION, identities, spread};
 use crate::watched::Watched;
-use crate::{READY_LIMIT, REPLACED_LIMIT, exclusive_sandbox};
+use crate::{READY_LIMIT, REPLACED_LIMIT};
 
 /// Enough for the container runtime to start a node.
 const MEMORY_LIMIT_MIB: usize = 32;
@@ -20,7 +20,7 @@ const KEY_BYTES: usize = 256 << 10;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn bad_rollouts_are_taken_back_and_survive_drains() -> Outcome {
-    let (_guard, sandbox) = exclusive_sandbox("e2e-bad-rollouts").await?;
+    let sandbox = crate::sandbox("e2e-bad-rollouts").await?;
     let progress = Progress::default();
     let kube = &sandbox.kube;
     let image =

@@ -6,17 +6,17 @@ use raftery_e2e::outcome::Outcome;
 use raftery_e2e::pki::Credentials;
 use serde_json::json;
 
+use crate::READY_LIMIT;
 use crate::certificates::Certificates;
 use crate::clusters::{self, plugin, pod_runs, wait_for_event};
 use crate::watched::Watched;
-use crate::{READY_LIMIT, exclusive_sandbox};
 
 /// After this time, members have closed the connections that relied on a dropped CA.
 const CLOSING_TIME: Duration = Duration::from_secs(7);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rotating_certificates_and_cas_fails_no_request() -> Outcome {
-    let (_guard, sandbox) = exclusive_sandbox("e2e-rotation").await?;
+    let sandbox = crate::sandbox("e2e-rotation").await?;
     let spec = json!({ "tls": { "caOverlap": "5s" } });
     let demo = clusters::create(&sandbox.kube, "demo", &spec).await?;
     clusters::etcdctl(&demo).await?;

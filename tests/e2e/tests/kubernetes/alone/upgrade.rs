@@ -7,8 +7,8 @@ use raftery_e2e::operator::Installation;
 use raftery_e2e::outcome::Outcome;
 use serde_json::{Value, json};
 
+use crate::READY_LIMIT;
 use crate::clusters::{self, Identities, VERSION, identities, pod_runs};
-use crate::{READY_LIMIT, exclusive_sandbox};
 
 /// Existing clusters must keep their images, so it does not matter that MongoDB has no such tag.
 const NEXT: [&str; 3] = [
@@ -19,7 +19,7 @@ const NEXT: [&str; 3] = [
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_upgrade_and_its_rollback_restart_no_pod() -> Outcome {
-    let (_guard, sandbox) = exclusive_sandbox("e2e-upgrade").await?;
+    let sandbox = crate::sandbox("e2e-upgrade").await?;
     let clusters = create_clusters(&sandbox.kube).await?;
     let states = async || try_join_all(clusters.iter().map(State::after_reconciliation)).await;
     let before = states().await?;

@@ -10,7 +10,6 @@ use raftery_e2e::outcome::Outcome;
 use raftery_e2e::slowfs::{Fault, SlowFs};
 
 use super::{TIMEOUT, Trial};
-use crate::beside_others;
 
 /// Exit code of a node after a failed sync.
 pub(super) const EXIT_SYNC_FAILED: i32 = 11;
@@ -67,7 +66,6 @@ fn the_disk_with_faults_keeps_files_and_delays_or_fails_what_it_is_told_to() -> 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn histories_are_linearizable_while_the_leaders_syncs_are_slow() -> Outcome {
-    let _others = beside_others().await;
     let mut trial = Trial::with_disks().await?;
     for ms in [20, 100, 400] {
         let leader = trial.leader().await?;
@@ -91,7 +89,6 @@ async fn histories_are_linearizable_while_the_leaders_syncs_are_slow() -> Outcom
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_ends_with_its_own_code_when_a_sync_fails_and_nothing_acknowledged_is_lost()
 -> Outcome {
-    let _others = beside_others().await;
     let mut trial = Trial::with_disks().await?;
     for round in 0..4 {
         let victim = match round % 2 {
@@ -119,7 +116,6 @@ async fn a_member_ends_with_its_own_code_when_a_sync_fails_and_nothing_acknowled
 
 #[tokio::test(flavor = "multi_thread")]
 async fn histories_are_linearizable_while_the_disk_of_a_follower_hangs() -> Outcome {
-    let _others = beside_others().await;
     let mut trial = Trial::with_disks().await?;
     for _ in 0..2 {
         let follower = trial.follower().await?;

@@ -3,13 +3,11 @@
 use raftery_e2e::outcome::Outcome;
 
 use super::{MEMBERS, TIMEOUT, Trial};
-use crate::beside_others;
 
 const ROUNDS: usize = 8;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn histories_are_linearizable_while_members_are_killed_and_restarted() -> Outcome {
-    let _others = beside_others().await;
     let mut trial = Trial::start().await?;
     for round in 0..ROUNDS {
         // Kill leaders more often than followers, and sometimes a majority.

@@ -7,7 +7,6 @@ use raftery_e2e::proxy::Link;
 use raftery_e2e::recorder::leases::LeaseRecorder;
 
 use super::{TIMEOUT, Trial};
-use crate::beside_others;
 
 const CLIENTS: usize = 16;
 /// The fewest answered revocations of a meaningful run.
@@ -15,7 +14,6 @@ const REVOCATIONS_MIN: usize = 20;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn histories_with_leases_are_linearizable_with_all_revisions() -> Outcome {
-    let _others = beside_others().await;
     let mut trial = Trial::start().await?;
     let urls = trial.cluster.client_urls();
     let recorder = LeaseRecorder::start(&urls, CLIENTS, &mut trial.rng).await?;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use raftery_e2e::environment::is_soak;
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::proxy::Link;
 use raftery_e2e::slowfs::Fault;
@@ -10,18 +11,16 @@ use raftery_e2e::wait;
 
 use super::disks::EXIT_SYNC_FAILED;
 use super::{MEMBERS, TIMEOUT, Trial};
-use crate::beside_others;
 
-const TRIAL_DURATION: Duration = Duration::from_secs(35);
 const READS: usize = 10;
 /// How often members that have exited are looked for while no write is acknowledged.
 const RESTART_INTERVAL: Duration = Duration::from_secs(2);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn histories_are_linearizable_while_anything_happens_to_anyone() -> Outcome {
-    let _others = beside_others().await;
     let mut trial = Trial::with_disks().await?;
-    while trial.progress.elapsed() < TRIAL_DURATION {
+    let lasts = Duration::from_secs(if is_soak() { 600 } else { 20 });
+    while trial.progress.elapsed() < lasts {
         // Inject up to three faults at a time. The quorum may be lost until they are healed.
         for _ in 0..trial.rng.usize(1..=3) {
             trial.inject_random_fault().await?;

@@ -2,17 +2,16 @@
 
 use std::time::Duration;
 
+use raftery_e2e::bare::Cluster;
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::proxy::Link;
 
 use super::{TIMEOUT, Trial};
-use crate::{alone, beside_others};
 
 const READS: usize = 30;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_cut_off_from_all_others_serves_no_stale_read() -> Outcome {
-    let _others = beside_others().await;
     let mut trial = Trial::start().await?;
     for link in [Link::Cut, Link::Holds, Link::Cut, Link::Holds] {
         let old = trial.leader().await?;
@@ -30,7 +29,6 @@ async fn a_leader_cut_off_from_all_others_serves_no_stale_read() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn histories_are_linearizable_while_links_are_cut_one_way() -> Outcome {
-    let _others = beside_others().await;
     let mut trial = Trial::start().await?;
     for round in 0..6 {
         let leader = trial.leader().await?;
@@ -70,8 +68,7 @@ async fn histories_are_linearizable_while_links_are_cut_one_way() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_isolated_follower_comes_back_without_disturbing_the_leader() -> Outcome {
-    let _alone = alone().await;
-    let mut trial = Trial::start().await?;
+    let mut trial = Trial::with(Vec::new(), Cluster::new(super::MEMBERS)?).await?;
     for link in [Link::Cut, Link::Holds] {
         let (leader, before) = trial.cluster.leader(TIMEOUT).await?;
         let follower = trial.follower().await?;
@@ -90,7 +87,6 @@ async fn an_isolated_follower_comes_back_without_disturbing_the_leader() -> Outc
 
 #[tokio::test(flavor = "multi_thread")]
 async fn histories_are_linearizable_over_links_that_are_slow_in_different_ways() -> Outcome {
-    let _others = beside_others().await;
     let mut trial = Trial::start().await?;
     for _ in 0..5 {
         for from in 0..super::MEMBERS {

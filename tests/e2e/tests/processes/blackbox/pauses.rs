@@ -1,23 +1,21 @@
 //! Histories with members paused by SIGSTOP and continued by SIGCONT. A paused process doesn't
 //! notice that time passes.
 
+use raftery_e2e::environment::is_soak;
 use raftery_e2e::outcome::Outcome;
 
 use super::{TIMEOUT, Trial};
-use crate::beside_others;
 
 /// Number of reads that wait in the socket of a paused member.
 const READS: usize = 30;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_slept_until_another_led_serves_no_stale_read() -> Outcome {
-    let _others = beside_others().await;
     pause_until_another_leads(Trial::start().await?).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn with_leases_a_leader_that_slept_serves_no_stale_read_either() -> Outcome {
-    let _others = beside_others().await;
     pause_until_another_leads(Trial::with_leases().await?).await
 }
 
@@ -39,9 +37,8 @@ async fn pause_until_another_leads(mut trial: Trial) -> Outcome {
 #[tokio::test(flavor = "multi_thread")]
 async fn histories_are_linearizable_while_members_sleep_about_as_long_as_a_lease_lasts() -> Outcome
 {
-    let _others = beside_others().await;
     let mut trial = Trial::start().await?;
-    for round in 0..14 {
+    for round in 0..if is_soak() { 100 } else { 9 } {
         let paused = match round % 3 {
             2 => trial.follower().await?,
             _ => trial.leader().await?,

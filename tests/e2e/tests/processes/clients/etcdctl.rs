@@ -14,15 +14,12 @@ use raftery_proto::etcdserverpb::{AlarmRequest, AlarmType};
 use rustix::process::Signal;
 use tonic::Status;
 
-use crate::beside_others;
-
 const OUTPUT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A lease that is renewed every second.
 const SHORT_TTL: &str = "3";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn etcdctl_prints_what_it_prints_with_etcd() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut both = SideBySide::start(1).await?;
     keys(&mut both).await;
     compare(&mut both, "watch", watch).await;

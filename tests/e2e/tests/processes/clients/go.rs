@@ -6,11 +6,9 @@ use raftery_e2e::side_by_side::SideBySide;
 use tokio::process::Command;
 
 use super::run_with_both;
-use crate::beside_others;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn gos_sessions_locks_elections_and_stm_work() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut both = SideBySide::start(3).await?;
     run_with_both(&mut both, "client/v3/concurrency", |system| {
         let mut command = Command::new(environment::tool("etcd-concurrency")?);

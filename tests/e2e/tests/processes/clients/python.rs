@@ -7,11 +7,9 @@ use raftery_e2e::side_by_side::SideBySide;
 use tokio::process::Command;
 
 use super::run_with_both;
-use crate::beside_others;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_python_client_works() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut both = SideBySide::start(1).await?;
     run_with_both(&mut both, "aetcd", |system| {
         let url = system.cluster.nodes[0].client_url();

@@ -10,15 +10,12 @@ use raftery_e2e::bare::Cluster;
 use raftery_e2e::etcd;
 use raftery_e2e::outcome::Outcome;
 
-use crate::beside_others;
-
 /// A client that hasn't got a lock after this time is waiting for it.
 const WAITING: Duration = Duration::from_millis(300);
 const TTL_SECONDS: i64 = 60;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_rust_client_watches_leases_locks_and_elects() -> Outcome {
-    let _beside_others = beside_others().await;
     let cluster = Cluster::started(3).await?;
     let mut client = etcd::client(&cluster.client_urls()).await?;
     watch(&mut client).await?;

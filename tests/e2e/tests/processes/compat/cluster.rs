@@ -16,7 +16,6 @@ use rustix::process::Signal;
 use tonic::Status;
 
 use super::{everything, grant, known, put};
-use crate::{alone, beside_others};
 
 /// etcd changes members only after they were connected for 5 s.
 const ETCD_HEALTHY_AFTER: Duration = Duration::from_millis(5500);
@@ -57,7 +56,6 @@ async fn id_of(system: &System, peer_url: &str) -> Result<u64, Status> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_single_member_and_a_learner_answer_as_those_of_etcd() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut both = SideBySide::start(1).await?;
     both.same(put("a", "1")).await;
     for linearizable in [false, true] {
@@ -211,7 +209,6 @@ async fn promote(system: &System) -> Result<Vec<Member>, Status> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn voters_are_added_and_removed_as_in_etcd() -> Outcome {
-    let _alone = alone().await;
     let mut both = SideBySide::start(3).await?;
     // A follower of etcd can answer before its leader is ready for the next change, which is then dropped.
     for system in [&both.etcd, &both.raftery] {

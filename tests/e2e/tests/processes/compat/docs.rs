@@ -1,4 +1,4 @@
-//! docs/compatibility.md must agree with the tests.
+//! docs/reference/compatibility.md must agree with the tests.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,11 +13,10 @@ use tonic::codegen::http::uri::PathAndQuery;
 use tonic::{Code, Request, Status};
 
 use super::known;
-use crate::beside_others;
 
-/// Returns the lines below a heading of docs/compatibility.md, up to the next one.
+/// Returns the lines below a heading of docs/reference/compatibility.md, up to the next one.
 fn section(heading: &str) -> Result<Vec<String>> {
-    let text = std::fs::read_to_string(environment::checkout("docs/compatibility.md"))?;
+    let text = std::fs::read_to_string(environment::checkout("docs/reference/compatibility.md"))?;
     let mut lines = text.lines().skip_while(|line| *line != heading);
     lines
         .next()
@@ -67,7 +66,6 @@ fn missing_calls() -> Result<BTreeSet<String>> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn missing_calls_and_shared_metrics_are_as_documented() -> Outcome {
-    let _beside_others = beside_others().await;
     let both = SideBySide::start(1).await?;
     let documented = missing_calls()?;
     for call in CALLS {

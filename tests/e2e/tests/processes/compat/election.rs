@@ -12,7 +12,6 @@ use raftery_proto::v3electionpb::{
 use tonic::{Status, Streaming};
 
 use super::{everything, grant, known};
-use crate::beside_others;
 
 /// A candidate that hasn't won after this time is waiting.
 const WAITING: Duration = Duration::from_millis(500);
@@ -20,7 +19,6 @@ const OBSERVED_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn elections_are_answered_as_by_etcd() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut both = SideBySide::start(1).await?;
     for id in [1, 2, 3] {
         both.same(grant(id, 1000)).await;

@@ -1,7 +1,7 @@
 //! The intended differences between Raftery's answers and etcd's.
 //!
 //! Each is used by the test that shows it, which fails once the answers no longer differ in this way. The
-//! compiler reports entries that no test uses. `docs` compares the table with docs/compatibility.md.
+//! compiler reports entries that no test uses. `docs` compares the table with docs/reference/compatibility.md.
 
 use raftery_e2e::side_by_side::KnownDifference;
 

@@ -7,7 +7,6 @@ use raftery_proto::etcdserverpb::{
 };
 
 use super::{delete, everything, grant, put, range};
-use crate::beside_others;
 
 /// Larger than a request may be, but smaller than a message may be.
 const TOO_LARGE_BYTES: usize = 1_700_000;
@@ -17,7 +16,6 @@ const LEASE: i64 = 7;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reads_writes_and_compactions_are_answered_as_by_etcd() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut both = SideBySide::start(1).await?;
     // An empty store.
     both.same(everything()).await;

@@ -14,7 +14,6 @@ use raftery_proto::etcdserverpb::{
 use tonic::Status;
 
 use super::{delete, everything, grant, put, txn};
-use crate::beside_others;
 
 /// The longest lifetime that etcd grants.
 const TTL_SECONDS_MAX: i64 = 9_000_000_000;
@@ -25,7 +24,6 @@ const EXPIRY_DELAY_MAX: Duration = Duration::from_secs(3);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leases_are_answered_as_by_etcd() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut both = SideBySide::start(1).await?;
     grants(&mut both).await;
     attached_keys(&mut both).await;
@@ -155,7 +153,6 @@ async fn revocations(both: &mut SideBySide) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leases_expire_in_time_unless_they_are_renewed() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut both = SideBySide::start(1).await?;
     both.compare("expiry", async |system| {
         let began = Instant::now();

@@ -11,14 +11,12 @@ use raftery_proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest};
 use tonic::{Request, Status};
 
 use super::{everything, grant, known, range};
-use crate::beside_others;
 
 /// A client that hasn't got the lock after this time is waiting for it.
 const WAITING: Duration = Duration::from_millis(500);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn locks_are_answered_as_by_etcd() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut both = SideBySide::start(1).await?;
     for id in [1, 2, 3] {
         both.same(grant(id, 1000)).await;

@@ -13,14 +13,12 @@ use raftery_proto::etcdserverpb::{
 use tonic::Status;
 
 use super::{delete, everything, grant, known, put, txn};
-use crate::{alone, beside_others};
 
 /// Time limit for followers to apply a write.
 const APPLIED_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn maintenance_is_answered_as_by_etcd() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut both = SideBySide::start(1).await?;
     both.same(StatusRequest {}).await;
     for key in ["a", "b", "a"] {
@@ -124,7 +122,6 @@ async fn alarms(both: &mut SideBySide, alarm: AlarmType) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_and_its_followers_answer_as_those_of_etcd() -> Outcome {
-    let _alone = alone().await;
     let mut both = SideBySide::start(3).await?;
     for role in [Role::Follower, Role::Leader] {
         both.ask(role).await?;

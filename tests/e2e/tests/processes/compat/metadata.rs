@@ -7,11 +7,9 @@ use tonic::Request;
 use tonic::metadata::{Ascii, MetadataValue};
 
 use super::{everything, put};
-use crate::beside_others;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn metadata_is_understood_as_by_etcd() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut both = SideBySide::start(1).await?;
     for (name, value) in [
         ("hasleader", &b"true"[..]),

@@ -17,13 +17,11 @@ use tonic::{Request, Status, Streaming};
 use tonic_health::pb::HealthCheckRequest;
 
 use super::{everything, known, put};
-use crate::beside_others;
 
 const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_members_cost_what_they_cost_in_etcd() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut both = SideBySide::start(3).await?;
     both.same(put("a", "1")).await;
     both.ask(Role::Leader).await?;

@@ -14,7 +14,6 @@ use raftery_e2e::side_by_side::{Answers, SideBySide, WatchStream};
 use raftery_proto::etcdserverpb::ResponseHeader;
 use tonic::Status;
 
-use crate::beside_others;
 use generator::{Generator, Step};
 
 const REQUESTS: usize = 2_000;
@@ -26,7 +25,6 @@ const PRINTED_REQUESTS: usize = 12;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn random_requests_are_answered_as_by_etcd() -> Outcome {
-    let _beside_others = beside_others().await;
     let seed = seed()?;
     let requests = if is_soak() {
         REQUESTS_IN_SOAK

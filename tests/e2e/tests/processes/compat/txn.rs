@@ -10,13 +10,11 @@ use raftery_proto::etcdserverpb::{
 };
 
 use super::{delete, everything, grant, known, ops, put, range, txn};
-use crate::beside_others;
 
 const LEASE: i64 = 7;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn transactions_are_answered_as_by_etcd() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut both = SideBySide::start(1).await?;
     both.same(grant(LEASE, 1000)).await;
     both.same(txn(vec![])).await;

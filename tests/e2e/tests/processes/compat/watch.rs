@@ -15,7 +15,6 @@ use raftery_proto::etcdserverpb::{
 use tonic::Status;
 
 use super::{delete, grant, put, txn};
-use crate::beside_others;
 
 /// A watcher that isn't told anything for this long isn't told anything at all.
 const SILENCE: Duration = Duration::from_millis(400);
@@ -24,7 +23,6 @@ const LARGE_VALUE_BYTES: usize = 700 << 10;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn watchers_are_told_the_same_as_by_etcd() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut both = SideBySide::start(1).await?;
     both.compare("creating and canceling", control).await;
     history(&mut both).await;
@@ -295,7 +293,6 @@ async fn compacted(both: &mut SideBySide) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_watchers_that_ask_for_it_are_told_the_progress() -> Outcome {
-    let _beside_others = beside_others().await;
     let flags = [("watch-progress-notify-interval", "200ms")];
     let mut both = SideBySide::start_with(1, &flags).await?;
     both.compare("progress notifications", async |system| {

@@ -17,7 +17,6 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::{SEGMENT_BYTES, TIMEOUT, wait_for_version};
-use crate::alone;
 
 const RELEASE: &str = "c1f489c";
 const PUTS_PER_SECOND: u32 = 100;
@@ -31,7 +30,6 @@ const TTL_S: i64 = 10;
 async fn members_are_upgraded_one_by_one_and_back() -> Outcome {
     let mut build = Command::new(checkout("hack/released-node.sh"));
     let released = PathBuf::from(process::run(build.arg(RELEASE)).await?.trim());
-    let _alone = alone().await;
     let mut cluster = Cluster::new(3)?;
     for node in &mut cluster.nodes {
         node.executable = Some(released.clone());

@@ -18,7 +18,6 @@ use super::raw_client::{RawClient, frame, read};
 use super::{
     ORDINARY_TIMEOUT, POOL_BYTES, TIMEOUT, delete, fill, fill_for_greed, send_ordinary_requests,
 };
-use crate::alone;
 
 const LIMIT_BYTES: u64 = 512 << 20;
 /// Connections with the same greed to each member.
@@ -29,7 +28,6 @@ const ALL_LOADS_TIME: Duration = Duration::from_secs(40);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_with_a_memory_limit_refuse_what_exceeds_it() -> Outcome {
-    let _alone = alone().await;
     // The groups are dropped after the cluster.
     let mut groups = Vec::new();
     let mut cluster = Cluster::new(if is_soak() { 3 } else { 1 })?;

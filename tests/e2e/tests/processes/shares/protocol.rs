@@ -15,7 +15,6 @@ use tonic::Code;
 
 use super::raw_client::{RawClient, connect_socket, frame, read};
 use super::{ORDINARY_TIMEOUT, greed};
-use crate::beside_others;
 
 const HEADERS: u8 = 1;
 const SETTINGS: u8 = 4;
@@ -41,7 +40,6 @@ async fn read_frame(socket: &mut TcpStream) -> Result<(u8, Vec<u8>)> {
 #[tokio::test(flavor = "multi_thread")]
 async fn goaway_after_too_many_pings_covers_the_open_calls() -> Outcome {
     const STREAM: u8 = 5;
-    let _beside_others = beside_others().await;
     let cluster = Cluster::started(1).await?;
     let mut socket = connect_socket(&cluster.nodes[0]).await?;
     // POST and http from HPACK's static table, then the path.
@@ -72,7 +70,6 @@ async fn goaway_after_too_many_pings_covers_the_open_calls() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_and_streams_end_at_their_deadline() -> Outcome {
-    let _beside_others = beside_others().await;
     let cluster = Cluster::started(1).await?;
     let node = &cluster.nodes[0];
     let mut client = node.client().await?;

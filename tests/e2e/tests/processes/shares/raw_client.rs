@@ -77,7 +77,10 @@ impl RawClient {
         let (answer, mut stream) = calls.send_request(request.body(())?, false)?;
         // Servers take many empty frames for an attack.
         if is_last || !bytes.is_empty() {
-            stream.send_data(bytes, is_last)?;
+            // The server may have refused the call already. Then the answer says so.
+            if let Err(error) = stream.send_data(bytes, is_last) {
+                eprintln!("a request was not sent: {error}");
+            }
         }
         Ok((answer, stream))
     }

@@ -12,7 +12,6 @@ use raftery_e2e::slowfs::Fault;
 use rustix::fs::{Advice, fadvise};
 
 use super::{TIMEOUT, delete, fill};
-use crate::alone;
 use crate::space::disks;
 
 /// Few enough for one step of the watch task.
@@ -22,7 +21,6 @@ const READ_DELAY: Duration = Duration::from_millis(100);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_reads_for_watchers_do_not_depose_the_leader() -> Outcome {
-    let _alone = alone().await;
     let mut cluster = Cluster::new(3)?;
     let mut disks = disks(&mut cluster)?;
     for node in &mut cluster.nodes {

@@ -7,11 +7,9 @@ use tokio::process::Command;
 
 use super::openssl;
 use super::port::Port;
-use crate::beside_others;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn etcdctl_and_the_go_and_rust_clients_use_certificates() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut cluster = Cluster::with_tls(3)?;
     cluster.start().await?;
 
@@ -35,7 +33,6 @@ async fn etcdctl_and_the_go_and_rust_clients_use_certificates() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_and_clients_may_have_rsa_keys() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut cluster = Cluster::with_tls(2)?;
     let pki = cluster.pki();
     for ca in [&pki.peer, &pki.client] {
@@ -52,7 +49,6 @@ async fn members_and_clients_may_have_rsa_keys() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn flags_limit_versions_and_cipher_suites() -> Outcome {
-    let _beside_others = beside_others().await;
     for (flag, value, accepted, refused) in [
         ("tls-min-version", "TLS1.3", "-tls1_3", "-tls1_2"),
         ("tls-max-version", "TLS1.2", "-tls1_2", "-tls1_3"),

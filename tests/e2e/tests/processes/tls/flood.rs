@@ -15,7 +15,6 @@ use tokio::task::JoinSet;
 
 use super::load::Load;
 use super::port::{Port, TIMEOUT};
-use crate::alone;
 use crate::connections::raise_open_files_limit;
 
 /// Number of handshakes on each port.
@@ -25,7 +24,6 @@ const BYTE_PAUSE: Duration = Duration::from_millis(500);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn others_are_served_during_two_thousand_bad_handshakes() -> Outcome {
-    let _alone = alone().await;
     raise_open_files_limit()?;
     let mut cluster = Cluster::with_tls(3)?;
     for node in &mut cluster.nodes {

@@ -8,11 +8,9 @@ use raftery_proto::admin::{self, InstallCertificateRequest, RequestCertificateRe
 use raftery_tls::Certificate;
 
 use super::port::{Port, TIMEOUT};
-use crate::beside_others;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn issued_certificates_are_renewed_and_survive_a_restart() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut cluster = Cluster::with_tls(3)?;
     for node in &mut cluster.nodes {
         for flag in ["cert-file", "key-file", "peer-cert-file", "peer-key-file"] {

@@ -9,11 +9,9 @@ use raftery_e2e::wait;
 use raftery_tls::Usage;
 
 use super::port::{Port, TIMEOUT, logs};
-use crate::beside_others;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_with_auto_tls_needs_no_files() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut cluster = Cluster::with_tls(3)?;
     for node in &mut cluster.nodes {
         node.settings
@@ -31,7 +29,6 @@ async fn a_cluster_with_auto_tls_needs_no_files() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_shared_peer_certificate_works_and_shows_in_the_status() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut cluster = Cluster::with_tls(3)?;
     let mut shared = cluster.nodes[0].peer_profile();
     shared.hosts.extend(cluster.nodes[1].peer_profile().hosts);
@@ -47,7 +44,6 @@ async fn a_shared_peer_certificate_works_and_shows_in_the_status() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_with_the_wrong_name_is_refused_until_renewal() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut cluster = Cluster::with_tls(3)?;
     cluster.start().await?;
     cluster.nodes[2].kill()?;
@@ -80,7 +76,6 @@ async fn a_member_with_the_wrong_name_is_refused_until_renewal() -> Outcome {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_member_gets_its_snapshot_over_tls() -> Outcome {
     const VALUES: i64 = 32;
-    let _beside_others = beside_others().await;
     let mut cluster = Cluster::with_tls(1)?;
     cluster.nodes[0].set("segment-bytes", &(1 << 20).to_string());
     cluster.start().await?;

@@ -11,14 +11,12 @@ use raftery_e2e::{http, wait};
 use raftery_tls::{Source, Tls, Usage};
 
 use super::port::{Port, TIMEOUT};
-use crate::beside_others;
 
 const UNTRUSTED: &str = "is not signed by a trusted CA";
 const WRONG_COMMON_NAME: &str = "does not have an allowed common name";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_port_refuses_missing_expired_and_foreign_certificates() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut cluster = Cluster::with_tls(1)?;
     cluster.start().await?;
     let (node, pki) = (&cluster.nodes[0], cluster.pki());
@@ -52,7 +50,6 @@ async fn every_port_refuses_missing_expired_and_foreign_certificates() -> Outcom
 
 #[tokio::test(flavor = "multi_thread")]
 async fn strangers_cannot_hide_refusals_of_trusted_certificates() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut cluster = Cluster::with_tls(1)?;
     cluster.start().await?;
     let (node, ca) = (&cluster.nodes[0], &cluster.pki().peer);
@@ -74,7 +71,6 @@ async fn strangers_cannot_hide_refusals_of_trusted_certificates() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_certificate_opens_only_the_port_of_its_role() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut cluster = Cluster::with_tls(1)?;
     cluster.start_managed().await?;
     let (node, pki) = (&cluster.nodes[0], cluster.pki());
@@ -102,7 +98,6 @@ async fn a_certificate_opens_only_the_port_of_its_role() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_allowed_names_are_accepted() -> Outcome {
-    let _beside_others = beside_others().await;
     for (port, flag, why) in [
         (Port::Peer, "peer-cert-allowed-cn", WRONG_COMMON_NAME),
         (Port::Peer, "peer-cert-allowed-hostname", "is not valid for"),
@@ -129,7 +124,6 @@ async fn only_the_allowed_names_are_accepted() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_probe_port_says_only_ok_or_not_ok() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut cluster = Cluster::with_tls(1)?;
     let url = format!("http://{LOOPBACK}:{}", free_port());
     cluster.nodes[0].set("listen-probe-urls", &url);

@@ -11,14 +11,12 @@ use raftery_tls::{Usage, valid_for};
 
 use super::openssl::write_revocation_list;
 use super::port::{Port, TIMEOUT, logs};
-use crate::beside_others;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 const DAYS_LEFT: &str = "raftery_tls_certificate_days_left";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bad_file_is_reported_and_the_old_one_kept() -> Outcome {
-    let _beside_others = beside_others().await;
     let mut cluster = Cluster::with_tls(1)?;
     // The test's own clients need the original bundle.
     let bundle = cluster.directory().join("bundle.crt");
@@ -83,7 +81,6 @@ async fn wait_for_metrics(node: &Node, is_failing: bool, time_left: Duration) ->
 
 #[tokio::test(flavor = "multi_thread")]
 async fn revocation_refuses_new_connections_and_closes_open_ones() -> Outcome {
-    let _beside_others = beside_others().await;
     let lists = [(Port::Client, "PEM"), (Port::Peer, "DER")];
     let mut cluster = Cluster::with_tls(1)?;
     for (port, format) in lists {

@@ -11,14 +11,12 @@ use raftery_tls::{Authority, Certificate, Usage, valid_for};
 
 use super::load::Load;
 use super::port::{Port, TIMEOUT};
-use crate::alone;
 
 /// Longer than connections with distrusted certificates may stay open.
 const OLD_CONNECTIONS_END: Duration = Duration::from_secs(8);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn certificates_and_cas_are_rotated_without_a_failed_request() -> Outcome {
-    let _alone = alone().await;
     let mut cluster = Cluster::with_tls(3)?;
     cluster.start().await?;
     let (_, before) = cluster.leader(TIMEOUT).await?;

@@ -1,0 +1,27 @@
+#!/bin/bash
+# conda.sh helm|helm3|linters|nextest: installs these pinned programs from conda-forge into the cache, once, and prints
+# their directory.
+set -euo pipefail
+# shellcheck source=hack/lib.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../lib.sh"
+
+case ${1:-} in
+  helm) packages=(kubernetes-helm=4.2.0) ;;
+  helm3) packages=(kubernetes-helm=3.19.0) ;;
+  linters) packages=(actionlint=1.7.12 cargo-deny=0.19.0 ruff=0.16.9 shellcheck=0.11.0) ;;
+  nextest) packages=(cargo-nextest=0.9.132) ;;
+  *) die "usage: conda.sh helm|helm3|linters|nextest" ;;
+esac
+home=$RAFTERY_CACHE/$1-$(sha256sum <<< "${packages[*]}" | cut -c1-16)
+
+mkdir -p "$RAFTERY_CACHE"
+exec 9> "$home.lock"
+flock 9
+if [ ! -d "$home" ]; then
+  command -v micromamba > /dev/null || die "micromamba is missing, which installs ${packages[*]}. To get it: $MICROMAMBA_HINT"
+  say "installing ${packages[*]}" >&2
+  rm -rf "$home.new"
+  micromamba create --yes --quiet --override-channels --channel conda-forge --prefix "$home.new" "${packages[@]}" >&2
+  mv "$home.new" "$home"
+fi
+say "$home/bin"
