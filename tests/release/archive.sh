@@ -1,0 +1,47 @@
+#!/bin/bash
+# archive.sh DIST: checks the checksums of a release, and the content and programs of its archive.
+set -euo pipefail
+# shellcheck source=tests/release/lib.sh
+. "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
+[[ $# = 1 && -f $1/SHA256SUMS ]] || die "usage: archive.sh DIST, a directory that hack/dist.sh wrote"
+suffix=$VERSION-linux-$(architecture)
+
+cd "$1"
+sha256sum --check --strict --quiet SHA256SUMS
+for file in "raftery-$suffix.tar.gz" raftery-{node,operator}-"$suffix.image.tar" "raftery-$VERSION.tgz" install.yaml; do
+  cut -c67- SHA256SUMS | grep -xF "$file" > /dev/null || die "SHA256SUMS doesn't list $file"
+done
+
+mkdir "$WORK/unpacked"
+tar --extract --file="raftery-$suffix.tar.gz" --directory="$WORK/unpacked"
+[ "$(ls -A "$WORK/unpacked")" = "raftery-$suffix" ] || die "the archive must hold the one directory raftery-$suffix"
+cd "$WORK/unpacked/raftery-$suffix"
+for file in completions/{raftery.bash,raftery.fish,_raftery} systemd/raftery-node.service LICENSE \
+  licenses/{README.txt,glibc/LGPL-2.1.txt,rust/LICENSE-APACHE}; do
+  [ -s "$file" ] || die "the archive lacks $file"
+done
+
+for program in raftery-node raftery kubectl-raftery; do
+  [[ $("bin/$program" --version) == *" $VERSION" ]] || die "bin/$program is not version $VERSION"
+  headers=$(readelf --program-headers --section-headers --wide "bin/$program")
+  [[ $headers != *INTERP* ]] || die "bin/$program is linked dynamically"
+  [[ $headers != *.symtab* && $headers != *.debug_info* ]] || die "bin/$program is not stripped"
+done
+
+# Messages of panics name the sources of crates, which shows them to be linked without asking Cargo.
+crates=$(grep -aohP '/registry/src/[^/]+/\K[\w.+-]+(?=/src/)' bin/raftery-node bin/raftery | sort -u) ||
+  die "the programs name no sources of crates"
+for crate in $crates; do
+  [ -n "$(find "licenses/crates/$crate" -type f -size +0)" ] || die "the archive lacks the licence of $crate"
+done
+
+# shellcheck disable=SC2016 # The inner shell expands the variables.
+completed=$(bash -c '. completions/raftery.bash
+  [[ $(complete -p raftery) =~ -F\ ([^ ]+) ]]
+  COMP_WORDS=(raftery ledger sc) COMP_CWORD=2
+  "${BASH_REMATCH[1]}" raftery sc ledger
+  echo "${COMPREPLY[*]}"')
+[ "$completed" = scores ] || die "bash completes \"raftery ledger sc\" to \"$completed\""
+say "the checksums match, and the archive is complete"
+
+three_members_serve "$PWD/bin"

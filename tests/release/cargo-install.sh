@@ -1,0 +1,17 @@
+#!/bin/bash
+# Checks that `cargo install --git` gives working programs. It builds the last commit of the checkout from nothing.
+set -euo pipefail
+# shellcheck source=tests/release/lib.sh
+. "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
+
+# Cargo's clone of the checkout goes with the test. Its settings and downloads are shared.
+home=${CARGO_HOME:-$HOME/.cargo}
+mkdir -p "$WORK/home" "$home/registry"
+ln -s "$home"/{config.toml,registry} "$WORK/home/"
+
+# Users have neither the checkout's .cargo/config.toml nor protoc. Both packages share what they build.
+cd "$WORK"
+CARGO_HOME=$WORK/home CARGO_TARGET_DIR=$WORK/target PROTOC=$WORK/no-protoc \
+  cargo install --locked --git "file://$ROOT" --root "$WORK/root" raftery-node raftery-cli
+
+three_members_serve "$WORK/root/bin"

@@ -1,0 +1,58 @@
+#!/bin/bash
+# Checks hack/push.sh against a registry on loopback, with images that hold text in place of programs.
+set -euo pipefail
+# shellcheck source=tests/release/lib.sh
+. "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
+crane=$(command -v crane) || crane=$("$ROOT/hack/tools/conda.sh" crane)/crane
+export DIST=$WORK/dist DOCKER_CONFIG=$WORK/docker
+
+# crane uses HTTP only for this address.
+"$crane" registry serve --address=127.0.0.1:0 > "$WORK/registry.log" 2>&1 &
+PROCESSES+=($!)
+eventually "the registry listens" grep 'serving on port' "$WORK/registry.log"
+host=127.0.0.1:$(sed -n 's/.*serving on port \([0-9]*\).*/\1/p' "$WORK/registry.log")
+registry=$host/team
+
+add_images() { # architecture
+  local stage
+  mkdir -p "$DIST" "$WORK"/files/out/{data,licenses}
+  touch "$WORK/files/out/LICENSE"
+  for stage in node operator; do
+    say "$stage for $1" > "$WORK/files/out/raftery-$stage"
+    "$ROOT/hack/scratch-image.sh" $stage "$WORK/files" "$registry/raftery-$stage:$VERSION" "$1" \
+      "$DIST/raftery-$stage-$VERSION-linux-$1.image.tar"
+  done
+}
+add_checksums() { (cd "$DIST" && sha256sum -- *.tar > SHA256SUMS); }
+
+refuses() { # registry reason
+  local said
+  if said=$(REGISTRY=$1 "$ROOT/hack/push.sh" 2>&1); then die "push.sh accepts REGISTRY=$1"; fi
+  [[ $said == *"$2"* ]] || die "with REGISTRY=$1, push.sh must say \"$2\", but says: $said"
+}
+
+serves() { # architecture
+  local stage content
+  for stage in node operator; do
+    content=$("$crane" export --platform="linux/$1" "$registry/raftery-$stage:$VERSION" - | tar --extract --to-stdout raftery-$stage)
+    [ "$content" = "$stage for $1" ] || die "the image of the $stage for $1 holds: $content"
+  done
+}
+
+refuses "$registry" "has no image"
+add_images amd64
+add_checksums
+refuses "" "REGISTRY is not set"
+refuses "http://$registry" "is not HOST[:PORT][/PATH]"
+refuses "$host/other" "was built for REGISTRY=$registry"
+[ -z "$("$crane" catalog "$host")" ] || die "push.sh pushed although it refused"
+REGISTRY=$registry "$ROOT/hack/push.sh" > "$WORK/push.log" 2>&1
+serves amd64
+
+add_images arm64
+refuses "$registry" "doesn't match"
+add_checksums
+REGISTRY=$registry "$ROOT/hack/push.sh" > "$WORK/push.log" 2>&1
+serves amd64
+serves arm64
+say "push.sh pushes one architecture or two, and refuses wrong settings"
