@@ -1,0 +1,40 @@
+# Runs `make verify` and the tests that need no root. The other tests run in .ci/run.
+name: test
+on:
+  push:
+    branches: [main]
+  pull_request:
+permissions:
+  contents: read
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+jobs:
+  make:
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [verify, test-unit]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+    - uses: actions/checkout@v5
+      with:
+        persist-credentials: false
+    - run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt && rustup default 1.95
+    - uses: actions/setup-go@v6
+      with:
+        go-version-file: hack/tools/go.mod
+        cache-dependency-path: hack/tools/go.sum
+    - uses: mamba-org/setup-micromamba@v2
+      with:
+        init-shell: none
+    - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends protobuf-compiler libprotobuf-dev openssl
+    - run: make ${{ matrix.target }}
+    - if: failure()
+      uses: actions/upload-artifact@v6
+      with:
+        name: logs-${{ matrix.target }}
+        path: ~/.cache/raftery/checkouts/*/log
+        # The cache is a hidden directory.
+        include-hidden-files: true
