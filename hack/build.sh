@@ -6,7 +6,7 @@ set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 cd "$ROOT"
 own_target
-[ $# -gt 0 ] || set -- raftery-node raftery-operator raftery slowfs demo
+[ $# -gt 0 ] || set -- raftery-node raftery-operator raftery slowfs demo connect
 # Always build with --workspace. Other selections of packages enable other features of dependencies,
 # so that everything would be built again.
 cargo build --release --locked --workspace $(printf -- '--bin %s ' "$@")

@@ -104,7 +104,6 @@ step "building node and operator" hack/build.sh
 step "building the tests" hack/nextest.sh --no-run
 # These have `test = false`, so they are only built and run when they are named.
 step "building the end-to-end tests" hack/nextest.sh --no-run --test processes --test kubernetes
-check "links of the manual" tests/manual/links.py
 suite "unit tests and simulations" "${unit[@]}"
 suite "tests with processes" beside_mutants hack/nextest.sh --test processes --profile processes
 check "deliberate defects are found" mutants_passed
@@ -112,6 +111,7 @@ step "building images" hack/image.sh
 dist=$CHECKOUT_CACHE/dist
 step "building the release" env -u REGISTRY DIST="$dist" hack/dist.sh
 check "the release archive serves" tests/release/archive.sh "$dist"
+check "the release is pushed to a registry" tests/release/push.sh
 
 if [ "${RAFTERY_USE_KUBECONFIG:-}" = 1 ]; then
   unset RAFTERY_DEVCLUSTER

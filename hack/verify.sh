@@ -1,6 +1,6 @@
 #!/bin/bash
 # Checks everything that a change must satisfy besides the tests. Doesn't modify the checkout; `make
-# fix` does.
+# fix` does. `verify.sh quick` leaves out the checks that few changes affect.
 set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 cd "$ROOT"
@@ -41,20 +41,32 @@ defects() {
   return $status
 }
 
+# A test that was renamed would silently leave its group.
+test_groups() {
+  local name
+  for name in $(grep -oP 'test\(\K\w+(?=\))' .config/nextest.toml); do
+    git grep --quiet --untracked "fn \w*$name" -- '*.rs' || die ".config/nextest.toml: no test has $name in its name"
+  done
+}
+
 failed=0
 check() { step "$@" || failed=1; }
 check "shell scripts" syntax
 check "shellcheck, ruff and actionlint" hack/lint.sh
 check "patches with deliberate defects apply" defects
 check "the patch for operator-next applies" git apply --check tests/e2e/operator-next.patch
+check "the tests that nextest.toml names exist" test_groups
 check "rustfmt" cargo fmt --all --check
-check "Go" go_vet
 check "no import cycles within a crate" cycles
 check "clippy" cargo clippy --release --locked --workspace --all-targets -- -D warnings
 # --all-targets excludes tests that only run when they are named.
 check "clippy for other tests" cargo clippy --release --locked --workspace --test processes --test kubernetes --test mutants -- -D warnings
-check "CRDs are up to date" hack/crds.sh --check
-check "the chart and its README" hack/chart.sh
-check "licences, bans and sources" hack/deny.sh licenses bans sources
+check "links of the manual" tests/manual/links.py
+if [ "${1:-}" != quick ]; then
+  check "Go" go_vet
+  check "CRDs are up to date" hack/crds.sh --check
+  check "the chart and its README" hack/chart.sh
+  check "licences, bans and sources" hack/deny.sh licenses bans sources
+fi
 if ((failed)); then die "verify failed"; fi
 say "verified"

@@ -34,7 +34,7 @@ jobs:
     - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends etcd-client
     # Both runners have Helm.
     - run: make dist
-    - run: tests/release/archive.sh dist
+    - run: sudo tests/release/archive.sh dist
     - uses: actions/upload-artifact@v6
       with:
         name: ${{ matrix.architecture }}

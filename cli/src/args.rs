@@ -280,7 +280,8 @@ mod tests {
                 .split("  ")
                 .next()
                 .into_iter()
-                .flat_map(str::split_whitespace);
+                .flat_map(str::split_whitespace)
+                .take_while(|word| *word != ">");
             Cli::try_parse_from(std::iter::once("raftery").chain(words)).expect(line);
         }
     }

@@ -1,16 +1,17 @@
 #!/bin/bash
-# conda.sh helm|helm3|linters|nextest: installs these pinned programs from conda-forge into the cache, once, and prints
+# conda.sh crane|helm|helm3|linters|nextest: installs these pinned programs from conda-forge into the cache, once, and prints
 # their directory.
 set -euo pipefail
 # shellcheck source=hack/lib.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../lib.sh"
 
 case ${1:-} in
+  crane) packages=(crane=0.21.6) ;;
   helm) packages=(kubernetes-helm=4.2.0) ;;
   helm3) packages=(kubernetes-helm=3.19.0) ;;
   linters) packages=(actionlint=1.7.12 cargo-deny=0.19.0 ruff=0.16.9 shellcheck=0.11.0) ;;
   nextest) packages=(cargo-nextest=0.9.132) ;;
-  *) die "usage: conda.sh helm|helm3|linters|nextest" ;;
+  *) die "usage: conda.sh crane|helm|helm3|linters|nextest" ;;
 esac
 home=$RAFTERY_CACHE/$1-$(sha256sum <<< "${packages[*]}" | cut -c1-16)
 

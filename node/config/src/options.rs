@@ -94,8 +94,8 @@ options! {
         /// 1s].
         election_timeout: Interval = "TIME",
         /// Adapt the heartbeat interval and the election timeout to measured latencies, so that a lost
-        /// leader is replaced sooner. They stay between 200ms and the configured values. If false, the
-        /// configured values are used [default: true].
+        /// leader is replaced sooner. The interval stays between 30ms and its configured value, the
+        /// timeout between 200ms and its own. If false, the configured values are used [default: true].
         adaptive_timers: bool = SWITCH,
         /// Let the leader serve reads without asking a majority each time, based on its followers'
         /// promises not to vote. Saves a round trip, but may return old data if clocks drift by more

@@ -75,7 +75,10 @@ pub struct Id {
 
 /// The fields that follow the [`Header`] in a document of [`REWARDS_COLLECTION`].
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[allow(missing_docs, reason = "the fields are documented in docs/ledger.md")]
+#[allow(
+    missing_docs,
+    reason = "the fields are documented in docs/reference/ledger.md"
+)]
 pub struct Reward {
     pub kind: String,
     pub points: i32,
@@ -86,7 +89,10 @@ pub struct Reward {
 /// The fields that follow the [`Header`] in a document of [`INTERVALS_COLLECTION`]. A value that
 /// wasn't measured is `None`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[allow(missing_docs, reason = "the fields are documented in docs/ledger.md")]
+#[allow(
+    missing_docs,
+    reason = "the fields are documented in docs/reference/ledger.md"
+)]
 pub struct Interval {
     pub is_leader: bool,
     pub heartbeats_sent: i64,

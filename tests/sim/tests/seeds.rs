@@ -28,6 +28,14 @@ fn every_property_holds_in_every_run_and_every_fault_happens() {
     assert!(missing.is_empty(), "never happened: {missing:?}");
 }
 
+/// For `make check`, which skips the test above.
+#[test]
+fn every_property_holds_in_twenty_more_runs() {
+    for seed in (SEEDS.end() + 1..).take(20) {
+        run_seed(seed);
+    }
+}
+
 #[test]
 fn the_same_seed_does_the_same_again() {
     let tell = |seed| format!("{:?}", run_seed(seed));

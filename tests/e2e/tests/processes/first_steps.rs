@@ -16,6 +16,9 @@ const SHORT_TIMEOUT: Duration = Duration::from_secs(10);
 async fn nodes_started_with_flags_in_all_three_forms_form_a_cluster_that_etcdctl_uses() -> Outcome {
     let mut cluster = Cluster::new(3)?;
     cluster.nodes[1].flag_style = FlagStyle::Separate;
+    // As in etcd, a switch takes its value only after `=`.
+    let settings = &mut cluster.nodes[1].settings;
+    settings.retain(|(flag, _)| flag != "adaptive-timers");
     cluster.nodes[2].flag_style = FlagStyle::Environment;
     cluster.start().await?;
     cluster.wait_until_names_published(SHORT_TIMEOUT).await?;

@@ -27,6 +27,7 @@ mod leases;
 mod ledger;
 mod ledger_verified;
 mod membership;
+mod metrics;
 mod peers;
 mod range_stream;
 mod releases;
