@@ -1,6 +1,8 @@
 # Build outputs go below RAFTERY_CACHE (default ~/.cache/raftery). Only `make dist` writes into the checkout.
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
+# Targets share the build and its outputs: in `make -j dist push`, push must wait.
+.NOTPARALLEL:
 .PHONY: help demo demo-down check test test-unit sim mutants soak bench promises faults verify advisories fix crds image dist push devcluster-up devcluster-down
 
 help: ## list all commands

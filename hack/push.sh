@@ -14,7 +14,7 @@ check_registry "$registry"
 # crane would take a host without a dot or a port for an account on Docker Hub.
 [ "${registry%%/*}" != localhost ] ||
   die "REGISTRY=$registry names images that are loaded, not pulled. For a registry on this machine, add its port: localhost:5000"
-again="Run: make dist REGISTRY=$registry${DIST:+ DIST=$DIST}"
+again="Run: make dist REGISTRY=$registry${DIST:+ DIST=$(printf %q "$DIST")}"
 
 # Check everything before anything is pushed.
 for program in raftery-node raftery-operator; do

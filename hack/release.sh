@@ -6,6 +6,8 @@
 
 VERSION=$(sed -n 's/^version = "\(.*\)"/\1/p' "$ROOT/Cargo.toml")
 export VERSION
+# In `make dist DIST=~/out`, zsh and dash pass the tilde on.
+[[ ${DIST:-} != \~/* ]] || DIST=$HOME/${DIST#\~/}
 
 # Prints this machine's architecture as images name it.
 architecture() {

@@ -13,7 +13,7 @@ case "${DEPTH:=normal} ${1:-}" in
   *) die "usage: [DEPTH=full] test.sh [unit]" ;;
 esac
 start_log test
-passed=0 failed=0
+passed=0 failed=0 done= mutants= has_cluster=
 # Use a separate development cluster, so that the one of `make demo` is neither used nor removed.
 export RAFTERY_DEVCLUSTER_NAME=test
 devcluster=$RAFTERY_DEVCLUSTER
@@ -21,6 +21,7 @@ devcluster=$RAFTERY_DEVCLUSTER
 finish() {
   local status=$?
   stop_step
+  if [ -n "${mutants:-}" ]; then kill -TERM -- "-$mutants" 2> /dev/null || true; fi
   if [ -z "${done:-}" ] && ((status == 0 || failed == 0)); then failed=$((failed + 1)); fi
   if [ -n "${has_cluster:-}" ]; then "$devcluster/down" || failed=$((failed + 1)); fi
   printf '\nSteps:\n'
@@ -66,17 +67,19 @@ evidence() {
 
 unchanged_host() { "$devcluster/hoststate" | diff "$LOG_DIR/host-before" -; }
 
-# Runs a command. Meanwhile, the search for deliberate defects gets the CPU time that the command leaves.
-beside_mutants() {
-  local status=0
-  { nice -n 19 hack/mutants.sh && touch "$LOG_DIR/mutants.passed"; } > "$LOG_DIR/mutants.log" 2>&1 &
-  "$@" || status=$?
-  say "waiting for the search for deliberate defects"
-  wait $! || true
-  return $status
+# The search for deliberate defects runs beside other steps, with the CPU time that they leave.
+start_mutants() {
+  # Job control gives it a process group of its own, which `finish` can kill as a whole.
+  set -m
+  { nice -n 19 hack/mutants.sh && touch "$LOG_DIR/mutants.passed"; } > "$LOG_DIR/mutants.out" 2>&1 < /dev/null &
+  mutants=$!
+  set +m
 }
 
-mutants_passed() { cat "$LOG_DIR/mutants.log" && rm "$LOG_DIR/mutants.passed"; }
+mutants_passed() {
+  tail --lines=+1 --follow --pid="$mutants" "$LOG_DIR/mutants.out"
+  rm "$LOG_DIR/mutants.passed"
+}
 
 unit=(hack/nextest.sh)
 kubernetes=(hack/nextest.sh --test kubernetes --profile kubernetes)
@@ -105,8 +108,8 @@ step "building the tests" hack/nextest.sh --no-run
 # These have `test = false`, so they are only built and run when they are named.
 step "building the end-to-end tests" hack/nextest.sh --no-run --test processes --test kubernetes
 suite "unit tests and simulations" "${unit[@]}"
-suite "tests with processes" beside_mutants hack/nextest.sh --test processes --profile processes
-check "deliberate defects are found" mutants_passed
+suite "tests with processes" hack/nextest.sh --test processes --profile processes
+start_mutants
 step "building images" hack/image.sh
 dist=$CHECKOUT_CACHE/dist
 step "building the release" env -u REGISTRY DIST="$dist" hack/dist.sh
@@ -133,4 +136,6 @@ else
   check "removing the development cluster" "$devcluster/down"
   check "the host's state is unchanged" unchanged_host
 fi
+check "deliberate defects are found" mutants_passed
+mutants=
 done=1

@@ -38,11 +38,18 @@ pub struct RealFile {
 
 impl RealFile {
     fn lock_file(file: File) -> io::Result<Self> {
-        flock(&file, FlockOperation::NonBlockingLockExclusive)?;
-        Ok(Self {
-            file,
-            direct: OnceLock::new(),
-        })
+        match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+            Ok(()) => Ok(Self {
+                file,
+                direct: OnceLock::new(),
+            }),
+            Err(Errno::WOULDBLOCK) => Err(io::Error::new(
+                io::ErrorKind::WouldBlock,
+                "another process has locked it. Stop the node that uses this data directory, or \
+                 choose another one with --data-dir",
+            )),
+            Err(error) => Err(error.into()),
+        }
     }
 }
 
