@@ -115,6 +115,7 @@ impl Observed {
         let mut seen = Figure::new(name, Duration::from_secs(5));
         seen.add(self.slowest);
         seen.print();
+        self.exhaust_buffer().await?;
         let lost = self.observer.exit_status()?;
         ensure!(lost.is_none(), "{}", self.observer.last_log_lines());
 
@@ -136,6 +137,24 @@ impl Observed {
         assert_eq!(etcdctl.run(&["member", "list"]).await?.lines().count(), 4);
         etcdctl.run(&["alarm", "list"]).await?;
         Ok(())
+    }
+
+    /// If the fault began during a sync of the store, the member keeps up until its buffer of 32 MiB is full.
+    /// It may serve until then, but no old value.
+    async fn exhaust_buffer(&mut self) -> Result<()> {
+        let mut client = self.cluster.nodes[self.faulty].client().await?;
+        let local = GetOptions::new().with_serializable();
+        let Ok(read) = client.get("watched/key", Some(local)).await else {
+            return Ok(());
+        };
+        let newest = self.writes.to_string();
+        ensure!(read.kvs()[0].value_str()? == newest, "an old value");
+        println!("the member has kept up without its disk");
+        let value = "x".repeat(1 << 20);
+        for _ in 0..40 {
+            self.writer.put("large", &*value, None).await?;
+        }
+        self.watch_sees_a_write().await
     }
 
     async fn check_recovery(&mut self) -> Result<()> {
@@ -185,13 +204,21 @@ async fn watches_and_sessions_leave_a_member_with_a_full_disk() -> Outcome {
 }
 
 /// `m1` has four threads, the others have one.
-async fn disk_hangs(faulty: usize, is_leader: bool) -> Result<()> {
+async fn disk_hangs(faulty: usize, is_leader: bool, is_syncing: bool) -> Result<()> {
     let mut cluster = Cluster::adaptive(3)?;
     let mut disk = SlowFs::mount(&environment::slowfs()?, cluster.directory(), "faulty")?;
     cluster.nodes[faulty].set_data_parent(disk.directory());
     let mut observed = Observed::start(cluster, faulty, is_leader).await?;
+    if is_syncing {
+        disk.inject(Fault::SlowSyncs(TIMEOUT))?;
+        observed.watch_sees_a_write().await?;
+        tokio::time::sleep(Duration::from_secs(6)).await;
+    }
     disk.inject(Fault::Frozen)?;
-    let name = format!("the disk of m{} hangs (leader: {is_leader})", faulty + 1);
+    let name = format!(
+        "the disk of m{} hangs (leader: {is_leader}, in a sync: {is_syncing})",
+        faulty + 1
+    );
     let checked = observed.check_fault(&name).await;
     // A process that waits for the disk can't be killed.
     disk.heal()?;
@@ -201,11 +228,17 @@ async fn disk_hangs(faulty: usize, is_leader: bool) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn watches_and_sessions_leave_a_member_whose_disk_hangs() -> Outcome {
-    let cases = [(0, false), (0, true), (2, false), (2, true)];
+    let cases = [
+        (0, false, false),
+        (0, true, false),
+        (2, false, false),
+        (2, true, false),
+        (2, false, true),
+    ];
     for cases in cases.chunks(if is_soak() { 1 } else { cases.len() }) {
         let runs = cases
             .iter()
-            .map(|(faulty, is_leader)| disk_hangs(*faulty, *is_leader));
+            .map(|&(faulty, is_leader, is_syncing)| disk_hangs(faulty, is_leader, is_syncing));
         for run in futures::future::join_all(runs).await {
             run?;
         }
