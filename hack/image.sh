@@ -5,6 +5,7 @@
 #   pause     localhost/raftery-pause:dev
 #   product   localhost/raftery-node:dev, localhost/raftery-operator:dev
 #   mongodb   localhost/raftery-mongodb:dev
+#   mongodb-any-kernel  localhost/raftery-mongodb:any-kernel, only if it is named
 #   variants  localhost/raftery-node:{next,crash,old}, localhost/raftery-operator:next
 #
 # hack/devcluster/README.md describes them.
@@ -94,12 +95,15 @@ variants() {
   package operator next next "$work/operator-next"
 }
 
-mongodb() {
-  local source=$ROOT/hack/devcluster/mongodb root=$work/mongodb/root library tool inputs
+mongodb() { mongodb_image mongodb dev 0; }
+mongodb-any-kernel() { mongodb_image mongodb-any-kernel any-kernel 1; }
+
+mongodb_image() { # name tag rseq
+  local source=$ROOT/hack/devcluster/mongodb root=$work/$1/root library tool inputs
   [ -x "$RAFTERY_MONGOD" ] || die "MongoDB is missing; run hack/tools/mongodb.sh first"
   inputs=$(hash_of "$source"/*.go "$source/Dockerfile" "$RAFTERY_MONGOD" "$0")
-  if unchanged mongodb "$inputs"; then return; fi
-  mkdir -p "$root/usr/local/bin" "$root/tmp" "$work/mongodb/data/db"
+  if unchanged "$1" "$inputs"; then return; fi
+  mkdir -p "$root/usr/local/bin" "$root/tmp" "$work/$1/data/db"
   chmod 1777 "$root/tmp"
   (cd "$source" && CGO_ENABLED=0 go build -trimpath -ldflags '-s -w' -o "$root/usr/local/bin/docker-entrypoint.sh" .)
   ln -s docker-entrypoint.sh "$root/usr/local/bin/mongosh"
@@ -116,8 +120,8 @@ mongodb() {
       *) install -D "$library" "$root/usr/local/lib/${library##*/}" ;;
     esac
   done
-  cp "$source/Dockerfile" "$work/mongodb/"
-  build mongodb localhost/raftery-mongodb:dev "$inputs" "$work/mongodb"
+  cp "$source/Dockerfile" "$work/$1/"
+  build "$1" "localhost/raftery-mongodb:$2" "$inputs" --build-arg "RSEQ=$3" "$work/$1"
 }
 
 if [ "$1" = push ]; then
@@ -129,8 +133,8 @@ if [ "$1" = push ]; then
 fi
 for what in "$@"; do
   case $what in
-    pause | product | mongodb | variants) "$what" ;;
-    *) die "unknown image $what; expected pause, product, mongodb or variants" ;;
+    pause | product | mongodb | mongodb-any-kernel | variants) "$what" ;;
+    *) die "unknown image $what; expected pause, product, mongodb, mongodb-any-kernel or variants" ;;
   esac
 done
 say "$IMAGES_DIR"

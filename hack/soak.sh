@@ -143,8 +143,8 @@ operator-upgrade() {
   local commit=${RELEASE:-c1f489c} release
   step "building the release $commit" hack/released-operator.sh "$commit"
   release=$(tail -n 1 "$STEP_LOG")
-  step "building MongoDB's image" hack/image.sh mongodb
-  RAFTERY_RELEASE=$release some_kubernetes_tests 'test(/^released::/)' "$release"/images/*.tar "$IMAGES_DIR/mongodb.tar"
+  step "building MongoDB's image" hack/image.sh mongodb-any-kernel
+  RAFTERY_RELEASE=$release some_kubernetes_tests 'test(/^released::/)' "$release"/images/*.tar "$IMAGES_DIR/mongodb-any-kernel.tar"
 }
 
 mongodb-volume() {

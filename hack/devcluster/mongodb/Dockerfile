@@ -3,8 +3,9 @@
 FROM scratch
 COPY root/ /
 COPY --chown=999:999 data/ /data/
-# As in the official image, which also starts as root.
-ENV PATH=/usr/local/bin:/usr/bin HOME=/data/db GLIBC_TUNABLES=glibc.pthread.rseq=0
+# As in the official image, which also starts as root. With RSEQ=0, MongoDB refuses kernels from 6.19 on.
+ARG RSEQ=0
+ENV PATH=/usr/local/bin:/usr/bin HOME=/data/db GLIBC_TUNABLES=glibc.pthread.rseq=$RSEQ
 EXPOSE 27017
 VOLUME /data/db
 ENTRYPOINT ["docker-entrypoint.sh"]

@@ -26,7 +26,7 @@ const QUOTA_BYTES: u64 = 2 << 30;
 /// The tags of Raftery's images are left to the chart.
 const IMAGES: &str = "--set=image.repository=localhost/raftery-operator,\
     nodeImage.repository=localhost/raftery-node,imagePullPolicy=Never,\
-    mongodb.image.repository=localhost/raftery-mongodb,mongodb.image.tag=dev";
+    mongodb.image.repository=localhost/raftery-mongodb,mongodb.image.tag=any-kernel";
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a development cluster without the chart: CASE=operator-upgrade make soak"]
