@@ -69,13 +69,11 @@ impl<'a> ClusterView<'a> {
     /// Returns the pods that show whether the template of the spec works.
     pub(crate) fn canaries(&self) -> impl Iterator<Item = (u32, &'a Pod)> {
         self.pods().filter(|(ordinal, pod)| {
-            // An additional pod may find no room with any template.
+            // With any template, an additional pod may find no room, and a pod needs its claim.
+            let mut members = self.notes.members.iter();
             let says_nothing = matches!(pod.container, Container::Waiting(WaitingFor::Machine, _))
-                && self
-                    .notes
-                    .members
-                    .iter()
-                    .all(|note| note.ordinal != *ordinal);
+                && (members.all(|note| note.ordinal != *ordinal)
+                    || self.claim(*ordinal).is_none_or(|claim| claim.terminating));
             pod.template == self.spec.template
                 && !pod.terminating
                 && !self.is_machine_away(*ordinal)

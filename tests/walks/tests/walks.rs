@@ -10,6 +10,9 @@ const EXPECTED: &str = "StartReplacement CancelReplacement Swap Remove Transfer 
     DeleteClaim EvictPod DeletePod NameTaken QuorumLost OperatorRefused MembersUnreachable RolloutFailed \
     PodFailing PodUnschedulable VolumeUnavailable NodeLost Recover RecreateStatefulSet Stopped DiskFull";
 
+/// Walks beyond the first million steps that have found a fault. A change of the model may blunt them.
+const PAST_SEEDS: [u64; 1] = [7190];
+
 fn variable(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
@@ -43,4 +46,11 @@ fn random_walks_break_no_rule() {
         "figure: planner: {} steps in {walks} walks, of which {healed} can and do reach the spec",
         counts["steps"]
     );
+}
+
+#[test]
+fn walks_that_found_faults_break_no_rule() {
+    for seed in PAST_SEEDS {
+        walk(seed, false, &mut Counts::new());
+    }
 }

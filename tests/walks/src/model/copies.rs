@@ -62,6 +62,8 @@ impl Model {
         self.promote(id);
         self.raft.config_index += present.config_index;
         self.raft.term = present.term;
+        // A person who has ended the alarms also ends those that the copy brings along.
+        self.raft.alarm = self.raft.alarm.filter(|_| present.alarm.is_some());
         self.raft.recoveries = present.recoveries + 1;
         (self.raft.leader, self.raft.joint, self.raft.unlisted) = (None, None, None);
     }

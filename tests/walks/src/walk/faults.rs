@@ -235,7 +235,13 @@ impl Walk<'_> {
         }
         let earlier = self.backup.take().unwrap_or_else(|| model.clone());
         let older: Vec<u32> = (0..10).filter(|_| self.rng.u8(..3) == 0).collect();
-        self.model.restore_elsewhere(&earlier, &older);
+        let mut restored = model.clone();
+        restored.restore_elsewhere(&earlier, &older);
+        // With only blank volumes, nothing is left of the cluster.
+        if restored.claims.values().all(|it| it.identity.is_none()) {
+            return;
+        }
+        self.model = restored;
         // Some tools restore the status.
         if self.rng.bool() {
             self.model.notes = Notes::default();
