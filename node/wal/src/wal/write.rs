@@ -213,14 +213,16 @@ impl<F: Fs> Wal<F> {
     /// necessary.
     pub(super) fn make_room(&mut self, bytes: u64) -> Result<(), WalError> {
         let ends = STATE_FRAME_BYTES;
-        let start = if self.offset == DATA_START {
-            STATE_FRAME_BYTES
-        } else {
-            0
-        };
-        if self.offset + start + bytes + ends > self.segment.bytes {
+        // Even a segment that is too small for anything else must begin with a seal.
+        self.seal_empty_segment();
+        if self.offset + bytes + ends > self.segment.bytes {
             self.switch_to_next_segment(DATA_START + STATE_FRAME_BYTES + bytes + ends)?;
+            self.seal_empty_segment();
         }
+        Ok(())
+    }
+
+    fn seal_empty_segment(&mut self) {
         if self.offset == DATA_START {
             let state = self.current_state(0);
             self.buffer_frames(state.watermark, |frames| {
@@ -228,7 +230,6 @@ impl<F: Fs> Wal<F> {
             });
             self.segments.push(self.segment.number, self.last);
         }
-        Ok(())
     }
 
     /// Ends this segment and continues in the next one, which has at least `bytes`. The next

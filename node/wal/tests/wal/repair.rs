@@ -241,3 +241,15 @@ fn interrupt_everywhere(damaged: &MemFs, expected: &Model) {
         "only {was_renamed} logs were already renamed"
     );
 }
+
+#[test]
+fn a_new_log_may_begin_with_an_entry_that_exceeds_a_segment() {
+    let fs = MemFs::new(1);
+    drop(create(&fs).unwrap());
+    let (wal, mut contents) = Wal::open(fs.clone(), dir(), OPTIONS).unwrap().unwrap();
+    contents.entries = vec![data(1, 1, 2 * OPTIONS.segment_bytes as usize)];
+    drop(wal.replace(&contents).unwrap());
+    fs.crash_losing_all();
+    let (_, recovered) = Wal::open(fs, dir(), OPTIONS).unwrap().unwrap();
+    assert_eq!(recovered, contents);
+}
