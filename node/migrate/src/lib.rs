@@ -1,0 +1,1 @@
+//! Converts the data directories of the release e2a9e84.
