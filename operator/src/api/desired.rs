@@ -23,6 +23,8 @@ pub(crate) struct DesiredCluster {
     pub(crate) tls: DesiredTls,
     /// The annotation `raftery.dev/restart`.
     pub(crate) restart: Option<String>,
+    /// The annotation `raftery.dev/take-over` has the UID of this RaftCluster.
+    pub(crate) take_over: bool,
     /// Describes each annotation that is ignored.
     pub(crate) warnings: Vec<String>,
     /// The items of the namespace's LimitRanges. It is empty at first.
@@ -47,7 +49,8 @@ impl DesiredCluster {
             healing.max_replacements_per_hour,
             0..=1000,
         )?;
-        let levers = Levers::parse(cluster.annotations());
+        let uid = cluster.uid().unwrap_or_default();
+        let levers = Levers::parse(cluster.annotations(), &uid);
         let veto = cluster.annotations().get(FAIL_SLOW_VETO_ANNOTATION);
         let goal = Spec {
             name: cluster.name_any(),
@@ -72,7 +75,7 @@ impl DesiredCluster {
         };
         let version = spec.version.as_deref();
         Ok(Self {
-            uid: cluster.uid().unwrap_or_default(),
+            uid,
             spec: RaftClusterSpec {
                 version: version.map(|version| version.trim_start_matches('v').to_owned()),
                 ..spec.clone()
@@ -80,6 +83,7 @@ impl DesiredCluster {
             goal,
             tls: spec.tls.parse(levers.rotate_ca)?,
             restart: levers.restart,
+            take_over: levers.take_over,
             warnings: levers.warnings,
             limit_ranges: Vec::new(),
             default_pull_secrets: Vec::new(),

@@ -1,10 +1,14 @@
-//! The annotations with which users ask for a replacement, a restart, a leadership transfer or new
-//! CAs.
+//! The annotations with which users ask for a replacement, a restart, a leadership transfer, new
+//! CAs or a takeover.
 
 use std::collections::BTreeMap;
 
 use k8s_openapi::jiff::Timestamp;
 use raftery_plan::{MemberId, TransferRequest};
+
+/// Starts the takeover of a cluster of e2a9e84. Its value is the UID of the RaftCluster, so that a
+/// copied manifest does not stop another cluster.
+pub(crate) const TAKE_OVER_ANNOTATION: &str = "raftery.dev/take-over";
 
 /// The requests in the annotations of a RaftCluster. The API server does not validate annotations,
 /// and a typing error must not stop healing. So malformed values only cause warnings.
@@ -13,11 +17,13 @@ pub(super) struct Levers {
     pub(super) restart: Option<String>,
     pub(super) rotate_ca: Option<String>,
     pub(super) transfer: Option<TransferRequest>,
+    pub(super) take_over: bool,
     pub(super) warnings: Vec<String>,
 }
 
 impl Levers {
-    pub(super) fn parse(annotations: &BTreeMap<String, String>) -> Self {
+    /// `uid` is the UID of the RaftCluster.
+    pub(super) fn parse(annotations: &BTreeMap<String, String>, uid: &str) -> Self {
         let mut reader = Reader {
             annotations,
             warnings: Vec::new(),
@@ -35,6 +41,13 @@ impl Levers {
                     value: text.to_owned(),
                 })
             }),
+            take_over: reader
+                .read(
+                    TAKE_OVER_ANNOTATION,
+                    &format!("the UID of this RaftCluster, {uid}"),
+                    |text| (text == uid).then_some(()),
+                )
+                .is_some(),
             warnings: reader.warnings,
         }
     }
@@ -52,7 +65,7 @@ impl Reader<'_> {
         })
     }
 
-    fn read<T>(&mut self, key: &str, form: &str, parse: fn(&str) -> Option<T>) -> Option<T> {
+    fn read<T>(&mut self, key: &str, form: &str, parse: impl Fn(&str) -> Option<T>) -> Option<T> {
         let text = self.annotations.get(key)?;
         let value = parse(text);
         if value.is_none() {
