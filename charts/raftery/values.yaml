@@ -84,6 +84,7 @@ volumes: []
 volumeMounts: []
 
 metrics:
+  onProbePort: null
   tlsSecretName: ""
   serviceAnnotations: {}
   podMonitor:

@@ -1,5 +1,6 @@
 """Tests what the chart renders. hack/chart.sh runs it once for each version of Helm."""
 
+import json
 import os
 import re
 import shutil
@@ -58,14 +59,99 @@ def assert_same_installation(objects):
     assert f"--lease-name={LEASE}" in container(objects)["args"]
 
 
+def assert_refused(message, values, *flags, chart=CHART):
+    try:
+        template(chart, values, *flags)
+    except Refused as error:
+        assert message in str(error), error
+    else:
+        raise AssertionError(f"the chart accepts {values}")
+
+
+def reusing(values, chart=CHART):
+    """Returns the chart as `helm upgrade --reuse-values` sees it: the installed values replace its defaults."""
+    return directory({"values.yaml": values}, copy_of=chart)
+
+
+def finding(name, found):
+    """Returns the chart with an object as the result of the `lookup` in this template."""
+    text = (CHART / "templates" / name).read_text()
+    text, count = re.subn(r"= lookup .*?( -?}})", lambda match: f"= fromJson `{json.dumps(found)}`{match[1]}", text)
+    assert count == 1
+    return directory({f"templates/{name}": text}, copy_of=CHART)
+
+
 DEFAULT = render()
+RELEASES = HERE / "../../tests/releases"
+FIRST_VALUES = (RELEASES / "e2a9e84/values.yaml").read_text()
+FIRST_REUSED = reusing(FIRST_VALUES)
+HAS_CRD = "--api-versions=raftery.dev/v1alpha1"
+DIGEST = "@sha256:" + "0" * 64
+
+
+def test_values_of_the_first_release_keep_their_effect():
+    objects = render(chart=FIRST_REUSED)
+    assert render(FIRST_VALUES) == objects
+    assert objects.keys() == DEFAULT.keys() - {f"PodDisruptionBudget/{LEASE}"}
+    assert_same_installation(objects)
+    assert only(objects, "Deployment")["spec"]["replicas"] == 1
+    assert images(objects) == [*images(DEFAULT)[:2], "docker.io/library/mongo:8.0"]
+    # The second rendering has no image as text.
+    maps = "{image: {repository: a}, nodeImage: {repository: b}, mongodb: {image: {tag: c}}}"
+    for each in objects, render(maps, chart=FIRST_REUSED):
+        operator = container(each)
+        assert pod(each)["spec"]["securityContext"] == pod(DEFAULT)["spec"]["securityContext"]
+        assert operator["securityContext"] == container(DEFAULT)["securityContext"]
+        assert variables(each)["RAFTERY_METRICS_ON_PROBE_PORT"] == "true"
+        assert operator["ports"] == [{"name": "http", "containerPort": 8080, "protocol": "TCP"}]
+        assert [operator[probe]["httpGet"]["port"] for probe in ("livenessProbe", "readinessProbe")] == ["http"] * 2
+
+
+def test_metrics_are_on_the_probe_port_only_if_wanted():
+    assert "RAFTERY_METRICS_ON_PROBE_PORT" not in variables(DEFAULT)
+    assert "RAFTERY_METRICS_ON_PROBE_PORT" in variables(render("metrics: {onProbePort: true}"))
+    for values in "metrics: {onProbePort: false}", "metrics: {tlsSecretName: tls}":
+        assert "RAFTERY_METRICS_ON_PROBE_PORT" not in variables(render(values, chart=FIRST_REUSED))
+
+
+def test_images_as_text_stay_as_they_are():
+    for texts in ["r:5000/a", "r:5000/b:1", "mongo"], [f"a{DIGEST}", f"r:5000/b:0.1.0-x{DIGEST}", f"r:5000/c{DIGEST}"]:
+        assert images(render("", "--set=image={},nodeImage={},mongodb.image={}".format(*texts))) == texts
+    objects = render(f"{{global: {{imageRegistry: m.example}}, image: 'r:5000/a{DIGEST}'}}")
+    assert images(objects)[0] == f"m.example/a{DIGEST}"
+
+
+def test_images_of_the_first_release_never_run():
+    objects = render("{image: 'r:5000/a:0.1.0', nodeImage: 'b:0.1.0'}", chart=FIRST_REUSED)
+    assert images(objects)[:2] == [f"r:5000/a:{VERSION}", f"b:{VERSION}"]
+    assert_refused("nodeImage is pinned to a digest of 0.1.0", f"nodeImage: b:0.1.0{DIGEST}")
+    chart = finding("_first-release.tpl", {
+        "metadata": {"labels": {"app.kubernetes.io/version": "0.1.0"}},
+        "spec": {"template": {"spec": {"containers": [{"image": "a:old", "args": ["--node-image=b:old"]}]}}},
+    })
+    assert_refused("image is still a:old", "{image: 'a:old', nodeImage: 'b:new'}", chart=chart)
+    assert_refused("nodeImage is still b:old", "{image: 'a:new', nodeImage: 'b:old'}", chart=chart)
+    objects = render("{image: {repository: a, tag: old}, nodeImage: 'b:new'}", chart=chart)
+    assert images(objects)[:2] == ["a:old", "b:new"]
+
+
+def test_the_example_of_the_first_release_stays_in_the_manifest():
+    values = "{example: {enabled: true, replicas: 5}, imagePullSecrets: [{name: a}]}"
+    assert "helm.sh/hook" in render(values, chart=FIRST_REUSED)["RaftCluster/example"]["metadata"]["annotations"]
+    owner = {"meta.helm.sh/release-name": "shop"}
+    for chart in FIRST_REUSED, finding("example.yaml", {"metadata": {"annotations": owner}}):
+        example = render(values, HAS_CRD, chart=chart)["RaftCluster/example"]
+        assert example["spec"] == {"replicas": 5} and "annotations" not in example["metadata"]
+    for found in {"name": "example"}, {"annotations": owner | {"helm.sh/hook": "post-install"}}:
+        chart = reusing(FIRST_VALUES, finding("example.yaml", {"metadata": found}))
+        assert "RaftCluster/example" not in render(values, HAS_CRD, chart=chart)
 
 
 def test_values_of_released_charts_give_their_names_and_selectors():
-    released = (HERE / "released-values.yaml").read_text()
-    old = directory({"values.yaml": released}, copy_of=CHART)
+    released = (RELEASES / "c1f489c/values.yaml").read_text()
     flags = "--set=image.repository=r.example/team/raftery-operator,nodeImage.repository=r.example/team/raftery-node"
-    assert render("", flags, chart=old) == DEFAULT, "--reuse-values must give the defaults"
+    for values in {path.read_text() for path in RELEASES.glob("*/values.yaml")} - {FIRST_VALUES}:
+        assert render("", flags, chart=reusing(values)) == DEFAULT, "--reuse-values must give the defaults"
     for release, name in ("shop", LEASE), ("raftery", "raftery-operator"):
         objects = render(released, flags, "--set=watchNamespaces={a},metrics.tlsSecretName=tls", release=release)
         assert objects.keys() >= {
@@ -230,14 +316,10 @@ def test_mistakes_are_refused_by_name():
         ("serviceAccount: {create: false}", "serviceAccount.name must"),
         ("extraEnv: [{name: POD_NAMESPACE, value: a}]", "must not contain POD_NAMESPACE"),
         ("metrics: {podMonitor: {enabled: true}}", "needs metrics.tlsSecretName"),
+        ("image: ''", "image"),
         ("watchNamespace: a", "watchNamespace"),
     ):
-        try:
-            template(CHART, values)
-        except Refused as error:
-            assert message in str(error), error
-        else:
-            raise AssertionError(f"the chart accepts {values}")
+        assert_refused(message, values)
 
 
 def test_kustomize_changes_namespace_labels_and_images():

@@ -1,10 +1,11 @@
 {{/*
 The reference of an image. Takes the context as `root`, the name of the value as `name`, its content as `image`, and
-as defaults the `tag` and the `path` within global.imageRegistry.
+as defaults the `tag` and the `path` within global.imageRegistry. An image that was given as text has a `suffix`
+instead of a tag and a digest.
 */}}
 {{- define "raftery.image" -}}
 {{- $repository := .image.repository -}}
-{{- with .root.Values.global.imageRegistry -}}
+{{- with (.root.Values.global).imageRegistry -}}
 {{- /* As for container runtimes, the first part is a host if it is localhost, or has a dot or a port. */ -}}
 {{- $path := regexReplaceAll "^(localhost|[^/]*[.:][^/]*)/" ($repository | default $.path) "" -}}
 {{- $registry := printf "%s/" (trimSuffix "/" .) -}}
@@ -12,6 +13,9 @@ as defaults the `tag` and the `path` within global.imageRegistry.
 {{- $repository = print $registry $path -}}
 {{- end -}}
 {{- end -}}
+{{- if hasKey .image "suffix" -}}
+{{- print $repository .image.suffix -}}
+{{- else -}}
 {{- $tag := include "raftery.text" .image.tag -}}
 {{- /* YAML has turned 1.10 into 1.1, or rounded a long number. */ -}}
 {{- if and (kindIs "float64" .image.tag) (not (regexMatch "^[0-9]{1,15}$" $tag)) -}}
@@ -23,6 +27,7 @@ as defaults the `tag` and the `path` within global.imageRegistry.
 {{- end -}}
 {{- $help := printf "%s.repository is not set. Push the image to your registry, then add: --set %s.repository=REGISTRY/NAME" .name .name -}}
 {{- required $help $repository }}:{{ $tag -}}
+{{- end -}}
 {{- end -}}
 
 {{/* The names in a list of pull secrets, without repeats, separated by commas. An entry is NAME or {name: NAME}. */}}

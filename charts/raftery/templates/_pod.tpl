@@ -19,8 +19,12 @@ apply by another manager reports a conflict.
 - name: RAFTERY_IMAGE_PULL_SECRETS
   value: {{ . | quote }}
 {{- end }}
+{{- if .Values.metrics.onProbePort }}
+- name: RAFTERY_METRICS_ON_PROBE_PORT
+  value: "true"
+{{- end }}
 {{- range .Values.extraEnv }}
-{{- if has .name (list "POD_NAME" "POD_NAMESPACE" "RAFTERY_NODE_IMAGE" "RAFTERY_MONGODB_IMAGE" "RAFTERY_IMAGE_PULL_SECRETS") }}
+{{- if has .name (list "POD_NAME" "POD_NAMESPACE" "RAFTERY_NODE_IMAGE" "RAFTERY_MONGODB_IMAGE" "RAFTERY_IMAGE_PULL_SECRETS" "RAFTERY_METRICS_ON_PROBE_PORT") }}
 {{- fail (printf "extraEnv must not contain %s, because the chart sets this variable" .name) }}
 {{- end }}
 {{- $variable := deepCopy . }}
@@ -30,11 +34,22 @@ apply by another manager reports a conflict.
 {{- end }}
 {{- end -}}
 
-{{/* A probe as YAML, or nothing if it is turned off. A probe has one handler, so the user's replaces the default. */}}
+{{/* The name of port 8080. PodMonitors for the first release find the metrics by the name `http`. */}}
+{{- define "raftery.probePort" -}}
+{{- if .Values.metrics.onProbePort }}http{{ else }}probes{{ end -}}
+{{- end -}}
+
+{{/*
+A probe as YAML, or nothing if it is turned off. Takes the context as `root`, and the `probe`. A probe has one handler,
+so the user's replaces the default.
+*/}}
 {{- define "raftery.probe" -}}
-{{- if dig "enabled" true . -}}
-{{- $probe := omit . "enabled" -}}
-{{- if or .exec .tcpSocket .grpc }}{{ $probe = omit $probe "httpGet" }}{{ end -}}
+{{- if dig "enabled" true .probe -}}
+{{- $probe := omit (deepCopy .probe) "enabled" -}}
+{{- if or $probe.exec $probe.tcpSocket $probe.grpc }}{{ $probe = omit $probe "httpGet" }}{{ end -}}
+{{- with $probe.httpGet | default $probe.tcpSocket -}}
+{{- if eq (toString .port) "probes" }}{{ $_ := set . "port" (include "raftery.probePort" $.root) }}{{ end -}}
+{{- end -}}
 {{- toYaml $probe -}}
 {{- end -}}
 {{- end -}}

@@ -8,6 +8,7 @@ among them, so that null removes them.
 {{- define "raftery.completeValues" -}}
 {{- /* In `affinity`, a podAntiAffinity of null turns the default off. Other charts share `global`. */ -}}
 {{- include "raftery.dropNulls" (omit .Values "affinity" "global") -}}
+{{- include "raftery.translateFirstRelease" . -}}
 {{- include "raftery.fill" (list .Values (include "raftery.defaults" . | fromYaml)) -}}
 {{- end -}}
 

@@ -48,14 +48,14 @@ spec:
         {{- end }}
         env: {{- include "raftery.env" . | nindent 8 }}
         ports:
-        - {name: probes, containerPort: 8080, protocol: TCP}
+        - {name: {{ include "raftery.probePort" . }}, containerPort: 8080, protocol: TCP}
         {{- if .Values.metrics.tlsSecretName }}
         - {name: metrics, containerPort: 8443, protocol: TCP}
         {{- end }}
-        {{- with include "raftery.probe" .Values.livenessProbe }}
+        {{- with include "raftery.probe" (dict "root" . "probe" .Values.livenessProbe) }}
         livenessProbe: {{- . | nindent 10 }}
         {{- end }}
-        {{- with include "raftery.probe" .Values.readinessProbe }}
+        {{- with include "raftery.probe" (dict "root" . "probe" .Values.readinessProbe) }}
         readinessProbe: {{- . | nindent 10 }}
         {{- end }}
         {{- with .Values.resources }}

@@ -1,25 +1,44 @@
-{{- /* A hook, because Helm can't create a CRD and an object of its kind in one step. */ -}}
+{{- /*
+The example is a hook, because Helm can't create a CRD and an object of its kind in one step.
+
+In the first release it is an ordinary object. It stays one, because Helm deletes an object that leaves the manifest.
+Argo CD can't look it up, so the values of that release also count once the CRD exists. Helm validates the object
+against the installed CRD, so it gets no newer fields unless a newer value asks for them.
+*/ -}}
 {{- include "raftery.completeValues" . -}}
 {{- if .Values.example.enabled }}
 {{- $api := "raftery.dev/v1alpha1" }}
-{{- if not (and (.Capabilities.APIVersions.Has $api) (lookup $api "RaftCluster" .Release.Namespace .Values.example.name)) }}
-{{- /* The default policy would delete an existing RaftCluster of this name. */}}
-{{- $hook := dict "helm.sh/hook" "post-install,post-upgrade" "helm.sh/hook-delete-policy" "hook-failed" }}
-{{- $inherited := dict }}
-{{- range $key, $value := .Values.commonLabels }}
-{{- if not (regexMatch "^(app\\.kubernetes\\.io|raftery\\.dev)/" $key) }}{{ $_ := set $inherited $key $value }}{{ end }}
+{{- $existing := dict }}
+{{- $isOrdinary := false }}
+{{- if .Capabilities.APIVersions.Has $api }}
+{{- $existing = lookup $api "RaftCluster" .Release.Namespace .Values.example.name }}
+{{- $annotations := dig "metadata" "annotations" dict $existing }}
+{{- $isOwned := and (eq (get $annotations "meta.helm.sh/release-name") .Release.Name) (not (hasKey $annotations "helm.sh/hook")) }}
+{{- $isOrdinary = or $isOwned (and (not $existing) (hasKey .Values "firstRelease")) }}
 {{- end }}
+{{- if or $isOrdinary (not $existing) }}
 apiVersion: {{ $api }}
 kind: RaftCluster
 metadata:
   name: {{ .Values.example.name | quote }}
   namespace: {{ .Release.Namespace | quote }}
+  {{- if $isOrdinary }}
+  {{- include "raftery.metadata" (dict "root" .) | nindent 2 }}
+  {{- else }}
   {{- with include "raftery.texts" (list .Values.commonLabels) }}
   labels: {{- . | nindent 4 }}
   {{- end }}
+  {{- /* The default policy would delete an existing RaftCluster of this name. */}}
+  {{- $hook := dict "helm.sh/hook" "post-install,post-upgrade" "helm.sh/hook-delete-policy" "hook-failed" }}
   annotations: {{- include "raftery.texts" (list .Values.commonAnnotations $hook) | nindent 4 }}
+  {{- end }}
 spec:
   replicas: {{ .Values.example.replicas }}
+  {{- if not $isOrdinary }}
+  {{- $inherited := dict }}
+  {{- range $key, $value := .Values.commonLabels }}
+  {{- if not (regexMatch "^(app\\.kubernetes\\.io|raftery\\.dev)/" $key) }}{{ $_ := set $inherited $key $value }}{{ end }}
+  {{- end }}
   {{- with include "raftery.texts" (list $inherited) }}
   inheritedMetadata:
     labels: {{- . | nindent 6 }}
@@ -28,6 +47,7 @@ spec:
   podTemplate:
     spec:
       imagePullSecrets: {{- trim . | nindent 6 }}
+  {{- end }}
   {{- end }}
   {{- if .Values.example.mongodb }}
   ledger:

@@ -1,4 +1,6 @@
-# The default values of the charts 0.1.0 and 0.2.0. `helm upgrade --reuse-values` uses them instead of the new ones.
+# README.md describes every value.
+
+# Both repositories are required; `make dist` sets them in the packaged chart. Tags default to the chart's appVersion.
 image:
   repository: ""
   tag: ""
@@ -10,12 +12,16 @@ nodeImage:
 mongodb:
   image:
     repository: docker.io/library/mongo
+    # The default digest is part of the tag, so that it doesn't override another tag.
     tag: 8.0.32@sha256:4968f22d0c6c10ef29952f3e807f62872ba22b3312f25803564fbfc08255efc2
     digest: ""
 imagePullPolicy: IfNotPresent
 imagePullSecrets: []
+
 crds:
   install: true
+
+# Read the section "Permissions" of README.md before you install the chart on a shared cluster.
 watchNamespaces: []
 allowCustomImages: true
 userRoles:
@@ -25,6 +31,8 @@ userRoles:
 serviceAccount:
   name: ""
   annotations: {}
+
+# The operator's own pods.
 replicas: 2
 disruptionBudget: true
 logLevel: info
@@ -45,9 +53,11 @@ securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
+
 metrics:
   tlsSecretName: ""
   serviceAnnotations: {}
+
 example:
   enabled: false
   name: example
