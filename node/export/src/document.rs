@@ -19,7 +19,9 @@
 //! settings that apply from that batch on.
 
 use mongodb::bson::{DateTime, Document, doc, serialize_to_document};
-use raftery_behaviour::{MemberId, Observation, Percentiles, Reason, Report, Scoring, Verdict};
+use raftery_behaviour::{
+    MemberId, Observation, Percentiles, Reason, Report, Rules, Scoring, Verdict,
+};
 use raftery_ledger::LedgerRow;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -36,8 +38,14 @@ pub const COLLECTIONS: [&str; 3] = [
     INTERVALS_COLLECTION,
     SCORINGS_COLLECTION,
 ];
-/// Version of the document format.
+/// Version of the document format. The next one is 3, because release e2a9e84 has used 2.
 pub const SCHEMA_VERSION: i32 = 1;
+/// The number that release e2a9e84 gave to the same format.
+const E2A9E84_SCHEMA: i32 = 2;
+/// Only release e2a9e84 made batches with these rules. Their documents get its `schema`, so that a
+/// restored document and a row of `raftery ledger export` have the hash of the original.
+const E2A9E84_RULES: Rules = Rules(2);
+const ENCODES: &str = "strings, numbers and dates always encode";
 
 /// The fields that every document starts with.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -45,7 +53,7 @@ pub struct Header {
     /// The document's key (`_id`).
     #[serde(rename = "_id")]
     pub id: Id,
-    /// [`SCHEMA_VERSION`] of the node that wrote the document.
+    /// Version of the document format, see [`SCHEMA_VERSION`].
     pub schema: i32,
     /// Term in which the window was judged.
     pub term: i64,
@@ -138,13 +146,17 @@ pub struct Documents {
 /// to.
 #[must_use]
 pub fn documents(lineage: &str, row: &LedgerRow) -> Documents {
+    let schema = match row.batch.rules {
+        E2A9E84_RULES => E2A9E84_SCHEMA,
+        _ => SCHEMA_VERSION,
+    };
     let header = |ordinal: usize, member: Option<MemberId>| Header {
         id: Id {
             lineage: lineage.to_owned(),
             index: int64(row.index),
             ordinal: ordinal as i64,
         },
-        schema: SCHEMA_VERSION,
+        schema,
         term: int64(row.batch.term),
         window: int64(row.batch.window.0),
         at: DateTime::from_millis(int64(row.batch.at_unix_ms)),
@@ -328,9 +340,22 @@ fn scoring_fields(scoring: &Scoring) -> Document {
 
 /// Builds a document from the header and the fields of its collection, and appends its hash.
 fn hashed_document(header: &Header, fields: &impl Serialize) -> Document {
-    const ENCODES: &str = "strings, numbers and dates always encode";
     let mut document = serialize_to_document(header).expect(ENCODES);
     document.extend(serialize_to_document(fields).expect(ENCODES));
+    with_hash(document)
+}
+
+/// Returns a result of [`documents`] as release e2a9e84 stored it. Readers must accept this form
+/// for any batch: that release also made batches with rules 1, which look like those of later ones.
+#[must_use]
+pub fn as_schema_2(document: &Document) -> Document {
+    let mut document = document.clone();
+    document.remove("hash");
+    document.insert("schema", E2A9E84_SCHEMA);
+    with_hash(document)
+}
+
+fn with_hash(mut document: Document) -> Document {
     let hash = hash_document(&document).expect(ENCODES);
     document.insert("hash", hash);
     document
@@ -503,6 +528,16 @@ mod tests {
         assert_eq!(scorings[0].get_i64("judging_window_ms").unwrap(), 1_000);
         let points = scorings[0].get_document("points").unwrap();
         assert_eq!(points.get_i32("very_slow").unwrap(), 8);
+    }
+
+    #[test]
+    fn a_batch_with_rules_2_becomes_documents_of_schema_2() {
+        let mut old = row();
+        Arc::make_mut(&mut old.batch).rules = Rules(2);
+        let [old, new] = [old, row()].map(|row| documents("00ff", &row).rewards.remove(0));
+        assert_eq!(old.get_i32("schema").unwrap(), 2);
+        assert_eq!(as_schema_2(&new), old);
+        assert!(has_valid_hash(&old));
     }
 
     #[test]

@@ -10,7 +10,9 @@ use mongodb::options::ReadConcern;
 use raftery_ledger::LedgerRow;
 
 use crate::archive::{Archive, durable, expiry_cutoff_unix_ms, index_and_ordinal};
-use crate::document::{INTERVALS_COLLECTION, REWARDS_COLLECTION, SCORINGS_COLLECTION, documents};
+use crate::document::{
+    INTERVALS_COLLECTION, REWARDS_COLLECTION, SCORINGS_COLLECTION, as_schema_2, documents,
+};
 use crate::error::ExportError;
 use crate::expiry::{EXPIRING_COLLECTIONS, Expiry};
 use crate::tls::MongodbTls;
@@ -215,6 +217,8 @@ impl Exporter {
         for document in documents {
             match hashes.get(&index_and_ordinal(document)) {
                 Some(stored) if stored.as_ref() == document.get("hash") => {}
+                // Release e2a9e84 may have stored the batch and stopped before it moved the cursor.
+                Some(stored) if stored.as_ref() == as_schema_2(document).get("hash") => {}
                 Some(_) => {
                     let id = document
                         .get("_id")

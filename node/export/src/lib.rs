@@ -15,7 +15,7 @@
 //!   passed it.
 //! - No document is stored twice: the same batch always produces the same documents, so a second
 //!   attempt gets a duplicate key error instead of creating a second document. That error counts as
-//!   success only if the stored document has the same hash.
+//!   success only if the stored document has the same hash, or that of [`as_schema_2`].
 
 mod archive;
 mod document;
@@ -32,7 +32,7 @@ mod uri;
 pub use archive::Archive;
 pub use document::{
     COLLECTIONS, Documents, Header, INTERVALS_COLLECTION, Id, Interval, REWARDS_COLLECTION, Reward,
-    SCHEMA_VERSION, SCORINGS_COLLECTION, documents, has_valid_hash,
+    SCHEMA_VERSION, SCORINGS_COLLECTION, as_schema_2, documents, has_valid_hash,
 };
 pub use error::ExportError;
 pub use expiry::{Expiry, LINEAGES_COLLECTION};
