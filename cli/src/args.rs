@@ -137,9 +137,10 @@ pub(crate) struct LedgerArgs {
 #[derive(Debug, Args)]
 pub(crate) struct NodeArgs {
     /// Client URL or metrics URL of any node [default: the first of $ETCDCTL_ENDPOINTS, or
-    /// 127.0.0.1:2379].
+    /// 127.0.0.1:2379, then http://127.0.0.1:2381].
     ///
-    /// An address without a scheme uses TLS if --cacert or --cert is set.
+    /// An address without a scheme uses TLS if --cacert or --cert is set. An address without a port
+    /// uses 2379. Without TLS, it uses 2381 if 2379 returns no ledger.
     #[arg(long, global = true, value_name = "URL", env = "RAFTERY_ENDPOINT")]
     pub(crate) endpoint: Option<String>,
     /// CAs that sign the node's certificate [default: those of the system].
@@ -226,7 +227,8 @@ A MongoDB that the operator manages needs ca.crt and client.pem from the Secret 
     #[command(after_help = "\
 Examples:
   raftery ledger export --format jsonl | jq 'select(.points < 0)'
-  raftery ledger export --format csv --table intervals --file intervals.csv")]
+  raftery ledger export --format csv --table intervals --file intervals.csv
+  raftery ledger export --format parquet --file rewards.parquet")]
     Export {
         /// File format.
         #[arg(long, value_enum)]
@@ -250,6 +252,8 @@ pub(crate) enum Format {
     Jsonl,
     /// Comma-separated values, with a header line.
     Csv,
+    /// Apache Parquet, without compression.
+    Parquet,
 }
 
 /// Table to export.

@@ -16,6 +16,9 @@ use crate::args::NodeArgs;
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 /// The port if the endpoint contains none.
 const CLIENT_PORT: u16 = 2379;
+/// The second choice. It is the only port on which release e2a9e84 serves the ledger, so scripts for
+/// that release forward no other.
+const METRICS_PORT: u16 = 2381;
 
 /// The client port or the metrics port of a node.
 #[derive(Debug)]
@@ -25,8 +28,15 @@ pub(crate) struct Endpoint {
 }
 
 impl Endpoint {
-    pub(crate) fn new(args: &NodeArgs) -> Result<Self> {
-        let url = choose_url(args, std::env::var("ETCDCTL_ENDPOINTS").ok().as_deref());
+    /// Returns the endpoint that the arguments select, and the one to try if it has no ledger.
+    pub(crate) fn with_fallback(args: &NodeArgs) -> Result<(Self, Option<Self>)> {
+        let etcdctl_endpoints = std::env::var("ETCDCTL_ENDPOINTS").ok();
+        let (url, fallback) = choose_urls(args, etcdctl_endpoints.as_deref());
+        let fallback = fallback.map(|url| Self::new(url, args));
+        Ok((Self::new(url, args)?, fallback.transpose()?))
+    }
+
+    pub(crate) fn new(url: String, args: &NodeArgs) -> Result<Self> {
         let tls = match url.split_once("://") {
             Some(("https", _)) => Some(load_tls(args)?),
             Some(("http", _)) => None,
@@ -65,11 +75,13 @@ impl Endpoint {
     }
 }
 
-/// As in etcdctl, an endpoint without a scheme uses TLS if a certificate is given.
-fn choose_url(args: &NodeArgs, etcdctl_endpoints: Option<&str>) -> String {
+/// Returns the URL of the node, and a fallback if the user has named no port. As in etcdctl, an
+/// endpoint without a scheme uses TLS if a certificate is given.
+fn choose_urls(args: &NodeArgs, etcdctl_endpoints: Option<&str>) -> (String, Option<String>) {
     let first = etcdctl_endpoints.and_then(|list| list.split_terminator(',').next());
     let local = format!("127.0.0.1:{CLIENT_PORT}");
-    let endpoint = args.endpoint.as_deref().or(first).unwrap_or(&local);
+    let named = args.endpoint.as_deref().or(first);
+    let endpoint = named.unwrap_or(&local);
     let scheme = if endpoint.contains("://") {
         ""
     } else if args.cacert.is_some() || args.cert.is_some() {
@@ -77,7 +89,17 @@ fn choose_url(args: &NodeArgs, etcdctl_endpoints: Option<&str>) -> String {
     } else {
         "http://"
     };
-    format!("{scheme}{}", endpoint.trim_end_matches('/'))
+    let url = format!("{scheme}{}", endpoint.trim_end_matches('/'));
+    let fallback = with_metrics_port(named.map_or("http://127.0.0.1", |_| &url));
+    (url, fallback)
+}
+
+/// Returns `None` if the URL has a port, or asks for TLS.
+fn with_metrics_port(url: &str) -> Option<String> {
+    let uri: Uri = url.parse().ok()?;
+    let (host, path) = (uri.host()?, uri.path().trim_end_matches('/'));
+    (uri.scheme_str() == Some("http") && uri.port().is_none())
+        .then(|| format!("http://{host}:{METRICS_PORT}{path}"))
 }
 
 fn load_tls(args: &NodeArgs) -> Result<Tls> {
@@ -123,6 +145,15 @@ async fn send(
 mod tests {
     use super::*;
 
+    fn args(endpoint: Option<&str>, cacert: Option<&str>) -> NodeArgs {
+        NodeArgs {
+            endpoint: endpoint.map(Into::into),
+            cacert: cacert.map(Into::into),
+            cert: None,
+            key: None,
+        }
+    }
+
     #[test]
     fn the_endpoint_defaults_to_that_of_etcdctl() {
         for (endpoint, etcdctl, cacert, expected) in [
@@ -132,13 +163,29 @@ mod tests {
             (Some("c:1"), Some("http://a:1"), Some("ca"), "https://c:1"),
             (Some("http://c:1/"), None, Some("ca"), "http://c:1"),
         ] {
-            let args = NodeArgs {
-                endpoint: endpoint.map(Into::into),
-                cacert: cacert.map(Into::into),
-                cert: None,
-                key: None,
-            };
-            assert_eq!(choose_url(&args, etcdctl), expected);
+            assert_eq!(choose_urls(&args(endpoint, cacert), etcdctl).0, expected);
+        }
+    }
+
+    #[test]
+    fn the_metrics_port_is_the_fallback_unless_a_port_is_named() {
+        for (endpoint, etcdctl, cacert, expected) in [
+            (None, None, None, Some("http://127.0.0.1:2381")),
+            (None, Some(""), Some("ca"), Some("http://127.0.0.1:2381")),
+            (Some("http://c/"), None, None, Some("http://c:2381")),
+            (
+                Some("http://[::1]/a"),
+                None,
+                None,
+                Some("http://[::1]:2381/a"),
+            ),
+            (Some("http://127.0.0.1:2379"), None, None, None),
+            (None, Some("http://a:1"), None, None),
+            (Some("https://c"), None, None, None),
+            (Some("c"), None, Some("ca"), None),
+        ] {
+            let (_, fallback) = choose_urls(&args(endpoint, cacert), etcdctl);
+            assert_eq!(fallback.as_deref(), expected, "{endpoint:?} {etcdctl:?}");
         }
     }
 }

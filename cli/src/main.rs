@@ -15,6 +15,7 @@ mod http;
 mod ledger;
 mod node;
 mod output;
+mod renamed;
 
 use std::io::{self, Write};
 use std::process::ExitCode;

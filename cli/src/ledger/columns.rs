@@ -64,16 +64,19 @@ pub(super) fn column_names(table: Table) -> Vec<&'static str> {
         .collect()
 }
 
+/// Returns the field of a document that belongs in a column, or `None` if the cell is empty.
+pub(super) fn field<'a>(document: &'a Document, column: &str) -> Option<&'a Bson> {
+    let in_id = || document.get_document("_id").ok()?.get(column);
+    let field = document.get(column).or_else(in_id);
+    field.filter(|field| **field != Bson::Null)
+}
+
 /// Converts a document to a row with these columns.
 pub(super) fn row_cells(columns: &[&str], document: &Document) -> Vec<Value> {
-    let id = document.get_document("_id").ok();
-    let cell = |name: &&str| {
-        let field = document.get(name);
-        match field.or_else(|| id.and_then(|id| id.get(name))) {
-            None => Value::Null,
-            Some(Bson::DateTime(at)) => at.try_to_rfc3339_string().unwrap_or_default().into(),
-            Some(other) => serde_json::to_value(other).expect("documents always encode as JSON"),
-        }
+    let cell = |name: &&str| match field(document, name) {
+        None => Value::Null,
+        Some(Bson::DateTime(at)) => at.try_to_rfc3339_string().unwrap_or_default().into(),
+        Some(other) => serde_json::to_value(other).expect("documents always encode as JSON"),
     };
     columns.iter().map(cell).collect()
 }

@@ -1,15 +1,16 @@
 //! `raftery ledger export`.
 
 use std::fs::File;
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, IsTerminal, Write};
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use mongodb::bson::Document;
 use raftery_export::documents;
 use raftery_ledger::LedgerRow;
 
 use super::columns::{JsonRow, column_names, format_csv_cell, row_cells};
+use super::parquet_file::ParquetFile;
 use crate::args::{Format, Table};
 use crate::node::{LedgerReader, Node};
 
@@ -20,7 +21,11 @@ pub(super) async fn run(
     from_index: u64,
     file: Option<&Path>,
 ) -> Result<()> {
-    let out: Box<dyn Write> = match file {
+    ensure!(
+        format != Format::Parquet || file.is_some() || !io::stdout().is_terminal(),
+        "Parquet is binary and is not written to a terminal; set --file, or redirect the output"
+    );
+    let out: Box<dyn Write + Send> = match file {
         Some(path) => {
             let file = File::create(path);
             Box::new(file.with_context(|| format!("cannot create {}", path.display()))?)
@@ -36,17 +41,18 @@ pub(super) async fn run(
 }
 
 /// Writes batches as rows of a table.
-struct TableWriter<W: Write> {
+struct TableWriter<W: Write + Send> {
     table: Table,
     encoder: Encoder<W>,
 }
 
-enum Encoder<W: Write> {
+enum Encoder<W: Write + Send> {
     Jsonl(W),
     Csv(Box<csv::Writer<W>>),
+    Parquet(Box<ParquetFile<W>>),
 }
 
-impl<W: Write> TableWriter<W> {
+impl<W: Write + Send> TableWriter<W> {
     fn new(format: Format, table: Table, out: W) -> Result<Self> {
         let encoder = match format {
             Format::Jsonl => Encoder::Jsonl(out),
@@ -54,6 +60,9 @@ impl<W: Write> TableWriter<W> {
                 let mut csv = csv::Writer::from_writer(out);
                 csv.write_record(column_names(table))?;
                 Encoder::Csv(Box::new(csv))
+            }
+            Format::Parquet => {
+                Encoder::Parquet(Box::new(ParquetFile::new(column_names(table), out)?))
             }
         };
         Ok(Self { table, encoder })
@@ -65,20 +74,24 @@ impl<W: Write> TableWriter<W> {
         let documents = rows
             .iter()
             .flat_map(|row| documents_of(table, lineage, row));
-        for document in documents {
-            let cells = row_cells(&columns, &document);
-            match &mut self.encoder {
-                Encoder::Jsonl(out) => {
+        match &mut self.encoder {
+            Encoder::Jsonl(out) => {
+                for document in documents {
                     let object = JsonRow {
                         columns: &columns,
-                        cells: &cells,
+                        cells: &row_cells(&columns, &document),
                     };
                     // Converts to an I/O error, by which `main` recognizes a closed pipe.
                     serde_json::to_writer(&mut *out, &object).map_err(io::Error::from)?;
                     out.write_all(b"\n")?;
                 }
-                Encoder::Csv(csv) => csv.write_record(cells.iter().map(format_csv_cell))?,
             }
+            Encoder::Csv(csv) => {
+                for document in documents {
+                    csv.write_record(row_cells(&columns, &document).iter().map(format_csv_cell))?;
+                }
+            }
+            Encoder::Parquet(file) => file.write(&documents.collect::<Vec<_>>())?,
         }
         Ok(())
     }
@@ -87,6 +100,7 @@ impl<W: Write> TableWriter<W> {
         match self.encoder {
             Encoder::Jsonl(mut out) => out.flush()?,
             Encoder::Csv(mut csv) => csv.flush()?,
+            Encoder::Parquet(file) => file.finish()?,
         }
         Ok(())
     }

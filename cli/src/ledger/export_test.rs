@@ -1,5 +1,7 @@
 use std::sync::Arc;
 
+use parquet::file::reader::{FileReader, SerializedFileReader};
+use parquet::record::RowAccessor;
 use raftery_behaviour::{MemberId, Observation, Percentiles, Reason, Rules, Verdict, Window};
 use raftery_ledger::{ChainHash, LedgerBatch};
 
@@ -135,6 +137,28 @@ fn csv_has_a_header_and_empty_cells_for_missing_measurements() {
         ("2", "false")
     );
     assert_eq!((&records[1][round_trip], &records[1][leader]), ("", "true"));
+}
+
+#[test]
+fn parquet_has_a_row_group_for_each_page_with_rows() {
+    let mut bytes = Vec::new();
+    let mut writer = TableWriter::new(Format::Parquet, Table::Rewards, &mut bytes).unwrap();
+    for page in [rows(), Vec::new(), rows()] {
+        writer.write(LINEAGE, &page).unwrap();
+    }
+    writer.finish().unwrap();
+    let reader = SerializedFileReader::new(bytes::Bytes::from(bytes)).unwrap();
+    assert_eq!(reader.num_row_groups(), 2);
+    let rows: Vec<_> = reader
+        .get_row_iter(None)
+        .unwrap()
+        .map(Result::unwrap)
+        .collect();
+    assert_eq!(rows.len(), 4);
+    assert_eq!(rows[2].get_timestamp_millis(6).unwrap(), 1_700_000_000_123);
+    assert_eq!(rows[2].get_long(11).unwrap(), -8);
+    let details = r#"{"median_us":1000,"sync_p95_us":90000}"#;
+    assert_eq!(rows[2].get_string(13).unwrap(), details);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 mod columns;
 mod export;
+mod parquet_file;
 mod scores;
 mod tail;
 mod verify;
@@ -18,7 +19,8 @@ use crate::node::Node;
 
 /// Runs the command. Returns false if `verify` found differences, which are then printed already.
 pub(crate) async fn run(args: LedgerArgs) -> Result<bool> {
-    let node = Node::new(Endpoint::new(&args.node)?);
+    let (endpoint, fallback) = Endpoint::with_fallback(&args.node)?;
+    let node = Node::find(endpoint, fallback).await?;
     let output = args.output;
     match args.command {
         LedgerCommand::Tail { batches, follow } => {

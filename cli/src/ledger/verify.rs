@@ -7,15 +7,15 @@ use std::path::Path;
 use anyhow::Result;
 use mongodb::bson::{Bson, Document};
 use raftery_export::{
-    Archive, COLLECTIONS, Expiry, INTERVALS_COLLECTION, MongodbTls, REWARDS_COLLECTION, documents,
-    has_valid_hash,
+    Archive, COLLECTIONS, Expiry, INTERVALS_COLLECTION, MongodbTls, REWARDS_COLLECTION,
+    as_schema_2, documents, has_valid_hash,
 };
 use raftery_ledger::{ChainHash, Gap, LedgerRow};
 use serde::Serialize;
 
 use crate::args::Output;
 use crate::node::{LedgerReader, Node};
-use crate::output;
+use crate::{output, renamed};
 
 /// The result of `raftery ledger verify`, as it is printed.
 #[derive(Debug, Default, Serialize)]
@@ -57,6 +57,7 @@ enum Difference {
         collection: &'static str,
         index: u64,
         ordinal: u64,
+        #[serde(flatten, serialize_with = "renamed::has_valid_hash")]
         has_valid_hash: bool,
     },
     /// MongoDB has a document of this cluster that belongs to no batch.
@@ -204,7 +205,11 @@ impl ExpectedDocuments<'_> {
         for document in found {
             let position = document_position(document);
             match position.and_then(|position| Some((position, missing.remove(&position)?))) {
-                Some((_, (_, expected))) if expected == *document => compared.matching += 1,
+                Some((_, (_, expected)))
+                    if expected == *document || as_schema_2(&expected) == *document =>
+                {
+                    compared.matching += 1;
+                }
                 Some(((index, ordinal), _)) => compared.differences.push(Difference::Changed {
                     collection,
                     index,

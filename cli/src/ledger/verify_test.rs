@@ -115,6 +115,21 @@ fn changed_documents_and_foreign_ones_are_distinguished() {
 }
 
 #[test]
+fn a_document_of_schema_2_matches_unless_it_was_edited() {
+    let rows = rows(3);
+    let mut found = stored(&rows);
+    found[0] = as_schema_2(&found[0]);
+    found[1].insert("schema", 2);
+    let compared = compare(&rows, &found, 12, 0);
+    assert_eq!(compared.matching, 2);
+    let changed = serde_json::json!([{
+        "what": "changed", "collection": "rewards", "index": 11, "ordinal": 0,
+        "has_valid_hash": false, "its_hash_fits": false,
+    }]);
+    assert_eq!(serde_json::to_value(compared.differences).unwrap(), changed);
+}
+
+#[test]
 fn a_changed_batch_breaks_the_chain_only_there() {
     let mut rows = rows(4);
     assert_eq!(check_chain(&mut Some(ChainHash::default()), &rows), []);

@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::{display_name, find_member};
 use crate::args::Output;
 use crate::node::{LedgerReader, Node};
-use crate::output;
+use crate::{output, renamed};
 
 /// The explanation of a member's slow score, as it is printed.
 #[derive(Debug, PartialEq, Serialize)]
@@ -35,6 +35,7 @@ struct ReasonSum {
     /// The sum of the points when they were given.
     points: i64,
     /// The part of these points that still counts in the current score.
+    #[serde(flatten, serialize_with = "renamed::points_now")]
     points_now: f64,
 }
 
@@ -49,6 +50,7 @@ struct VerdictStreak {
     at_unix_ms: u64,
     windows: u64,
     /// The part of the points that still counts in the current score.
+    #[serde(flatten, serialize_with = "renamed::points_now")]
     points_now: f64,
 }
 
