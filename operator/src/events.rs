@@ -64,6 +64,7 @@ pub(crate) fn of_status(previous: &RaftClusterStatus, next: &RaftClusterStatus) 
         ("PeersIdentified", "False"),
         ("ClientsAuthenticated", "False"),
         ("StorageFits", "False"),
+        ("NodeLost", "True"),
     ] {
         // Every new member waits for its certificates, and every start for a leader.
         let was_stopped = |known: &Condition| known.reason == "Stopped";
@@ -95,6 +96,11 @@ pub(crate) fn of_status(previous: &RaftClusterStatus, next: &RaftClusterStatus) 
         let note = "ledger windows were deleted before they were exported: MongoDB has been \
                     unavailable for longer than members keep them";
         events.push(warning("LedgerLost", note));
+    }
+    if let Some(note) = &next.operator.deprecation
+        && next.operator.deprecation != previous.operator.deprecation
+    {
+        events.push(warning("DeprecatedFields", note));
     }
     events
 }

@@ -2,11 +2,13 @@
 
 use clap::ArgAction;
 
-use crate::api::{DesiredCluster, InvalidSpec, Release, minor};
+use crate::api::{DesiredCluster, InvalidSpec, OPERATOR_VERSION, Release, minor};
 
-const OPERATOR_VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The oldest minor version whose configuration file this operator can write.
 const NODE_VERSION_MIN: &str = "0.1";
+/// The version that a new cluster assumes for an image of unknown content. Nodes of all versions
+/// read its configuration file, and it is too old to be started on the data of e2a9e84.
+const UNKNOWN_IMAGE_VERSION: &str = "0.1.0";
 
 /// The images that are configured in the operator.
 #[derive(Clone, Debug, clap::Args)]
@@ -86,7 +88,11 @@ impl Images {
         {
             return latched.clone();
         }
-        let version = version.unwrap_or(OPERATOR_VERSION);
+        let version = version.unwrap_or(match (image, latched) {
+            (None, _) => OPERATOR_VERSION,
+            (Some(_), Some(latched)) => &latched.version,
+            (Some(_), None) => UNKNOWN_IMAGE_VERSION,
+        });
         Release {
             version: version.to_owned(),
             image: image.clone().unwrap_or_else(|| self.image_of(version)),
@@ -174,7 +180,9 @@ impl Images {
 
     fn node_repository(&self) -> &str {
         let given = self.node_repository.as_deref();
-        given.unwrap_or(repository_of(&self.node_image))
+        given
+            .filter(|given| !given.is_empty())
+            .unwrap_or(repository_of(&self.node_image))
     }
 }
 
@@ -229,6 +237,30 @@ mod tests {
     }
 
     #[test]
+    fn an_image_without_a_version_gets_a_safe_one() {
+        let latched = Release {
+            version: "0.3.0".to_owned(),
+            image: "latched".to_owned(),
+            is_custom: true,
+        };
+        for (image, when_new, when_running) in [
+            ("r:5000/node:0.4.0", "0.4.0", "0.4.0"),
+            ("node:v0.2.1-patched@sha256:0", "0.2.1", "0.2.1"),
+            ("r:5000/node", "0.1.0", "0.3.0"),
+            ("node@sha256:0", "0.1.0", "0.3.0"),
+            ("node:latest", "0.1.0", "0.3.0"),
+            ("node:0.4", "0.1.0", "0.3.0"),
+            ("node:99.0.0", "0.1.0", "0.3.0"),
+        ] {
+            let desired = DesiredCluster::example(json!({"image": image})).unwrap();
+            for (latched, version) in [(None, when_new), (Some(&latched), when_running)] {
+                let release = Images::example().release(&desired, latched);
+                assert_eq!((&*release.version, &*release.image), (version, image));
+            }
+        }
+    }
+
+    #[test]
     fn unsupported_versions_and_forbidden_images_are_invalid() {
         let images = Images {
             allow_custom_images: false,
@@ -273,8 +305,11 @@ mod tests {
 
     #[test]
     fn a_repository_keeps_the_port_of_its_registry() {
-        for image in ["r:5000/node", "r:5000/node:1", "r:5000/node:1@sha256:0"] {
-            assert_eq!(repository_of(image), "r:5000/node");
+        for suffix in ["", ":1", "@sha256:0", ":1@sha256:0"] {
+            assert_eq!(
+                repository_of(&format!("r:5000/node{suffix}")),
+                "r:5000/node"
+            );
         }
     }
 

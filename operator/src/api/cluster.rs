@@ -6,6 +6,7 @@ use kube::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
 
 use super::clients::{ClientAccess, ClientService};
+use super::deprecated::{DeprecatedBehaviour, DeprecatedPod, DeprecatedRaft};
 use super::healing::HealingSpec;
 use super::ledger::LedgerSpec;
 use super::metadata::Metadata;
@@ -101,8 +102,6 @@ use super::tls::TlsSpec;
         .message("metadata.name must be a DNS-1035 label: lower-case letters, digits and '-', starting with a letter, ending with a letter or digit")
 )]
 #[x_kube(
-    validation = Rule::new("!has(self.image) || has(self.version)")
-        .message("spec.image requires spec.version"),
     validation = Rule::new("!has(self.clientAccess) || self.clientAccess == 'MutualTLS' || !has(self.tls.clientCASecretRef)")
         .message("spec.tls.clientCASecretRef requires spec.clientAccess: MutualTLS, because TLS and Plaintext ask clients for no certificate")
 )]
@@ -120,8 +119,8 @@ pub(crate) struct RaftClusterSpec {
     #[schemars(regex(pattern = VERSION))]
     #[schemars(length(max = 64))]
     pub(crate) version: Option<String>,
-    /// Container image of the Raftery nodes. Requires version, which tells the operator what the
-    /// image contains. Default: the operator's image for that version.
+    /// Container image of the Raftery nodes. Also set version, which tells the operator what the
+    /// image contains; leaving it out is deprecated. Default: the operator's image for that version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024), regex(pattern = IMAGE))]
     pub(crate) image: Option<String>,
@@ -185,6 +184,15 @@ pub(crate) struct RaftClusterSpec {
     /// Settings for the members' pods. A change restarts the pods one at a time.
     #[serde(default)]
     pub(crate) pod_template: PodTemplate,
+    /// Deprecated: use spec.options, whose fields take precedence.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) raft: Option<DeprecatedRaft>,
+    /// Deprecated: use spec.scoring, whose fields take precedence.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) behaviour: Option<DeprecatedBehaviour>,
+    /// Deprecated: use spec.resources and spec.podTemplate, whose fields take precedence.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) pod: Option<DeprecatedPod>,
 }
 
 fn default_replicas() -> i32 {

@@ -128,12 +128,12 @@ mod tests {
         assert_eq!(spec["replicas"].default.as_ref().expect("default").0, 3);
         let healing = spec["healing"].properties.as_ref().expect("properties");
         assert_eq!(
-            healing["nodeLostAfter"]
+            healing["unresponsiveAfter"]
                 .default
                 .as_ref()
                 .expect("default")
                 .0,
-            "1h"
+            "5m"
         );
         assert!(
             spec["healing"].default.is_some(),
@@ -142,9 +142,9 @@ mod tests {
     }
 
     #[test]
-    fn options_and_scoring_have_no_stored_defaults() {
+    fn options_scoring_and_deprecated_fields_have_no_stored_defaults() {
         let spec = spec_schema().properties.expect("has properties");
-        for section in ["options", "scoring"] {
+        for section in ["options", "scoring", "raft", "behaviour", "pod"] {
             for (name, field) in spec[section].properties.as_ref().expect("properties") {
                 assert_eq!(field.default, None, "{section}.{name}");
             }
@@ -156,8 +156,8 @@ mod tests {
         let yaml = crd_yaml().expect("prints");
         assert_eq!(
             yaml.matches("[numkMGTPE]").count(),
-            4,
-            "requests and limits of the nodes and of MongoDB"
+            6,
+            "requests and limits of the nodes, in both spellings, and of MongoDB"
         );
     }
 
@@ -170,6 +170,28 @@ mod tests {
                 "{line}"
             );
         }
+    }
+
+    #[test]
+    fn the_status_that_e2a9e84_writes_is_valid() {
+        let schema = serde_json::json!(crd().spec.versions[0].schema);
+        let status = &schema["openAPIV3Schema"]["properties"]["status"];
+        let member = &status["properties"]["members"]["items"];
+        assert_eq!(
+            member["required"],
+            serde_json::json!(["id", "ordinal", "phase"])
+        );
+        let phases = member["properties"]["phase"]["enum"].to_string();
+        assert!(phases.contains("Removing") && phases.contains("Abandoned"));
+        for (name, field) in member["properties"].as_object().expect("properties") {
+            assert_eq!(field.get("default"), None, "{name}");
+        }
+    }
+
+    /// `kubectl apply` copies the whole object into an annotation.
+    #[test]
+    fn the_crd_fits_into_an_annotation() {
+        assert!(serde_json::to_string(&crd()).expect("prints").len() < 256 << 10);
     }
 
     #[test]

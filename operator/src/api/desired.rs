@@ -6,7 +6,8 @@ use raftery_plan::{FailSlowVeto, Spec};
 
 use super::clients::ClientAccess;
 use super::cluster::{RaftCluster, RaftClusterSpec};
-use super::invalid::{InvalidSpec, check_range, require};
+use super::deprecated::fold;
+use super::invalid::{InvalidSpec, check_range};
 use super::levers::Levers;
 use super::tls::DesiredTls;
 
@@ -17,6 +18,7 @@ const FAIL_SLOW_VETO_ANNOTATION: &str = "raftery.dev/veto-fail-slow";
 pub(crate) struct DesiredCluster {
     /// UID of the RaftCluster. Owner references of its objects contain it.
     pub(crate) uid: String,
+    /// The values of deprecated fields are in today's fields.
     pub(crate) spec: RaftClusterSpec,
     /// What the planner needs. Its template is empty at first, because it depends on what runs.
     pub(crate) goal: Spec,
@@ -25,8 +27,12 @@ pub(crate) struct DesiredCluster {
     pub(crate) restart: Option<String>,
     /// The annotation `raftery.dev/take-over` has the UID of this RaftCluster.
     pub(crate) take_over: bool,
+    /// The cluster comes from the release e2a9e84, and keeps its ways of access. It is false at first.
+    pub(crate) is_taken_over: bool,
     /// Describes each annotation that is ignored.
     pub(crate) warnings: Vec<String>,
+    /// Describes the deprecated fields of the spec, if it has any.
+    pub(crate) deprecation: Option<String>,
     /// The items of the namespace's LimitRanges. It is empty at first.
     pub(crate) limit_ranges: Vec<LimitRangeItem>,
     /// The operator's pull secrets, for pods whose spec names none. It is empty at first.
@@ -35,12 +41,9 @@ pub(crate) struct DesiredCluster {
 
 impl DesiredCluster {
     pub(crate) fn from_cluster(cluster: &RaftCluster) -> Result<Self, InvalidSpec> {
-        let (spec, healing) = (&cluster.spec, &cluster.spec.healing);
-        require(
-            spec.image.is_none() || spec.version.is_some(),
-            "spec.image",
-            "requires spec.version",
-        )?;
+        let status = cluster.status.as_ref();
+        let (spec, deprecation) = fold(&cluster.spec, status.and_then(|s| s.retired_image()));
+        let healing = &spec.healing;
         spec.storage.validate()?;
         spec.options.validate(&spec.storage)?;
         spec.ledger.validate()?;
@@ -61,12 +64,8 @@ impl DesiredCluster {
             paused: spec.paused,
             template: String::new(),
             scoring: spec.scoring.parse()?,
-            unresponsive_after: healing
-                .unresponsive_after
-                .parse_field("spec.healing.unresponsiveAfter")?,
-            node_lost_after: healing
-                .node_lost_after
-                .parse_field("spec.healing.nodeLostAfter")?,
+            unresponsive_after: healing.unresponsive_after()?,
+            node_lost_after: healing.node_lost_after()?,
             replacements_per_hour_max: replacements.unsigned_abs() as usize,
             fail_slow: healing.fail_slow.into(),
             fail_slow_veto: veto.map_or(FailSlowVeto::None, |text| FailSlowVeto::parse(text)),
@@ -85,6 +84,8 @@ impl DesiredCluster {
             restart: levers.restart,
             take_over: levers.take_over,
             warnings: levers.warnings,
+            deprecation,
+            is_taken_over: false,
             limit_ranges: Vec::new(),
             default_pull_secrets: Vec::new(),
         })
@@ -173,7 +174,6 @@ mod tests {
             (json!({"tls": {"caOverlap": "0s"}}), "spec.tls.caOverlap"),
             (json!({"replicas": 10}), "spec.replicas is 10"),
             (json!({"options": {"segmentBytes": "257Mi"}}), "1/32 of"),
-            (json!({"image": "node:2"}), "requires spec.version"),
             (json!({"storage": {"quota": "9Gi"}}), "spec.storage.quota"),
             (json!({"scoring": {"window": "99ms"}}), "spec.scoring"),
             (json!({"ledger": {"mongodb": {}}}), "exactly one of"),

@@ -1,17 +1,23 @@
 //! `spec.healing`: when members are replaced.
 
+use std::time::Duration;
+
 use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::duration::DurationText;
+use super::invalid::InvalidSpec;
+
+/// It is not in the schema, where it would make a longer `unresponsiveAfter` invalid.
+const NODE_LOST_AFTER_DEFAULT: Duration = Duration::from_hours(1);
 
 /// When members are replaced, and how the operator handles slow members.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[x_kube(
     validation = Rule::new(format!("{} >= 5000", DurationText::cel_millis("self.unresponsiveAfter")))
         .message("spec.healing.unresponsiveAfter must be at least 5s"),
-    validation = Rule::new(format!("{} >= {}", DurationText::cel_millis("self.nodeLostAfter"), DurationText::cel_millis("self.unresponsiveAfter")))
+    validation = Rule::new(format!("!has(self.nodeLostAfter) || {} >= {}", DurationText::cel_millis("self.nodeLostAfter"), DurationText::cel_millis("self.unresponsiveAfter")))
         .message("spec.healing.nodeLostAfter must be at least spec.healing.unresponsiveAfter")
 )]
 #[serde(rename_all = "camelCase")]
@@ -20,11 +26,11 @@ pub(crate) struct HealingSpec {
     /// this long. The new member starts with an empty disk. Time in which its pod waits for an
     /// image, a volume or a Kubernetes node does not count.
     #[serde(default = "default_unresponsive_after")]
-    pub(crate) unresponsive_after: DurationText,
+    unresponsive_after: DurationText,
     /// The operator replaces a member whose Kubernetes node has not been ready, or whose volume
-    /// could not be mounted, for this long.
-    #[serde(default = "default_node_lost_after")]
-    pub(crate) node_lost_after: DurationText,
+    /// could not be mounted, for this long. Default: 1h, or unresponsiveAfter if that is longer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    node_lost_after: Option<DurationText>,
     /// Maximum number of replacements that the operator starts by itself within an hour.
     #[serde(default = "default_max_replacements")]
     #[schemars(range(min = 0, max = 1000))]
@@ -51,11 +57,25 @@ pub(crate) enum FailSlow {
     Replace,
 }
 
+impl HealingSpec {
+    pub(super) fn unresponsive_after(&self) -> Result<Duration, InvalidSpec> {
+        self.unresponsive_after
+            .parse_field("spec.healing.unresponsiveAfter")
+    }
+
+    pub(super) fn node_lost_after(&self) -> Result<Duration, InvalidSpec> {
+        match &self.node_lost_after {
+            Some(text) => text.parse_field("spec.healing.nodeLostAfter"),
+            None => Ok(self.unresponsive_after()?.max(NODE_LOST_AFTER_DEFAULT)),
+        }
+    }
+}
+
 impl Default for HealingSpec {
     fn default() -> Self {
         Self {
             unresponsive_after: default_unresponsive_after(),
-            node_lost_after: default_node_lost_after(),
+            node_lost_after: None,
             max_replacements_per_hour: default_max_replacements(),
             fail_slow: FailSlow::default(),
         }
@@ -74,10 +94,6 @@ impl From<FailSlow> for raftery_plan::FailSlow {
 
 fn default_unresponsive_after() -> DurationText {
     "5m".into()
-}
-
-fn default_node_lost_after() -> DurationText {
-    "1h".into()
 }
 
 fn default_max_replacements() -> i32 {

@@ -46,7 +46,10 @@ pub(crate) enum WhenFull {
     validation = Rule::new("has(self.managed) != has(self.uriSecretRef)")
         .message("spec.ledger.mongodb must have exactly one of managed and uriSecretRef"),
     validation = Rule::new("!has(self.caSecretRef) || has(self.uriSecretRef)")
-        .message("spec.ledger.mongodb.caSecretRef requires uriSecretRef")
+        .message("spec.ledger.mongodb.caSecretRef requires uriSecretRef"),
+    validation = Rule::new("!has(self.requireTLS) || self.requireTLS || (has(self.uriSecretRef) && !has(self.caSecretRef))")
+        .message("spec.ledger.mongodb.requireTLS can only be false with uriSecretRef and without caSecretRef"),
+    validation = DurationText::rule("spec.ledger.mongodb.retention", "1h", "87600h")
 )]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct MongodbSpec {
@@ -55,13 +58,25 @@ pub(crate) struct MongodbSpec {
     /// from the Secret `<name>-mongodb-tls`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) managed: Option<ManagedMongodb>,
-    /// Secret with the connection string of an existing MongoDB. The connection always uses TLS.
+    /// Secret with the connection string of an existing MongoDB.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) uri_secret_ref: Option<SecretKeyRef>,
     /// Secret with the CA that signed the certificate of the existing MongoDB. Default: the public
     /// CAs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) ca_secret_ref: Option<CaSecretRef>,
+    /// Whether the connection to the existing MongoDB must use TLS and verify the certificate. If
+    /// false, the connection string decides. Default: true, but false for a cluster that was taken
+    /// over from release e2a9e84 and has no caSecretRef.
+    #[serde(
+        default,
+        rename = "requireTLS",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub(crate) require_tls: Option<bool>,
+    /// Deprecated: use spec.ledger.retention, which takes precedence.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) retention: Option<DurationText>,
 }
 
 /// A MongoDB that the operator runs.
@@ -129,6 +144,15 @@ pub(crate) struct CaSecretRef {
 impl LedgerSpec {
     pub(crate) fn managed(&self) -> Option<&ManagedMongodb> {
         self.mongodb.as_ref()?.managed.as_ref()
+    }
+
+    /// Returns whether the connection string of an existing MongoDB decides about TLS.
+    pub(crate) fn is_tls_optional(&self) -> bool {
+        self.mongodb.as_ref().is_some_and(|mongodb| {
+            mongodb.require_tls == Some(false)
+                && mongodb.uri_secret_ref.is_some()
+                && mongodb.ca_secret_ref.is_none()
+        })
     }
 
     pub(crate) fn drops_oldest(&self) -> bool {

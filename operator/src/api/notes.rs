@@ -1,7 +1,7 @@
 //! `status.operator`: the operator's private notes.
 
 use k8s_openapi::jiff::Timestamp;
-use raftery_plan::Notes;
+use raftery_plan::{Notes, takeover};
 use schemars::{Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -30,6 +30,15 @@ pub(crate) struct OperatorNotes {
     /// The default quota is fitted to the volume. Clusters that began without that keep 2Gi.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) fits_quota: Option<bool>,
+    /// The image that the cluster ran under release e2a9e84. Other clusters have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) retired_image: Option<String>,
+    /// The warning about deprecated fields. An event is published when it changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) deprecation: Option<String>,
+    /// Set for a cluster that comes from the release e2a9e84.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) takeover: Option<takeover::Phase>,
     #[serde(flatten)]
     pub(super) planner: Notes,
     /// The notes of newer operators. It must be the last field.

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use kube::KubeSchema;
+use kube::core::Rule;
 use serde::{Deserialize, Serialize};
 
 use super::compaction::AutoCompaction;
@@ -18,12 +19,9 @@ const ELECTION_TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
 /// Options of the nodes.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[x_kube(
-    validation = Rule::new(format!("{} >= 5 * {}", cel_millis("electionTimeout", ELECTION_TIMEOUT_DEFAULT), cel_millis("heartbeatInterval", HEARTBEAT_INTERVAL_DEFAULT)))
-        .message("spec.options.electionTimeout must be at least 5 times spec.options.heartbeatInterval"),
-    validation = Rule::new(format!("{} >= 10", cel_millis("heartbeatInterval", HEARTBEAT_INTERVAL_DEFAULT)))
-        .message("spec.options.heartbeatInterval must be at least 10ms"),
-    validation = Rule::new(format!("{} <= 50000", cel_millis("electionTimeout", ELECTION_TIMEOUT_DEFAULT)))
-        .message("spec.options.electionTimeout must be at most 50s"),
+    validation = timer_rules("spec.options").ratio,
+    validation = timer_rules("spec.options").heartbeat_min,
+    validation = timer_rules("spec.options").election_max,
     validation = DurationText::rule("spec.options.watchProgressNotifyInterval", "100ms", "24h"),
     validation = DurationText::rule("spec.options.corruptCheckTime", "1s", "30d"),
     validation = DurationText::rule("spec.options.grpcKeepaliveMinTime", "0s", "24h"),
@@ -125,6 +123,35 @@ impl OptionsSpec {
             field,
             "must be at least 5 times spec.options.heartbeatInterval",
         )
+    }
+}
+
+/// The validation rules for `heartbeatInterval` and `electionTimeout`.
+pub(super) struct TimerRules {
+    pub(super) ratio: Rule,
+    pub(super) heartbeat_min: Rule,
+    pub(super) election_max: Rule,
+}
+
+/// `path` is that of the object that has both fields.
+pub(super) fn timer_rules(path: &str) -> TimerRules {
+    let heartbeat = cel_millis("heartbeatInterval", HEARTBEAT_INTERVAL_DEFAULT);
+    let election = cel_millis("electionTimeout", ELECTION_TIMEOUT_DEFAULT);
+    let rule =
+        |rule: String, message: &str| Rule::new(rule).message(format!("{path}.{message}").as_str());
+    TimerRules {
+        ratio: rule(
+            format!("{election} >= 5 * {heartbeat}"),
+            &format!("electionTimeout must be at least 5 times {path}.heartbeatInterval"),
+        ),
+        heartbeat_min: rule(
+            format!("{heartbeat} >= 10"),
+            "heartbeatInterval must be at least 10ms",
+        ),
+        election_max: rule(
+            format!("{election} <= 50000"),
+            "electionTimeout must be at most 50s",
+        ),
     }
 }
 

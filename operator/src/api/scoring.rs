@@ -20,22 +20,22 @@ use super::invalid::InvalidSpec;
 pub(crate) struct ScoringSpec {
     /// Length of a measurement window. Each member gets one verdict per window. Default: 1s.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    window: Option<DurationText>,
+    pub(super) window: Option<DurationText>,
     /// A member is slow if it takes at least this many times as long as the median member.
     /// Default: 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 2, max = 100))]
-    slow_ratio: Option<i32>,
+    pub(super) slow_ratio: Option<i32>,
     /// A member that takes no longer than this is never considered slow. Default: 5ms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    floor: Option<DurationText>,
+    pub(super) floor: Option<DurationText>,
     /// Time after which a verdict counts half in the long-term score. Default: 10m.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    half_life: Option<DurationText>,
+    pub(super) half_life: Option<DurationText>,
     /// Time in which the fast score recovers from its worst value (100) to its best (1).
     /// Default: 1m.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    recovery: Option<DurationText>,
+    pub(super) recovery: Option<DurationText>,
 }
 
 impl ScoringSpec {

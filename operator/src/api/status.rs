@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::ClientAccess;
 use super::lenient;
+use super::member::{MemberStatus, SwapStatus};
 use super::notes::OperatorNotes;
 
 /// Observed state of the cluster, and what the operator does next.
@@ -26,6 +27,9 @@ pub(crate) struct RaftClusterStatus {
     /// Pod of the Raft leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) leader: Option<String>,
+    /// Time since which the operator has seen this leader in this term.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) leader_since: Option<Time>,
     /// Current Raft term.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) term: Option<i64>,
@@ -41,6 +45,19 @@ pub(crate) struct RaftClusterStatus {
     /// Last version that was rolled out to all members. It is used if spec.version is not set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) version: Option<String>,
+    /// Image of that version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) image: Option<String>,
+    /// Start times of the replacements that count against spec.healing.maxReplacementsPerHour.
+    #[serde(
+        default,
+        deserialize_with = "lenient::items",
+        skip_serializing_if = "Vec::is_empty"
+    )]
+    pub(crate) replacements: Vec<Time>,
+    /// The slow member that is being replaced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) swap: Option<SwapStatus>,
     /// Members, ordered by ordinal.
     #[serde(default, deserialize_with = "lenient::items")]
     pub(crate) members: Vec<MemberStatus>,
@@ -78,7 +95,8 @@ pub(crate) struct RaftClusterStatus {
     #[schemars(schema_with = "OperatorNotes::schema")]
     pub(crate) operator: OperatorNotes,
     /// Conditions: Ready, Writable, Reconciling, Stalled, QuorumHealthy, StorageFits, MembersSpread,
-    /// CertificatesReady, PeersIdentified and ClientsAuthenticated; LedgerExported if a MongoDB is configured.
+    /// CertificatesReady, PeersIdentified and ClientsAuthenticated; LedgerExported if a MongoDB is configured;
+    /// NodeLost while a pod cannot end because its Kubernetes node is not ready.
     #[serde(default, deserialize_with = "lenient::items")]
     #[schemars(extend(
         "x-kubernetes-list-type" = "map",
@@ -100,6 +118,13 @@ impl RaftClusterStatus {
         self.founded = std::mem::take(&mut notes.founded);
         self.cluster_id = notes.cluster_id.take().map(|id| id.to_string());
         self.operator.planner = notes;
+    }
+
+    /// Returns the image that the cluster ran under release e2a9e84. Only that release writes an
+    /// image without a version.
+    pub(crate) fn retired_image(&self) -> Option<&str> {
+        let written = self.image.as_deref().filter(|_| self.version.is_none());
+        self.operator.retired_image.as_deref().or(written)
     }
 
     pub(crate) fn condition(&self, type_: &str) -> Option<&Condition> {
@@ -157,80 +182,4 @@ pub(crate) struct AlarmStatus {
 pub(crate) enum AlarmType {
     Nospace,
     Corrupt,
-}
-
-/// Status of one member.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct MemberStatus {
-    /// Name of the member and of its pod.
-    pub(crate) name: String,
-    /// Member ID, in hexadecimal. IDs are never reused.
-    pub(crate) id: String,
-    /// StatefulSet ordinal. A replacement gets a new ID and keeps the ordinal.
-    pub(crate) ordinal: i32,
-    /// Raft role.
-    pub(crate) role: MemberRole,
-    /// Phase of the member's life, as the operator sees it.
-    pub(crate) phase: MemberPhase,
-    /// Whether the pod is ready.
-    pub(crate) ready: bool,
-    /// Kubernetes node of the pod.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) node_name: Option<String>,
-    /// Name of the PersistentVolumeClaim.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) claim: Option<String>,
-    /// Present capacity of the volume.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) capacity: Option<String>,
-    /// Free space on the volume.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) disk_free_bytes: Option<i64>,
-    /// Why the member does not work. Absent if it does.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) problem: Option<String>,
-    /// Long-term score, -1000 (worst) to 1000 (best): the sum of the member's verdicts, in which
-    /// old verdicts fade. The scores, the rank and the last verdict are refreshed every 30 seconds.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) score: Option<i64>,
-    /// Fast score: whether the member is slow at the moment, 1 (no) to 100 (yes). A member with 80
-    /// or more should not lead.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) fast_score: Option<i64>,
-    /// Rank in the preferred order of leadership. 1 is best.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) rank: Option<i32>,
-    /// The member's last verdict: points and reason.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) last_verdict: Option<String>,
-    /// Time since which the operator treats the member as slow. Absent if it does not.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) slow_since: Option<Time>,
-}
-
-/// Raft role of a member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub(crate) enum MemberRole {
-    /// Receives the log but does not vote.
-    Learner,
-    /// Votes, and follows the leader.
-    Follower,
-    /// The Raft leader.
-    Leader,
-}
-
-/// Phase of a member's life, as the operator sees it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub(crate) enum MemberPhase {
-    /// The member is being added and does not vote yet.
-    Joining,
-    /// The member votes and responds.
-    Active,
-    /// The member is part of the Raft configuration but does not respond.
-    Unreachable,
-    /// The member is being replaced by one with an empty disk.
-    Replacing,
-    /// spec.replicas is 0.
-    Stopped,
 }

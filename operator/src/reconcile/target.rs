@@ -1,5 +1,8 @@
 //! Derives the pod template from the spec, and from what the operator has latched.
 
+#[cfg(test)]
+mod deprecated_test;
+
 use std::collections::BTreeMap;
 
 use kube::ResourceExt;
@@ -49,6 +52,8 @@ pub(super) fn latch(
     running: Option<&Template>,
 ) -> OperatorNotes {
     let mut notes = status.operator.clone();
+    notes.retired_image = status.retired_image().map(str::to_owned);
+    notes.deprecation.clone_from(&desired.deprecation);
     let running = running.map(|template| &template.inputs);
     let set = snapshot.children.statefulset.as_ref();
     let restarted_at = set.and_then(|set| template_annotation(set, RESTARTED_AT_ANNOTATION));
@@ -166,6 +171,7 @@ pub(super) fn wanted_template(
         client_ca_secret: desired.tls.client_ca_secret.clone(),
         skips_peer_addresses: (!desired.tls.verify_peer_addresses).then_some(true),
         mongodb_ca: mongodb_ca_secret(desired).filter(|_| mongodb_uri.is_some()),
+        mongodb_tls_optional: spec.ledger.is_tls_optional().then_some(true),
         mongodb_client_secret: (spec.ledger.managed().is_some() && mongodb_uri.is_some())
             .then(|| mongodb_tls_secret_name(desired.name())),
         retention: spec
@@ -175,6 +181,7 @@ pub(super) fn wanted_template(
             .filter(|_| mongodb_uri.is_some()),
         ledger_drops_oldest: (spec.ledger.drops_oldest() && mongodb_uri.is_some()).then_some(true),
         mongodb_uri,
+        taken_over: desired.is_taken_over.then_some(true),
         restart: notes.restart.clone(),
         rollout_restart: notes.rollout_restart.clone(),
     })

@@ -1,13 +1,17 @@
-//! `status.members`. Without a leader, it shows what the last leader reported.
+//! `status.members`, and the fields that summarise them. Without a leader, they show what the last
+//! leader reported.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
-use raftery_plan::{MemberNote, PlanState};
+use raftery_plan::{MachineState, MemberNote, Ordinal, PlanState, Slowness};
 
+use super::conditions::ConditionValue;
 use super::inputs::StatusInputs;
 use super::storage::disk_free_bytes;
-use crate::api::{MemberPhase, MemberRole, MemberStatus};
+use crate::api::{
+    MemberPhase, MemberRole, MemberStatus, RaftClusterStatus, SlowStatus, SwapStatus,
+};
 use crate::observe::{claim_capacity, node_name};
 
 pub(super) fn member_status(
@@ -33,12 +37,16 @@ pub(super) fn member_status(
         .leadership_ranks()
         .get(&note.id)
         .map(|rank| rank.cast_signed());
+    let phase = phase(inputs, note, role);
     MemberStatus {
         name: inputs.desired.goal.pod_name(ordinal),
         id,
         ordinal: ordinal.cast_signed(),
         role,
-        phase: phase(inputs, note, role),
+        phase,
+        phase_since: known
+            .filter(|known| known.phase == phase)
+            .and_then(|known| known.phase_since.clone()),
         ready: view.pod(ordinal).is_some_and(|pod| pod.ready),
         node_name: children
             .pods
@@ -46,6 +54,11 @@ pub(super) fn member_status(
             .and_then(|pod| node_name(pod))
             .map(str::to_owned),
         claim: claim.map(|claim| claim.name_any()),
+        claim_uid: claim.and_then(|claim| claim.uid()),
+        incarnation: member
+            .and_then(|member| member.incarnation)
+            .map(|incarnation| incarnation.to_string())
+            .or_else(|| known?.incarnation.clone()),
         capacity: claim
             .and_then(|claim| claim_capacity(claim))
             .map(str::to_owned),
@@ -61,13 +74,71 @@ pub(super) fn member_status(
             .map(|member| member.last_verdict.clone())
             .filter(|verdict| !verdict.is_empty())
             .or_else(|| known?.last_verdict.clone()),
-        // Kubernetes stores whole seconds. A fraction would look like a change each time.
-        slow_since: note
-            .slowness
-            .since
-            .and_then(|since| Timestamp::from_second(since.as_second()).ok())
-            .map(Time),
+        slow_since: note.slowness.since.map(stored_time),
+        slow: slow_status(&note.slowness),
     }
+}
+
+/// Adds the fields that follow from the rest of `status`, and the times of changes since `previous`.
+pub(super) fn add_derived_fields(
+    status: &mut RaftClusterStatus,
+    inputs: &StatusInputs<'_>,
+    previous: &RaftClusterStatus,
+    now: Timestamp,
+) {
+    let (notes, now) = (&inputs.plan.notes, stored_time(now));
+    for member in &mut status.members {
+        member.phase_since.get_or_insert_with(|| now.clone());
+    }
+    let is_same_leader = (&status.leader, status.term) == (&previous.leader, previous.term);
+    let since = previous.leader_since.clone().filter(|_| is_same_leader);
+    status.leader_since = status.leader.as_ref().map(|_| since.unwrap_or(now));
+    let release = status.operator.release.as_ref();
+    status.image = release.map(|release| release.image.clone());
+    let replacements = notes.replacements.iter().copied();
+    status.replacements = replacements.map(stored_time).collect();
+    let mut slow = notes
+        .members
+        .iter()
+        .filter(|note| note.slowness.since.is_some());
+    status.swap = slow.find_map(|note| {
+        Some(SwapStatus {
+            since: stored_time(note.replacing_since?),
+            id: note.id.to_string(),
+            ordinal: note.ordinal.cast_signed(),
+            extra: inputs.desired.goal.replicas.cast_signed(),
+        })
+    });
+}
+
+/// Returns the condition `NodeLost`, which is absent unless it is true.
+pub(super) fn node_lost(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
+    let is_stuck = |seen: &Ordinal| {
+        let state = seen.machine.as_ref().map(|machine| machine.state);
+        matches!(state, Some(MachineState::NotReady(_)))
+            && seen.pod.as_ref().is_some_and(|pod| pod.terminating)
+    };
+    let mut ordinals = inputs.snapshot.observed.ordinals.iter();
+    let (ordinal, _) = ordinals.find(|(_, seen)| is_stuck(seen))?;
+    let pod = inputs.desired.goal.pod_name(*ordinal);
+    Some(ConditionValue::yes(
+        "PodStuckTerminating",
+        format!("pod {pod} cannot end, because its Kubernetes node is not ready"),
+    ))
+}
+
+fn slow_status(slowness: &Slowness) -> Option<SlowStatus> {
+    let (minutes, until) = slowness.history().unzip();
+    (*slowness != Slowness::default()).then(|| SlowStatus {
+        since: slowness.since.map(stored_time),
+        minutes: minutes.unwrap_or_default(),
+        until: until.map(Time),
+    })
+}
+
+/// Kubernetes stores whole seconds. A fraction would look like a change each time.
+fn stored_time(time: Timestamp) -> Time {
+    Time(Timestamp::from_second(time.as_second()).unwrap_or(time))
 }
 
 fn phase(inputs: &StatusInputs<'_>, note: &MemberNote, role: MemberRole) -> MemberPhase {
@@ -88,5 +159,114 @@ fn phase(inputs: &StatusInputs<'_>, note: &MemberNote, role: MemberRole) -> Memb
         MemberPhase::Active
     } else {
         MemberPhase::Unreachable
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use raftery_plan::certificates::{self, Report, State};
+    use raftery_plan::{ClusterView, Machine, Notes, Observed};
+    use raftery_walks::Model;
+    use serde_json::json;
+
+    use super::*;
+    use crate::api::DesiredCluster;
+    use crate::observe::Snapshot;
+    use crate::status::compute_status;
+
+    /// Returns the status that a plan with these notes leads to.
+    fn status_with(
+        model: &Model,
+        observed: Observed,
+        notes: Notes,
+        previous: &RaftClusterStatus,
+    ) -> RaftClusterStatus {
+        let mut plan = model.plan();
+        plan.notes = notes.clone();
+        let snapshot = Snapshot {
+            observed,
+            ..Snapshot::default()
+        };
+        let inputs = StatusInputs {
+            desired: &DesiredCluster::example(json!({})).unwrap(),
+            snapshot: &snapshot,
+            view: &ClusterView::new(&model.spec, &snapshot.observed, notes, model.now),
+            plan: &plan,
+            certificates: &certificates::Plan {
+                steps: Vec::new(),
+                report: Report {
+                    state: State::Valid,
+                    summary: String::new(),
+                    advice: None,
+                    idle_for: Duration::MAX,
+                },
+            },
+            is_template_refused: false,
+            problems: Vec::new(),
+            mongodb: None,
+            mongodb_problem: None,
+        };
+        compute_status(&inputs, previous.operator.clone(), previous, model.now)
+    }
+
+    #[test]
+    fn times_of_changes_stay_until_the_next_change() {
+        let mut model = Model::founded(3);
+        let release = json!({"release": {"version": "0.4.0", "image": "node:4"}});
+        let latched = serde_json::from_value(json!({"operator": release})).unwrap();
+        let mut first = status_with(&model, model.observe(), model.notes.clone(), &latched);
+        assert_eq!(first.image.as_deref(), Some("node:4"));
+        assert!(first.members[0].incarnation.is_some() && first.members[0].slow.is_none());
+
+        let began = Some(stored_time(model.now));
+        model.pass(60);
+        let now = Some(stored_time(model.now));
+        let later = status_with(&model, model.observe(), model.notes.clone(), &first);
+        assert_eq!(later.leader_since, began);
+        assert_eq!(later.members[0].phase_since, began);
+        (first.term, first.members[0].phase) = (None, MemberPhase::Joining);
+        let changed = status_with(&model, model.observe(), model.notes.clone(), &first);
+        assert_eq!(changed.leader_since, now);
+        assert_eq!(changed.members[0].phase_since, now);
+    }
+
+    #[test]
+    fn a_slow_member_is_shown_with_its_replacement() {
+        let model = Model::founded(3);
+        let (time, mut notes) = ("1970-01-01T01:00:00Z", model.notes.clone());
+        let slowness = json!({"minutes": 0b1101, "newestMinute": 60, "since": time});
+        notes.members[2].slowness = serde_json::from_value(slowness).unwrap();
+        notes.members[2].replacing_since = time.parse().ok();
+        notes.replacements.extend(notes.members[2].replacing_since);
+        let previous = RaftClusterStatus::default();
+        let status = json!(status_with(&model, model.observe(), notes, &previous));
+        let (member, minutes) = (&status["members"][2], ".".repeat(26) + "##.#");
+        assert_eq!(
+            member["slow"],
+            json!({"since": time, "minutes": minutes, "until": time})
+        );
+        assert_eq!(
+            status["swap"],
+            json!({"id": member["id"], "ordinal": 2, "extra": 3, "since": time})
+        );
+        assert_eq!(status["replacements"], json!([time]));
+    }
+
+    #[test]
+    fn node_lost_is_present_while_a_pod_cannot_end() {
+        let (model, previous) = (Model::founded(3), RaftClusterStatus::default());
+        for terminating in [false, true] {
+            let mut observed = model.observe();
+            let seen = observed.ordinals.get_mut(&1).unwrap();
+            seen.pod.as_mut().unwrap().terminating = terminating;
+            seen.machine = Some(Machine {
+                name: "a".to_owned(),
+                state: MachineState::NotReady(model.now),
+            });
+            let status = status_with(&model, observed, model.notes.clone(), &previous);
+            assert_eq!(status.condition("NodeLost").is_some(), terminating);
+        }
     }
 }

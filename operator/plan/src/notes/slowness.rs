@@ -54,6 +54,16 @@ impl Slowness {
         *self == Self::default()
     }
 
+    /// Returns the history as text, with `#` for a slow minute and the newest minute last, and the
+    /// time of that minute. Returns `None` if no minute was slow.
+    pub fn history(&self) -> Option<(String, Timestamp)> {
+        let newest = Timestamp::from_second(self.newest_minute.checked_mul(60)?).ok()?;
+        let marks = (0..HISTORY_MINUTES)
+            .rev()
+            .map(|age| ['.', '#'][usize::from((self.minutes.0 >> age) & 1 == 1)]);
+        (!self.minutes.is_empty()).then(|| (marks.collect(), newest))
+    }
+
     /// Returns the history after the member had this score at `now`.
     pub(crate) fn after_score(self, score: Score, now: Timestamp) -> Self {
         let minute = now.as_second().div_euclid(60);

@@ -21,8 +21,6 @@ const REFUSED: &str = include_str!("validation/refused.txt");
 /// The spec to which [`REFUSED_CHANGES`] apply.
 const BEFORE_CHANGES: &str = "
     paused: true
-    version: 0.1.0
-    image: registry.example/node:1
     storage: { size: 8Gi, quota: 6Gi, storageClassName: fast }
     ledger: { mongodb: { managed: {} } }
     clientAccess: TLS
@@ -30,7 +28,6 @@ const BEFORE_CHANGES: &str = "
 ";
 
 const REFUSED_CHANGES: &str = "
-    version                        | null                          | spec.image requires
     storage.size                   | 5Gi                           | quota must be at most
     ledger.mongodb                 | { uriSecretRef: { name: a } } | exactly one of
     tls.clientCASecretRef          | { name: a }                   | requires spec.clientAccess
@@ -142,6 +139,11 @@ async fn every_example_is_accepted() -> Outcome {
     let examples = copies.path().display().to_string();
     // kubectl reports the errors of all files, and fails if there are no files.
     let apply = ["apply", "--dry-run=server", "--filename", &examples];
+    sandbox.kube.kubectl(&apply).await?;
+
+    let released = environment::checkout("tests/releases/e2a9e84/examples");
+    let released = format!("--filename={}", released.display());
+    let apply = ["apply", "--dry-run=server", "--validate=strict", &released];
     sandbox.kube.kubectl(&apply).await?;
     Ok(())
 }
