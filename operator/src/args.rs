@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use clap::Parser;
+use clap::{ArgAction, Parser};
 
 use crate::images::Images;
 
@@ -23,13 +23,19 @@ pub struct Args {
     )]
     pub watch_namespaces: Vec<String>,
 
-    /// Address to serve /livez and /readyz on.
+    /// Address to serve /livez, /healthz and /readyz on.
     #[arg(long, value_name = "ADDRESS", default_value = "0.0.0.0:8080")]
     pub http_address: SocketAddr,
 
     /// Address to serve /metrics on.
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:8081")]
     pub metrics_address: SocketAddr,
+
+    /// Also serve /metrics on --http-address, without TLS.
+    #[arg(long, value_name = "BOOL", env = "RAFTERY_METRICS_ON_PROBE_PORT", action = ArgAction::Set,
+          default_value_t = false, num_args = 0..=1, require_equals = true,
+          default_missing_value = "true")]
+    pub metrics_on_probe_port: bool,
 
     /// Directory with tls.crt, tls.key and ca.crt. /metrics then uses TLS, and requires a client
     /// certificate from that CA. The files are reloaded when they change.
@@ -77,6 +83,19 @@ mod tests {
         ])
         .unwrap();
         assert_eq!(args.watch_namespaces, ["a", "b"]);
+    }
+
+    #[test]
+    fn metrics_are_on_the_probe_port_only_on_request() {
+        for (flag, is_on) in [
+            ("--log=info", false),
+            ("--metrics-on-probe-port", true),
+            ("--metrics-on-probe-port=true", true),
+            ("--metrics-on-probe-port=false", false),
+        ] {
+            let args = Args::try_parse_from(["raftery-operator", "--node-image=node", flag]);
+            assert_eq!(args.unwrap().metrics_on_probe_port, is_on, "{flag}");
+        }
     }
 
     #[test]

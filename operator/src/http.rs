@@ -61,11 +61,17 @@ impl HttpEndpoints {
         *self.activity() = Activity::default();
     }
 
-    pub(crate) fn probes_router(&self) -> Router {
-        Router::new()
+    pub(crate) fn probes_router(&self, with_metrics: bool) -> Router {
+        let probes = Router::new()
             .route("/livez", get(livez))
+            .route("/healthz", get(livez))
             .route("/readyz", get(readyz))
-            .with_state(self.clone())
+            .with_state(self.clone());
+        if with_metrics {
+            probes.merge(self.metrics_router())
+        } else {
+            probes
+        }
     }
 
     pub(crate) fn metrics_router(&self) -> Router {
@@ -117,10 +123,27 @@ async fn metrics(State(endpoints): State<HttpEndpoints>) -> impl IntoResponse {
 
 #[cfg(test)]
 mod tests {
+    use axum::body::Body;
+    use axum::http::Request;
     use kube::runtime::{reflector, watcher::Event};
     use serde_json::json;
+    use tower::ServiceExt;
 
     use super::*;
+
+    #[tokio::test]
+    async fn the_probe_port_serves_metrics_only_on_request() {
+        for (with_metrics, path, status) in [
+            (false, "/healthz", StatusCode::OK),
+            (false, "/metrics", StatusCode::NOT_FOUND),
+            (true, "/metrics", StatusCode::OK),
+            (true, "/livez", StatusCode::OK),
+        ] {
+            let router = HttpEndpoints::default().probes_router(with_metrics);
+            let request = Request::get(path).body(Body::empty()).unwrap();
+            assert_eq!(router.oneshot(request).await.unwrap().status(), status);
+        }
+    }
 
     #[test]
     fn only_a_leader_that_neglects_clusters_is_stuck() {

@@ -55,7 +55,8 @@ pub async fn run(args: Args, stop: CancellationToken) -> Result<(), RunError> {
 async fn serve(args: &Args, endpoints: &HttpEndpoints) -> Result<JoinSet<()>, RunError> {
     let mut servers = JoinSet::new();
     let probes = listen(args.http_address).await?;
-    servers.spawn(http::serve(probes, None, endpoints.probes_router()));
+    let router = endpoints.probes_router(args.metrics_on_probe_port);
+    servers.spawn(http::serve(probes, None, router));
     let metrics = listen(args.metrics_address).await?;
     let tls = args.metrics_tls_dir.as_deref().map(http::load_tls);
     let tls = tls.transpose().map_err(RunError::MetricsTls)?;
