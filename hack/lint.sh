@@ -1,5 +1,6 @@
 #!/bin/bash
-# Lints shell scripts, Python and workflows, apart from the files that hack/unlinted.txt lists.
+# Lints shell scripts, Python and workflows, apart from the files that hack/unlinted.txt lists. Checks the types of
+# all Python that isn't a test.
 set -euo pipefail
 # shellcheck source=hack/lib.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
@@ -19,5 +20,8 @@ done < <(git ls-files --cached --others --exclude-standard | grep -vxFf hack/unl
 status=0
 "$linters/shellcheck" --external-sources "${scripts[@]}" || status=1
 "$linters/ruff" check --no-cache "${python[@]}" || status=1
+# The environment was moved after its installation, so the first line of the script `mypy` names no interpreter.
+mapfile -t typed < <(printf '%s\n' "${python[@]}" | grep -vE '^(tests|hack/chart)/')
+"$linters/python3" -m mypy --strict --cache-dir="$CHECKOUT_CACHE/mypy" "${typed[@]}" || status=1
 "$linters/actionlint" -shellcheck "$linters/shellcheck" || status=1
 exit $status

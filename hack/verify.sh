@@ -52,7 +52,7 @@ test_groups() {
 failed=0
 check() { step "$@" || failed=1; }
 check "shell scripts" syntax
-check "shellcheck, ruff and actionlint" hack/lint.sh
+check "shellcheck, ruff, mypy and actionlint" hack/lint.sh
 check "patches with deliberate defects apply" defects
 check "the patch for operator-next applies" git apply --check tests/e2e/operator-next.patch
 check "the tests that nextest.toml names exist" test_groups
@@ -65,6 +65,7 @@ check "links of the manual" tests/manual/links.py
 if [ "${1:-}" != quick ]; then
   check "Go" go_vet
   check "CRDs are up to date" hack/crds.sh --check
+  check "nothing that was released is gone" hack/surface.sh
   check "the chart and its README" hack/chart.sh
   check "licences, bans and sources" hack/deny.sh licenses bans sources
 fi

@@ -9,7 +9,7 @@ case ${1:-} in
   crane) packages=(crane=0.21.6) ;;
   helm) packages=(kubernetes-helm=4.2.0) ;;
   helm3) packages=(kubernetes-helm=3.19.0) ;;
-  linters) packages=(actionlint=1.7.12 cargo-deny=0.19.0 ruff=0.16.9 shellcheck=0.11.0) ;;
+  linters) packages=(actionlint=1.7.12 cargo-deny=0.19.0 mypy=2.3.0 ruff=0.16.9 shellcheck=0.11.0) ;;
   nextest) packages=(cargo-nextest=0.9.132) ;;
   *) die "usage: conda.sh crane|helm|helm3|linters|nextest" ;;
 esac
