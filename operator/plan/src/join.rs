@@ -89,7 +89,10 @@ fn why_drop<'a>(view: &ClusterView<'a>, learner: PlacedMember<'a>) -> Option<Str
             view.responds(ordinal) && view.has_lost_its_data(learner),
             "it has lost its data",
         ),
-        (hangs, "it does not respond to the leader"),
+        (
+            hangs && (!view.may_be_converting(ordinal) || view.fault(learner).is_some()),
+            "it does not respond to the leader",
+        ),
     ];
     reasons
         .into_iter()

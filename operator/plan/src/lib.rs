@@ -28,6 +28,7 @@ mod rollout;
 mod size;
 mod spec;
 mod step;
+pub mod takeover;
 mod template;
 mod veto;
 mod view;

@@ -11,13 +11,16 @@ use crate::observed::{Blocker, Observed};
 use crate::spec::Spec;
 use crate::step::Step;
 use crate::view::ClusterView;
-use crate::{disks, fail_slow, founding, join, leadership, moved, replace, rollout, size, volumes};
+use crate::{
+    disks, fail_slow, founding, join, leadership, moved, replace, rollout, size, takeover, volumes,
+};
 
 type Part = fn(&ClusterView<'_>) -> Option<Decision>;
 
 /// The parts that plan for a cluster with a leader, the most urgent first. The first step wins. If
 /// no part has a step, the plan reports the first wait.
-const WITH_LEADER: [Part; 16] = [
+const WITH_LEADER: [Part; 17] = [
+    takeover::mark_old_claims,
     replace::plan,
     rollout::report_failing_pod,
     join::plan,

@@ -15,6 +15,7 @@ impl<'a> ClusterView<'a> {
     /// Notes what was observed. The nodes must belong to one cluster.
     pub(crate) fn refresh_notes(&mut self) {
         self.refresh_identity();
+        self.refresh_old_claims();
         self.refresh_class();
         let is_cordoned = self
             .pods()

@@ -6,7 +6,9 @@
 #![expect(missing_docs, reason = "tests set the fields of the model directly")]
 
 mod model;
+mod takeover;
 mod walk;
 
 pub use model::{BROKEN_RULE, Claim, Flaw, Model, Power};
+pub use takeover::walk_takeover;
 pub use walk::{Counts, walk};

@@ -12,6 +12,7 @@ mod moved;
 mod rollout;
 mod scaling;
 mod slow;
+mod takeover;
 mod volumes;
 
 use raftery_plan::{MemberId, Observed, Obstacle, Plan, PlanState};
