@@ -8,11 +8,13 @@ mod certificates;
 mod claims;
 mod mongodb;
 mod step;
+mod takeover;
 mod upkeep;
 mod workload;
 mod writer;
 
 pub(crate) use apply::apply;
 pub(crate) use certificates::Issuer;
-pub(crate) use claims::disown_claims;
+pub(crate) use claims::{disown, disown_claims};
+pub(crate) use takeover::{delete_old_pod, delete_old_statefulset, label_old_object};
 pub(crate) use writer::{Applied, Writer};

@@ -99,6 +99,12 @@ impl Error {
         self.code() == Some(409)
     }
 
+    /// Returns whether an object could be created once its predecessor is gone.
+    pub(crate) fn is_occupied(&self) -> bool {
+        self.is_conflict()
+            || matches!(self, Self::Api { message, .. } if message.contains("exceeded quota"))
+    }
+
     pub(crate) fn class(&self) -> ErrorClass {
         match self {
             // The object is invalid, or permissions, a quota or a policy forbid it.

@@ -12,8 +12,6 @@ use kube::Client;
 use kube::client::Body;
 use serde_json::{Map, Value, json};
 
-use crate::resources::LABEL_CLUSTER;
-
 /// Objects by path, for example `/api/v1/namespaces/default/secrets/demo-admin`.
 #[derive(Clone, Default)]
 pub(crate) struct FakeApi {
@@ -182,7 +180,9 @@ impl State {
             return Err(*code);
         }
         if query.contains("dryRun=All") {
-            return Ok(body);
+            let name = body["metadata"]["name"].as_str().unwrap_or_default();
+            let exists = self.objects.contains_key(&format!("{path}/{name}"));
+            return if exists { Err(409) } else { Ok(body) };
         }
         match path.strip_suffix("/eviction") {
             Some(pod) => self.handle(&Method::DELETE, pod, body["deleteOptions"].clone()),
@@ -235,9 +235,16 @@ impl State {
     }
 
     fn list(&self, path: &str, query: &str) -> Value {
+        let mut parameters = query.split('&');
+        let selector = parameters.find_map(|it| it.strip_prefix("labelSelector="));
+        let selector = selector.unwrap_or_default().replace("%2F", "/");
         let has_labels = |object: &Value| {
-            !query.contains("labelSelector")
-                || object["metadata"]["labels"][LABEL_CLUSTER].is_string()
+            let labels = &object["metadata"]["labels"];
+            let mut rules = selector.split_terminator("%2C");
+            rules.all(|rule| match rule.split_once("%3D") {
+                Some((key, value)) => labels[key] == value,
+                None => labels[rule].is_string(),
+            })
         };
         let objects = self.objects.iter();
         let items: Vec<&Value> = objects

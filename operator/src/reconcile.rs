@@ -6,6 +6,7 @@ mod installation;
 mod memory;
 mod pass;
 mod prepare;
+mod takeover;
 mod target;
 
 #[cfg(test)]
@@ -18,6 +19,8 @@ mod failures_test;
 mod ownership_test;
 #[cfg(test)]
 mod steps_test;
+#[cfg(test)]
+mod takeover_test;
 #[cfg(test)]
 mod templates_test;
 #[cfg(test)]
@@ -123,7 +126,13 @@ impl Pass<'_> {
         if let Some(kind) = self.cache.missing_kind() {
             return Err(Error::NotWatching(kind));
         }
-        let prepared = match self.parse() {
+        let mut parsed = self.parse();
+        if let Ok(desired) = &mut parsed
+            && let Some(delay) = Box::pin(self.take_over(desired)).await?
+        {
+            return retained.map(|()| delay);
+        }
+        let prepared = match parsed {
             Ok(desired) => self.prepare(desired).await?,
             Err(problem) => Err(problem),
         };

@@ -17,6 +17,7 @@ mod ready;
 mod reconciling;
 mod stalled;
 mod storage;
+mod takeover;
 mod writable;
 
 #[cfg(test)]
@@ -33,6 +34,7 @@ use conditions::{ConditionValue, merge_conditions};
 
 pub(crate) use inputs::StatusInputs;
 pub(crate) use problem::{Failure, Problem};
+pub(crate) use takeover::status_of_takeover;
 
 /// Minimum time between two writes of the status if only scores have changed.
 const SCORES_WRITE_INTERVAL: Duration = Duration::from_secs(30);
@@ -110,6 +112,7 @@ pub(crate) fn compute_status(
         ..RaftClusterStatus::default()
     };
     status.set_notes(plan.notes.clone());
+    members::add_derived_fields(&mut status, inputs, previous, now);
     status
 }
 
@@ -208,5 +211,6 @@ fn condition_values(
         ),
     ];
     values.extend(ledger_exported::condition(inputs).map(|value| ("LedgerExported", value)));
+    values.extend(members::node_lost(inputs).map(|value| ("NodeLost", value)));
     values
 }

@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 
 use crate::api::{
     CaSecretRef, ClientAccess, DurationText, InvalidSpec, OptionsSpec, PodTemplate, SecretKeyRef,
-    V0_2, V0_3, is_at_least,
+    V0_2, V0_3, V0_4, is_at_least,
 };
 
 /// Length of a hash: long enough to distinguish templates, short enough to read.
@@ -38,10 +38,14 @@ pub(crate) struct Inputs {
     pub(crate) skips_peer_addresses: Option<bool>,
     pub(crate) mongodb_uri: Option<SecretKeyRef>,
     pub(crate) mongodb_ca: Option<CaSecretRef>,
+    /// The connection string decides whether the connection to MongoDB uses TLS.
+    pub(crate) mongodb_tls_optional: Option<bool>,
     /// The Secret with the client certificate for a managed MongoDB.
     pub(crate) mongodb_client_secret: Option<String>,
     pub(crate) retention: Option<DurationText>,
     pub(crate) ledger_drops_oldest: Option<bool>,
+    /// The cluster comes from the release e2a9e84.
+    pub(crate) taken_over: Option<bool>,
     pub(crate) restart: Option<String>,
     pub(crate) rollout_restart: Option<String>,
 }
@@ -50,6 +54,13 @@ impl Inputs {
     /// Checks that nodes of this version know all options. They refuse to start with another one.
     pub(crate) fn check_version(&self) -> Result<(), InvalidSpec> {
         let (version, options) = (&self.version, &self.options);
+        if self.taken_over.is_some() && !is_at_least(version, V0_4) {
+            let rule = format!(
+                "is {version}, but a cluster that was taken over needs 0.4.0 or later: remove \
+                 spec.image and spec.version, or set both to a later version"
+            );
+            return Err(InvalidSpec::new("spec.version", rule));
+        }
         for (field, is_set, first) in [
             ("spec.plainMetrics", self.plain_metrics.is_some(), V0_3),
             (

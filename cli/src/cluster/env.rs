@@ -65,7 +65,7 @@ impl Access {
     /// Returns what the members serve. While they differ, returns what they will serve.
     fn of(cluster: &RaftCluster) -> Result<Self> {
         let served = cluster.status.client_access.as_deref();
-        match served.unwrap_or(cluster.spec.client_access()) {
+        match served.unwrap_or(cluster.client_access()) {
             "MutualTLS" => Ok(Self::MutualTls),
             "TLS" => Ok(Self::Tls),
             "Plaintext" => Ok(Self::Plaintext),
@@ -77,7 +77,7 @@ impl Access {
 /// Operators before 0.3 report no way of access, and their specs name none.
 fn is_changing(cluster: &RaftCluster) -> bool {
     match &cluster.status.client_access {
-        Some(served) => served != cluster.spec.client_access(),
+        Some(served) => served != cluster.client_access(),
         None => cluster.spec.client_access.is_some() && !cluster.is_stopped(),
     }
 }

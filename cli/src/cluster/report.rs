@@ -175,7 +175,7 @@ fn describe_access(cluster: &RaftCluster) -> Option<String> {
         "Plaintext" => " (not encrypted; clients need no certificate)",
         _ => "",
     };
-    Some(match cluster.spec.client_access() {
+    Some(match cluster.client_access() {
         wanted if wanted == served => format!("{served}{meaning}"),
         wanted => format!("{served}{meaning}, changing to {wanted}"),
     })

@@ -94,6 +94,7 @@ pub(super) struct Alarm {
 #[serde(default)]
 struct OperatorNotes {
     installation: Option<String>,
+    takeover: Option<IgnoredAny>,
 }
 
 #[derive(Debug, Default, Deserialize, Serialize)]
@@ -175,6 +176,19 @@ impl RaftCluster {
         requests.into_iter().flatten()
     }
 
+    /// Returns the way of access that the spec asks for. A cluster from the release e2a9e84 stays
+    /// without TLS until its spec says otherwise.
+    pub(super) fn client_access(&self) -> &str {
+        let is_inherited =
+            self.status.operator.takeover.is_some() && self.spec.tls.client_ca.is_none();
+        let default = if is_inherited {
+            "Plaintext"
+        } else {
+            "MutualTLS"
+        };
+        self.spec.client_access.as_deref().unwrap_or(default)
+    }
+
     /// Returns whether an operator has ever written the status.
     pub(super) fn has_status(&self) -> bool {
         self.status.observed_generation.is_some() || self.status.operator.installation.is_some()
@@ -234,10 +248,6 @@ impl fmt::Display for RaftCluster {
 impl Spec {
     pub(super) fn replicas(&self) -> u32 {
         self.replicas.unwrap_or(DEFAULT_REPLICAS)
-    }
-
-    pub(super) fn client_access(&self) -> &str {
-        self.client_access.as_deref().unwrap_or("MutualTLS")
     }
 }
 

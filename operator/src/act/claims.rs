@@ -2,6 +2,7 @@
 //! them what has run.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
@@ -43,17 +44,27 @@ pub(crate) async fn disown_claims(
     cache: &Cache,
     uid: &str,
 ) -> Result<(), Error> {
-    let mut results = Vec::new();
     let owned = cache.claims.state_filter(|claim| {
         let mut owners = claim.metadata.owner_references.iter().flatten();
         owners.any(|owner| owner.uid == uid)
     });
-    for claim in owned {
+    let owned: Vec<_> = owned.into_iter().map(Arc::unwrap_or_clone).collect();
+    disown(objects, &owned, uid).await
+}
+
+/// Removes the RaftCluster with this UID from the owners of these claims.
+pub(crate) async fn disown(
+    objects: Objects<'_>,
+    claims: &[PersistentVolumeClaim],
+    uid: &str,
+) -> Result<(), Error> {
+    let mut results = Vec::new();
+    for claim in claims {
         if claim.metadata.namespace.as_deref() == Some(objects.namespace)
-            && let Some(patch) = disown_patch(&claim, uid)
+            && let Some(patch) = disown_patch(claim, uid)
         {
             let result = objects
-                .patch::<PersistentVolumeClaim>(&claim.name_any(), &version_of(&*claim), patch)
+                .patch::<PersistentVolumeClaim>(&claim.name_any(), &version_of(claim), patch)
                 .await;
             results.push(result.map(drop));
         }

@@ -14,7 +14,8 @@ use crate::observe::ObservedMongodb;
 use crate::resources::mongodb::{has_other_class, member_uri_secret, with_current_uris};
 use crate::resources::{
     MONGODB_IMAGE_ANNOTATION, is_mongodb_tls_current, mongodb_claim, mongodb_network_policy,
-    mongodb_secret, mongodb_service, mongodb_statefulset, mongodb_tls_secret, owner_reference,
+    mongodb_secret, mongodb_service, mongodb_statefulset, mongodb_tls_secret, needs_network_policy,
+    owner_reference,
 };
 
 impl Writer<'_> {
@@ -79,8 +80,13 @@ impl Writer<'_> {
         let policy = seen.network_policy.as_deref();
         let working = set.filter(|_| seen.has_ready_pod() && !self.is_export_denied());
         let wanted = mongodb_statefulset(desired, managed, image, &tls, working);
+        let policy = if needs_network_policy(desired) {
+            self.apply(policy, mongodb_network_policy(desired)).await
+        } else {
+            self.remove(policy).await
+        };
         worst([
-            self.apply(policy, mongodb_network_policy(desired)).await,
+            policy,
             self.apply(service, mongodb_service(desired)).await,
             self.apply(set, wanted).await,
             // Some versions of Kubernetes never replace a pod that is not ready.

@@ -10,7 +10,8 @@ use crate::error::Error;
 use crate::kubernetes::version_of;
 use crate::observe::template_of;
 use crate::resources::{
-    LABEL_HAS_DATA, VERSION_ANNOTATION, client_service, network_policy, peers_service,
+    LABEL_HAS_DATA, VERSION_ANNOTATION, client_service, needs_network_policy, network_policy,
+    peers_service,
 };
 
 impl Writer<'_> {
@@ -44,7 +45,9 @@ impl Writer<'_> {
                 results.push(self.label_pod(pod, has_data).await);
             }
         }
-        if children.foreign_policy.is_none() {
+        if !needs_network_policy(desired) {
+            results.push(self.remove(children.network_policy.as_deref()).await);
+        } else if children.foreign_policy.is_none() {
             // In a pod, the client's default namespace is that of the pod.
             let policy = network_policy(desired, self.objects.client.default_namespace());
             results.push(self.apply(children.network_policy.as_deref(), policy).await);

@@ -51,8 +51,7 @@ impl Writer<'_> {
         let set = self.render_statefulset(workload, template, None);
         match Box::pin(apply(self.objects.dry_run(), None, set)).await {
             // The present one still has the name, and still counts for a quota.
-            Err(error) if error.is_conflict() => Ok(()),
-            Err(Error::Api { message, .. }) if message.contains("exceeded quota") => Ok(()),
+            Err(error) if error.is_occupied() => Ok(()),
             result => result.map(drop),
         }
     }

@@ -1,12 +1,15 @@
 //! Requests for single objects. Every change of an existing object has a precondition.
 
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
 
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::Pod;
-use kube::api::{DeleteParams, GetParams, Patch, PatchParams, PostParams, Preconditions};
-use kube::core::{Request, request};
+use kube::api::{
+    DeleteParams, GetParams, ListParams, Patch, PatchParams, PostParams, Preconditions,
+};
+use kube::core::{Request, Selector, request};
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Client, Resource, ResourceExt};
 use raftery_plan::ObjectVersion;
@@ -103,6 +106,24 @@ impl<'a> Objects<'a> {
                 source: error.into(),
             }),
         }
+    }
+
+    /// Reads the objects that have all of these labels.
+    pub(crate) async fn list<K: Object>(
+        self,
+        labels: &BTreeMap<String, String>,
+    ) -> Result<Vec<K>, Error> {
+        let selector = Selector::from_iter(labels.clone());
+        let params = ListParams::default().labels_from(&selector);
+        let what = |verb| format!("{verb} {} objects", K::kind(&()));
+        let request = self.request::<K>().list(&params);
+        let list = self.send(what("list"), request).await?;
+        let items = list["items"].as_array().into_iter().flatten();
+        let parsed: Result<_, _> = items.cloned().map(parse).collect();
+        parsed.map_err(|error| Error::Request {
+            what: what("parse"),
+            source: error.into(),
+        })
     }
 
     pub(crate) async fn create<K: Object>(self, object: Value) -> Result<ObjectVersion, Error> {

@@ -23,7 +23,7 @@ use crate::resources::{
 use crate::template::Template;
 
 /// Nine members, and one more during a replacement.
-const PODS_MAX: u32 = 10;
+pub(super) const PODS_MAX: u32 = 10;
 
 /// The objects that belong to a cluster, apart from Secrets and MongoDB.
 #[derive(Default)]

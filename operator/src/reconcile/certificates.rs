@@ -6,16 +6,18 @@ use std::time::Duration;
 use futures::future::join_all;
 use k8s_openapi::jiff::Timestamp;
 use raftery_plan::certificates::{self, Plan, Settings, Step};
+use raftery_plan::takeover::Phase;
 use serde_json::json;
 use tracing::info;
 
 use super::memory::{is_due, record};
 use super::pass::Pass;
+use super::takeover::inherit_access;
 use crate::act::Issuer;
 use crate::api::{DesiredCluster, RaftCluster};
 use crate::error::Error;
 use crate::events;
-use crate::observe::{Credentials, Snapshot};
+use crate::observe::{Credentials, Snapshot, has_old_selector};
 
 /// Returns how long certificates may go unchecked. It leaves several attempts for each renewal.
 pub(super) fn check_interval(desired: &DesiredCluster) -> Duration {
@@ -81,9 +83,12 @@ impl Pass<'_> {
 
     /// Certificates must not expire because of a mistake outside `spec.tls`.
     pub(super) async fn keep_certificates_of_invalid_spec(&mut self) -> Result<(), Error> {
-        let Some(desired) = self.cluster.0.as_ref().ok().and_then(with_tls_only) else {
+        let Some(mut desired) = self.cluster.0.as_ref().ok().and_then(with_tls_only) else {
             return Ok(());
         };
+        if self.status.operator.takeover == Some(Phase::Done) {
+            inherit_access(&mut desired);
+        }
         let credentials = self.read_credentials(&desired).await?;
         let snapshot = Snapshot::read(
             self.objects,
@@ -93,7 +98,8 @@ impl Pass<'_> {
             &self.status.notes(),
         )
         .await?;
-        if snapshot.children.statefulset.is_some() {
+        let set = snapshot.children.statefulset.as_deref();
+        if set.is_some_and(|set| !has_old_selector(set)) {
             let plan = self.plan_certificates(&desired, &snapshot);
             self.keep_certificates(&desired, &snapshot, &plan).await;
         }

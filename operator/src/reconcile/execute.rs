@@ -13,6 +13,7 @@ use crate::act::Writer;
 use crate::api::RaftClusterStatus;
 use crate::error::Error;
 use crate::events;
+use crate::resources::needs_network_policy;
 use crate::status::{Failure, StatusInputs, compute_status};
 
 impl Pass<'_> {
@@ -76,13 +77,18 @@ impl Pass<'_> {
         self.events.extend(slowness);
         let mut warnings = events::of_requests(&prepared.desired, view);
         warnings.extend(events::of_adoption(&prepared.snapshot));
+        self.warn_once(warnings);
+        Ok(())
+    }
+
+    /// Publishes the warnings that the last reconciliation did not have. Each is a reason and a note.
+    pub(super) fn warn_once(&mut self, warnings: Vec<(&'static str, String)>) {
         let new = warnings
             .iter()
             .filter(|warning| !self.memory.warnings.contains(warning));
         self.events
             .extend(new.map(|(reason, note)| events::warning(reason, note)));
         self.memory.warnings = warnings;
-        Ok(())
     }
 
     /// A failure stays in the status until the write succeeds, so the status does not flap.
@@ -194,7 +200,8 @@ impl Pass<'_> {
         let has_failure = self.memory.write_failures().next().is_some();
         let lacks_uri = prepared.desired.spec.ledger.mongodb.is_some()
             && prepared.mongodb.as_ref().is_none_or(|seen| !seen.has_uri);
-        let lacks_policy = prepared.snapshot.children.foreign_policy.is_some();
+        let lacks_policy = prepared.snapshot.children.foreign_policy.is_some()
+            && needs_network_policy(&prepared.desired);
         let is_steady = plan.state == PlanState::Steady
             && plan.is_rolled_out
             && !has_failure

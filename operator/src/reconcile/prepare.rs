@@ -13,7 +13,7 @@ use crate::act::apply;
 use crate::api::{DesiredCluster, OperatorNotes};
 use crate::error::Error;
 use crate::observe::{ObservedMongodb, Snapshot, read_limit_ranges};
-use crate::resources::{statefulset, user_secrets};
+use crate::resources::{needs_network_policy, statefulset, user_secrets};
 use crate::status::{Failure, Problem};
 use crate::template::{TEMPLATE_BYTES_MAX, Template};
 
@@ -44,13 +44,7 @@ impl Pass<'_> {
         mut desired: DesiredCluster,
     ) -> Result<Result<Prepared, Problem>, Error> {
         let known = self.status.notes();
-        if self.memory.needs_limit_ranges() {
-            self.memory
-                .set_limit_ranges(read_limit_ranges(self.objects).await);
-        }
-        desired.limit_ranges.clone_from(&self.memory.limit_ranges);
-        let pull_secrets = &self.context.images.image_pull_secrets;
-        desired.default_pull_secrets.clone_from(pull_secrets);
+        self.complete(&mut desired).await;
         let mongodb = self.read_mongodb(&desired).await;
         let credentials = self.read_credentials(&desired).await?;
         let mut snapshot =
@@ -99,7 +93,7 @@ impl Pass<'_> {
         }
         let policy = snapshot.children.foreign_policy.as_ref();
         let policy = policy
-            .filter(|_| snapshot.observed.blocker.is_none())
+            .filter(|_| snapshot.observed.blocker.is_none() && needs_network_policy(&desired))
             .map(|object| Problem::policy_taken(self.objects.namespace, object));
         let problems = [
             refusal,
@@ -125,6 +119,17 @@ impl Pass<'_> {
         }))
     }
 
+    /// Adds the defaults of the namespace and of this installation.
+    pub(super) async fn complete(&mut self, desired: &mut DesiredCluster) {
+        if self.memory.needs_limit_ranges() {
+            self.memory
+                .set_limit_ranges(read_limit_ranges(self.objects).await);
+        }
+        desired.limit_ranges.clone_from(&self.memory.limit_ranges);
+        let pull_secrets = &self.context.images.image_pull_secrets;
+        desired.default_pull_secrets.clone_from(pull_secrets);
+    }
+
     async fn read_mongodb(&mut self, desired: &DesiredCluster) -> Option<ObservedMongodb> {
         let seen =
             ObservedMongodb::read(self.objects, self.cache, &mut self.memory.secrets, desired)
@@ -134,7 +139,7 @@ impl Pass<'_> {
     }
 
     /// Checks a template before any pod gets it. One that has a ConfigMap was checked before.
-    async fn validate(
+    pub(super) async fn validate(
         &mut self,
         desired: &DesiredCluster,
         snapshot: &Snapshot,
@@ -168,6 +173,8 @@ impl Pass<'_> {
         let mut failure = None;
         let result = match Box::pin(apply(self.objects.dry_run(), live, wanted)).await {
             Ok(_) => Ok(()),
+            // Before a takeover, the old StatefulSet still has the name and counts for a quota.
+            Err(error) if desired.is_taken_over && live.is_none() && error.is_occupied() => Ok(()),
             Err(Error::Api {
                 code: 400 | 422,
                 message,

@@ -177,7 +177,8 @@ fn credentials(inputs: &Inputs) -> Options {
         admin_key_file: admin(PRIVATE_KEY_KEY),
         admin_trusted_ca_file: admin(PEER_CA_KEY),
         ledger_mongodb_uri_file: inputs.mongodb_uri.as_ref().and(mongodb(MONGODB_URI_KEY)),
-        ledger_mongodb_tls: inputs.mongodb_uri.as_ref().map(|_| true),
+        ledger_mongodb_tls: (inputs.mongodb_uri.is_some() && inputs.mongodb_tls_optional.is_none())
+            .then_some(true),
         ledger_mongodb_ca_file: inputs.mongodb_ca.as_ref().and(mongodb(CA_KEY)),
         ledger_mongodb_cert_key_file: mounted(
             &inputs.mongodb_client_secret,

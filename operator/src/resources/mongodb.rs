@@ -10,6 +10,7 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret, Service, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::ResourceExt;
+use serde_json::json;
 
 use super::names::{
     CA_KEY, COMPONENT_MONGODB, MONGODB_PORT, MONGODB_URI_KEY, claim_metadata, managed_mongodb_name,
@@ -142,6 +143,25 @@ pub(crate) fn mongodb_secret(
     }
 }
 
+/// Adds the keys that MongoDB's pod and the members mount to a Secret of the release e2a9e84. Its
+/// user is a root in the database `admin`, and stays so that its connection string keeps working.
+pub(crate) fn with_setup_keys(desired: &DesiredCluster, old: &Secret) -> Secret {
+    let mut secret = with_current_uris(desired, old);
+    if let Some(data) = &mut secret.data
+        && let Some(password) = data.get("password").cloned()
+    {
+        // The script only has an effect if the old MongoDB never started.
+        let quoted = json!(String::from_utf8_lossy(&password.0));
+        let command =
+            format!(r#"{{"createUser":"{MONGODB_USERNAME}","pwd":{quoted},"roles":["root"]}}"#);
+        let script = format!(r#"db.getSiblingDB("admin").runCommand({command});"#);
+        let script = ByteString(script.into_bytes());
+        data.entry(CREATE_USER_KEY.to_owned()).or_insert(script);
+        data.entry(ROOT_PASSWORD_KEY.to_owned()).or_insert(password);
+    }
+    secret
+}
+
 /// Returns the Secret with connection strings for this namespace. Credentials and options stay.
 pub(crate) fn with_current_uris(desired: &DesiredCluster, live: &Secret) -> Secret {
     let mut secret = live.clone();
@@ -190,8 +210,6 @@ pub(crate) fn mongodb_service(desired: &DesiredCluster) -> Service {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]

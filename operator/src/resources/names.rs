@@ -37,6 +37,9 @@ pub(crate) const MEMBER_ID_ANNOTATION: &str = "raftery.dev/member-id";
 pub(crate) const VERSION_ANNOTATION: &str = "raftery.dev/version";
 /// Annotation of MongoDB's claim with the last image that became ready on the volume.
 pub(crate) const MONGODB_IMAGE_ANNOTATION: &str = "raftery.dev/mongodb-image";
+/// Annotation of the claims of a cluster that was taken over, with the value [`OLD_RELEASE`].
+pub(crate) const TAKEN_OVER_ANNOTATION: &str = "raftery.dev/taken-over-from";
+pub(crate) const OLD_RELEASE: &str = "e2a9e84";
 
 pub(super) const CLIENT_PORT: u16 = 2379;
 pub(super) const PEER_PORT: u16 = 2380;
@@ -63,6 +66,31 @@ pub(crate) fn selector_labels(name: &str, component: &str) -> BTreeMap<String, S
     [(LABEL_CLUSTER, name), (LABEL_OWN_COMPONENT, component)]
         .map(|(key, value)| (key.to_owned(), value.to_owned()))
         .into()
+}
+
+/// Returns the labels by which the release e2a9e84 selected. Today's pods have them, too.
+pub(crate) fn old_selector_labels(name: &str, component: &str) -> BTreeMap<String, String> {
+    let labels = [
+        (LABEL_NAME, "raftery"),
+        (LABEL_INSTANCE, name),
+        (LABEL_COMPONENT, component),
+    ];
+    labels
+        .map(|(key, value)| (key.to_owned(), value.to_owned()))
+        .into()
+}
+
+/// Returns the names of the ports 2381 and 2383. In the release e2a9e84, monitors found port 2381
+/// by the name `metrics`.
+pub(super) fn monitoring_port_names(
+    keeps_old_metrics: bool,
+    usual: &'static str,
+) -> (&'static str, &'static str) {
+    if keeps_old_metrics {
+        ("metrics", "https-metrics")
+    } else {
+        (usual, "metrics")
+    }
 }
 
 pub(super) fn pod_selector(name: &str, component: &str) -> LabelSelector {
@@ -160,10 +188,8 @@ pub(crate) fn owner_reference(desired: &DesiredCluster) -> OwnerReference {
 /// Returns the labels of every object that the operator creates.
 pub(super) fn object_labels(name: &str, component: &str) -> BTreeMap<String, String> {
     let mut labels = selector_labels(name, component);
+    labels.extend(old_selector_labels(name, component));
     let common = [
-        (LABEL_NAME, "raftery"),
-        (LABEL_INSTANCE, name),
-        (LABEL_COMPONENT, component),
         (LABEL_PART_OF, "raftery"),
         (LABEL_MANAGED_BY, "raftery-operator"),
     ];
@@ -198,6 +224,9 @@ pub(super) fn claim_metadata(
         .remove(LABEL_INSTANCE);
     let annotations = metadata.annotations.get_or_insert_default();
     annotations.extend(Annotations::of(&desired.spec.storage.annotations));
+    if desired.is_taken_over {
+        annotations.insert(TAKEN_OVER_ANNOTATION.to_owned(), OLD_RELEASE.to_owned());
+    }
     let options = annotations
         .entry(SYNC_OPTIONS_ANNOTATION.to_owned())
         .or_default();

@@ -15,6 +15,13 @@ use super::names::{
 use crate::api::DesiredCluster;
 use crate::template::fingerprint;
 
+/// Returns false for a cluster that was taken over, until its spec has a rule. It had no policy, and
+/// even one that admits everybody would override the stricter policies of its namespace.
+pub(crate) fn needs_network_policy(desired: &DesiredCluster) -> bool {
+    let network = &desired.spec.network;
+    !desired.is_taken_over || network.clients.is_some() || network.monitoring.is_some()
+}
+
 /// Returns the policy of the members. It recognises the operator's pods by their namespace, and by
 /// a label that the chart sets.
 pub(crate) fn network_policy(desired: &DesiredCluster, operator_namespace: &str) -> NetworkPolicy {
@@ -24,6 +31,9 @@ pub(crate) fn network_policy(desired: &DesiredCluster, operator_namespace: &str)
     };
     let network = &desired.spec.network;
     let admit = |port, peers: &Option<Vec<NetworkPolicyPeer>>| {
+        if desired.is_taken_over && peers.is_none() {
+            return Some(rule(port, None));
+        }
         let whole_namespace = || vec![pods(LabelSelector::default())];
         let peers = peers.clone().unwrap_or_else(whole_namespace);
         // A rule with an empty list would admit everybody.

@@ -12,8 +12,8 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use super::container::{container_security, mount, pod_security, with_default_requests};
 use super::etc_volume::{ETC_MOUNT_PATH, ETC_VOLUME, NODE_YAML, etc_volume};
 use super::names::{
-    ADMIN_PORT, CLIENT_PORT, COMPONENT_NODE, METRICS_PORT, PEER_PORT, PROBES_PORT, object_labels,
-    pod_host_in, pod_selector,
+    ADMIN_PORT, CLIENT_PORT, COMPONENT_NODE, METRICS_PORT, PEER_PORT, PROBES_PORT,
+    monitoring_port_names, object_labels, pod_host_in, pod_selector,
 };
 use crate::api::DesiredCluster;
 use crate::template::{Inputs, Template};
@@ -79,6 +79,8 @@ fn node_container(desired: &DesiredCluster, inputs: &Inputs) -> Container {
     let scheme = inputs.client_access.unwrap_or_default().scheme();
     let pod = &inputs.pod_template.spec;
     let pull_policy = pod.image_pull_policy.as_deref().unwrap_or("IfNotPresent");
+    let keeps_old_metrics = inputs.taken_over.and(inputs.plain_metrics).is_some();
+    let (probes, metrics) = monitoring_port_names(keeps_old_metrics, "probes");
     Container {
         name: NODE_CONTAINER.to_owned(),
         image: Some(inputs.image.clone()),
@@ -96,9 +98,9 @@ fn node_container(desired: &DesiredCluster, inputs: &Inputs) -> Container {
         ports: Some(vec![
             port("client", CLIENT_PORT),
             port("peer", PEER_PORT),
-            port("probes", PROBES_PORT),
+            port(probes, PROBES_PORT),
             port("admin", ADMIN_PORT),
-            port("metrics", METRICS_PORT),
+            port(metrics, METRICS_PORT),
         ]),
         resources: Some(with_default_requests(
             inputs.resources.clone(),

@@ -6,23 +6,25 @@ use kube::ResourceExt;
 
 use super::names::{
     ADMIN_PORT, CLIENT_PORT, COMPONENT_NODE, LABEL_HAS_DATA, METRICS_PORT, PEER_PORT, PROBES_PORT,
-    client_service_name, metadata, peers_service_name, selector_labels,
+    client_service_name, metadata, monitoring_port_names, peers_service_name, selector_labels,
 };
 use crate::api::{DesiredCluster, Labels};
 
 /// The headless service that gives each pod a DNS name. It includes pods that are not ready,
 /// because a member cannot become ready before the other members find it.
 pub(crate) fn peers_service(desired: &DesiredCluster) -> Service {
+    let keeps_old_metrics = desired.is_taken_over && desired.has_plain_metrics();
+    let (plain, metrics) = monitoring_port_names(keeps_old_metrics, "http-metrics");
     let mut ports = vec![
         port("client", CLIENT_PORT),
         port("peer", PEER_PORT),
-        port("metrics", METRICS_PORT),
+        port(metrics, METRICS_PORT),
         port("admin", ADMIN_PORT),
     ];
     ports.extend(
         desired
             .has_plain_metrics()
-            .then(|| port("http-metrics", PROBES_PORT)),
+            .then(|| port(plain, PROBES_PORT)),
     );
     Service {
         metadata: metadata(desired, peers_service_name(desired.name()), COMPONENT_NODE),
@@ -47,10 +49,13 @@ pub(crate) fn client_service(desired: &DesiredCluster, only_with_data: bool) -> 
     let settings = &desired.spec.client_service;
     let mut selector = selector_labels(desired.name(), COMPONENT_NODE);
     selector.extend(only_with_data.then(|| (LABEL_HAS_DATA.to_owned(), "true".to_owned())));
+    // The release e2a9e84 left the type to whoever patched the Service.
+    let type_ = Some(format!("{:?}", settings.type_))
+        .filter(|type_| !desired.is_taken_over || type_ != "ClusterIP");
     let mut service = Service {
         metadata: metadata(desired, client_service_name(desired.name()), COMPONENT_NODE),
         spec: Some(ServiceSpec {
-            type_: Some(format!("{:?}", settings.type_)),
+            type_,
             publish_not_ready_addresses: only_with_data.then_some(true),
             selector: Some(selector),
             ports: Some(vec![ServicePort {

@@ -10,7 +10,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::json;
 
 use super::{CREATE_USER_KEY, ROOT_PASSWORD_KEY};
-use crate::api::{DesiredCluster, ManagedMongodb};
+use crate::api::{ClientAccess, DesiredCluster, ManagedMongodb};
 use crate::resources::container::{container_security, mount, pod_security, with_default_requests};
 use crate::resources::etc_volume::item;
 use crate::resources::mongodb_tls::certificate;
@@ -54,6 +54,7 @@ pub(crate) fn mongodb_statefulset(
         "imagePullSecrets": pod.image_pull_secrets,
         "serviceAccountName": pod.service_account_name,
         "inheritedMetadata": desired.spec.inherited_metadata,
+        "acceptsPlaintext": accepts_plaintext(desired).then_some(true),
     }));
     let mut pod_metadata = pod_metadata(desired, COMPONENT_MONGODB);
     let annotations = pod_metadata.annotations.get_or_insert_default();
@@ -90,6 +91,12 @@ pub(crate) fn mongodb_statefulset(
         ..StatefulSet::default()
     };
     with_template_hash(set, &short_hash(&inputs), working)
+}
+
+/// The readers of a ledger from the release e2a9e84 have only a password. They keep their access for
+/// as long as the cluster's own clients connect without TLS.
+fn accepts_plaintext(desired: &DesiredCluster) -> bool {
+    desired.is_taken_over && desired.client_access() == ClientAccess::Plaintext
 }
 
 fn volumes(name: &str, tls_secret: &str) -> Vec<Volume> {
@@ -168,7 +175,11 @@ fn mongodb_container(desired: &DesiredCluster, managed: &ManagedMongodb, image: 
         DATA_PATH,
         // The default would take a fifth of a volume of 1Gi.
         "--setParameter=diagnosticDataCollectionDirectorySizeMB=30",
-        "--tlsMode=requireTLS",
+        if accepts_plaintext(desired) {
+            "--tlsMode=preferTLS"
+        } else {
+            "--tlsMode=requireTLS"
+        },
         &format!("--tlsCertificateKeyFile={TLS_MOUNT_PATH}/{MONGODB_SERVER_KEY}"),
         // With a CA, MongoDB requires client certificates.
         &format!("--tlsCAFile={TLS_MOUNT_PATH}/{CA_KEY}"),
