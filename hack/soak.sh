@@ -129,6 +129,7 @@ some_kubernetes_tests() {
   CARGO_NET_OFFLINE=true step "tests with Kubernetes" "$devcluster/run" \
     hack/nextest.sh --test kubernetes --profile kubernetes --run-ignored all --success-output final --filterset "$1"
   grep -E '^ +PASS ' "$STEP_LOG" | sort -u
+  grep -o 'figure: .*' "$STEP_LOG" | sort -u || true
   "$devcluster/down"
 }
 
@@ -138,14 +139,20 @@ ipv6() { IP_FAMILY=ipv6 some_kubernetes_tests "test(networks::members_serve) or 
 dual-stack() { IP_FAMILY=dual some_kubernetes_tests "test(networks::members_serve) or $healing"; }
 dns-cache() { DNS_CACHE=30 some_kubernetes_tests "test(networks::dns_remembers) or $healing"; }
 
-# Upgrades the operator and the chart of c1f489c, or of RELEASE=COMMIT, while their examples run.
-operator-upgrade() {
-  local commit=${RELEASE:-c1f489c} release
+# tests_with_release COMMIT FILTER: runs tests that install the chart and the images of an earlier release.
+tests_with_release() {
+  local commit=$1 release
   step "building the release $commit" hack/released-operator.sh "$commit"
   release=$(tail -n 1 "$STEP_LOG")
   step "building MongoDB's image" hack/image.sh mongodb-any-kernel
-  RAFTERY_RELEASE=$release some_kubernetes_tests 'test(/^released::/)' "$release"/images/*.tar "$IMAGES_DIR/mongodb-any-kernel.tar"
+  RAFTERY_RELEASE=$release some_kubernetes_tests "$2" "$release"/images/*.tar "$IMAGES_DIR/mongodb-any-kernel.tar"
 }
+
+# Upgrades the operator and the chart of c1f489c, or of RELEASE=COMMIT, while their examples run.
+operator-upgrade() { tests_with_release "${RELEASE:-c1f489c}" 'test(/^released::/)'; }
+
+# Upgrades the chart of e2a9e84, and takes its running example over.
+takeover() { tests_with_release e2a9e84 'test(/^takeover::/)'; }
 
 mongodb-volume() {
   RAFTERY_SOAK=1 step "MongoDB's volume is fed three times its size" "${cargo_tests[@]}" --test mongodb -- --ignored --show-output volume::
@@ -155,7 +162,7 @@ mongodb-volume() {
 cargo-install() { step "cargo install --git" tests/release/cargo-install.sh; }
 
 others="simulator fuzz walks founders fleet kubernetes kubernetes-etcd store store-kills cargo-install"
-others+=" mongodb-volume ipv6 dual-stack dns-cache operator-upgrade"
+others+=" mongodb-volume ipv6 dual-stack dns-cache operator-upgrade takeover"
 names="$(awk 'NF { print $1 }' <<< "$cases") $others"
 chosen=${CASE:-$names}
 for name in $chosen; do
@@ -175,7 +182,7 @@ step "building the tests" "${processes[@]}" --no-run
 for name in $chosen; do
   case $name in
     simulator | fuzz | walks | founders | fleet | kubernetes* | store* | cargo-install) "$name" ;;
-    mongodb-volume | ipv6 | dual-stack | dns-cache | operator-upgrade) "$name" ;;
+    mongodb-volume | ipv6 | dual-stack | dns-cache | operator-upgrade | takeover) "$name" ;;
     # Otherwise the freed memory that the allocator keeps would hide the member's own.
     steady) MIMALLOC_PURGE_DELAY=0 long_form "$name" ;;
     *) long_form "$name" ;;

@@ -24,6 +24,7 @@ mod scaling;
 mod status;
 mod storage;
 mod store;
+mod takeover;
 mod tls;
 mod validation;
 mod volumes;

@@ -1,0 +1,239 @@
+//! The takeover of a running cluster of the release e2a9e84, with its chart and its example.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Service};
+use kube::ResourceExt;
+use kube::api::ListParams;
+use mongodb::bson::Document;
+use raftery_e2e::kube::{Kube, RaftCluster, Sandbox, ip, is_ready};
+use raftery_e2e::operator::Installation;
+use raftery_e2e::outcome::Outcome;
+use raftery_e2e::pods::{self, Network};
+use raftery_e2e::report::Progress;
+use raftery_e2e::writer::{Record, Writer};
+use raftery_e2e::{environment, etcd, http, machines, mongo, wait};
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+
+use crate::READY_LIMIT;
+use crate::clusters::VERSION;
+
+const OUTAGE_LIMIT: Duration = Duration::from_secs(120);
+const UNTOUCHED_TIME: Duration = Duration::from_secs(25);
+const PUTS_PER_SECOND: u32 = 20;
+const OLD_VERSION: &str = "0.1.0";
+const OLD_MEMBERS: &str = "app.kubernetes.io/instance=demo,app.kubernetes.io/component=node";
+/// The old operator cannot tell MongoDB to start on the newest kernels.
+const OTHER_VALUES: &str =
+    "--set=imagePullPolicy=Never,mongodb.image=localhost/raftery-mongodb:any-kernel";
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a development cluster without the chart: CASE=takeover make soak"]
+async fn a_cluster_of_the_first_release_is_taken_over() -> Outcome {
+    let release = std::env::var_os("RAFTERY_RELEASE").map(PathBuf::from);
+    let release = release.context("RAFTERY_RELEASE is not set; see hack/released-operator.sh")?;
+    let progress = Progress::default();
+    let elsewhere = Sandbox::new("e2e-takeover-client").await?;
+    let sandbox = Sandbox::new("e2e-takeover").await?;
+    let (kube, demo) = (&sandbox.kube, &sandbox.kube.cluster("demo"));
+    let manifest = fs::read_to_string(release.join("examples/demo.yaml"))?;
+    start_old_cluster(demo, &release, &manifest).await?;
+    let endpoint = format!("http://demo-client.{}.svc:2379", kube.namespace);
+    let client = Client::start(&elsewhere.kube, &endpoint).await?;
+    let [uri] = demo.secrets().values("mongodb", ["uri"]).await?;
+    let documents = wait_for_documents(&uri, &[]).await?;
+    let (lasting, pods) = (lasting_objects(demo).await?, pod_runs(kube).await?);
+    progress.print("the old release serves a client and exports its ledger");
+
+    for name in ["localhost/raftery-operator", "localhost/raftery-node"] {
+        machines::tag_image(&format!("{name}:dev"), &format!("{name}:{VERSION}"))?;
+    }
+    let arguments = ["--reuse-values", "--take-ownership", &images(VERSION)];
+    let chart = environment::checkout("charts/raftery");
+    Installation::MAIN.install_chart(&chart, &arguments).await?;
+    let status = demo
+        .wait_until("the takeover is offered", READY_LIMIT, |status| {
+            status.is_stalled("TakeoverRequired", &["`kubectl annotate "])
+        })
+        .await?;
+    tokio::time::sleep(UNTOUCHED_TIME).await;
+    assert_eq!(pod_runs(kube).await?, pods);
+    let all = "pods,pvc,statefulsets,services,secrets,configmaps,pdb,networkpolicies";
+    let touched = [
+        "get",
+        all,
+        "--selector=raftery.dev/cluster",
+        "--output=name",
+    ];
+    assert_eq!(kube.kubectl(&touched).await?, "");
+    progress.print("the new operator has changed nothing");
+
+    let message = &status.condition("Stalled").context("not stalled")?.message;
+    let command = message
+        .split('`')
+        .find_map(|it| it.strip_prefix("kubectl "));
+    let command: Vec<_> = command.context("no command")?.split(' ').collect();
+    let operator = Installation::MAIN.active_replica().await?;
+    kube.kubectl(&command).await?;
+    demo.wait_until("the outage has begun", READY_LIMIT, |status| {
+        status.operator["takeover"] != "Waiting"
+    })
+    .await?;
+    pods::kill_operator(&operator).await?;
+    demo.settled(READY_LIMIT * 2).await?;
+    progress.print("the members run the new version");
+
+    let pods = pod_runs_of(kube, OLD_MEMBERS).await?;
+    kube.apply(&manifest).await?;
+    demo.annotate("raftery.dev/take-over-").await?;
+    demo.wait_until("the ledger is exported", READY_LIMIT, |status| {
+        status.has("LedgerExported", "True") && status.version == VERSION
+    })
+    .await?;
+    let after_start = wait_for_documents(&uri, &documents).await?;
+    wait_for_documents(&uri, &after_start).await?;
+    let record = client.stop().await?;
+    println!("{}", record.summary());
+    record.check_revisions()?;
+    for ordinal in 0..3 {
+        check_member(demo, ordinal, &record).await?;
+    }
+    assert_eq!(lasting_objects(demo).await?, lasting);
+    assert_eq!(pod_runs_of(kube, OLD_MEMBERS).await?, pods);
+    let outage = record.longest_gap();
+    println!(
+        "figure: takeover: no put was acknowledged for {outage:.1?}, with the operator killed"
+    );
+    assert!(outage <= OUTAGE_LIMIT, "the outage took {outage:?}");
+    Ok(())
+}
+
+/// The old chart takes its images as text.
+fn images(version: &str) -> String {
+    format!(
+        "--set=image=localhost/raftery-operator:{version},nodeImage=localhost/raftery-node:{version}"
+    )
+}
+
+async fn start_old_cluster(demo: &RaftCluster, release: &Path, manifest: &str) -> Result<()> {
+    let chart = release.join("charts/raftery");
+    let arguments = [&images(OLD_VERSION), OTHER_VALUES];
+    Installation::MAIN.install_chart(&chart, &arguments).await?;
+    demo.kube.apply(manifest).await?;
+    demo.wait_until("the old cluster is ready", READY_LIMIT * 2, |status| {
+        status.has("Ready", "True") && status.ready_replicas == 3
+    })
+    .await?;
+    wait::until("the old MongoDB is ready", READY_LIMIT, async || {
+        let pod = demo.kube.objects::<Pod>().get("demo-mongodb-0").await?;
+        ensure!(is_ready(&pod), "{:?}", pod.status);
+        Ok(())
+    })
+    .await?;
+    Ok(())
+}
+
+/// Reads the ledger as the old release allowed: with the old connection string, and without TLS.
+/// Waits until it has more documents than `known`, and checks that it begins with those.
+async fn wait_for_documents(uri: &str, known: &[Document]) -> Result<Vec<Document>> {
+    let (rows, _) = wait::until("the ledger grows", READY_LIMIT, async || {
+        let rows = mongo::rows(uri, "rewards").await?;
+        ensure!(rows.len() > known.len(), "it has {} documents", rows.len());
+        Ok(rows)
+    })
+    .await?;
+    ensure!(rows.starts_with(known), "earlier documents have changed");
+    Ok(rows)
+}
+
+async fn check_member(demo: &RaftCluster, ordinal: u32, record: &Record) -> Result<()> {
+    let ip = ip(&demo.pod(ordinal).await?)?;
+    let member = etcd::client(&[format!("http://{ip}:2379")]).await?;
+    record.check_through(member).await?;
+    for path in ["/metrics", "/ledger?limit=1", "/health"] {
+        let (code, page) = http::get(&format!("http://{ip}:2381{path}")).await?;
+        ensure!(code == 200, "{path} of ordinal {ordinal}: {code} {page}");
+    }
+    let version = demo.admin(ordinal).await?.status().await?.version;
+    ensure!(version == VERSION, "ordinal {ordinal} runs {version}");
+    Ok(())
+}
+
+/// Describes what a takeover must keep: IDs of the cluster and its members, claims, and addresses.
+async fn lasting_objects(demo: &RaftCluster) -> Result<Vec<String>> {
+    let (kube, all) = (&demo.kube, ListParams::default());
+    let status = demo.status().await?;
+    let mut found: Vec<_> = status.members.into_iter().map(|it| it.id).collect();
+    found.push(status.cluster_id);
+    for claim in kube.objects::<PersistentVolumeClaim>().list(&all).await? {
+        found.push(format!("{} {:?}", claim.name_any(), claim.uid()));
+    }
+    for service in kube.objects::<Service>().list(&all).await? {
+        let ip = service.spec.as_ref().map(|spec| &spec.cluster_ip);
+        found.push(format!("{} {:?} {ip:?}", service.name_any(), service.uid()));
+    }
+    Ok(found)
+}
+
+async fn pod_runs(kube: &Kube) -> Result<String> {
+    pod_runs_of(kube, "app.kubernetes.io/instance=demo").await
+}
+
+/// Describes the pods with these old labels. Any restart changes the result.
+async fn pod_runs_of(kube: &Kube, labels: &str) -> Result<String> {
+    let columns = "--output=custom-columns=UID:.metadata.uid,DELETED:.metadata.deletionTimestamp,\
+        RESTARTS:.status.containerStatuses[*].restartCount";
+    let arguments = ["get", "pods", "--no-headers", "--selector", labels, columns];
+    let pods = kube.kubectl(&arguments).await?;
+    ensure!(pods.lines().count() >= 3, "too few pods: {pods}");
+    Ok(pods)
+}
+
+/// Writes through the Service without TLS, from a pod in another namespace.
+struct Client {
+    stop: oneshot::Sender<()>,
+    task: JoinHandle<Result<Record>>,
+}
+
+impl Client {
+    async fn start(kube: &Kube, endpoint: &str) -> Result<Self> {
+        let image = "--image=localhost/raftery-pause:dev";
+        kube.kubectl(&["run", "client", image]).await?;
+        let wait = [
+            "wait",
+            "pod/client",
+            "--for=condition=Ready",
+            "--timeout=150s",
+        ];
+        kube.kubectl(&wait).await?;
+        let network = Network::of(&kube.objects().get("client").await?)?;
+        let (started, has_started) = oneshot::channel();
+        let (stop, is_stopped) = oneshot::channel::<()>();
+        let endpoints = vec![endpoint.to_owned()];
+        let write = async move {
+            let writer = Writer::start(endpoints, "takeover", PUTS_PER_SECOND);
+            let put = || writer.wait_for_put_after(Instant::now(), READY_LIMIT);
+            put().await?;
+            // A failed test drops the other ends of both channels.
+            started.send(()).ok();
+            if is_stopped.await.is_ok() {
+                put().await?;
+            }
+            Ok(writer.stop().await)
+        };
+        let task = tokio::task::spawn_blocking(move || network.run(write));
+        if has_started.await.is_err() {
+            return Err(task.await?.err().context("the client has ended")?);
+        }
+        Ok(Self { stop, task })
+    }
+
+    async fn stop(self) -> Result<Record> {
+        self.stop.send(()).ok();
+        self.task.await?
+    }
+}
