@@ -2,6 +2,7 @@
 
 mod api_server;
 mod client_access;
+mod first_release;
 mod mock;
 mod proxy;
 mod staleness;

@@ -10,7 +10,7 @@
     dead_code,
     reason = "shared with the exporter's tests, which need more of it"
 )]
-mod server;
+pub(crate) mod server;
 
 use std::collections::HashMap;
 use std::process::Stdio;

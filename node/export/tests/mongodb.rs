@@ -12,6 +12,7 @@ mod first_start;
 mod indexes;
 mod losses;
 mod retention;
+mod schema_2;
 mod server;
 mod tls;
 mod volume;
@@ -344,7 +345,7 @@ impl FakeSource {
             }
             stored
                 .ledger
-                .apply_batch(row.index, 1, &row.batch, &Scoring::default());
+                .apply_batch(row.index, row.batch.term, &row.batch, &Scoring::default());
         }
         self.0.changed.notify_one();
     }
