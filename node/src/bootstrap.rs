@@ -31,6 +31,7 @@ use tracing::warn;
 
 pub(crate) use self::assignment::{check_assignment, write_assignment};
 use self::calls::Calls;
+pub(crate) use self::first_log::FIRST_SEGMENT_BYTES_MAX;
 #[cfg(test)]
 pub(crate) use self::first_log::FirstLog;
 use self::plan::Plan;

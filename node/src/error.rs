@@ -3,13 +3,16 @@
 use std::path::PathBuf;
 
 use raftery_api::ListenError;
+use raftery_migrate::ConvertError;
 use raftery_replica::error::StartError;
-use raftery_state::{CommandError, StateError};
+use raftery_state::StateError;
 use raftery_store::StoreIoError;
 use raftery_wal::WalError;
 
 /// Exit code for invalid flags, environment variables or configuration files, as in most Unix programs.
 pub(crate) const EXIT_USAGE: u8 = 2;
+/// Exit code for data that another build has written. The operator never replaces a disk because of it.
+const EXIT_UNKNOWN_VERSION: u8 = 14;
 
 /// Why the node stopped without being asked to.
 #[derive(Debug, thiserror::Error)]
@@ -34,6 +37,8 @@ pub(crate) enum RunError {
          `etcdctl make-mirror`", .file.display()
     )]
     EtcdData { file: PathBuf },
+    #[error("cannot convert the data of the release e2a9e84")]
+    Convert(#[source] ConvertError),
     /// The member's log or state can't be used.
     #[error(transparent)]
     Start(#[from] StartError),
@@ -65,6 +70,10 @@ impl RunError {
             Self::Tls(_) | Self::FirstStart(_) | Self::EtcdData { .. } => EXIT_USAGE,
             Self::Removed => 10,
             Self::Start(error) => start_exit_code(error),
+            Self::Convert(ConvertError::Io(_) | ConvertError::NoRoom { .. }) => 1,
+            Self::Convert(ConvertError::Wal(error)) => wal_exit_code(error),
+            Self::Convert(ConvertError::Damaged { .. }) => 12,
+            Self::Convert(ConvertError::Unknown { .. }) => EXIT_UNKNOWN_VERSION,
             Self::DiskReplaced { .. } | Self::JoinRefused { .. } => 13,
         }
     }
@@ -72,26 +81,37 @@ impl RunError {
 
 fn start_exit_code(error: &StartError) -> u8 {
     match error {
-        StartError::Wal(WalError::Sync { .. } | WalError::Failed)
-        | StartError::State(StateError::Store(StoreIoError::Sync { .. } | StoreIoError::Failed)) => {
+        StartError::Wal(error) => wal_exit_code(error),
+        StartError::State(StateError::Store(StoreIoError::Sync { .. } | StoreIoError::Failed)) => {
             11
         }
-        StartError::State(StateError::Command(CommandError::ClusterVersion { .. })) => 14,
+        // The checksums are right, so the disk isn't at fault.
+        StartError::State(
+            StateError::Command(_)
+            | StateError::Block(_)
+            | StateError::Store(StoreIoError::Unsupported { .. }),
+        ) => EXIT_UNKNOWN_VERSION,
         // The files are intact. The disk may be full, for example.
-        StartError::Io(_)
-        | StartError::Wal(WalError::Io { .. })
-        | StartError::State(StateError::Store(StoreIoError::Io { .. })) => 1,
+        StartError::Io(_) | StartError::State(StateError::Store(StoreIoError::Io { .. })) => 1,
         StartError::NotMember(_) => 10,
-        StartError::Wal(_)
-        | StartError::State(_)
+        StartError::State(_)
         | StartError::StateBehindLog { .. }
         | StartError::LogMissing { .. } => 12,
     }
 }
 
+fn wal_exit_code(error: &WalError) -> u8 {
+    match error {
+        WalError::Io { .. } => 1,
+        WalError::Sync { .. } | WalError::Failed => 11,
+        WalError::Unsupported { .. } => EXIT_UNKNOWN_VERSION,
+        _ => 12,
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use raftery_state::ClusterVersion;
+    use raftery_state::{ClusterVersion, CommandError};
 
     use super::*;
 
@@ -108,7 +128,35 @@ mod tests {
             text.contains("version is 99") && text.contains("upgrade"),
             "{text}"
         );
-        let damaged = StateError::Command(CommandError::StateLayout(Some(9)));
-        assert_eq!(RunError::from(StartError::State(damaged)).exit_code(), 12);
+    }
+
+    #[test]
+    fn data_of_an_unknown_version_is_not_called_damaged() {
+        let (what, value, offset) = ("segment format", 9, 0);
+        let (file, path) = (PathBuf::new(), PathBuf::new());
+        let log = WalError::Unsupported {
+            file,
+            offset,
+            what,
+            value,
+        };
+        let store = StoreIoError::Unsupported {
+            path,
+            offset,
+            what,
+            value,
+        };
+        for error in [
+            StartError::Wal(log),
+            StartError::State(store.into()),
+            StartError::State(CommandError::StateLayout(Some(9)).into()),
+            StartError::State(CommandError::Layout(Some(9)).into()),
+        ] {
+            assert_eq!(RunError::from(error).exit_code(), 14);
+        }
+        let damaged = WalError::FirstFrame {
+            file: PathBuf::new(),
+        };
+        assert_eq!(RunError::from(StartError::Wal(damaged)).exit_code(), 12);
     }
 }

@@ -3,6 +3,7 @@
 
 mod allocator;
 mod bootstrap;
+mod conversion;
 mod error;
 mod first_start;
 mod foreign_data;

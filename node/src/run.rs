@@ -23,7 +23,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::{info, warn};
 
 use crate::error::RunError;
-use crate::{bootstrap, first_start, foreign_data, open_files, systemd};
+use crate::{bootstrap, conversion, first_start, foreign_data, open_files, systemd};
 
 /// Identities that the operator assigns through the admin service, each with a channel for the answer.
 type AssignmentQueue = mpsc::Receiver<(Assignment, oneshot::Sender<Result<(), AssignError>>)>;
@@ -46,6 +46,7 @@ pub(crate) async fn run(
     reserve::make_room_to_start(&RealFs, &config.data_dir)
         .map_err(path_error("make room in", &config.data_dir))
         .map_err(RunError::DataDir)?;
+    conversion::convert_old_data(&config)?;
     // The log is opened before any port. Otherwise a node with data would look blank for a moment, and
     // the operator would replace a member that has lost nothing.
     let log = start::open_wal(&config)?;

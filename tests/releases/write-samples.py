@@ -18,6 +18,8 @@ SEGMENT_BYTES = 1 << 20
 YEAR_S = 365 * 24 * 3600
 # More than the 256 batches after which the ledger moves a block into the store.
 LEDGER_BATCHES = 270
+# e2a9e84 has no such flag: its segments have 64 MiB. It has no leases either.
+IS_FIRST_RELEASE = b"--segment-bytes" not in subprocess.check_output([NODE, "--help"])
 HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
@@ -43,6 +45,8 @@ class Member:
             "initial-cluster": ",".join(f"{it.name}={it.peer_url}" for it in members),
             "initial-cluster-token": "e2e",
         }
+        if IS_FIRST_RELEASE:
+            del flags["segment-bytes"]
         arguments = [f"--{flag}={value}" for flag, value in flags.items()]
         self.process = subprocess.Popen([NODE, *arguments], stderr=subprocess.DEVNULL)
 
@@ -151,6 +155,44 @@ def tombstones(root, members):
     pack("tombstones", root, members, [["get", "", "--from-key"], ["endpoint", "hashkv", f"--rev={last}"]])
 
 
+def first_release(root, members):
+    first = members[0]
+
+    def segments():
+        return sorted(path.name for path in first.data.glob("store/*/*.log"))
+
+    def add_and_remove(port):
+        added = first.ctl("member", "add", "passing", "--learner", f"--peer-urls=http://127.0.48.8:{port}")
+        first.ctl("member", "remove", f"{added['member']['ID']:x}")
+
+    for step in range(4):
+        first.put([(f"lasting/{step}/{key}", f"value {step} {key}") for key in range(20)])
+    time.sleep(6)
+    add_and_remove(1)
+    # The filler ends soon after the second segment begins, so that the first is rewritten and both are small.
+    while len(segments()) < 2:
+        first.put([(f"filler/{key}", "x" * 32768) for key in range(8)])
+    first.delete("filler/")
+    compacted = first.compact()
+    while segments()[0].endswith("-0000000000000000.log"):
+        time.sleep(1)
+    first.put([("lasting/0/0", "changed"), (r"binary/\x00\xfe", r"\x00\xff")])
+    first.delete("lasting/1/")
+    add_and_remove(2)
+    while len(first.http("/ledger?from=0&limit=1000")["rows"]) < LEDGER_BATCHES:
+        time.sleep(1)
+    # The last member misses the last writes.
+    members[2].kill()
+    time.sleep(3)
+    first.put([("lasting/1/0", "created again")])
+    first.ctl("txn", lines='value("lasting/0/0") = "changed"\n\nput compared equal\ndel lasting/2/0\n\nput compared no\n\n')
+    first.ctl("put", "lasting/3/0", "--ignore-value")
+    first.ctl("compaction", str(compacted + 1))
+    last = first.put([("lasting/0/0", "changed again")])
+    commands = [["get", "", "--from-key", f"--rev={revision}"] for revision in range(compacted + 1, last + 1)]
+    pack("cluster", root, members, [*commands, ["member", "list"]])
+
+
 def write(sample, hosts):
     with tempfile.TemporaryDirectory() as root:
         members = [Member(Path(root), f"m{number}", host) for number, host in enumerate(hosts, 1)]
@@ -165,5 +207,8 @@ def write(sample, hosts):
                 member.kill()
 
 
-write(tombstones, ["127.0.48.4"])
-write(cluster, ["127.0.48.1", "127.0.48.2", "127.0.48.3"])
+if IS_FIRST_RELEASE:
+    write(first_release, ["127.0.48.5", "127.0.48.6", "127.0.48.7"])
+else:
+    write(tombstones, ["127.0.48.4"])
+    write(cluster, ["127.0.48.1", "127.0.48.2", "127.0.48.3"])

@@ -10,7 +10,7 @@
 //! | `/ledger` | x | x | batches of verdicts and intervals as JSON |
 //!
 //! The probe port is open to anyone. It has only `/livez` and `/readyz`, and tells no reasons. With
-//! `--probe-metrics`, it also has `/metrics`.
+//! `--probe-metrics`, it also has `/metrics`, and if no client URL has TLS, `/health` and `/ledger`.
 //!
 //! Load balancers also ask with HEAD and OPTIONS, and HAProxy's default is `OPTIONS /`. They get the
 //! status of a GET, so that they notice an unhealthy member.
@@ -76,16 +76,26 @@ pub fn probe_router(handle: Handle, tls: NodeTls) -> Router {
         let passes = async move { all_pass(&readiness_checks(&handle, &own_tls).await) };
         probe_response(check.get(Instant::now(), passes.boxed()).await)
     };
-    let page = Arc::new(SharedResult::default());
+    let (page, own_tls) = (Arc::new(SharedResult::default()), tls.clone());
     let metrics = |State(handle): State<Handle>| async move {
-        let encoded = metrics_page(handle, tls).boxed();
+        let encoded = metrics_page(handle, own_tls).boxed();
         metrics_response(page.get(Instant::now(), encoded).await)
     };
     let mut router = Router::new()
         .route("/livez", on(CHECK, livez))
         .route("/readyz", on(CHECK, readyz));
-    if handle.config().probe_metrics {
+    let config = handle.config();
+    if config.probe_metrics {
         router = router.route("/metrics", get(metrics));
+        if !config.listen_client_urls.iter().any(|url| url.is_https()) {
+            router = router
+                .route("/health", on(CHECK, health))
+                .route("/ledger", get(ledger))
+                .route_layer((
+                    Extension(UnreadAnswers::for_ledger(&handle)),
+                    Extension(tls),
+                ));
+        }
     }
     router.with_state(handle)
 }

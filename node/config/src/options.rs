@@ -134,7 +134,8 @@ options! {
         /// URLs to listen on for /livez and /readyz alone, which tell no reasons there; only http
         /// [default: disabled].
         listen_probe_urls: ListenUrls = "URLS",
-        /// Also serve /metrics on --listen-probe-urls, to anyone who can connect [default: false].
+        /// Also serve /metrics on --listen-probe-urls, to anyone who can connect; if no client URL has
+        /// TLS, /health and /ledger, too [default: false].
         probe_metrics: bool = SWITCH,
         /// URLs to listen on for the admin service; http only on loopback [default: disabled].
         listen_admin_urls: ListenUrls = "URLS",
@@ -186,6 +187,9 @@ options! {
         admin_key_file: PathBuf = "FILE",
         /// CAs that sign the operator's certificate, which must have the common name "raftery:operator".
         admin_trusted_ca_file: PathBuf = "FILE",
+        /// Deprecated: no token is checked. With this flag, an admin URL without TLS serves only this
+        /// machine.
+        admin_token_file: PathBuf = "FILE",
         /// Lifetime of self-signed certificates [default: 1].
         self_signed_cert_validity: u32 = "YEARS",
         /// Lowest version: TLS1.2 or TLS1.3 [default: TLS1.2].

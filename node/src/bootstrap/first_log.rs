@@ -15,7 +15,7 @@ use crate::incarnation::mark_incarnation_used;
 
 /// The largest first segment of a new log. A segment is filled with zeros before it is used, and a new
 /// member should not wait long for that. The next segment is prepared in the background.
-const FIRST_SEGMENT_BYTES_MAX: u64 = 8 << 20;
+pub(crate) const FIRST_SEGMENT_BYTES_MAX: u64 = 8 << 20;
 
 /// A node's identity and the first entries of its log.
 #[derive(Debug)]

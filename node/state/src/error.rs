@@ -38,7 +38,7 @@ pub enum CommandError {
     #[error(
         "ledger batch was scored by rules version {rules}, but this build supports at most version {}; \
          upgrade this node",
-        Rules::HIGHEST
+        Rules::SUPPORTED_MAX
     )]
     Rules {
         /// The version of the scoring rules of the batch.

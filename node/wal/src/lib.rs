@@ -21,6 +21,7 @@
 //! segments that hold only entries up to an index, and a batch with a base (Raft installed a
 //! snapshot) empties the log and restarts it after that base.
 
+mod contents;
 mod create;
 mod directory;
 mod entry;
@@ -39,6 +40,7 @@ mod types;
 mod wal;
 mod writer;
 
+pub use contents::LogContents;
 pub use error::{Damage, WalError};
 pub use options::WalOptions;
 pub use reader::LogReader;

@@ -16,6 +16,7 @@ use tracing::{debug, info};
 
 use super::gate::{Caller, PeerGate};
 use super::membership_codec::CodecError;
+use super::refusals::old_release_reason;
 use super::{
     ENTRY_BYTES_MAX, FRAME_MESSAGES_MAX, NoticeSender, PROTOCOL_VERSIONS, PeerEvent, codec,
 };
@@ -104,6 +105,11 @@ impl PeerStreams {
     fn check_handshake(&self, hello: &proto::Handshake) -> Result<(), Status> {
         self.gate.check_cluster(hello.cluster_id, hello.lineage)?;
         self.gate.check_receiver(hello.to)?;
+        if !hello.old_peer_urls.is_empty() {
+            let reason = old_release_reason(MemberId(hello.from));
+            self.gate.refused.record(&reason);
+            return Err(Status::failed_precondition(reason));
+        }
         if hello.protocol_min > *PROTOCOL_VERSIONS.end()
             || hello.protocol_max < *PROTOCOL_VERSIONS.start()
         {

@@ -14,6 +14,7 @@ use tracing::{debug, info};
 
 use super::connector::{CONNECT_TIMEOUT, PeerConnector, failure_reason};
 use super::incoming::decode_message;
+use super::refusals::old_release_reason;
 use super::{FRAME_MESSAGES_MAX, Outgoing, PROTOCOL_VERSIONS, PeerEvent, Refusal, codec};
 use crate::boots::{Boot, PeerBoots};
 use crate::clock;
@@ -295,6 +296,10 @@ impl PeerTask {
         if answer.kind() == peer_notice::Kind::Removed {
             return Ok(());
         }
+        // All later releases name their start.
+        if answer.start.is_none() {
+            return Err(old_release_reason(self.id));
+        }
         let highest = ClusterVersion(answer.cluster_version_max);
         let applied = self.shared.cluster_version();
         if highest < applied {
@@ -365,6 +370,7 @@ impl PeerTask {
             to: self.id.0,
             protocol_min: *PROTOCOL_VERSIONS.start(),
             protocol_max: *PROTOCOL_VERSIONS.end(),
+            old_peer_urls: Vec::new(),
             boot: self.me.boot.number,
             last_index: self.shared.last_index().0,
             cluster_version_max: self.me.cluster_version_max.0,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use raftery_raft::MemberId;
 use tonic::Status;
 use tracing::warn;
 
@@ -40,4 +41,12 @@ impl RefusedCalls {
             warn!(reason, "call of a peer refused");
         }
     }
+}
+
+/// Returns the reason why no stream is kept with a member of the release e2a9e84.
+pub(super) fn old_release_reason(member: MemberId) -> String {
+    format!(
+        "member {member} runs the release e2a9e84, which can't form a cluster with later ones; stop \
+         it and start it with the new program"
+    )
 }

@@ -64,13 +64,17 @@ impl<F: Fs> Wal<F> {
     /// Replaces the files in `dir` by a log with these contents. `reason` becomes part of the old
     /// directory's name. The caller keeps a segment of the old log open, so that no other process opens it
     /// meanwhile.
-    pub(super) fn replace_files(
+    ///
+    /// # Errors
+    /// Errors of the file system. A crash or an error leaves either log.
+    pub fn replace_files(
         fs: F,
         dir: &Path,
         options: WalOptions,
         contents: &RecoveredState,
         reason: &str,
     ) -> Result<Self, WalError> {
+        let options = options.validate()?;
         repair::remove_unused_new_log(&fs, dir)?;
         let new_log = create::start_new_log(&fs, dir, repair::TEMPORARY_SUFFIX)?;
         let mut wal = Self::create_empty(

@@ -114,7 +114,7 @@ async fn verify_agrees_after_mongodb_and_leaders_died_many_times_and_every_conne
 
 /// Runs `raftery ledger verify` for a node and returns its output. Checks that its exit code agrees
 /// with the output.
-async fn verify(node: &Node, uri_file: &Path) -> Result<Value> {
+pub(crate) async fn verify(node: &Node, uri_file: &Path) -> Result<Value> {
     let output = Command::new(environment::raftery()?)
         .args([
             "ledger",

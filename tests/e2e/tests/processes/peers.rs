@@ -115,21 +115,21 @@ async fn what_no_member_of_the_cluster_would_say_is_refused_and_counted_and_chan
         (
             Handshake {
                 cluster_id: hello.cluster_id ^ 1,
-                ..*hello
+                ..hello.clone()
             },
             "cluster ID mismatch",
         ),
         (
             Handshake {
                 lineage: hello.lineage ^ 1,
-                ..*hello
+                ..hello.clone()
             },
             "cluster ID mismatch",
         ),
         (
             Handshake {
                 to: hello.to ^ 1,
-                ..*hello
+                ..hello.clone()
             },
             "it may use an old URL",
         ),
@@ -137,16 +137,23 @@ async fn what_no_member_of_the_cluster_would_say_is_refused_and_counted_and_chan
             Handshake {
                 protocol_min: 99,
                 protocol_max: 99,
-                ..*hello
+                ..hello.clone()
             },
             "peer protocol 99 to 99",
         ),
         (
             Handshake {
                 cluster_version_max: 0,
-                ..*hello
+                ..hello.clone()
             },
             "upgrade the caller",
+        ),
+        (
+            Handshake {
+                old_peer_urls: vec![node.peer_url()],
+                ..hello.clone()
+            },
+            "runs the release e2a9e84",
         ),
     ];
     let before = node.metric(PEERS_REFUSED).await?;
@@ -208,6 +215,7 @@ async fn one_members_word_neither_ends_another_nor_takes_its_vote() -> Outcome {
     let notice = |kind: peer_notice::Kind| PeerNotice {
         kind: kind.into(),
         cluster_version_max: 99,
+        start: Some(Start::default()),
         ..PeerNotice::default()
     };
     let later_start = PeerNotice {
@@ -251,7 +259,7 @@ async fn a_handshake_in_another_members_name_does_not_take_its_vote() -> Outcome
     let hello = Handshake {
         boot: u64::MAX,
         start: 1,
-        ..impostor.hello
+        ..impostor.hello.clone()
     };
     let mut client = impostor.client.clone();
     let answers = client.deliver(futures::stream::iter([handshake(&hello)]));

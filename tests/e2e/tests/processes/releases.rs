@@ -1,5 +1,6 @@
 //! Data directories that earlier releases have written (`tests/releases`) open whole.
 
+mod first;
 mod upgrade;
 
 use std::fs::File;
@@ -209,5 +210,26 @@ async fn wait_for_version(cluster: &Cluster, expected: ClusterVersion) -> Result
         })
         .await?;
     }
+    Ok(())
+}
+
+/// Writes a key, and checks that the three members have the same history up to there.
+async fn check_equal_hashes(cluster: &mut Cluster) -> Result<()> {
+    let put = cluster.nodes[0]
+        .client()
+        .await?
+        .put("end", "", None)
+        .await?;
+    let revision = format!("--rev={}", put.header().context("no header")?.revision());
+    cluster.wait_until_all_ready(TIMEOUT).await?;
+    let hashes = cluster
+        .etcdctl()
+        .json(&["endpoint", "hashkv", &revision])
+        .await?;
+    let hash = |member: usize| hashes[member]["HashKV"]["hash"].as_u64();
+    ensure!(
+        hash(0).is_some() && hash(0) == hash(1) && hash(1) == hash(2),
+        "{hashes}"
+    );
     Ok(())
 }

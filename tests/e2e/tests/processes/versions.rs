@@ -8,7 +8,7 @@ use raftery_e2e::bare::Cluster;
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::peer_proxy::PeerProxies;
 use raftery_e2e::wait;
-use raftery_proto::peer::{PeerNotice, peer_notice};
+use raftery_proto::peer::{PeerNotice, Start, peer_notice};
 
 /// The flag that makes a node claim to support another cluster version than its build does.
 const SUPPORTED: &str = "test-cluster-version-max";
@@ -72,6 +72,7 @@ async fn the_cluster_version_is_raised_only_once_every_member_supports_it() -> O
     let answer = PeerNotice {
         kind: peer_notice::Kind::Accepted.into(),
         cluster_version_max: 1,
+        start: Some(Start::default()),
         ..PeerNotice::default()
     };
     proxies.answer_handshakes_with(older, answer, 1).await?;

@@ -16,7 +16,7 @@ use tokio::process::Command;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::{SEGMENT_BYTES, TIMEOUT, wait_for_version};
+use super::{SEGMENT_BYTES, TIMEOUT, check_equal_hashes, wait_for_version};
 
 const RELEASE: &str = "c1f489c";
 const PUTS_PER_SECOND: u32 = 100;
@@ -72,22 +72,7 @@ async fn members_are_upgraded_one_by_one_and_back() -> Outcome {
     {
         record.check_member(&url).await?;
     }
-    let revision = client
-        .put("end", "", None)
-        .await?
-        .header()
-        .context("no header")?
-        .revision();
-    cluster.wait_until_all_ready(TIMEOUT).await?;
-    let hashes = cluster
-        .etcdctl()
-        .json(&["endpoint", "hashkv", &format!("--rev={revision}")])
-        .await?;
-    let hash = |member: usize| hashes[member]["HashKV"]["hash"].as_u64();
-    assert!(
-        hash(0).is_some() && hash(0) == hash(1) && hash(1) == hash(2),
-        "{hashes}"
-    );
+    check_equal_hashes(&mut cluster).await?;
 
     let puts: usize = records.iter().map(|record| record.acknowledged.len()).sum();
     let gap = records

@@ -205,11 +205,11 @@ impl Thief {
         let hello = Handshake {
             from,
             boot: u64::MAX,
-            ..own.hello
+            ..own.hello.clone()
         };
         let other = Impostor {
             client: own.client.clone(),
-            hello,
+            hello: hello.clone(),
         };
         let lost_entries = Body::Heartbeat(proto::Heartbeat {
             commit: 1 << 40,

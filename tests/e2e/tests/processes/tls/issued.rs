@@ -37,6 +37,9 @@ async fn members_serve_clients_in_three_ways_and_publish_a_change() -> Outcome {
     cluster.nodes[2].serve_clients_in_plaintext();
     let probes = format!("http://{LOOPBACK}:{}", free_port());
     cluster.nodes[2].set("listen-probe-urls", &probes);
+    let guarded = format!("http://{LOOPBACK}:{}", free_port());
+    cluster.nodes[0].set("listen-probe-urls", &guarded);
+    cluster.nodes[0].set("probe-metrics", "true");
     cluster.nodes[2].set("probe-metrics", "true");
     form_with_issued_certificates(&mut cluster).await?;
 
@@ -58,7 +61,11 @@ async fn members_serve_clients_in_three_ways_and_publish_a_change() -> Outcome {
     assert!(ready(probes.clone(), None).await);
     let (_, page) = http::get(&format!("{probes}/metrics")).await?;
     assert!(page.contains("etcd_server_has_leader 1"), "{page}");
-    assert_eq!(http::get(&format!("{probes}/ledger")).await?.0, 404);
+    // Its client port serves these to anyone, too.
+    for page in ["ledger", "health"] {
+        assert_eq!(http::get(&format!("{probes}/{page}")).await?.0, 200);
+        assert_eq!(http::get(&format!("{guarded}/{page}")).await?.0, 404);
+    }
 
     let changed = &mut cluster.nodes[1];
     changed.kill()?;
