@@ -121,7 +121,7 @@ fn images(version: &str) -> String {
 
 async fn start_old_cluster(demo: &RaftCluster, release: &Path, manifest: &str) -> Result<()> {
     let chart = release.join("charts/raftery");
-    let arguments = [&images(OLD_VERSION), OTHER_VALUES];
+    let arguments = [OTHER_VALUES, &images(OLD_VERSION)];
     Installation::MAIN.install_chart(&chart, &arguments).await?;
     demo.kube.apply(manifest).await?;
     demo.wait_until("the old cluster is ready", READY_LIMIT * 2, |status| {
@@ -216,12 +216,11 @@ impl Client {
         let endpoints = vec![endpoint.to_owned()];
         let write = async move {
             let writer = Writer::start(endpoints, "takeover", PUTS_PER_SECOND);
-            let put = || writer.wait_for_put_after(Instant::now(), READY_LIMIT);
-            put().await?;
+            wait_for_put(&writer).await?;
             // A failed test drops the other ends of both channels.
             started.send(()).ok();
             if is_stopped.await.is_ok() {
-                put().await?;
+                wait_for_put(&writer).await?;
             }
             Ok(writer.stop().await)
         };
@@ -236,4 +235,13 @@ impl Client {
         self.stop.send(()).ok();
         self.task.await?
     }
+}
+
+async fn wait_for_put(writer: &Writer) -> Result<()> {
+    let (before, begun) = (writer.acknowledged(), Instant::now());
+    while writer.acknowledged() == before {
+        ensure!(begun.elapsed() < READY_LIMIT, "no put is acknowledged");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    Ok(())
 }
