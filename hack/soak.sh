@@ -26,6 +26,7 @@ watchers   idle_watchers                        promised                100,000 
 memory     members_with_a_memory_limit          figure:                 the worst requests on members limited to 512 MiB
 answers    random_requests_are_answered         SEED                            random requests to Raftery and to etcd
 upgrade    upgraded_one_by_one                  figure:                 members are upgraded from c1f489c under load, and back
+conversion members_of_e2a9e84                   figure:                 members of e2a9e84 are killed under load and converted, or mixed with new ones
 etcdctl    etcdctl_prints                       1.passed                        etcdctl, with its own test of performance
 "
 cargo_tests=(cargo test --release --locked --workspace --no-fail-fast)
