@@ -1,9 +1,8 @@
 //! Fields of JSON and YAML that have another name in release e2a9e84. The output has both names, so
 //! that scripts for any release work.
 
-use raftery_ledger::{LedgerPage, RowJson};
+use raftery_ledger::LedgerPage;
 use serde::Serializer;
-use serde_yaml::Value;
 
 /// Serializes a field that has `#[serde(flatten)]`.
 pub(crate) fn points_now<S: Serializer>(points: &f64, serializer: S) -> Result<S::Ok, S::Error> {
@@ -16,16 +15,6 @@ pub(crate) fn has_valid_hash<S: Serializer>(
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
     serializer.collect_map([("has_valid_hash", is_valid), ("its_hash_fits", is_valid)])
-}
-
-/// Returns a batch with `fillings` beside each `disk_fills`. Unlike the value of serde_json, that
-/// of serde_yaml keeps the order of the fields.
-pub(crate) fn with_fillings(row: &RowJson) -> serde_yaml::Result<Value> {
-    let mut value = serde_yaml::to_value(row)?;
-    for (position, interval) in row.intervals.iter().enumerate() {
-        value["intervals"][position]["events"]["fillings"] = interval.events.disk_fills.into();
-    }
-    Ok(value)
 }
 
 /// Parses the response to `GET /ledger`, in which a node of e2a9e84 calls `disk_fills` `fillings`.

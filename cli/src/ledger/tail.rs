@@ -9,7 +9,7 @@ use raftery_ledger::{LedgerPage, RowJson};
 use super::display_name_of;
 use crate::args::Output;
 use crate::node::Node;
-use crate::{output, renamed};
+use crate::output;
 
 /// How often `--follow` asks for new batches.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -49,11 +49,10 @@ pub(super) async fn run(node: &Node, output: Output, batches: usize, follow: boo
 
 fn print_row(output: Output, page: &LedgerPage, row: &RowJson) -> Result<()> {
     let mut out = io::stdout().lock();
-    let value = || renamed::with_fillings(row);
     match output {
         Output::Table => write!(out, "{}", format_verdicts(page, row))?,
-        Output::Json => writeln!(out, "{}", serde_json::to_string(&value()?)?)?,
-        Output::Yaml => write!(out, "---\n{}", serde_yaml::to_string(&value()?)?)?,
+        Output::Json => writeln!(out, "{}", serde_json::to_string(row)?)?,
+        Output::Yaml => write!(out, "---\n{}", serde_yaml::to_string(row)?)?,
     }
     Ok(out.flush()?)
 }

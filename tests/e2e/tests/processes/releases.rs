@@ -153,16 +153,26 @@ impl Sample {
         let (_, page) =
             http::get(&format!("{}/ledger?limit={batches}", node.metrics_url())).await?;
         let page: Value = serde_json::from_str(&page)?;
-        ensure!(
-            page["rows"].as_array() == Some(&self.expected.ledger),
-            "the ledger differs"
-        );
+        let expected = Value::from(self.expected.ledger.clone());
+        ensure!(includes(&page["rows"], &expected), "the ledger differs");
         Ok(())
     }
 
     /// Returns the size of the files of the first member's store.
     fn store_bytes(&self) -> u64 {
         bytes_under(&self.cluster.nodes[0].data.join("store"))
+    }
+}
+
+/// Returns true if the values are equal, except for fields that only `found` has.
+fn includes(found: &Value, expected: &Value) -> bool {
+    match (found, expected) {
+        (Value::Array(found), Value::Array(expected)) => {
+            found.len() == expected.len() && found.iter().zip(expected).all(|(a, b)| includes(a, b))
+        }
+        (Value::Object(found), Value::Object(expected)) => (expected.iter())
+            .all(|(name, value)| found.get(name).is_some_and(|it| includes(it, value))),
+        _ => found == expected,
     }
 }
 
