@@ -18,7 +18,8 @@ static FILES: LazyLock<Files> = LazyLock::new(|| {
     );
     let root = tempfile::tempdir().unwrap();
     let mut tar = Command::new("tar");
-    tar.args(["--extract", "--gzip", "--no-same-owner", "--exclude=*.old"]);
+    // The release would have cut the full first segment off the log later.
+    tar.args(["--extract", "--gzip", "--no-same-owner", "--exclude=*1.wal"]);
     let status = tar
         .args(["--file", archive, "m1"])
         .current_dir(&root)
