@@ -139,7 +139,7 @@ pub(crate) fn check_status(status: &Status, code: Code, reason: &str) -> Result<
 
 pub(crate) fn handshake(hello: &Handshake) -> PeerFrame {
     PeerFrame {
-        handshake: Some(*hello),
+        handshake: Some(hello.clone()),
         ..PeerFrame::default()
     }
 }
