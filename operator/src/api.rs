@@ -11,6 +11,9 @@ mod crd;
 mod deprecated;
 mod desired;
 mod duration;
+mod fold;
+#[cfg(test)]
+mod fold_test;
 mod healing;
 mod invalid;
 pub(crate) mod ledger;

@@ -1,9 +1,6 @@
 //! The sections of the spec that release e2a9e84 had, and that have other names today. They have no
-//! defaults, so the API server never adds them. Only [`fold`] reads them.
+//! defaults, so the API server never adds them. Only [`super::fold`] reads them.
 
-mod fold;
-#[cfg(test)]
-mod fold_test;
 mod points;
 
 use std::collections::BTreeMap;
@@ -19,8 +16,6 @@ use super::metadata::{IS_FREE_LABEL, RESERVED_LABELS};
 use super::options::timer_rules;
 use points::Points;
 
-pub(super) use fold::fold;
-
 /// Deprecated: use spec.options.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[x_kube(
@@ -32,13 +27,13 @@ pub(super) use fold::fold;
 pub(crate) struct DeprecatedRaft {
     /// Deprecated: use spec.options.heartbeatInterval.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    heartbeat_interval: Option<DurationText>,
+    pub(super) heartbeat_interval: Option<DurationText>,
     /// Deprecated: use spec.options.electionTimeout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    election_timeout: Option<DurationText>,
+    pub(super) election_timeout: Option<DurationText>,
     /// Deprecated: use spec.options.adaptiveTimers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    adaptive: Option<bool>,
+    pub(super) adaptive: Option<bool>,
 }
 
 /// Deprecated: use spec.scoring.
@@ -53,23 +48,23 @@ pub(crate) struct DeprecatedRaft {
 pub(crate) struct DeprecatedBehaviour {
     /// Deprecated: use spec.scoring.window.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    window: Option<DurationText>,
+    pub(super) window: Option<DurationText>,
     /// Deprecated: use spec.scoring.slowRatio.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 2, max = 100))]
-    slow_ratio: Option<i32>,
+    pub(super) slow_ratio: Option<i32>,
     /// Deprecated: use spec.scoring.floor.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    floor: Option<DurationText>,
+    pub(super) floor: Option<DurationText>,
     /// Deprecated: use spec.scoring.halfLife.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    half_life: Option<DurationText>,
+    pub(super) half_life: Option<DurationText>,
     /// Deprecated: use spec.scoring.recovery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    recovery: Option<DurationText>,
+    pub(super) recovery: Option<DurationText>,
     /// Deprecated and ignored: the points for verdicts are fixed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    points: Option<Points>,
+    pub(super) points: Option<Points>,
 }
 
 /// Deprecated: use spec.resources and spec.podTemplate.
@@ -84,36 +79,36 @@ pub(crate) struct DeprecatedBehaviour {
 pub(crate) struct DeprecatedPod {
     /// Deprecated: use spec.resources.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    resources: Option<ResourceRequirements>,
+    pub(super) resources: Option<ResourceRequirements>,
     /// Deprecated: use spec.podTemplate.spec.affinity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    affinity: Option<Affinity>,
+    pub(super) affinity: Option<Affinity>,
     /// Deprecated: use spec.podTemplate.spec.topologySpreadConstraints.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16))]
-    topology_spread_constraints: Option<Vec<TopologySpreadConstraint>>,
+    pub(super) topology_spread_constraints: Option<Vec<TopologySpreadConstraint>>,
     /// Deprecated: use spec.podTemplate.spec.tolerations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
-    tolerations: Option<Vec<Toleration>>,
+    pub(super) tolerations: Option<Vec<Toleration>>,
     /// Deprecated: use spec.podTemplate.spec.nodeSelector.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("maxProperties" = 64))]
-    node_selector: Option<BTreeMap<String, String>>,
+    pub(super) node_selector: Option<BTreeMap<String, String>>,
     /// Deprecated: use spec.podTemplate.spec.priorityClassName.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
-    priority_class_name: Option<String>,
+    pub(super) priority_class_name: Option<String>,
     /// Deprecated: use spec.podTemplate.spec.imagePullSecrets.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16))]
-    image_pull_secrets: Option<Vec<LocalObjectReference>>,
+    pub(super) image_pull_secrets: Option<Vec<LocalObjectReference>>,
     /// Deprecated: use spec.podTemplate.metadata.labels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("maxProperties" = 64))]
-    labels: Option<BTreeMap<String, String>>,
+    pub(super) labels: Option<BTreeMap<String, String>>,
     /// Deprecated: use spec.podTemplate.metadata.annotations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("maxProperties" = 64))]
-    annotations: Option<BTreeMap<String, String>>,
+    pub(super) annotations: Option<BTreeMap<String, String>>,
 }

@@ -6,7 +6,7 @@ use raftery_plan::{FailSlowVeto, Spec};
 
 use super::clients::ClientAccess;
 use super::cluster::{RaftCluster, RaftClusterSpec};
-use super::deprecated::fold;
+use super::fold::fold;
 use super::invalid::{InvalidSpec, check_range};
 use super::levers::Levers;
 use super::tls::DesiredTls;

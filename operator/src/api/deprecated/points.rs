@@ -11,11 +11,11 @@ use serde_json::{Map, json};
 /// Points by the name of their field.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub(super) struct Points(BTreeMap<String, i32>);
+pub(crate) struct Points(BTreeMap<String, i32>);
 
 impl Points {
     /// Returns the fields whose values differ from those that the members use.
-    pub(super) fn differing(&self) -> Vec<&'static str> {
+    pub(crate) fn differing(&self) -> Vec<&'static str> {
         let differs = |name: &str, fixed| self.0.get(name).is_some_and(|given| *given != fixed);
         fixed_points()
             .into_iter()

@@ -1,6 +1,6 @@
 //! Moves the values of deprecated fields to today's fields, and describes what it found.
 
-use super::{DeprecatedBehaviour, DeprecatedPod, DeprecatedRaft};
+use super::deprecated::{DeprecatedBehaviour, DeprecatedPod, DeprecatedRaft};
 use crate::api::cluster::RaftClusterSpec;
 use crate::api::duration::DurationText;
 use crate::api::version::version_in_tag;
