@@ -24,7 +24,7 @@ async fn a_leader_with_a_full_disk_hands_over_to_one_with_room_and_recovers_with
 -> Outcome {
     let mut cluster = Cluster::new(3)?;
     let mut disks = disks(&mut cluster)?;
-    cluster.start().await?;
+    start_and_set_space_aside(&mut cluster).await?;
     let (first, _) = cluster.leader(TIMEOUT).await?;
     let processes = processes(&mut cluster)?;
 
@@ -138,7 +138,7 @@ async fn writes_are_refused_while_a_majority_is_full_and_no_member_ends() -> Out
         node.set("election-timeout", "3000");
         node.set("adaptive-timers", "false");
     }
-    cluster.start().await?;
+    start_and_set_space_aside(&mut cluster).await?;
     let (leader, _) = cluster.leader(TIMEOUT).await?;
     let followers = [(leader + 1) % 3, (leader + 2) % 3];
     cluster.wait_until_names_published(TIMEOUT).await?;
@@ -235,7 +235,7 @@ async fn deletes_and_a_compaction_make_room_on_disks_that_are_all_full() -> Outc
     const ROOM_BYTES: u64 = 300 << 20;
     let mut cluster = Cluster::new(3)?;
     let mut disks = disks(&mut cluster)?;
-    cluster.start().await?;
+    start_and_set_space_aside(&mut cluster).await?;
     for disk in &mut disks {
         disk.inject(Fault::Room(ROOM_BYTES))?;
     }
@@ -373,6 +373,23 @@ pub(crate) fn disks(cluster: &mut Cluster) -> Result<Vec<SlowFs>> {
         disks.push(disk);
     }
     Ok(disks)
+}
+
+/// Starts the cluster, and waits until each member has its reserve and the next segment of its log.
+/// Members create both in the background, and need them to keep serving on a full disk.
+async fn start_and_set_space_aside(cluster: &mut Cluster) -> Result<()> {
+    cluster.start().await?;
+    for node in &cluster.nodes {
+        let what = format!("node {} has set space aside", node.name);
+        wait::until(&what, TIMEOUT, async || {
+            for file in ["reserve", "wal/0000000000000002.wal"] {
+                ensure!(node.data.join(file).exists(), "{file} is missing");
+            }
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
 }
 
 fn processes(cluster: &mut Cluster) -> Result<Vec<u32>> {
