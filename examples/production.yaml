@@ -12,7 +12,7 @@ kind: RaftCluster
 metadata:
   name: production
 spec:
-  version: "0.4.0"
+  version: "0.5.0"
   replicas: 5
   storage:
     size: 32Gi

@@ -6,6 +6,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "proto/auth.proto",
         "proto/lock.proto",
         "proto/election.proto",
+        "proto/imports.proto",
         "proto/peer.proto",
         "proto/admin.proto",
     ];

@@ -2,6 +2,7 @@
 //!
 //! - [`etcdserverpb`], [`mvccpb`], [`v3lockpb`] and [`v3electionpb`]: the part of etcd's v3 API that is
 //!   served (port 2379).
+//! - [`imports`]: for data that enters a new cluster (port 2379).
 //! - [`peer`]: between members (port 2380).
 //! - [`admin`]: for the operator (port 2382).
 //!
@@ -33,6 +34,11 @@ pub mod v3lockpb {
 /// etcd's Election service.
 pub mod v3electionpb {
     tonic::include_proto!("v3electionpb");
+}
+
+/// The import of data into a new cluster.
+pub mod imports {
+    tonic::include_proto!("raftery.imports.v1");
 }
 
 /// The peer protocol.

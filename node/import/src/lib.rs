@@ -1,0 +1,13 @@
+//! Sends a snapshot or a data directory of etcd to a cluster that waits for an import. `raftery import` and
+//! the node itself use this.
+//!
+//! ```text
+//! Prepared::open   reads all of the file, so that a bad one is refused before the cluster gets anything
+//! send             Begin, Records…, Leases…, Finish. After a failure, Begin says where to continue
+//! ```
+
+mod prepare;
+mod send;
+
+pub use self::prepare::{Options, PrepareError, Prepared};
+pub use self::send::{SendError, send};

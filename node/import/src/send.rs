@@ -1,0 +1,178 @@
+//! Sends a prepared file, and continues after failures.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use raftery_etcd_file::{FileError, Record};
+use raftery_proto::imports::step_request::Step;
+use raftery_proto::imports::{self as pb, Position, Progress, StepRequest};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep, timeout};
+use tonic::{Code, Status};
+
+use crate::prepare::Prepared;
+
+/// The size of a step, unless one record is larger.
+const STEP_BYTES: usize = 2 << 20;
+/// What a record takes in a step besides its key and value, at most.
+const RECORD_OVERHEAD_BYTES: usize = 64;
+const LEASES_PER_STEP: usize = 50_000;
+const RETRY_AFTER: Duration = Duration::from_millis(200);
+/// The import is given up after so long without progress.
+const PATIENCE: Duration = Duration::from_secs(60);
+/// A connection can break without notice. The last step reads all data, so it gets more time.
+const STEP_TIMEOUT: Duration = Duration::from_secs(20);
+const HASHED_BYTES_PER_SECOND_MIN: u64 = 10 << 20;
+
+/// Why an import has ended before it was finished.
+#[derive(Debug, thiserror::Error)]
+pub enum SendError {
+    /// The file was changed, or became unreadable, after it was checked.
+    #[error(transparent)]
+    File(#[from] FileError),
+    /// The cluster will never take this file.
+    #[error("{}", .0.message())]
+    Refused(Status),
+    /// The cluster may take the rest later.
+    #[error("no progress for {PATIENCE:?}: {}. Repeat the import to continue it", .0.message())]
+    Stalled(Status),
+}
+
+/// Imports a file, or the rest of it. `call` is `Import.Step`. Returns the cluster's last answer.
+///
+/// # Errors
+/// See [`SendError`].
+pub async fn send<F: Future<Output = Result<Progress, Status>>>(
+    prepared: &Arc<Prepared>,
+    mut call: impl FnMut(StepRequest) -> F,
+    mut on_progress: impl FnMut(&Progress),
+) -> Result<Progress, SendError> {
+    let (mut done_bytes, mut give_up_at) = (0, Instant::now() + PATIENCE);
+    loop {
+        let attempt = attempt(prepared, &mut call, |progress| {
+            if progress.done_bytes > done_bytes {
+                (done_bytes, give_up_at) = (progress.done_bytes, Instant::now() + PATIENCE);
+            }
+            on_progress(progress);
+        });
+        match attempt.await {
+            Err(SendError::Stalled(_)) if Instant::now() < give_up_at => sleep(RETRY_AFTER).await,
+            ended => return ended,
+        }
+    }
+}
+
+async fn attempt<F: Future<Output = Result<Progress, Status>>>(
+    prepared: &Arc<Prepared>,
+    call: &mut impl FnMut(StepRequest) -> F,
+    mut on_progress: impl FnMut(&Progress),
+) -> Result<Progress, SendError> {
+    let source = prepared.source;
+    let mut step = Step::Begin(pb::Begin {});
+    let mut steps = None;
+    loop {
+        let limit = match step {
+            Step::Finish(_) => {
+                STEP_TIMEOUT + Duration::from_secs(source.bytes / HASHED_BYTES_PER_SECOND_MIN)
+            }
+            Step::Begin(_) | Step::Records(_) | Step::Leases(_) => STEP_TIMEOUT,
+        };
+        let request = StepRequest {
+            source: Some(source),
+            step: Some(step),
+        };
+        let answer = timeout(limit, call(request)).await;
+        let answer = answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer")));
+        let progress = answer.map_err(classify)?;
+        on_progress(&progress);
+        if progress.is_finished {
+            return Ok(progress);
+        }
+        let steps = steps.get_or_insert_with(|| read_ahead(Arc::clone(prepared), progress.newest));
+        let unfinished = || SendError::Stalled(Status::unknown("the last step had no effect"));
+        step = steps.recv().await.ok_or_else(unfinished)??;
+    }
+}
+
+fn classify(status: Status) -> SendError {
+    match status.code() {
+        Code::InvalidArgument
+        | Code::FailedPrecondition
+        | Code::OutOfRange
+        | Code::DataLoss
+        | Code::Unimplemented
+        | Code::PermissionDenied
+        | Code::Unauthenticated => SendError::Refused(status),
+        _ => SendError::Stalled(status),
+    }
+}
+
+/// Reads the steps that follow `after` on another thread, until the receiver is dropped.
+fn read_ahead(
+    prepared: Arc<Prepared>,
+    after: Option<Position>,
+) -> mpsc::Receiver<Result<Step, FileError>> {
+    let (steps, receiver) = mpsc::channel(1);
+    tokio::task::spawn_blocking(move || {
+        let deliver = |step| steps.blocking_send(step).ok();
+        let mut batch = pb::Records {
+            after,
+            records: Vec::new(),
+        };
+        let mut bytes = 0;
+        for record in prepared.file.records().take_while(|_| !steps.is_closed()) {
+            let record = match record {
+                Ok(record) => record,
+                Err(error) => return deliver(Err(error)),
+            };
+            if after.is_some_and(|at| (record.revision, record.sub) <= (at.revision, at.sub)) {
+                continue;
+            }
+            let added = record.bytes() + RECORD_OVERHEAD_BYTES;
+            if bytes + added > STEP_BYTES
+                && let Some(&pb::Record { revision, sub, .. }) = batch.records.last()
+            {
+                let next = pb::Records {
+                    after: Some(Position { revision, sub }),
+                    records: Vec::new(),
+                };
+                deliver(Ok(Step::Records(std::mem::replace(&mut batch, next))))?;
+                bytes = 0;
+            }
+            batch.records.push(encode(record));
+            bytes += added;
+        }
+        if !batch.records.is_empty() {
+            deliver(Ok(Step::Records(batch)))?;
+        }
+        for leases in prepared.leases.chunks(LEASES_PER_STEP) {
+            deliver(Ok(Step::Leases(pb::Leases {
+                leases: leases.to_vec(),
+            })))?;
+        }
+        deliver(Ok(Step::Finish(pb::Finish {})))
+    });
+    receiver
+}
+
+fn encode(
+    Record {
+        revision,
+        sub,
+        key,
+        put,
+    }: Record,
+) -> pb::Record {
+    let is_delete = put.is_none();
+    let put = put.unwrap_or_default();
+    pb::Record {
+        revision,
+        sub,
+        key,
+        is_delete,
+        create_revision: put.create_revision,
+        version: put.version,
+        lease: put.lease,
+        value: put.value,
+    }
+}
