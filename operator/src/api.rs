@@ -4,6 +4,7 @@
 //! API server checks most rules. [`DesiredCluster::from_cluster`] checks the rest, and its result
 //! needs no further validation.
 
+mod bootstrap;
 mod clients;
 mod cluster;
 mod compaction;
@@ -26,6 +27,7 @@ mod notes;
 mod options;
 mod patterns;
 mod pod_template;
+mod recovery;
 mod scoring;
 mod size;
 pub(crate) mod status;

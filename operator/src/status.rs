@@ -94,6 +94,7 @@ pub(crate) fn compute_status(
             .or(inputs.certificates.report.advice.as_ref())
             .cloned(),
         handled: Handled {
+            recover: None,
             replace: plan.notes.handled.replace.map(|id| id.to_string()),
             restart: restart.clone(),
             rotate_ca: authorities

@@ -5,6 +5,7 @@ use k8s_openapi::api::core::v1::ResourceRequirements;
 use kube::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
 
+use super::bootstrap::BootstrapSpec;
 use super::clients::{ClientAccess, ClientService};
 use super::deprecated::{DeprecatedBehaviour, DeprecatedPod, DeprecatedRaft};
 use super::healing::HealingSpec;
@@ -127,6 +128,10 @@ pub(crate) struct RaftClusterSpec {
     /// If true, the operator only updates the status, and applies storage.whenDeleted: Retain.
     #[serde(default)]
     pub(crate) paused: bool,
+    /// Where the data of a new cluster comes from. It is read once, when all members have joined for
+    /// the first time; later changes have no effect. Default: the cluster starts empty.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) bootstrap: Option<BootstrapSpec>,
     /// The volume of each member.
     #[serde(default)]
     pub(crate) storage: StorageSpec,

@@ -6,9 +6,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::ClientAccess;
+use super::bootstrap::ImportStatus;
 use super::lenient;
 use super::member::{MemberStatus, SwapStatus};
 use super::notes::OperatorNotes;
+use super::recovery::RecoveryStatus;
 
 /// Observed state of the cluster, and what the operator does next.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -24,6 +26,16 @@ pub(crate) struct RaftClusterStatus {
     /// Cluster ID, in hexadecimal.
     #[serde(default, rename = "clusterID", skip_serializing_if = "Option::is_none")]
     pub(crate) cluster_id: Option<String>,
+    /// Identifies the history of the data, in hexadecimal. It changes when one member continues
+    /// alone: after a lost quorum, or as a copy in another namespace.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) lineage: Option<String>,
+    /// Progress of the import. Only for a cluster that was created with spec.bootstrap.manual.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) import: Option<ImportStatus>,
+    /// The members from which the cluster could continue. Only while the quorum is lost.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) recovery: Option<RecoveryStatus>,
     /// Pod of the Raft leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) leader: Option<String>,
@@ -135,6 +147,9 @@ impl RaftClusterStatus {
 /// The last values of the annotations that the operator has handled.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Handled {
+    /// raftery.dev/recover, once the member has continued or the request was declined.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) recover: Option<String>,
     /// raftery.dev/replace, once this member is removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) replace: Option<String>,
