@@ -9,6 +9,7 @@
 
 mod agreement;
 mod assignment;
+mod beginning;
 mod calls;
 mod codec;
 #[cfg(test)]
@@ -30,6 +31,7 @@ use raftery_replica::transport::PeerConnector;
 use tracing::warn;
 
 pub(crate) use self::assignment::{check_assignment, write_assignment};
+pub(crate) use self::beginning::Beginning;
 use self::calls::Calls;
 pub(crate) use self::first_log::FIRST_SEGMENT_BYTES_MAX;
 #[cfg(test)]
@@ -71,7 +73,7 @@ pub(crate) fn publish_origin(
 /// Founds a cluster with the peers in `--initial-cluster`, or joins their cluster, and writes the log.
 /// Retries until the peers answer.
 pub(crate) async fn find_identity(
-    config: &NodeConfig,
+    (config, beginning): (&NodeConfig, Beginning),
     incarnation: u64,
     connector: &PeerConnector,
     info: &BootstrapInfo,
@@ -85,14 +87,15 @@ pub(crate) async fn find_identity(
         // Managed nodes get their identity from the operator; see `write_assignment`.
         return std::future::pending().await;
     };
-    let plan = Plan::new(token, initial_cluster);
+    let plan = Plan::new(&beginning.token(token), initial_cluster);
     let place = plan.place_of(&config.name);
     let place = place.expect("the settings of a first start list the node in --initial-cluster");
     let own_urls = plan.members[place].urls.clone();
     let calls = Calls::new(config, incarnation, own_urls, connector);
     let log = match state {
         ClusterState::New => {
-            founding::found(config, incarnation, (&plan, place), calls, info).await?
+            let log = founding::found(config, incarnation, (&plan, place), calls, info).await?;
+            log.with(beginning)
         }
         ClusterState::Existing => joining::join(&plan, place, &calls).await?,
     };

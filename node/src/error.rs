@@ -9,6 +9,8 @@ use raftery_state::StateError;
 use raftery_store::StoreIoError;
 use raftery_wal::WalError;
 
+use crate::import::ImportStartError;
+
 /// Exit code for invalid flags, environment variables or configuration files, as in most Unix programs.
 pub(crate) const EXIT_USAGE: u8 = 2;
 /// Exit code for data that another build has written. The operator never replaces a disk because of it.
@@ -32,11 +34,13 @@ pub(crate) enum RunError {
     #[error("cannot use the data directory")]
     DataDir(#[source] std::io::Error),
     #[error(
-        "found etcd's data ({}), which this node can't read; nothing was changed. Use an empty \
-         directory for --data-dir and --wal-dir, and copy the keys from a running etcd with \
-         `etcdctl make-mirror`", .file.display()
+        "found etcd's data ({}), but no member/snap/db in --data-dir that this node could import; nothing \
+         was changed. Give the same --data-dir and --wal-dir as to etcd, with the right to read them, or \
+         use empty directories and --import-file", .file.display()
     )]
     EtcdData { file: PathBuf },
+    #[error(transparent)]
+    Import(#[from] ImportStartError),
     #[error("cannot convert the data of the release e2a9e84")]
     Convert(#[source] ConvertError),
     /// The member's log or state can't be used.
@@ -57,6 +61,11 @@ pub(crate) enum RunError {
          and add it as a new member"
     )]
     Removed,
+    #[error(
+        "another member has continued alone after the cluster lost its quorum, so this member's data is \
+         out of date. To use this node again, delete its data directory and add it as a new member"
+    )]
+    LineageEnded,
     #[error("a task of the node failed; this is a bug")]
     Task(#[from] tokio::task::JoinError),
 }
@@ -67,8 +76,10 @@ impl RunError {
         match self {
             Self::Listen(_) | Self::File { .. } | Self::DataDir(_) | Self::Task(_) => 1,
             // The operator blames this code on the settings. After most others it replaces the disk.
-            Self::Tls(_) | Self::FirstStart(_) | Self::EtcdData { .. } => EXIT_USAGE,
-            Self::Removed => 10,
+            Self::Tls(_) | Self::FirstStart(_) | Self::EtcdData { .. } | Self::Import(_) => {
+                EXIT_USAGE
+            }
+            Self::Removed | Self::LineageEnded => 10,
             Self::Start(error) => start_exit_code(error),
             Self::Convert(ConvertError::Io(_) | ConvertError::NoRoom { .. }) => 1,
             Self::Convert(ConvertError::Wal(error)) => wal_exit_code(error),

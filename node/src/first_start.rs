@@ -1,15 +1,68 @@
-//! Settings that stop a node without data, but not a member: its cluster may need it.
+//! What only a node without data checks. Such faults don't stop a member: its cluster may need it.
 
-use raftery_config::{ConfigError, NodeConfig};
-use tracing::error;
+use raftery_config::{ClusterStart, ClusterState, ConfigError, NodeConfig};
+use tracing::{error, warn};
 
-/// Checks the settings once it is known whether the node has data, and before it writes any.
-pub(crate) fn check(config: &NodeConfig, has_data: bool) -> Result<(), ConfigError> {
-    if !has_data {
-        return config.check_first_start();
+use crate::bootstrap::Beginning;
+use crate::error::RunError;
+use crate::import::{Source, adopt_members, open_source};
+
+/// How a node without data takes part in a new cluster.
+#[derive(Debug)]
+pub(crate) struct FirstStart {
+    /// The node's settings, with the members of etcd if it takes over etcd's data directory.
+    pub(crate) config: NodeConfig,
+    pub(crate) beginning: Beginning,
+    pub(crate) source: Option<Source>,
+}
+
+/// Checks the settings and the data to import once it is known whether the node has data, and before it
+/// writes any. This blocks.
+pub(crate) fn check(config: &NodeConfig, has_data: bool) -> Result<FirstStart, RunError> {
+    let mut first = FirstStart {
+        config: config.clone(),
+        beginning: Beginning::without_source(config),
+        source: None,
+    };
+    if has_data {
+        for harmful in &config.harmful_overrides {
+            error!("{harmful}. The node starts only because it has data");
+        }
+        return Ok(first);
     }
-    for harmful in &config.harmful_overrides {
-        error!("{harmful}. The node starts only because it has data");
+    let joins = matches!(
+        config.start,
+        ClusterStart::Static {
+            state: ClusterState::Existing,
+            ..
+        }
+    );
+    if joins && config.import.file.is_some() {
+        let why = "--import-file needs --initial-cluster-state=new; a node that joins gets the data from its cluster";
+        return Err(ConfigError::Import(why).into());
     }
-    Ok(())
+    first.source = open_source(config)?;
+    match &first.source {
+        Some(_) if config.import.is_awaited => {
+            let why = "--wait-for-import needs a --data-dir without etcd's data";
+            return Err(ConfigError::Import(why).into());
+        }
+        Some(source) => {
+            if let Some(etcd) = &source.own_cluster {
+                first.config = adopt_members(config, etcd)?;
+            }
+            first.beginning = Beginning::Imports {
+                source: source.description(),
+                is_of_member: source.own_cluster.is_some(),
+            };
+        }
+        None if config.import.bump_revision > 0 || config.import.drop_users => {
+            warn!(
+                "--bump-revision and --drop-users have no effect, since this node has nothing to import"
+            );
+        }
+        None => {}
+    }
+    first.config.check_first_start()?;
+    Ok(first)
 }

@@ -11,23 +11,29 @@ use raftery_replica::start::wal_dir;
 use tracing::warn;
 
 use crate::error::RunError;
+use crate::import::{RETIRED_DIR, has_source};
 
 /// Directories in which etcd's files are looked for, relative to `--data-dir` and to `--wal-dir`. The
 /// first two are etcd's layout. The others are where the files lie if the flag names etcd's `member`
 /// directory or its `--wal-dir`.
 const ETCD_DIRS: [&str; 5] = ["member/snap", "member/wal", "snap", "wal", ""];
 
-/// Refuses a start on etcd's data, unless the node has data of its own beside it. Writes nothing.
+/// Refuses a start on etcd's data, unless the node imports, or has data of its own beside it. Writes nothing.
 pub(crate) fn check<F: Fs>(fs: &F, config: &NodeConfig) -> Result<(), RunError> {
     let Some(file) = find_etcd_file(fs, config).map_err(RunError::DataDir)? else {
         return Ok(());
     };
     if !has_own_data(fs, config).map_err(RunError::DataDir)? {
-        return Err(RunError::EtcdData { file });
+        return has_source(config)
+            .then_some(())
+            .ok_or(RunError::EtcdData { file });
+    }
+    if config.data_dir.join(RETIRED_DIR).exists() {
+        return Ok(());
     }
     warn!(
         file = %file.display(),
-        "etcd's data lies beside this member's own. It is neither served nor updated; move it away"
+        "etcd's data lies beside this member's own. It is neither served nor updated; unless it is still being imported, move it away"
     );
     Ok(())
 }
@@ -139,7 +145,6 @@ mod tests {
     #[test]
     fn each_part_of_etcds_data_is_refused() {
         for file in [
-            "data/member/snap/db",
             "data/member/snap/0000000000000001-0000000000000003.snap",
             "data/member/wal/*",
             "data/snap/db",
@@ -156,6 +161,11 @@ mod tests {
             );
             assert!(!is_refused(&[file, "data/store/manifest"]), "{file}");
         }
+    }
+
+    #[test]
+    fn etcds_database_in_its_place_is_left_to_the_import() {
+        assert!(!is_refused(&["data/member/snap/db", "data/member/wal/*"]));
     }
 
     #[test]

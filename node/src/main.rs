@@ -7,6 +7,7 @@ mod conversion;
 mod error;
 mod first_start;
 mod foreign_data;
+mod import;
 mod incarnation;
 mod log;
 mod open_files;

@@ -23,7 +23,8 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::{info, warn};
 
 use crate::error::RunError;
-use crate::{bootstrap, conversion, first_start, foreign_data, open_files, systemd};
+use crate::first_start::FirstStart;
+use crate::{bootstrap, conversion, first_start, foreign_data, import, open_files, systemd};
 
 /// Identities that the operator assigns through the admin service, each with a channel for the answer.
 type AssignmentQueue = mpsc::Receiver<(Assignment, oneshot::Sender<Result<(), AssignError>>)>;
@@ -53,7 +54,9 @@ pub(crate) async fn run(
     if log.is_none() {
         foreign_data::check_no_store(&RealFs, &config)?;
     }
-    first_start::check(&config, log.is_some())?;
+    let first = first_start::check(&config, log.is_some())?;
+    // Peers that found a cluster with this node must pass its check of their certificates.
+    config.start = first.config.start.clone();
     let incarnation = bootstrap::open_disk(&RealFs, &config.data_dir, log.is_some())
         .map_err(RunError::DataDir)?;
     let info = BootstrapInfo::new(&config, incarnation);
@@ -104,7 +107,7 @@ pub(crate) async fn run(
             () = &mut stop => None,
         },
         (None, None) => tokio::select! {
-            started = start_blank(&config, &info, &peers, &handle, &mut assignments_in) => {
+            started = start_blank((&config, &first), &info, &peers, &handle, &mut assignments_in) => {
                 Some(started?)
             }
             () = &mut stop => None,
@@ -115,6 +118,9 @@ pub(crate) async fn run(
             if !handle.is_managed() {
                 let rivals = bootstrap::report_rivals(handle.clone(), peers, info);
                 tasks.others.push(tokio::spawn(rivals));
+                tasks
+                    .others
+                    .push(tokio::spawn(import::run(handle.clone(), first.source)));
             }
             // The member still takes part in the cluster while its clients' last requests finish.
             let finish_requests = async {
@@ -238,7 +244,7 @@ fn start_member(
 
 /// Obtains an identity for a blank node, then starts the member.
 async fn start_blank(
-    config: &NodeConfig,
+    (config, first): (&NodeConfig, &FirstStart),
     info: &BootstrapInfo,
     peers: &PeerConnector,
     handle: &Handle,
@@ -253,7 +259,8 @@ async fn start_blank(
         start_member(config, OpenedData::open(config, log)?, peers, handle)
     };
     if config.start != ClusterStart::Managed {
-        bootstrap::find_identity(config, incarnation, peers, info).await?;
+        bootstrap::find_identity((&first.config, first.beginning), incarnation, peers, info)
+            .await?;
         return start_from_log();
     }
     info!(
@@ -329,6 +336,7 @@ async fn supervise(
     match ended {
         ExitReason::Stopped => Ok(()),
         ExitReason::Removed => Err(RunError::Removed),
+        ExitReason::LineageEnded => Err(RunError::LineageEnded),
         // The process must end, since entries that may not be synced must not be acknowledged.
         ExitReason::WalFailed(failure) => Err(StartError::Wal(failure).into()),
         ExitReason::StateFailed(failure) => Err(StartError::State(failure).into()),

@@ -156,10 +156,27 @@ impl Admin for AdminService {
         &self,
         request: Request<pb::RecoverRequest>,
     ) -> Result<Response<pb::RecoverResponse>, Status> {
-        let pb::RecoverRequest { member_id, lineage } = request.into_inner();
-        let recorded = self.handle.recover(MemberId(member_id), lineage).await;
+        let pb::RecoverRequest {
+            member_id,
+            lineage,
+            bump_revision,
+        } = request.into_inner();
+        let recorded = self
+            .handle
+            .recover(MemberId(member_id), lineage, bump_revision)
+            .await;
         recorded.map_err(|error| recover_error_status(&error))?;
         Ok(Response::new(pb::RecoverResponse {}))
+    }
+
+    async fn end_lineage(
+        &self,
+        request: Request<pb::EndLineageRequest>,
+    ) -> Result<Response<pb::EndLineageResponse>, Status> {
+        let pb::EndLineageRequest { member_id, lineage } = request.into_inner();
+        let ended = self.handle.end_lineage(MemberId(member_id), lineage);
+        ended.map_err(|error| recover_error_status(&error))?;
+        Ok(Response::new(pb::EndLineageResponse {}))
     }
 
     async fn add_learner(
@@ -281,6 +298,20 @@ impl Admin for AdminService {
                 .map_err(admin_error_status)?;
         }
         Ok(Response::new(pb::OpenResponse {}))
+    }
+
+    async fn await_import(
+        &self,
+        _request: Request<pb::AwaitImportRequest>,
+    ) -> Result<Response<pb::AwaitImportResponse>, Status> {
+        self.leader_status()?;
+        if !self.handle.is_importing() && !self.handle.is_open() {
+            self.handle
+                .await_import()
+                .await
+                .map_err(admin_error_status)?;
+        }
+        Ok(Response::new(pb::AwaitImportResponse {}))
     }
 
     async fn configure(

@@ -27,7 +27,7 @@ use axum::{Extension, Json, Router};
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt, Shared};
 use raftery_config::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
-use raftery_raft::{MemberId, RoleKind};
+use raftery_raft::{LogId, MemberId, RoleKind};
 use raftery_replica::availability::Availability;
 use raftery_replica::handle::{Handle, LedgerPart};
 use raftery_replica::metrics::MetricsSnapshot;
@@ -138,6 +138,8 @@ pub(crate) enum CannotServe {
     Moved,
     #[error("the cluster is being bootstrapped and does not serve clients yet")]
     NotOpen,
+    #[error("the cluster is waiting for an import to finish")]
+    Importing,
     #[error("no leader")]
     NoLeader,
     #[error("this member is catching up with the cluster")]
@@ -148,11 +150,19 @@ pub(crate) enum CannotServe {
 
 /// Checks whether this node can serve clients, without asking other members.
 pub(crate) fn can_serve(handle: &Handle) -> Result<(), CannotServe> {
+    if handle.is_importing() {
+        return Err(CannotServe::Importing);
+    }
+    takes_part(handle)
+}
+
+/// Like [`can_serve`], but an import counts as serving.
+fn takes_part(handle: &Handle) -> Result<(), CannotServe> {
     if !handle.is_alive() {
         return Err(CannotServe::Stuck);
     }
     let raft = handle.status().ok_or_else(|| no_member(handle))?;
-    if !handle.is_open() {
+    if !handle.is_importing() && !handle.is_open() {
         return Err(CannotServe::NotOpen);
     }
     if raft.leader.is_none() {
@@ -285,8 +295,12 @@ async fn readyz(
 }
 
 async fn readiness_checks(handle: &Handle, tls: &NodeTls) -> Vec<CheckResult> {
-    let mut checks: Vec<CheckResult> =
-        vec![("serving", can_serve(handle).map_err(|e| e.to_string()))];
+    // An importer reaches the members of a RaftCluster through its Service, and rollouts wait for ready pods.
+    let serving = match handle.is_managed() {
+        true => takes_part(handle),
+        false => can_serve(handle),
+    };
+    let mut checks: Vec<CheckResult> = vec![("serving", serving.map_err(|e| e.to_string()))];
     // Without a leader, the read would only run into its timeout.
     if all_pass(&checks) {
         checks.push(("linearizable_read", linearizable_read(handle).await));
@@ -383,6 +397,10 @@ async fn metrics_snapshot(handle: &Handle) -> MetricsSnapshot {
         is_leader: raft.role == RoleKind::Leader,
         is_learner: raft.role == RoleKind::Learner,
         term: raft.term.0,
+        last_entry: LogId {
+            term: raft.last_term,
+            index: raft.last_index,
+        },
         commit_index: raft.commit.0,
         applied_index: raft.applied.0,
         db_bytes: handle.db_bytes(),

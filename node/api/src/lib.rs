@@ -23,6 +23,7 @@ mod gzip;
 mod handshakes;
 mod health;
 mod http;
+mod import;
 mod kv;
 mod large;
 mod lease;
@@ -70,18 +71,21 @@ use raftery_proto::etcdserverpb::cluster_server::ClusterServer;
 use raftery_proto::etcdserverpb::kv_server::KvServer;
 use raftery_proto::etcdserverpb::lease_server::LeaseServer;
 use raftery_proto::etcdserverpb::maintenance_server::MaintenanceServer;
+use raftery_proto::imports::import_server::ImportServer;
 use raftery_proto::peer::peer_server::PeerServer;
 use raftery_proto::v3electionpb::election_server::ElectionServer;
 use raftery_proto::v3lockpb::lock_server::LockServer;
 use raftery_replica::handle::Handle;
 use raftery_replica::memory::{MESSAGE_OVERHEAD_BYTES_MAX, MemoryPlan};
 use raftery_replica::transport::FRAME_BYTES_MAX;
+use raftery_state::command::COMMAND_BYTES_MAX;
 use tonic::Status;
 use tonic::service::Routes;
 use tonic_health::pb::health_server::HealthServer;
 
 pub use self::gateway::ServiceRouter;
 pub use self::http::{metrics_router, probe_router};
+pub use self::import::{import_source, import_step};
 pub use self::listen::{ListenError, Port};
 pub use self::peers::BootstrapInfo;
 use self::peers::PeerService;
@@ -115,6 +119,8 @@ pub fn client_service_router(handle: Handle, tls: NodeTls) -> ServiceRouter {
     let elections = ElectionServer::new(election::ElectionService(contests, unread))
         .max_decoding_message_size(message_bytes_max);
     let maintenance = MaintenanceServer::new(maintenance::MaintenanceService::new(handle.clone()));
+    let import = ImportServer::new(import::ImportService(handle.clone()))
+        .max_decoding_message_size(COMMAND_BYTES_MAX);
     let health = HealthServer::new(health::HealthService::new(handle.clone()));
     let http = if handle.config().listen_client_http_urls.is_empty() {
         http::client_routes(handle.clone(), tls)
@@ -124,6 +130,7 @@ pub fn client_service_router(handle: Handle, tls: NodeTls) -> ServiceRouter {
     let others = Routes::new(cluster)
         .add_service(lease)
         .add_service(maintenance)
+        .add_service(import)
         .add_service(locks)
         .add_service(elections)
         .add_service(health)

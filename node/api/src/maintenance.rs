@@ -1,8 +1,9 @@
-//! etcd's Maintenance service: status, alarms, hashes, and transfer of leadership. Snapshot and Downgrade
-//! aren't implemented.
+//! etcd's Maintenance service: status, alarms, hashes, snapshots, and transfer of leadership. Downgrade
+//! isn't implemented.
 
 use std::collections::BTreeSet;
 
+use futures::stream::{self, BoxStream, StreamExt};
 use raftery_config::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
 use raftery_proto::etcdserverpb as pb;
 use raftery_proto::etcdserverpb::alarm_request::AlarmAction;
@@ -74,6 +75,8 @@ fn alarm_text(Alarm { kind, member }: Alarm) -> String {
 
 #[tonic::async_trait]
 impl Maintenance for MaintenanceService {
+    type SnapshotStream = BoxStream<'static, Result<pb::SnapshotResponse, Status>>;
+
     /// Lists, raises and ends alarms. The alarm NOSPACE that a member has reported ends by itself once the
     /// member has space; until then, ending it has no lasting effect.
     async fn alarm(
@@ -165,6 +168,23 @@ impl Maintenance for MaintenanceService {
             compact_revision: hash.compact_revision,
             hash_revision: hash.revision,
         }))
+    }
+
+    async fn snapshot(
+        &self,
+        _request: Request<pb::SnapshotRequest>,
+    ) -> Result<Response<Self::SnapshotStream>, Status> {
+        let (header, snapshot) = self.handle.snapshot().await?;
+        let responses = stream::unfold(snapshot, move |mut snapshot| async move {
+            let response = snapshot.next().await?.map(|chunk| pb::SnapshotResponse {
+                header: Some(convert::header(&header, header.revision)),
+                remaining_bytes: chunk.remaining_bytes,
+                blob: chunk.bytes,
+                version: ETCD_CLUSTER_VERSION.to_owned(),
+            });
+            Some((response.map_err(Status::from), snapshot))
+        });
+        Ok(Response::new(responses.boxed()))
     }
 
     async fn move_leader(

@@ -77,6 +77,9 @@ pub enum ValueError {
 /// Settings that are invalid, or that contradict each other.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
+    /// The settings of an import are impossible.
+    #[error("{0}")]
+    Import(&'static str),
     /// A name that isn't valid in `--initial-cluster`.
     #[error("--name={0:?} must not be empty nor contain '=', ',' or white space")]
     Name(String),

@@ -10,6 +10,7 @@ use std::time::Duration;
 use crate::cluster_start::ClusterStart;
 use crate::compaction::AutoCompaction;
 use crate::error::{ConfigError, HarmfulOverride};
+use crate::import::ImportConfig;
 use crate::log::LogConfig;
 use crate::options::Options;
 use crate::tls::TlsConfig;
@@ -67,6 +68,8 @@ pub struct NodeConfig {
     pub start: ClusterStart,
     /// Whether a node with data continues as the only member, under a new lineage.
     pub force_new_cluster: bool,
+    /// The data with which a new cluster begins.
+    pub import: ImportConfig,
     /// Time between a leader's heartbeats.
     pub heartbeat_interval: Duration,
     /// Shortest time without a heartbeat before an election starts.
@@ -164,6 +167,7 @@ impl Default for NodeConfig {
             listen_admin_urls: Vec::new(),
             start: ClusterStart::alone(NAME_DEFAULT, &peer_urls),
             force_new_cluster: false,
+            import: ImportConfig::default(),
             heartbeat_interval: Duration::from_millis(100),
             election_timeout: Duration::from_secs(1),
             adaptive_timers: true,
@@ -223,6 +227,7 @@ impl NodeConfig {
         }
         let mut config = Self {
             tls: TlsConfig::from_options(&options)?,
+            import: ImportConfig::from_options(&options)?,
             data_dir: data_dir_of(&options),
             wal_dir: given_path(&options.wal_dir),
             ..Self::default()

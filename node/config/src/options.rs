@@ -213,6 +213,16 @@ options! {
         /// alone. Stop the other members first and delete their data. Has an effect only once, until
         /// the node was started without it.
         force_new_cluster: bool = SWITCH,
+        /// Begin a new cluster with the data in this snapshot or data directory of etcd. Give the same
+        /// to all members [default: etcd's data in --data-dir, if there is any].
+        import_file: PathBuf = "PATH",
+        /// Let a new cluster serve no client until `raftery import` has filled it.
+        wait_for_import: bool = SWITCH,
+        /// With an import or --force-new-cluster: raise the revision by this number and compact all
+        /// history, so that watchers list again [default: 0].
+        bump_revision: u64 = "COUNT",
+        /// Import data even if etcd had authentication enabled. Every client can then use all keys.
+        drop_users: bool = SWITCH,
     }
     CLIENTS {
         /// Most operations in a transaction [default: 128].

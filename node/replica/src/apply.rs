@@ -345,6 +345,7 @@ impl ApplyTask {
             ledger,
             alarms,
             leases,
+            origin,
             ..
         } = &state.cluster;
         self.shared.set_live_bytes(state.store.live_bytes());
@@ -353,6 +354,12 @@ impl ApplyTask {
             state.store.revision(),
             state.store.logical_bytes(),
         );
+        self.shared.set_importing(state.cluster.is_importing());
+        if origin.ended_lineages != reported.ended_lineages {
+            reported.ended_lineages.clone_from(&origin.ended_lineages);
+            self.shared
+                .set_ended_lineages(origin.ended_lineages.clone());
+        }
         self.shared.set_lease_count(leases.len());
         if settings.cluster_version > self.shared.cluster_version() {
             info!(version = %settings.cluster_version, "cluster version raised");
@@ -406,6 +413,7 @@ struct ReportedValues {
     members: Members,
     settings: Settings,
     alarms: Alarms,
+    ended_lineages: Vec<u64>,
     /// The Raft index of the ledger batch whose scores were reported last.
     scores_index: u64,
     /// Whether the disk was full.

@@ -38,6 +38,15 @@ pub(crate) async fn run(
     quota: Quota,
     metrics: Arc<Metrics>,
 ) {
+    // An import needs all its history until it is finished.
+    let mut applied = running.applied.clone();
+    if applied
+        .wait_for(|_| running.shared.is_open())
+        .await
+        .is_err()
+    {
+        return;
+    }
     let retention = match settings {
         AutoCompaction::Periodic(period) => Retention::Periodic(period),
         AutoCompaction::Revision(kept) => Retention::Revision(kept),

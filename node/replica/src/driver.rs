@@ -335,6 +335,7 @@ impl Driver {
                 self.raise_cluster_version(now, to, expected);
             }
             Input::PublishStatus(reply) => self.status_waiters.push(reply),
+            Input::LineageEnded => return Some(ExitReason::LineageEnded),
             Input::Stop => return Some(ExitReason::Stopped),
         }
         None

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use raftery_raft::{LogId, MemberId, ProposeError};
 use raftery_state::command::TooLarge;
-use raftery_state::{AlarmKind, LeaseError, MembershipError, StateError};
+use raftery_state::{AlarmKind, ImportError, LeaseError, MembershipError, StateError};
 use raftery_store::{ReadError, RequestError as InvalidRequest, StoreError};
 use raftery_wal::WalError;
 
@@ -96,6 +96,12 @@ pub enum RequestError {
     /// The cluster isn't open for clients yet, or this node has no identity yet.
     #[error("the cluster is being created and is not open for clients yet")]
     NotOpen,
+    /// The cluster isn't open for clients until its import is finished.
+    #[error("the cluster is waiting for an import to finish, and is not open for clients yet")]
+    Importing,
+    /// A step of an import was refused.
+    #[error(transparent)]
+    Import(#[from] ImportError),
     /// The node's data is a copy from other addresses; see [`crate::moved`].
     #[error("this member's data is a copy from another address, and waits to be recovered")]
     Moved,

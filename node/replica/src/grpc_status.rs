@@ -2,7 +2,7 @@
 //! must be exactly that of etcd's `rpctypes/error.go`.
 
 use raftery_raft::ConfChangeError;
-use raftery_state::{LeaseError, MembershipError};
+use raftery_state::{ImportError, LeaseError, MembershipError};
 use raftery_store::{RequestError as InvalidRequest, StoreError};
 use tonic::{Code, Status};
 
@@ -91,7 +91,13 @@ pub fn to_status(error: &RequestError) -> Status {
             return Status::new(Code::from_i32(*code), message.clone());
         }
         RequestError::Unreadable(_) => return raftery_status(Code::DataLoss, error),
-        RequestError::NotOpen | RequestError::Moved | RequestError::Behind => {
+        RequestError::Import(refusal) => {
+            return Status::new(import_code(refusal), refusal.to_string());
+        }
+        RequestError::NotOpen
+        | RequestError::Importing
+        | RequestError::Moved
+        | RequestError::Behind => {
             return raftery_status(Code::Unavailable, error);
         }
         RequestError::Store(StoreError::WriteInReadTxn | StoreError::AnswerTooLarge { .. }) => {
@@ -99,6 +105,16 @@ pub fn to_status(error: &RequestError) -> Status {
         }
     };
     etcd_status(code, text)
+}
+
+fn import_code(error: &ImportError) -> Code {
+    match error {
+        ImportError::Invalid(_) => Code::InvalidArgument,
+        ImportError::NotAwaited | ImportError::OtherSource(_) => Code::FailedPrecondition,
+        ImportError::OtherPosition => Code::Aborted,
+        ImportError::TooLarge { .. } => Code::OutOfRange,
+        ImportError::Hash { .. } => Code::DataLoss,
+    }
 }
 
 fn invalid_request(error: InvalidRequest) -> (Code, &'static str) {

@@ -3,8 +3,10 @@
 mod alarms;
 mod availability;
 mod comparing;
+mod exporting;
 mod forward;
 mod hashing;
+mod importing;
 mod leases;
 mod long_txns;
 mod membership;
@@ -30,6 +32,8 @@ use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 pub use self::comparing::ComparedData;
+pub use self::exporting::{SnapshotChunk, SnapshotStream};
+pub use self::importing::ImportProgress;
 pub use self::leases::GrantedLease;
 use self::long_txns::LongTxns;
 pub use self::membership::MembershipChange;
@@ -86,6 +90,8 @@ struct Shared {
     assignments: Assignments,
     /// Locked while the store is hashed: only one hash is computed at a time.
     hashing: Arc<Mutex<()>>,
+    /// Locked while a snapshot is sent to a client.
+    exporting: Arc<Mutex<()>>,
     /// Has a permit for each write with `ignore_value` that may be under way.
     keeping_values: Arc<Semaphore>,
     long_txns: LongTxns,
@@ -128,6 +134,7 @@ impl Handle {
                 restart: CancellationToken::new(),
                 assignments,
                 hashing: Arc::default(),
+                exporting: Arc::default(),
                 keeping_values: Arc::new(Semaphore::new(quota::KEEPING_WRITES_MAX)),
                 long_txns,
             }),
@@ -164,6 +171,8 @@ impl Handle {
         let running = self.running()?;
         if running.shared.is_open() {
             Ok(running)
+        } else if running.shared.is_importing() {
+            Err(RequestError::Importing)
         } else {
             Err(RequestError::NotOpen)
         }
@@ -420,9 +429,10 @@ impl Handle {
     /// Opens the cluster for clients.
     ///
     /// # Errors
-    /// `NotLeader` if this member doesn't lead.
+    /// `NotLeader` if this member doesn't lead, `Importing` if the cluster waits for an import.
     pub async fn open_cluster(&self) -> Result<(), RequestError> {
-        self.replicate_as_leader(&Command::OpenCluster).await
+        self.replicate_as_leader(&Command::OpenCluster).await?;
+        self.running_and_open().map(drop)
     }
 
     /// Changes the scoring settings of the cluster. The caller must have validated them.

@@ -16,6 +16,7 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
 use raftery_config::{ETCD_VERSION, VERSION};
+use raftery_raft::LogId;
 use raftery_raft::Timers;
 use raftery_watch::WatcherCounts;
 
@@ -76,6 +77,8 @@ pub struct MetricsSnapshot {
     pub is_learner: bool,
     /// This member's term.
     pub term: u64,
+    /// The last entry in this member's log.
+    pub last_entry: LogId,
     /// This member's commit index.
     pub commit_index: u64,
     /// This member's applied index.
@@ -114,6 +117,8 @@ struct MirroredMetrics {
     is_leader: Gauge,
     is_learner: Gauge,
     term: Gauge,
+    last_term: Gauge,
+    last_index: Gauge,
     committed: Counter,
     applied: Counter,
     db_bytes: Gauge,
@@ -428,6 +433,16 @@ impl Metrics {
             ),
             ("raftery_term", "The term", &mirrored.term),
             (
+                "raftery_log_last_term",
+                "The term of the last entry in the log",
+                &mirrored.last_term,
+            ),
+            (
+                "raftery_log_last_index",
+                "The index of the last entry in the log",
+                &mirrored.last_index,
+            ),
+            (
                 "etcd_mvcc_db_total_size_in_bytes",
                 "Bytes of keys and values with their history",
                 &mirrored.db_bytes,
@@ -604,6 +619,8 @@ impl Metrics {
         mirrored.is_leader.set(snapshot.is_leader.into());
         mirrored.is_learner.set(snapshot.is_learner.into());
         mirrored.term.set(to_i64(snapshot.term));
+        mirrored.last_term.set(to_i64(snapshot.last_entry.term.0));
+        mirrored.last_index.set(to_i64(snapshot.last_entry.index.0));
         mirrored
             .committed
             .inner()

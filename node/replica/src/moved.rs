@@ -7,7 +7,7 @@
 use raftery_config::{ClusterStart, NodeConfig};
 use raftery_raft::{Entry, HardState, LogId, MemberId, Payload};
 use raftery_state::command::{self, Command};
-use raftery_state::{Change, ClusterState};
+use raftery_state::{Change, ClusterState, ImportStep};
 use raftery_wal::{RecoveredState, WalIdentity};
 
 use crate::new_lineage::can_continue_alone;
@@ -86,6 +86,7 @@ fn look_ahead<'a>(
         membership: applied.membership.clone(),
         settings: applied.settings,
         alarms: applied.alarms.clone(),
+        origin: applied.origin.clone(),
         ..ClusterState::default()
     };
     let urls_in = |cluster: &ClusterState| Some(cluster.members.get(&me)?.peer_urls.clone());
@@ -94,9 +95,11 @@ fn look_ahead<'a>(
         let change = match &entry.payload {
             Payload::ConfChange(change) => Change::Membership(change.clone()),
             Payload::Data(data) => match command::decode(data) {
-                Ok(command @ (Command::UpdateMember { .. } | Command::OpenCluster)) => {
-                    Change::Command(command)
-                }
+                Ok(
+                    command @ (Command::UpdateMember { .. }
+                    | Command::OpenCluster
+                    | Command::Import(ImportStep::Await)),
+                ) => Change::Command(command),
                 Ok(_) | Err(_) => continue,
             },
             Payload::Blank => continue,

@@ -1,15 +1,15 @@
 //! A member continues alone: after `--force-new-cluster`, or when the operator [asks](crate::recovery).
 //!
 //! It begins a new lineage. Members of the old one can't connect to it, so they can't form a quorum with
-//! it, whatever their disks contain. Their IDs count as removed.
+//! it, whatever their disks contain. Their IDs count as removed, and they end when they call it.
 
 use std::io;
 
 use raftery_config::NodeConfig;
 use raftery_fs::{Fs, RealFs, small};
 use raftery_raft::{ConfChange, Entry, HardState, LogId, MemberId, Membership, Payload, Term};
-use raftery_state::CommandError;
 use raftery_state::command::{self, Command, NO_CLIENT};
+use raftery_state::{ClusterVersion, CommandError, StateError};
 use raftery_wal::{RecoveredState, Wal};
 use tracing::warn;
 
@@ -48,7 +48,9 @@ pub(crate) fn begin_lineage_if_forced(
         return Ok((wal, recovered));
     }
     let lineage = random_id()?;
-    let contents = continue_alone(recovered, lineage, membership)?;
+    let alone = continue_alone(recovered, lineage, membership)?;
+    let ending = ending_commands(config, present, config.import.bump_revision);
+    let contents = append_committed(alone, ending).map_err(StateError::from)?;
     small::replace(&RealFs, &path, &lineage.to_le_bytes())?;
     let wal = wal.replace(&contents).map_err(StartError::Wal)?;
     warn!(
@@ -119,14 +121,10 @@ pub(crate) fn can_continue_alone(log: &RecoveredState, membership: &Membership) 
     continue_alone(log.clone(), 0, membership.clone()).is_ok()
 }
 
-/// Appends committed entries that give a member that continues alone the name and the URLs in `config`.
-/// They follow the removal of the others, so no URL is taken.
-pub(crate) fn publish_addresses(
-    mut alone: RecoveredState,
-    config: &NodeConfig,
-) -> Result<RecoveredState, CommandError> {
-    let id = alone.identity.member_id.0;
-    for command in [
+/// Returns the commands that give a member that continues alone the name and the URLs in `config`. They
+/// follow the removal of the others, so no URL is taken.
+pub(crate) fn address_commands(config: &NodeConfig, MemberId(id): MemberId) -> Vec<Command> {
+    vec![
         Command::UpdateMember {
             id,
             peer_urls: config.initial_advertise_peer_urls.clone(),
@@ -136,7 +134,31 @@ pub(crate) fn publish_addresses(
             name: config.name.clone(),
             client_urls: config.advertise_client_urls.clone(),
         },
-    ] {
+    ]
+}
+
+/// Returns the commands that end `lineage` and raise the revision. No other member is left that could lack
+/// their cluster version.
+pub(crate) fn ending_commands(config: &NodeConfig, lineage: u64, bump: u64) -> Vec<Command> {
+    let version = ClusterVersion::IMPORTS;
+    if config
+        .cluster_version_max
+        .is_some_and(|max| max < version.0)
+    {
+        return Vec::new();
+    }
+    vec![
+        Command::SetClusterVersion { version },
+        Command::EndLineage { lineage, bump },
+    ]
+}
+
+/// Appends committed entries to the log of a member that continues alone.
+pub(crate) fn append_committed(
+    mut alone: RecoveredState,
+    commands: Vec<Command>,
+) -> Result<RecoveredState, CommandError> {
+    for command in commands {
         let HardState { term, commit, .. } = &mut alone.hard_state;
         *commit = commit.next();
         alone.entries.push(Entry {

@@ -22,7 +22,7 @@ use tracing::{error, warn};
 
 use crate::error::StartError;
 use crate::identity::random_id;
-use crate::new_lineage::{continue_alone, publish_addresses};
+use crate::new_lineage::{address_commands, append_committed, continue_alone, ending_commands};
 use crate::reserve::release_reserve;
 use crate::state_lock::State;
 use crate::volume::wal_dir;
@@ -60,9 +60,13 @@ pub enum RecoverError {
 }
 
 /// Records durably that the member is to leave `lineage` at its next start. This blocks.
-pub(crate) fn record_request(config: &NodeConfig, lineage: u64) -> io::Result<()> {
+pub(crate) fn record_request(config: &NodeConfig, lineage: u64, bump: u64) -> io::Result<()> {
     let path = request_path(config);
-    small::replace(&RealFs, &path, &request(config, lineage)).inspect_err(|_| {
+    let mut contents = request(config, lineage);
+    if bump > 0 {
+        contents.extend(bump.to_le_bytes());
+    }
+    small::replace(&RealFs, &path, &contents).inspect_err(|_| {
         // The caller is told that nothing happens, so no later start may find the request.
         let _ = RealFs.remove_file(&path);
     })
@@ -86,11 +90,16 @@ pub(crate) fn recover_if_requested(
     };
     // The second log and the applied entries need room. The member takes the reserve back when it runs.
     release_reserve(&RealFs, &config.data_dir)?;
-    if recorded == request(config, log.identity.lineage) {
+    if let Some(bump) = recorded.strip_prefix(&*request(config, log.identity.lineage)) {
+        let mut commands = address_commands(config, log.identity.member_id);
+        // The original of a copy goes on, so only a request with a bump ends the lineage.
+        if let Ok(bump) = bump.try_into().map(u64::from_le_bytes) {
+            commands.extend(ending_commands(config, log.identity.lineage, bump));
+        }
         let lineage = random_id()?;
         match continue_alone(log.clone(), lineage, state.cluster.membership.clone()) {
             Ok(alone) => {
-                log = publish_addresses(alone, config).map_err(StateError::from)?;
+                log = append_committed(alone, commands).map_err(StateError::from)?;
                 wal = wal.replace(&log).map_err(StartError::Wal)?;
                 warn!(
                     member = %log.identity.member_id,
@@ -117,13 +126,13 @@ fn request_path(config: &NodeConfig) -> PathBuf {
     config.data_dir.join(REQUEST_FILE)
 }
 
-/// Returns the contents of the file. With the URLs, a copy of it has no effect at other addresses.
+/// Returns the contents of the file, which a bump may follow. With the URLs, a copy of it has no effect at other addresses.
 fn request(config: &NodeConfig, lineage: u64) -> Vec<u8> {
     let urls = config.initial_advertise_peer_urls.join(",");
     format!("{lineage:x} {urls}\n").into_bytes()
 }
 
-fn apply_committed(log: &RecoveredState, state: &mut State) -> Result<(), StateError> {
+pub(crate) fn apply_committed(log: &RecoveredState, state: &mut State) -> Result<(), StateError> {
     let options = ApplyOptions {
         is_awaited: false,
         may_take_long: true,

@@ -25,6 +25,9 @@ pub struct SharedStatus {
     /// The index of the last log entry.
     last_index: AtomicU64,
     is_open: AtomicBool,
+    is_importing: AtomicBool,
+    /// The lineages that this one has replaced. Only the handshakes of peers read this.
+    ended_lineages: Mutex<Vec<u64>>,
     revision: AtomicI64,
     /// Bytes of keys and values in the store.
     logical_bytes: AtomicU64,
@@ -84,8 +87,26 @@ impl SharedStatus {
     /// Updates the values that applied entries change.
     pub fn set_applied(&self, is_open: bool, revision: i64, logical_bytes: u64) {
         self.logical_bytes.store(logical_bytes, Ordering::Relaxed);
-        self.is_open.store(is_open, Ordering::Relaxed);
         self.revision.store(revision, Ordering::Relaxed);
+        self.is_open.store(is_open, Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_importing(&self, is_importing: bool) {
+        self.is_importing.store(is_importing, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_importing(&self) -> bool {
+        self.is_importing.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_ended_lineages(&self, lineages: Vec<u64>) {
+        *self.ended_lineages.lock().expect(NOT_POISONED) = lineages;
+    }
+
+    /// Returns the lineages that this one has replaced after a lost quorum, oldest first.
+    #[must_use]
+    pub fn ended_lineages(&self) -> Vec<u64> {
+        self.ended_lineages.lock().expect(NOT_POISONED).clone()
     }
 
     /// Publishes the availability. Returns true if it has changed.

@@ -38,7 +38,7 @@ use crate::new_lineage::begin_lineage_if_forced;
 use crate::peer_versions::PeerVersions;
 use crate::proposer::Proposer;
 use crate::quota::Quota;
-use crate::recovery::recover_if_requested;
+use crate::recovery::{apply_committed, recover_if_requested};
 use crate::reserve::{self, Reserve};
 use crate::running::RunningMember;
 use crate::shared_status::SharedStatus;
@@ -134,6 +134,10 @@ impl OpenedData {
         let recovered = align_log_with_state(&mut wal, recovered, state.applied())?;
         let membership = state.cluster.membership.clone();
         let log = begin_lineage_if_forced(config, wal, recovered, membership)?;
+        if config.force_new_cluster {
+            // No client may read from before the bump.
+            apply_committed(&log.1, &mut state)?;
+        }
         let (wal, recovered) = recover_if_requested(config, log, &mut state)?;
         Ok(Self {
             wal,
@@ -182,6 +186,7 @@ pub fn start(
     let shared = Arc::new(SharedStatus::default());
     shared.set_cluster_version(state.cluster.settings.cluster_version);
     shared.set_file_bytes(state.store.disk_bytes());
+    shared.set_ended_lineages(state.cluster.origin.ended_lineages.clone());
     shared.set_members(state.cluster.members.clone());
     let lease_clock_ms = state.cluster.leases.clock_ms();
     let state = Arc::new(StateLock::new(state));

@@ -6,6 +6,7 @@ use raftery_replica::identity::{AssignError, Assignment};
 use raftery_state::MemberRecord;
 use raftery_wal::WalIdentity;
 
+use super::beginning::Beginning;
 use super::first_log::FirstLog;
 use crate::error::RunError;
 
@@ -73,7 +74,7 @@ pub(crate) fn write_assignment(
     let log = FirstLog {
         identity,
         initial_members,
-        is_open: false,
+        beginning: Beginning::Closed,
     };
     log.write(&RealFs, config, incarnation)
 }

@@ -3,13 +3,20 @@
 use raftery_proto::peer::{self as proto, founding};
 
 use super::agreement::{Answer, Ballot, Proposal, Stance, Vote};
+use super::beginning::{describe, may_join};
 use super::plan::{Founders, Plan};
 
 /// Why a peer's answer doesn't count. The peer is asked again: it may be corrected or replaced.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(super) enum Mismatch {
     #[error("it has another --initial-cluster-token; use the same one on all nodes")]
     Token,
+    #[error(
+        "it imports ({other}), but this node imports ({own}). A majority needs the same data, the same \
+         --bump-revision and the same token. A node with an empty data directory can join them with \
+         --initial-cluster-state=existing"
+    )]
+    Import { own: String, other: String },
     #[error("it has other URLs in --initial-cluster; use the same list on all nodes")]
     Members,
     #[error("another node of --initial-cluster answers at this URL; correct the URL")]
@@ -45,8 +52,18 @@ pub(super) fn decode(
     place: usize,
     answer: proto::GetBootstrapInfoResponse,
 ) -> Result<Answer, Mismatch> {
-    if answer.token != plan.token {
-        return Err(Mismatch::Token);
+    if answer.token != plan.token
+        && !(answer.cluster_id != 0 && may_join(&plan.token, &answer.token))
+    {
+        let [own, other] = [&plan.token, &answer.token].map(|token| describe(token));
+        let text = |import: Option<&str>| import.unwrap_or("nothing").to_owned();
+        return Err(match own == other {
+            true => Mismatch::Token,
+            false => Mismatch::Import {
+                own: text(own),
+                other: text(other),
+            },
+        });
     }
     let incarnation = nonzero(answer.incarnation).ok_or(Mismatch::Malformed)?;
     let stance = match answer.founding {

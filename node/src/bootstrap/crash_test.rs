@@ -64,7 +64,7 @@ fn start(fs: &MemFs, shown: &mut Option<(u64, usize)>) -> anyhow::Result<()> {
         let log = FirstLog {
             identity: plan.identity(&founders, 0),
             initial_members: plan.initial_members(&founders),
-            is_open: true,
+            beginning: super::Beginning::Open,
         };
         log.write(fs, &config, incarnation)?;
     }

@@ -7,9 +7,10 @@ use raftery_raft::{ConfChange, Entry, HardState, LogId, LogIndex, MemberId, Payl
 use raftery_replica::error::StartError;
 use raftery_replica::start::wal_dir;
 use raftery_state::MemberRecord;
-use raftery_state::command::{self, ClientRequestId, Command};
+use raftery_state::command::{self, NO_CLIENT};
 use raftery_wal::{Wal, WalIdentity, WalOptions};
 
+use super::beginning::Beginning;
 use crate::error::RunError;
 use crate::incarnation::mark_incarnation_used;
 
@@ -23,8 +24,8 @@ pub(crate) struct FirstLog {
     pub(crate) identity: WalIdentity,
     /// Empty for a node that joins a cluster: the leader fills its log.
     pub(crate) initial_members: Vec<(MemberId, MemberRecord)>,
-    /// Whether the new cluster serves clients from the start.
-    pub(crate) is_open: bool,
+    /// What follows these members.
+    pub(crate) beginning: Beginning,
 }
 
 impl FirstLog {
@@ -33,8 +34,13 @@ impl FirstLog {
         Self {
             identity,
             initial_members: Vec::new(),
-            is_open: false,
+            beginning: Beginning::Closed,
         }
+    }
+
+    /// Changes the beginning. It has no effect on the log of a node that joins.
+    pub(super) fn with(self, beginning: Beginning) -> Self {
+        Self { beginning, ..self }
     }
 
     /// Creates the write-ahead log atomically. The node can start from it afterwards.
@@ -46,7 +52,7 @@ impl FirstLog {
         config: &NodeConfig,
         incarnation: u64,
     ) -> Result<(), RunError> {
-        let first = first_entries(&self.initial_members, self.is_open);
+        let first = first_entries(&self.initial_members, self.beginning);
         // All initial members write the same entries in the same term, so these count as committed.
         let hard_state = match first.last() {
             Some(last) => HardState {
@@ -78,7 +84,7 @@ impl FirstLog {
     }
 }
 
-fn first_entries(initial_members: &[(MemberId, MemberRecord)], is_open: bool) -> Vec<Entry> {
+fn first_entries(initial_members: &[(MemberId, MemberRecord)], beginning: Beginning) -> Vec<Entry> {
     let mut payloads = Vec::new();
     if !initial_members.is_empty() {
         let encode = |record: &MemberRecord| -> Bytes {
@@ -91,15 +97,10 @@ fn first_entries(initial_members: &[(MemberId, MemberRecord)], is_open: bool) ->
             .map(|(id, record)| (*id, encode(record)))
             .collect();
         payloads.push(Payload::ConfChange(ConfChange::Bootstrap { members }));
-    }
-    if is_open {
-        let nobody = ClientRequestId {
-            origin: MemberId(0),
-            request: 0,
-        };
-        let open = command::encode(nobody, &Command::OpenCluster)
-            .expect("this command can always be encoded");
-        payloads.push(Payload::Data(open));
+        for command in beginning.commands() {
+            let data = command::encode(NO_CLIENT, &command).expect("commands always encode");
+            payloads.push(Payload::Data(data));
+        }
     }
     (1..)
         .zip(payloads)
@@ -120,8 +121,8 @@ mod tests {
     #[test]
     fn a_static_cluster_starts_open_and_an_assigned_one_does_not() {
         let initial_members = [(MemberId(1), MemberRecord::default())];
-        assert_eq!(first_entries(&initial_members, true).len(), 2);
-        assert_eq!(first_entries(&initial_members, false).len(), 1);
-        assert!(first_entries(&[], false).is_empty());
+        assert_eq!(first_entries(&initial_members, Beginning::Open).len(), 2);
+        assert_eq!(first_entries(&initial_members, Beginning::Closed).len(), 1);
+        assert!(first_entries(&[], Beginning::Open).is_empty());
     }
 }

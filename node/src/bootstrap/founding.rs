@@ -13,6 +13,7 @@ use tokio::time::sleep;
 use tracing::{info, warn};
 
 use super::agreement::{Agreement, Answer, Next, Stance};
+use super::beginning::Beginning;
 use super::calls::{Calls, Connection, Joined};
 use super::codec;
 use super::first_log::FirstLog;
@@ -221,6 +222,6 @@ fn founders_log(plan: &Plan, place: usize, founders: &Founders) -> FirstLog {
     FirstLog {
         identity,
         initial_members: plan.initial_members(founders),
-        is_open: true,
+        beginning: Beginning::Open,
     }
 }

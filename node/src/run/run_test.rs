@@ -30,7 +30,7 @@ fn write_log(config: &NodeConfig, member: u64, members: &[(MemberId, MemberRecor
             member_id: MemberId(member),
         },
         initial_members: members.to_vec(),
-        is_open: true,
+        beginning: bootstrap::Beginning::Open,
     };
     log.write(&RealFs, config, 1).unwrap();
 }

@@ -18,7 +18,8 @@ use crate::alarms::Alarms;
 use crate::cluster_version::ClusterVersion;
 use crate::command::{self, Command, Outcome};
 use crate::error::{CommandError, MembershipError};
-use crate::leases::Leases;
+use crate::import::{Import, ImportStep};
+use crate::leases::{LEASE_TTL_MAX_S, Leases};
 use crate::members::{MemberRecord, Members, peer_url_in_use};
 
 /// Settings that apply to the whole cluster.
@@ -55,10 +56,25 @@ pub struct ClusterState {
     pub alarms: Alarms,
     /// The leases and their deadlines.
     pub leases: Leases,
+    /// Where the cluster's data comes from.
+    #[serde(skip)]
+    pub origin: Origin,
+}
+
+/// Where a cluster's data comes from, if it wasn't all written by the clients of one lineage.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Origin {
+    /// `None` unless the cluster has waited for an import.
+    pub import: Option<Import>,
+    /// The newest lineages that this one has replaced after a lost quorum, oldest first.
+    pub ended_lineages: Vec<u64>,
 }
 
 /// The first byte of an encoded [`ClusterState`]. The fields follow, encoded with postcard.
 const LAYOUT: u8 = 1;
+/// The same for a state whose [`Origin`] follows. Only entries of [`ClusterVersion::IMPORTS`] set one.
+const LAYOUT_WITH_ORIGIN: u8 = 9;
+const ENDED_LINEAGES_MAX: usize = 64;
 
 /// A change of [`ClusterState`] by one log entry.
 #[derive(Clone, Debug)]
@@ -75,8 +91,11 @@ impl ClusterState {
     /// # Errors
     /// If a value can't be encoded, which can't happen for a `ClusterState`.
     pub fn encode(&self) -> Result<Bytes, CommandError> {
-        let bytes = postcard::to_extend(self, vec![LAYOUT]).map_err(CommandError::Command)?;
-        Ok(bytes.into())
+        let bytes = match self.origin == Origin::default() {
+            true => postcard::to_extend(self, vec![LAYOUT]),
+            false => postcard::to_extend(&(self, &self.origin), vec![LAYOUT_WITH_ORIGIN]),
+        };
+        Ok(bytes.map_err(CommandError::Command)?.into())
     }
 
     /// Decodes a state.
@@ -86,8 +105,19 @@ impl ClusterState {
     pub fn decode(bytes: &[u8]) -> Result<Self, CommandError> {
         match bytes.split_first() {
             Some((&LAYOUT, fields)) => postcard::from_bytes(fields).map_err(CommandError::Command),
+            Some((&LAYOUT_WITH_ORIGIN, fields)) => {
+                let (state, origin) =
+                    postcard::from_bytes(fields).map_err(CommandError::Command)?;
+                Ok(Self { origin, ..state })
+            }
             other => Err(CommandError::StateLayout(other.map(|(layout, _)| *layout))),
         }
+    }
+
+    /// Returns true if the cluster waits for an import, or has begun one.
+    #[must_use]
+    pub fn is_importing(&self) -> bool {
+        self.origin.import.is_some() && !self.settings.is_open
     }
 
     /// Applies the change of the log entry `at`.
@@ -134,7 +164,16 @@ impl ClusterState {
         match command {
             // The store executes writes, and `apply` handles the command that can fail.
             Command::Write { .. } | Command::Ledger(_) => {}
-            Command::OpenCluster => self.settings.is_open = true,
+            Command::OpenCluster => self.settings.is_open |= self.origin.import.is_none(),
+            Command::Import(step) => {
+                self.apply_import(step);
+                return Outcome::Import(Ok(()));
+            }
+            Command::EndLineage { lineage, .. } => {
+                let ended = &mut self.origin.ended_lineages;
+                ended.push(lineage);
+                ended.drain(..ended.len().saturating_sub(ENDED_LINEAGES_MAX));
+            }
             Command::SetScoring(scoring) => self.settings.scoring = scoring,
             Command::BindDisk {
                 incarnation,
@@ -192,6 +231,27 @@ impl ClusterState {
             }
         }
         Outcome::Done
+    }
+
+    /// Applies a step that [`Import::check`] has accepted.
+    fn apply_import(&mut self, step: ImportStep) {
+        let import = self.origin.import.get_or_insert_default();
+        match step {
+            ImportStep::Await | ImportStep::Writes { .. } => {}
+            ImportStep::Begin(source) => import.source = Some(source),
+            ImportStep::Leases { leases, .. } => import.leases.extend(leases),
+            ImportStep::Finish { missing_leases, .. } => {
+                let missing = missing_leases.into_iter().map(|id| (id, LEASE_TTL_MAX_S));
+                for (id, ttl_s) in std::mem::take(&mut import.leases)
+                    .into_iter()
+                    .chain(missing)
+                {
+                    // The IDs differ, and their number was checked.
+                    let _ = self.leases.grant(id, ttl_s);
+                }
+                self.settings.is_open = true;
+            }
+        }
     }
 
     fn apply_conf_change(
@@ -459,8 +519,8 @@ mod tests {
         assert_eq!(read.membership, cluster.membership);
         assert_eq!(read.leases, cluster.leases);
         assert!(matches!(
-            ClusterState::decode(&[9, 0]),
-            Err(CommandError::StateLayout(Some(9)))
+            ClusterState::decode(&[200, 0]),
+            Err(CommandError::StateLayout(Some(200)))
         ));
     }
 

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | 1 | everything that has no higher version |
 //! | 2 | [`crate::command::Command::RestartLeases`] |
+//! | 3 | [`crate::command::Command::Import`], [`crate::command::Command::EndLineage`] |
 //!
 //! Each member reports the highest version that it supports in its handshakes. The leader proposes a
 //! higher cluster version once all members that have ever started are connected and support it.
@@ -28,8 +29,10 @@ impl ClusterVersion {
     pub const FIRST: Self = Self(1);
     /// From this version on, leases have their whole time again after an outage.
     pub const RESTARTS_LEASES: Self = Self(2);
+    /// From this version on, data can be imported, a revision raised, and a lineage ended.
+    pub const IMPORTS: Self = Self(3);
     /// The highest version that this build supports.
-    pub const HIGHEST: Self = Self(2);
+    pub const HIGHEST: Self = Self(3);
 }
 
 impl Default for ClusterVersion {

@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 use crate::alarms::{Alarm, AlarmKind};
 use crate::cluster_version::ClusterVersion;
 use crate::error::{CommandError, LeaseError, MembershipError};
+use crate::import::{ImportError, ImportStep};
 use crate::leases::{LEASE_TTL_MAX_S, LeaseRenewal};
 use crate::members::is_peer_url;
 
@@ -32,7 +33,7 @@ const CLOCK_USE_AT: usize = 17;
 
 /// The largest encoded command. All members have the same limit. It exceeds the largest request that a
 /// member can be configured to accept from clients, which is 10 MiB.
-const COMMAND_BYTES_MAX: usize = 12 << 20;
+pub const COMMAND_BYTES_MAX: usize = 12 << 20;
 
 /// A command, executed by every member when its entry is applied.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -132,6 +133,15 @@ pub enum Command {
         /// The present value of the lease clock, in milliseconds.
         to_ms: u64,
     },
+    /// Takes a step of an import. Needs [`ClusterVersion::IMPORTS`].
+    Import(ImportStep),
+    /// Records that one member has continued alone after a lost quorum. Needs [`ClusterVersion::IMPORTS`].
+    EndLineage {
+        /// The lineage that the member has left.
+        lineage: u64,
+        /// The revision rises by this number, and all history is compacted. With 0, neither happens.
+        bump: u64,
+    },
 }
 
 /// How a command uses the lease clock.
@@ -160,6 +170,7 @@ impl Command {
             | Self::GrantLease { .. }
             | Self::RenewLeases { .. }
             | Self::RevokeLease { .. } => true,
+            Self::Import(step) => *step != ImportStep::Await,
             Self::OpenCluster
             | Self::SetScoring(_)
             | Self::Ledger(_)
@@ -167,7 +178,8 @@ impl Command {
             | Self::SetClusterVersion { .. }
             | Self::AdvanceLeaseClock { .. }
             | Self::ExpireLeases { .. }
-            | Self::RestartLeases { .. } => false,
+            | Self::RestartLeases { .. }
+            | Self::EndLineage { .. } => false,
         }
     }
 
@@ -188,7 +200,9 @@ impl Command {
 
     fn clock_use(&self) -> ClockUse {
         match self {
-            Self::GrantLease { .. } | Self::RenewLeases { .. } => ClockUse::Reads,
+            Self::GrantLease { .. }
+            | Self::RenewLeases { .. }
+            | Self::Import(ImportStep::Finish { .. }) => ClockUse::Reads,
             Self::AdvanceLeaseClock { .. } | Self::RestartLeases { .. } => ClockUse::Advances,
             Self::Write { .. }
             | Self::OpenCluster
@@ -202,7 +216,9 @@ impl Command {
             | Self::SetAlarm { .. }
             | Self::ReportSpace { .. }
             | Self::RevokeLease { .. }
-            | Self::ExpireLeases { .. } => ClockUse::None,
+            | Self::ExpireLeases { .. }
+            | Self::Import(_)
+            | Self::EndLineage { .. } => ClockUse::None,
         }
     }
 }
@@ -225,6 +241,9 @@ pub enum ForwardError {
     /// The lease is invalid; the same request of a client would be refused.
     #[error(transparent)]
     Lease(#[from] LeaseError),
+    /// The step of an import is invalid; the same request of a client would be refused.
+    #[error(transparent)]
+    Import(#[from] ImportError),
     /// The command belongs to a member other than the sender.
     #[error("the command belongs to member {0}, but another member sent it")]
     Origin(MemberId),
@@ -274,6 +293,10 @@ pub fn check_forwarded(from: MemberId, data: &[u8]) -> Result<Command, ForwardEr
             return Err(ForwardError::Origin(MemberId(*id)));
         }
         Command::GrantLease { lease, ttl_s } => check_grant(*lease, *ttl_s)?,
+        Command::Import(ImportStep::Await) | Command::EndLineage { .. } => {
+            return Err(ForwardError::LeaderOnly);
+        }
+        Command::Import(step) => step.validate()?,
         Command::BindDisk { .. }
         | Command::Publish { .. }
         | Command::SetAlarm { .. }
@@ -344,6 +367,8 @@ pub enum Outcome {
     Revoked(Result<(), LeaseError>),
     /// The result of [`Command::GrantLease`] or [`Command::RevokeLease`]: the store's revision right after it.
     LeaseChanged(Result<i64, LeaseError>),
+    /// The result of [`Command::Import`]. Clients' writes get an error while a cluster imports.
+    Import(Result<(), ImportError>),
     /// A membership change was applied.
     Membership,
     /// A command that can't fail was applied.
@@ -417,6 +442,9 @@ pub fn clock_use(data: &[u8]) -> ClockUse {
 pub fn adds_data(data: &[u8]) -> bool {
     match decode(data) {
         Ok(Command::Write { op, .. }) => op.adds(),
+        Ok(Command::Import(step)) => {
+            matches!(step, ImportStep::Writes { .. } | ImportStep::Leases { .. })
+        }
         Ok(Command::Ledger(_) | Command::GrantLease { .. }) | Err(_) => true,
         Ok(
             Command::OpenCluster
@@ -432,7 +460,8 @@ pub fn adds_data(data: &[u8]) -> bool {
             | Command::RenewLeases { .. }
             | Command::RevokeLease { .. }
             | Command::ExpireLeases { .. }
-            | Command::RestartLeases { .. },
+            | Command::RestartLeases { .. }
+            | Command::EndLineage { .. },
         ) => false,
     }
 }

@@ -109,6 +109,11 @@ impl Leases {
         self.leases.keys().copied()
     }
 
+    /// Returns all leases with their IDs, in order.
+    pub fn iter(&self) -> impl Iterator<Item = (i64, &Lease)> {
+        self.leases.iter().map(|(id, lease)| (*id, lease))
+    }
+
     /// Returns the IDs of all leases. The one that expires first comes first.
     pub fn ids_by_deadline(&self) -> impl Iterator<Item = i64> {
         self.by_deadline.iter().map(|(_, lease)| *lease)

@@ -18,6 +18,7 @@ use crate::cluster_state::{Change, ClusterState};
 use crate::cluster_version::ClusterVersion;
 use crate::command::{self, Command, Outcome};
 use crate::error::CommandError;
+use crate::import::{Import, ImportError, ImportStep, bump_write};
 
 /// The state can't be read or written. The process must exit, except when the disk is full.
 #[derive(Debug, thiserror::Error)]
@@ -158,6 +159,28 @@ impl<F: Fs + Clone> State<F> {
                     return Ok(Some(Outcome::Refused(alarm)));
                 }
                 match command {
+                    Command::Write { .. } | Command::GrantLease { .. }
+                        if state.cluster.is_importing() =>
+                    {
+                        state.store.record_applied(at, None, None)?;
+                        return Ok(Some(Outcome::Import(Err(ImportError::OtherPosition))));
+                    }
+                    Command::Import(_) | Command::EndLineage { .. } if !options.may_take_long => {
+                        return Ok(None);
+                    }
+                    Command::Import(step) => {
+                        return Self::apply_import(state, entry, step).map(Some);
+                    }
+                    Command::EndLineage { bump, .. } => {
+                        // An import needs its own revisions, and no client has seen any.
+                        let bump = if state.cluster.is_importing() {
+                            0
+                        } else {
+                            bump
+                        };
+                        let raise = (state.store.revision(), bump, None);
+                        return Self::apply_with_bump(state, entry, command, raise).map(Some);
+                    }
                     Command::Write {
                         op,
                         answer_bytes_max,
@@ -199,6 +222,72 @@ impl<F: Fs + Clone> State<F> {
             Outcome::Revoked(revoked) => Outcome::LeaseChanged(revoked.map(|()| revision)),
             other => other,
         }))
+    }
+
+    fn apply_import(
+        state: &mut impl WriteLock<Target = Self>,
+        entry: &Entry,
+        step: ImportStep,
+    ) -> Result<Outcome, StateError> {
+        let at = applied_id(entry.id);
+        let checked = step.validate().and_then(|()| state.check_import(&step));
+        if checked != Ok(true) {
+            state.store.record_applied(at, None, None)?;
+            return Ok(Outcome::Import(checked.map(drop)));
+        }
+        match step {
+            // The entry isn't recorded, since the store would have its writes twice.
+            ImportStep::Writes { writes, .. } => {
+                Store::import(StoreLock(state), at, &writes, None, None)?;
+            }
+            ImportStep::Finish { source, .. } => {
+                let raise = (source.revision, source.bump, Some(source.compact_revision));
+                Self::apply_with_bump(state, entry, Command::Import(step), raise)?;
+                let Self { store, cluster, .. } = &mut **state;
+                store.set_leases(cluster.leases.ids());
+            }
+            ImportStep::Await | ImportStep::Begin(_) | ImportStep::Leases { .. } => {
+                state
+                    .store
+                    .record_applied(at, Change::encode(entry).as_deref(), None)?;
+                state
+                    .cluster
+                    .apply(entry.id, Change::Command(Command::Import(step)))?;
+            }
+        }
+        Ok(Outcome::Import(Ok(())))
+    }
+
+    /// Returns true if a step of an import would change something, and false if it was taken before.
+    ///
+    /// # Errors
+    /// If the step doesn't fit the state.
+    pub fn check_import(&self, step: &ImportStep) -> Result<bool, ImportError> {
+        let ClusterState {
+            origin, settings, ..
+        } = &self.cluster;
+        Import::check(origin.import.as_ref(), settings.is_open, &self.store, step)
+    }
+
+    /// Applies a command, raises the store from `revision` by `bump`, and compacts there. Without a bump, it
+    /// compacts at `compact`.
+    fn apply_with_bump(
+        state: &mut impl WriteLock<Target = Self>,
+        entry: &Entry,
+        command: Command,
+        (revision, bump, compact): (i64, u64, Option<i64>),
+    ) -> Result<Outcome, StateError> {
+        let write = bump_write(revision, bump);
+        let compact = write.as_ref().map(|write| write.position.0).or(compact);
+        let (at, meta) = (applied_id(entry.id), Change::encode(entry));
+        Store::import(
+            StoreLock(state),
+            at,
+            write.as_slice(),
+            compact,
+            meta.as_deref(),
+        )?;
+        Ok(state.cluster.apply(entry.id, Change::Command(command))?)
     }
 
     /// Returns true if a change, which revokes these leases, is too long for a thread that sends heartbeats.
@@ -394,6 +483,9 @@ pub fn log_id(id: AppliedId) -> LogId {
     }
 }
 
+#[cfg(test)]
+#[path = "state_import_test.rs"]
+mod state_import_test;
 #[cfg(test)]
 #[path = "state_leases_test.rs"]
 mod state_leases_test;

@@ -2,44 +2,26 @@
 //!
 //! It shows whether members hold the same data, and whether a migrated cluster holds the same data
 //! as its etcd predecessor. As in etcd 3.7 (`server/storage/mvcc/hash.go`), it is a CRC-32C of the
-//! word `key`, followed by all covered writes in the order of their revisions:
-//!
-//! ```text
-//! bytes
-//!     8  revision, big-endian
-//!     1  '_'
-//!     8  position among the writes of this revision, big-endian
-//!     1  't' for a tombstone, otherwise absent
-//!     …  mvccpb.KeyValue as protobuf; for a tombstone only with its key
-//! ```
+//! word `key`, followed by all covered writes as [`crate::etcd_writes`] reads them.
 //!
 //! For revision R and compact revision C, the hash covers:
 //! - all writes after C, up to R
 //! - of the writes up to C, those that are visible at R. If no key at all is visible at R, those
 //!   that are visible at C instead: etcd treats an empty list like a missing one.
 //!
-//! The revision log has the same order as etcd's database. The hash is therefore calculated in two
-//! parts. The first part visits the index, some keys at a time, to determine which writes up to C
-//! are covered. The second part reads the log from front to back, without locking the store.
-
-use std::collections::VecDeque;
-use std::sync::Arc;
+//! The hash is calculated in two parts. The first part visits the index, some keys at a time, to determine
+//! which writes up to C are covered. The second part reads the log, without locking the store.
 
 use crc32c::crc32c_append;
 use raftery_fs::Fs;
 
 use crate::error::{StoreError, StoreIoError};
-use crate::frame::FrameDecoder;
+use crate::etcd_writes::{ChosenWrites, EtcdWrites, KEYS_PER_VISIT_MAX};
 use crate::history::RecordRef;
 use crate::key::Key;
-use crate::log::DamageReport;
-use crate::record::{Namespace, Put, Record, Revision};
-use crate::segment::{DATA_START, Segment};
+use crate::record::Revision;
 use crate::store::Store;
 
-/// The number of keys that are visited while the store is locked for reading. This takes a few
-/// milliseconds at most.
-const KEYS_PER_VISIT_MAX: usize = 4_096;
 /// How often the visit of the index may start again because of a compaction or a snapshot.
 const RESTARTS_MAX: u32 = 100;
 
@@ -80,27 +62,8 @@ pub struct KvHashScope {
 
 /// The second part of the calculation: reads the log as it was at the end of the first part.
 pub struct KvHasher<F: Fs> {
-    parts: VecDeque<LogPart<F>>,
-    /// The writes up to the compact revision that the hash covers and that haven't been read yet.
-    compacted: VecDeque<Revision>,
-    /// Number of covered writes after the compact revision that haven't been read yet.
-    recent: usize,
+    writes: EtcdWrites<F>,
     answer: KvHash,
-    damage: DamageReport,
-    /// Reused memory for the encoding of a write.
-    buffer: Vec<u8>,
-}
-
-/// The part of a segment that the hash calculation hasn't read yet.
-struct LogPart<F: Fs> {
-    segment: Arc<Segment<F>>,
-    /// Offset of the next frame to hash.
-    offset: u64,
-    sequence: u64,
-    /// The end of the last frame that was flushed.
-    end: u64,
-    /// The frames after `end`, which weren't flushed yet.
-    unwritten: Vec<u8>,
 }
 
 impl<F: Fs> Store<F> {
@@ -190,44 +153,22 @@ impl<F: Fs> Store<F> {
         if visited == KEYS_PER_VISIT_MAX {
             return Ok(None);
         }
-        let mut compacted = std::mem::take(if scope.has_visible_key {
+        let compacted = std::mem::take(if scope.has_visible_key {
             &mut scope.visible
         } else {
             &mut scope.visible_when_compacted
         });
-        compacted.sort_unstable();
-        let mut hasher = KvHasher {
-            parts: self.log_parts(),
-            compacted: compacted.into(),
+        let writes = self.etcd_writes(ChosenWrites {
+            compact_revision,
+            revision: scope.answer.revision,
             recent: scope.recent,
-            answer: scope.answer,
-            damage: self.log.damage.clone(),
-            buffer: Vec::new(),
+            compacted,
+        });
+        let answer = KvHash {
+            hash: crc32c_append(0, b"key"),
+            ..scope.answer
         };
-        hasher.answer.hash = crc32c_append(0, b"key");
-        Ok(Some(hasher))
-    }
-
-    /// Returns the log in its current state. Later writes, rewrites and deletions don't affect the
-    /// result.
-    fn log_parts(&self) -> VecDeque<LogPart<F>> {
-        let log = &self.log;
-        let newest = log.newest_slot();
-        let part = |slot| {
-            let state = log.table.get(slot);
-            LogPart {
-                segment: Arc::clone(&state.segment),
-                offset: DATA_START,
-                sequence: state.segment.sequence,
-                end: state.bytes,
-                unwritten: if slot == newest {
-                    log.buffer.clone()
-                } else {
-                    Vec::new()
-                },
-            }
-        };
-        log.order.iter().copied().map(part).collect()
+        Ok(Some(KvHasher { writes, answer }))
     }
 }
 
@@ -267,122 +208,11 @@ impl<F: Fs> KvHasher<F> {
     /// # Errors
     /// If the log can't be read, or if a write is missing that the index refers to.
     pub fn step(&mut self) -> Result<Option<KvHash>, StoreIoError> {
-        let read = self.read_next();
-        self.damage.record_damage(read)
+        let hash = &mut self.answer.hash;
+        let add =
+            |key: &[u8], value: &[u8]| *hash = crc32c_append(crc32c_append(*hash, key), value);
+        Ok((!self.writes.step(add)?).then_some(self.answer))
     }
-
-    fn read_next(&mut self) -> Result<Option<KvHash>, StoreIoError> {
-        let Some(mut part) = self.parts.pop_front() else {
-            return Ok(Some(self.answer));
-        };
-        let data = if part.offset < part.end {
-            let LogPart {
-                segment,
-                offset,
-                sequence,
-                end,
-                ..
-            } = &part;
-            segment.read_frames(*offset, *sequence, *end)?
-        } else {
-            std::mem::take(&mut part.unwritten)
-        };
-        let frames = FrameDecoder {
-            path: &part.segment.path,
-            data: &data,
-            start: part.offset,
-            salt: part.segment.salt,
-        };
-        let damaged = |offset, reason| StoreIoError::damaged(&part.segment.path, offset, reason);
-        let start = part.offset;
-        while let Some(frame) = frames.decode_at(part.offset, part.sequence)? {
-            for (_, record) in frame.records() {
-                let (record, _) = record.ok_or_else(|| damaged(start, "a record is malformed"))?;
-                self.add(&record);
-            }
-            part.offset = frame.next;
-            part.sequence += 1;
-        }
-        if part.offset == start && !data.is_empty() {
-            return Err(damaged(start, "frame checksum mismatch"));
-        }
-        if part.offset < part.end || !part.unwritten.is_empty() {
-            self.parts.push_front(part);
-        } else if self.parts.is_empty() && (self.recent > 0 || !self.compacted.is_empty()) {
-            return Err(damaged(
-                part.offset,
-                "the log lacks a write that the index refers to",
-            ));
-        }
-        Ok(None)
-    }
-
-    fn add(&mut self, record: &Record<'_>) {
-        let revision = record.revision;
-        if record.namespace != Namespace::Keys || revision.main > self.answer.revision {
-            return;
-        }
-        if revision.main > self.answer.compact_revision {
-            self.recent = self.recent.saturating_sub(1);
-        } else if self.compacted.front() == Some(&revision) {
-            self.compacted.pop_front();
-        } else {
-            return;
-        }
-        self.buffer.clear();
-        encode_etcd_write(record, &mut self.buffer);
-        self.answer.hash = crc32c_append(self.answer.hash, &self.buffer);
-    }
-}
-
-/// Appends a write to `out` as etcd's database stores it: key, then value.
-pub(crate) fn encode_etcd_write(record: &Record<'_>, out: &mut Vec<u8>) {
-    let Revision { main, sub } = record.revision;
-    out.extend_from_slice(&main.to_be_bytes());
-    out.push(b'_');
-    out.extend_from_slice(&u64::from(sub).to_be_bytes());
-    if record.put.is_none() {
-        out.push(b't');
-    }
-    encode_bytes(1, record.key, out);
-    if let Some(Put {
-        create_revision,
-        version,
-        lease,
-        value,
-    }) = record.put
-    {
-        encode_number(2, create_revision, out);
-        encode_number(3, main, out);
-        encode_number(4, version, out);
-        encode_bytes(5, value, out);
-        encode_number(6, lease, out);
-    }
-}
-
-/// Encodes a protobuf field of wire type 0; omits it if it is 0.
-fn encode_number(field: u8, number: i64, out: &mut Vec<u8>) {
-    if number != 0 {
-        out.push(field << 3);
-        encode_varint(number.cast_unsigned(), out);
-    }
-}
-
-/// Encodes a protobuf field of wire type 2; omits it if it is empty.
-fn encode_bytes(field: u8, bytes: &[u8], out: &mut Vec<u8>) {
-    if !bytes.is_empty() {
-        out.push(field << 3 | 2);
-        encode_varint(bytes.len() as u64, out);
-        out.extend_from_slice(bytes);
-    }
-}
-
-fn encode_varint(mut number: u64, out: &mut Vec<u8>) {
-    while number >= 0x80 {
-        out.push(number as u8 | 0x80);
-        number >>= 7;
-    }
-    out.push(number as u8);
 }
 
 #[cfg(test)]
@@ -390,6 +220,8 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
+    use crate::etcd_writes::encode_etcd_write;
+    use crate::record::{Namespace, Put, Record};
     use crate::testing::TestStore;
     use crate::{DeleteRangeOp, KeyRange, PutOp, TxnOp, TxnRequestOp, WriteOp};
 

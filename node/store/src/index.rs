@@ -164,6 +164,11 @@ impl Index {
         changes.map(|change| (change.at(), &change.key))
     }
 
+    /// Returns the position of the last write that [`Index::changes_from`] returns.
+    pub(crate) fn newest_change(&self) -> Option<Revision> {
+        self.changed.back().map(Change::at)
+    }
+
     /// Returns the history of a key, including what can't be read any more.
     pub(crate) fn history(&self, key: &[u8]) -> Option<&KeyHistory> {
         Some(self.keys.get(key)?.1)

@@ -68,12 +68,15 @@ mod deleted_ranges;
 mod dir;
 mod error;
 mod estimate;
+mod etcd_writes;
 mod event;
+mod export;
 mod files;
 mod frame;
 mod hash;
 mod hash_kv;
 mod history;
+mod import;
 mod index;
 mod invariants;
 mod key;
@@ -106,6 +109,8 @@ mod write_lock;
 #[cfg(test)]
 mod event_test;
 #[cfg(test)]
+mod import_test;
+#[cfg(test)]
 mod leases_test;
 #[cfg(test)]
 mod model_test;
@@ -121,8 +126,13 @@ pub use applied::AppliedId;
 pub use blobs::{Blob, BlobHandle};
 pub use error::{ReadError, RequestError, SnapshotError, StoreError, StoreIoError};
 pub use estimate::RangeEstimate;
+pub use etcd_writes::EtcdWrites;
 pub use event::{Event, HistoryPosition, LocatedEvent, LocatedEvents};
+pub use export::{ExportScope, ExportVisit};
 pub use hash_kv::{KvHash, KvHashScope, KvHasher};
+pub use import::{
+    IMPORTED_REVISION_MAX, ImportedPut, ImportedWrite, WritePosition, logical_bytes_of,
+};
 pub use key_range::KeyRange;
 pub use op::{
     Compare, CompareResult, CompareTarget, DeleteRangeOp, PutOp, RangeOp, SortOrder, SortTarget,

@@ -194,7 +194,7 @@ impl Model {
                 put,
             };
             let mut encoded = Vec::new();
-            hash_kv::encode_etcd_write(&record, &mut encoded);
+            etcd_writes::encode_etcd_write(&record, &mut encoded);
             hash = crc32c::crc32c_append(hash, &encoded);
         }
         hash

@@ -24,6 +24,7 @@ use crate::error::StoreIoError;
 use crate::files::delete_other_segments;
 use crate::frame::{Frame, FrameDecoder, FrameKind};
 use crate::history::{Location, Slot};
+use crate::import::IMPORTED_REVISION_MAX;
 use crate::index::{Index, IndexedWrite};
 use crate::log::{DamageReport, Log, SegmentState, SegmentTable};
 use crate::manifest::{Manifest, SealedSegment, epoch_dir};
@@ -290,9 +291,13 @@ impl<F: Fs> LogLoader<F> {
             return Ok(());
         }
         if let Some(revision) = frame.compaction {
-            if revision <= self.index.compact_revision || revision > self.index.revision {
+            if revision <= self.index.compact_revision
+                || revision > IMPORTED_REVISION_MAX.max(self.index.revision)
+            {
                 return Err("the compact revision is out of range");
             }
+            // An import may compact beyond its newest write.
+            self.index.revision = self.index.revision.max(revision);
             let freed = self.index.bytes_freed_by_compaction(revision);
             self.index.compact(revision, freed);
             let table = &mut self.table;

@@ -29,7 +29,16 @@ pub(super) async fn status_response(handle: &Handle) -> pb::StatusResponse {
     response.cluster_id = handle.header().cluster_id;
     response.lineage = handle.lineage();
     response.member_id = raft.id.0;
+    response.import = handle
+        .import_progress()
+        .await
+        .map(|progress| pb::ImportStatus {
+            revision: progress.source.map_or(0, |source| source.revision),
+            done_bytes: progress.done_bytes,
+            total_bytes: progress.total_bytes,
+        });
     response.open = handle.is_open();
+    response.ended_lineages = handle.ended_lineages();
     response.role = encode_role(raft.role).into();
     response.leader_id = raft.leader.map_or(0, |leader| leader.0);
     response.term = raft.term.0;
@@ -98,6 +107,19 @@ fn moved_response(
         lineage: moved.identity.lineage,
         member_id: me.0,
         open: cluster.settings.is_open,
+        import: cluster.origin.import.as_ref().map(|import| {
+            let total_bytes = import.source.map_or(0, |source| source.logical_bytes());
+            pb::ImportStatus {
+                revision: import.source.map_or(0, |source| source.revision),
+                done_bytes: if cluster.is_importing() {
+                    moved.db_bytes
+                } else {
+                    total_bytes
+                },
+                total_bytes,
+            }
+        }),
+        ended_lineages: cluster.origin.ended_lineages.clone(),
         role: role.into(),
         term: moved.hard_state.term.0,
         commit_index: moved.hard_state.commit.max(moved.applied.index).0,

@@ -15,6 +15,7 @@ use raftery_replica::error::RequestError;
 use raftery_replica::handle::Handle;
 use raftery_replica::memory::{MemoryPlan, STREAM_BYTES};
 use raftery_replica::pool::{Held, Pool};
+use raftery_state::command::COMMAND_BYTES_MAX;
 use tokio::time::Instant;
 use tonic::Status;
 use tower::Service;
@@ -33,6 +34,7 @@ const ETCD_PREFIX: &str = "/etcdserverpb.";
 const CONTEST_PREFIXES: [&str; 2] = ["/v3lockpb.", "/v3electionpb."];
 const KV_PREFIX: &str = "/etcdserverpb.KV/";
 const LEASE_PREFIX: &str = "/etcdserverpb.Lease/";
+const IMPORT_PREFIX: &str = "/raftery.imports.";
 const HEALTH_PREFIX: &str = "/grpc.health.";
 /// Path prefix of Hash and HashKV. A member computes one hash at a time.
 const HASH_PREFIX: &str = "/etcdserverpb.Maintenance/Hash";
@@ -152,9 +154,12 @@ impl ClientPort {
             let request = request.map(|_| Body::empty());
             return Ok(Box::pin(self.others.clone().call(request)));
         }
-        let bytes_max = match path.starts_with(LEASE_PREFIX) {
-            true => LEASE_MESSAGE_BYTES_MAX,
-            false => message_bytes_max(self.handle.config()),
+        let bytes_max = if path.starts_with(LEASE_PREFIX) {
+            LEASE_MESSAGE_BYTES_MAX
+        } else if path.starts_with(IMPORT_PREFIX) {
+            self.import_bytes_max()
+        } else {
+            message_bytes_max(self.handle.config())
         };
         let is_long = is_long_stream(path);
         let is_gzip = gzip::take_encoding(request.headers_mut())?;
@@ -170,6 +175,15 @@ impl ClientPort {
             true => Box::pin(unless_behind(self.handle.clone(), answer)),
             false => Box::pin(answer),
         })
+    }
+
+    /// The source of an import may have allowed larger values than this member does. Once the cluster is
+    /// open, steps are only refused, so none needs that much memory.
+    fn import_bytes_max(&self) -> usize {
+        match self.handle.is_open() {
+            true => message_bytes_max(self.handle.config()),
+            false => COMMAND_BYTES_MAX,
+        }
     }
 
     /// Refuses requests to etcd's services with an invalid `client-api-version`, those of clients that
@@ -240,7 +254,9 @@ impl ClientPort {
 }
 
 fn is_grpc(path: &str) -> bool {
-    let mut prefixes = [ETCD_PREFIX, HEALTH_PREFIX].iter().chain(&CONTEST_PREFIXES);
+    let mut prefixes = [ETCD_PREFIX, HEALTH_PREFIX, IMPORT_PREFIX]
+        .iter()
+        .chain(&CONTEST_PREFIXES);
     prefixes.any(|prefix| path.starts_with(prefix))
 }
 

@@ -57,6 +57,8 @@ pub(crate) enum Input {
     },
     /// Publish the status at the end of this turn, and reply then.
     PublishStatus(oneshot::Sender<()>),
+    /// The operator says that another member has continued alone.
+    LineageEnded,
     /// Stop the driver.
     Stop,
 }
@@ -104,6 +106,8 @@ pub enum ExitReason {
     Stopped,
     /// This member was removed from the cluster.
     Removed,
+    /// Another member has continued alone, under a new lineage.
+    LineageEnded,
     /// The write-ahead log failed.
     WalFailed(WalError),
     /// The store failed.

@@ -65,6 +65,12 @@ impl Driver {
                     self.record_rollback(evidence);
                 }
             },
+            // A survivor is alone, so nobody could confirm its claim. The claim isn't stored, so a false
+            // one ends when its sender does.
+            PeerEvent::LineageEnded { by } => {
+                info!(%by, "a peer has left this member's lineage after a lost quorum");
+                return Some(ExitReason::LineageEnded);
+            }
             PeerEvent::RemovalClaimed { by } => return self.on_removal_claimed(by),
         }
         None

@@ -4,6 +4,7 @@ use raftery_raft::MemberId;
 use tracing::warn;
 
 use super::Handle;
+use crate::driver::Input;
 use crate::moved::MovedMember;
 use crate::recovery::{RecoverError, record_request};
 
@@ -20,10 +21,16 @@ impl Handle {
     }
 
     /// Records durably that this member continues alone, and then asks the process to start again.
+    /// With a `bump`, the revision rises by it, and the old lineage ends.
     ///
     /// # Errors
     /// See [`RecoverError`].
-    pub async fn recover(&self, member: MemberId, lineage: u64) -> Result<(), RecoverError> {
+    pub async fn recover(
+        &self,
+        member: MemberId,
+        lineage: u64,
+        bump: u64,
+    ) -> Result<(), RecoverError> {
         self.check_recovery(member, lineage)?;
         let handle = self.clone();
         // The thread goes on if the caller leaves, so a recorded request never waits for a later start.
@@ -31,13 +38,40 @@ impl Handle {
             let shared = &handle.shared;
             let _alone = shared.recording_recovery.blocking_lock();
             if !shared.restart.is_cancelled() {
-                record_request(&shared.config, lineage)?;
+                record_request(&shared.config, lineage, bump)?;
                 warn!("the operator asks this member to continue alone: starting again");
                 shared.restart.cancel();
             }
             Ok(())
         });
         recorded.await.map_err(std::io::Error::other)?
+    }
+
+    /// Ends this member, because another one has continued alone.
+    ///
+    /// # Errors
+    /// If this node isn't that member in that lineage.
+    pub fn end_lineage(&self, member: MemberId, lineage: u64) -> Result<(), RecoverError> {
+        if !self.is_managed() {
+            return Err(RecoverError::NotManaged);
+        }
+        let running = self.running_cell().get().ok_or(RecoverError::Blank)?;
+        if (running.me.id, running.me.lineage) != (member, lineage) {
+            let (member, lineage) = (running.me.id, running.me.lineage);
+            return Err(RecoverError::OtherIdentity { member, lineage });
+        }
+        // An error means that the driver has ended already.
+        let _ = running.driver.inputs.send(Input::LineageEnded);
+        Ok(())
+    }
+
+    /// Returns the lineages that this one has replaced after a lost quorum, oldest first.
+    #[must_use]
+    pub fn ended_lineages(&self) -> Vec<u64> {
+        let running = self.running_cell().get();
+        running
+            .map(|running| running.shared.ended_lineages())
+            .unwrap_or_default()
     }
 
     /// Completes once the process must start again to recover.

@@ -82,6 +82,11 @@ pub enum PeerEvent {
         /// The evidence of the rollback.
         evidence: DiskRollback,
     },
+    /// The node at a peer's address belongs to a lineage that has replaced this member's.
+    LineageEnded {
+        /// The peer that was called.
+        by: MemberId,
+    },
     /// A peer claims that this member was removed from the cluster.
     RemovalClaimed {
         /// The peer that makes the claim.

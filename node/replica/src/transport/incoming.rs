@@ -66,9 +66,19 @@ impl PeerStreams {
         remote: Option<Remote>,
         frames: Streaming<proto::PeerFrame>,
     ) -> Result<NoticeReceiver, Status> {
+        let (notices, answers) = mpsc::channel(NOTICES_QUEUED_MAX);
+        if hello.cluster_id == self.me.cluster_id
+            && self.shared.ended_lineages().contains(&hello.lineage)
+        {
+            let ended = proto::PeerNotice {
+                has_lineage_ended: true,
+                ..self.build_notice(peer_notice::Kind::Removed)
+            };
+            let _ = notices.send(Ok(ended)).await;
+            return Ok(answers);
+        }
         self.check_handshake(&hello)?;
         let from = MemberId(hello.from);
-        let (notices, answers) = mpsc::channel(NOTICES_QUEUED_MAX);
         // A removed member has no record by which it could be identified. It learns only of its removal.
         if let Some(removed) = self.removal_notice(from) {
             let _ = notices.send(Ok(removed)).await;

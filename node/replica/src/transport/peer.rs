@@ -324,6 +324,10 @@ impl PeerTask {
         }
         let by = self.id;
         let event = match peer_notice::Kind::try_from(notice.kind) {
+            Ok(peer_notice::Kind::Removed) if notice.has_lineage_ended => {
+                self.report(PeerEvent::LineageEnded { by }).await;
+                return Err("the peer says that this member's lineage has ended".to_owned());
+            }
             Ok(peer_notice::Kind::Removed) => {
                 self.report(PeerEvent::RemovalClaimed { by }).await;
                 return Err("the peer says that this member was removed".to_owned());

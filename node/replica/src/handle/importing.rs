@@ -1,0 +1,154 @@
+//! Replicates the steps of an import; see [`raftery_state::ImportStep`].
+
+use std::sync::Arc;
+
+use raftery_state::command::{Command, Outcome};
+use raftery_state::{ClusterVersion, ImportError, ImportSource, ImportStep};
+use raftery_store::WritePosition;
+use tracing::{info, warn};
+
+use super::Handle;
+use crate::error::RequestError;
+use crate::running::RunningMember;
+use crate::state_lock::State;
+
+/// How far an import has come, as this member has applied it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ImportProgress {
+    /// `None` until the import has begun.
+    pub source: Option<ImportSource>,
+    /// The newest imported write; `None` before the first one, and at the end.
+    pub newest: Option<WritePosition>,
+    /// The size of the imported writes, as the quota counts it.
+    pub done_bytes: u64,
+    /// The same for the source.
+    pub total_bytes: u64,
+    /// Whether the cluster serves clients.
+    pub is_finished: bool,
+}
+
+impl ImportProgress {
+    fn of(state: &State) -> Option<Self> {
+        let source = state.cluster.origin.import.as_ref()?.source;
+        let total_bytes = source.map_or(0, |source| source.logical_bytes());
+        let is_finished = !state.cluster.is_importing();
+        Some(Self {
+            source,
+            newest: state.store.newest_write().filter(|_| !is_finished),
+            done_bytes: if is_finished {
+                total_bytes
+            } else {
+                state.store.logical_bytes()
+            },
+            total_bytes,
+            is_finished,
+        })
+    }
+}
+
+impl Handle {
+    /// Returns true if the cluster waits for an import, or has begun one.
+    #[must_use]
+    pub fn is_importing(&self) -> bool {
+        let running = self.running_cell().get();
+        running.is_some_and(|running| running.shared.is_importing())
+    }
+
+    /// Returns `None` unless the cluster has waited for an import.
+    pub async fn import_progress(&self) -> Option<ImportProgress> {
+        ImportProgress::of(&*self.running_cell().get()?.read_state().await)
+    }
+
+    /// Lets a cluster that isn't open wait for an import.
+    ///
+    /// # Errors
+    /// `NotLeader` if this member doesn't lead, `NotOpen` until all members support imports.
+    pub async fn await_import(&self) -> Result<(), RequestError> {
+        if self.cluster_version() < ClusterVersion::IMPORTS {
+            return Err(RequestError::NotOpen);
+        }
+        self.replicate_as_leader(&Command::Import(ImportStep::Await))
+            .await
+    }
+
+    /// Takes a step of an import, and waits until it is applied here. Fills in the missing leases of the
+    /// last step.
+    ///
+    /// # Errors
+    /// See [`ImportError`] and [`RequestError`].
+    pub async fn import(&self, mut step: ImportStep) -> Result<ImportProgress, RequestError> {
+        step.validate()?;
+        let running = self.running()?;
+        // A member that lags would refuse steps that fit.
+        self.linearizable_barrier().await?;
+        if !self.is_open() && !self.is_importing() {
+            // The operator hasn't decided yet.
+            return Err(RequestError::NotOpen);
+        }
+        if let ImportStep::Finish { missing_leases, .. } = &mut step {
+            *missing_leases = find_missing_leases(running).await?;
+        }
+        let is_new = running
+            .read_state_between_entries()
+            .await
+            .check_import(&step)?;
+        if is_new {
+            self.check_step(&step).await?;
+            match running.proposer.replicate(&Command::Import(step)).await? {
+                (_, Outcome::Import(result)) => result?,
+                _ => return Err(RequestError::LeaderChanged),
+            }
+        }
+        let progress = ImportProgress::of(&*running.read_state_between_entries().await);
+        Ok(progress.ok_or(ImportError::NotAwaited)?)
+    }
+
+    /// Checks what depends on this member's settings, or takes too long to be checked when it is applied.
+    async fn check_step(&self, step: &ImportStep) -> Result<(), RequestError> {
+        match step {
+            ImportStep::Begin(source) => {
+                source.check_quota(self.quota_bytes())?;
+                info!(?source, "beginning an import");
+            }
+            ImportStep::Finish {
+                source,
+                missing_leases,
+            } => {
+                let hash = self.hash_own_keys(0).await?;
+                // Another importer may have finished meanwhile.
+                let is_whole = hash.compact_revision < 0 && !self.is_open();
+                if is_whole && hash.hash != source.hash {
+                    let (expected, actual) = (source.hash, hash.hash);
+                    return Err(ImportError::Hash { expected, actual }.into());
+                }
+                if let Some(first) = missing_leases.first() {
+                    warn!(
+                        leases = missing_leases.len(),
+                        first = format!("{first:x}"),
+                        "imported keys name leases that the source lacks; these get the longest time to live"
+                    );
+                }
+            }
+            ImportStep::Await | ImportStep::Writes { .. } | ImportStep::Leases { .. } => {}
+        }
+        Ok(())
+    }
+}
+
+/// This visits up to a million leases, so it runs on another thread.
+async fn find_missing_leases(running: &RunningMember) -> Result<Vec<i64>, RequestError> {
+    let state = Arc::clone(&running.state);
+    let found = tokio::task::spawn_blocking(move || {
+        let state = state.read_between_entries();
+        let import = state
+            .cluster
+            .origin
+            .import
+            .iter()
+            .filter(|_| state.cluster.is_importing());
+        import
+            .flat_map(|import| import.missing_leases(&state.store))
+            .collect()
+    });
+    found.await.map_err(|_| RequestError::Stopped)
+}

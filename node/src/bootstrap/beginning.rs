@@ -1,0 +1,154 @@
+//! What a new cluster contains at first, and how its founders make sure that they agree on it.
+//!
+//! The beginning is part of the token. So nodes with different data never found a cluster together, and
+//! neither do earlier releases with nodes that import.
+
+use raftery_config::NodeConfig;
+use raftery_state::command::Command;
+use raftery_state::{ClusterVersion, ImportSource, ImportStep};
+
+/// Separates the user's token from the beginning.
+const SEPARATOR: &str = "#import:";
+const OF_MEMBER: &str = "member";
+
+/// What the first log of a founder contains after the members.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum Beginning {
+    /// The cluster is empty, and serves clients.
+    #[default]
+    Open,
+    /// The operator decides later.
+    Closed,
+    /// The cluster waits for `raftery import`.
+    AwaitsImport,
+    /// The cluster imports this source.
+    Imports {
+        source: ImportSource,
+        /// The source is the data of one member of etcd. Another member may have more.
+        is_of_member: bool,
+    },
+}
+
+impl Beginning {
+    /// Returns the beginning of a node that has no source to import.
+    pub(crate) fn without_source(config: &NodeConfig) -> Self {
+        match config.import.is_awaited {
+            true => Self::AwaitsImport,
+            false => Self::Open,
+        }
+    }
+
+    pub(super) fn commands(self) -> Vec<Command> {
+        let steps = match self {
+            Self::Open => return vec![Command::OpenCluster],
+            Self::Closed => return Vec::new(),
+            Self::AwaitsImport => vec![ImportStep::Await],
+            Self::Imports { source, .. } => vec![ImportStep::Await, ImportStep::Begin(source)],
+        };
+        let version = ClusterVersion::IMPORTS;
+        let steps = steps.into_iter().map(Command::Import);
+        [Command::SetClusterVersion { version }]
+            .into_iter()
+            .chain(steps)
+            .collect()
+    }
+
+    /// Returns the token that peers are told.
+    pub(super) fn token(self, given: &str) -> String {
+        match self {
+            Self::Open | Self::Closed => given.to_owned(),
+            Self::AwaitsImport => format!("{given}{SEPARATOR}awaited"),
+            Self::Imports {
+                source,
+                is_of_member,
+            } => {
+                let kind = if is_of_member { OF_MEMBER } else { "file" };
+                let ImportSource {
+                    revision,
+                    compact_revision,
+                    writes,
+                    bytes,
+                    hash,
+                    leases,
+                    leases_hash,
+                    bump,
+                } = source;
+                format!(
+                    "{given}{SEPARATOR}{kind},revision={revision},compacted={compact_revision},\
+                     hash={hash}/{writes}/{bytes},leases={leases}/{leases_hash},bump={bump}"
+                )
+            }
+        }
+    }
+}
+
+/// Returns true if a node loses nothing by joining a running cluster with another beginning.
+///
+/// Each acknowledged write of etcd is on a majority of its members. So if a majority has equal data, that
+/// data is complete.
+pub(super) fn may_join(own_token: &str, cluster_token: &str) -> bool {
+    let ((own_given, own), (given, other)) = (split(own_token), split(cluster_token));
+    let revision = |beginning: &str| {
+        let rest = beginning
+            .strip_prefix(OF_MEMBER)?
+            .strip_prefix(",revision=")?;
+        rest.split(',').next()?.parse::<i64>().ok()
+    };
+    let is_contained = |own| revision(own).is_some() && revision(own) <= other.and_then(revision);
+    own_given == given && own.is_none_or(is_contained)
+}
+
+/// Says what a node with this token begins with. Returns `None` for an empty cluster.
+pub(super) fn describe(token: &str) -> Option<&str> {
+    split(token).1
+}
+
+fn split(token: &str) -> (&str, Option<&str>) {
+    (token.rsplit_once(SEPARATOR)).map_or((token, None), |(given, rest)| (given, Some(rest)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn importing(given: &str, revision: i64, is_of_member: bool) -> String {
+        let source = ImportSource {
+            revision,
+            compact_revision: -1,
+            writes: 1,
+            bytes: 2,
+            hash: 3,
+            leases: 0,
+            leases_hash: 0,
+            bump: 0,
+        };
+        Beginning::Imports {
+            source,
+            is_of_member,
+        }
+        .token(given)
+    }
+
+    #[test]
+    fn a_node_joins_only_a_cluster_that_has_its_data() {
+        let (member, file) = (
+            |at| importing("t", at, true),
+            |at| importing("t", at, false),
+        );
+        let (empty, waiting) = (|| "t".to_owned(), || Beginning::AwaitsImport.token("t"));
+        for (own, cluster, expected) in [
+            (member(9), member(10), true),
+            (member(10), member(9), false),
+            (importing("u", 9, true), member(10), false),
+            (file(9), file(10), false),
+            (member(9), empty(), false),
+            (file(9), empty(), false),
+            (waiting(), empty(), false),
+            (empty(), file(9), true),
+            (empty(), waiting(), true),
+            ("u".to_owned(), file(9), false),
+        ] {
+            assert_eq!(may_join(&own, &cluster), expected, "{own} {cluster}");
+        }
+    }
+}

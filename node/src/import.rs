@@ -1,0 +1,127 @@
+//! A new cluster that begins with the data of etcd: `--import-file`, or etcd's own data directory.
+//!
+//! ```text
+//! first start   read and check the source; nothing is written if it is refused
+//! founding      only nodes with equal sources agree. The first log names the source
+//! import        the leader sends it through the log. If the leader lacks it, another member does
+//! afterwards    etcd's directory is set aside, so that etcd can't serve its old data
+//! ```
+
+mod retire;
+mod source;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use raftery_api::{import_source, import_step};
+use raftery_config::NodeConfig;
+use raftery_import::{Prepared, SendError, send};
+use raftery_proto::imports::Progress;
+use raftery_replica::handle::Handle;
+use tokio::time::sleep;
+use tracing::{error, info, warn};
+
+pub(crate) use self::retire::RETIRED_DIR;
+pub(crate) use self::source::{ImportStartError, Source, adopt_members, has_source, open_source};
+
+const CHECK_PERIOD: Duration = Duration::from_millis(50);
+/// A follower imports if the leader has made no progress for so long.
+const LEADER_PATIENCE: Duration = Duration::from_secs(5);
+const REPORT_PERIOD: Duration = Duration::from_secs(5);
+
+/// Takes part in an import until the cluster is open. `source` is given at the first start.
+pub(crate) async fn run(handle: Handle, source: Option<Source>) {
+    while !handle.is_open() && !handle.is_importing() {
+        sleep(CHECK_PERIOD).await;
+    }
+    if handle.is_importing() {
+        let prepared = match source {
+            Some(source) => Some(source.prepared),
+            None => reopen(handle.config().clone()).await,
+        };
+        take_part(&handle, prepared.map(Arc::new)).await;
+    }
+    if handle.import_progress().await.is_some() {
+        let config = handle.config().clone();
+        // An error means that the runtime is shutting down.
+        let _ = tokio::task::spawn_blocking(move || retire::set_etcd_aside(&config)).await;
+    }
+}
+
+/// Opens the source again after a restart. The member runs without it, since another one may have it.
+async fn reopen(config: NodeConfig) -> Option<Prepared> {
+    let opened = tokio::task::spawn_blocking(move || open_source(&config))
+        .await
+        .ok()?;
+    let log = |error| {
+        error!(
+            "cannot continue the import: {:#}",
+            anyhow::Error::from(error)
+        );
+    };
+    Some(opened.map_err(log).ok()??.prepared)
+}
+
+async fn take_part(handle: &Handle, mut prepared: Option<Arc<Prepared>>) {
+    let (mut done_bytes, mut progressed_at) = (0, Instant::now());
+    let mut report = reporter();
+    while let Some(now) = handle
+        .import_progress()
+        .await
+        .filter(|now| !now.is_finished)
+    {
+        if std::mem::replace(&mut done_bytes, now.done_bytes) != now.done_bytes {
+            progressed_at = Instant::now();
+        }
+        let is_own_turn = handle.is_running_leader() || progressed_at.elapsed() > LEADER_PATIENCE;
+        let is_other = |own: &mut Arc<Prepared>| {
+            now.source
+                .is_some_and(|source| source != import_source(own.source))
+        };
+        if prepared.take_if(is_other).is_some() {
+            warn!(
+                source = ?now.source,
+                "the cluster imports other data than this node has, or with another --bump-revision. \
+                 Another member or `raftery import` must send it"
+            );
+        }
+        match prepared.as_ref().filter(|_| now.source.is_some()) {
+            Some(own) if is_own_turn => {
+                let call = |request| import_step(handle.clone(), request);
+                let on_progress = |now: &Progress| report(now.done_bytes, now.total_bytes);
+                match send(own, call, on_progress).await {
+                    Ok(end) => info!(revision = end.revision, "the import is finished"),
+                    Err(SendError::Stalled(status)) => {
+                        warn!(
+                            reason = status.message(),
+                            "the import makes no progress; will retry"
+                        );
+                    }
+                    Err(error) => {
+                        error!("the import has failed: {:#}", anyhow::Error::from(error));
+                        prepared = None;
+                    }
+                }
+            }
+            Some(_) | None => report(now.done_bytes, now.total_bytes),
+        }
+        sleep(CHECK_PERIOD).await;
+    }
+}
+
+/// Returns a function that logs the progress now and then.
+fn reporter() -> impl FnMut(u64, u64) {
+    let mut last: Option<(Instant, u64)> = None;
+    move |done_bytes, total_bytes| {
+        if last.is_some_and(|(at, total)| {
+            total == total_bytes && (total == 0 || at.elapsed() < REPORT_PERIOD)
+        }) {
+            return;
+        }
+        last = Some((Instant::now(), total_bytes));
+        match total_bytes {
+            0 => info!("waiting for an import; run `raftery import FILE`"),
+            _ => info!(done_bytes, total_bytes, "importing"),
+        }
+    }
+}

@@ -1,0 +1,214 @@
+//! Finds and checks the data that a node imports at its first start.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Instant;
+
+use raftery_api::import_source;
+use raftery_config::{ClusterStart, ClusterState, NodeConfig};
+use raftery_etcd_file::{DataDir, EtcdMembers};
+use raftery_import::{Options, PrepareError, Prepared};
+use raftery_state::{ImportError, ImportSource, ImportStep};
+use tracing::info;
+
+use super::REPORT_PERIOD;
+
+/// Data that was read completely, and fits this node's quota.
+#[derive(Debug)]
+pub(crate) struct Source {
+    pub(crate) prepared: Prepared,
+    /// Set if the data is etcd's in this node's own data directory.
+    pub(crate) own_cluster: Option<EtcdMembers>,
+}
+
+/// Why a node refuses to import.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ImportStartError {
+    #[error("cannot import {}; nothing was changed", .path.display())]
+    File { path: PathBuf, source: PrepareError },
+    #[error("cannot import {}; nothing was changed", .path.display())]
+    Refused { path: PathBuf, source: ImportError },
+    #[error(
+        "cannot take over etcd's data directory: {0}; nothing was changed. Correct that in etcd, or start \
+         a new cluster with --import-file"
+    )]
+    Members(String),
+}
+
+impl Source {
+    pub(crate) fn description(&self) -> ImportSource {
+        import_source(self.prepared.source)
+    }
+}
+
+/// Returns true if the settings lead to something to import.
+pub(crate) fn has_source(config: &NodeConfig) -> bool {
+    config.import.file.is_some() || own_data_dir(config).is_some()
+}
+
+/// Reads all of the source, if there is one. This blocks.
+pub(crate) fn open_source(config: &NodeConfig) -> Result<Option<Source>, ImportStartError> {
+    let options = Options {
+        bump_revision: config.import.bump_revision,
+        drop_users: config.import.drop_users,
+        skip_hash_check: false,
+    };
+    let mut reported_at = Instant::now();
+    let report = |done: u64, total: u64| {
+        if reported_at.elapsed() >= REPORT_PERIOD {
+            reported_at = Instant::now();
+            info!(
+                percent = done * 100 / total.max(1),
+                "checking the data to import"
+            );
+        }
+    };
+    let (path, prepared) = match (&config.import.file, own_data_dir(config)) {
+        (Some(file), _) => (file.clone(), Prepared::open(file, options, report)),
+        (None, Some(dir)) => (
+            dir.member.clone(),
+            Prepared::open_data_dir(&dir, options, report),
+        ),
+        (None, None) => return Ok(None),
+    };
+    let prepared = match prepared {
+        Ok(prepared) => prepared,
+        Err(source) => return Err(ImportStartError::File { path, source }),
+    };
+    let own_cluster = prepared
+        .members
+        .clone()
+        .filter(|_| config.import.file.is_none());
+    let source = Source {
+        prepared,
+        own_cluster,
+    };
+    let found = source.description();
+    let checked = ImportStep::Begin(found).validate();
+    if let Err(source) = checked.and_then(|()| found.check_quota(config.quota_backend_bytes)) {
+        return Err(ImportStartError::Refused { path, source });
+    }
+    info!(
+        path = %path.display(),
+        revision = found.revision,
+        writes = found.writes,
+        leases = found.leases,
+        "found data to import"
+    );
+    Ok(Some(source))
+}
+
+/// Returns etcd's directory within `--data-dir`.
+pub(super) fn own_data_dir(config: &NodeConfig) -> Option<DataDir> {
+    let member = config.data_dir.join("member");
+    let wal = config.wal_dir.clone().unwrap_or_else(|| member.join("wal"));
+    let is_there = config.start != ClusterStart::Managed && member.join("snap/db").is_file();
+    is_there.then_some(DataDir { member, wal })
+}
+
+/// Returns the settings with which the members of etcd's cluster found the new one. As in etcd, the data
+/// directory overrules `--initial-cluster`, which often lists only the members of an earlier time.
+pub(crate) fn adopt_members(
+    config: &NodeConfig,
+    etcd: &EtcdMembers,
+) -> Result<NodeConfig, ImportStartError> {
+    let refuse = |why: String| Err(ImportStartError::Members(why));
+    let (mut initial_cluster, mut own) = (BTreeMap::new(), None);
+    for member in &etcd.members {
+        if member.is_learner {
+            return refuse(format!(
+                "member {:x} is a learner, and must be promoted or removed",
+                member.id
+            ));
+        }
+        // Members of etcd may share a name, or have none.
+        let namesakes = etcd
+            .members
+            .iter()
+            .filter(|other| other.name == member.name);
+        let name = match !member.name.is_empty() && namesakes.count() == 1 {
+            true => member.name.clone(),
+            false => format!("{:x}", member.id),
+        };
+        if member.id == etcd.own_id {
+            own = Some((name.clone(), member.peer_urls.clone()));
+        }
+        initial_cluster.insert(name, member.peer_urls.clone());
+    }
+    let Some((name, peer_urls)) = own else {
+        return refuse(format!(
+            "its owner, member {:x}, was removed from the cluster",
+            etcd.own_id
+        ));
+    };
+    info!(
+        members = ?initial_cluster,
+        "taking the members from etcd's data directory; --initial-cluster, its state and its token are ignored"
+    );
+    Ok(NodeConfig {
+        name,
+        initial_advertise_peer_urls: peer_urls,
+        start: ClusterStart::Static {
+            state: ClusterState::New,
+            token: format!("etcd-{:x}", etcd.cluster_id),
+            initial_cluster,
+        },
+        ..config.clone()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use raftery_etcd_file::EtcdMember;
+
+    use super::*;
+
+    fn cluster(names: &[&str]) -> EtcdMembers {
+        let member = |(id, name): (u64, &&str)| EtcdMember {
+            id,
+            name: (*name).to_owned(),
+            peer_urls: vec![format!("http://m{id}:2380")],
+            is_learner: false,
+        };
+        EtcdMembers {
+            cluster_id: 0xc,
+            own_id: 2,
+            members: (1..).zip(names).map(member).collect(),
+        }
+    }
+
+    #[test]
+    fn each_member_of_etcd_gets_a_place() {
+        let config =
+            adopt_members(&NodeConfig::default(), &cluster(&["a", "same", "same", ""])).unwrap();
+        let ClusterStart::Static {
+            initial_cluster,
+            token,
+            ..
+        } = &config.start
+        else {
+            panic!("{:?}", config.start);
+        };
+        assert_eq!(
+            initial_cluster.keys().collect::<Vec<_>>(),
+            ["2", "3", "4", "a"]
+        );
+        assert_eq!((&**token, &*config.name), ("etcd-c", "2"));
+        assert_eq!(config.check_first_start(), Ok(()));
+    }
+
+    #[test]
+    fn learners_and_removed_members_are_refused() {
+        let mut with_learner = cluster(&["a", "b", "c"]);
+        with_learner.members[2].is_learner = true;
+        for (etcd, expected) in [
+            (with_learner, "3 is a learner"),
+            (cluster(&["a"]), "2, was removed"),
+        ] {
+            let error = adopt_members(&NodeConfig::default(), &etcd)
+                .unwrap_err()
+                .to_string();
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+}

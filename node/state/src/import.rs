@@ -1,0 +1,290 @@
+//! The import of data into a cluster that has never served clients.
+//!
+//! ```text
+//! Await    the cluster waits for an import, and can't be opened otherwise
+//! Begin    names the source. A cluster takes only one
+//! Writes   appends writes at their own revisions
+//! Leases   collects leases. None exists yet, so none expires
+//! Finish   compacts, grants the leases, and opens the cluster
+//! ```
+//!
+//! Each step is checked against the state when it is applied. So steps can be repeated, and several
+//! importers of the same source do no harm.
+
+use std::collections::BTreeMap;
+
+use raftery_fs::Fs;
+use raftery_store::{IMPORTED_REVISION_MAX, ImportedWrite, Store, WritePosition, logical_bytes_of};
+use serde::{Deserialize, Serialize};
+
+use crate::leases::{LEASE_TTL_MAX_S, LEASES_MAX};
+
+/// The largest number by which a revision is raised at once.
+pub const BUMP_MAX: u64 = 1 << 50;
+
+/// A step of an import. Needs [`crate::ClusterVersion::IMPORTS`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum ImportStep {
+    /// Lets a cluster that isn't open wait for an import.
+    Await,
+    /// Names the source.
+    Begin(ImportSource),
+    /// Appends writes.
+    Writes {
+        /// The source of the writes.
+        source: ImportSource,
+        /// The store's newest write.
+        after: Option<WritePosition>,
+        /// The writes, in order.
+        writes: Vec<ImportedWrite>,
+    },
+    /// Collects leases.
+    Leases {
+        /// The source of the leases.
+        source: ImportSource,
+        /// The ID and the time to live in seconds of each lease.
+        leases: Vec<(i64, u64)>,
+    },
+    /// Ends the import.
+    Finish {
+        /// The source, which must be complete.
+        source: ImportSource,
+        /// Leases that keys name, but the source lacks. etcd keeps such keys for ever, so these leases
+        /// get the longest time to live.
+        missing_leases: Vec<i64>,
+    },
+}
+
+/// Describes all that is imported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImportSource {
+    /// The greater of the newest write's revision and the compact revision.
+    pub revision: i64,
+    /// The compact revision; −1 if there is none.
+    pub compact_revision: i64,
+    /// The number of writes.
+    pub writes: u64,
+    /// The size of their keys and values.
+    pub bytes: u64,
+    /// The HashKV of all writes before the compaction.
+    pub hash: u32,
+    /// The number of leases.
+    pub leases: u32,
+    /// A hash of the leases. It only tells sources apart.
+    pub leases_hash: u32,
+    /// At the end the revision rises by this number, and all history is compacted. With 0, neither happens.
+    pub bump: u64,
+}
+
+/// The state of an import. It is finished once the cluster is open.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Import {
+    /// `None` until the import has begun.
+    pub source: Option<ImportSource>,
+    /// The times to live of the leases that the last step grants.
+    pub(crate) leases: BTreeMap<i64, u64>,
+}
+
+/// Why a step was refused.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ImportError {
+    /// No importer sends such a step.
+    #[error("the import is invalid: {0}")]
+    Invalid(&'static str),
+    /// The cluster was opened without an import, or is about to be.
+    #[error(
+        "this cluster doesn't wait for an import. Only a new one can: start it with --wait-for-import, or \
+         create its RaftCluster with spec.bootstrap.manual"
+    )]
+    NotAwaited,
+    /// The cluster has begun or finished another import.
+    #[error(
+        "this cluster has already taken other data: revision {}, hash {}, bump {}. Repeat that import, or \
+         use a new cluster", .0.revision, .0.hash, .0.bump
+    )]
+    OtherSource(ImportSource),
+    /// The step doesn't follow from the previous ones.
+    #[error("the import is at another position")]
+    OtherPosition,
+    /// The source exceeds the quota.
+    #[error(
+        "the data takes {bytes} bytes, but the quota is {quota_bytes}. Raise --quota-backend-bytes or \
+         spec.storage.quota, or compact the source"
+    )]
+    TooLarge {
+        /// The size of the source as the quota counts it.
+        bytes: u64,
+        /// The quota.
+        quota_bytes: u64,
+    },
+    /// The store differs from the source.
+    #[error(
+        "the imported data has hash {actual}, but the source has {expected}: the file was changed during \
+         the import. Import it into a new cluster"
+    )]
+    Hash {
+        /// The hash of the source.
+        expected: u32,
+        /// The hash of the store.
+        actual: u32,
+    },
+}
+
+impl ImportStep {
+    /// Checks what can be checked without the state.
+    ///
+    /// # Errors
+    /// [`ImportError::Invalid`].
+    pub fn validate(&self) -> Result<(), ImportError> {
+        let require = |holds: bool, what| holds.then_some(()).ok_or(ImportError::Invalid(what));
+        match self {
+            Self::Await => Ok(()),
+            Self::Begin(source) => {
+                let revision = source.revision;
+                require(source.bump <= BUMP_MAX, "the bump exceeds 2^50")?;
+                require(
+                    source.leases as usize <= LEASES_MAX,
+                    "it has too many leases",
+                )?;
+                require(
+                    (1..=IMPORTED_REVISION_MAX).contains(&revision),
+                    "its revision is out of range",
+                )?;
+                require(
+                    (-1..=revision).contains(&source.compact_revision),
+                    "its compact revision is out of range",
+                )
+            }
+            Self::Writes {
+                source,
+                after,
+                writes,
+            } => {
+                let positions = after
+                    .iter()
+                    .chain(writes.iter().map(|write| &write.position));
+                require(
+                    positions.is_sorted_by(|a, b| a < b),
+                    "its writes are out of order",
+                )?;
+                let fits = |write: &ImportedWrite| {
+                    write.is_possible() && write.position.0 <= source.revision
+                };
+                require(writes.iter().all(fits), "it has an impossible write")
+            }
+            Self::Leases { leases, .. } => {
+                let fits =
+                    |(id, ttl_s): &(i64, u64)| *id != 0 && (1..=LEASE_TTL_MAX_S).contains(ttl_s);
+                require(leases.iter().all(fits), "it has an impossible lease")
+            }
+            Self::Finish { missing_leases, .. } => {
+                require(!missing_leases.contains(&0), "it has an impossible lease")
+            }
+        }
+    }
+
+    /// Returns the source that the step belongs to.
+    #[must_use]
+    pub fn source(&self) -> Option<&ImportSource> {
+        match self {
+            Self::Await => None,
+            Self::Begin(source)
+            | Self::Writes { source, .. }
+            | Self::Leases { source, .. }
+            | Self::Finish { source, .. } => Some(source),
+        }
+    }
+}
+
+impl ImportSource {
+    /// Returns the size of all writes, as the quota counts it.
+    #[must_use]
+    pub fn logical_bytes(&self) -> u64 {
+        logical_bytes_of(self.writes, self.bytes)
+    }
+
+    /// Checks that the source fits into a quota.
+    ///
+    /// # Errors
+    /// [`ImportError::TooLarge`].
+    pub fn check_quota(&self, quota_bytes: u64) -> Result<(), ImportError> {
+        let bytes = self.logical_bytes();
+        (bytes <= quota_bytes)
+            .then_some(())
+            .ok_or(ImportError::TooLarge { bytes, quota_bytes })
+    }
+}
+
+impl Import {
+    /// Returns true if a step changes something, and false if it was taken before.
+    ///
+    /// # Errors
+    /// If the step doesn't fit the state.
+    pub fn check<F: Fs>(
+        import: Option<&Self>,
+        is_open: bool,
+        store: &Store<F>,
+        step: &ImportStep,
+    ) -> Result<bool, ImportError> {
+        let (Some(import), Some(source)) = (import, step.source()) else {
+            return match step {
+                ImportStep::Await => Ok(import.is_none() && !is_open),
+                _ => Err(ImportError::NotAwaited),
+            };
+        };
+        if let Some(other) = import.source.filter(|begun| begun != source) {
+            return Err(ImportError::OtherSource(other));
+        }
+        let fits = match step {
+            _ if is_open => return Ok(false),
+            ImportStep::Await | ImportStep::Begin(_) => return Ok(import.source.is_none()),
+            _ if import.source.is_none() => false,
+            ImportStep::Writes { after, .. } if *after != store.newest_write() => false,
+            ImportStep::Writes { writes, .. } => {
+                let added: u64 = writes.iter().map(ImportedWrite::logical_bytes).sum();
+                if store.logical_bytes() + added > source.logical_bytes() {
+                    return Err(ImportError::Invalid(
+                        "it has more data than it has announced",
+                    ));
+                }
+                true
+            }
+            ImportStep::Leases { leases, .. } => {
+                let added = leases
+                    .iter()
+                    .filter(|(id, _)| !import.leases.contains_key(id));
+                if import.leases.len() + added.count() > source.leases as usize {
+                    return Err(ImportError::Invalid(
+                        "it has more leases than it has announced",
+                    ));
+                }
+                true
+            }
+            ImportStep::Finish { missing_leases, .. } => {
+                if import.leases.len() + missing_leases.len() > LEASES_MAX {
+                    return Err(ImportError::Invalid("its keys name too many leases"));
+                }
+                store.logical_bytes() == source.logical_bytes()
+                    && import.leases.len() == source.leases as usize
+                    && import
+                        .missing_leases(store)
+                        .eq(missing_leases.iter().copied())
+            }
+        };
+        fits.then_some(true).ok_or(ImportError::OtherPosition)
+    }
+
+    /// Returns the leases that imported keys name, but that weren't imported.
+    pub fn missing_leases<F: Fs>(&self, store: &Store<F>) -> impl Iterator<Item = i64> {
+        let is_missing = |id: &i64| !self.leases.contains_key(id) && store.lease_key_count(*id) > 0;
+        store.leases().filter(is_missing)
+    }
+}
+
+/// Returns the write that raises `revision` by `bump`. A compaction at its revision must follow.
+pub(crate) fn bump_write(revision: i64, bump: u64) -> Option<ImportedWrite> {
+    let raised = revision
+        .saturating_add_unsigned(bump.min(BUMP_MAX))
+        .min(IMPORTED_REVISION_MAX);
+    (raised > revision).then(|| ImportedWrite::bump(raised))
+}

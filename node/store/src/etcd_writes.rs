@@ -1,0 +1,221 @@
+//! Reads chosen writes from the revision log, as etcd's database stores them:
+//!
+//! ```text
+//! key    8  revision, big-endian
+//!        1  '_'
+//!        8  position among the writes of this revision, big-endian
+//!        1  't' for a tombstone, otherwise absent
+//! value  …  mvccpb.KeyValue as protobuf; for a tombstone only with its key; empty for the empty key
+//! ```
+//!
+//! The revision log has the same order as that database, so it is read from front to back.
+
+use std::sync::Arc;
+
+use raftery_fs::Fs;
+
+use crate::error::StoreIoError;
+use crate::frame::FrameDecoder;
+use crate::log::DamageReport;
+use crate::record::{Namespace, Put, Record, Revision};
+use crate::segment::{DATA_START, Segment};
+use crate::store::Store;
+
+/// The number of keys that are visited while the store is locked for reading. This takes a few
+/// milliseconds at most.
+pub(crate) const KEYS_PER_VISIT_MAX: usize = 4_096;
+
+/// The writes to read, as a visit of the index has found them.
+#[derive(Debug)]
+pub(crate) struct ChosenWrites {
+    /// All writes after the compact revision and up to `revision` are chosen.
+    pub(crate) compact_revision: i64,
+    pub(crate) revision: i64,
+    /// The number of these writes.
+    pub(crate) recent: usize,
+    /// The chosen writes up to the compact revision, in any order.
+    pub(crate) compacted: Vec<Revision>,
+}
+
+/// Reads writes without the store. It keeps the files open, so later writes, rewrites and deletions don't
+/// affect it.
+pub struct EtcdWrites<F: Fs> {
+    parts: Vec<LogPart<F>>,
+    chosen: ChosenWrites,
+    /// `None` before the first step.
+    at: Option<ReadPosition>,
+    damage: DamageReport,
+}
+
+struct LogPart<F: Fs> {
+    segment: Arc<Segment<F>>,
+    /// The end of the last frame that was flushed.
+    end: u64,
+    /// The frames after `end`.
+    unwritten: Vec<u8>,
+}
+
+#[derive(Default)]
+struct ReadPosition {
+    part: usize,
+    /// The offset and the sequence number of the next frame; `None` at the start of the part.
+    frame: Option<(u64, u64)>,
+    /// How many of the chosen writes were read.
+    compacted: usize,
+    recent: usize,
+}
+
+impl<F: Fs> Store<F> {
+    /// Returns a reader of the log in its current state.
+    pub(crate) fn etcd_writes(&self, chosen: ChosenWrites) -> EtcdWrites<F> {
+        let log = &self.log;
+        let part = |slot| {
+            let state = log.table.get(slot);
+            LogPart {
+                segment: Arc::clone(&state.segment),
+                end: state.bytes,
+                unwritten: match slot == log.newest_slot() {
+                    true => log.buffer.clone(),
+                    false => Vec::new(),
+                },
+            }
+        };
+        EtcdWrites {
+            parts: log.order.iter().copied().map(part).collect(),
+            chosen,
+            at: None,
+            damage: log.damage.clone(),
+        }
+    }
+}
+
+impl<F: Fs> EtcdWrites<F> {
+    /// Reads the next part of the log, and passes the key and the value of each write to `each`. Returns
+    /// false at the end. The step after that begins again.
+    ///
+    /// # Errors
+    /// If the log can't be read, or if a write is missing that the index refers to.
+    pub fn step(&mut self, each: impl FnMut(&[u8], &[u8])) -> Result<bool, StoreIoError> {
+        let read = self.read_next(each);
+        self.damage.record_damage(read)
+    }
+
+    fn read_next(&mut self, mut each: impl FnMut(&[u8], &[u8])) -> Result<bool, StoreIoError> {
+        let at = self.at.get_or_insert_with(|| {
+            // This takes too long to be done while the store is locked.
+            self.chosen.compacted.sort_unstable();
+            ReadPosition::default()
+        });
+        let Some(LogPart {
+            segment,
+            end,
+            unwritten,
+        }) = self.parts.get(at.part)
+        else {
+            self.at = None;
+            return Ok(false);
+        };
+        let (start, mut sequence) = at.frame.unwrap_or((DATA_START, segment.sequence));
+        let flushed = (start < *end).then(|| segment.read_frames(start, sequence, *end));
+        let flushed = flushed.transpose()?;
+        let frames = FrameDecoder {
+            path: &segment.path,
+            data: flushed.as_deref().unwrap_or(unwritten),
+            start,
+            salt: segment.salt,
+        };
+        let damaged = |reason| StoreIoError::damaged(&segment.path, start, reason);
+        let (mut offset, mut encoded) = (start, Vec::new());
+        while let Some(frame) = frames.decode_at(offset, sequence)? {
+            for (_, record) in frame.records() {
+                let (record, _) = record.ok_or_else(|| damaged("a record is malformed"))?;
+                if at.takes(&self.chosen, &record) {
+                    encoded.clear();
+                    let key_bytes = encode_etcd_write(&record, &mut encoded);
+                    each(&encoded[..key_bytes], &encoded[key_bytes..]);
+                }
+            }
+            (offset, sequence) = (frame.next, sequence + 1);
+        }
+        if offset == start && !frames.data.is_empty() {
+            return Err(damaged("frame checksum mismatch"));
+        }
+        at.frame = (flushed.is_some()).then_some((offset, sequence));
+        at.part += usize::from(flushed.is_none());
+        let is_missing =
+            at.recent < self.chosen.recent || at.compacted < self.chosen.compacted.len();
+        if at.part == self.parts.len() && is_missing {
+            return Err(damaged("the log lacks a write that the index refers to"));
+        }
+        Ok(true)
+    }
+}
+
+impl ReadPosition {
+    /// Returns true if the next record of the log is chosen, and counts it.
+    fn takes(&mut self, chosen: &ChosenWrites, record: &Record<'_>) -> bool {
+        let revision = record.revision;
+        if record.namespace != Namespace::Keys || revision.main > chosen.revision {
+            return false;
+        }
+        if revision.main > chosen.compact_revision {
+            self.recent += 1;
+            return true;
+        }
+        let is_next = chosen.compacted.get(self.compacted) == Some(&revision);
+        self.compacted += usize::from(is_next);
+        is_next
+    }
+}
+
+/// Appends a write to `out` as etcd's database stores it: key, then value. Returns the end of the key.
+pub(crate) fn encode_etcd_write(record: &Record<'_>, out: &mut Vec<u8>) -> usize {
+    let Revision { main, sub } = record.revision;
+    out.extend_from_slice(&main.to_be_bytes());
+    out.push(b'_');
+    out.extend_from_slice(&u64::from(sub).to_be_bytes());
+    if record.put.is_none() {
+        out.push(b't');
+    }
+    let key_end = out.len();
+    encode_bytes(1, record.key, out);
+    if let Some(Put {
+        create_revision,
+        version,
+        lease,
+        value,
+    }) = record.put.filter(|_| !record.key.is_empty())
+    {
+        encode_number(2, create_revision, out);
+        encode_number(3, main, out);
+        encode_number(4, version, out);
+        encode_bytes(5, value, out);
+        encode_number(6, lease, out);
+    }
+    key_end
+}
+
+/// Encodes a protobuf field of wire type 0; omits it if it is 0.
+fn encode_number(field: u8, number: i64, out: &mut Vec<u8>) {
+    if number != 0 {
+        out.push(field << 3);
+        encode_varint(number.cast_unsigned(), out);
+    }
+}
+
+/// Encodes a protobuf field of wire type 2; omits it if it is empty.
+fn encode_bytes(field: u8, bytes: &[u8], out: &mut Vec<u8>) {
+    if !bytes.is_empty() {
+        out.push(field << 3 | 2);
+        encode_varint(bytes.len() as u64, out);
+        out.extend_from_slice(bytes);
+    }
+}
+
+fn encode_varint(mut number: u64, out: &mut Vec<u8>) {
+    while number >= 0x80 {
+        out.push(number as u8 | 0x80);
+        number >>= 7;
+    }
+    out.push(number as u8);
+}
