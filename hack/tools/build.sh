@@ -39,7 +39,7 @@ if [ ! -e "$RAFTERY_TOOLS/.complete" ]; then
   go build -trimpath -ldflags "-s -w" -o "$RAFTERY_TOOLS/devtools" .
   helm=$("$ROOT/hack/tools/conda.sh" helm)
   ln -sfn "$helm/helm" "$RAFTERY_TOOLS/helm"
-  for name in coredns etcd etcdctl etcd-concurrency etcd-observer; do ln -sfn devtools "$RAFTERY_TOOLS/$name"; done
+  for name in coredns etcd etcdctl etcdutl etcd-concurrency etcd-observer; do ln -sfn devtools "$RAFTERY_TOOLS/$name"; done
   touch "$RAFTERY_TOOLS/.complete"
 fi
 # For people and shells: a path that does not change with the pins.
