@@ -1,1 +1,254 @@
+//! The tests with processes show that etcd reads and writes the same format.
+//!
+//! `RAFTERY_FUZZ_SECONDS=3600` sets the duration of the fuzzing; `SEED=n` repeats a single run.
 
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use fastrand::Rng;
+use prost::encoding::{bytes as bytes_field, int64, uint64};
+
+use crate::wal::check_applied;
+use crate::*;
+
+fn records(rng: &mut Rng, count: i64, value_bytes_max: usize) -> Vec<Record> {
+    let record = |at: i64| Record {
+        revision: 2 + at / 3,
+        sub: (at % 3) as u32,
+        key: vec![rng.u8(..); rng.usize(1..20)].into(),
+        put: (rng.u8(..5) > 0).then(|| Put {
+            create_revision: 2,
+            version: rng.i64(1..9),
+            lease: rng.i64(-2..3),
+            value: vec![rng.u8(..); rng.usize(..=value_bytes_max)].into(),
+        }),
+    };
+    (0..count).map(record).collect()
+}
+
+fn leases() -> Vec<Lease> {
+    [1, i64::MAX, -7]
+        .map(|id| Lease {
+            id,
+            ttl_seconds: 60,
+        })
+        .into()
+}
+
+fn snapshot(records: &[Record]) -> Vec<u8> {
+    let contents = Contents {
+        compact_revision: 4,
+        index: 9,
+        term: 2,
+        leases: leases().into_iter().rev().collect(),
+    };
+    let write = |mut writer: SnapshotWriter| {
+        let mut file = Vec::new();
+        for (key, value) in records.iter().map(Record::encode) {
+            writer.push(&key, &value);
+            file.extend(writer.take());
+        }
+        let (layout, rest, checksum) = writer.finish(&contents);
+        (layout, [&file[..], &rest, &checksum].concat())
+    };
+    let (layout, _) = write(SnapshotWriter::measuring());
+    let (written, file) = write(SnapshotWriter::new(layout));
+    assert_eq!((written, layout.bytes + 32), (layout, file.len() as u64));
+    file
+}
+
+/// Reads all of a file, as an import does.
+fn read(path: &Path, bytes: &[u8]) -> Result<(Vec<Record>, Vec<Lease>, i64), FileError> {
+    std::fs::write(path, bytes).unwrap();
+    let file = EtcdFile::open(path)?;
+    file.verify_checksum(|_| {})?;
+    file.has_authentication()?;
+    file.consistent_index()?;
+    file.hash()?;
+    let records = file.records().collect::<Result<_, _>>()?;
+    Ok((
+        records,
+        file.leases().collect::<Result<_, _>>()?,
+        file.compact_revision()?,
+    ))
+}
+
+fn temporary() -> tempfile::TempPath {
+    tempfile::NamedTempFile::new().unwrap().into_temp_path()
+}
+
+#[test]
+fn trees_of_each_depth_are_read_as_written() {
+    let rng = &mut Rng::with_seed(1);
+    for (count, value_bytes_max) in [(0, 0), (1, 0), (3_000, 50), (250, 60_000), (3, 3 << 20)] {
+        let mut records = records(rng, count, value_bytes_max);
+        records.push(Record {
+            revision: 1 << 40,
+            sub: 0,
+            key: bytes::Bytes::new(),
+            put: Some(Put::default()),
+        });
+        records.truncate(count as usize * 2);
+        let found = read(&temporary(), &snapshot(&records)).unwrap();
+        assert!(found == (records, leases(), 4), "{count} records");
+    }
+}
+
+#[test]
+fn bad_files_are_refused_with_the_cause() {
+    let file = snapshot(&records(&mut Rng::with_seed(1), 100, 1_000));
+    let mut flipped = file.clone();
+    flipped[20_000] ^= 1;
+    for (bytes, expected) in [
+        (&file[..0], "it is empty"),
+        (&file[..30], "first pages are unreadable"),
+        (&file[..file.len() / 2], "it is cut off"),
+        (&flipped, "SHA-256 doesn't match"),
+        (b"\x1f\x8b\x08", "gunzip"),
+        (b"{\"kvs\": []}", "another format"),
+    ] {
+        let error = read(&temporary(), bytes).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn a_file_that_etcd_has_locked_is_refused() {
+    let path = temporary();
+    let etcd = std::fs::File::open(&path).unwrap();
+    etcd.lock().unwrap();
+    assert!(matches!(EtcdFile::open(&path), Err(FileError::Locked)));
+}
+
+/// Returns a log with one entry for each index and field of `InternalRaftRequest`.
+fn log(entries: &[(u64, u32)]) -> Vec<u8> {
+    let frame = |kind: i64, data: Vec<u8>| {
+        let mut record = Vec::new();
+        int64::encode(1, &kind, &mut record);
+        bytes_field::encode(3, &data, &mut record);
+        let padding = record.len().next_multiple_of(8) - record.len();
+        let flag = if padding > 0 {
+            (0x80 | padding as u64) << 56
+        } else {
+            0
+        };
+        [
+            &(record.len() as u64 | flag).to_le_bytes()[..],
+            &record,
+            &vec![0; padding],
+        ]
+        .concat()
+    };
+    let mut file = frame(1, vec![8, 5, 16, 6]);
+    for (index, field) in entries {
+        let (mut request, mut entry) = (Vec::new(), Vec::new());
+        bytes_field::encode(*field, &vec![0_u8; 3], &mut request);
+        uint64::encode(3, index, &mut entry);
+        bytes_field::encode(4, &request, &mut entry);
+        file.extend(frame(2, entry));
+    }
+    file.extend([0; 64]);
+    file
+}
+
+fn check_log(dir: &Path, log: &[u8]) -> Result<(u64, u64), FileError> {
+    std::fs::write(dir.join("0000000000000000-0000000000000000.wal"), log).unwrap();
+    check_applied(dir, 10).map(|owner| (owner.member_id, owner.cluster_id))
+}
+
+#[test]
+fn only_unapplied_entries_that_change_data_are_refused() {
+    const PUT: u32 = 4;
+    const ALARM: u32 = 10;
+    let dir = tempfile::tempdir().unwrap();
+    assert!(matches!(
+        check_applied(dir.path(), 10),
+        Err(FileError::UnusableLog { .. })
+    ));
+    for (entries, missing) in [
+        (&[(10, PUT)][..], None),
+        (&[(10, PUT), (11, ALARM)], None),
+        (&[(11, ALARM), (12, PUT), (13, ALARM)], Some(12)),
+        (&[(11, PUT), (12, PUT), (11, ALARM)], None),
+    ] {
+        match (check_log(dir.path(), &log(entries)), missing) {
+            (Ok(owner), None) => assert_eq!(owner, (5, 6)),
+            (Err(FileError::LacksWrites { entry, .. }), Some(index)) => assert_eq!(entry, index),
+            (other, _) => panic!("{entries:?}: {other:?}"),
+        }
+    }
+    let torn = check_log(dir.path(), &log(&[(11, PUT)])[..30]);
+    assert!(
+        matches!(torn, Err(FileError::UnusableLog { .. })),
+        "{torn:?}"
+    );
+}
+
+/// Changes a few places, mostly headers and elements of pages.
+fn mutate(rng: &mut Rng, bytes: &mut Vec<u8>) {
+    for _ in 0..rng.usize(1..5) {
+        let page = rng.usize(..bytes.len()) / 4_096 * 4_096;
+        let reach = [16, 64, 1_024, 4_096][rng.usize(..4)];
+        let at = (page + rng.usize(..reach)).min(bytes.len() - 8);
+        let number = [0, u64::MAX, rng.u64(..64), rng.u64(..1 << 17), rng.u64(..)][rng.usize(..5)];
+        match [1, 2, 4, 8, 0][rng.usize(..5)] {
+            0 => bytes[at] ^= 1 << rng.u8(..8),
+            width => {
+                bytes[at / width * width..][..width].copy_from_slice(&number.to_le_bytes()[..width]);
+            }
+        }
+    }
+    if rng.u8(..20) == 0 {
+        bytes.truncate(rng.usize(..bytes.len()));
+    }
+}
+
+#[test]
+fn no_damaged_file_makes_the_reader_panic_or_grow() {
+    let number = |name| {
+        std::env::var(name)
+            .ok()
+            .map(|text| text.parse::<u64>().unwrap())
+    };
+    let seconds = number("RAFTERY_FUZZ_SECONDS");
+    let first = number("SEED")
+        .or(seconds.map(|_| fastrand::u64(..1 << 62)))
+        .unwrap_or(0);
+    let end = Instant::now() + Duration::from_secs(seconds.unwrap_or(0));
+    let runs_min = if number("SEED").is_some() { 1 } else { 3_000 };
+    let rng = &mut Rng::with_seed(1);
+    // Without their checksums, the damage reaches the reader.
+    let files = [(5, 10), (400, 300), (12, 20_000)]
+        .map(|(count, bytes)| snapshot(&records(rng, count, bytes)));
+    let files = files.map(|file| file[..file.len() - 32].to_vec());
+    let (dir, mut runs, mut refused) = (tempfile::tempdir().unwrap(), 0, 0);
+    while runs < runs_min || Instant::now() < end {
+        let seed = first + runs;
+        let run = std::panic::catch_unwind(|| {
+            let rng = &mut Rng::with_seed(seed);
+            let mut entries = log(&[(9, 4), (10, 6), (11, 10)]);
+            mutate(rng, &mut entries);
+            let _ = check_log(dir.path(), &entries);
+            let mut file = files[rng.usize(..files.len())].clone();
+            mutate(rng, &mut file);
+            let found = read(&dir.path().join("db"), &file);
+            let records = found.iter().flat_map(|(records, ..)| records);
+            assert!(records.map(Record::bytes).sum::<usize>() <= file.len());
+            found.is_err()
+        });
+        refused += u64::from(run.unwrap_or_else(|_| panic!("SEED={seed}")));
+        runs += 1;
+    }
+    let status = std::fs::read_to_string("/proc/self/status").unwrap();
+    let peak = status
+        .lines()
+        .find_map(|line| line.strip_prefix("VmHWM:"))
+        .unwrap()
+        .trim();
+    println!("figure: {runs} damaged files, {refused} refused; peak memory {peak}");
+    assert!(
+        peak.trim_end_matches(" kB").parse::<u64>().unwrap() < 256 << 10,
+        "{peak}"
+    );
+    assert!(runs == 1 || (refused > runs / 20 && refused < runs));
+}
