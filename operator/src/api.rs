@@ -35,6 +35,7 @@ mod storage;
 mod tls;
 mod version;
 
+pub(crate) use bootstrap::{ImportPhase, ImportStatus};
 pub(crate) use clients::ClientAccess;
 pub(crate) use cluster::RaftCluster;
 pub(crate) use compaction::AutoCompaction;
@@ -49,7 +50,8 @@ pub(crate) use metadata::{Annotations, Labels};
 pub(crate) use notes::{Contender, OperatorNotes, Release};
 pub(crate) use options::OptionsSpec;
 pub(crate) use pod_template::PodTemplate;
+pub(crate) use recovery::{RecoveryStatus, SurvivorStatus};
 pub(crate) use size::{Size, parse_bytes, parse_millis};
 pub(crate) use status::{Handled, RaftClusterStatus};
 pub(crate) use storage::{QUOTA_BYTES_DEFAULT, WhenDeleted, fitting_quota};
-pub(crate) use version::{OPERATOR_VERSION, V0_2, V0_3, V0_4, is_at_least, minor};
+pub(crate) use version::{OPERATOR_VERSION, V0_2, V0_3, V0_4, V0_5, is_at_least, minor};

@@ -42,7 +42,9 @@ pub(crate) fn warning(reason: &str, note: &str) -> Event {
 pub(crate) fn of_step(step: &Step, summary: &str) -> Option<Event> {
     match step {
         Step::MarkClaim { .. } | Step::AssignIdentity { .. } => None,
-        Step::DeclineTransfer | Step::Recover { .. } => Some(warning(step.kind(), summary)),
+        Step::DeclineTransfer | Step::DeclineRecovery | Step::Recover { .. } => {
+            Some(warning(step.kind(), summary))
+        }
         _ => Some(normal(step.kind(), summary)),
     }
 }
@@ -145,6 +147,7 @@ pub(crate) fn of_requests(
         .into_iter()
         .map(|note| ("InvalidAnnotation", note))
         .collect();
+    warnings.extend(of_bootstrap(desired, view).map(|note| ("BootstrapIgnored", note.to_owned())));
     let size = desired.goal.replicas;
     if size > 0 && size.is_multiple_of(2) {
         let note = format!(
@@ -154,6 +157,21 @@ pub(crate) fn of_requests(
         warnings.push(("EvenSize", note));
     }
     warnings
+}
+
+/// `spec.bootstrap` is read once. Describes a later change from which a user may expect more.
+fn of_bootstrap(desired: &DesiredCluster, view: &ClusterView<'_>) -> Option<&'static str> {
+    let own = view.leader?.identity;
+    if desired.goal.awaits_import {
+        return (own.open && own.import.is_none()).then_some(
+            "spec.bootstrap.manual has no effect: this cluster was founded without it, and only a \
+             new cluster can import. Create a RaftCluster with another name",
+        );
+    }
+    own.is_importing().then_some(
+        "the cluster keeps waiting for its import although spec.bootstrap.manual was removed. To \
+         start empty, delete the RaftCluster and its volume claims, and create it again",
+    )
 }
 
 /// Returns reason and note of a warning if the operator takes over CAs that it has not created for
@@ -196,6 +214,23 @@ mod tests {
         for (previous, next, count) in [(None, None, 0), (None, Some(1), 1), (Some(1), Some(9), 0)]
         {
             assert_eq!(of_status(&status(previous), &status(next)).len(), count);
+        }
+    }
+
+    #[test]
+    fn a_later_change_of_the_bootstrap_causes_a_warning() {
+        for (before, after) in [(false, false), (false, true), (true, false), (true, true)] {
+            let mut model = Model::new(3);
+            model.spec.awaits_import = before;
+            model.run(60);
+            let mut desired = DesiredCluster::example(json!({})).unwrap();
+            desired.goal.awaits_import = after;
+            let observed = model.observe();
+            let view = ClusterView::new(&model.spec, &observed, model.notes.clone(), model.now);
+            assert_eq!(
+                of_requests(&desired, &view).len(),
+                usize::from(before != after)
+            );
         }
     }
 

@@ -18,6 +18,8 @@ mod failures_test;
 #[cfg(test)]
 mod ownership_test;
 #[cfg(test)]
+mod recovery_test;
+#[cfg(test)]
 mod steps_test;
 #[cfg(test)]
 mod takeover_test;

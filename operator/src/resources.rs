@@ -36,16 +36,16 @@ pub(crate) use mongodb::{
 pub(crate) use mongodb_tls::{is_mongodb_tls_current, mongodb_tls_secret};
 pub(crate) use names::{
     ADMIN_PORT, CA_KEY, CERTIFICATE_KEY, CLIENT_CA_KEY, COMPONENT_MONGODB, COMPONENT_NODE,
-    LABEL_CLUSTER, LABEL_HAS_DATA, MEMBER_ID_ANNOTATION, MONGODB_IMAGE_ANNOTATION, OLD_RELEASE,
-    PEER_CA_KEY, PRIVATE_KEY_KEY, TAKEN_OVER_ANNOTATION, TEMPLATE_HASH_ANNOTATION,
-    VERSION_ANNOTATION, admin_secret_name, ca_secret_name, client_secret_name, client_service_name,
-    client_url, config_map_name, managed_mongodb_name, mongodb_tls_secret_name,
-    old_selector_labels, owner_reference, peer_url, peers_service_name, selector_labels,
-    selector_text,
+    LABEL_CLUSTER, LABEL_HAS_DATA, LABEL_REPLACES_LINEAGE, MEMBER_ID_ANNOTATION,
+    MONGODB_IMAGE_ANNOTATION, OLD_RELEASE, PEER_CA_KEY, PRIVATE_KEY_KEY, TAKEN_OVER_ANNOTATION,
+    TEMPLATE_HASH_ANNOTATION, VERSION_ANNOTATION, admin_secret_name, ca_secret_name,
+    client_secret_name, client_service_name, client_url, config_map_name, managed_mongodb_name,
+    mongodb_tls_secret_name, old_selector_labels, owner_reference, peer_url, peers_service_name,
+    selector_labels, selector_text,
 };
 pub(crate) use network_policy::{mongodb_network_policy, needs_network_policy, network_policy};
 pub(crate) use pdb::pdb;
 pub(crate) use pod::{DATA_VOLUME, NODE_CONTAINER};
 pub(crate) use secret_metadata::with_spec_metadata;
-pub(crate) use services::{client_service, peers_service};
+pub(crate) use services::{client_service, fence_of, peers_service};
 pub(crate) use statefulset::{statefulset, template_annotation};

@@ -6,6 +6,7 @@
 mod certificates_ready;
 mod clients_authenticated;
 mod conditions;
+mod import;
 mod inputs;
 mod ledger_exported;
 mod members;
@@ -15,6 +16,7 @@ mod problem;
 mod quorum_healthy;
 mod ready;
 mod reconciling;
+mod recovery;
 mod stalled;
 mod storage;
 mod takeover;
@@ -66,7 +68,14 @@ pub(crate) fn compute_status(
         &previous.handled.restart
     };
     let authorities = inputs.snapshot.credentials.authorities.as_ref();
+    let recovery = recovery::recovery(view, goal);
     let mut status = RaftClusterStatus {
+        lineage: leader
+            .map(|leader| leader.lineage.to_string())
+            .or_else(|| Some(recovery.as_ref()?.lineage.clone()))
+            .or_else(|| previous.lineage.clone()),
+        import: import::import(view, previous.import.as_ref()),
+        recovery,
         observed_generation: Some(goal.generation),
         version: operator
             .release
@@ -94,7 +103,7 @@ pub(crate) fn compute_status(
             .or(inputs.certificates.report.advice.as_ref())
             .cloned(),
         handled: Handled {
-            recover: None,
+            recover: plan.notes.handled.recover.clone(),
             replace: plan.notes.handled.replace.map(|id| id.to_string()),
             restart: restart.clone(),
             rotate_ca: authorities

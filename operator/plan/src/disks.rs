@@ -77,7 +77,9 @@ pub(crate) fn recreate_pod_without_claim(view: &ClusterView<'_>) -> Option<Decis
 fn why_unneeded(view: &ClusterView<'_>, ordinal: u32) -> Option<String> {
     let claim = view.claim(ordinal)?;
     let own = view.node(ordinal).and_then(|node| node.identity.as_ref());
-    if own.is_some_and(|own| view.is_left_behind(own)) {
+    // The survivor of a lost quorum has only removed the members that it knew of.
+    let is_old = view.notes.fence.is_some() && claim.member.is_some();
+    if own.is_some_and(|own| view.is_left_behind(own)) || (is_old && view.node(ordinal).is_none()) {
         return Some("the cluster has continued with another copy".to_owned());
     }
     // Until the cluster opens, the mark may be that of a founding that was given up.

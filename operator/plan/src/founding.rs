@@ -36,10 +36,20 @@ pub(crate) fn plan(view: &ClusterView<'_>) -> Option<Decision> {
     None
 }
 
-/// Records that all members have joined. Once that is stored, lets the cluster accept clients.
+/// Records that all members have joined. Once that is stored, lets the cluster accept clients, or
+/// wait for an import.
 pub(crate) fn open(view: &ClusterView<'_>) -> Option<Decision> {
-    if view.leader?.identity.open {
+    if view.leader?.identity.is_founded() {
         return None;
+    }
+    if view.spec.awaits_import {
+        if (view.identities()).any(|(_, own)| !own.can_import_and_recover) {
+            return Some(refuse_old_members(view));
+        }
+        if view.notes.founded {
+            let summary = "let the cluster wait for an import";
+            return Some(Decision::step(Step::AwaitImport, summary));
+        }
     }
     if view.notes.founded {
         return Some(Decision::step(Step::Open, "let the cluster accept clients"));
@@ -47,6 +57,21 @@ pub(crate) fn open(view: &ClusterView<'_>) -> Option<Decision> {
     let is_complete =
         view.voter_count() >= view.spec.replicas && disks::mark_voters(view).is_none();
     is_complete.then(|| Decision::step(Step::MarkFounded, "record that all members have joined"))
+}
+
+/// Tells how to import, until the import is finished. This wait has no deadline.
+pub(crate) fn wait_for_import(view: &ClusterView<'_>) -> Option<Decision> {
+    let own = view.leader?.identity;
+    let import = own.import.filter(|_| own.is_importing())?;
+    let name = &view.spec.name;
+    let command = view.spec.kubectl(&format!("raftery import {name} FILE"));
+    Some(if import.revision == 0 {
+        Decision::wait("waiting for an import").advise(format!("Load a snapshot with {command}."))
+    } else {
+        Decision::wait(format!("importing revision {}", import.revision)).advise(format!(
+            "If the import was interrupted, continue it with the same file and options: {command}."
+        ))
+    })
 }
 
 /// Reports nodes that do not belong to a single cluster, or that have each other's volumes.
@@ -85,6 +110,15 @@ fn refuse_emptied_volumes(view: &ClusterView<'_>, ordinal: u32) -> Decision {
     .advise(format!(
         "Restore the volumes. To start an empty cluster instead, run {delete}."
     ))
+}
+
+fn refuse_old_members(view: &ClusterView<'_>) -> Decision {
+    conflict_decision("spec.bootstrap.manual needs members of version 0.5.0 or later".to_owned())
+        .advise(format!(
+            "The cluster has no data yet. Delete it and its volume claims, and create it again with \
+             a later spec.version. To start empty instead, remove spec.bootstrap with {}.",
+            view.edit_command()
+        ))
 }
 
 fn conflict_decision(summary: String) -> Decision {

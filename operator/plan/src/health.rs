@@ -95,13 +95,13 @@ impl<'a> ClusterView<'a> {
     }
 
     /// Returns whether a voter is up to date and its pod is ready. No pod is ready before the
-    /// cluster accepts clients, or while the members have different data.
+    /// founding is over, or while the members have different data.
     pub(crate) fn is_well(&self, placed: PlacedMember<'a>) -> bool {
-        let is_open = self.leader.is_some_and(|leader| leader.identity.open);
+        let is_founded = self.leader.is_some_and(|it| it.identity.is_founded());
         self.is_up_to_date(placed)
             && self
                 .pod(placed.ordinal)
-                .is_some_and(|pod| pod.ready || !is_open || self.is_corrupt())
+                .is_some_and(|pod| pod.ready || !is_founded || self.is_corrupt())
     }
 
     /// Returns whether a member contributes nothing to the quorum, and is not merely restarting.

@@ -12,6 +12,7 @@ mod decision;
 mod disks;
 mod explain;
 mod fail_slow;
+mod fence;
 mod founding;
 mod gates;
 mod health;
@@ -22,12 +23,14 @@ mod moved;
 mod notes;
 mod observed;
 mod plan;
+mod recovery;
 mod refresh;
 mod replace;
 mod rollout;
 mod size;
 mod spec;
 mod step;
+mod survivors;
 pub mod takeover;
 mod template;
 mod veto;
@@ -36,15 +39,17 @@ mod volumes;
 
 pub use clients::{Refusal, format_bytes};
 pub use decision::Obstacle;
+pub use fence::{Fence, PendingRecovery};
 pub use ids::{ClusterId, Incarnation, Lineage, MemberId, ParseIdError};
 pub use notes::{FailedRollout, HandledRequests, MemberNote, Notes, Slowness};
 pub use observed::{
-    Alarm, Blocker, Claim, ClaimTemplate, Container, Disk, Exit, Identity, LedgerExport, Machine,
-    MachineState, Member, Moved, NodeReport, ObjectVersion, Observed, Ordinal, Pod, Role, Space,
-    StatefulSet, WaitingFor,
+    Alarm, Blocker, Claim, ClaimTemplate, Container, Disk, Exit, Identity, Import, LedgerExport,
+    Machine, MachineState, Member, Moved, NodeReport, ObjectVersion, Observed, Ordinal, Pod, Role,
+    Space, StatefulSet, WaitingFor,
 };
 pub use plan::{Plan, PlanState, Workload, plan};
-pub use spec::{FailSlow, Spec, TransferRequest};
+pub use spec::{FailSlow, RecoverRequest, Spec, TransferRequest};
 pub use step::{Grace, Step};
+pub use survivors::LostQuorum;
 pub use veto::FailSlowVeto;
 pub use view::{ClusterView, Leader, PlacedMember};

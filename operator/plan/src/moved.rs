@@ -45,6 +45,7 @@ pub(crate) fn plan(view: &ClusterView<'_>) -> Option<Decision> {
         id: best.member_id,
         ordinal,
         lineage: best.lineage,
+        bump_revision: 0,
     };
     let name = view.spec.pod_name(ordinal);
     let summary = format!("{context}: continue with {name}, which has the newest data");
@@ -52,7 +53,7 @@ pub(crate) fn plan(view: &ClusterView<'_>) -> Option<Decision> {
 }
 
 /// Returns whether the disk at this vacant ordinal must stay for now. The old copies go one at a
-/// time, each after the previous newcomer votes.
+/// time, each after the previous newcomer votes. So do the old disks after a lost quorum.
 pub(crate) fn keeps_copy(view: &ClusterView<'_>, ordinal: u32) -> bool {
     if !may_hold_copy(view, ordinal) || view.voter_count() >= view.spec.replicas {
         return false;
@@ -63,10 +64,11 @@ pub(crate) fn keeps_copy(view: &ClusterView<'_>, ordinal: u32) -> bool {
 }
 
 impl<'a> ClusterView<'a> {
-    /// Returns whether a node has a copy of the lineage that this cluster has left.
+    /// Returns whether a node has the data of a lineage that this cluster has left.
     pub(crate) fn is_left_behind(&self, own: &Identity) -> bool {
         let recovery = self.notes.recovery;
-        recovery.is_some_and(|recovery| recovery.ended == own.lineage && recovery.has_successor)
+        self.has_ended(own.lineage)
+            || recovery.is_some_and(|it| it.ended == own.lineage && it.has_successor)
     }
 
     /// Notes that a copy has continued, and forgets it when the last old disk is gone.
@@ -93,13 +95,17 @@ impl<'a> ClusterView<'a> {
                 has_successor: true,
             });
         }
-        let mut ordinals = self.observed.ordinals.keys();
-        let is_complete = self.knows_members()
-            && self.voter_count() >= self.spec.replicas.max(1)
-            && ordinals.all(|ordinal| self.member_at(*ordinal).is_some());
-        if is_complete {
+        if self.has_only_members() {
             self.notes.recovery = None;
         }
+    }
+
+    /// Returns whether the cluster has its size, and each pod and claim belongs to a member.
+    pub(crate) fn has_only_members(&self) -> bool {
+        let mut ordinals = self.observed.ordinals.keys();
+        self.knows_members()
+            && self.voter_count() >= self.spec.replicas.max(1)
+            && ordinals.all(|ordinal| self.member_at(*ordinal).is_some())
     }
 }
 
@@ -109,7 +115,10 @@ fn may_hold_copy(view: &ClusterView<'_>, ordinal: u32) -> bool {
     };
     match view.node(ordinal) {
         Some(node) => node.identity.iter().any(|own| view.is_left_behind(own)),
-        None => view.notes.recovery.is_some() && claim.member.is_some(),
+        None => {
+            let is_recovering = view.notes.recovery.is_some() || view.notes.fence.is_some();
+            is_recovering && claim.member.is_some()
+        }
     }
 }
 

@@ -8,6 +8,7 @@ mod slowness;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::fence::Fence;
 use crate::ids::{ClusterId, Lineage, MemberId};
 pub use slowness::Slowness;
 pub(crate) use slowness::has_recovered;
@@ -16,7 +17,7 @@ pub(crate) use slowness::has_recovered;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Notes {
-    /// `status.founded`: the cluster may have accepted clients. It never becomes false again.
+    /// `status.founded`: the cluster may hold data. It never becomes false again.
     #[serde(skip)]
     pub founded: bool,
     /// `status.clusterID`.
@@ -32,6 +33,12 @@ pub struct Notes {
     pub failed_rollout: Option<FailedRollout>,
     /// The annotations that were handled last.
     pub handled: HandledRequests,
+    /// Set from the decision to recover from a lost quorum until the last old disk is gone.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fence: Option<Fence>,
+    /// When the member of the pending recovery was last asked to continue.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recover_called: Option<Timestamp>,
     /// The proven template before the current one, if it still worked at that time.
     pub(crate) previous_template: Option<String>,
     /// Since when the operator has seen no leader.
@@ -112,6 +119,10 @@ pub struct HandledRequests {
     pub replace: Option<MemberId>,
     /// `raftery.dev/transfer`, once the transfer was tried or declined.
     pub transfer: Option<String>,
+    /// `raftery.dev/recover`, once the member has continued or the request was declined. It is
+    /// forgotten with the annotation, so that a person can ask again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recover: Option<String>,
 }
 
 /// A value, and the time at which the operator first saw it.

@@ -9,6 +9,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use raftery_behaviour::{Score, Scoring};
 
+use crate::fence::Fence;
 use crate::ids::{ClusterId, Incarnation, Lineage, MemberId};
 
 /// The Kubernetes objects of a cluster, and what its nodes report.
@@ -20,6 +21,8 @@ pub struct Observed {
     pub has_bad_secret: bool,
     /// The StatefulSet that runs the nodes.
     pub statefulset: Option<StatefulSet>,
+    /// The fence that the client Service has.
+    pub fence: Option<Fence>,
     /// Hashes of the pod templates that the operator can write again, because their ConfigMaps
     /// exist. It can always write the template of the spec.
     pub templates: BTreeSet<String>,
@@ -224,6 +227,14 @@ pub struct Identity {
     pub member_id: MemberId,
     /// The cluster accepts clients.
     pub open: bool,
+    /// Set for ever once the cluster has waited for an import.
+    pub import: Option<Import>,
+    /// The node's version has imports, and recoveries from a lost quorum.
+    pub can_import_and_recover: bool,
+    /// The lineages that its own has replaced after a lost quorum.
+    pub ended: Vec<Lineage>,
+    /// The revision that it has applied.
+    pub revision: i64,
     /// Its current Raft role.
     pub role: Role,
     /// The leader that the node follows, or the node itself if it leads.
@@ -264,6 +275,16 @@ impl Identity {
             .find(|member| member.id == self.member_id)
     }
 
+    /// Returns whether the cluster waits for an import, or for the rest of one.
+    pub fn is_importing(&self) -> bool {
+        self.import.is_some() && !self.open
+    }
+
+    /// Returns whether the founding is over. From then on, disks hold data and pods become ready.
+    pub(crate) fn is_founded(&self) -> bool {
+        self.open || self.import.is_some()
+    }
+
     pub(crate) fn is_held(&self) -> bool {
         self.moved.as_ref().is_some_and(|moved| moved.is_held)
     }
@@ -272,6 +293,17 @@ impl Identity {
         let disk = self.space.and_then(|space| space.disk);
         disk.is_some_and(|disk| disk.is_full)
     }
+}
+
+/// The progress of an import. It is finished once the cluster is open.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Import {
+    /// The revision of the source; 0 until the import begins.
+    pub revision: i64,
+    /// How much is imported.
+    pub done_bytes: u64,
+    /// How much the source contains.
+    pub total_bytes: u64,
 }
 
 /// Where a disk comes from.

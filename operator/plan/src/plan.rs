@@ -12,7 +12,8 @@ use crate::spec::Spec;
 use crate::step::Step;
 use crate::view::ClusterView;
 use crate::{
-    disks, fail_slow, founding, join, leadership, moved, replace, rollout, size, takeover, volumes,
+    disks, fail_slow, founding, join, leadership, moved, recovery, replace, rollout, size,
+    takeover, volumes,
 };
 
 type Part = fn(&ClusterView<'_>) -> Option<Decision>;
@@ -104,7 +105,10 @@ pub struct Workload {
 
 /// Plans the next step. `notes` are those of the last plan that was stored.
 pub fn plan(spec: &Spec, observed: &Observed, notes: Notes, now: Timestamp) -> Plan {
-    let mut view = ClusterView::new(spec, observed, notes, now);
+    let mut before = ClusterView::new(spec, observed, notes, now);
+    before.refresh_fence();
+    let mut view = ClusterView::new(spec, observed, before.notes, now);
+    view.lift_fence();
     view.refresh_recovery();
     view.refresh_progress();
     let blocked = observed.blocker.as_ref().map(report_blocker);
@@ -130,8 +134,16 @@ fn decide(view: &ClusterView<'_>) -> (PlanState, Decision) {
         return (PlanState::Stopped, report_stop(view));
     }
     let founded = view.notes.founded;
+    if let Some(decision) = recovery::plan(view) {
+        let state = match view.leader {
+            _ if !founded => PlanState::Founding,
+            Some(_) => PlanState::Working,
+            None => PlanState::QuorumLost,
+        };
+        return (state, decision);
+    }
     if view.leader.is_none() {
-        let wait = view.wait_for_quorum();
+        let wait = view.advise_recovery(view.wait_for_quorum());
         let state = match wait.obstacle {
             _ if !founded => PlanState::Founding,
             Obstacle::QuorumLost => PlanState::QuorumLost,
@@ -166,7 +178,8 @@ fn decide(view: &ClusterView<'_>) -> (PlanState, Decision) {
         None => {
             let slow = replace::describe_slow_members(view).join("; ");
             let summary = if slow.is_empty() { "up to date" } else { &slow };
-            (PlanState::Steady, Decision::wait(summary))
+            let wait = founding::wait_for_import(view);
+            (PlanState::Steady, wait.unwrap_or(Decision::wait(summary)))
         }
     }
 }
@@ -193,6 +206,9 @@ fn assemble(mut view: ClusterView<'_>, state: PlanState, mut decision: Decision)
             .spec
             .kubectl(&format!("describe raftcluster {}", view.spec.name));
         decision.advice = Some(format!("Read the events with {describe}."));
+    }
+    if decision.advice.is_none() {
+        decision.advice = founding::wait_for_import(&view).and_then(|wait| wait.advice);
     }
     // A wait for a user needs no clock, and must not use up the time of the next wait.
     if is_idle || deadline.is_zero() {

@@ -74,12 +74,20 @@ impl<'a> ClusterView<'a> {
         match step {
             Step::MarkFounded => notes.founded = true,
             Step::AssignIdentity { cluster_id, .. } => notes.cluster_id = Some(*cluster_id),
-            Step::Recover { id, lineage, .. } => {
+            Step::Recover {
+                id,
+                lineage,
+                bump_revision: 0,
+                ..
+            } => {
                 notes.members.retain(|note| note.id == *id);
                 notes.recovery = Some(Recovery {
                     ended: *lineage,
                     has_successor: false,
                 });
+            }
+            Step::StartRecovery { .. } | Step::Recover { .. } | Step::DeclineRecovery => {
+                self.note_recovery(step);
             }
             Step::StartReplacement { id, .. } => {
                 if let Some(note) = notes.member_mut(*id) {
@@ -109,7 +117,9 @@ impl<'a> ClusterView<'a> {
             | Step::Promote { .. }
             | Step::Remove { .. }
             | Step::Swap { .. }
+            | Step::EndLineage { .. }
             | Step::Open
+            | Step::AwaitImport
             | Step::Configure { .. }
             | Step::MarkClaim { .. }
             | Step::DeleteClaim { .. }
@@ -120,9 +130,9 @@ impl<'a> ClusterView<'a> {
     }
 
     fn refresh_identity(&mut self) {
-        let open = self.identities().map(|(_, own)| own).find(|own| own.open);
-        self.notes.founded |= open.is_some();
-        if let Some(own) = open.or(self.leader.map(|leader| leader.identity)) {
+        let founded = (self.identities().map(|(_, own)| own)).find(|own| own.is_founded());
+        self.notes.founded |= founded.is_some();
+        if let Some(own) = founded.or(self.leader.map(|leader| leader.identity)) {
             self.notes.cluster_id = Some(own.cluster_id);
         }
     }

@@ -143,7 +143,8 @@ fn is_broken(view: &ClusterView<'_>, ordinal: u32, pod: &Pod) -> bool {
         let has_data = view
             .node(ordinal)
             .is_some_and(|node| node.identity.is_some());
-        return has_data && view.uptime(pod) >= patience && is_cut_off(view, ordinal);
+        return view.is_too_old_to_recover(ordinal)
+            || (has_data && view.uptime(pod) >= patience && is_cut_off(view, ordinal));
     }
     // A pod that is about to work must not get a template that may not.
     let is_safe = !view.is_on_trial();
@@ -206,8 +207,8 @@ fn wait_before_restart<'a>(
     if !is_repair && let Err(wait) = gates::may_disturb(view, voter) {
         return Some(*wait);
     }
-    let is_open = view.leader.is_some_and(|leader| leader.identity.open);
-    if !is_open || view.learner().is_some() || view.voter_count() < view.spec.replicas.min(3) {
+    let is_founded = view.leader.is_some_and(|it| it.identity.is_founded());
+    if !is_founded || view.learner().is_some() || view.voter_count() < view.spec.replicas.min(3) {
         return Some(Decision::wait("other members must join first"));
     }
     let (unproven, _) = view.canaries().find(|(ordinal, pod)| {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use raftery_behaviour::Scoring;
 
-use crate::ids::MemberId;
+use crate::ids::{Lineage, MemberId};
 use crate::veto::FailSlowVeto;
 
 /// The highest ordinal of a pod: nine members, and one more during a replacement.
@@ -25,6 +25,8 @@ pub struct Spec {
     pub storage_class: Option<String>,
     /// If true, the operator must not change anything.
     pub paused: bool,
+    /// `spec.bootstrap.manual`: the founding ends with a wait for an import.
+    pub awaits_import: bool,
     /// Hash of all settings whose change restarts the pods.
     pub template: String,
     /// How members are scored.
@@ -43,6 +45,8 @@ pub struct Spec {
     pub replace: Option<MemberId>,
     /// The annotation `raftery.dev/transfer`.
     pub transfer: Option<TransferRequest>,
+    /// The annotation `raftery.dev/recover`.
+    pub recover: Option<RecoverRequest>,
 }
 
 /// How the operator handles a member that responds but is much slower than the others.
@@ -61,6 +65,17 @@ pub enum FailSlow {
 pub struct TransferRequest {
     /// The member that should lead.
     pub to: MemberId,
+    /// The whole value of the annotation. Each value is handled once.
+    pub value: String,
+}
+
+/// A user's request to continue with one member after a lost quorum.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RecoverRequest {
+    /// The member that should continue.
+    pub member: MemberId,
+    /// The lineage that should end.
+    pub lineage: Lineage,
     /// The whole value of the annotation. Each value is handled once.
     pub value: String,
 }

@@ -19,6 +19,14 @@ pub enum Step {
     CancelReplacement { id: MemberId, ordinal: u32 },
     /// Record that a requested transfer is not carried out. Only changes the notes.
     DeclineTransfer,
+    /// Record that this member will continue after a lost quorum. Only changes the notes.
+    StartRecovery {
+        id: MemberId,
+        ordinal: u32,
+        lineage: Lineage,
+    },
+    /// Record that a requested recovery is not carried out. Only changes the notes.
+    DeclineRecovery,
     /// Give a blank node its identity, if it still has this incarnation.
     AssignIdentity {
         id: MemberId,
@@ -28,8 +36,16 @@ pub enum Step {
         lineage: Lineage,
         creates_cluster: bool,
     },
-    /// Let a member continue alone under a new lineage, if it still has this one.
+    /// Let a member continue alone under a new lineage, if it still has this one. `bump_revision`
+    /// is 0 for a copy, which must not end the lineage of its original.
     Recover {
+        id: MemberId,
+        ordinal: u32,
+        lineage: Lineage,
+        bump_revision: u64,
+    },
+    /// Tell a member that its lineage has ended, if it has this one. Its process ends.
+    EndLineage {
         id: MemberId,
         ordinal: u32,
         lineage: Lineage,
@@ -64,6 +80,8 @@ pub enum Step {
     Transfer { id: MemberId, ordinal: u32 },
     /// Let the cluster accept clients.
     Open,
+    /// Let the cluster wait for an import, whose end opens it.
+    AwaitImport,
     /// Update the replicated scoring settings.
     Configure { scoring: Scoring },
     /// Set the annotation `raftery.dev/member-id` of a volume claim.
@@ -109,13 +127,17 @@ impl Step {
             Self::CancelReplacement { .. } => "CancelReplacement",
             Self::DeclineTransfer => "DeclineTransfer",
             Self::AssignIdentity { .. } => "AssignIdentity",
+            Self::StartRecovery { .. } => "StartRecovery",
+            Self::DeclineRecovery => "DeclineRecovery",
             Self::Recover { .. } => "Recover",
+            Self::EndLineage { .. } => "EndLineage",
             Self::AddLearner { .. } => "AddLearner",
             Self::Promote { .. } => "Promote",
             Self::Remove { .. } => "Remove",
             Self::Swap { .. } => "Swap",
             Self::Transfer { .. } => "Transfer",
             Self::Open => "Open",
+            Self::AwaitImport => "AwaitImport",
             Self::Configure { .. } => "Configure",
             Self::MarkClaim { .. } => "MarkClaim",
             Self::DeleteClaim { .. } => "DeleteClaim",
@@ -131,7 +153,9 @@ impl Step {
             Self::StartReplacement { ordinal, .. }
             | Self::CancelReplacement { ordinal, .. }
             | Self::AssignIdentity { ordinal, .. }
+            | Self::StartRecovery { ordinal, .. }
             | Self::Recover { ordinal, .. }
+            | Self::EndLineage { ordinal, .. }
             | Self::AddLearner { ordinal, .. }
             | Self::Promote { ordinal, .. }
             | Self::Remove { ordinal, .. }
@@ -143,7 +167,9 @@ impl Step {
             | Self::DeletePod { ordinal, .. } => Some(*ordinal),
             Self::MarkFounded
             | Self::DeclineTransfer
+            | Self::DeclineRecovery
             | Self::Open
+            | Self::AwaitImport
             | Self::Configure { .. }
             | Self::RecreateStatefulSet { .. } => None,
         }

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use crate::ids::MemberId;
+use crate::fence::PendingRecovery;
+use crate::ids::{Lineage, MemberId};
 use crate::notes::{MemberNote, Notes};
 use crate::observed::{
     Claim, Container, Identity, MachineState, Member, NodeReport, Observed, Ordinal, Pod, Role,
@@ -85,7 +86,8 @@ impl<'a> ClusterView<'a> {
     /// A former leader may not know yet that it was replaced, and a compromised node can claim
     /// anything. So the word of one node only counts in a cluster of one.
     fn is_confirmed_leader(&self, leader: &'a Identity) -> bool {
-        if leader.role != Role::Leader {
+        // During a pending recovery, it is not known which lineage counts.
+        if leader.role != Role::Leader || self.pending_recovery().is_some() {
             return false;
         }
         let voters = leader.members.iter().filter(|member| !member.is_learner);
@@ -120,8 +122,22 @@ impl<'a> ClusterView<'a> {
             .is_some_and(|leader| !leader.identity.members_may_be_stale)
     }
 
-    /// Returns all nodes that have an identity, by ordinal.
-    pub fn identities(&self) -> impl Iterator<Item = (u32, &'a Identity)> + use<'a> {
+    /// Returns the nodes that have an identity, by ordinal, except those whose lineage has ended.
+    pub fn identities(&self) -> impl Iterator<Item = (u32, &'a Identity)> + use<'a, '_> {
+        self.all_identities()
+            .filter(|(_, own)| !self.has_ended(own.lineage))
+    }
+
+    /// Returns whether another lineage has replaced this one after a lost quorum.
+    pub(crate) fn has_ended(&self, lineage: Lineage) -> bool {
+        (self.notes.fence.as_ref()).is_some_and(|fence| fence.ended.contains(&lineage))
+    }
+
+    pub(crate) fn pending_recovery(&self) -> Option<PendingRecovery> {
+        self.notes.fence.as_ref()?.pending
+    }
+
+    pub(crate) fn all_identities(&self) -> impl Iterator<Item = (u32, &'a Identity)> + use<'a> {
         let ordinals = self.observed.ordinals.iter();
         ordinals
             .filter_map(|(ordinal, seen)| Some((*ordinal, seen.node.as_ref()?.identity.as_ref()?)))
@@ -276,6 +292,7 @@ impl<'a> ClusterView<'a> {
             return Presence::NoResponse;
         };
         match &node.identity {
+            Some(own) if self.has_ended(own.lineage) => Presence::OtherDisk,
             Some(own) if own.member_id == placed.member.id => Presence::ExpectedMember(own),
             None if placed.member.incarnation == Some(node.incarnation) => Presence::Unassigned,
             Some(_) | None => Presence::OtherDisk,

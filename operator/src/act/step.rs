@@ -58,6 +58,8 @@ impl Writer<'_> {
             | Step::StartReplacement { .. }
             | Step::CancelReplacement { .. }
             | Step::DeclineTransfer
+            | Step::StartRecovery { .. }
+            | Step::DeclineRecovery
             | Step::Transfer { .. } => true,
             Step::EvictPod { .. } => set.is_ok() && budget.is_ok(),
             // After a conflict, the budget will be right in a moment. A refusal may last.
@@ -90,7 +92,9 @@ impl Writer<'_> {
             Step::MarkFounded
             | Step::StartReplacement { .. }
             | Step::CancelReplacement { .. }
-            | Step::DeclineTransfer => {}
+            | Step::DeclineTransfer
+            | Step::StartRecovery { .. }
+            | Step::DeclineRecovery => {}
             Step::MarkClaim {
                 id,
                 ordinal,
@@ -129,7 +133,9 @@ impl Writer<'_> {
             Step::RecreateStatefulSet { version } => {
                 objects.orphan::<StatefulSet>(&goal.name, version).await?;
             }
-            Step::AssignIdentity { ordinal, .. } | Step::Recover { ordinal, .. } => {
+            Step::AssignIdentity { ordinal, .. }
+            | Step::Recover { ordinal, .. }
+            | Step::EndLineage { ordinal, .. } => {
                 self.call(*ordinal, step).await?;
             }
             Step::AddLearner { .. }
@@ -138,6 +144,7 @@ impl Writer<'_> {
             | Step::Swap { .. }
             | Step::Transfer { .. }
             | Step::Open
+            | Step::AwaitImport
             | Step::Configure { .. } => {
                 let leader = leader.expect("these steps are only planned with a leader");
                 self.call(leader, step).await?;
@@ -177,12 +184,25 @@ impl Writer<'_> {
                 };
                 node.assign(with_deadline(request)).await.map(drop)
             }
-            Step::Recover { id, lineage, .. } => {
+            Step::Recover {
+                id,
+                lineage,
+                bump_revision,
+                ..
+            } => {
                 let request = admin::RecoverRequest {
                     member_id: id.0,
                     lineage: lineage.0,
+                    bump_revision,
                 };
                 node.recover(with_deadline(request)).await.map(drop)
+            }
+            Step::EndLineage { id, lineage, .. } => {
+                let request = admin::EndLineageRequest {
+                    member_id: id.0,
+                    lineage: lineage.0,
+                };
+                node.end_lineage(with_deadline(request)).await.map(drop)
             }
             Step::AddLearner {
                 id,
@@ -234,6 +254,10 @@ impl Writer<'_> {
             Step::Transfer { id, .. } => {
                 let request = admin::TransferRequest { to: id.0 };
                 node.transfer(with_deadline(request)).await.map(drop)
+            }
+            Step::AwaitImport => {
+                let request = admin::AwaitImportRequest {};
+                node.await_import(with_deadline(request)).await.map(drop)
             }
             Step::Open => node
                 .open(with_deadline(admin::OpenRequest {}))

@@ -1,8 +1,10 @@
 //! The writes for which no step has to wait: NetworkPolicy, Services, claims and old ConfigMaps.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
-use raftery_plan::{ClusterView, Plan, Workload};
+use raftery_plan::{ClusterView, Fence, Plan, Workload};
 use serde_json::json;
 
 use super::writer::{Writer, worst};
@@ -10,8 +12,8 @@ use crate::error::Error;
 use crate::kubernetes::version_of;
 use crate::observe::template_of;
 use crate::resources::{
-    LABEL_HAS_DATA, VERSION_ANNOTATION, client_service, needs_network_policy, network_policy,
-    peers_service,
+    LABEL_HAS_DATA, LABEL_REPLACES_LINEAGE, VERSION_ANNOTATION, client_service,
+    needs_network_policy, network_policy, peers_service,
 };
 
 impl Writer<'_> {
@@ -38,12 +40,28 @@ impl Writer<'_> {
                 .keys()
                 .any(|ordinal| view.has_readable_data(*ordinal));
         let mut results = Vec::new();
+        let fence = plan.notes.fence.as_ref();
         for (ordinal, pod) in &children.pods {
+            let mut labels = Vec::new();
             let has_data = includes_unready && view.has_readable_data(*ordinal);
             // The Service must select ready pods again before they lose the label.
             if includes_unready || !children.selects_by_data() {
-                results.push(self.label_pod(pod, has_data).await);
+                labels.push((LABEL_HAS_DATA, has_data.then(|| "true".to_owned())));
             }
+            match (fence.and_then(Fence::label), view.is_admitted(*ordinal)) {
+                (Some(ended), Some(is_admitted)) => {
+                    labels.push((
+                        LABEL_REPLACES_LINEAGE,
+                        is_admitted.then(|| ended.to_string()),
+                    ));
+                }
+                (None, _) if self.snapshot.observed.fence.is_none() => {
+                    labels.push((LABEL_REPLACES_LINEAGE, None));
+                }
+                // A pod that misses a status request keeps its clients.
+                (Some(_) | None, _) => {}
+            }
+            results.push(self.label_pod(pod, labels).await);
         }
         if !needs_network_policy(desired) {
             results.push(self.remove(children.network_policy.as_deref()).await);
@@ -57,7 +75,7 @@ impl Writer<'_> {
                 .await,
             self.apply(
                 children.client_service.as_deref(),
-                client_service(desired, includes_unready),
+                client_service(desired, includes_unready, fence),
             )
             .await,
         ]);
@@ -81,11 +99,16 @@ impl Writer<'_> {
         worst(results)
     }
 
-    async fn label_pod(&self, pod: &Pod, has_data: bool) -> Result<(), Error> {
-        if pod.labels().contains_key(LABEL_HAS_DATA) == has_data {
+    /// A label without a value is removed.
+    async fn label_pod(&self, pod: &Pod, labels: Vec<(&str, Option<String>)>) -> Result<(), Error> {
+        let changes: BTreeMap<_, _> = labels
+            .into_iter()
+            .filter(|(key, value)| pod.labels().get(*key) != value.as_ref())
+            .collect();
+        if changes.is_empty() {
             return Ok(());
         }
-        let patch = json!({"metadata": {"labels": {LABEL_HAS_DATA: has_data.then_some("true")}}});
+        let patch = json!({"metadata": {"labels": changes}});
         let (name, version) = (pod.name_any(), version_of(pod));
         self.objects
             .patch::<Pod>(&name, &version, patch)

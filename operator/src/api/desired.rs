@@ -62,6 +62,7 @@ impl DesiredCluster {
             replicas: check_range("spec.replicas", spec.replicas, 0..=9)?.unsigned_abs(),
             storage_class: spec.storage.storage_class_name.clone(),
             paused: spec.paused,
+            awaits_import: (spec.bootstrap.as_ref()).is_some_and(|it| it.manual.is_some()),
             template: String::new(),
             scoring: spec.scoring.parse()?,
             unresponsive_after: healing.unresponsive_after()?,
@@ -71,6 +72,7 @@ impl DesiredCluster {
             fail_slow_veto: veto.map_or(FailSlowVeto::None, |text| FailSlowVeto::parse(text)),
             replace: levers.replace,
             transfer: levers.transfer,
+            recover: levers.recover,
         };
         let version = spec.version.as_deref();
         Ok(Self {

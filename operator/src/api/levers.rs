@@ -1,10 +1,10 @@
 //! The annotations with which users ask for a replacement, a restart, a leadership transfer, new
-//! CAs or a takeover.
+//! CAs, a recovery or a takeover.
 
 use std::collections::BTreeMap;
 
 use k8s_openapi::jiff::Timestamp;
-use raftery_plan::{MemberId, TransferRequest};
+use raftery_plan::{MemberId, RecoverRequest, TransferRequest};
 
 /// Starts the takeover of a cluster of e2a9e84. Its value is the UID of the RaftCluster, so that a
 /// copied manifest does not stop another cluster.
@@ -17,6 +17,7 @@ pub(super) struct Levers {
     pub(super) restart: Option<String>,
     pub(super) rotate_ca: Option<String>,
     pub(super) transfer: Option<TransferRequest>,
+    pub(super) recover: Option<RecoverRequest>,
     pub(super) take_over: bool,
     pub(super) warnings: Vec<String>,
 }
@@ -38,6 +39,15 @@ impl Levers {
                 let to = text.split_once('@')?.0.parse().ok()?;
                 Some(TransferRequest {
                     to,
+                    value: text.to_owned(),
+                })
+            }),
+            // More may follow a second @, so that a person can repeat a request that was declined.
+            recover: reader.read("raftery.dev/recover", "<member ID>@<lineage>", |text| {
+                let mut parts = text.split('@');
+                Some(RecoverRequest {
+                    member: parts.next()?.parse().ok()?,
+                    lineage: parts.next()?.parse().ok()?,
                     value: text.to_owned(),
                 })
             }),
@@ -74,5 +84,27 @@ impl Reader<'_> {
             ));
         }
         value
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_recovery_names_a_member_and_a_lineage() {
+        for (text, expected) in [
+            ("a@1f", Some((10, 31))),
+            ("a@1f@2026-01-31T12:00:00Z", Some((10, 31))),
+            ("a", None),
+            ("demo-0@1f", None),
+            ("a@0", None),
+        ] {
+            let annotations = [("raftery.dev/recover".to_owned(), text.to_owned())].into();
+            let levers = Levers::parse(&annotations, "");
+            let found = levers.recover.map(|it| (it.member.0, it.lineage.0));
+            assert_eq!(found, expected, "{text}");
+            assert_eq!(levers.warnings.is_empty(), expected.is_some(), "{text}");
+        }
     }
 }

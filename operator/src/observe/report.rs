@@ -4,10 +4,13 @@ use std::time::Duration;
 
 use raftery_behaviour::Scoring;
 use raftery_plan::{
-    Alarm, ClusterId, Disk, Identity, Incarnation, LedgerExport, Lineage, Member, MemberId, Moved,
-    NodeReport, Role, Space,
+    Alarm, ClusterId, Disk, Identity, Import, Incarnation, LedgerExport, Lineage, Member, MemberId,
+    Moved, NodeReport, Role, Space,
 };
 use raftery_proto::admin;
+
+/// The cluster version that has imports, raised revisions and ended lineages.
+const IMPORT_VERSION: u32 = 3;
 
 /// Converts a node's answer. Returns `None` for an invalid answer, which counts as no answer.
 ///
@@ -42,6 +45,14 @@ pub(super) fn from_wire(
         lineage: Lineage::from_wire(answer.lineage)?,
         member_id: MemberId::from_wire(answer.member_id)?,
         open: answer.open,
+        import: answer.import.map(|import| Import {
+            revision: import.revision,
+            done_bytes: import.done_bytes,
+            total_bytes: import.total_bytes,
+        }),
+        can_import_and_recover: answer.cluster_version_max >= IMPORT_VERSION,
+        ended: answer.ended_lineages.into_iter().map(Lineage).collect(),
+        revision: answer.revision,
         role,
         leader: MemberId::from_wire(answer.leader_id),
         term: answer.term,

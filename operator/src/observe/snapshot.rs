@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::Pod;
 use raftery_plan::certificates::{self, Contact};
-use raftery_plan::{Container, MemberNote, Notes, Observed, Ordinal, StatefulSet, WaitingFor};
+use raftery_plan::{Container, Notes, Observed, Ordinal, StatefulSet, WaitingFor};
 use raftery_proto::admin::TlsStatus;
 
 use super::certificates::{observed_ports, server_certificate_expiry};
@@ -19,7 +19,7 @@ use super::{events, machine, report};
 use crate::api::DesiredCluster;
 use crate::error::Error;
 use crate::kubernetes::{Cache, Objects};
-use crate::resources::peer_url;
+use crate::resources::{fence_of, peer_url};
 
 /// The state of a cluster.
 #[derive(Default)]
@@ -46,6 +46,11 @@ impl Snapshot {
             ..Self::default()
         };
         snapshot.observed.blocker = snapshot.credentials.blocker.clone();
+        snapshot.observed.fence = snapshot
+            .children
+            .client_service
+            .as_deref()
+            .and_then(fence_of);
         snapshot.observed.templates = snapshot.children.templates.keys().cloned().collect();
         snapshot.observed.statefulset = snapshot.observe_statefulset(objects, desired).await;
         snapshot.observe_ordinals(objects, desired).await?;
@@ -86,14 +91,22 @@ impl Snapshot {
         &self,
         desired: &DesiredCluster,
         credentials: &Credentials,
-        members: &[MemberNote],
+        notes: &Notes,
     ) -> certificates::Observed {
+        let members = &notes.members;
+        let fence = notes.fence.as_ref().or(self.observed.fence.as_ref());
         let mut observed = credentials.observed.clone();
         // Until a leader has listed the members, each pod may be one.
         let assumed = (0..desired.goal.replicas).filter(|_| members.is_empty());
         let expected = members.iter().map(|note| note.ordinal).chain(assumed);
         observed.nodes = expected.map(|ordinal| (ordinal, Contact::Absent)).collect();
         for (&ordinal, seen) in &self.observed.ordinals {
+            let own = seen.node.as_ref().and_then(|node| node.identity.as_ref());
+            if (fence.zip(own))
+                .is_some_and(|(fence, own)| fence.excludes(own.member_id, own.lineage))
+            {
+                continue;
+            }
             let contact = match self.tls.get(&ordinal) {
                 Some(tls) => Contact::Reports(observed_ports(desired, ordinal, tls)),
                 None if seen.refuses_operator => Contact::Refused,

@@ -49,8 +49,8 @@ impl Pass<'_> {
             overlap: desired.tls.ca_overlap,
             rotate: desired.tls.rotate_ca.clone(),
         };
-        let (credentials, members) = (&self.memory.credentials, &self.status.notes().members);
-        let observed = snapshot.certificates(desired, credentials, members);
+        let credentials = &self.memory.credentials;
+        let observed = snapshot.certificates(desired, credentials, &self.status.notes());
         let mut plan = certificates::plan(&desired.goal, &settings, &observed, Timestamp::now());
         if credentials.blocker.is_some() {
             plan.steps.clear();

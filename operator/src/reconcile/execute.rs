@@ -10,7 +10,7 @@ use super::memory::{SHORT_INTERVAL, STEP_INTERVAL, is_due, record};
 use super::pass::Pass;
 use super::prepare::Prepared;
 use crate::act::Writer;
-use crate::api::RaftClusterStatus;
+use crate::api::{ImportPhase, RaftClusterStatus};
 use crate::error::Error;
 use crate::events;
 use crate::resources::needs_network_policy;
@@ -42,8 +42,9 @@ impl Pass<'_> {
         let changes_pods = set.is_none_or(|set| {
             set.replicas != workload.replicas || set.template != workload.template
         });
-        self.store_plan(prepared, &view, plan.step.is_some() || changes_pods)
-            .await?;
+        let changes_service = observed.fence != plan.notes.fence;
+        let needs_proof = plan.step.is_some() || changes_pods || changes_service;
+        self.store_plan(prepared, &view, needs_proof).await?;
         // The first pods should find their DNS names and their Secrets. Later, the step
         // comes first, because its plan gets older with each request.
         if set.is_none() {
@@ -136,8 +137,8 @@ impl Pass<'_> {
             info!(step = step.kind(), "{}", plan.summary);
             context.metrics.count_step(step.kind());
             self.events.extend(events::of_step(step, &plan.summary));
-            self.memory.last_step =
-                Some(step.clone()).filter(|step| *step != Step::DeclineTransfer);
+            self.memory.last_step = Some(step.clone())
+                .filter(|step| !matches!(step, Step::DeclineTransfer | Step::DeclineRecovery));
         }
         // A requested transfer is only tried once, so its error soon leaves the status.
         if let (Some(Step::Transfer { .. }), Err(error @ Error::Node { .. })) =
@@ -202,7 +203,11 @@ impl Pass<'_> {
             && prepared.mongodb.as_ref().is_none_or(|seen| !seen.has_uri);
         let lacks_policy = prepared.snapshot.children.foreign_policy.is_some()
             && needs_network_policy(&prepared.desired);
+        // No object changes during an import, so only asking the nodes shows its progress.
+        let is_importing = (self.status.import.as_ref())
+            .is_some_and(|import| import.phase != ImportPhase::Finished);
         let is_steady = plan.state == PlanState::Steady
+            && !is_importing
             && plan.is_rolled_out
             && !has_failure
             && !lacks_uri

@@ -8,9 +8,9 @@ use tracing::debug;
 
 use super::memory::{DryRun, record};
 use super::pass::Pass;
-use super::target::{latch, latch_images, running_template, wanted_template};
+use super::target::{has_members, latch, latch_images, running_template, wanted_template};
 use crate::act::apply;
-use crate::api::{DesiredCluster, OperatorNotes};
+use crate::api::{DesiredCluster, OperatorNotes, V0_5, is_at_least};
 use crate::error::Error;
 use crate::observe::{ObservedMongodb, Snapshot, read_limit_ranges};
 use crate::resources::{needs_network_policy, statefulset, user_secrets};
@@ -148,6 +148,14 @@ impl Pass<'_> {
         let checked = self.context.images.validate(desired);
         if let Err(error) = checked.and_then(|()| template.inputs.check_version()) {
             return Ok(Err(self.invalid_spec(error)));
+        }
+        let version = &template.inputs.version;
+        let is_new = !self.status.founded && !desired.is_taken_over && !has_members(snapshot);
+        if is_new && desired.goal.awaits_import && !is_at_least(version, V0_5) {
+            return Ok(Err(self.invalid_spec(format!(
+                "spec.bootstrap.manual is unknown to members of version {version}: set \
+                 spec.version to 0.5.0 or later"
+            ))));
         }
         if template.text.len() > TEMPLATE_BYTES_MAX {
             return Ok(Err(self.invalid_spec(format!(

@@ -85,7 +85,7 @@ pub(super) fn latch(
     notes
 }
 
-fn has_members(snapshot: &Snapshot) -> bool {
+pub(super) fn has_members(snapshot: &Snapshot) -> bool {
     let ordinals = snapshot.observed.ordinals.values();
     ordinals
         .flat_map(|seen| &seen.claim)

@@ -11,6 +11,8 @@ use crate::api::{Annotations, DesiredCluster, Labels, RaftCluster};
 pub(crate) const LABEL_CLUSTER: &str = "raftery.dev/cluster";
 /// Pods whose member has data have this label, with the value `true`.
 pub(crate) const LABEL_HAS_DATA: &str = "raftery.dev/has-data";
+/// During a recovery, pods of the new lineage have this label, with the lineage that has ended.
+pub(crate) const LABEL_REPLACES_LINEAGE: &str = "raftery.dev/replaces-lineage";
 const LABEL_OWN_COMPONENT: &str = "raftery.dev/component";
 const LABEL_INSTANCE: &str = "app.kubernetes.io/instance";
 pub(super) const LABEL_NAME: &str = "app.kubernetes.io/name";

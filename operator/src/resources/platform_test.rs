@@ -102,7 +102,7 @@ fn specific_metadata_wins_over_inherited_metadata() {
     let claim = claim_metadata(&desired, "data".to_owned(), COMPONENT_NODE);
     let expected = json!({"a": "claim", "b": "all", sync: "Delete=false,Prune=false"});
     assert_eq!(json!(claim.annotations), expected);
-    let service = json!(client_service(&desired, false));
+    let service = json!(client_service(&desired, false, None));
     assert_eq!(service["metadata"]["labels"]["a"], "own");
     assert_eq!(
         service["metadata"]["annotations"],

@@ -155,11 +155,11 @@ fn peers_are_found_before_they_are_ready_and_clients_find_ready_ones() {
     assert_eq!(peers["metadata"]["name"], "demo-peers");
     assert_eq!(peers["spec"]["clusterIP"], "None");
     assert_eq!(peers["spec"]["publishNotReadyAddresses"], true);
-    let client = value(&client_service(&desired, false));
+    let client = value(&client_service(&desired, false, None));
     assert_eq!(client["metadata"]["name"], "demo-client");
     assert_eq!(client["spec"].get("publishNotReadyAddresses"), None);
     assert_eq!(client["spec"]["selector"], peers["spec"]["selector"]);
-    let outage = value(&client_service(&desired, true));
+    let outage = value(&client_service(&desired, true, None));
     assert_eq!(outage["spec"]["publishNotReadyAddresses"], true);
     assert_eq!(outage["spec"]["selector"]["raftery.dev/has-data"], "true");
 }

@@ -3,12 +3,18 @@
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::ResourceExt;
+use raftery_plan::Fence;
+use serde_json::json;
 
 use super::names::{
-    ADMIN_PORT, CLIENT_PORT, COMPONENT_NODE, LABEL_HAS_DATA, METRICS_PORT, PEER_PORT, PROBES_PORT,
-    client_service_name, metadata, monitoring_port_names, peers_service_name, selector_labels,
+    ADMIN_PORT, CLIENT_PORT, COMPONENT_NODE, LABEL_HAS_DATA, LABEL_REPLACES_LINEAGE, METRICS_PORT,
+    PEER_PORT, PROBES_PORT, client_service_name, metadata, monitoring_port_names,
+    peers_service_name, selector_labels,
 };
 use crate::api::{DesiredCluster, Labels};
+
+/// The client Service has a copy of the fence here, which outlasts the loss of the status.
+const FENCE_ANNOTATION: &str = "raftery.dev/fence";
 
 /// The headless service that gives each pod a DNS name. It includes pods that are not ready,
 /// because a member cannot become ready before the other members find it.
@@ -45,10 +51,18 @@ pub(crate) fn peers_service(desired: &DesiredCluster) -> Service {
 ///
 /// Without a quorum no pod is ready, but serializable reads still work. With `only_with_data`, it
 /// leads to the pods whose member has data, whether they are ready or not.
-pub(crate) fn client_service(desired: &DesiredCluster, only_with_data: bool) -> Service {
+///
+/// With a `fence`, it only leads to pods that the operator has labelled, and so to one lineage.
+pub(crate) fn client_service(
+    desired: &DesiredCluster,
+    only_with_data: bool,
+    fence: Option<&Fence>,
+) -> Service {
     let settings = &desired.spec.client_service;
     let mut selector = selector_labels(desired.name(), COMPONENT_NODE);
     selector.extend(only_with_data.then(|| (LABEL_HAS_DATA.to_owned(), "true".to_owned())));
+    let ended = fence.and_then(Fence::label);
+    selector.extend(ended.map(|ended| (LABEL_REPLACES_LINEAGE.to_owned(), ended.to_string())));
     // The release e2a9e84 left the type to whoever patched the Service.
     let type_ = Some(format!("{:?}", settings.type_))
         .filter(|type_| !desired.is_taken_over || type_ != "ClusterIP");
@@ -74,7 +88,17 @@ pub(crate) fn client_service(desired: &DesiredCluster, only_with_data: bool) -> 
     if let Some(annotations) = &settings.annotations {
         service.annotations_mut().extend(annotations.clone());
     }
+    if let Some(fence) = fence {
+        (service.annotations_mut()).insert(FENCE_ANNOTATION.to_owned(), json!(fence).to_string());
+    }
     service
+}
+
+/// Returns the fence of a client Service, if its selector enforces it.
+pub(crate) fn fence_of(service: &Service) -> Option<Fence> {
+    let fence: Fence = serde_json::from_str(service.annotations().get(FENCE_ANNOTATION)?).ok()?;
+    let selector = service.spec.as_ref()?.selector.as_ref()?;
+    (*selector.get(LABEL_REPLACES_LINEAGE)? == fence.label()?.to_string()).then_some(fence)
 }
 
 pub(super) fn port(name: &str, number: u16) -> ServicePort {

@@ -3,6 +3,7 @@
 use raftery_plan::LedgerExport;
 
 use super::conditions::ConditionValue;
+use super::import;
 use super::inputs::StatusInputs;
 use crate::api::DesiredCluster;
 use crate::observe::ObservedMongodb;
@@ -64,6 +65,10 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
             "only the leader exports the ledger, and there is none",
         ));
     };
+    if let Some((reason, _)) = import::unfinished(leader.identity) {
+        let message = "members are only scored once the import is finished";
+        return Some(ConditionValue::unknown(reason, message));
+    }
     let is_starting = ledger.managed().is_some() && mongodb.ready_image().is_none();
     let class_note = class_note(desired, mongodb);
     Some(of_export(&leader.identity.ledger, is_starting, class_note))

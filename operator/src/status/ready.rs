@@ -2,6 +2,7 @@
 //! of them leads, and no alarm refuses writes. The state of MongoDB does not matter.
 
 use super::conditions::ConditionValue;
+use super::import;
 use super::inputs::StatusInputs;
 
 pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
@@ -22,6 +23,9 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
             ConditionValue::no("Bootstrapping", "not all members have joined yet")
         };
     };
+    if let Some((reason, message)) = import::unfinished(leader.identity) {
+        return ConditionValue::no(reason, message);
+    }
     if !leader.identity.open {
         return ConditionValue::no("Bootstrapping", "the cluster does not accept clients yet");
     }

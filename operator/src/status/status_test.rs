@@ -320,3 +320,56 @@ fn scores_are_written_rarely_and_notes_at_once() {
     after.set_notes(notes);
     assert!(is_worth_writing(&before, &after, Duration::ZERO));
 }
+
+#[test]
+fn an_import_shows_its_progress_and_never_stalls() {
+    let mut model = Model::new(3);
+    model.spec.awaits_import = true;
+    for (why, phase, done) in [
+        ("WaitingForImport", "Waiting", 0),
+        ("Importing", "Running", 500),
+    ] {
+        model.run(1000);
+        let status = status_of(&model);
+        assert_eq!(reason(&status, "Ready"), ("False", why));
+        assert_eq!(reason(&status, "Writable"), ("False", why));
+        assert_eq!(reason(&status, "LedgerExported"), ("Unknown", why));
+        assert_eq!(reason(&status, "Stalled").0, "False");
+        let import = json!(status.import);
+        assert_eq!(
+            (&import["phase"], &import["doneBytes"]),
+            (&json!(phase), &json!(done))
+        );
+        assert!(
+            status
+                .advice
+                .unwrap()
+                .contains("kubectl raftery import demo")
+        );
+        model.import_half();
+    }
+    let status = status_of(&model);
+    assert_eq!(reason(&status, "Ready").0, "True");
+    assert_eq!(json!(status.import)["phase"], "Finished");
+}
+
+#[test]
+fn survivors_are_listed_until_the_lineage_changes() {
+    let mut model = Model::founded(3);
+    assert_eq!(status_of(&model).recovery, None);
+    model.freeze(0);
+    model.empty_disk(1);
+    model.run(40);
+    let lost = status_of(&model);
+    let recovery = lost.recovery.unwrap();
+    assert_eq!(recovery.best, model.member_at(2).unwrap().to_string());
+    assert_eq!(recovery.survivors[0].pod, "demo-2");
+    assert_eq!(recovery.silent, ["demo-0"]);
+    assert_eq!(lost.lineage, Some(recovery.lineage));
+    model.ask_for_recovery(2);
+    model.run(15);
+    let status = status_of(&model);
+    assert_eq!(reason(&status, "Writable").0, "True");
+    assert!(status.recovery.is_none() && status.handled.recover.is_some());
+    assert!(status.lineage.is_some() && status.lineage != lost.lineage);
+}

@@ -138,7 +138,7 @@ fn find_larger_volume(inputs: &StatusInputs<'_>) -> Option<Warning> {
     Some(("VolumeLarger", message))
 }
 
-fn spaces<'a>(view: &ClusterView<'a>) -> impl Iterator<Item = (u32, Space)> + use<'a> {
+fn spaces(view: &ClusterView<'_>) -> impl Iterator<Item = (u32, Space)> {
     let identities = view.identities();
     identities.filter_map(|(ordinal, own)| Some((ordinal, own.space?)))
 }

@@ -3,6 +3,7 @@
 use raftery_plan::PlanState;
 
 use super::conditions::ConditionValue;
+use super::import;
 use super::inputs::StatusInputs;
 
 pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
@@ -32,8 +33,9 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
         Some(leader) if leader.open => {
             ConditionValue::yes("Writable", "there is a leader, and it accepts writes")
         }
-        Some(_) | None => {
-            ConditionValue::no("Bootstrapping", "the cluster does not accept clients yet")
-        }
+        leader => match leader.and_then(import::unfinished) {
+            Some((reason, message)) => ConditionValue::no(reason, with_advice(message)),
+            None => ConditionValue::no("Bootstrapping", "the cluster does not accept clients yet"),
+        },
     }
 }

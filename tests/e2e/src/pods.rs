@@ -32,6 +32,11 @@ pub async fn freeze(cluster: &RaftCluster, ordinal: u32) -> Result<()> {
     signal(&cluster.pod(ordinal).await?, NODE_PROCESS, Signal::STOP)
 }
 
+/// Lets the frozen member in this pod continue. Fails if its process is gone.
+pub fn thaw(pod: &Pod) -> Result<()> {
+    signal(pod, NODE_PROCESS, Signal::CONT)
+}
+
 /// A member that responds slowly. Its process is stopped for 400 ms of every half second, until
 /// this value is dropped.
 pub struct SlowedMember {

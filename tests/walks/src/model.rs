@@ -2,6 +2,7 @@
 
 mod copies;
 mod kubernetes;
+mod lineages;
 mod observe;
 mod raft;
 mod rules;
@@ -13,7 +14,8 @@ use std::time::Duration;
 use jiff::Timestamp;
 use raftery_behaviour::Scoring;
 use raftery_plan::{
-    Blocker, ClusterId, FailSlow, FailSlowVeto, Incarnation, MemberId, Notes, Plan, PlanState, Spec,
+    Blocker, ClusterId, FailSlow, FailSlowVeto, Fence, Import, Incarnation, Lineage, MemberId,
+    Notes, Plan, PlanState, Spec,
 };
 
 use copies::Copy;
@@ -34,6 +36,8 @@ pub struct Model {
     pub machines: Vec<Machine>,
     pub statefulset: Option<StatefulSet>,
     pub min_available: u32,
+    /// The fence of the client Service.
+    pub fence: Option<Fence>,
     pub pods: BTreeMap<u32, Pod>,
     pub claims: BTreeMap<u32, Claim>,
     pub raft: Raft,
@@ -46,6 +50,10 @@ pub struct Model {
     pub expired_templates: BTreeSet<String>,
     /// A network policy keeps the operator from the nodes.
     pub is_operator_cut_off: bool,
+    /// The members of an ended lineage cannot reach those of the new one.
+    pub is_split: bool,
+    /// Templates whose nodes are older than 0.5.0.
+    pub old_templates: BTreeSet<String>,
     /// A policy gives every new claim this storage class.
     pub forced_class: Option<String>,
     /// The StatefulSet was deleted without its pods, and its successor has not adopted them yet.
@@ -90,6 +98,8 @@ pub struct Pod {
     pub machine: Option<usize>,
     /// The process hangs until it is restarted.
     pub frozen: bool,
+    /// The label that the fence demands.
+    label: Option<Lineage>,
     /// When the container was, or will be, started.
     run_at: Timestamp,
     /// When the pod will have terminated.
@@ -131,6 +141,7 @@ impl Model {
             replicas,
             storage_class: None,
             paused: false,
+            awaits_import: false,
             template: "t1".to_owned(),
             scoring: Scoring::default(),
             unresponsive_after: Duration::from_secs(30),
@@ -140,6 +151,7 @@ impl Model {
             fail_slow_veto: FailSlowVeto::None,
             replace: None,
             transfer: None,
+            recover: None,
         };
         let mut model = Self {
             now,
@@ -149,6 +161,7 @@ impl Model {
             machines: Vec::new(),
             statefulset: None,
             min_available: 0,
+            fence: None,
             pods: BTreeMap::new(),
             claims: BTreeMap::new(),
             raft: Raft::default(),
@@ -157,6 +170,8 @@ impl Model {
             refuses_operator: false,
             expired_templates: BTreeSet::new(),
             is_operator_cut_off: false,
+            is_split: false,
+            old_templates: BTreeSet::new(),
             forced_class: None,
             has_orphans: false,
             config_maps: BTreeSet::new(),
@@ -187,6 +202,9 @@ impl Model {
         self.check_template(&plan);
         self.check_order_of_copies(&plan);
         self.notes = plan.notes.clone();
+        if plan.notes.fence.is_some() {
+            self.label_pods(&plan, &self.observe());
+        }
         self.apply_workload(&plan);
         self.take_step(&plan);
         self.pass(1);
@@ -219,6 +237,17 @@ impl Model {
 
     pub fn set_class(&mut self, class: &str) {
         self.edit(|spec| spec.storage_class = Some(class.to_owned()));
+    }
+
+    /// Imports half of a snapshot, if the cluster waits for that and has a leader.
+    pub fn import_half(&mut self) {
+        if self.raft.is_importing() && self.raft.leader.is_some() {
+            self.raft.import = self.raft.import.map(|import| Import {
+                revision: 7,
+                done_bytes: import.done_bytes + 500,
+                total_bytes: 1000,
+            });
+        }
     }
 
     pub fn set_full(&mut self, ordinal: u32, is_full: bool) {

@@ -5,6 +5,7 @@
 //! that people can repair are repaired, it must match its spec unless a majority of disks is gone.
 
 mod faults;
+mod people;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -12,6 +13,7 @@ use std::time::Duration;
 use raftery_plan::{ClusterView, FailSlow, Observed, Obstacle, Plan, PlanState};
 
 use crate::model::Model;
+use people::Person;
 
 const STEPS_WITH_FAULTS: u32 = 500;
 /// The cluster must come to rest within this many steps.
@@ -36,7 +38,10 @@ pub fn walk(seed: u64, trace: bool, counts: &mut Counts) {
     model.spec.node_lost_after = Duration::from_secs(120);
     // Some walks have few faults, so that changes with many steps can finish.
     let rarity = [4, 10, 25][rng.usize(..3)];
+    let person = Person::new(seed);
+    model.spec.awaits_import = person.imports;
     let mut walk = Walk {
+        person,
         rng,
         model,
         trace,
@@ -51,6 +56,7 @@ pub fn walk(seed: u64, trace: bool, counts: &mut Counts) {
         if walk.rng.u8(..rarity) == 0 {
             walk.disturb();
         }
+        walk.let_person_act();
         walk.reconcile();
     }
     walk.model.spec.paused = false;
@@ -73,6 +79,7 @@ pub fn walk(seed: u64, trace: bool, counts: &mut Counts) {
 struct Walk<'a> {
     rng: fastrand::Rng,
     model: Model,
+    person: Person,
     trace: bool,
     counts: &'a mut Counts,
     /// Machines that never come back.
@@ -113,6 +120,9 @@ impl Walk<'_> {
             self.late
                 .push((Plan { step: None, ..plan }, self.model.workload_version));
         } else if writes > 1 {
+            if plan.notes.fence.is_some() {
+                self.model.label_pods(&plan, &observed);
+            }
             self.model.apply_workload(&plan);
             self.take_step(plan, writes > 3);
         }

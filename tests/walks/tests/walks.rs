@@ -8,7 +8,8 @@ use raftery_walks::{Counts, walk};
 /// Walks that never get to one of these would prove little.
 const EXPECTED: &str = "StartReplacement CancelReplacement Swap Remove Transfer DeclineTransfer Configure \
     DeleteClaim EvictPod DeletePod NameTaken QuorumLost OperatorRefused MembersUnreachable RolloutFailed \
-    PodFailing PodUnschedulable VolumeUnavailable NodeLost Recover RecreateStatefulSet Stopped DiskFull";
+    PodFailing PodUnschedulable VolumeUnavailable NodeLost Recover RecreateStatefulSet Stopped DiskFull \
+    AwaitImport StartRecovery DeclineRecovery EndLineage";
 
 /// Walks beyond the first million steps that have found a fault. A change of the model may blunt them.
 const PAST_SEEDS: [u64; 1] = [7190];

@@ -16,6 +16,10 @@ pub struct Status {
     pub version: String,
     #[serde(rename = "clusterID")]
     pub cluster_id: String,
+    pub lineage: String,
+    pub import: serde_json::Value,
+    pub recovery: serde_json::Value,
+    pub advice: String,
     /// Pod of the leader.
     pub leader: Option<String>,
     pub ready_replicas: usize,

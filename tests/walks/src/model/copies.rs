@@ -5,7 +5,8 @@ use raftery_plan::{Identity, Lineage, MemberId, Moved, Plan, Role, Step};
 use super::Model;
 use super::raft::Raft;
 
-/// What a restored volume contains, until it continues or is emptied.
+/// What a restored volume contains, until it continues or is emptied. A disk whose lineage has ended
+/// is like a copy that was not moved.
 #[derive(Clone, Debug)]
 pub struct Copy {
     pub report: Identity,
@@ -30,6 +31,7 @@ impl Model {
         }
         self.claims = claims;
         self.pods.clear();
+        self.fence = None;
         (self.raft.leader, self.raft.unlisted) = (None, None);
         self.pass(0);
     }
@@ -71,7 +73,11 @@ impl Model {
     /// Checks a plan at the moment at which it is made.
     pub(super) fn check_copies(&self, step: &Step) {
         match *step {
-            Step::Recover { ordinal, .. } => {
+            Step::Recover {
+                ordinal,
+                bump_revision: 0,
+                ..
+            } => {
                 let best = self.copy_at(ordinal).map(|copy| copy.report.last_entry);
                 let copies = self.claims.values().flat_map(|claim| &claim.copy);
                 let newest = copies.map(|copy| copy.report.last_entry).max();
@@ -107,9 +113,9 @@ impl Model {
     }
 
     /// The disk of a member that the cluster no longer lists stays what it is.
-    fn copy_of(&self, ordinal: u32) -> Option<Box<Copy>> {
+    pub(super) fn copy_of(&self, ordinal: u32) -> Option<Box<Copy>> {
         let identity @ (_, id) = self.claims.get(&ordinal)?.identity?;
-        let (heard, term) = self.raft.members.get(&id)?.heard;
+        self.raft.members.get(&id)?;
         let mut raft = self.raft.clone();
         raft.unlisted = None;
         let model = Self {
@@ -119,7 +125,6 @@ impl Model {
         let report = Identity {
             role: Role::Follower,
             leader: None,
-            last_entry: (term, heard.as_second().unsigned_abs()),
             moved: Some(Moved {
                 from: format!("https://demo-{ordinal}.demo-peers.origin.svc:2380"),
                 is_held: true,

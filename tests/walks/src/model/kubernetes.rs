@@ -61,6 +61,13 @@ impl Model {
         }
     }
 
+    pub(super) fn end_process(&mut self, ordinal: u32, code: i32) {
+        if let Some(pod) = self.pods.get_mut(&ordinal) {
+            pod.exit(code, "Error", self.now);
+            pod.object.version.resource_version = self.rng.u32(..).to_string();
+        }
+    }
+
     /// Evicts a pod if the disruption budget allows it.
     pub(super) fn evict(&mut self, ordinal: u32) -> bool {
         let is_healthy = |pod: &Pod| pod.object.ready && !pod.object.terminating;
@@ -163,6 +170,7 @@ impl Model {
             },
             machine: None,
             frozen: false,
+            label: None,
             run_at: self.now,
             ends_at: None,
         });
@@ -275,7 +283,8 @@ impl Model {
             ("hang", _) | (_, Some(Flaw::Hangs)) => {
                 (served >= LIVENESS_TIMEOUT).then_some((137, "Error"))
             }
-            _ => (is_removed && !pod.frozen).then_some((10, "Error")),
+            _ => ((is_removed || self.learns_of_its_end(ordinal)) && !pod.frozen)
+                .then_some((10, "Error")),
         }
     }
 

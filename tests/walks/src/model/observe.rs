@@ -19,6 +19,7 @@ impl Model {
         Observed {
             blocker: self.blocker.clone(),
             has_bad_secret: false,
+            fence: self.fence.clone(),
             statefulset: self.statefulset.as_ref().map(|set| StatefulSet {
                 replicas: set.replicas,
                 template: set.template.clone(),
@@ -93,15 +94,22 @@ impl Model {
         members: &[Member],
     ) -> Identity {
         if let Some(copy) = self.copy_at(ordinal) {
-            return copy.report.clone();
+            return (self.old_report(ordinal)).unwrap_or_else(|| copy.report.clone());
         }
         let raft = &self.raft;
+        let is_own = raft.cluster_id == Some(cluster_id);
+        let template = self.pods.get(&ordinal).map(|pod| &pod.object.template);
+        let (heard, term) = raft.members.get(&id).map(|it| it.heard).unwrap_or_default();
         let is_full = |ordinal| self.claims.get(&ordinal).is_some_and(|claim| claim.is_full);
         Identity {
             cluster_id,
             lineage: Lineage(cluster_id.0.wrapping_add(raft.recoveries)),
             member_id: id,
-            open: raft.open && raft.cluster_id == Some(cluster_id),
+            open: raft.open && is_own && !raft.is_importing(),
+            import: raft.import.filter(|_| is_own),
+            can_import_and_recover: template.is_none_or(|it| !self.old_templates.contains(it)),
+            ended: raft.ended.clone(),
+            revision: 7,
             role: if raft.leader == Some(id) {
                 Role::Leader
             } else {
@@ -120,7 +128,7 @@ impl Model {
                 judged_ago: Some(raft.judged_ago),
                 ..LedgerExport::default()
             },
-            last_entry: (raft.term, 0),
+            last_entry: (term, heard.as_second().unsigned_abs()),
             moved: None,
             alarms: self.alarms(),
             space: Some(Space {

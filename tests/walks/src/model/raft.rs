@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use raftery_behaviour::Scoring;
-use raftery_plan::{Alarm, ClusterId, Incarnation, MemberId};
+use raftery_plan::{Alarm, ClusterId, Import, Incarnation, Lineage, MemberId};
 
 use super::{Flaw, Model};
 
@@ -17,7 +17,11 @@ pub struct Raft {
     pub members: BTreeMap<MemberId, Member>,
     pub removed: BTreeSet<MemberId>,
     pub config_index: u64,
+    /// The founding is over. Clients are served unless an import is unfinished.
     pub open: bool,
+    pub import: Option<Import>,
+    /// The lineages that recoveries from a lost quorum have ended.
+    pub ended: Vec<Lineage>,
     pub leader: Option<MemberId>,
     pub term: u64,
     pub scoring: Scoring,
@@ -27,8 +31,14 @@ pub struct Raft {
     /// A voter that the leader does not list, because it has not applied its addition yet.
     pub unlisted: Option<MemberId>,
     pub alarm: Option<Alarm>,
-    /// How often a copy has begun a new lineage.
+    /// How often a member has begun a new lineage.
     pub(super) recoveries: u64,
+}
+
+impl Raft {
+    pub fn is_importing(&self) -> bool {
+        (self.import).is_some_and(|it| it.revision == 0 || it.done_bytes < it.total_bytes)
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -130,6 +140,7 @@ impl Model {
             });
         }
         self.probe_readiness();
+        self.check_service();
     }
 
     pub(super) fn remove_member(&mut self, id: MemberId) {
@@ -156,6 +167,7 @@ impl Model {
             .voters()
             .filter(|id| is_open && self.is_caught_up(*id))
             .map(|id| self.raft.members[&id].ordinal)
+            .chain((self.claims.keys().copied()).filter(|at| self.old_leader(*at).is_some()))
             .collect();
         for (ordinal, pod) in &mut self.pods {
             let is_expired = self.expired_templates.contains(&pod.object.template);

@@ -44,8 +44,13 @@ impl Model {
             "a stopped cluster keeps its members and volumes",
         );
         plan.step.iter().for_each(|step| self.check_copies(step));
+        plan.step.iter().for_each(|step| self.check_recovery(step));
         match plan.step {
-            Some(Step::Open) => {
+            Some(Step::Open | Step::AwaitImport) => {
+                self.require(
+                    self.spec.awaits_import == (plan.step == Some(Step::AwaitImport)),
+                    "a cluster waits for an import exactly if the spec says so",
+                );
                 self.require(self.notes.founded, "founded is stored before clients come");
             }
             Some(Step::StartReplacement { id, .. }) => self.require(

@@ -1,6 +1,6 @@
 //! Carries out the operator's writes. The model only refuses what the API server and the nodes do.
 
-use raftery_plan::{Grace, Incarnation, MemberId, Plan, Step};
+use raftery_plan::{Grace, Import, Incarnation, MemberId, Plan, Step};
 
 use super::raft::{Member, Raft, is_majority};
 use super::{Model, StatefulSet};
@@ -31,6 +31,10 @@ impl Model {
             self.min_available = workload.min_available;
             self.workload_version += 1;
         }
+        if self.fence != plan.notes.fence {
+            self.fence.clone_from(&plan.notes.fence);
+            self.workload_version += 1;
+        }
         // The operator deletes none while the controller may still create pods from it.
         self.config_maps.retain(|template| {
             plan.notes.proven_template.as_ref() == Some(template)
@@ -41,19 +45,20 @@ impl Model {
                     .any(|pod| pod.object.template == *template)
         });
         self.config_maps.insert(workload.template.clone());
+        self.check_service();
     }
 
     /// Takes the step of a plan, which may have been made long ago.
     pub fn take_step(&mut self, plan: &Plan) {
         let Some(step) = &plan.step else { return };
-        if self.accepts(step) {
+        if self.accepts(plan, step) {
             self.check_write(plan, step);
             self.write(step);
             self.run_raft();
         }
     }
 
-    fn accepts(&self, step: &Step) -> bool {
+    fn accepts(&self, plan: &Plan, step: &Step) -> bool {
         let raft = &self.raft;
         let is_current = |index: &u64| {
             raft.leader.is_some()
@@ -69,7 +74,9 @@ impl Model {
             Step::MarkFounded
             | Step::StartReplacement { .. }
             | Step::CancelReplacement { .. }
-            | Step::DeclineTransfer => false,
+            | Step::DeclineTransfer
+            | Step::StartRecovery { .. }
+            | Step::DeclineRecovery => false,
             Step::AssignIdentity {
                 ordinal,
                 incarnation,
@@ -81,6 +88,18 @@ impl Model {
                     })
             }
             Step::Recover {
+                id,
+                ordinal,
+                lineage,
+                bump_revision: 1..,
+            } => self.is_serving(*ordinal) && self.may_continue(plan, *id, *lineage),
+            Step::Recover {
+                id,
+                ordinal,
+                lineage,
+                ..
+            }
+            | Step::EndLineage {
                 id,
                 ordinal,
                 lineage,
@@ -114,7 +133,7 @@ impl Model {
             Step::Transfer { id, .. } => {
                 raft.leader.is_some() && self.is_voter(*id) && self.is_live(*id)
             }
-            Step::Open | Step::Configure { .. } => raft.leader.is_some(),
+            Step::Open | Step::AwaitImport | Step::Configure { .. } => raft.leader.is_some(),
             Step::MarkClaim {
                 ordinal, version, ..
             }
@@ -140,7 +159,9 @@ impl Model {
             Step::MarkFounded
             | Step::StartReplacement { .. }
             | Step::CancelReplacement { .. }
-            | Step::DeclineTransfer => {}
+            | Step::DeclineTransfer
+            | Step::StartRecovery { .. }
+            | Step::DeclineRecovery => {}
             Step::AssignIdentity {
                 id,
                 ordinal,
@@ -170,7 +191,14 @@ impl Model {
                 incarnation,
                 ..
             } => self.add_learner(id, ordinal, incarnation),
-            Step::Recover { id, ordinal, .. } => self.recover(id, ordinal),
+            Step::Recover {
+                id,
+                ordinal,
+                bump_revision: 0,
+                ..
+            } => self.recover(id, ordinal),
+            Step::Recover { id, ordinal, .. } => self.continue_alone(id, ordinal),
+            Step::EndLineage { ordinal, .. } => self.end_process(ordinal, 10),
             Step::RecreateStatefulSet { .. } => {
                 (self.statefulset, self.has_orphans) = (None, true);
                 self.workload_version += 1;
@@ -186,6 +214,10 @@ impl Model {
                 self.raft.term += 1;
             }
             Step::Open => self.raft.open = true,
+            Step::AwaitImport if self.raft.open => {}
+            Step::AwaitImport => {
+                (self.raft.open, self.raft.import) = (true, Some(Import::default()));
+            }
             Step::Configure { scoring } => self.raft.scoring = scoring,
             Step::MarkClaim { id, ordinal, .. } => {
                 self.claims.entry(ordinal).and_modify(|claim| {

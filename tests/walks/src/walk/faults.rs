@@ -64,8 +64,14 @@ impl Walk<'_> {
         let model = &self.model;
         // A person decides about a copy that cannot be read.
         let is_unreadable = |(ordinal, claim): (&u32, &Claim)| {
-            (claim.copy.is_some() || model.awaits_recovery()) && !self.is_usable(*ordinal)
+            let is_copy = claim.copy.is_some() && model.old_disk(*ordinal).is_none();
+            (is_copy || model.awaits_recovery()) && !self.is_usable(*ordinal)
         };
+        // The same holds for a survivor that may have continued.
+        let pending = model.notes.fence.as_ref().and_then(|fence| fence.pending);
+        if pending.is_some_and(|pending| !self.is_usable(pending.ordinal)) {
+            return true;
+        }
         if model.claims.iter().any(is_unreadable) {
             return true;
         }
@@ -109,6 +115,11 @@ impl Walk<'_> {
         let Some(machine) = self.machine_of(ordinal).filter(|_| self.is_usable(ordinal)) else {
             return;
         };
+        // If a new lineage vanishes unseen, the old one goes on. The model cannot return to it.
+        let pending = self.model.fence.as_ref().and_then(|fence| fence.pending);
+        if pending.is_some_and(|pending| pending.ordinal == ordinal) {
+            return;
+        }
         let victim = self.model.member_at(ordinal);
         let is_spared = self
             .model
@@ -224,6 +235,8 @@ impl Walk<'_> {
             claim.copy.is_none() && claim.identity.is_none_or(is_member)
         };
         if !model.raft.open
+            || model.fence.is_some()
+            || model.notes.fence.is_some()
             || !model.claims.values().all(is_plain)
             || !model.voters().any(|id| model.has_disk(id))
         {
@@ -233,7 +246,11 @@ impl Walk<'_> {
             self.backup = Some(model.clone());
             return;
         }
-        let earlier = self.backup.take().unwrap_or_else(|| model.clone());
+        let earlier = self
+            .backup
+            .take()
+            .filter(|it| it.raft.ended == model.raft.ended);
+        let earlier = earlier.unwrap_or_else(|| model.clone());
         let older: Vec<u32> = (0..10).filter(|_| self.rng.u8(..3) == 0).collect();
         let mut restored = model.clone();
         restored.restore_elsewhere(&earlier, &older);
@@ -250,7 +267,7 @@ impl Walk<'_> {
         self.history.clear();
     }
 
-    fn end_interruptions(&mut self) {
+    pub(super) fn end_interruptions(&mut self) {
         let model = &mut self.model;
         model.raft.alarm = None;
         for claim in model.claims.values_mut() {

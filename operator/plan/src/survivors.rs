@@ -1,0 +1,138 @@
+//! Tells a lost quorum from an election or a start, and finds the members that could continue.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use crate::decision::{Decision, Obstacle};
+use crate::health::START_TIMEOUT;
+use crate::ids::Lineage;
+use crate::observed::{Container, Identity};
+use crate::view::{ClusterView, PlacedMember, Presence};
+
+/// Elections and restarts of containers take less time.
+const QUORUM_LOST_AFTER: Duration = Duration::from_secs(30);
+
+/// What is left of a cluster that has lost its quorum.
+pub struct LostQuorum<'a> {
+    /// The lineage that a recovery would end.
+    pub lineage: Lineage,
+    /// The members that respond and have data, with their ordinals. The first has the newest log.
+    pub survivors: Vec<(u32, &'a Identity)>,
+    /// The ordinals of the voters that do not respond. They may have newer data.
+    pub silent: Vec<u32>,
+}
+
+impl<'a> ClusterView<'a> {
+    /// Returns the survivors, once a quorum is unlikely to return by itself.
+    pub fn lost_quorum(&self) -> Option<LostQuorum<'a>> {
+        let waited = self.time_since(self.notes.leaderless_since?);
+        if waited < QUORUM_LOST_AFTER || self.may_have_quorum() {
+            return None;
+        }
+        let survivors = self.survivors();
+        let (_, best) = *survivors.first()?;
+        let voters = || {
+            self.members_known_to(best)
+                .filter(|placed| !placed.member.is_learner)
+        };
+        let expected = voters().filter(|voter| self.may_vote_soon(*voter, waited));
+        if expected.count() > voters().count() / 2 && waited < START_TIMEOUT {
+            return None;
+        }
+        let mut silent: Vec<u32> = voters().map(|voter| voter.ordinal).collect();
+        silent.retain(|ordinal| self.node(*ordinal).is_none());
+        silent.sort_unstable();
+        Some(LostQuorum {
+            lineage: best.lineage,
+            survivors,
+            silent,
+        })
+    }
+
+    /// Returns whether a member knows a leader, or a ready pod is hidden from the operator.
+    pub(crate) fn may_have_quorum(&self) -> bool {
+        self.leader.is_some()
+            || self.identities().any(|(_, own)| own.leader.is_some())
+            || self.wait_for_quorum().obstacle != Obstacle::QuorumLost
+    }
+
+    /// The order is that of Raft's elections. The commit index would not do: a member may have
+    /// acknowledged writes without knowing that they are committed.
+    pub(crate) fn survivors(&self) -> Vec<(u32, &'a Identity)> {
+        let is_removed = |id| self.identities().any(|(_, own)| own.removed.contains(&id));
+        let mut survivors: Vec<_> = self
+            .identities()
+            .filter(|(_, own)| own.open && own.moved.is_none() && own.own_record().is_some())
+            .filter(|(_, own)| !is_removed(own.member_id))
+            .collect();
+        survivors.sort_by_key(|(ordinal, own)| {
+            let is_learner = own.own_record().is_some_and(|record| record.is_learner);
+            (Reverse(own.last_entry), is_learner, *ordinal)
+        });
+        survivors
+    }
+
+    /// Adds what a person can do if the missing members never return.
+    pub(crate) fn advise_recovery(&self, wait: Decision) -> Decision {
+        let name = &self.spec.name;
+        let more = if let Some(lost) = self.lost_quorum() {
+            let (ordinal, best) = lost.survivors[0];
+            let upgrade = Some(self.advise_upgrade()).filter(|_| !best.can_import_and_recover);
+            format!(
+                "If they cannot return, {} continues with the data of {}, and loses the writes \
+                 that only they have. {}",
+                self.spec.kubectl(&format!("raftery recover {name}")),
+                self.spec.pod_name(ordinal),
+                upgrade.unwrap_or_default()
+            )
+        } else if self.identities().any(|(_, own)| own.is_importing()) {
+            "If they cannot return and the import has never finished, delete the RaftCluster and \
+             its volume claims, create it again, and repeat the import."
+                .to_owned()
+        } else {
+            return wait;
+        };
+        let advice = format!("{} {more}", wait.advice.as_deref().unwrap_or_default());
+        wait.advise(advice.trim_end())
+    }
+
+    pub(crate) fn advise_upgrade(&self) -> String {
+        format!(
+            "Members older than 0.5.0 cannot recover: first set spec.version to 0.5.0 or later \
+             with {}. The operator then restarts the members that are left.",
+            self.edit_command()
+        )
+    }
+
+    /// Returns whether the member at this ordinal needs another version before it could continue.
+    pub(crate) fn is_too_old_to_recover(&self, ordinal: u32) -> bool {
+        let mut survivors = self.lost_quorum().into_iter().flat_map(|it| it.survivors);
+        survivors.any(|(at, own)| at == ordinal && !own.can_import_and_recover)
+    }
+
+    /// Returns whether a voter runs with its data, or its pod is on its way.
+    fn may_vote_soon(&self, voter: PlacedMember<'a>, waited: Duration) -> bool {
+        let ordinal = voter.ordinal;
+        match self.presence(voter) {
+            Presence::ExpectedMember(own) => return !own.rolled_back,
+            Presence::Unassigned | Presence::OtherDisk => return false,
+            Presence::NoResponse => {}
+        }
+        let claim = self.claim(ordinal).filter(|claim| !claim.terminating);
+        if claim.is_none_or(|claim| claim.member != Some(voter.member.id))
+            || self.is_machine_away(ordinal)
+        {
+            return false;
+        }
+        let Some(pod) = self.pod(ordinal) else {
+            return waited < self.spec.patience() * 2;
+        };
+        match pod.container {
+            Container::Creating | Container::Starting | Container::Exited => {
+                self.repeated_exit(ordinal).is_none()
+            }
+            Container::Waiting(..) => self.time_to_start(ordinal) < self.spec.patience(),
+            Container::Started(_) => self.uptime(pod) < QUORUM_LOST_AFTER,
+        }
+    }
+}

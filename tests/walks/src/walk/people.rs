@@ -1,0 +1,47 @@
+//! What people do in some walks: they import a snapshot, or recover from a lost quorum.
+
+use super::Walk;
+
+/// Has its own random numbers, so that it does not change the other walks.
+pub(super) struct Person {
+    rng: fastrand::Rng,
+    pub(super) imports: bool,
+    recovers: bool,
+}
+
+impl Person {
+    pub(super) fn new(seed: u64) -> Self {
+        Self {
+            rng: fastrand::Rng::with_seed(!seed),
+            imports: seed % 5 == 2,
+            recovers: seed % 4 == 1,
+        }
+    }
+}
+
+impl Walk<'_> {
+    pub(super) fn let_person_act(&mut self) {
+        let (Person { rng, .. }, model) = (&mut self.person, &mut self.model);
+        let (chance, choice) = (rng.u8(..200), rng.usize(..10));
+        match chance {
+            0 if self.person.imports => model.import_half(),
+            1 if self.person.imports && model.raft.open => {
+                model.edit(|spec| spec.awaits_import = !spec.awaits_import);
+            }
+            _ if !self.person.recovers => {}
+            2 => model.spec.recover = None,
+            3 => model.ask_for_recovery(0),
+            4..8 => model.is_split = choice < 8,
+            8..60 if model.raft.leader.is_none() => {
+                let survivors = model.offered_survivors();
+                if let Some(&ordinal) = survivors.get(choice).or(survivors.first()) {
+                    model.ask_for_recovery(ordinal);
+                    self.log(format_args!("recover from ordinal {ordinal}"));
+                }
+            }
+            // The majority often returns at the worst moment.
+            60..80 if model.fence.is_some() => self.end_interruptions(),
+            _ => {}
+        }
+    }
+}
