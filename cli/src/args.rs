@@ -1,6 +1,8 @@
 //! The command-line arguments, with the texts of `--help`.
 
 mod cluster;
+mod node;
+mod transfer;
 mod values;
 
 use std::ffi::OsStr;
@@ -9,7 +11,9 @@ use std::path::{Path, PathBuf};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 
-pub(crate) use self::cluster::{ClusterCommand, EnvArgs, KubeArgs, ReportArgs};
+pub(crate) use self::cluster::{ClusterCommand, EnvArgs, KubeArgs, RecoverArgs, ReportArgs};
+pub(crate) use self::node::NodeArgs;
+pub(crate) use self::transfer::{ImportArgs, SnapshotCommand, SnapshotStatusArgs, TargetArgs};
 pub(crate) use self::values::Output;
 
 const HELP_EXAMPLES: &str = "\
@@ -18,6 +22,7 @@ Examples:
   raftery status -A               all RaftClusters, one line each
   raftery plan demo -n shop       what the operator does or waits for
   raftery replace demo-1          gives up the disk of demo-1 and adds a new member
+  raftery snapshot save demo db   saves all data to the file db, in etcd's format
   raftery env demo                the address and the certificates for etcdctl
   raftery ledger why demo-2       the verdicts behind the score of demo-2
 
@@ -85,6 +90,38 @@ fn rename_examples(mut command: clap::Command, program: &str) -> clap::Command {
 pub(crate) enum Command {
     #[command(flatten)]
     Cluster(ClusterCommand),
+    /// Lets a RaftCluster that has lost its quorum continue from one survivor. This can lose writes.
+    ///
+    /// Shows the survivors and what may be lost, and asks for the name of the cluster. Then it sets
+    /// the annotation raftery.dev/recover, and waits until clients are served. The volumes of the
+    /// other members are wiped. If these members can come back, wait for them instead.
+    #[command(after_help = "\
+Examples:
+  raftery recover demo -n shop
+  raftery recover demo --yes      in a script")]
+    Recover(RecoverArgs),
+    /// Loads a snapshot, or the data directory of a stopped etcd, into a new cluster.
+    ///
+    /// The cluster must wait for it: create the RaftCluster with `spec.bootstrap.manual: {}`, or
+    /// start the nodes with --wait-for-import. Keys keep their revisions, history and leases. The
+    /// whole file is checked first, and the cluster serves clients once it has all data. After an
+    /// interruption, the same command continues the import.
+    #[command(after_help = "\
+Examples:
+  raftery import demo backup.db -n shop     into the RaftCluster demo
+  raftery import demo backup.db --bump-revision 1e9
+                                            an old backup: watchers must list again
+  raftery import /var/lib/etcd --endpoint https://node-1:2379 --cacert ca.crt --cert tls.crt --key tls.key")]
+    Import(ImportArgs),
+    /// Saves and inspects snapshots in etcd's format.
+    #[command(
+        subcommand,
+        after_help = "\
+Examples:
+  raftery snapshot save demo backup.db -n shop
+  raftery snapshot status backup.db"
+    )]
+    Snapshot(SnapshotCommand),
     /// Saves the files that clients of a RaftCluster need, and prints the variables for etcdctl.
     ///
     /// Copies ca.crt, tls.crt and tls.key from the Secret CLUSTER-client into files that only you
@@ -132,26 +169,6 @@ pub(crate) struct LedgerArgs {
 
     #[command(subcommand)]
     pub(crate) command: LedgerCommand,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct NodeArgs {
-    /// Client URL or metrics URL of any node [default: the first of $ETCDCTL_ENDPOINTS, or
-    /// 127.0.0.1:2379, then http://127.0.0.1:2381].
-    ///
-    /// An address without a scheme uses TLS if --cacert or --cert is set. An address without a port
-    /// uses 2379. Without TLS, it uses 2381 if 2379 returns no ledger.
-    #[arg(long, global = true, value_name = "URL", env = "RAFTERY_ENDPOINT")]
-    pub(crate) endpoint: Option<String>,
-    /// CAs that sign the node's certificate [default: those of the system].
-    #[arg(long, global = true, value_name = "FILE", env = "ETCDCTL_CACERT")]
-    pub(crate) cacert: Option<PathBuf>,
-    /// Client certificate to present to the node.
-    #[arg(long, global = true, value_name = "FILE", env = "ETCDCTL_CERT")]
-    pub(crate) cert: Option<PathBuf>,
-    /// Key of the client certificate.
-    #[arg(long, global = true, value_name = "FILE", env = "ETCDCTL_KEY")]
-    pub(crate) key: Option<PathBuf>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -273,7 +290,8 @@ mod tests {
     fn every_example_is_a_valid_command() {
         Cli::command().debug_assert();
         let root = Cli::command();
-        let commands = root.get_subcommands().chain([&root]);
+        let snapshot = root.find_subcommand("snapshot").unwrap().get_subcommands();
+        let commands = root.get_subcommands().chain(snapshot).chain([&root]);
         let helps: Vec<_> = commands
             .map(|command| command.get_after_help().unwrap().to_string())
             .collect();

@@ -1,23 +1,28 @@
 //! The commands for RaftClusters. Each one reads the status, compares it with the pods and the
-//! operator's Lease, and writes at most one annotation.
+//! operator's Lease, and writes at most one annotation. Imports and snapshots also find their pods here.
 
 mod advice;
 mod api;
+mod credentials;
 mod document;
 pub(crate) mod env;
 mod evidence;
+mod forward;
 mod freshness;
 mod kubeconfig;
+mod look;
 mod namespace;
 mod overview;
+pub(crate) mod pods;
 mod proxy;
+pub(crate) mod recover;
+mod recovery;
 mod report;
 mod request;
 mod resource;
 mod screen;
 
 use std::io::{self, Write};
-use std::time::Duration;
 
 use anyhow::{Result, bail};
 use serde_json::{Value, json};
@@ -26,6 +31,7 @@ use self::api::ClusterApi;
 use self::document::document;
 use self::evidence::Evidence;
 use self::freshness::Freshness;
+use self::look::look;
 use self::namespace::Namespace;
 use self::request::Request;
 use self::resource::RaftCluster;
@@ -35,8 +41,6 @@ use crate::output;
 
 /// How often a request is tried if the RaftCluster changes between reading and writing it.
 const ATTEMPTS_MAX: usize = 5;
-/// How often a status is read again, a second apart, if it may only be a moment behind.
-const REREADS_MAX: usize = 4;
 
 /// Shows one RaftCluster.
 type Report = fn(&RaftCluster, &Freshness<'_>, &mut Screen);
@@ -44,7 +48,7 @@ type Report = fn(&RaftCluster, &Freshness<'_>, &mut Screen);
 pub(crate) async fn run(command: &ClusterCommand, program: &'static str) -> Result<()> {
     let api = ClusterApi::connect(command.kube(), command.is_for_all_namespaces())?;
     for _ in 0..ATTEMPTS_MAX {
-        let (namespace, evidence) = look(&api, command).await?;
+        let (namespace, evidence) = look(&api, |all| subjects(command, all)).await?;
         let mut screen = Screen::new(program, command.kube());
         if let Some(request) = evaluate(command, &namespace, &evidence, &mut screen)?
             && !api.annotate(&request).await?
@@ -54,22 +58,6 @@ pub(crate) async fn run(command: &ClusterCommand, program: &'static str) -> Resu
         return Ok(io::stdout().write_all(screen.text().as_bytes())?);
     }
     bail!("the RaftCluster keeps changing, so nothing was requested; run the command again")
-}
-
-/// Reads the RaftClusters, and the evidence for those that the command is about.
-async fn look(api: &ClusterApi, command: &ClusterCommand) -> Result<(Namespace, Evidence)> {
-    let mut rereads = 0;
-    loop {
-        let (namespace, now) = api.list().await?;
-        let subjects = subjects(command, &namespace)?;
-        let evidence = api.evidence(&subjects, now).await;
-        let is_unsure = |cluster| Freshness::new(cluster, &evidence).may_be_momentary();
-        if rereads == REREADS_MAX || !subjects.into_iter().any(is_unsure) {
-            return Ok((namespace, evidence));
-        }
-        rereads += 1;
-        tokio::time::sleep(Duration::from_secs(1)).await;
-    }
 }
 
 fn subjects<'a>(
@@ -158,5 +146,7 @@ fn show<'a>(
 
 #[cfg(test)]
 mod cluster_test;
+#[cfg(test)]
+mod recovery_test;
 #[cfg(test)]
 mod status_test;

@@ -15,7 +15,7 @@ use crate::args::NodeArgs;
 /// Maximum size of the node's HTTP response.
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 /// The port if the endpoint contains none.
-const CLIENT_PORT: u16 = 2379;
+pub(crate) const CLIENT_PORT: u16 = 2379;
 /// The second choice. It is the only port on which release e2a9e84 serves the ledger, so scripts for
 /// that release forward no other.
 const METRICS_PORT: u16 = 2381;
@@ -24,7 +24,7 @@ const METRICS_PORT: u16 = 2381;
 #[derive(Debug)]
 pub(crate) struct Endpoint {
     pub(crate) url: String,
-    tls: Option<Tls>,
+    pub(crate) tls: Option<Tls>,
 }
 
 impl Endpoint {
@@ -75,13 +75,18 @@ impl Endpoint {
     }
 }
 
-/// Returns the URL of the node, and a fallback if the user has named no port. As in etcdctl, an
-/// endpoint without a scheme uses TLS if a certificate is given.
+/// Returns the URL of the node, and a fallback if the user has named no port.
 fn choose_urls(args: &NodeArgs, etcdctl_endpoints: Option<&str>) -> (String, Option<String>) {
     let first = etcdctl_endpoints.and_then(|list| list.split_terminator(',').next());
     let local = format!("127.0.0.1:{CLIENT_PORT}");
     let named = args.endpoint.as_deref().or(first);
-    let endpoint = named.unwrap_or(&local);
+    let url = with_scheme(named.unwrap_or(&local), args);
+    let fallback = with_metrics_port(named.map_or("http://127.0.0.1", |_| &url));
+    (url, fallback)
+}
+
+/// As in etcdctl, an endpoint without a scheme uses TLS if a certificate is given.
+pub(crate) fn with_scheme(endpoint: &str, args: &NodeArgs) -> String {
     let scheme = if endpoint.contains("://") {
         ""
     } else if args.cacert.is_some() || args.cert.is_some() {
@@ -89,9 +94,7 @@ fn choose_urls(args: &NodeArgs, etcdctl_endpoints: Option<&str>) -> (String, Opt
     } else {
         "http://"
     };
-    let url = format!("{scheme}{}", endpoint.trim_end_matches('/'));
-    let fallback = with_metrics_port(named.map_or("http://127.0.0.1", |_| &url));
-    (url, fallback)
+    format!("{scheme}{}", endpoint.trim_end_matches('/'))
 }
 
 /// Returns `None` if the URL has a port, or asks for TLS.
@@ -103,18 +106,20 @@ fn with_metrics_port(url: &str) -> Option<String> {
 }
 
 fn load_tls(args: &NodeArgs) -> Result<Tls> {
-    let [authorities, certificate, key] =
-        [&args.cacert, &args.cert, &args.key].map(|path| path.clone().map(Source::File));
-    let identity = match (certificate, key) {
-        (Some(certificate), Some(key)) => Some(Identity { certificate, key }),
-        (None, None) => None,
-        _ => bail!("--cert and --key must be set together"),
-    };
+    let authorities = args.cacert.clone().map(Source::File);
     Ok(Tls::new(Settings {
-        identity,
+        identity: load_identity(args)?,
         trust: authorities.map_or(Trust::System, Trust::Authorities),
         ..Settings::default()
     })?)
+}
+
+pub(crate) fn load_identity(args: &NodeArgs) -> Result<Option<Identity>> {
+    match [&args.cert, &args.key].map(|path| path.clone().map(Source::File)) {
+        [Some(certificate), Some(key)] => Ok(Some(Identity { certificate, key })),
+        [None, None] => Ok(None),
+        _ => bail!("--cert and --key must be set together"),
+    }
 }
 
 async fn send(

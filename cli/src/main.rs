@@ -1,8 +1,12 @@
-//! `raftery`, also `kubectl raftery`: shows RaftClusters and their ledgers, and passes requests to
-//! the operator.
+//! `raftery`, also `kubectl raftery`: shows RaftClusters and their ledgers, passes requests to the
+//! operator, and imports and saves snapshots.
 //!
 //! ```text
-//! Kubernetes API <──> cluster::{report, request, env}
+//! Kubernetes API <──> cluster::{report, request, recover, env}
+//!
+//! gRPC: endpoints ──────────────────┐
+//!                                   ├── target <──> import, snapshot
+//! gRPC: cluster::pods, forwarded ───┘
 //!
 //! HTTP: /ledger of a node ──> node ──┐
 //!                                    ├──> ledger::{tail, scores, why, verify, export} ──> output
@@ -11,11 +15,16 @@
 
 mod args;
 mod cluster;
+mod grpc;
 mod http;
+mod import;
 mod ledger;
 mod node;
 mod output;
+mod progress;
 mod renamed;
+mod snapshot;
+mod target;
 
 use std::io::{self, Write};
 use std::process::ExitCode;
@@ -52,6 +61,9 @@ fn main() -> ExitCode {
 async fn run(command: Command, program: &'static str) -> anyhow::Result<bool> {
     match command {
         Command::Cluster(command) => cluster::run(&command, program).await.map(|()| true),
+        Command::Recover(args) => cluster::recover::run(&args, program).await.map(|()| true),
+        Command::Import(args) => import::run(args, program).await.map(|()| true),
+        Command::Snapshot(command) => snapshot::run(command, program).await.map(|()| true),
         Command::Env(args) => cluster::env::run(args).await.map(|()| true),
         Command::Ledger(args) => ledger::run(args).await,
         Command::Completion { shell } => {

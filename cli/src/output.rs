@@ -44,6 +44,23 @@ pub(crate) fn printable_lines(text: &str) -> String {
     text.replace(|c| c != '\n' && is_control(c), " ")
 }
 
+/// Returns a key as text. Control characters, and bytes that are no UTF-8, become `\xNN`.
+pub(crate) fn escape_key(key: &[u8]) -> String {
+    let hex = |bytes: &[u8]| String::from_iter(bytes.iter().map(|byte| format!("\\x{byte:02x}")));
+    let mut text = String::new();
+    for chunk in key.utf8_chunks() {
+        for c in chunk.valid().chars() {
+            match c {
+                '\\' => text += r"\\",
+                _ if is_control(c) => text += &hex(c.to_string().as_bytes()),
+                _ => text.push(c),
+            }
+        }
+        text += &hex(chunk.invalid());
+    }
+    text
+}
+
 /// Includes the characters that make a terminal reorder text.
 fn is_control(c: char) -> bool {
     c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
@@ -75,6 +92,22 @@ pub(crate) fn format_table(
         .lines()
         .map(|line| line.strip_prefix(' ').unwrap_or(line).trim_end());
     lines.collect::<Vec<_>>().join("\n")
+}
+
+/// Formats a size in the units of Kubernetes, with at most one decimal: `1.5Gi`.
+pub(crate) fn format_bytes(bytes: i64) -> String {
+    let (mut value, mut unit) = (bytes as f64, "B");
+    for larger in ["Ki", "Mi", "Gi", "Ti", "Pi", "Ei"] {
+        if value >= 1024.0 {
+            (value, unit) = (value / 1024.0, larger);
+        }
+    }
+    format!("{}{unit}", (value * 10.0).round() / 10.0)
+}
+
+/// Formats a number of things: `1 lease`, `2 leases`.
+pub(crate) fn count(number: u64, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 /// Formats the details of a verdict in one line: `sync_micros=9000 median_micros=500`.

@@ -40,7 +40,7 @@ Examples:
     Members(ReportArgs),
     /// Asks the operator to replace a member and to delete its disk.
     ///
-    /// The new member copies the data from the leader, so this cannot restore a lost quorum.
+    /// The new member copies the data from the leader, so after a lost quorum use `recover` instead.
     /// Sets the annotation raftery.dev/replace and does not wait for the result.
     #[command(after_help = "\
 Examples:
@@ -123,6 +123,21 @@ pub(crate) struct ClusterArgs {
     /// The RaftCluster, as NAME or raftcluster/NAME [default: the only one in the namespace].
     #[arg(value_parser = cluster_name)]
     pub(crate) cluster: Option<String>,
+    #[command(flatten)]
+    pub(crate) kube: KubeArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RecoverArgs {
+    /// The RaftCluster, as NAME or raftcluster/NAME.
+    #[arg(value_name = "NAME", value_parser = cluster_name)]
+    pub(crate) cluster: String,
+    /// The survivor that continues: its ID or its pod [default: the one with the newest data].
+    #[arg(long, value_name = "ID", value_parser = pod_name)]
+    pub(crate) member: Option<String>,
+    /// Accept the losses without a question.
+    #[arg(long)]
+    pub(crate) yes: bool,
     #[command(flatten)]
     pub(crate) kube: KubeArgs,
 }

@@ -4,6 +4,9 @@ use std::convert::Infallible;
 
 use clap::ValueEnum;
 
+/// Nodes accept no greater bump.
+const REVISION_COUNT_MAX: u64 = 1 << 50;
+
 /// Output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Output {
@@ -34,4 +37,50 @@ fn strip_kind(text: &str, kinds: &[&str], groups: &[&str]) -> String {
         kinds.contains(&kind) && groups.contains(&group)
     });
     named.map_or(text, |(_, name)| name).to_owned()
+}
+
+/// Accepts a whole number, also with separators or an exponent.
+pub(super) fn revision_count(text: &str) -> Result<u64, &'static str> {
+    let count = parse_count(text).filter(|count| *count <= REVISION_COUNT_MAX);
+    count.ok_or("expected a whole number from 0 to 1e15, such as 1000000000, 1_000_000_000 or 1e9")
+}
+
+fn parse_count(text: &str) -> Option<u64> {
+    let (number, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    // Elsewhere, a comma may be meant as a decimal point.
+    whole
+        .split(',')
+        .skip(1)
+        .all(|group| group.len() == 3)
+        .then_some(())?;
+    let digits: u64 = (whole.replace(['_', ','], "") + fraction).parse().ok()?;
+    let zeros = exponent
+        .parse::<u32>()
+        .ok()?
+        .checked_sub(fraction.len() as u32)?;
+    digits.checked_mul(10_u64.checked_pow(zeros)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn counts_are_read_as_people_type_them() {
+        for text in [
+            "1500000000",
+            "1_500_000_000",
+            "1,500,000,000",
+            "1.5e9",
+            "15E+8",
+        ] {
+            assert_eq!(revision_count(text), Ok(1_500_000_000), "{text}");
+        }
+        for text in [
+            "", "-1", "1.5", "1.000", "1,5e9", "e9", "1e-3", "1G", "2e15", "1e99",
+        ] {
+            assert!(revision_count(text).is_err(), "{text}");
+        }
+    }
 }

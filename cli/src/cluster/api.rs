@@ -4,12 +4,16 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::time::Duration;
 
-use anyhow::{Context, Error, Result, anyhow, bail};
+use anyhow::{Context, Error, Result, anyhow, bail, ensure};
 use http_body_util::BodyExt;
+use hyper::StatusCode;
+use hyper::upgrade::Upgraded;
 use jiff::Timestamp;
 use jiff::fmt::rfc2822::DateTimeParser;
+use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, Patch, PatchParams};
+use kube::client::Body;
 use kube::core::Status;
 use kube::{Api, Client};
 use serde::Deserialize;
@@ -132,17 +136,65 @@ impl ClusterApi {
     pub(super) async fn secret(&self, name: &str) -> Result<Option<Secret>> {
         let secrets = Api::namespaced(self.client.clone(), &self.namespace);
         let answer = self.in_time(secrets.get_opt(name)).await?;
-        answer.map_err(|error| self.explain(error))
+        answer.map_err(|error| {
+            self.explain_needing(error, &format!("the right get on the Secret {name}"))
+        })
+    }
+
+    /// Opens a WebSocket of this protocol to a port of a pod.
+    pub(super) async fn port_forward(
+        &self,
+        pod: &str,
+        port: u16,
+        protocol: &str,
+    ) -> Result<Upgraded> {
+        let mut key = vec![0; 16];
+        getrandom::fill(&mut key).map_err(|error| anyhow!("cannot get random bytes: {error}"))?;
+        let base64_key: String = serde_json::from_value(json!(ByteString(key)))?;
+        let path = format!(
+            "/api/v1/namespaces/{}/pods/{pod}/portforward?ports={port}",
+            self.namespace
+        );
+        let request = hyper::Request::get(path)
+            .header("connection", "Upgrade")
+            .header("upgrade", "websocket")
+            .header("sec-websocket-version", "13")
+            .header("sec-websocket-key", base64_key)
+            .header("sec-websocket-protocol", protocol)
+            .body(Body::empty())?;
+        // From version 1.35 on, Kubernetes asks for both verbs.
+        let rights = "the rights get and create on pods/portforward";
+        let response = self.in_time(self.send(request)).await?;
+        let response = response.map_err(|error| self.explain_needing(error, rights))?;
+        let agreed = response.headers().get("sec-websocket-protocol");
+        ensure!(
+            response.status() == StatusCode::SWITCHING_PROTOCOLS
+                && agreed.is_some_and(|name| name == protocol),
+            "{} opened no WebSocket; run `kubectl port-forward`, and use --endpoint in place of the name",
+            self.server
+        );
+        Ok(self.in_time(hyper::upgrade::on(response)).await??)
     }
 
     /// Stores a request. Returns false, and stores nothing, if the RaftCluster has changed since it
     /// was read: somebody else may have made a request in between.
     pub(super) async fn annotate(&self, request: &Request<'_>) -> Result<bool> {
+        self.patch_annotation(request.cluster, request.key, Some(&request.value))
+            .await
+    }
+
+    /// Like [`Self::annotate`]. `None` removes the annotation.
+    pub(super) async fn patch_annotation(
+        &self,
+        cluster: &RaftCluster,
+        key: &str,
+        value: Option<&str>,
+    ) -> Result<bool> {
         const IN_DOUBT: &str = "the request may or may not be stored, so check the status";
-        let metadata = &request.cluster.metadata;
+        let metadata = &cluster.metadata;
         let patch = Patch::Merge(json!({"metadata": {
             "resourceVersion": metadata.resource_version,
-            "annotations": {request.key: request.value},
+            "annotations": {key: value},
         }}));
         let params = PatchParams::default();
         let kind = GroupVersionKind::gvk("raftery.dev", "v1alpha1", "RaftCluster");
@@ -175,20 +227,29 @@ impl ClusterApi {
     async fn get(&self, path: &str) -> Result<Answer, kube::Error> {
         let request = hyper::Request::get(path).body(Vec::new().into());
         let request = request.map_err(kube::Error::HttpError)?;
-        let (head, body) = self.client.send(request).await?.into_parts();
+        let (head, body) = self.send(request).await?.into_parts();
         let body = body.collect().await?.to_bytes();
-        if !head.status.is_success() {
-            let status = serde_json::from_slice::<Status>(&body);
-            let status =
-                status.unwrap_or_else(|_| Status::failure(&String::from_utf8_lossy(&body), ""));
-            return Err(kube::Error::Api(
-                status.with_code(head.status.as_u16()).boxed(),
-            ));
-        }
         let date = head.headers.get("date");
         let date =
             date.and_then(|date| DateTimeParser::new().parse_timestamp(date.as_bytes()).ok());
         Ok(Answer { body, date })
+    }
+
+    /// Turns a refusal of the server into an error.
+    async fn send(
+        &self,
+        request: hyper::Request<Body>,
+    ) -> Result<hyper::Response<Body>, kube::Error> {
+        let response = self.client.send(request).await?;
+        let code = response.status();
+        if code.is_success() || code == StatusCode::SWITCHING_PROTOCOLS {
+            return Ok(response);
+        }
+        let body = response.into_body().collect().await?.to_bytes();
+        let status = serde_json::from_slice::<Status>(&body);
+        let status =
+            status.unwrap_or_else(|_| Status::failure(&String::from_utf8_lossy(&body), ""));
+        Err(kube::Error::Api(status.with_code(code.as_u16()).boxed()))
     }
 
     async fn in_time<T>(&self, call: impl Future<Output = T>) -> Result<T> {
@@ -196,6 +257,18 @@ impl ClusterApi {
         let answer = timeout(REQUEST_TIMEOUT, call).await;
         answer
             .map_err(|_| anyhow!("{server} did not respond within {seconds} s; {CHECK_CONNECTION}"))
+    }
+
+    /// Like [`Self::explain`], but names the rights that a forbidden request needs.
+    fn explain_needing(&self, error: kube::Error, rights: &str) -> Error {
+        match error {
+            kube::Error::Api(status) if status.code == 403 => anyhow!(
+                "{}; ask an administrator for {rights} in the namespace {}",
+                status.message.trim(),
+                self.namespace
+            ),
+            error => self.explain(error),
+        }
     }
 
     fn explain(&self, error: kube::Error) -> Error {

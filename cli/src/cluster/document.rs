@@ -27,6 +27,8 @@ pub(super) fn document(cluster: &RaftCluster, freshness: &Freshness<'_>, screen:
         "clientAccess": status.client_access,
         "storage": status.storage,
         "alarms": status.alarms,
+        "import": status.import,
+        "recovery": status.recovery,
         "members": status.members,
         "conditions": status.conditions,
         "pending": Vec::from_iter(cluster.pending_requests()),

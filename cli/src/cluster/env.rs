@@ -28,7 +28,7 @@ const OWN_ENDPOINT: &str = "RAFTERY_ENDPOINT";
 
 /// The way in which clients connect.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Access {
+pub(super) enum Access {
     MutualTls,
     Tls,
     Plaintext,
@@ -63,7 +63,7 @@ pub(crate) async fn run(EnvArgs { dir, target }: EnvArgs) -> Result<()> {
 
 impl Access {
     /// Returns what the members serve. While they differ, returns what they will serve.
-    fn of(cluster: &RaftCluster) -> Result<Self> {
+    pub(super) fn of(cluster: &RaftCluster) -> Result<Self> {
         let served = cluster.status.client_access.as_deref();
         match served.unwrap_or(cluster.client_access()) {
             "MutualTLS" => Ok(Self::MutualTls),
@@ -89,7 +89,11 @@ fn plaintext(cluster: &RaftCluster) -> String {
     export("ETCDCTL_ENDPOINTS", &endpoint) + &FILES.map(|(variable, _)| unset(variable)).concat()
 }
 
-async fn client_secret(api: &ClusterApi, cluster: &RaftCluster, access: Access) -> Result<Secret> {
+pub(super) async fn client_secret(
+    api: &ClusterApi,
+    cluster: &RaftCluster,
+    access: Access,
+) -> Result<Secret> {
     let name = cluster.client_name();
     if cluster.spec.tls.client_ca.is_some() {
         let remedy = match access {

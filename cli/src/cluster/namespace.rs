@@ -30,6 +30,14 @@ impl Namespace {
         }
     }
 
+    /// Like [`Self::cluster`], but drops the other clusters.
+    pub(super) fn into_cluster(mut self, name: &str) -> Result<RaftCluster> {
+        self.cluster(Some(name))?;
+        self.clusters
+            .retain(|cluster| cluster.metadata.name == name);
+        Ok(self.clusters.swap_remove(0))
+    }
+
     /// Returns the member with this pod name or ID, and its cluster.
     pub(super) fn member(&self, name_or_id: &str) -> Result<(&RaftCluster, &Member)> {
         self.check_not_empty()?;

@@ -2,9 +2,9 @@
 
 use super::advice::{NOTHING_TO_DO, next_action};
 use super::freshness::Freshness;
-use super::report::format_bytes;
 use super::resource::RaftCluster;
 use super::screen::Screen;
+use crate::output::format_bytes;
 
 const HEADINGS: [&str; 8] = [
     "NAMESPACE",

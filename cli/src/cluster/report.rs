@@ -2,8 +2,11 @@
 
 use super::advice::next_action;
 use super::freshness::Freshness;
-use super::resource::{Alarm, Condition, Member, RaftCluster, Status, Storage};
+use super::resource::{
+    Alarm, Condition, Import, Member, RaftCluster, Recovery, Status, Storage, Survivor,
+};
 use super::screen::Screen;
+use crate::output::format_bytes;
 
 type Column = (&'static str, fn(&Member) -> Option<String>);
 
@@ -53,6 +56,10 @@ pub(super) fn status(cluster: &RaftCluster, freshness: &Freshness<'_>, screen: &
         show_problems(&status.members, screen);
     }
     screen.section();
+    if let Some(recovery) = &status.recovery {
+        show_survivors(recovery, screen);
+        screen.section();
+    }
     let next = next_action(cluster, freshness);
     let kinds = status.conditions.iter().map(|c| c.kind.len());
     let width = kinds.max().unwrap_or_default();
@@ -99,15 +106,22 @@ pub(super) fn show_freshness(freshness: &Freshness<'_>, screen: &mut Screen) {
     }
 }
 
-/// Formats a size in the units of Kubernetes, with at most one decimal: `1.5Gi`.
-pub(super) fn format_bytes(bytes: i64) -> String {
-    let (mut value, mut unit) = (bytes as f64, "B");
-    for larger in ["Ki", "Mi", "Gi", "Ti", "Pi", "Ei"] {
-        if value >= 1024.0 {
-            (value, unit) = (value / 1024.0, larger);
-        }
+/// TERM and INDEX are those of the last entry, which decide whose data is the newest.
+pub(super) fn show_survivors(recovery: &Recovery, screen: &mut Screen) {
+    let newest = recovery.survivors.iter().map(Survivor::last_entry).max();
+    let row = |survivor: &Survivor| {
+        let is_newest = Some(survivor.last_entry()) == newest;
+        let mut cells = vec![survivor.pod.clone(), survivor.id.clone()];
+        cells.extend([survivor.term, survivor.index, survivor.revision].map(|n| n.to_string()));
+        cells.push(if is_newest { "newest" } else { "older" }.to_owned());
+        cells
+    };
+    let headings = ["SURVIVOR", "ID", "TERM", "INDEX", "REVISION", "DATA"];
+    screen.table(&headings, recovery.survivors.iter().map(row));
+    if !recovery.silent.is_empty() {
+        let pods = recovery.silent.join(", ");
+        screen.paragraph("Silent:  ", &format!("{pods} (may have newer data)"));
     }
-    format!("{}{unit}", (value * 10.0).round() / 10.0)
 }
 
 fn summary(cluster: &RaftCluster, freshness: &Freshness<'_>) -> String {
@@ -129,6 +143,9 @@ fn summary(cluster: &RaftCluster, freshness: &Freshness<'_>) -> String {
 
 /// Shows what clients find. Operators before 0.3 report none of it.
 fn show_service(cluster: &RaftCluster, screen: &mut Screen) {
+    if let Some(import) = &cluster.status.import {
+        screen.paragraph("Import:  ", &describe_import(cluster, import));
+    }
     for alarm in &cluster.status.alarms {
         screen.paragraph("Alarm:   ", &describe_alarm(alarm));
     }
@@ -137,6 +154,23 @@ fn show_service(cluster: &RaftCluster, screen: &mut Screen) {
     }
     if let Some(access) = describe_access(cluster) {
         screen.paragraph("Clients: ", &access);
+    }
+}
+
+fn describe_import(cluster: &RaftCluster, import: &Import) -> String {
+    let source = format!("a snapshot at revision {}", import.revision);
+    match import.phase.as_str() {
+        "Waiting" => format!(
+            "waiting for {}",
+            cluster.kubectl("raftery import", &["FILE"])
+        ),
+        "Finished" => format!("finished, from {source}"),
+        _ => format!(
+            "{}%, {} of {}, of {source}",
+            import.done_bytes.saturating_mul(100) / import.total_bytes.max(1),
+            format_bytes(import.done_bytes),
+            format_bytes(import.total_bytes),
+        ),
     }
 }
 

@@ -68,7 +68,7 @@ pub(super) fn restart<'a>(
     }
     explain(cluster, &summary, evidence, screen);
     if !cluster.spec.paused {
-        screen.paragraph("Pause:   ", &pause_command(cluster, true));
+        screen.paragraph("Pause:   ", &cluster.pause_command(true));
     }
     Request {
         cluster,
@@ -134,7 +134,7 @@ fn explain(cluster: &RaftCluster, summary: &str, evidence: &Evidence, screen: &m
         screen.paragraph("Next:    ", &freshness.remedy());
     }
     if cluster.spec.paused {
-        let resume = pause_command(cluster, false);
+        let resume = cluster.pause_command(false);
         let warning = format!("The cluster is paused. The request waits until you run {resume}.");
         screen.paragraph("Warning: ", &warning);
     }
@@ -158,9 +158,4 @@ fn request_time(evidence: &Evidence) -> String {
 fn explain_cancel(cluster: &RaftCluster, key: &str, too_late: &str, screen: &mut Screen) {
     let command = cluster.kubectl("annotate raftcluster", &[&format!("{key}-")]);
     screen.paragraph("Cancel:  ", &format!("{command} before {too_late}"));
-}
-
-fn pause_command(cluster: &RaftCluster, paused: bool) -> String {
-    let patch = format!(r#"'{{"spec":{{"paused":{paused}}}}}'"#);
-    cluster.kubectl("patch raftcluster", &["--type=merge", "-p", &patch])
 }

@@ -13,6 +13,7 @@ use super::screen::shell_quote;
 /// The default of `spec.replicas`.
 const DEFAULT_REPLICAS: u32 = 3;
 
+pub(super) const RECOVER: &str = "raftery.dev/recover";
 pub(super) const REPLACE: &str = "raftery.dev/replace";
 pub(super) const RESTART: &str = "raftery.dev/restart";
 pub(super) const ROTATE_CA: &str = "raftery.dev/rotate-ca";
@@ -44,6 +45,13 @@ pub(super) struct Spec {
     pub(super) client_access: Option<String>,
     pub(super) paused: bool,
     pub(super) tls: TlsSpec,
+    pub(super) bootstrap: Bootstrap,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Bootstrap {
+    pub(super) manual: Option<IgnoredAny>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -51,7 +59,15 @@ pub(super) struct Spec {
 pub(super) struct TlsSpec {
     #[serde(rename = "clientCASecretRef")]
     pub(super) client_ca: Option<IgnoredAny>,
+    #[serde(rename = "serverSecretRef")]
+    pub(super) server: Option<SecretRef>,
     pub(super) ca_overlap: Option<String>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct SecretRef {
+    pub(super) name: String,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -69,8 +85,41 @@ pub(super) struct Status {
     pub(super) client_access: Option<String>,
     pub(super) storage: Storage,
     pub(super) alarms: Vec<Alarm>,
-    handled: Handled,
+    pub(super) lineage: Option<String>,
+    pub(super) import: Option<Import>,
+    /// Present while the quorum is lost and a member with data responds.
+    pub(super) recovery: Option<Recovery>,
+    pub(super) handled: Handled,
     operator: OperatorNotes,
+}
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct Import {
+    pub(super) phase: String,
+    pub(super) revision: i64,
+    pub(super) done_bytes: i64,
+    pub(super) total_bytes: i64,
+}
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub(super) struct Recovery {
+    pub(super) lineage: String,
+    pub(super) best: String,
+    /// The best one comes first.
+    pub(super) survivors: Vec<Survivor>,
+    pub(super) silent: Vec<String>,
+}
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub(super) struct Survivor {
+    pub(super) id: String,
+    pub(super) pod: String,
+    pub(super) term: i64,
+    pub(super) index: i64,
+    pub(super) revision: i64,
 }
 
 #[derive(Debug, Default, Deserialize, Serialize)]
@@ -130,7 +179,8 @@ pub(super) struct Member {
 /// The last values of the annotations that the operator has handled.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct Handled {
+pub(super) struct Handled {
+    pub(super) recover: Option<String>,
     restart: Option<String>,
     transfer: Option<String>,
     #[serde(rename = "rotateCA")]
@@ -141,6 +191,10 @@ impl RaftCluster {
     /// Returns the name of the Service and of the Secret for clients.
     pub(super) fn client_name(&self) -> String {
         format!("{}-client", self.metadata.name)
+    }
+
+    pub(super) fn annotation(&self, key: &str) -> Option<&str> {
+        self.metadata.annotations.get(key).map(String::as_str)
     }
 
     /// Returns the condition of this type if it has this status.
@@ -158,6 +212,7 @@ impl RaftCluster {
     /// Describes the requests that the operator has not finished.
     pub(super) fn pending_requests(&self) -> impl Iterator<Item = String> {
         let Handled {
+            recover,
             restart,
             transfer,
             rotate_ca,
@@ -166,7 +221,15 @@ impl RaftCluster {
             let value = self.metadata.annotations.get(key);
             value.filter(|_| value != handled.as_ref())
         };
+        // A recovery is void once the lineage that it names has ended.
+        let names_lineage = |value: &&String| {
+            let both = value.split_once('@').zip(self.status.lineage.as_ref());
+            both.is_some_and(|((_, named), lineage)| is_same_hex(named, lineage))
+        };
         let requests = [
+            unhandled(RECOVER, recover)
+                .filter(names_lineage)
+                .map(|value| format!("recover from a lost quorum ({value})")),
             self.pending_replacement()
                 .map(|member| format!("replace {member}")),
             unhandled(RESTART, restart).map(|value| format!("restart all pods ({value})")),
@@ -216,12 +279,17 @@ impl RaftCluster {
     /// Returns the command that starts a stopped cluster with the voters that it had.
     pub(super) fn start_command(&self) -> String {
         let members = self.status.members.iter();
-        let voters = members.filter(|m| matches!(m.role.as_deref(), Some("Leader" | "Follower")));
+        let voters = members.filter(|member| member.is_voter());
         let option = match voters.count() {
             0 => format!("--replicas={DEFAULT_REPLICAS}"),
             voters => format!("--replicas={voters}"),
         };
         self.kubectl("scale raftcluster", &[&option])
+    }
+
+    pub(super) fn pause_command(&self, paused: bool) -> String {
+        let patch = format!(r#"'{{"spec":{{"paused":{paused}}}}}'"#);
+        self.kubectl("patch raftcluster", &["--type=merge", "-p", &patch])
     }
 
     /// Returns a kubectl command for this cluster, to be shown to users.
@@ -278,8 +346,11 @@ impl Condition {
 
 impl Member {
     pub(super) fn has_id(&self, text: &str) -> bool {
-        let parse = |text| u64::from_str_radix(text, 16).ok();
-        parse(text).is_some_and(|id| parse(&self.id) == Some(id))
+        is_same_hex(&self.id, text)
+    }
+
+    pub(super) fn is_voter(&self) -> bool {
+        matches!(self.role.as_deref(), Some("Leader" | "Follower"))
     }
 }
 
@@ -287,4 +358,23 @@ impl fmt::Display for Member {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} (member {})", self.name, self.id)
     }
+}
+
+impl Survivor {
+    /// A greater value means newer data.
+    pub(super) fn last_entry(&self) -> (i64, i64) {
+        (self.term, self.index)
+    }
+}
+
+impl fmt::Display for Survivor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} (member {})", self.pod, self.id)
+    }
+}
+
+/// Returns whether two texts are the same number in hexadecimal.
+pub(super) fn is_same_hex(one: &str, other: &str) -> bool {
+    let parse = |text| u64::from_str_radix(text, 16).ok();
+    parse(one).is_some_and(|number| parse(other) == Some(number))
 }

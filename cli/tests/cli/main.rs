@@ -3,8 +3,12 @@
 mod api_server;
 mod client_access;
 mod first_release;
+mod member;
 mod mock;
+mod port_forward;
 mod proxy;
+mod recover;
 mod staleness;
 mod tls;
+mod transfer;
 mod verify;

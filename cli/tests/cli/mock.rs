@@ -1,6 +1,6 @@
 //! Stand-ins on loopback, and a way to run `raftery` against them.
 
-use std::process::Output;
+use std::process::{Output, Stdio};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -40,11 +40,15 @@ pub(crate) async fn serve_tls(router: Router, tls: Tls) -> Result<u16> {
 
 /// Returns the certificate of a new CA, and one that it has issued for 127.0.0.1.
 pub(crate) fn certificates() -> Result<(String, Issued)> {
+    certificates_for("127.0.0.1")
+}
+
+pub(crate) fn certificates_for(host: &str) -> Result<(String, Issued)> {
     let validity = valid_for(Duration::from_secs(3600));
     let authority = Authority::generate("test", validity.clone())?;
     let issued = authority.issue(&Profile {
         common_name: "test".to_owned(),
-        hosts: vec!["127.0.0.1".to_owned()],
+        hosts: vec![host.to_owned()],
         usage: Usage::Both,
         validity,
     })?;
@@ -74,6 +78,7 @@ pub(crate) async fn raftery_with(
     });
     std::fs::write(&file, kubeconfig.to_string())?;
     let output = Command::new(env!("CARGO_BIN_EXE_raftery"))
+        .stdin(Stdio::null())
         .env_clear()
         .envs(variables.iter().copied())
         .args(args)
@@ -89,4 +94,15 @@ pub(crate) fn printed(output: Output) -> Result<String> {
     let error = String::from_utf8_lossy(&output.stderr);
     anyhow::ensure!(output.status.success(), "{error}");
     Ok(String::from_utf8(output.stdout)?)
+}
+
+/// Returns the messages of a command that must fail.
+pub(crate) fn complaint(output: Output) -> Result<String> {
+    let error = String::from_utf8(output.stderr)?;
+    anyhow::ensure!(
+        output.status.code() == Some(1),
+        "{}: {error}",
+        output.status
+    );
+    Ok(error)
 }

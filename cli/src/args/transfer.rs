@@ -1,0 +1,126 @@
+//! The commands that move all data into a cluster, or out of it.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Result, bail, ensure};
+use clap::{Arg, Args, Subcommand};
+
+use super::cluster::KubeArgs;
+use super::node::NodeArgs;
+use super::values::{Output, cluster_name, revision_count};
+
+#[derive(Debug, Args)]
+pub(crate) struct ImportArgs {
+    /// Raise the revision by this number and compact all history, so that watchers list again. Use
+    /// it if clients have seen revisions that FILE lacks. Examples: 1000000000, 1_000_000_000, 1e9.
+    #[arg(long, value_name = "N", value_parser = revision_count, allow_negative_numbers = true)]
+    pub(crate) bump_revision: Option<u64>,
+    /// Accept data with authentication enabled. Users and roles are not imported, so every client
+    /// gets access to all keys.
+    #[arg(long)]
+    pub(crate) drop_users: bool,
+    /// Accept a file without a checksum, such as a copy of etcd's member/snap/db. It may lack
+    /// acknowledged writes.
+    #[arg(long)]
+    pub(crate) skip_hash_check: bool,
+    #[command(flatten)]
+    pub(crate) target: TargetArgs,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum SnapshotCommand {
+    /// Saves a snapshot of Raftery or etcd, with history and leases.
+    ///
+    /// Writes FILE.part, which only you can read, checks its SHA-256, syncs it and renames it to
+    /// FILE. After a failure, an existing FILE is unchanged. If a member fails, the next one is
+    /// used. Without a quorum, the snapshot comes from the member with the highest revision.
+    #[command(after_help = "\
+Examples:
+  raftery snapshot save demo demo.db -n shop     from the RaftCluster demo
+  raftery snapshot save backup.db                from $ETCDCTL_ENDPOINTS
+  raftery snapshot save backup.db --endpoint https://node-1:2379 --cacert ca.crt --cert tls.crt --key tls.key")]
+    Save(Box<TargetArgs>),
+    /// Checks a snapshot, and shows its revision, hash and keys, and its size by prefix.
+    ///
+    /// The hash is the one that `etcdutl snapshot status` prints. KEYS and SIZE count the keys that
+    /// exist at the snapshot's revision, with their values. WITH HISTORY adds their older values,
+    /// and deleted keys.
+    #[command(after_help = "\
+Examples:
+  raftery snapshot status backup.db
+  raftery snapshot status backup.db --depth 3    for Kubernetes: by resource and namespace
+  raftery snapshot status backup.db -o json")]
+    Status(SnapshotStatusArgs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct SnapshotStatusArgs {
+    /// A snapshot of Raftery or etcd.
+    pub(crate) file: PathBuf,
+    /// Number of path elements in a prefix: /registry/pods/ has two.
+    #[arg(long, value_name = "N", default_value_t = 2)]
+    pub(crate) depth: usize,
+    /// Number of prefixes in the table. JSON and YAML have all.
+    #[arg(long, value_name = "N", default_value_t = 20)]
+    pub(crate) limit: usize,
+    /// Accept a file without a checksum, such as a copy of etcd's member/snap/db.
+    #[arg(long)]
+    pub(crate) skip_hash_check: bool,
+    /// Output format.
+    #[arg(short, long, value_enum, default_value = "table")]
+    pub(crate) output: Output,
+}
+
+/// A file, and either a RaftCluster or endpoints.
+#[derive(Debug, Args)]
+#[command(mut_arg("endpoint", describe_endpoints))]
+pub(crate) struct TargetArgs {
+    /// The RaftCluster, as NAME or raftcluster/NAME. A single argument is the FILE, and --endpoint
+    /// then names the cluster.
+    #[arg(value_name = "NAME|FILE")]
+    first: PathBuf,
+    /// The file, after the name of a RaftCluster.
+    #[arg(value_name = "FILE")]
+    second: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) kube: KubeArgs,
+    #[command(flatten)]
+    pub(crate) node: NodeArgs,
+}
+
+impl TargetArgs {
+    pub(crate) fn file(&self) -> &Path {
+        self.second.as_ref().unwrap_or(&self.first)
+    }
+
+    /// Returns the name of the RaftCluster. Options for the other kind of target are refused, since
+    /// the data would go to a cluster that the user does not mean.
+    pub(crate) fn cluster(&self) -> Result<Option<String>> {
+        if self.second.is_none() {
+            if let KubeArgs {
+                namespace: None,
+                context: None,
+                kubeconfig: None,
+            } = self.kube
+            {
+                return Ok(None);
+            }
+            bail!(
+                "-n, --context and --kubeconfig need two arguments: the RaftCluster's NAME, and FILE"
+            );
+        }
+        ensure!(
+            self.node.without_variables().endpoint.is_none(),
+            "name either a RaftCluster or --endpoint, not both"
+        );
+        let Ok(name) = cluster_name(&self.first.to_string_lossy());
+        Ok(Some(name))
+    }
+}
+
+fn describe_endpoints(arg: Arg) -> Arg {
+    arg.alias("endpoints").long_help(None).help(
+        "Client URLs of members, separated by commas. Without a scheme, TLS is used if --cacert or \
+         --cert is set [default: $ETCDCTL_ENDPOINTS, or 127.0.0.1:2379]",
+    )
+}

@@ -1,0 +1,159 @@
+//! The members that an import or a snapshot can use: endpoints, or the pods of a RaftCluster.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow, ensure};
+use hyper::Uri;
+use raftery_tls::Tls;
+use tokio::net::TcpStream;
+
+use crate::args::{NodeArgs, TargetArgs};
+use crate::cluster::pods::Pods;
+use crate::grpc::{Connection, Purpose};
+use crate::http::{CLIENT_PORT, Endpoint, with_scheme};
+use crate::progress::Progress;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Members are addressed by their position. The preferred one comes first, and there is at least one.
+pub(crate) struct Target {
+    members: Members,
+    purpose: Purpose,
+}
+
+enum Members {
+    Endpoints(Vec<(Uri, Endpoint)>),
+    Pods(Box<Pods>),
+}
+
+impl Target {
+    pub(crate) async fn find(
+        args: &TargetArgs,
+        purpose: Purpose,
+        program: &'static str,
+        progress: &Progress,
+    ) -> Result<Self> {
+        let members = match args.cluster()? {
+            Some(name) => {
+                let pods = Pods::find(&name, args, purpose, program, progress).await?;
+                Members::Pods(Box::new(pods))
+            }
+            None => {
+                let variable = std::env::var("ETCDCTL_ENDPOINTS").ok();
+                let urls = urls(&args.node, variable.as_deref()).into_iter();
+                let load = |url: String| Ok((parse(&url)?, Endpoint::new(url, &args.node)?));
+                Members::Endpoints(urls.map(load).collect::<Result<_>>()?)
+            }
+        };
+        Ok(Self { members, purpose })
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        match &self.members {
+            Members::Endpoints(endpoints) => endpoints.len(),
+            Members::Pods(pods) => pods.names.len(),
+        }
+    }
+
+    pub(crate) fn name(&self, member: usize) -> String {
+        match &self.members {
+            Members::Endpoints(endpoints) => endpoints[member].1.url.clone(),
+            Members::Pods(pods) => format!("pod {}", pods.names[member]),
+        }
+    }
+
+    /// Returns a connection to a member that has the service. The error names the member.
+    pub(crate) async fn connect(&self, member: usize) -> Result<Connection, String> {
+        let opened = match &self.members {
+            Members::Endpoints(endpoints) => {
+                let (url, endpoint) = &endpoints[member];
+                dial(url, endpoint.tls.as_ref(), self.purpose).await
+            }
+            Members::Pods(pods) => pods.connect(&pods.names[member], self.purpose).await,
+        };
+        let name = self.name(member);
+        match (opened, self.purpose) {
+            (Err(error), _) => Err(format!("cannot use {name}: {error:#}")),
+            (Ok(connection), _) if connection.has_service => Ok(connection),
+            (Ok(_), Purpose::Import) => Err(format!(
+                "{name} takes no imports: it is etcd, a Raftery before 0.5.0, or no client port. \
+                 Import into a new cluster of Raftery 0.5.0 or later"
+            )),
+            (Ok(_), Purpose::Snapshot) => Err(format!(
+                "{name} is no client port of Raftery or etcd; the default is {CLIENT_PORT}"
+            )),
+        }
+    }
+}
+
+/// `variable` is `ETCDCTL_ENDPOINTS`.
+fn urls(args: &NodeArgs, variable: Option<&str>) -> Vec<String> {
+    let list = args.endpoint.as_deref().or(variable).unwrap_or_default();
+    let named = list.split(',').map(str::trim).filter(|url| !url.is_empty());
+    let mut urls = Vec::from_iter(named.map(|url| with_scheme(url, args)));
+    if urls.is_empty() {
+        urls.push(with_scheme(&format!("127.0.0.1:{CLIENT_PORT}"), args));
+    }
+    urls
+}
+
+fn parse(url: &str) -> Result<Uri> {
+    let invalid = || format!("the endpoint {url:?} is invalid; write it like https://node-1:2379");
+    let uri: Uri = url.parse().ok().with_context(invalid)?;
+    let (host, authority) = uri.host().zip(uri.authority()).with_context(invalid)?;
+    // A port that is no number must not turn into the default.
+    let has_valid_port = uri.port_u16().is_some() || authority.as_str() == host;
+    ensure!(!host.is_empty() && has_valid_port, invalid());
+    Ok(uri)
+}
+
+async fn dial(url: &Uri, tls: Option<&Tls>, purpose: Purpose) -> Result<Connection> {
+    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
+    let stream = TcpStream::connect((host, url.port_u16().unwrap_or(CLIENT_PORT)));
+    let stream = tokio::time::timeout(CONNECT_TIMEOUT, stream).await;
+    let stream = stream.unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into()));
+    let stream = stream.map_err(|error| {
+        anyhow!(
+            "{error}; check that --endpoint or $ETCDCTL_ENDPOINTS is the client URL of a running \
+             member. For a RaftCluster, put its name before the file"
+        )
+    })?;
+    let advice = match tls {
+        Some(_) => "check --cacert, --cert and --key, and that the port has TLS",
+        None => {
+            "check that this is a client port. A port with TLS needs https://, --cacert, --cert and --key"
+        }
+    };
+    let opened = Connection::open(stream, url, tls, purpose).await;
+    opened.map_err(|error| anyhow!("{error:#}; {advice}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_endpoints_of_the_option_or_the_variable_count() {
+        for (endpoint, variable, expected) in [
+            (None, Some(" ,"), "http://127.0.0.1:2379"),
+            (None, Some("a:1, https://b/,"), "http://a:1 https://b"),
+            (Some("c,d"), Some("a:1"), "http://c http://d"),
+        ] {
+            let args = NodeArgs {
+                endpoint: endpoint.map(Into::into),
+                ..NodeArgs::default()
+            };
+            assert_eq!(urls(&args, variable).join(" "), expected);
+        }
+    }
+
+    #[test]
+    fn a_mistyped_port_is_not_the_default_port() {
+        for url in ["http://a", "http://a:1", "https://[::1]", "http://[::1]:2"] {
+            assert!(parse(url).is_ok(), "{url}");
+        }
+        for url in ["http://a:99999", "http://a:x", "http://:1", "http://a b"] {
+            assert!(parse(url).is_err(), "{url}");
+        }
+    }
+}

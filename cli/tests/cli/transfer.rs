@@ -1,0 +1,164 @@
+//! Runs `raftery import` and `raftery snapshot` with endpoints.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::process::Output;
+
+use anyhow::Result;
+use axum::Router;
+use raftery_tls::{Settings, Tls};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::process::Command;
+
+use crate::member::{Imported, large_snapshot, sending, snapshot};
+use crate::mock::{certificates, complaint, printed, serve, serve_tls};
+
+const CLOSED: &str = "http://127.0.0.1:1";
+
+/// Returns a directory in which `a.db` has this content.
+fn directory(content: &[u8]) -> Result<TempDir> {
+    let dir = tempfile::tempdir()?;
+    fs::write(dir.path().join("a.db"), content)?;
+    Ok(dir)
+}
+
+async fn run(dir: &TempDir, endpoints: &[&str], line: &str) -> Result<Output> {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_raftery"));
+    command
+        .env_clear()
+        .env("ETCDCTL_ENDPOINTS", endpoints.join(","));
+    Ok(command
+        .current_dir(dir)
+        .args(line.split(' '))
+        .output()
+        .await?)
+}
+
+#[tokio::test]
+async fn an_import_continues_on_the_next_endpoint() -> Result<()> {
+    let (dir, cluster) = (directory(&large_snapshot())?, Imported::default());
+    let (failing, well) = (
+        serve(cluster.member(1)).await?,
+        serve(cluster.member(9)).await?,
+    );
+    let line = "import a.db --bump-revision 1e9";
+    let summary = " a.db: 3 writes (4.5Mi) up to revision 4, and 1 lease. \
+                   The cluster serves clients at revision 1000000004.\n";
+    let output = run(&dir, &[CLOSED, &failing, &well], line).await?;
+    assert_eq!(printed(output)?, format!("Imported{summary}"));
+    assert_eq!(cluster.keys(), ["a", "b", "c"]);
+    assert_eq!(
+        printed(run(&dir, &[&well], line).await?)?,
+        format!("Already imported{summary}")
+    );
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_wrong_target_is_reported_before_the_file_is_read() -> Result<()> {
+    let (dir, cluster) = (directory(b"no snapshot")?, Imported::default());
+    let tls = Tls::new(Settings {
+        identity: Some((&certificates()?.1).into()),
+        ..Settings::default()
+    })?;
+    fs::write(dir.path().join("other.crt"), certificates()?.0)?;
+    let secure = format!("127.0.0.1:{}", serve_tls(cluster.member(9), tls).await?);
+    let (well, etcd) = (serve(cluster.member(9)).await?, serve(Router::new()).await?);
+    for (endpoint, line, expected) in [
+        (CLOSED, "import a.db", "check that --endpoint"),
+        (&etcd, "import a.db", "it is etcd, a Raftery before 0.5.0"),
+        (&secure, "import a.db", "A port with TLS needs https://"),
+        (&secure, "import a.db --cacert other.crt", "check --cacert"),
+        (&well, "import a.db", "cannot import a.db: it is"),
+        (&well, "import b.db", "cannot import b.db: No such file"),
+        (&well, "import a.db -n shop", "need two arguments"),
+        (&well, "import demo a.db --endpoint 127.0.0.1:1", "not both"),
+    ] {
+        let error = complaint(run(&dir, &[endpoint], line).await?)?;
+        assert!(error.contains(expected), "{line}: {error}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn only_a_verified_snapshot_replaces_the_file() -> Result<()> {
+    let (dir, file) = (directory(b"old")?, snapshot(&[(b"a", 1)]));
+    let path = dir.path().join("a.db");
+    let longer = large_snapshot();
+    let cut = serve(sending(&longer[..longer.len() - 32], 2, true)).await?;
+    let error = complaint(run(&dir, &[&cut], "snapshot save a.db").await?)?;
+    assert!(error.contains("SHA-256 doesn't match"), "{error}");
+    assert_eq!(
+        (fs::read(&path)?, dir.path().read_dir()?.count()),
+        (b"old".to_vec(), 1)
+    );
+
+    let well = serve(sending(&file, 2, true)).await?;
+    let summary = printed(run(&dir, &[CLOSED, &cut, &well], "snapshot save a.db").await?)?;
+    assert!(summary.ends_with(&format!("from {well}.\n")), "{summary}");
+    assert_eq!(
+        (fs::read(&path)?, dir.path().read_dir()?.count()),
+        (file, 1)
+    );
+    assert_eq!(path.metadata()?.permissions().mode() & 0o777, 0o600);
+    Ok(())
+}
+
+#[tokio::test]
+async fn without_a_leader_the_highest_revision_is_saved() -> Result<()> {
+    let (dir, file) = (directory(b"old")?, snapshot(&[(b"a", 1)]));
+    let (old, new) = (
+        serve(sending(&file, 2, false)).await?,
+        serve(sending(&file, 3, false)).await?,
+    );
+    let output = run(&dir, &[&old, &new, &old, CLOSED], "snapshot save a.db").await?;
+    let warning = String::from_utf8(output.stderr.clone())?;
+    assert!(
+        warning.contains(&format!("{new} has the newest data")),
+        "{warning}"
+    );
+    assert!(printed(output)?.ends_with(&format!("from {new}.\n")));
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_status_counts_existing_keys_by_prefix() -> Result<()> {
+    let mut file = snapshot(&[
+        (b"/a/1", 10),
+        (b"/a/1", 20),
+        (b"/a/2", 5),
+        (b"/a/2", 0),
+        (b"/\xff/1", 96),
+        (b"", 1),
+    ]);
+    let dir = directory(&file)?;
+    let report = printed(run(&dir, &[], "snapshot status a.db -o json").await?)?;
+    let report: Value = serde_json::from_str(&report)?;
+    let expected = json!({
+        "hash": report["hash"], "revision": 7, "totalKey": 2, "totalSize": file.len() - 32,
+        "compactRevision": 2, "writes": 5, "leases": 1, "hasChecksum": true, "hasAuthentication": false,
+        "prefixes": [
+            {"prefix": r"/\xff/", "keys": 1, "bytes": 100, "bytesWithHistory": 100},
+            {"prefix": "/a/", "keys": 1, "bytes": 24, "bytesWithHistory": 51},
+        ],
+    });
+    assert_eq!(report, expected);
+    let table = printed(run(&dir, &[], "snapshot status a.db --limit 1").await?)?;
+    let hash = format!(" {:x}\n", report["hash"].as_u64().unwrap());
+    assert!(
+        table.contains(&hash) && table.ends_with("(1 more)  1     24B   51B\n"),
+        "{table}"
+    );
+
+    let cut = directory(&file[..file.len() - 32])?;
+    *file.last_mut().unwrap() ^= 1;
+    for (dir, expected) in [
+        (cut, "no checksum"),
+        (directory(&file)?, "SHA-256 doesn't match"),
+    ] {
+        let error = complaint(run(&dir, &[], "snapshot status a.db").await?)?;
+        assert!(error.contains(expected), "{error}");
+    }
+    Ok(())
+}
