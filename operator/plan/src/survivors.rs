@@ -78,11 +78,17 @@ impl<'a> ClusterView<'a> {
         let more = if let Some(lost) = self.lost_quorum() {
             let (ordinal, best) = lost.survivors[0];
             let upgrade = Some(self.advise_upgrade()).filter(|_| !best.can_import_and_recover);
+            let withdraw = format!("annotate raftcluster {name} raftery.dev/recover-");
+            let again = (self.notes.handled.recover.as_ref()).map(|_| {
+                let withdraw = self.spec.kubectl(&withdraw);
+                format!("First remove the earlier request with {withdraw}. ")
+            });
             format!(
                 "If they cannot return, {} continues with the data of {}, and loses the writes \
-                 that only they have. {}",
+                 that only they have. {}{}",
                 self.spec.kubectl(&format!("raftery recover {name}")),
                 self.spec.pod_name(ordinal),
+                again.unwrap_or_default(),
                 upgrade.unwrap_or_default()
             )
         } else if self.identities().any(|(_, own)| own.is_importing()) {

@@ -139,8 +139,8 @@ impl Model {
                 );
                 self.require(self.raft.leader.is_none(), "a quorum is never given up");
                 self.require(
-                    self.notes.fence.iter().any(|it| it.pending.is_some()),
-                    "a recovery is stored before it begins",
+                    self.fence.iter().any(|it| it.pending.is_some()),
+                    "the Service has the decision before a recovery begins",
                 );
             }
             Step::EndLineage { lineage, .. } => self.require(

@@ -41,6 +41,13 @@ impl Walk<'_> {
             }
             // The majority often returns at the worst moment.
             60..80 if model.fence.is_some() => self.end_interruptions(),
+            // Other faults rarely keep a majority away for long enough.
+            80 if model.raft.leader.is_some() => {
+                let size = model.spec.replicas;
+                (0..=size / 2).for_each(|ordinal| model.freeze(ordinal));
+                model.run(35);
+                self.history.clear();
+            }
             _ => {}
         }
     }

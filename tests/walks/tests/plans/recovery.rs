@@ -168,6 +168,7 @@ fn a_declined_request_has_no_effect_in_later_outages() {
     assert_declined(&mut model, "has a quorum");
     set_majority(&mut model, Power::Down);
     assert_eq!(steps(&mut model, 100), "");
+    assert_stalled(&model, Obstacle::QuorumLost, "demo-0", "dev/recover-");
     let request = model.spec.recover.take();
     model.turn();
     model.spec.recover = request;
