@@ -12,6 +12,7 @@ mod freshness;
 mod kubeconfig;
 mod look;
 mod namespace;
+mod origin;
 mod overview;
 pub(crate) mod pods;
 mod proxy;

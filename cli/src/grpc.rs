@@ -95,6 +95,10 @@ impl Connection {
 /// Returns the server's message, or what has happened to the connection.
 pub(crate) fn describe(status: &Status) -> String {
     match std::iter::successors(status.source(), |&error| error.source()).last() {
+        // The HTTP/2 library also says this when it has given up on a ping.
+        Some(cause) if cause.to_string().contains("broken pipe") => {
+            "it has closed the connection, or stopped answering".to_owned()
+        }
         Some(cause) => format!("the connection failed: {cause}"),
         None if status.message().is_empty() => status.code().description().to_owned(),
         None => status.message().to_owned(),

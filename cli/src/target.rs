@@ -125,7 +125,11 @@ async fn dial(url: &Uri, tls: Option<&Tls>, purpose: Purpose) -> Result<Connecti
         }
     };
     let opened = Connection::open(stream, url, tls, purpose).await;
-    opened.map_err(|error| anyhow!("{error:#}; {advice}"))
+    opened.map_err(|error| {
+        // That hint is meant for servers. Here, the URL does begin so.
+        let cause = format!("{error:#}").replace("; check that its URL begins with https://", "");
+        anyhow!("{cause}; {advice}")
+    })
 }
 
 #[cfg(test)]

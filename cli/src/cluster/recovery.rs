@@ -3,8 +3,9 @@
 use anyhow::{Context, Result, bail, ensure};
 
 use super::freshness::Freshness;
+use super::origin::{Recovery, Survivor};
 use super::report::show_survivors;
-use super::resource::{RECOVER, RaftCluster, Recovery, Survivor, is_same_hex};
+use super::resource::{RECOVER, RaftCluster, is_same_hex};
 use super::screen::Screen;
 
 /// A recovery that the status allows.

@@ -2,9 +2,8 @@
 
 use super::advice::next_action;
 use super::freshness::Freshness;
-use super::resource::{
-    Alarm, Condition, Import, Member, RaftCluster, Recovery, Status, Storage, Survivor,
-};
+use super::origin::{Import, Recovery, Survivor};
+use super::resource::{Alarm, Condition, Member, RaftCluster, Status, Storage};
 use super::screen::Screen;
 use crate::output::format_bytes;
 

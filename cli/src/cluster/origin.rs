@@ -1,0 +1,47 @@
+//! The parts of the status that say where the data comes from: an import, or a survivor.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct Import {
+    pub(super) phase: String,
+    pub(super) revision: i64,
+    pub(super) done_bytes: i64,
+    pub(super) total_bytes: i64,
+}
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub(super) struct Recovery {
+    pub(super) lineage: String,
+    pub(super) best: String,
+    /// The best one comes first.
+    pub(super) survivors: Vec<Survivor>,
+    pub(super) silent: Vec<String>,
+}
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub(super) struct Survivor {
+    pub(super) id: String,
+    pub(super) pod: String,
+    pub(super) term: i64,
+    pub(super) index: i64,
+    pub(super) revision: i64,
+}
+
+impl Survivor {
+    /// A greater value means newer data.
+    pub(super) fn last_entry(&self) -> (i64, i64) {
+        (self.term, self.index)
+    }
+}
+
+impl fmt::Display for Survivor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} (member {})", self.pod, self.id)
+    }
+}
