@@ -27,6 +27,9 @@ memory     members_with_a_memory_limit          figure:                 the wors
 answers    random_requests_are_answered         SEED                            random requests to Raftery and to etcd
 upgrade    upgraded_one_by_one                  figure:                 members are upgraded from c1f489c under load, and back
 conversion members_of_e2a9e84                   figure:                 members of e2a9e84 are killed under load and converted, or mixed with new ones
+snapshots  snapshots::round_trips::             figure:                 1,000 histories from etcd to Raftery and back, and 100 each with etcd 3.4 to 3.6
+etcd-data  snapshots::directories::             figure:                 the data directories of etcd 3.4 to 3.7 are imported
+snapshot-speed snapshots::speed::               figure:                 2,000 MB, or MEGABYTES, and a tenth go in and out, beside etcd
 etcdctl    etcdctl_prints                       1.passed                        etcdctl, with its own test of performance
 "
 cargo_tests=(cargo test --release --locked --workspace --no-fail-fast)
@@ -37,7 +40,7 @@ long_form() {
   local name test pattern description
   read -r name test pattern description <<< "$(grep "^$1 " <<< "$cases")"
   RAFTERY_SOAK=1 step "$description" "${processes[@]}" -- --test-threads=1 --show-output --include-ignored "$test"
-  grep -E "$pattern" "$STEP_LOG" | tail -n 10 || die "$name: the test didn't run"
+  grep -E "$pattern" "$STEP_LOG" | tail -n 12 || die "$name: the test didn't run"
 }
 
 # Simulates new seeds for an hour, or for FOR=seconds.
@@ -102,6 +105,18 @@ store() {
 # Kills members of the store of Kubernetes for an hour, or for FOR=seconds.
 store-kills() { KILLS=$((${FOR:-3600} / 20)) load_store raftery; }
 
+# Moves a running Kubernetes from three members of etcd to Raftery.
+store-move() {
+  local devcluster=$RAFTERY_DEVCLUSTER
+  step "building the tests" hack/nextest.sh --no-run --test kubernetes
+  "$devcluster/down"
+  step "starting a cluster with the store etcd-3" env STORE=etcd-3 "$devcluster/up"
+  CARGO_NET_OFFLINE=true step "raftery-node starts with etcd's flags" \
+    "$devcluster/run" "${cargo_tests[@]}" --test kubernetes -- --ignored --nocapture store::from_etcd::
+  grep -o 'figure: .*' "$STEP_LOG" || die "the test didn't run"
+  "$devcluster/down"
+}
+
 # all_kubernetes_tests STORE: runs all tests with a real Kubernetes that keeps its objects in this store.
 all_kubernetes_tests() {
   local devcluster=$RAFTERY_DEVCLUSTER
@@ -163,11 +178,11 @@ mongodb-volume() {
 cargo-install() { step "cargo install --git" tests/release/cargo-install.sh; }
 
 others="simulator fuzz walks founders fleet kubernetes kubernetes-etcd store store-kills cargo-install"
-others+=" mongodb-volume ipv6 dual-stack dns-cache operator-upgrade takeover"
+others+=" mongodb-volume ipv6 dual-stack dns-cache operator-upgrade takeover store-move"
 names="$(awk 'NF { print $1 }' <<< "$cases") $others"
 chosen=${CASE:-$names}
 for name in $chosen; do
-  grep -qw -- "$name" <<< "$names" || die "unknown case $name; expected one of:" $names
+  grep -qxF -- "$name" <(printf '%s\n' $names) || die "unknown case $name; expected one of:" $names
 done
 
 start_log soak
@@ -184,6 +199,10 @@ for name in $chosen; do
   case $name in
     simulator | fuzz | walks | founders | fleet | kubernetes* | store* | cargo-install) "$name" ;;
     mongodb-volume | ipv6 | dual-stack | dns-cache | operator-upgrade | takeover) "$name" ;;
+    snapshots | etcd-data)
+      step "providing etcd 3.4, 3.5 and 3.6" hack/tools/older-etcds.sh
+      long_form "$name"
+      ;;
     # Otherwise the freed memory that the allocator keeps would hide the member's own.
     steady) MIMALLOC_PURGE_DELAY=0 long_form "$name" ;;
     *) long_form "$name" ;;

@@ -32,7 +32,8 @@ for d in lib/containerd lib/kubelet lib/cni lib/volumes log/pods log/containers;
   mount --bind "$dir/var/$d" "/var/$d"
 done
 
-# Runs a program as long as the machine runs. Restarts it after a second whenever it exits.
+# Runs a program as long as the machine runs. Restarts it after a second whenever it exits,
+# unless `node stop` has stopped it.
 supervise() { # name command...
   local service=$1
   shift
@@ -40,25 +41,28 @@ supervise() { # name command...
     "$@" >> "$dir/log/$service.log" 2>&1 &
     echo $! > "$dir/$service.pid"
     wait $! || true
-    sleep 1
+    if [ -e "$dir/$service.held" ]; then touch "$dir/$service.stopped"; else sleep 1; fi
+    while [ -e "$dir/$service.held" ]; do sleep 0.1; done
   done &
+}
+
+# Runs a member of the store. The program is chosen at each start, because `node use-raftery` changes it.
+store_member() {
+  if [ "$(cat "$IN_STATE/store")" = raftery ]; then exec "$IN_STATE/raftery-node" "$@"; else exec etcd "$@"; fi
 }
 
 # Starts the members of the API server's store, as `up` describes them. Sets `servers` to their URLs.
 store() {
-  local program=etcd ports="2379 12379 22379" members= flags= port
-  case $(cat "$IN_STATE/store") in
-    # Three members of etcd are compared with Raftery, so they must sync their writes as Raftery does.
-    etcd) ports=2379 flags=--unsafe-no-fsync ;;
-    raftery) program=$IN_STATE/raftery-node ;;
-  esac
+  local ports="2379 12379 22379" members= flags= port
+  # Three members of etcd are compared with Raftery, so they must sync their writes as Raftery does.
+  if [ "$(cat "$IN_STATE/store")" = etcd ]; then ports=2379 flags=--unsafe-no-fsync; fi
   servers=
   for port in $ports; do
     members+=${members:+,}store-$port=https://127.0.0.1:$((port + 1))
     servers+=${servers:+,}https://127.0.0.1:$port
   done
   for port in $ports; do
-    supervise "store-$port" "$program" --name "store-$port" --data-dir "$dir/store-$port" \
+    supervise "store-$port" store_member --name "store-$port" --data-dir "$dir/store-$port" \
       $flags --log-level warn --initial-cluster "$members" \
       --cert-file "$pki/store-server.crt" --key-file "$pki/store-server.key" \
       --client-cert-auth --trusted-ca-file "$pki/store-ca.crt" \

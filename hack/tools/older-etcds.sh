@@ -9,7 +9,7 @@ homes=$RAFTERY_CACHE/older-etcds
 
 # Debian 12 has etcd 3.4, later releases don't. Then the version of conda-forge is used.
 unpack_3_4() {
-  if apt-cache policy etcd-server 2> /dev/null | grep -q 'Candidate: 3\.4\.'; then
+  if [[ $(LC_ALL=C apt-cache policy etcd-server 2> /dev/null) == *'Candidate: 3.4.'* ]]; then
     apt-get download -qq -o APT::Sandbox::User="$(id -un)" etcd-server etcd-client
     for package in *.deb; do dpkg-deb --extract "$package" unpacked; done
     mv unpacked/usr/bin/{etcd,etcdctl} .
@@ -33,12 +33,12 @@ build() {
 
 for version in 3.4 3.5.37 3.6.18; do
   home=$homes/${version:0:3}
-  [ "$(cat "$home/version" 2> /dev/null)" != "$version" ] || continue
+  [ "$(cat "$home/.provided" 2> /dev/null)" != "$version" ] || continue
   say "providing etcd $version" >&2
   rm -rf "$home"
   mkdir -p "$home"
   cd "$home"
   if [ "$version" = 3.4 ]; then unpack_3_4; else build "$version"; fi >&2
-  say "$version" > version
+  say "$version" > .provided
 done
 say "$homes"

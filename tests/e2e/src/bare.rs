@@ -16,7 +16,7 @@ use crate::etcd::Etcdctl;
 use crate::pki::Pki;
 use crate::proxy::NodeAddress;
 use crate::wait;
-pub use managed::add_voter;
+pub use managed::{add_voter, found};
 pub use node::{FlagStyle, LOOPBACK, Node, Program};
 
 /// Time limit for a new cluster of three to elect a leader and answer reads.
@@ -135,6 +135,13 @@ impl Cluster {
             }
         }
         unreachable!("the last attempt returns")
+    }
+
+    /// Sets a flag of all nodes. Takes effect at their next start.
+    pub fn set(&mut self, flag: &str, value: &str) {
+        for node in &mut self.nodes {
+            node.set(flag, value);
+        }
     }
 
     /// Like `start`, with `--managed`.

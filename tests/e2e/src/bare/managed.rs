@@ -15,6 +15,15 @@ const FIRST_MEMBER_ID: u64 = 0x3e3b_e250_96af_0001;
 
 /// Makes all nodes voters and opens the cluster. They must run with `--managed` and blank disks.
 pub(super) async fn form(nodes: &[Node]) -> Result<()> {
+    found(nodes).await?;
+    let mut admin = nodes[0].admin()?.client();
+    let open = async || Ok(admin.open(OpenRequest {}).await?);
+    wait::until("the cluster is open", STEP_TIMEOUT, open).await?;
+    Ok(())
+}
+
+/// Makes managed nodes with blank disks the voters of a cluster that isn't open yet. The first one leads.
+pub async fn found(nodes: &[Node]) -> Result<()> {
     let founder = &nodes[0];
     let identity = AssignRequest {
         incarnation: founder.wait_for_status(STEP_TIMEOUT).await?.incarnation,
@@ -23,13 +32,10 @@ pub(super) async fn form(nodes: &[Node]) -> Result<()> {
         member_id: FIRST_MEMBER_ID,
         creates_cluster: true,
     };
-    let mut admin = founder.admin()?.client();
-    admin.assign(identity).await?;
+    founder.admin()?.client().assign(identity).await?;
     for (id, node) in (FIRST_MEMBER_ID..).zip(nodes).skip(1) {
         add_voter(founder, node, id).await?;
     }
-    let open = async || Ok(admin.open(OpenRequest {}).await?);
-    wait::until("the cluster is open", STEP_TIMEOUT, open).await?;
     Ok(())
 }
 

@@ -136,14 +136,28 @@ impl Node {
         ] {
             self.set(flag, &value);
         }
-        if self.program == Program::Raftery {
-            self.set("listen-admin-urls", &self.admin_url());
-            // Clusters mix the runtime of small machines with that of large ones, so that the tests
-            // cover both on any machine.
-            let threads = if self.name == "m1" { "4" } else { "1" };
-            self.set("runtime-threads", threads);
+        self.switch_to(self.program);
+    }
+
+    /// Chooses the program of the next start. Both programs get the same flags, except for a few that only
+    /// Raftery has.
+    pub fn switch_to(&mut self, program: Program) {
+        if program != self.program {
+            (self.program, self.executable) = (program, None);
+        }
+        // Clusters mix the runtime of small machines with that of large ones, so that the tests
+        // cover both on any machine.
+        let threads = if self.name == "m1" { "4" } else { "1" };
+        for (flag, value) in [
+            ("listen-admin-urls", self.admin_url().as_str()),
+            ("runtime-threads", threads),
             // With short timeouts, the load of other tests would cause elections.
-            self.set("adaptive-timers", "false");
+            ("adaptive-timers", "false"),
+        ] {
+            match program {
+                Program::Raftery => self.set(flag, value),
+                Program::Etcd => self.unset(flag),
+            }
         }
     }
 
@@ -208,6 +222,13 @@ impl Node {
     pub fn set(&mut self, flag: &str, value: &str) {
         self.unset(flag);
         self.settings.push((flag.to_owned(), value.to_owned()));
+    }
+
+    /// Returns the value of a flag.
+    #[must_use]
+    pub fn flag(&self, flag: &str) -> Option<&str> {
+        let found = self.settings.iter().find(|(known, _)| known == flag);
+        found.map(|(_, value)| value.as_str())
     }
 
     /// Removes a flag. Takes effect at the next start.

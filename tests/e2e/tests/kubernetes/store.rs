@@ -1,5 +1,7 @@
 //! The store in which Kubernetes itself keeps its objects, under the load of many pods and nodes.
 
+mod from_etcd;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

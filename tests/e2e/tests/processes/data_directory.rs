@@ -18,7 +18,7 @@ const EXIT_USAGE: i32 = 2;
 const EXIT_DAMAGED: i32 = 12;
 
 /// Returns a directory and all that is in it, with the times of the last changes.
-fn tree(path: &Path) -> Result<BTreeMap<PathBuf, SystemTime>> {
+pub(crate) fn tree(path: &Path) -> Result<BTreeMap<PathBuf, SystemTime>> {
     let mut found = BTreeMap::from([(path.to_owned(), path.metadata()?.modified()?)]);
     for entry in fs::read_dir(path).into_iter().flatten() {
         found.extend(tree(&entry?.path())?);
@@ -26,19 +26,21 @@ fn tree(path: &Path) -> Result<BTreeMap<PathBuf, SystemTime>> {
     Ok(found)
 }
 
-async fn exit_code(node: &mut Node) -> Result<Option<i32>> {
+/// Starts a node that is expected to end by itself.
+pub(crate) async fn exit_code(node: &mut Node) -> Result<Option<i32>> {
     node.start()?;
     Ok(node.process()?.ended(TIMEOUT).await?.code())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn etcds_data_is_refused_unless_the_node_has_its_own() -> Outcome {
+async fn etcds_data_that_cannot_be_imported_is_left_alone() -> Outcome {
     let mut etcd = Cluster::running(Program::Etcd, 1)?;
     let (data, wal) = (etcd.nodes[0].data.clone(), etcd.directory().join("wal"));
     etcd.nodes[0].set("wal-dir", &wal.display().to_string());
     etcd.start().await?;
     etcd.nodes[0].kill()?;
 
+    // Each node sees only the database or only the log, and a managed one imports no directory.
     let mut cluster = Cluster::new(1)?;
     for (flag, dir, is_managed) in [
         ("data-dir", &data, false),
@@ -52,7 +54,7 @@ async fn etcds_data_is_refused_unless_the_node_has_its_own() -> Outcome {
         assert_eq!(exit_code(&mut node).await?, Some(EXIT_USAGE));
         let log = node.log();
         assert!(
-            log.contains(&*dir.to_string_lossy()) && log.contains("make-mirror"),
+            log.contains(&*dir.to_string_lossy()) && log.contains("etcd's"),
             "{log}"
         );
         assert_eq!(tree(dir)?, before);

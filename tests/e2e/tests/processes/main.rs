@@ -36,6 +36,7 @@ mod releases;
 mod rollback;
 mod settings;
 mod shares;
+mod snapshots;
 mod space;
 mod starts;
 mod steady;

@@ -288,7 +288,11 @@ async fn check_alone(node: &mut Node, old: &StatusResponse, key_count: usize) ->
 }
 
 async fn recover(node: &Node, member_id: u64, lineage: u64) -> Result<()> {
-    let request = RecoverRequest { member_id, lineage };
+    let request = RecoverRequest {
+        member_id,
+        lineage,
+        bump_revision: 0,
+    };
     node.admin()?.client().recover(request).await?;
     Ok(())
 }

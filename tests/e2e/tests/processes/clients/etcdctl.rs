@@ -1,5 +1,5 @@
-//! Every command of etcdctl that needs a server, except those for authentication, snapshots and
-//! downgrades. Output and exit code must be those that etcd causes.
+//! Every command of etcdctl that needs a server, except those for authentication and downgrades.
+//! Output and exit code must be those that etcd causes. [`crate::snapshots`] covers `snapshot save`.
 
 use std::time::Duration;
 

@@ -1,0 +1,86 @@
+//! Snapshots in etcd's format, imports, and the way back from a lost quorum.
+//!
+//! [`history`] writes random data, [`view`] reads all that clients can see of it, and [`etcds`] runs the real etcd
+//! and its tools. The other modules are tests.
+
+mod directories;
+mod etcds;
+mod history;
+mod interruptions;
+mod recovery;
+mod refusals;
+mod round_trips;
+mod speed;
+mod view;
+
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use raftery_e2e::bare::{Cluster, Node};
+use raftery_e2e::{environment, process, wait};
+use raftery_proto::admin::ImportStatus;
+use tonic::transport::{Channel, Endpoint};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+const BUMP: i64 = 1_000_000_000;
+
+/// Starts all nodes on the data that they have, and waits until they serve.
+async fn start(cluster: &mut Cluster) -> Result<()> {
+    cluster.nodes.iter_mut().try_for_each(Node::start)?;
+    cluster.wait_until_all_ready(TIMEOUT).await
+}
+
+/// Starts all nodes with `--wait-for-import`, and waits until they do so.
+async fn start_waiting(cluster: &mut Cluster) -> Result<()> {
+    cluster.set("wait-for-import", "true");
+    cluster.nodes.iter_mut().try_for_each(Node::start)?;
+    for node in &cluster.nodes {
+        let waits = async || import_status(node).await;
+        wait::until("the node waits for an import", TIMEOUT, waits).await?;
+    }
+    Ok(())
+}
+
+async fn import_status(node: &Node) -> Result<ImportStatus> {
+    let status = node.admin()?.status().await?;
+    status.import.context("the status has no import")
+}
+
+/// Returns the command `raftery import`.
+fn importer(node: &Node, path: &Path, flags: &[&str]) -> Result<Command> {
+    let mut command = isolated(&environment::raftery()?);
+    command.arg("import").arg(path).args(flags);
+    command.args(["--endpoint", &node.client_url()]);
+    Ok(command)
+}
+
+async fn import(node: &Node, path: &Path, flags: &[&str]) -> Result<String> {
+    run(importer(node, path, flags)?).await
+}
+
+/// Returns a command that ignores the caller's settings for other clusters.
+fn isolated(program: &Path) -> Command {
+    let mut command = Command::new(program);
+    for (name, _) in std::env::vars_os() {
+        if name.to_string_lossy().starts_with("ETCDCTL_") {
+            command.env_remove(name);
+        }
+    }
+    command
+}
+
+async fn run(command: Command) -> Result<String> {
+    process::run(&mut command.into()).await
+}
+
+/// Returns a channel for the generated clients, whose answers can be compared.
+fn channel(node: &Node) -> Result<Channel> {
+    let endpoint = Endpoint::from_shared(node.client_url())?;
+    Ok(endpoint.timeout(TIMEOUT).connect_lazy())
+}
+
+fn text(path: &Path) -> String {
+    path.display().to_string()
+}

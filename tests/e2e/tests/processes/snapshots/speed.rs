@@ -1,0 +1,138 @@
+//! Measures restores and snapshots of Raftery and of etcd, with the same file.
+
+use std::ops::Range;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use etcd_client::{Txn, TxnOp};
+use raftery_e2e::bare::{Cluster, Node, Program};
+use raftery_e2e::outcome::Outcome;
+use raftery_e2e::procfs;
+use raftery_e2e::writer::{Record, Writer};
+
+use super::etcds::Etcd;
+use super::{TIMEOUT, import, start_waiting};
+
+const MEGABYTES: usize = 2_000;
+const VALUE_BYTES: usize = 1_000;
+const PUTS_PER_TXN: usize = 125;
+const PUTS_PER_SECOND: u32 = 1_000;
+/// How long the load runs before it is measured, and how long it is measured without a snapshot.
+const WARM_UP: Duration = Duration::from_secs(5);
+const UNDISTURBED: Duration = Duration::from_secs(10);
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(900);
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "a benchmark: CASE=snapshot-speed make soak"]
+async fn restores_and_snapshots_are_timed_beside_etcd() -> Outcome {
+    let chosen = std::env::var("MEGABYTES").map_or(Ok(MEGABYTES), |text| text.parse());
+    let largest = chosen.context("MEGABYTES must be a number")?;
+    let (etcd, directory) = (Etcd::pinned()?, tempfile::tempdir()?);
+    let [source, saved] = ["source.db", "saved.db"].map(|name| directory.path().join(name));
+    for megabytes in [largest.div_ceil(10), largest] {
+        let revision = write_file(&etcd, &source, megabytes).await?;
+        for program in [Program::Etcd, Program::Raftery] {
+            let (mut cluster, took) = restore(&etcd, program, &source).await?;
+            let read = cluster.nodes[2].client().await?.get("any", None).await?;
+            assert_eq!(
+                read.header().map(|header| header.revision()),
+                Some(revision)
+            );
+            println!("figure: {program:?}, {megabytes} MB: into three members in {took:.1?}");
+            let figures = save_under_load(&etcd, &mut cluster, &saved).await?;
+            println!("figure: {program:?}, {megabytes} MB: {figures}");
+            assert!(etcd.status(&saved).await?["revision"].as_i64() > Some(revision));
+            std::fs::remove_file(&saved)?;
+        }
+    }
+    Ok(())
+}
+
+/// Saves a snapshot of etcd with values of this total size. Returns its revision.
+async fn write_file(etcd: &Etcd, file: &Path, megabytes: usize) -> Result<i64> {
+    let source = etcd.single(None).await?;
+    let (mut client, mut value) = (source.nodes[0].client().await?, [0; VALUE_BYTES]);
+    let (mut rng, mut revision) = (fastrand::Rng::with_seed(1), 0);
+    for first in (0..megabytes * 1_000_000 / VALUE_BYTES).step_by(PUTS_PER_TXN) {
+        let puts = (first..first + PUTS_PER_TXN).map(|number| {
+            rng.fill(&mut value);
+            TxnOp::put(format!("/registry/objects/{number:08}"), value, None)
+        });
+        let answer = client
+            .txn(Txn::new().and_then(puts.collect::<Vec<_>>()))
+            .await?;
+        revision = answer.header().context("no header")?.revision();
+    }
+    etcd.save(&source.nodes[0], file).await?;
+    Ok(revision)
+}
+
+/// Returns three members with the file's data, and the time from empty disks until all of them served.
+async fn restore(etcd: &Etcd, program: Program, file: &Path) -> Result<(Cluster, Duration)> {
+    let mut cluster = Cluster::running(program, 3)?;
+    cluster.set("quota-backend-bytes", &(8_u64 << 30).to_string());
+    cluster
+        .nodes
+        .iter_mut()
+        .for_each(|node| node.unset("runtime-threads"));
+    // The pages that earlier steps have left in the cache must not be written during this one.
+    rustix::fs::sync();
+    let began = Instant::now();
+    match program {
+        Program::Etcd => {
+            etcd.restore(file, &cluster, &[]).await?;
+            cluster.nodes.iter_mut().try_for_each(Node::start)?;
+        }
+        Program::Raftery => {
+            start_waiting(&mut cluster).await?;
+            import(&cluster.nodes[0], file, &[]).await?;
+        }
+    }
+    cluster.wait_until_all_ready(RESTORE_TIMEOUT).await?;
+    Ok((cluster, began.elapsed()))
+}
+
+/// Runs `etcdctl snapshot save` on the first member while clients write to all. Describes the effects.
+async fn save_under_load(etcd: &Etcd, cluster: &mut Cluster, file: &Path) -> Result<String> {
+    rustix::fs::sync();
+    let writer = Writer::start(cluster.client_urls(), "load", PUTS_PER_SECOND);
+    writer.wait_for_put_after(Instant::now(), TIMEOUT).await?;
+    tokio::time::sleep(WARM_UP + UNDISTURBED).await;
+    let node = &mut cluster.nodes[0];
+    node.process()?.reset_peak_memory()?;
+    let before_mib = procfs::resident_bytes(&[node.process()?.id()])? >> 20;
+    let began = Instant::now();
+    etcd.save(node, file).await?;
+    let ended = Instant::now();
+    let more_mib = node
+        .process()?
+        .peak_memory_mib()?
+        .saturating_sub(before_mib);
+    let record = writer.stop().await;
+    Ok(format!(
+        "out in {:.1?} as a file of {} MB, {more_mib} MiB more memory; p99 of puts {:.1?} before and {:.1?} \
+         meanwhile, {} failed",
+        ended - began,
+        file.metadata()?.len() / 1_000_000,
+        p99(&record, began - UNDISTURBED..began)?,
+        p99(&record, began..ended)?,
+        record.failed.values().sum::<usize>(),
+    ))
+}
+
+/// Returns the 99th percentile of the puts that began in this period.
+fn p99(record: &Record, period: Range<Instant>) -> Result<Duration> {
+    let puts = record
+        .acknowledged
+        .iter()
+        .filter(|put| period.contains(&put.begun));
+    let mut times: Vec<Duration> = puts.map(|put| put.at - put.begun).collect();
+    ensure!(
+        !times.is_empty(),
+        "no put was acknowledged: {:?}",
+        record.failed
+    );
+    times.sort_unstable();
+    Ok(times[times.len() * 99 / 100])
+}
