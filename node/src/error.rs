@@ -71,6 +71,7 @@ impl RunError {
             Self::Removed => 10,
             Self::Start(error) => start_exit_code(error),
             Self::Convert(ConvertError::Io(_) | ConvertError::NoRoom { .. }) => 1,
+            Self::Convert(ConvertError::FixedLog { .. }) => EXIT_USAGE,
             Self::Convert(ConvertError::Wal(error)) => wal_exit_code(error),
             Self::Convert(ConvertError::Damaged { .. }) => 12,
             Self::Convert(ConvertError::Unknown { .. }) => EXIT_UNKNOWN_VERSION,

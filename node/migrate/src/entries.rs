@@ -6,7 +6,7 @@ use raftery_ledger::LedgerBatch;
 use raftery_raft::{ConfChange, MemberChange, Payload};
 use raftery_state::command::{self, Command, NO_CLIENT};
 use raftery_state::{ClusterVersion, MemberRecord};
-use raftery_store::WriteOp;
+use raftery_store::{AnswerOptions, WriteOp};
 use serde::Deserialize;
 
 use crate::error::Unknown;
@@ -55,7 +55,7 @@ impl Translator {
         Ok(match decode_whole(body)? {
             OldCommand::Write(op) => Command::Write {
                 op,
-                answer_bytes_max: None,
+                answer_bytes_max: AnswerOptions::BEFORE_LIMITS,
             },
             OldCommand::Open => Command::OpenCluster,
             OldCommand::SetScoring(scoring) => Command::SetScoring(scoring),
@@ -135,5 +135,85 @@ pub(crate) fn decode_whole<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T,
     match postcard::take_from_bytes(bytes)? {
         (value, []) => Ok(value),
         (_, rest) => Err(Unknown(format!("{} unknown bytes follow", rest.len()))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use raftery_fs::MemFs;
+    use raftery_raft::{Entry, LogId, LogIndex, MemberId, Term};
+    use raftery_state::{ApplyOptions, State};
+    use raftery_store::{PutOp, StoreOptions, TxnOp, TxnRequestOp};
+
+    use super::*;
+
+    fn translated(op: &WriteOp) -> Payload {
+        let mut old = vec![0; COMMAND_HEADER_BYTES + 1];
+        old[0] = COMMAND_LAYOUT;
+        let mut payload = Payload::Data(postcard::to_extend(op, old).unwrap().into());
+        let translator = Translator {
+            peers_use_tls: false,
+        };
+        translator.payload(&mut payload).unwrap();
+        payload
+    }
+
+    #[test]
+    fn an_old_write_is_applied_beyond_the_later_limits() {
+        let put = |key: u8, value: Vec<u8>| PutOp {
+            key: vec![b'a' + key].into(),
+            ignore_value: value.is_empty(),
+            value: value.into(),
+            ..PutOp::default()
+        };
+        let mut ops: Vec<_> = (0..17)
+            .map(|key| WriteOp::Put(put(key, vec![1; 1 << 20])))
+            .collect();
+        ops.push(WriteOp::Txn(TxnOp {
+            success: (0..17)
+                .map(|key| TxnRequestOp::Put(put(key, Vec::new())))
+                .collect(),
+            ..TxnOp::default()
+        }));
+        let (options, version) = (StoreOptions::default(), ClusterVersion::HIGHEST);
+        let mut state = State::open(MemFs::new(1), Path::new("/data"), options, version).unwrap();
+        for (index, op) in (1..).zip(&ops) {
+            let id = LogId {
+                term: Term(1),
+                index: LogIndex(index),
+            };
+            let options = ApplyOptions {
+                is_awaited: false,
+                may_take_long: true,
+            };
+            state
+                .apply(
+                    &Entry {
+                        id,
+                        payload: translated(op),
+                    },
+                    options,
+                )
+                .unwrap();
+        }
+        assert_eq!(state.store.revision(), 19);
+    }
+
+    #[test]
+    fn no_peer_may_forward_a_write_without_the_limits() {
+        let put = PutOp {
+            key: "a".into(),
+            ..PutOp::default()
+        };
+        let Payload::Data(data) = translated(&WriteOp::Put(put)) else {
+            panic!("a write has data");
+        };
+        let refused = command::check_forwarded(MemberId(0), &data);
+        assert!(
+            matches!(refused, Err(command::ForwardError::LeaderOnly)),
+            "{refused:?}"
+        );
     }
 }

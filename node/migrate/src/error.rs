@@ -24,6 +24,15 @@ pub enum ConvertError {
         /// The free space that there is.
         free_bytes: u64,
     },
+    /// The log's directory can't be renamed.
+    #[error(
+        "{} is a link or a mount point, so it can't be replaced; nothing was changed. Move the log's files \
+         into a new directory DIR/wal on their volume, and start with --wal-dir=DIR", .dir.display()
+    )]
+    FixedLog {
+        /// The directory of the log's segments.
+        dir: PathBuf,
+    },
     /// The log can't be read or written.
     #[error(transparent)]
     Wal(#[from] WalError),

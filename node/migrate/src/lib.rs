@@ -49,6 +49,8 @@ pub struct Conversion<'a> {
     pub data_dir: &'a Path,
     /// The directory of the log's segments.
     pub wal_dir: &'a Path,
+    /// False if that directory is a link or a mount point, which the new log can't replace.
+    pub can_replace_wal_dir: bool,
     /// The size of the new log's segments.
     pub segment_bytes: u64,
     /// Whether the peer URLs of all members change to `https://`. All members must choose alike.
@@ -74,6 +76,10 @@ impl Conversion<'_> {
     }
 
     fn convert<F: Fs + Clone>(&self, fs: &F) -> Result<(), ConvertError> {
+        if !self.can_replace_wal_dir {
+            let dir = self.wal_dir.to_path_buf();
+            return Err(ConvertError::FixedLog { dir });
+        }
         let translator = Translator {
             peers_use_tls: self.peers_use_tls,
         };

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use raftery_behaviour::Scoring;
 use raftery_ledger::LedgerBatch;
 use raftery_raft::MemberId;
-use raftery_store::{RequestError, StoreError, WriteOp, WriteResult};
+use raftery_store::{AnswerOptions, RequestError, StoreError, WriteOp, WriteResult};
 use serde::{Deserialize, Serialize};
 
 use crate::alarms::{Alarm, AlarmKind};
@@ -260,6 +260,10 @@ pub fn check_forwarded(from: MemberId, data: &[u8]) -> Result<Command, ForwardEr
     }
     let command = decode(data)?;
     match &command {
+        Command::Write {
+            answer_bytes_max: AnswerOptions::BEFORE_LIMITS,
+            ..
+        } => return Err(ForwardError::LeaderOnly),
         Command::Write { op, .. } => {
             // The member that got the client's request has checked it against its own limit of
             // operations. Here the size of the command limits them.

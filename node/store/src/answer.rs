@@ -42,6 +42,10 @@ impl AnswerOptions {
         is_awaited: true,
         bytes_max: None,
     };
+
+    /// As `bytes_max`, marks a write that was proposed when nothing limited the values that a write keeps,
+    /// or the keys that it deletes. Other members may have applied it then, so no member may refuse it.
+    pub const BEFORE_LIMITS: Option<u64> = Some(u64::MAX);
 }
 
 /// Adds up the size of an answer while the write is executed.

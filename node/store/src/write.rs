@@ -29,6 +29,8 @@ pub(crate) struct RunningWrite<'a, L> {
     deleted: DeletedRanges,
     deleted_bytes: u64,
     kept_bytes: u64,
+    /// Whether these two numbers have limits.
+    is_limited: bool,
     answer: AnswerSize,
 }
 
@@ -42,6 +44,7 @@ impl<'a, F: Fs, L: WriteLock<Target = Store<F>>> RunningWrite<'a, L> {
             deleted: DeletedRanges::default(),
             deleted_bytes: 0,
             kept_bytes: 0,
+            is_limited: answering.bytes_max != AnswerOptions::BEFORE_LIMITS,
             answer: AnswerSize::new(answering),
         }
     }
@@ -83,7 +86,7 @@ impl<'a, F: Fs, L: WriteLock<Target = Store<F>>> RunningWrite<'a, L> {
             }
             if op.ignore_value {
                 self.kept_bytes += u64::from(seen.write.value_bytes());
-                if self.kept_bytes > KEPT_BYTES_MAX {
+                if self.is_limited && self.kept_bytes > KEPT_BYTES_MAX {
                     let bytes_max = KEPT_BYTES_MAX;
                     return Err(StoreError::KeepsTooMuch { bytes_max }.into());
                 }
@@ -132,7 +135,7 @@ impl<'a, F: Fs, L: WriteLock<Target = Store<F>>> RunningWrite<'a, L> {
                 }
             }
             self.deleted_bytes += key.len() as u64;
-            if self.deleted_bytes > DELETED_BYTES_MAX {
+            if self.is_limited && self.deleted_bytes > DELETED_BYTES_MAX {
                 let bytes_max = DELETED_BYTES_MAX;
                 return Err(StoreError::DeletesTooMuch { bytes_max }.into());
             }

@@ -24,6 +24,7 @@ fn conversion() -> Conversion<'static> {
     Conversion {
         data_dir: Path::new("/data"),
         wal_dir: Path::new("/data/wal"),
+        can_replace_wal_dir: true,
         segment_bytes: SEGMENT_BYTES,
         peers_use_tls: false,
         promise_time: Duration::ZERO,
@@ -228,5 +229,18 @@ fn old_promises_expire_and_nothing_is_converted_twice() {
     assert!(began.elapsed() >= promise_time);
     let operations = fs.operations();
     assert!(!conversion.run(&fs).unwrap());
+    assert_eq!(fs.operations(), operations);
+}
+
+#[test]
+fn a_log_that_cannot_be_replaced_is_refused_before_any_change() {
+    let fs = disk();
+    let conversion = Conversion {
+        can_replace_wal_dir: false,
+        ..conversion()
+    };
+    let operations = fs.operations();
+    let refused = conversion.run(&fs);
+    assert!(matches!(refused, Err(ConvertError::FixedLog { .. })));
     assert_eq!(fs.operations(), operations);
 }
