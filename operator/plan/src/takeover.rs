@@ -44,6 +44,8 @@ pub struct Observed {
     pub request: String,
     /// The RaftCluster has that annotation.
     pub is_requested: bool,
+    /// The volumes were taken over before, by a RaftCluster that was deleted.
+    pub is_converted: bool,
     /// Why the new members could not start.
     pub obstacle: Option<Obstacle>,
     /// The objects that stay, and lack today's labels.
@@ -149,7 +151,7 @@ fn prepare(spec: &Spec, observed: &Observed) -> Option<Plan> {
         return Some(wait.stall("TakeoverBlocked", format!("{advice} {next}")));
     }
     if !observed.is_requested {
-        return Some(ask_owner(spec, &observed.request));
+        return Some(ask_owner(spec, observed));
     }
     label(observed, Phase::Waiting).or_else(|| {
         let summary = "issue the certificates of the new members";
@@ -158,8 +160,21 @@ fn prepare(spec: &Spec, observed: &Observed) -> Option<Plan> {
     })
 }
 
-fn ask_owner(spec: &Spec, request: &str) -> Plan {
-    let (name, namespace) = (&spec.name, &spec.namespace);
+fn ask_owner(spec: &Spec, observed: &Observed) -> Plan {
+    let (name, namespace, request) = (&spec.name, &spec.namespace, &observed.request);
+    let annotate = spec.kubectl(&format!(
+        "annotate --overwrite raftcluster {name} {request}"
+    ));
+    if observed.is_converted {
+        let summary = "no member runs. The volumes are those of a cluster of the release e2a9e84 that was \
+                       taken over, and the spec does not say who may connect, and how";
+        let advice = format!(
+            "Set spec.clientAccess, spec.plainMetrics, spec.network.clients, spec.network.monitoring and, \
+             with a MongoDB, spec.ledger.mongodb.requireTLS. Or keep the access without TLS from all \
+             namespaces: run {annotate}."
+        );
+        return Plan::wait(Phase::Waiting, summary).stall("TakeoverRequired", advice);
+    }
     let summary = format!(
         "this cluster comes from the release e2a9e84, and the operator leaves it as it is until it \
          is taken over. The takeover stops all members once, and starts the present version on the \
@@ -167,8 +182,7 @@ fn ask_owner(spec: &Spec, request: &str) -> Plan {
          themselves. Clients keep http://{name}-client.{namespace}.svc:2379 and metrics keep port \
          2381, unless the spec says otherwise. A managed MongoDB restarts and keeps its documents"
     );
-    let annotate = format!("annotate --overwrite raftcluster {name} {request}");
-    let advice = format!("To start the takeover, run {}.", spec.kubectl(&annotate));
+    let advice = format!("To start the takeover, run {annotate}.");
     Plan::wait(Phase::Waiting, summary).stall("TakeoverRequired", advice)
 }
 

@@ -14,14 +14,14 @@ use super::children::{PODS_MAX, own_config_maps};
 use super::claims::volume_of;
 use super::machine;
 use super::pod::{has_condition, node_name, template_of};
-use crate::api::DesiredCluster;
+use crate::api::{DesiredCluster, V0_4, is_at_least};
 use crate::error::Error;
 use crate::kubernetes::{Cache, Object, Objects, version_of};
 use crate::resources::{
     COMPONENT_MONGODB, COMPONENT_NODE, LABEL_CLUSTER, TAKEN_OVER_ANNOTATION,
-    TEMPLATE_HASH_ANNOTATION, admin_secret_name, claim_owner_reference, client_service_name,
-    managed_mongodb_name, old_selector_labels, peers_service_name, stored_template,
-    template_annotation,
+    TEMPLATE_HASH_ANNOTATION, VERSION_ANNOTATION, admin_secret_name, claim_owner_reference,
+    client_service_name, managed_mongodb_name, old_selector_labels, peers_service_name,
+    stored_template, template_annotation,
 };
 
 /// Where the objects of a cluster come from.
@@ -112,6 +112,12 @@ impl OldCluster {
                 old.claims.push(claim);
             }
         }
+        let is_converted = |claim: &PersistentVolumeClaim| {
+            let version = claim.annotations().get(VERSION_ANNOTATION);
+            version.is_some_and(|version| is_at_least(version, V0_4))
+        };
+        let runs_nothing = old.observed.statefulsets.is_empty() && old.observed.pods.is_empty();
+        old.observed.is_converted = runs_nothing && old.claims.iter().any(is_converted);
         for service in [peers_service_name(name), client_service_name(name)] {
             old.admit(&owner, objects.get::<Service>(&service).await?.as_ref());
         }

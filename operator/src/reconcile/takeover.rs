@@ -37,6 +37,17 @@ pub(super) fn inherit_access(desired: &mut DesiredCluster) {
     }
 }
 
+/// Returns true if the spec leaves nothing to [`inherit_access`], and nothing to the old network rules.
+fn chooses_all_access(desired: &DesiredCluster) -> bool {
+    let spec = &desired.spec;
+    let mongodb = spec.ledger.mongodb.as_ref();
+    (spec.client_access.is_some() || desired.tls.client_ca_secret.is_some())
+        && spec.plain_metrics.is_some()
+        && spec.network.clients.is_some()
+        && spec.network.monitoring.is_some()
+        && mongodb.is_none_or(|mongodb| mongodb.require_tls.is_some())
+}
+
 impl Pass<'_> {
     /// Returns when to reconcile again, or `None` if the main plan is responsible for the cluster.
     pub(super) async fn take_over(
@@ -46,6 +57,7 @@ impl Pass<'_> {
         let Some(phase) = self.find_phase(desired).await? else {
             return Ok(None);
         };
+        let inherits_nothing = chooses_all_access(desired);
         inherit_access(desired);
         if phase == Phase::Done {
             return Ok(None);
@@ -56,7 +68,8 @@ impl Pass<'_> {
             disown(self.objects, &old.claims, &desired.uid).await?;
         }
         old.observed.request = format!("{TAKE_OVER_ANNOTATION}={}", desired.uid);
-        old.observed.is_requested = desired.take_over;
+        old.observed.is_requested =
+            desired.take_over || (old.observed.is_converted && inherits_nothing);
         if phase == Phase::Waiting {
             self.check_readiness(desired, &mut old).await?;
         }

@@ -273,6 +273,43 @@ async fn retained_volumes_wait_for_the_request_each_time() {
 }
 
 #[tokio::test]
+async fn converted_volumes_need_no_request_if_the_spec_chooses_all_access() {
+    let namespace = json!([{"podSelector": {}}]);
+    let chosen = json!({"spec": {
+        "clientAccess": "MutualTLS",
+        "plainMetrics": false,
+        "network": {"clients": namespace, "monitoring": namespace},
+        "ledger": {"mongodb": {"requireTLS": true}},
+    }});
+    let mut world = old_cluster(3);
+    world.edit(DEMO, chosen.clone()).await;
+    assert_eq!(world.stalled("demo").0, "TakeoverRequired");
+    world.finish_takeover().await;
+    let noted = json!({"annotations": {"raftery.dev/version": "0.4.0"}});
+    world.api.patch(CLAIM, &json!({"metadata": noted}));
+    world.recreate_on_retained_claims();
+    world.reconcile("demo").await;
+    let (_, message) = world.stalled("demo");
+    assert!(
+        message.contains("no member runs") && message.contains("spec.clientAccess"),
+        "{message}"
+    );
+    world.api.patch(DEMO, &chosen);
+    for _ in 0..PASSES_MAX {
+        world.restart_and_reconcile().await;
+    }
+    assert!(
+        world.has_new_statefulset(),
+        "{}",
+        world.object(DEMO)["status"]
+    );
+    assert_eq!(
+        world.node_options()["listen-client-urls"],
+        "https://0.0.0.0:2379"
+    );
+}
+
+#[tokio::test]
 async fn retain_protects_old_claims_without_a_takeover() {
     let mut world = old_cluster(3);
     let storage = json!({"storage": {"whenDeleted": "Retain"}});

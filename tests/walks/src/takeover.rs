@@ -217,6 +217,7 @@ impl Walk {
         takeover::Observed {
             request: String::new(),
             is_requested: self.is_requested,
+            is_converted: false,
             obstacle: None,
             unlabelled: claims()
                 .filter(|(ordinal, _)| !self.labelled.contains(ordinal))
