@@ -11,6 +11,7 @@ use axum::http::{Request, Response};
 use raftery_config::NodeConfig;
 use raftery_fs::RealFs;
 use raftery_raft::{ConfChange, Entry, HardState, LogId, LogIndex, MemberId, Payload, Term};
+use raftery_replica::availability::Availability;
 use raftery_replica::handle::Handle;
 use raftery_replica::metrics::Metrics;
 use raftery_replica::start::{self, MemberTasks};
@@ -61,7 +62,7 @@ impl TestMember {
         let (running, tasks) = start::start(&config, data, &metrics, &peers).unwrap();
         let handle = Handle::new(config, 1, metrics, mpsc::channel(1).0);
         handle.running_cell().set(running).unwrap();
-        while !(handle.is_open() && handle.has_leader()) {
+        while !(handle.is_open() && handle.availability() == Availability::Serving) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         Self {

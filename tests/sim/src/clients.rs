@@ -177,7 +177,7 @@ impl Write {
         };
         Command::Write {
             op,
-            answer_bytes_max: Some(u64::MAX),
+            answer_bytes_max: Some(1 << 40),
         }
     }
 

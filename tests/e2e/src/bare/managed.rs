@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use anyhow::Result;
-use raftery_proto::admin::{AddLearnerRequest, AssignRequest, OpenRequest, PromoteRequest};
+use anyhow::{Result, ensure};
+use raftery_proto::admin::{AddLearnerRequest, AssignRequest, OpenRequest, PromoteRequest, Role};
 
 use super::node::Node;
 use crate::wait;
@@ -62,5 +62,12 @@ pub async fn add_voter(leader: &Node, node: &Node, id: u64) -> Result<()> {
     };
     let promote = async || Ok(leader.promote(voter).await?);
     wait::until("the member is a voter", STEP_TIMEOUT, promote).await?;
+    // The member refuses writes until it has heard of its promotion.
+    let knows = async || {
+        let role = node.admin()?.status().await?.role();
+        ensure!(role != Role::Learner, "it is still a learner");
+        Ok(())
+    };
+    wait::until("the member knows that it votes", STEP_TIMEOUT, knows).await?;
     Ok(())
 }
