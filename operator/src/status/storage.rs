@@ -143,7 +143,7 @@ fn spaces(view: &ClusterView<'_>) -> impl Iterator<Item = (u32, Space)> {
     identities.filter_map(|(ordinal, own)| Some((ordinal, own.space?)))
 }
 
-fn disks<'a>(view: &ClusterView<'a>) -> impl Iterator<Item = (u32, Disk)> + use<'a> {
+fn disks(view: &ClusterView<'_>) -> impl Iterator<Item = (u32, Disk)> {
     spaces(view).filter_map(|(ordinal, space)| Some((ordinal, space.disk?)))
 }
 

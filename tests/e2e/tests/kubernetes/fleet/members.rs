@@ -129,6 +129,8 @@ serve_and_refuse! {
     assign(AssignRequest) -> AssignResponse;
     add_learner(AddLearnerRequest) -> ChangeResponse;
     recover(RecoverRequest) -> RecoverResponse;
+    end_lineage(EndLineageRequest) -> EndLineageResponse;
+    await_import(AwaitImportRequest) -> AwaitImportResponse;
     promote(PromoteRequest) -> ChangeResponse;
     remove(RemoveRequest) -> ChangeResponse;
     swap(SwapRequest) -> ChangeResponse;
