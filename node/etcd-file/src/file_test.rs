@@ -194,7 +194,8 @@ fn mutate(rng: &mut Rng, bytes: &mut Vec<u8>) {
         match [1, 2, 4, 8, 0][rng.usize(..5)] {
             0 => bytes[at] ^= 1 << rng.u8(..8),
             width => {
-                bytes[at / width * width..][..width].copy_from_slice(&number.to_le_bytes()[..width]);
+                bytes[at / width * width..][..width]
+                    .copy_from_slice(&number.to_le_bytes()[..width]);
             }
         }
     }

@@ -7,12 +7,9 @@ use serde::{Deserialize, Serialize};
 use crate::applied::AppliedId;
 use crate::error::StoreIoError;
 use crate::history::tombstone_bytes;
-use crate::record::{Namespace, Put, Record, Revision};
+use crate::record::{IMPORTED_REVISION_MAX, Namespace, Put, Record, Revision};
 use crate::store::Store;
 use crate::write_lock::WriteLock;
-
-/// The highest revision and version that can be imported. Later writes can't overflow them.
-pub const IMPORTED_REVISION_MAX: i64 = 1 << 62;
 
 /// The revision of a write, and its position among the writes of that revision.
 pub type WritePosition = (i64, u32);

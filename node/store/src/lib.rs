@@ -130,9 +130,7 @@ pub use etcd_writes::EtcdWrites;
 pub use event::{Event, HistoryPosition, LocatedEvent, LocatedEvents};
 pub use export::{ExportScope, ExportVisit};
 pub use hash_kv::{KvHash, KvHashScope, KvHasher};
-pub use import::{
-    IMPORTED_REVISION_MAX, ImportedPut, ImportedWrite, WritePosition, logical_bytes_of,
-};
+pub use import::{ImportedPut, ImportedWrite, WritePosition, logical_bytes_of};
 pub use key_range::KeyRange;
 pub use op::{
     Compare, CompareResult, CompareTarget, DeleteRangeOp, PutOp, RangeOp, SortOrder, SortTarget,
@@ -141,6 +139,7 @@ pub use op::{
 pub use options::StoreOptions;
 pub use range::{ChunkedRange, RangeChunk, RangeEnd, RangeRead};
 pub use receive::{ReceivedSnapshot, ReplacedFiles, SnapshotReceiver};
+pub use record::IMPORTED_REVISION_MAX;
 pub use result::{
     DeleteRangeResult, KeyValue, PutResult, RangeResult, TxnResponseOp, TxnResult, WriteResult,
 };

@@ -32,6 +32,9 @@ const KIND_PUT: u8 = 1;
 const KIND_TOMBSTONE: u8 = 2;
 const KIND_BLOB: u8 = 3;
 
+/// The highest revision and version that can be imported. Later writes can't overflow them.
+pub const IMPORTED_REVISION_MAX: i64 = 1 << 62;
+
 /// The position of a write in the history. `sub` counts the writes within one revision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Revision {

@@ -24,12 +24,11 @@ use crate::error::StoreIoError;
 use crate::files::delete_other_segments;
 use crate::frame::{Frame, FrameDecoder, FrameKind};
 use crate::history::{Location, Slot};
-use crate::import::IMPORTED_REVISION_MAX;
 use crate::index::{Index, IndexedWrite};
 use crate::log::{DamageReport, Log, SegmentState, SegmentTable};
 use crate::manifest::{Manifest, SealedSegment, epoch_dir};
 use crate::options::StoreOptions;
-use crate::record::Namespace;
+use crate::record::{IMPORTED_REVISION_MAX, Namespace};
 use crate::segment::{DATA_START, Segment, SegmentId};
 
 /// Zeros with which the rest of a segment is overwritten after incomplete writes.
