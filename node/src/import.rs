@@ -35,6 +35,9 @@ pub(crate) async fn run(handle: Handle, source: Option<Source>) {
         sleep(CHECK_PERIOD).await;
     }
     if handle.is_importing() {
+        if handle.config().import.is_awaited {
+            info!("waiting for an import; run `raftery import FILE`");
+        }
         let prepared = match source {
             Some(source) => Some(source.prepared),
             None => reopen(handle.config().clone()).await,
@@ -109,19 +112,13 @@ async fn take_part(handle: &Handle, mut prepared: Option<Arc<Prepared>>) {
     }
 }
 
-/// Returns a function that logs the progress now and then.
+/// Returns a function that logs the progress now and then, once the import has begun.
 fn reporter() -> impl FnMut(u64, u64) {
-    let mut last: Option<(Instant, u64)> = None;
+    let mut last: Option<Instant> = None;
     move |done_bytes, total_bytes| {
-        if last.is_some_and(|(at, total)| {
-            total == total_bytes && (total == 0 || at.elapsed() < REPORT_PERIOD)
-        }) {
-            return;
-        }
-        last = Some((Instant::now(), total_bytes));
-        match total_bytes {
-            0 => info!("waiting for an import; run `raftery import FILE`"),
-            _ => info!(done_bytes, total_bytes, "importing"),
+        if total_bytes > 0 && last.is_none_or(|at| at.elapsed() >= REPORT_PERIOD) {
+            last = Some(Instant::now());
+            info!(done_bytes, total_bytes, "importing");
         }
     }
 }
