@@ -110,6 +110,7 @@ step "building the end-to-end tests" hack/nextest.sh --no-run --test processes -
 suite "unit tests and simulations" "${unit[@]}"
 suite "tests with processes" hack/nextest.sh --test processes --profile processes
 # These need root or Go.
+check "the guides for backups and for the move from etcd" tests/manual/local-guides.sh
 suite "MongoDB's first start and volume" hack/nextest.sh --test mongodb --run-ignored only
 start_mutants
 step "building images" hack/image.sh

@@ -1,16 +1,14 @@
 #!/bin/bash
-# guides.sh DIST: follows docs/guides/install.md and connect.md with the files of `make dist` in DIST. Needs a running
-# development cluster without an operator, and leaves it so.
+# guides.sh DIST: follows docs/guides/install.md and the guides that it names, with the files of `make dist` in DIST.
+# Needs a running development cluster without an operator, and leaves it so.
 #
 # Code blocks run in the order of the page: those of `sh` in one shell, `go`, `python` and `rust` as programs, and
-# `yaml` as a dry run of the API server. Comments in a page direct the test:
-#
-#   <!-- test: prints REGEX -->          a line of the next block's output matches
-#   <!-- test: skip, because REASON -->  the next block doesn't run
-#   <!-- test: run PAGE -->              continues with another guide, and returns
+# `yaml` as a dry run of the API server. follow.sh describes how a page directs the test.
 set -euo pipefail
 # shellcheck source=hack/devcluster/env.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../../hack/devcluster/env.sh"
+# shellcheck source=tests/manual/follow.sh
+. "$ROOT/tests/manual/follow.sh"
 { [ $# = 1 ] && [ -f "$1/SHA256SUMS" ]; } || die "usage: guides.sh DIST, with the directory that 'make dist' has written"
 release=$(realpath "$1")
 
@@ -39,7 +37,7 @@ finish() {
     kubectl get pods --all-namespaces
     helm uninstall raftery --namespace raftery-system --ignore-not-found
     kubectl delete --ignore-not-found --timeout=2m crd/raftclusters.raftery.dev namespace/{raftery-system,shop}
-    kubectl delete persistentvolumeclaims --selector raftery.dev/cluster=demo --timeout=2m
+    kubectl delete persistentvolumeclaims --selector 'raftery.dev/cluster in (demo,restored)' --timeout=2m
   fi
   rm -rf "$work"
   exit "$status"
@@ -66,50 +64,13 @@ execute() {
   esac
 }
 
-# block LANGUAGE CODE DIRECTIVE
-block() {
-  if [ "$1" = text ] || [[ $3 == "skip, because "* ]]; then return; fi
-  [[ -z $3 || $3 == "prints "* ]] || die "unknown directive '$3'"
-  printf '[%3ds] %s: %s\n' "$SECONDS" "$place" "$1"
-  # The guides name the files of a release for amd64.
-  printf %s "${2//linux-amd64/$platform}" > "$work/block.$1"
-  # A new file, because a background command of an earlier block may still write to the old one.
-  rm "$work/output"
-  execute "$1" "$work/block.$1" > "$work/output" 2>&1 < /dev/null
-  [ -z "$3" ] || grep -qE -- "${3#prints }" "$work/output" || die "no line of the output matches '${3#prints }'"
-  blocks=$((blocks + 1))
-}
-
-# follow PAGE
-follow() {
-  local lines line number=0 directive='' language='' code=''
-  mapfile -t lines < "$ROOT/docs/guides/$1"
-  for line in "${lines[@]}"; do
-    number=$((number + 1))
-    if [ -n "$language" ] && [ "$line" = '```' ]; then
-      block "$language" "$code" "$directive"
-      directive='' language='' code=''
-    elif [ -n "$language" ]; then
-      code+=$line$'\n'
-    elif [[ $line == *'```'* ]]; then
-      place=docs/guides/$1:$number
-      [[ $line =~ ^\`\`\`([a-z]+)$ ]] || die "a code block must not be indented, and must name its language"
-      language=${BASH_REMATCH[1]}
-    elif [[ $line =~ ^'<!-- test: run '(.+)' -->'$ ]]; then
-      follow "${BASH_REMATCH[1]}"
-    elif [[ $line =~ ^'<!-- test: '(.+)' -->'$ ]]; then
-      directive=${BASH_REMATCH[1]}
-    fi
-  done
-}
-
 kubectl get --raw /readyz > /dev/null
 found=$(leftovers)
 [ -z "$found" ] || die "the development cluster must have no installation of Raftery, but has:"$'\n'"$found"
 
-work=$(mktemp -d) home=$HOME place="the preparation" blocks=0
-platform=linux-$(go env GOHOSTARCH)
-touch "$work/output"
+home=$HOME platform=linux-$(go env GOHOSTARCH)
+# The guides name the files of a release for amd64.
+prepare_following Kubernetes linux-amd64 "$platform"
 exec 3>&2
 trap finish EXIT
 "$RAFTERY_DEVCLUSTER/images-load" "$release"/*"-$platform.image.tar"
