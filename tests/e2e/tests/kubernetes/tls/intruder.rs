@@ -31,12 +31,14 @@ const MONGODB_REFUSAL: &str =
 
 pub(super) async fn check(demo: &RaftCluster) -> Result<()> {
     let intruder = start_pod(&demo.kube).await?;
-    let mut pods = demo.pods().await?;
-    pods.push(Installation::MAIN.active_replica().await?);
-    for pod in &pods {
+    for pod in &demo.pods().await? {
         let probes = intruder.run(check_all_ports(pod))?;
         ensure!(probes == PROBES, "{} answers {probes:?}", pod.name_any());
     }
+    let operator = Installation::MAIN.active_replica().await?;
+    let probes = intruder.run(check_all_ports(&operator))?;
+    let expected = [&PROBES[..], &["/healthz"]].concat();
+    ensure!(probes == expected, "the operator answers {probes:?}");
     check_mongodb(demo, &intruder).await?;
     check_stolen_keys(demo, &intruder).await
 }
