@@ -25,17 +25,18 @@ impl Etcd {
         })
     }
 
-    /// Returns the pinned version, and in a soak the earlier ones too.
+    /// Returns the pinned version, after the earlier ones in a soak.
     pub(super) async fn all() -> Result<Vec<Self>> {
-        let mut all = vec![Self::pinned()?];
+        let mut all = Vec::new();
         if environment::is_soak() {
             let script = environment::checkout("hack/tools/older-etcds.sh");
             let homes = PathBuf::from(run(isolated(&script)).await?.trim());
-            all.extend(["3.6", "3.5", "3.4"].map(|version| Self {
+            all.extend(["3.4", "3.5", "3.6"].map(|version| Self {
                 version,
                 directory: homes.join(version),
             }));
         }
+        all.push(Self::pinned()?);
         Ok(all)
     }
 
