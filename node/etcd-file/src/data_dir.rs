@@ -27,7 +27,9 @@ pub struct EtcdMembers {
     pub cluster_id: u64,
     /// The ID of the member that owns the directory.
     pub own_id: u64,
-    /// All members, as the database lists them.
+    /// The last entry in the database. After a restore, there is one entry for each member.
+    pub applied_index: u64,
+    /// All members, as the database lists them. A restore by etcd 3.4 leaves those of the old cluster.
     pub members: Vec<EtcdMember>,
 }
 
@@ -72,7 +74,8 @@ impl DataDir {
     /// If etcd runs or was killed, or if the files are unreadable or damaged.
     pub fn open(&self) -> Result<(EtcdFile, EtcdMembers), FileError> {
         let file = EtcdFile::open(&self.member.join("snap/db"))?;
-        let owner = wal::check_applied(&self.wal, file.consistent_index()?.min(u64::MAX - 1))?;
+        let applied_index = file.consistent_index()?.min(u64::MAX - 1);
+        let owner = wal::check_applied(&self.wal, applied_index)?;
         let decode = |pair: Result<(_, bytes::Bytes), FileError>| {
             let member = serde_json::from_slice(&pair?.1);
             member.map_err(|_| FileError::damaged("its list of members is malformed"))
@@ -81,6 +84,7 @@ impl DataDir {
         let members = EtcdMembers {
             cluster_id: owner.cluster_id,
             own_id: owner.member_id,
+            applied_index,
             members: members.collect::<Result<_, _>>()?,
         };
         Ok((file, members))

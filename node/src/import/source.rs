@@ -113,6 +113,24 @@ pub(crate) fn adopt_members(
     etcd: &EtcdMembers,
 ) -> Result<NodeConfig, ImportStartError> {
     let refuse = |why: String| Err(ImportStartError::Members(why));
+    let start = |initial_cluster| ClusterStart::Static {
+        state: ClusterState::New,
+        token: format!("etcd-{:x}", etcd.cluster_id),
+        initial_cluster,
+    };
+    // A directory that etcd 3.4 has just restored lists the wrong members, but shows their number.
+    if let ClusterStart::Static {
+        initial_cluster, ..
+    } = &config.start
+        && initial_cluster.len() as u64 == etcd.applied_index
+        && etcd.members.iter().all(|member| member.id != etcd.own_id)
+    {
+        let start = start(initial_cluster.clone());
+        return Ok(NodeConfig {
+            start,
+            ..config.clone()
+        });
+    }
     let (mut initial_cluster, mut own) = (BTreeMap::new(), None);
     for member in &etcd.members {
         if member.is_learner {
@@ -137,7 +155,7 @@ pub(crate) fn adopt_members(
     }
     let Some((name, peer_urls)) = own else {
         return refuse(format!(
-            "its owner, member {:x}, was removed from the cluster",
+            "its owner, member {:x}, was removed, or the cluster was once restored by etcd 3.4",
             etcd.own_id
         ));
     };
@@ -148,11 +166,7 @@ pub(crate) fn adopt_members(
     Ok(NodeConfig {
         name,
         initial_advertise_peer_urls: peer_urls,
-        start: ClusterStart::Static {
-            state: ClusterState::New,
-            token: format!("etcd-{:x}", etcd.cluster_id),
-            initial_cluster,
-        },
+        start: start(initial_cluster),
         ..config.clone()
     })
 }
@@ -173,6 +187,7 @@ mod tests {
         EtcdMembers {
             cluster_id: 0xc,
             own_id: 2,
+            applied_index: 9,
             members: (1..).zip(names).map(member).collect(),
         }
     }
@@ -195,6 +210,20 @@ mod tests {
         );
         assert_eq!((&**token, &*config.name), ("etcd-c", "2"));
         assert_eq!(config.check_first_start(), Ok(()));
+    }
+
+    #[test]
+    fn the_flags_name_the_members_after_a_restore_by_etcd_3_4() {
+        let restored = |applied_index| EtcdMembers {
+            applied_index,
+            ..cluster(&["old"])
+        };
+        let config = adopt_members(&NodeConfig::default(), &restored(1)).unwrap();
+        assert_eq!(
+            (&*config.name, config.check_first_start()),
+            ("default", Ok(()))
+        );
+        assert!(adopt_members(&NodeConfig::default(), &restored(3)).is_err());
     }
 
     #[test]
