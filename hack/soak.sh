@@ -61,6 +61,12 @@ fuzz() {
   grep '^figure: ' "$STEP_LOG" || die "the test with random requests didn't run"
 }
 
+# Gives the reader of etcd's files damaged ones, for an hour or for FOR=seconds.
+fuzz-files() {
+  RAFTERY_FUZZ_SECONDS=${FOR:-3600} step "damaged files of etcd" "${cargo_tests[@]}" --lib -- --show-output no_damaged_file_makes
+  grep '^figure: ' "$STEP_LOG" || die "fuzz-files: the test didn't run"
+}
+
 # Runs the operator's planner against a model of Kubernetes with random faults.
 walks() {
   RAFTERY_WALK_STEPS=10000000 step "ten million steps of random walks" "${cargo_tests[@]}" --test walks -- --show-output
@@ -177,7 +183,7 @@ mongodb-volume() {
 
 cargo-install() { step "cargo install --git" tests/release/cargo-install.sh; }
 
-others="simulator fuzz walks founders fleet kubernetes kubernetes-etcd store store-kills cargo-install"
+others="simulator fuzz fuzz-files walks founders fleet kubernetes kubernetes-etcd store store-kills cargo-install"
 others+=" mongodb-volume ipv6 dual-stack dns-cache operator-upgrade takeover store-move"
 names="$(awk 'NF { print $1 }' <<< "$cases") $others"
 chosen=${CASE:-$names}
@@ -197,7 +203,7 @@ step "building node and tools" hack/build.sh
 step "building the tests" "${processes[@]}" --no-run
 for name in $chosen; do
   case $name in
-    simulator | fuzz | walks | founders | fleet | kubernetes* | store* | cargo-install) "$name" ;;
+    simulator | fuzz* | walks | founders | fleet | kubernetes* | store* | cargo-install) "$name" ;;
     mongodb-volume | ipv6 | dual-stack | dns-cache | operator-upgrade | takeover) "$name" ;;
     snapshots | etcd-data)
       step "providing etcd 3.4, 3.5 and 3.6" hack/tools/older-etcds.sh
