@@ -194,6 +194,17 @@ spec:
                   rule: '!has(self.halfLife) || (((self.halfLife.indexOf(''d'') < 0 ? 0 : 24 * duration(self.halfLife.substring(0, self.halfLife.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.halfLife.substring(self.halfLife.indexOf(''d'') + 1)).getMilliseconds()) >= 10000 && ((self.halfLife.indexOf(''d'') < 0 ? 0 : 24 * duration(self.halfLife.substring(0, self.halfLife.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.halfLife.substring(self.halfLife.indexOf(''d'') + 1)).getMilliseconds()) <= 2592000000)'
                 - message: spec.behaviour.recovery must be between 1s and 1h
                   rule: '!has(self.recovery) || (((self.recovery.indexOf(''d'') < 0 ? 0 : 24 * duration(self.recovery.substring(0, self.recovery.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.recovery.substring(self.recovery.indexOf(''d'') + 1)).getMilliseconds()) >= 1000 && ((self.recovery.indexOf(''d'') < 0 ? 0 : 24 * duration(self.recovery.substring(0, self.recovery.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.recovery.substring(self.recovery.indexOf(''d'') + 1)).getMilliseconds()) <= 3600000)'
+              bootstrap:
+                description: |-
+                  Where the data of a new cluster comes from. It is read once, when all members have joined for
+                  the first time; later changes have no effect. Default: the cluster starts empty.
+                properties:
+                  manual:
+                    description: |-
+                      If set, the new cluster serves no client until `kubectl raftery import` has loaded a snapshot.
+                      Needs version 0.5 or later.
+                    type: object
+                type: object
               clientAccess:
                 description: What clients need to connect.
                 enum:
@@ -3048,6 +3059,9 @@ spec:
                 default: {}
                 description: The last values of the annotations that the operator has handled.
                 properties:
+                  recover:
+                    description: raftery.dev/recover, once the member has continued or the request was declined.
+                    type: string
                   replace:
                     description: raftery.dev/replace, once this member is removed.
                     type: string
@@ -3064,6 +3078,35 @@ spec:
               image:
                 description: Image of that version.
                 type: string
+              import:
+                description: Progress of the import. Only for a cluster that was created with spec.bootstrap.manual.
+                properties:
+                  doneBytes:
+                    default: 0
+                    description: How much is imported, counted as for the quota.
+                    format: int64
+                    type: integer
+                  phase:
+                    default: Waiting
+                    description: |-
+                      Waiting: no import has begun. Running: one has begun; if it was interrupted, repeat its
+                      command. Finished: clients are served.
+                    enum:
+                    - Waiting
+                    - Running
+                    - Finished
+                    type: string
+                  revision:
+                    default: 0
+                    description: The revision of the snapshot; 0 until the import begins.
+                    format: int64
+                    type: integer
+                  totalBytes:
+                    default: 0
+                    description: How much the snapshot contains, counted as for the quota.
+                    format: int64
+                    type: integer
+                type: object
               leader:
                 description: Pod of the Raft leader.
                 type: string
@@ -3075,6 +3118,11 @@ spec:
                 description: Number of ledger windows that members deleted before they were exported to MongoDB.
                 format: int64
                 type: integer
+              lineage:
+                description: |-
+                  Identifies the history of the data, in hexadecimal. It changes when one member continues
+                  alone: after a lost quorum, or as a copy in another namespace.
+                type: string
               members:
                 default: []
                 description: Members, ordered by ordinal.
@@ -3199,6 +3247,55 @@ spec:
                 description: Number of voting members whose pod is ready.
                 format: int32
                 type: integer
+              recovery:
+                description: The members from which the cluster could continue. Only while the quorum is lost.
+                properties:
+                  best:
+                    default: ''
+                    description: ID of the survivor with the newest data, in hexadecimal.
+                    type: string
+                  lineage:
+                    default: ''
+                    description: The lineage that a recovery would end, in hexadecimal.
+                    type: string
+                  silent:
+                    default: []
+                    description: Pods of the voters that do not respond. Their volumes may have newer data.
+                    items:
+                      type: string
+                    type: array
+                  survivors:
+                    default: []
+                    description: The members that respond and have data, the best one first.
+                    items:
+                      description: A member that responds and has data.
+                      properties:
+                        id:
+                          default: ''
+                          description: Member ID, in hexadecimal.
+                          type: string
+                        index:
+                          default: 0
+                          description: Index of the last entry in its log.
+                          format: int64
+                          type: integer
+                        pod:
+                          default: ''
+                          description: Name of its pod.
+                          type: string
+                        revision:
+                          default: 0
+                          description: The revision that it has applied. Its log may contain later writes.
+                          format: int64
+                          type: integer
+                        term:
+                          default: 0
+                          description: Raft term of the last entry in its log.
+                          format: int64
+                          type: integer
+                      type: object
+                    type: array
+                type: object
               replacements:
                 description: Start times of the replacements that count against spec.healing.maxReplacementsPerHour.
                 items:
