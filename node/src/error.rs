@@ -106,6 +106,7 @@ fn start_exit_code(error: &StartError) -> u8 {
         // The files are intact. The disk may be full, for example.
         StartError::Io(_) | StartError::State(StateError::Store(StoreIoError::Io { .. })) => 1,
         StartError::NotMember(_) => 10,
+        StartError::BumpTooLate => EXIT_USAGE,
         StartError::State(_)
         | StartError::StateBehindLog { .. }
         | StartError::LogMissing { .. } => 12,

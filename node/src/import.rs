@@ -43,8 +43,17 @@ pub(crate) async fn run(handle: Handle, source: Option<Source>) {
             None => reopen(handle.config().clone()).await,
         };
         take_part(&handle, prepared.map(Arc::new)).await;
+    } else if handle.config().import.file.is_some() && handle.import_progress().await.is_some() {
+        info!("--import-file is ignored: this cluster has finished its import");
     }
-    if handle.import_progress().await.is_some() {
+    let asked = &handle.config().import;
+    if handle.import_progress().await.is_none() {
+        if asked.file.is_some() || asked.is_awaited {
+            warn!(
+                "--import-file and --wait-for-import are ignored: only a new cluster with empty data directories imports"
+            );
+        }
+    } else {
         let config = handle.config().clone();
         // An error means that the runtime is shutting down.
         let _ = tokio::task::spawn_blocking(move || retire::set_etcd_aside(&config)).await;

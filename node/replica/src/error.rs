@@ -206,6 +206,13 @@ pub enum StartError {
         /// The expected directory of the log.
         dir: PathBuf,
     },
+    /// `--bump-revision` was changed after other members had joined the new lineage.
+    #[error(
+        "--force-new-cluster had its effect with another --bump-revision, and members have joined since. \
+         Remove both flags. To raise the revision and remove those members, start once without the flags, \
+         and then with them"
+    )]
+    BumpTooLate,
     /// This member can't continue its cluster alone.
     #[error(
         "member {0} was removed from its cluster, so --force-new-cluster can't continue it: use the data of \

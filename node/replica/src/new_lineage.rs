@@ -16,8 +16,8 @@ use tracing::warn;
 use crate::error::StartError;
 use crate::identity::random_id;
 
-/// Contains the lineage that `--force-new-cluster` has begun, as long as the node is started with this
-/// flag. Otherwise each start with the flag would remove the members that have joined since.
+/// Contains the lineage that `--force-new-cluster` has begun and its bump, as long as the node is started
+/// with this flag. Otherwise each start with the flag would remove the members that have joined since.
 const FORCED_LINEAGE_FILE: &str = "forced-lineage";
 
 /// Begins a new lineage with this member alone if the node was started with `--force-new-cluster` and
@@ -41,17 +41,29 @@ pub(crate) fn begin_lineage_if_forced(
         };
     }
     let present = recovered.identity.lineage;
-    if small::read(&RealFs, &path)?.as_deref() == Some(present.to_le_bytes().as_slice()) {
-        warn!(
-            "--force-new-cluster had its effect at an earlier start; remove it from the settings"
-        );
-        return Ok((wal, recovered));
+    let bump = config.import.bump_revision;
+    let recorded = small::read(&RealFs, &path)?.unwrap_or_default();
+    if let Some(earlier_bump) = recorded.strip_prefix(&present.to_le_bytes()) {
+        if bump == 0 || earlier_bump == bump.to_le_bytes() {
+            warn!(
+                "--force-new-cluster had its effect at an earlier start; remove it from the settings"
+            );
+            return Ok((wal, recovered));
+        }
+        // Somebody has corrected the bump. It takes another lineage, which would remove later members.
+        if membership.members().count() > 1 {
+            return Err(StartError::BumpTooLate);
+        }
     }
     let lineage = random_id()?;
     let alone = continue_alone(recovered, lineage, membership)?;
-    let ending = ending_commands(config, present, config.import.bump_revision);
+    let ending = ending_commands(config, present, bump);
     let contents = append_committed(alone, ending).map_err(StateError::from)?;
-    small::replace(&RealFs, &path, &lineage.to_le_bytes())?;
+    small::replace(
+        &RealFs,
+        &path,
+        &[lineage, bump].map(u64::to_le_bytes).concat(),
+    )?;
     let wal = wal.replace(&contents).map_err(StartError::Wal)?;
     warn!(
         member = %contents.identity.member_id,

@@ -17,6 +17,11 @@ pub(super) enum Mismatch {
          --initial-cluster-state=existing"
     )]
     Import { own: String, other: String },
+    #[error(
+        "it already belongs to a cluster that imports ({other}), but this node imports ({own}). If that \
+         cluster has the wrong data, stop its nodes, and start them anew with the same data as this one"
+    )]
+    OtherData { own: String, other: String },
     #[error("it has other URLs in --initial-cluster; use the same list on all nodes")]
     Members,
     #[error("another node of --initial-cluster answers at this URL; correct the URL")]
@@ -59,6 +64,10 @@ pub(super) fn decode(
         let text = |import: Option<&str>| import.unwrap_or("nothing").to_owned();
         return Err(match own == other {
             true => Mismatch::Token,
+            false if answer.cluster_id != 0 => Mismatch::OtherData {
+                own: text(own),
+                other: text(other),
+            },
             false => Mismatch::Import {
                 own: text(own),
                 other: text(other),

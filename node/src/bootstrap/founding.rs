@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use tracing::{info, warn};
 
 use super::agreement::{Agreement, Answer, Next, Stance};
-use super::beginning::Beginning;
+use super::beginning::{Beginning, describe};
 use super::calls::{Calls, Connection, Joined};
 use super::codec;
 use super::first_log::FirstLog;
@@ -189,6 +189,15 @@ impl Founding<'_> {
                  started on this data directory. If no cluster exists yet, empty {dir} on all nodes \
                  to let a majority found it"
             ),
+            // The advice below would delete etcd's data.
+            Stance::Reached(cluster_id) if describe(&self.plan.token).is_some() => {
+                if self.log_limit.allows("reached") {
+                    info!(
+                        ?missing,
+                        "waiting to join cluster {cluster_id:x}, which needs a quorum without this node"
+                    );
+                }
+            }
             Stance::Reached(cluster_id) if self.log_limit.allows("reached") => warn!(
                 ?missing,
                 "waiting to join cluster {cluster_id:x}, which needs a quorum without this node. If \
@@ -216,7 +225,7 @@ fn founders_log(plan: &Plan, place: usize, founders: &Founders) -> FirstLog {
             ?missing,
             "founding the cluster without all members of --initial-cluster. The missing ones count as \
              failed until they start and join. If one of them has the data of an earlier cluster, stop \
-             this node: the new cluster is empty"
+             this node: the new cluster doesn't have that data"
         );
     }
     FirstLog {

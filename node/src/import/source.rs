@@ -26,6 +26,11 @@ pub(crate) struct Source {
 pub(crate) enum ImportStartError {
     #[error("cannot import {}; nothing was changed", .path.display())]
     File { path: PathBuf, source: PrepareError },
+    #[error(
+        "cannot import {}; nothing was changed. If a majority of the members has moved already, start this \
+         node with an empty --data-dir and --initial-cluster-state=existing instead", .path.display()
+    )]
+    Member { path: PathBuf, source: PrepareError },
     #[error("cannot import {}; nothing was changed", .path.display())]
     Refused { path: PathBuf, source: ImportError },
     #[error(
@@ -73,6 +78,9 @@ pub(crate) fn open_source(config: &NodeConfig) -> Result<Option<Source>, ImportS
     };
     let prepared = match prepared {
         Ok(prepared) => prepared,
+        Err(source) if config.import.file.is_none() => {
+            return Err(ImportStartError::Member { path, source });
+        }
         Err(source) => return Err(ImportStartError::File { path, source }),
     };
     let own_cluster = prepared

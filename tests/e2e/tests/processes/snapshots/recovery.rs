@@ -47,6 +47,10 @@ async fn the_best_survivor_continues_and_the_old_majority_ends() -> Outcome {
 
     let best = &mut cluster.nodes[1];
     best.set("force-new-cluster", "true");
+    // The bump is forgotten at first.
+    best.start()?;
+    best.serves(TIMEOUT).await?;
+    best.kill()?;
     best.set("bump-revision", &BUMP.to_string());
     best.start()?;
     best.serves(TIMEOUT).await?;
