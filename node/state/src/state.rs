@@ -101,7 +101,7 @@ impl<F: Fs + Clone> State<F> {
                 cluster_version_max,
             };
             state.drop_old_ledger_blocks();
-            state.store.set_leases(state.cluster.leases.ids());
+            state.set_store_leases();
             return Ok(state);
         }
         let cluster = ClusterState::default();
@@ -243,8 +243,7 @@ impl<F: Fs + Clone> State<F> {
             ImportStep::Finish { source, .. } => {
                 let raise = (source.revision, source.bump, Some(source.compact_revision));
                 Self::apply_with_bump(state, entry, Command::Import(step), raise)?;
-                let Self { store, cluster, .. } = &mut **state;
-                store.set_leases(cluster.leases.ids());
+                state.set_store_leases();
             }
             ImportStep::Await | ImportStep::Begin(_) | ImportStep::Leases { .. } => {
                 state
@@ -338,6 +337,14 @@ impl<F: Fs + Clone> State<F> {
         }
     }
 
+    /// Tells the store which leases exist. During an import none does yet, but the store must remember the
+    /// keys of each.
+    fn set_store_leases(&mut self) {
+        if !self.cluster.is_importing() {
+            self.store.set_leases(self.cluster.leases.ids());
+        }
+    }
+
     fn drop_old_ledger_blocks(&mut self) {
         self.store
             .drop_blobs_before(self.cluster.ledger.oldest_block());
@@ -378,7 +385,7 @@ impl<F: Fs + Clone> State<F> {
         let (_, retired) = self.store.install(received)?;
         self.cluster = cluster;
         self.drop_old_ledger_blocks();
-        self.store.set_leases(self.cluster.leases.ids());
+        self.set_store_leases();
         Ok(retired)
     }
 }
