@@ -29,7 +29,10 @@ async fn restores_and_snapshots_are_timed_beside_etcd() -> Outcome {
     let chosen = std::env::var("MEGABYTES").map_or(Ok(MEGABYTES), |text| text.parse());
     let largest = chosen.context("MEGABYTES must be a number")?;
     let (etcd, directory) = (Etcd::pinned()?, tempfile::tempdir()?);
-    let [source, saved] = ["source.db", "saved.db"].map(|name| directory.path().join(name));
+    let source = directory.path().join("source.db");
+    // A backup job has a disk of its own. On the members' disk, its writes delay their syncs.
+    let memory = tempfile::tempdir_in("/dev/shm")?;
+    let destinations = [("memory", &memory), ("the members' disk", &directory)];
     for megabytes in [largest.div_ceil(10), largest] {
         let revision = write_file(&etcd, &source, megabytes).await?;
         for program in [Program::Etcd, Program::Raftery] {
@@ -40,10 +43,13 @@ async fn restores_and_snapshots_are_timed_beside_etcd() -> Outcome {
                 Some(revision)
             );
             println!("figure: {program:?}, {megabytes} MB: into three members in {took:.1?}");
-            let figures = save_under_load(&etcd, &mut cluster, &saved).await?;
-            println!("figure: {program:?}, {megabytes} MB: {figures}");
-            assert!(etcd.status(&saved).await?["revision"].as_i64() > Some(revision));
-            std::fs::remove_file(&saved)?;
+            for (place, destination) in destinations {
+                let saved = destination.path().join("saved.db");
+                let figures = save_under_load(&etcd, &mut cluster, &saved).await?;
+                println!("figure: {program:?}, {megabytes} MB, saved to {place}: {figures}");
+                assert!(etcd.status(&saved).await?["revision"].as_i64() > Some(revision));
+                std::fs::remove_file(&saved)?;
+            }
         }
     }
     Ok(())
