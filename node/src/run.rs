@@ -188,11 +188,11 @@ fn serve(
     let http_urls = &config.listen_client_http_urls;
     let connections_max = open_files::connections_per_port(4 + u64::from(!http_urls.is_empty()));
     let connections_max = connections_max.min(MemoryPlan::new(config).connections_max());
-    let port = |purpose, urls, tls, gateway| Port {
+    let port = |purpose, urls, tls, services| Port {
         purpose,
         urls,
         tls: Option::as_deref(tls),
-        gateway,
+        services,
         connections_max,
         keeps_connections: true,
     };

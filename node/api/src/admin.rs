@@ -19,7 +19,7 @@ use raftery_state::{MemberRecord, MembershipError};
 use tonic::{Request, Response, Status};
 
 use self::status::status_response;
-use crate::tls::NodeTls;
+use crate::server::tls::NodeTls;
 
 /// Number of ledger rows in an answer if the request has no limit.
 const LEDGER_ROWS_DEFAULT: usize = 1_000;
@@ -300,6 +300,13 @@ impl Admin for AdminService {
         Ok(Response::new(pb::OpenResponse {}))
     }
 
+    async fn declare_users(
+        &self,
+        _: Request<pb::DeclareUsersRequest>,
+    ) -> Result<Response<pb::DeclareUsersResponse>, Status> {
+        Err(Status::unimplemented("this version has no passwords"))
+    }
+
     async fn await_import(
         &self,
         _request: Request<pb::AwaitImportRequest>,
@@ -417,5 +424,4 @@ fn ledger_response(ledger: &LedgerRows, rows_max: usize) -> pb::LedgerResponse {
 }
 
 #[cfg(test)]
-#[path = "admin_test.rs"]
 mod admin_test;

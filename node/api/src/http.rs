@@ -15,6 +15,8 @@
 //! Load balancers also ask with HEAD and OPTIONS, and HAProxy's default is `OPTIONS /`. They get the
 //! status of a GET, so that they notice an unhealthy member.
 
+pub(crate) mod peer;
+
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -34,9 +36,9 @@ use raftery_replica::metrics::MetricsSnapshot;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
-use crate::tls::NodeTls;
+use crate::server::tls::NodeTls;
+use crate::server::unread::UnreadAnswers;
 use crate::unknown_path;
-use crate::unread::UnreadAnswers;
 
 /// The methods of health checks. GET includes HEAD.
 pub(crate) const CHECK: MethodFilter = MethodFilter::GET.or(MethodFilter::OPTIONS);
@@ -467,5 +469,4 @@ async fn ledger(
 }
 
 #[cfg(test)]
-#[path = "http_test.rs"]
 mod http_test;

@@ -12,23 +12,27 @@ use raftery_config::NodeConfig;
 use raftery_fs::RealFs;
 use raftery_raft::{ConfChange, Entry, HardState, LogId, LogIndex, MemberId, Payload, Term};
 use raftery_replica::availability::Availability;
+use raftery_replica::client::{Client, Clients};
 use raftery_replica::handle::Handle;
 use raftery_replica::metrics::Metrics;
 use raftery_replica::start::{self, MemberTasks};
 use raftery_replica::transport::PeerConnector;
 use raftery_state::MemberRecord;
+use raftery_state::auth::Login;
 use raftery_state::command::{self, ClientRequestId, Command};
 use raftery_wal::{Wal, WalIdentity, WalOptions};
 use tokio::sync::mpsc;
 use tower::Service;
 
-use crate::{NodeTls, ServiceRouter, client_service_router};
+use crate::{NodeTls, ServiceRouter, Services, client_service_router};
 
 const SEGMENT_BYTES: u64 = 1 << 20;
 
 /// The only member of a cluster.
 pub(crate) struct TestMember {
     pub(crate) handle: Handle,
+    /// Has all rights.
+    pub(crate) client: Client,
     gateway: ServiceRouter,
     _tasks: MemberTasks,
     _dir: tempfile::TempDir,
@@ -67,6 +71,7 @@ impl TestMember {
         }
         Self {
             gateway: client_service_router(handle.clone(), NodeTls::default()),
+            client: Clients::new(handle.clone()).with(Login::Member),
             handle,
             _tasks: tasks,
             _dir: dir,
@@ -75,7 +80,7 @@ impl TestMember {
 
     /// Returns a connection to the client port.
     pub(crate) fn channel(&self) -> Channel {
-        Channel(self.gateway.clone().for_connection())
+        Channel(self.gateway.clone().for_connection(None))
     }
 }
 

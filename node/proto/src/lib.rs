@@ -16,9 +16,17 @@ mod item_limit;
 
 pub use self::item_limit::txn_has_more_items;
 
+/// The encoded `FileDescriptorSet` of all protocols.
+pub const DESCRIPTORS: &[u8] = tonic::include_file_descriptor_set!("descriptors");
+
 /// etcd's v3 API.
 pub mod etcdserverpb {
     tonic::include_proto!("etcdserverpb");
+}
+
+/// etcd's users and roles.
+pub mod authpb {
+    tonic::include_proto!("authpb");
 }
 
 /// etcd's key-value pair.

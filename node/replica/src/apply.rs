@@ -348,6 +348,7 @@ impl ApplyTask {
             origin,
             ..
         } = &state.cluster;
+        self.shared.set_auth(&state.cluster.auth);
         self.shared.set_live_bytes(state.store.live_bytes());
         self.shared.set_applied(
             settings.is_open,

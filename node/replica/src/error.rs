@@ -5,6 +5,7 @@ use std::io;
 use std::path::PathBuf;
 
 use raftery_raft::{LogId, MemberId, ProposeError};
+use raftery_state::auth::AuthError;
 use raftery_state::command::TooLarge;
 use raftery_state::{AlarmKind, ImportError, LeaseError, MembershipError, StateError};
 use raftery_store::{ReadError, RequestError as InvalidRequest, StoreError};
@@ -123,6 +124,13 @@ pub enum RequestError {
     /// A change of a lease was refused.
     #[error(transparent)]
     Lease(#[from] LeaseError),
+    /// The client lacks a right, or a change of users or roles was refused.
+    #[error(transparent)]
+    Auth(#[from] AuthError),
+    /// The login of a stream has ended, or lost a right that the stream uses. Clients open the stream again, and
+    /// then get the exact error.
+    #[error("the user of this stream has lost a right that it uses, or has a new password")]
+    RightLost,
     /// The leader refused a request that this member had forwarded. The client gets the leader's own
     /// code and message.
     #[error("{message}")]

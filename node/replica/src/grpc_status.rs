@@ -2,6 +2,7 @@
 //! must be exactly that of etcd's `rpctypes/error.go`.
 
 use raftery_raft::ConfChangeError;
+use raftery_state::auth::AuthError;
 use raftery_state::{ImportError, LeaseError, MembershipError};
 use raftery_store::{RequestError as InvalidRequest, StoreError};
 use tonic::{Code, Status};
@@ -94,7 +95,9 @@ pub fn to_status(error: &RequestError) -> Status {
         RequestError::Import(refusal) => {
             return Status::new(import_code(refusal), refusal.to_string());
         }
+        RequestError::Auth(refusal) => return raftery_status(auth_code(*refusal), refusal),
         RequestError::NotOpen
+        | RequestError::RightLost
         | RequestError::Importing
         | RequestError::Moved
         | RequestError::Behind => {
@@ -105,6 +108,30 @@ pub fn to_status(error: &RequestError) -> Status {
         }
     };
     etcd_status(code, text)
+}
+
+fn auth_code(error: AuthError) -> Code {
+    match error {
+        AuthError::UserEmpty
+        | AuthError::RoleEmpty
+        | AuthError::LoginFailed
+        | AuthError::OldRevision
+        | AuthError::PermissionNotGiven
+        | AuthError::InvalidChange => Code::InvalidArgument,
+        AuthError::InvalidToken => Code::Unauthenticated,
+        AuthError::PermissionDenied => Code::PermissionDenied,
+        AuthError::NotEnabled
+        | AuthError::NoRootUser
+        | AuthError::NoRootRole
+        | AuthError::UserExists
+        | AuthError::UserNotFound
+        | AuthError::RoleExists
+        | AuthError::RoleNotFound
+        | AuthError::RoleNotGranted
+        | AuthError::PermissionNotGranted => Code::FailedPrecondition,
+        AuthError::TooLarge => Code::ResourceExhausted,
+        AuthError::OldMembers => Code::Unavailable,
+    }
 }
 
 fn import_code(error: &ImportError) -> Code {

@@ -1,19 +1,16 @@
-//! The node's public API, used by the gRPC and HTTP services.
+//! The node's API for its status and its administration. Keys are reached only through
+//! [`crate::client::Client`].
 
 mod alarms;
 mod availability;
 mod comparing;
-mod exporting;
 mod forward;
 mod hashing;
 mod importing;
-mod leases;
-mod long_txns;
 mod membership;
 mod overview;
-mod quota;
-mod reading;
 mod recovery;
+mod users;
 mod views;
 
 use std::sync::{Arc, OnceLock};
@@ -24,24 +21,16 @@ use raftery_config::NodeConfig;
 use raftery_raft::{MemberId, Status};
 use raftery_state::Members;
 use raftery_state::command::{Command, Outcome};
-use raftery_store::{
-    KvHash, RangeOp, RangeResult, StoreError, TxnOp, TxnResult, WriteOp, WriteResult,
-};
+use raftery_store::KvHash;
 use raftery_tls::Certificate;
-use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 pub use self::comparing::ComparedData;
-pub use self::exporting::{SnapshotChunk, SnapshotStream};
 pub use self::importing::ImportProgress;
-pub use self::leases::GrantedLease;
-use self::long_txns::LongTxns;
 pub use self::membership::MembershipChange;
 pub use self::overview::Overview;
-pub use self::reading::{EncodePair, LargeRange, LargeTxn, LeaseStatus, RangeStream, ReadAnswer};
 pub use self::views::{LedgerPart, LedgerRows, LedgerStatus, MemberProgress};
-use crate::answers::{ReservedMemory, SMALL_ANSWER_BYTES_MAX, UNRESERVED_BYTES_MAX};
-use crate::caller::Caller;
 use crate::driver::Input;
 use crate::error::RequestError;
 use crate::identity::{AssignError, Assignment};
@@ -50,7 +39,6 @@ use crate::moved::MovedMember;
 use crate::requests::ClientRequest;
 use crate::running::RunningMember;
 use crate::transport::names_member;
-use crate::watch::{WatchRequests, WatchResponses};
 
 /// If the driver's loop hasn't run for this long, it counts as stuck.
 const DRIVER_STUCK_AFTER: Duration = Duration::from_secs(10);
@@ -90,11 +78,6 @@ struct Shared {
     assignments: Assignments,
     /// Locked while the store is hashed: only one hash is computed at a time.
     hashing: Arc<Mutex<()>>,
-    /// Locked while a snapshot is sent to a client.
-    exporting: Arc<Mutex<()>>,
-    /// Has a permit for each write with `ignore_value` that may be under way.
-    keeping_values: Arc<Semaphore>,
-    long_txns: LongTxns,
 }
 
 /// Sends an assigned identity to the blank node, with a channel for the result.
@@ -102,7 +85,7 @@ pub type Assignments = mpsc::Sender<(Assignment, oneshot::Sender<Result<(), Assi
 
 impl RunningMember {
     /// Returns the header for a response that is sent now.
-    fn header(&self) -> Header {
+    pub(crate) fn header(&self) -> Header {
         Header {
             cluster_id: self.me.cluster_id,
             member_id: self.me.id.0,
@@ -122,7 +105,6 @@ impl Handle {
         assignments: Assignments,
     ) -> Self {
         let running = OnceLock::new();
-        let long_txns = LongTxns::new(&config, &metrics);
         Self {
             shared: Arc::new(Shared {
                 config,
@@ -134,9 +116,6 @@ impl Handle {
                 restart: CancellationToken::new(),
                 assignments,
                 hashing: Arc::default(),
-                exporting: Arc::default(),
-                keeping_values: Arc::new(Semaphore::new(quota::KEEPING_WRITES_MAX)),
-                long_txns,
             }),
         }
     }
@@ -147,7 +126,7 @@ impl Handle {
         &self.shared.running
     }
 
-    fn running(&self) -> Result<&Arc<RunningMember>, RequestError> {
+    pub(crate) fn running(&self) -> Result<&Arc<RunningMember>, RequestError> {
         self.running_cell().get().ok_or_else(|| self.not_running())
     }
 
@@ -159,7 +138,7 @@ impl Handle {
     }
 
     /// Returns the running member, unless it is a learner or the cluster isn't open yet.
-    fn running_and_serving(&self) -> Result<&Arc<RunningMember>, RequestError> {
+    pub(crate) fn running_and_serving(&self) -> Result<&Arc<RunningMember>, RequestError> {
         let running = self.running_and_open()?;
         if running.shared.is_learner() {
             return Err(RequestError::Learner);
@@ -167,7 +146,7 @@ impl Handle {
         Ok(running)
     }
 
-    fn running_and_open(&self) -> Result<&Arc<RunningMember>, RequestError> {
+    pub(crate) fn running_and_open(&self) -> Result<&Arc<RunningMember>, RequestError> {
         let running = self.running()?;
         if running.shared.is_open() {
             Ok(running)
@@ -178,161 +157,12 @@ impl Handle {
         }
     }
 
-    /// Replicates a client's write and waits until it is applied here. A large response comes with the
-    /// memory that was reserved for it before the write was proposed. The caller must hold that
-    /// reservation until the response is sent.
-    ///
-    /// # Errors
-    /// See [`RequestError`]. After `LeaderChanged`, `TimedOut` and `LeaderFailed`, the write may or may not
-    /// be applied.
-    pub async fn write(
-        &self,
-        op: WriteOp,
-    ) -> Result<(Header, WriteResult, Option<ReservedMemory>), RequestError> {
-        if op.keeps_values() {
-            // The future of each request is copied several times. Boxes for rare cases keep it small.
-            return Box::pin(self.write_keeping_values(op)).await;
-        }
-        self.check_and_write(op).await
-    }
-
-    async fn check_and_write(
-        &self,
-        op: WriteOp,
-    ) -> Result<(Header, WriteResult, Option<ReservedMemory>), RequestError> {
-        let running = self.running_and_serving()?;
-        let permit = match &op {
-            WriteOp::Txn(txn) => self.shared.long_txns.admit(running, txn).await?,
-            WriteOp::Put(_) | WriteOp::DeleteRange(_) | WriteOp::Compact { .. } => None,
-        };
-        let Some(permit) = permit else {
-            return self.write_admitted(running, op).await;
-        };
-        let (handle, running) = (self.clone(), Arc::clone(running));
-        let write = async move { handle.write_admitted(&running, op).await };
-        spawn_write(permit, write).await
-    }
-
-    async fn write_admitted(
-        &self,
-        running: &Arc<RunningMember>,
-        op: WriteOp,
-    ) -> Result<(Header, WriteResult, Option<ReservedMemory>), RequestError> {
-        // The quota is checked before the write is proposed, as in etcd. A write that is in the log is
-        // always executed.
-        if op.adds() && !self.fits_quota(running, op.added_bytes()) {
-            Box::pin(self.wait_for_quota(running, op.added_bytes())).await?;
-        }
-        if op.returns_several_pairs() {
-            return Box::pin(self.write_with_large_answer(running, op)).await;
-        }
-        let mut reserved = None;
-        if op.returns_pairs() {
-            let reserve = async {
-                let bytes = reading::answer_bytes(running, &op).await?;
-                reserve_for_answer(running, bytes).await
-            };
-            reserved = Box::pin(reserve).await?;
-        }
-        let command = Command::Write {
-            op,
-            answer_bytes_max: None,
-        };
-        match running.proposer.replicate(&command).await? {
-            (_, Outcome::Write(result)) => Ok((self.header(), result?, reserved)),
-            _ => Err(RequestError::LeaderChanged),
-        }
-    }
-
-    /// Replicates a write whose response may be large. The command contains the number of reserved
-    /// bytes. If the response exceeds them when the write is applied, no member executes the write. It
-    /// is then proposed again with twice as much memory.
-    async fn write_with_large_answer(
-        &self,
-        running: &Arc<RunningMember>,
-        op: WriteOp,
-    ) -> Result<(Header, WriteResult, Option<ReservedMemory>), RequestError> {
-        let mut expected = reading::answer_bytes(running, &op).await?;
-        loop {
-            let reserved = reserve_for_answer(running, expected).await?;
-            let bytes = expected.max(SMALL_ANSWER_BYTES_MAX);
-            let command = Command::Write {
-                op: op.clone(),
-                answer_bytes_max: Some(bytes),
-            };
-            match running.proposer.replicate(&command).await? {
-                (_, Outcome::Write(Err(StoreError::AnswerTooLarge { .. }))) => {
-                    expected = running.answers.next_size(bytes);
-                }
-                (_, Outcome::Write(result)) => return Ok((self.header(), result?, reserved)),
-                _ => return Err(RequestError::LeaderChanged),
-            }
-        }
-    }
-
-    /// Reads keys. The read is linearizable unless `serializable` is set. `encode` is called for each pair
-    /// of a large answer.
-    ///
-    /// # Errors
-    /// See [`RequestError`].
-    pub async fn range(
-        &self,
-        op: RangeOp,
-        serializable: bool,
-        encode: EncodePair,
-    ) -> Result<(Header, ReadAnswer<RangeResult, LargeRange>), RequestError> {
-        let running = self.prepare_read(serializable).await?;
-        let answer = reading::read_range(running, op, encode).await?;
-        Ok((running.header(), answer))
-    }
-
-    /// Executes a transaction that only reads. See [`Handle::range`].
-    ///
-    /// # Errors
-    /// See [`RequestError`].
-    pub async fn read_txn(
-        &self,
-        op: TxnOp,
-        serializable: bool,
-        encode: EncodePair,
-    ) -> Result<(Header, ReadAnswer<TxnResult, LargeTxn>), RequestError> {
-        let running = self.prepare_read(serializable).await?;
-        let permit = self.shared.long_txns.admit(running, &op).await?;
-        let answer = reading::execute_read_txn(running, op, permit, encode).await?;
-        Ok((running.header(), answer))
-    }
-
-    /// Hashes all keys and their history up to `revision` like etcd's HashKV; 0 stands for the newest
-    /// revision. Only one hash is computed at a time, since it reads the whole store.
-    ///
-    /// # Errors
-    /// See [`RequestError`]. `TooManyRequests` if another hash takes too long.
-    pub async fn hash_kv(&self, revision: i64) -> Result<(Header, KvHash), RequestError> {
-        let running = self.running_and_serving()?;
-        let hash = self.hash_own_keys(revision).await?;
-        Ok((running.header(), hash))
-    }
-
-    async fn hash_own_keys(&self, revision: i64) -> Result<KvHash, RequestError> {
+    pub(crate) async fn hash_own_keys(&self, revision: i64) -> Result<KvHash, RequestError> {
         let running = self.running()?;
         let turn = Arc::clone(&self.shared.hashing).lock_owned();
         let turn = tokio::time::timeout(running.request_timeout, turn).await;
         let turn = turn.map_err(|_| RequestError::TooManyRequests)?;
         hashing::hash_kv(running, revision, turn).await
-    }
-
-    /// Opens a stream of watchers. It is closed when the responses are dropped.
-    ///
-    /// ```text
-    /// let (requests, mut responses) = handle.watch()?;
-    /// requests.create(WatchRequest::new(range, revision + 1)).await?;
-    /// while let Some(response) = responses.next().await { … }
-    /// ```
-    ///
-    /// # Errors
-    /// `NotOpen` or `Learner`.
-    pub fn watch(&self) -> Result<(WatchRequests, WatchResponses), RequestError> {
-        Ok(self.running_and_serving()?.watch.open())
     }
 
     /// Completes once this member has known no leader for three election timeouts.
@@ -341,15 +171,6 @@ impl Handle {
             Some(running) => running.leader_lost().await,
             None => std::future::pending().await,
         }
-    }
-
-    async fn prepare_read(&self, serializable: bool) -> Result<&Arc<RunningMember>, RequestError> {
-        if serializable {
-            return self.running_and_open();
-        }
-        let running = self.running_and_serving()?;
-        self.linearizable_barrier().await?;
-        Ok(running)
     }
 
     /// Waits until everything that was committed before the call is applied here (section 6.4 of
@@ -516,6 +337,12 @@ impl Handle {
         )
     }
 
+    /// Returns the quota: the most bytes of keys and values that this member accepts.
+    #[must_use]
+    pub fn quota_bytes(&self) -> u64 {
+        self.shared.config.quota_backend_bytes
+    }
+
     /// Returns the node's settings.
     #[must_use]
     pub fn config(&self) -> &NodeConfig {
@@ -559,29 +386,4 @@ impl Handle {
         };
         running.read_state().await.cluster.settings.scoring
     }
-}
-
-/// Reserves memory for the answer to a write, unless it is tiny. The write waits for that, rather than its
-/// answer being dropped once it is applied.
-async fn reserve_for_answer(
-    running: &RunningMember,
-    bytes: u64,
-) -> Result<Option<ReservedMemory>, RequestError> {
-    if bytes <= UNRESERVED_BYTES_MAX {
-        return Ok(None);
-    }
-    let reserved = running.answers.reserve(bytes, running.request_timeout);
-    reserved.await.map(Some)
-}
-
-/// Starts a write in a task that holds `permit`, since the write is applied even if its client leaves.
-fn spawn_write<T: Send + 'static>(
-    permit: OwnedSemaphorePermit,
-    write: impl Future<Output = Result<T, RequestError>> + Send + 'static,
-) -> impl Future<Output = Result<T, RequestError>> {
-    let written = tokio::spawn(Caller::current().scope(async move {
-        let _permit = permit;
-        write.await
-    }));
-    async { written.await.map_err(|_| RequestError::Stopped)? }
 }

@@ -89,6 +89,16 @@ pub fn random_id() -> io::Result<u64> {
     }
 }
 
+/// Returns a new key for tokens.
+///
+/// # Errors
+/// If the operating system's random number generator fails.
+pub fn random_token_key() -> io::Result<raftery_state::auth::TokenKey> {
+    let mut key = [0; 32];
+    getrandom::fill(&mut key).map_err(io::Error::other)?;
+    Ok(raftery_state::auth::TokenKey(key))
+}
+
 /// Returns the lineage as it is written in documents and JSON.
 pub(crate) fn lineage_name(lineage: u64) -> String {
     format!("{lineage:016x}")

@@ -101,7 +101,7 @@ async fn replicate(proposer: Arc<Proposer>, mut batch: Vec<RenewalRequest>) {
             renewals: batch.iter().flat_map(renewals).collect(),
         };
         let proposed = Instant::now();
-        match proposer.attempt(&command, deadline, first_term).await {
+        match proposer.attempt(None, &command, deadline, first_term).await {
             Ok((_, Outcome::Renewed(ttls))) => answer(&mut batch, &ttls, proposed.elapsed()),
             Err(RequestError::Stopped) => return,
             Ok(_) | Err(_) => {

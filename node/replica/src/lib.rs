@@ -4,7 +4,7 @@
 //! them messages, the time and the results of writes, and executes what they decide.
 //!
 //! ```text
-//!  client ─> api ─> handle ─> driver ─> WAL thread ─┐
+//!  client ─> api ─> Client ─> driver ─> WAL thread ─┐
 //!                               │  └──> peer tasks  │ durable on a quorum
 //!                               └<──────────────────┘
 //!                               │ committed
@@ -20,6 +20,7 @@ mod background;
 mod boot_id_key;
 mod boots;
 pub mod caller;
+pub mod client;
 mod clock;
 mod driver;
 pub mod error;

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use raftery_raft::{LogIndex, MemberId};
+use raftery_state::auth::Login;
 use raftery_state::command::{self, ClientRequestId, Command, Outcome};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
@@ -38,12 +39,26 @@ impl Proposer {
     /// As for a client's request. After `LeaderChanged`, `TimedOut` and `LeaderFailed`, the command may or
     /// may not be applied later.
     pub async fn replicate(&self, command: &Command) -> Result<(LogIndex, Outcome), RequestError> {
+        self.replicate_as(&Login::Member, command).await
+    }
+
+    /// Like [`Proposer::replicate`], with the rights of a client.
+    pub(crate) async fn replicate_as(
+        &self,
+        login: &Login,
+        command: &Command,
+    ) -> Result<(LogIndex, Outcome), RequestError> {
         let deadline = Instant::now() + self.request_timeout;
         let first_term = self.shared.term();
         loop {
-            match self.attempt(command, deadline, first_term).await {
+            let login =
+                (self.shared.is_auth_enabled() && command.need().is_some()).then_some(login);
+            match self.attempt(login, command, deadline, first_term).await {
                 Err(RequestError::NotLeader { .. }) if self.may_forward(command) => {}
                 Ok((_, Outcome::Refused(alarm))) => return Err(alarm.into()),
+                // Authentication was turned on while the command was under way.
+                Ok((_, Outcome::Denied(_))) if login.is_none() => {}
+                Ok((_, Outcome::Denied(denial))) => return Err(denial.into()),
                 other => return other,
             }
             if Instant::now() + RETRY_AFTER >= deadline {
@@ -60,6 +75,7 @@ impl Proposer {
     /// was no leader, or the next leader didn't have the entry.
     pub(crate) async fn attempt(
         &self,
+        login: Option<&Login>,
         command: &Command,
         deadline: Instant,
         first_term: u64,
@@ -70,7 +86,7 @@ impl Proposer {
             origin: self.member,
             request,
         };
-        let data = command::encode(waiter, command).map_err(|_| RequestError::Stopped)?;
+        let data = command::encode_as(waiter, login, command).map_err(|_| RequestError::Stopped)?;
         command::check_size(data.len())?;
         let (reply, answer) = oneshot::channel();
         let propose = ClientRequest::Propose {

@@ -1,9 +1,10 @@
 //! The status that every request reads, without a lock or a copy.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
 use raftery_raft::{LogIndex, MemberId, RoleKind, Status};
+use raftery_state::auth::Auth;
 use raftery_state::{Alarms, ClusterVersion, Members};
 use tokio::sync::watch;
 
@@ -45,6 +46,9 @@ pub struct SharedStatus {
     /// Only health checks and requests for the alarms read this.
     alarms: Mutex<Alarms>,
     members: watch::Sender<Members>,
+    auth: watch::Sender<Arc<Auth>>,
+    /// Whether `auth` is enabled. Requests read this without a lock.
+    is_auth_enabled: AtomicBool,
     /// The first revision that the watchers haven't got; 0 if there are no watchers.
     watched_from: AtomicI64,
     /// The size of the store's files.
@@ -89,6 +93,24 @@ impl SharedStatus {
         self.logical_bytes.store(logical_bytes, Ordering::Relaxed);
         self.revision.store(revision, Ordering::Relaxed);
         self.is_open.store(is_open, Ordering::Relaxed);
+    }
+
+    /// Publishes users and roles. The state must be locked, so that nobody reads newer keys with older rights.
+    pub(crate) fn set_auth(&self, auth: &Arc<Auth>) {
+        if !Arc::ptr_eq(&self.auth.borrow(), auth) {
+            self.auth.send_replace(Arc::clone(auth));
+            self.is_auth_enabled
+                .store(auth.is_enabled(), Ordering::Release);
+        }
+    }
+
+    pub(crate) fn is_auth_enabled(&self) -> bool {
+        self.is_auth_enabled.load(Ordering::Acquire)
+    }
+
+    /// Returns users and roles, and tells of their changes.
+    pub(crate) fn auth(&self) -> &watch::Sender<Arc<Auth>> {
+        &self.auth
     }
 
     pub(crate) fn set_importing(&self, is_importing: bool) {

@@ -188,6 +188,7 @@ pub fn start(
     shared.set_file_bytes(state.store.disk_bytes());
     shared.set_ended_lineages(state.cluster.origin.ended_lineages.clone());
     shared.set_members(state.cluster.members.clone());
+    shared.set_auth(&state.cluster.auth);
     let lease_clock_ms = state.cluster.leases.clock_ms();
     let state = Arc::new(StateLock::new(state));
     let peer_versions = Arc::new(PeerVersions::default());

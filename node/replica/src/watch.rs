@@ -64,6 +64,8 @@ enum WatchInput {
 #[derive(Debug)]
 enum StreamRequest {
     Create(WatchRequest),
+    /// Answers a request for a watcher in its turn, without creating one.
+    Refuse(WatchError),
     Cancel(i64),
     Progress,
 }
@@ -256,6 +258,11 @@ impl WatchTask {
                     ..created
                 })
             }
+            StreamRequest::Refuse(error) => Some(WatchResponse {
+                watch_id: NO_WATCH_ID,
+                revision: applied,
+                content: WatchContent::Refused(*error),
+            }),
             StreamRequest::Cancel(watch_id) => {
                 let cancelled = self.watchers.cancel(stream, *watch_id, applied);
                 self.try_count_watchers(stream);

@@ -4,6 +4,7 @@
 //! The store keeps this state on disk in two parts: the whole state as of the last checkpoint
 //! ([`ClusterState::encode`]), and the entries that have changed it since ([`Change::encode`]).
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,6 +16,7 @@ use raftery_raft::{
 use serde::{Deserialize, Serialize};
 
 use crate::alarms::Alarms;
+use crate::auth::Auth;
 use crate::cluster_version::ClusterVersion;
 use crate::command::{self, Command, Outcome};
 use crate::error::{CommandError, MembershipError};
@@ -59,6 +61,9 @@ pub struct ClusterState {
     /// Where the cluster's data comes from.
     #[serde(skip)]
     pub origin: Origin,
+    /// Users and roles. Each change replaces the whole value, so that requests can hold it without a lock.
+    #[serde(skip)]
+    pub auth: Arc<Auth>,
 }
 
 /// Where a cluster's data comes from, if it wasn't all written by the clients of one lineage.
@@ -74,6 +79,9 @@ pub struct Origin {
 const LAYOUT: u8 = 1;
 /// The same for a state whose [`Origin`] follows. Only entries of [`ClusterVersion::IMPORTS`] set one.
 const LAYOUT_WITH_ORIGIN: u8 = 9;
+/// The same for a state whose [`Origin`] and [`Auth`] follow. Only entries of [`ClusterVersion::USERS`] change
+/// the latter.
+const LAYOUT_WITH_USERS: u8 = 10;
 const ENDED_LINEAGES_MAX: usize = 64;
 
 /// A change of [`ClusterState`] by one log entry.
@@ -91,9 +99,12 @@ impl ClusterState {
     /// # Errors
     /// If a value can't be encoded, which can't happen for a `ClusterState`.
     pub fn encode(&self) -> Result<Bytes, CommandError> {
-        let bytes = match self.origin == Origin::default() {
-            true => postcard::to_extend(self, vec![LAYOUT]),
-            false => postcard::to_extend(&(self, &self.origin), vec![LAYOUT_WITH_ORIGIN]),
+        let bytes = if *self.auth != Auth::default() {
+            postcard::to_extend(&(self, &self.origin, &self.auth), vec![LAYOUT_WITH_USERS])
+        } else if self.origin != Origin::default() {
+            postcard::to_extend(&(self, &self.origin), vec![LAYOUT_WITH_ORIGIN])
+        } else {
+            postcard::to_extend(self, vec![LAYOUT])
         };
         Ok(bytes.map_err(CommandError::Command)?.into())
     }
@@ -109,6 +120,15 @@ impl ClusterState {
                 let (state, origin) =
                     postcard::from_bytes(fields).map_err(CommandError::Command)?;
                 Ok(Self { origin, ..state })
+            }
+            Some((&LAYOUT_WITH_USERS, fields)) => {
+                let (state, origin, auth) =
+                    postcard::from_bytes(fields).map_err(CommandError::Command)?;
+                Ok(Self {
+                    origin,
+                    auth,
+                    ..state
+                })
             }
             other => Err(CommandError::StateLayout(other.map(|(layout, _)| *layout))),
         }
@@ -173,6 +193,10 @@ impl ClusterState {
                 let ended = &mut self.origin.ended_lineages;
                 ended.push(lineage);
                 ended.drain(..ended.len().saturating_sub(ENDED_LINEAGES_MAX));
+            }
+            Command::Auth(change) => {
+                let changed = self.auth.apply(change);
+                return Outcome::Auth(changed.map(|auth| self.auth = Arc::new(auth)));
             }
             Command::SetScoring(scoring) => self.settings.scoring = scoring,
             Command::BindDisk {

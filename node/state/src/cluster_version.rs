@@ -6,6 +6,7 @@
 //! | 1 | everything that has no higher version |
 //! | 2 | [`crate::command::Command::RestartLeases`] |
 //! | 3 | [`crate::command::Command::Import`], [`crate::command::Command::EndLineage`] |
+//! | 4 | [`crate::command::Command::Auth`], commands with a login, users in imports |
 //!
 //! Each member reports the highest version that it supports in its handshakes. The leader proposes a
 //! higher cluster version once all members that have ever started are connected and support it.
@@ -31,8 +32,10 @@ impl ClusterVersion {
     pub const RESTARTS_LEASES: Self = Self(2);
     /// From this version on, data can be imported, a revision raised, and a lineage ended.
     pub const IMPORTS: Self = Self(3);
+    /// From this version on, there can be users and roles.
+    pub const USERS: Self = Self(4);
     /// The highest version that this build supports.
-    pub const HIGHEST: Self = Self(3);
+    pub const HIGHEST: Self = Self(4);
 }
 
 impl Default for ClusterVersion {

@@ -3,11 +3,11 @@
 //! An encoded command has this layout:
 //!
 //! ```text
-//! 0   u8      version of this layout: 1
+//! 0   u8      version of this layout: 1, or 2 with a login
 //! 1   u64 LE  origin: the member whose client waits for the result
 //! 9   u64 LE  request: a number by which the origin finds that client; unique across restarts
 //! 17  u8      how the command uses the lease clock: see [`ClockUse`]
-//! 18  ...     the command, encoded with postcard
+//! 18  ...     in layout 2, the [`Login`] of the client; then the command. Both are encoded with postcard
 //! ```
 //!
 //! The header has a fixed size, so that the driver reads it without decoding the command. A member that can't decode a command must exit, since skipping it would make the member
@@ -21,6 +21,7 @@ use raftery_store::{AnswerOptions, RequestError, StoreError, WriteOp, WriteResul
 use serde::{Deserialize, Serialize};
 
 use crate::alarms::{Alarm, AlarmKind};
+use crate::auth::{AuthChange, AuthError, Login, Need};
 use crate::cluster_version::ClusterVersion;
 use crate::error::{CommandError, LeaseError, MembershipError};
 use crate::import::{ImportError, ImportStep};
@@ -28,6 +29,8 @@ use crate::leases::{LEASE_TTL_MAX_S, LeaseRenewal};
 use crate::members::is_peer_url;
 
 const LAYOUT_VERSION: u8 = 1;
+/// Used only while authentication is on, so only from [`ClusterVersion::USERS`] on.
+const LAYOUT_WITH_LOGIN: u8 = 2;
 const HEADER_BYTES: usize = 18;
 const CLOCK_USE_AT: usize = 17;
 
@@ -142,6 +145,8 @@ pub enum Command {
         /// The revision rises by this number, and all history is compacted. With 0, neither happens.
         bump: u64,
     },
+    /// Changes users or roles. Needs [`ClusterVersion::USERS`].
+    Auth(AuthChange),
 }
 
 /// How a command uses the lease clock.
@@ -156,6 +161,34 @@ pub enum ClockUse {
 }
 
 impl Command {
+    /// Returns the right that the command's login must have when it is applied; `None` for commands that
+    /// members propose for themselves, or for several clients at once.
+    #[must_use]
+    pub fn need(&self) -> Option<Need<'_>> {
+        match self {
+            Self::Write { op, .. } => Some(Need::Write(op)),
+            Self::GrantLease { .. } => Some(Need::AnyUser),
+            Self::RevokeLease { lease } => Some(Need::UseLeases(std::slice::from_ref(lease))),
+            Self::Auth(_) => Some(Need::Root),
+            Self::OpenCluster
+            | Self::SetAlarm { .. }
+            | Self::UpdateMember { .. }
+            | Self::SetScoring(_)
+            | Self::BindDisk { .. }
+            | Self::Publish { .. }
+            | Self::Ledger(_)
+            | Self::LedgerExported { .. }
+            | Self::SetClusterVersion { .. }
+            | Self::ReportSpace { .. }
+            | Self::AdvanceLeaseClock { .. }
+            | Self::RenewLeases { .. }
+            | Self::ExpireLeases { .. }
+            | Self::RestartLeases { .. }
+            | Self::Import(_)
+            | Self::EndLineage { .. } => None,
+        }
+    }
+
     /// Returns true for commands that a follower may forward to the leader. Only the leader itself
     /// proposes the others, and it never accepts them from a peer.
     #[must_use]
@@ -171,6 +204,7 @@ impl Command {
             | Self::RenewLeases { .. }
             | Self::RevokeLease { .. } => true,
             Self::Import(step) => *step != ImportStep::Await,
+            Self::Auth(change) => !matches!(change, AuthChange::Declare(_)),
             Self::OpenCluster
             | Self::SetScoring(_)
             | Self::Ledger(_)
@@ -218,6 +252,7 @@ impl Command {
             | Self::RevokeLease { .. }
             | Self::ExpireLeases { .. }
             | Self::Import(_)
+            | Self::Auth(_)
             | Self::EndLineage { .. } => ClockUse::None,
         }
     }
@@ -297,7 +332,9 @@ pub fn check_forwarded(from: MemberId, data: &[u8]) -> Result<Command, ForwardEr
             return Err(ForwardError::Origin(MemberId(*id)));
         }
         Command::GrantLease { lease, ttl_s } => check_grant(*lease, *ttl_s)?,
-        Command::Import(ImportStep::Await) | Command::EndLineage { .. } => {
+        Command::Import(ImportStep::Await)
+        | Command::EndLineage { .. }
+        | Command::Auth(AuthChange::Declare(_)) => {
             return Err(ForwardError::LeaderOnly);
         }
         Command::Import(step) => step.validate()?,
@@ -306,6 +343,7 @@ pub fn check_forwarded(from: MemberId, data: &[u8]) -> Result<Command, ForwardEr
         | Command::SetAlarm { .. }
         | Command::ReportSpace { .. }
         | Command::RenewLeases { .. }
+        | Command::Auth(_)
         | Command::RevokeLease { .. } => {}
         Command::OpenCluster
         | Command::SetScoring(_)
@@ -358,6 +396,10 @@ pub enum Outcome {
     Updated(Result<(), MembershipError>),
     /// An alarm because of which a write wasn't executed.
     Refused(AlarmKind),
+    /// The command wasn't executed, because its login lacks a right.
+    Denied(AuthError),
+    /// The result of [`Command::Auth`].
+    Auth(Result<(), AuthError>),
     /// The result of [`Command::SetAlarm`]: whether the alarm is active after it was raised, or was active
     /// before it ended.
     Alarm(bool),
@@ -399,11 +441,27 @@ pub const NO_CLIENT: ClientRequestId = ClientRequestId {
 /// # Errors
 /// If a value can't be encoded, which can't happen for a `Command`.
 pub fn encode(waiter: ClientRequestId, command: &Command) -> Result<Bytes, CommandError> {
+    encode_as(waiter, None, command)
+}
+
+/// Like [`encode`], with the login whose rights are checked when the command is applied. Without one, the
+/// command counts as anonymous.
+///
+/// # Errors
+/// As [`encode`].
+pub fn encode_as(
+    waiter: ClientRequestId,
+    login: Option<&Login>,
+    command: &Command,
+) -> Result<Bytes, CommandError> {
     let mut header = Vec::with_capacity(256);
-    header.push(LAYOUT_VERSION);
+    header.push(login.map_or(LAYOUT_VERSION, |_| LAYOUT_WITH_LOGIN));
     header.extend_from_slice(&waiter.origin.0.to_le_bytes());
     header.extend_from_slice(&waiter.request.to_le_bytes());
     header.push(command.clock_use() as u8);
+    if let Some(login) = login {
+        header = postcard::to_extend(login, header).map_err(CommandError::Command)?;
+    }
     let all = postcard::to_extend(command, header).map_err(CommandError::Command)?;
     Ok(all.into())
 }
@@ -414,7 +472,7 @@ pub fn encode(waiter: ClientRequestId, command: &Command) -> Result<Bytes, Comma
 /// If this build doesn't know the layout.
 pub fn decode_client_request_id(data: &[u8]) -> Result<ClientRequestId, CommandError> {
     let layout = || CommandError::Layout(data.first().copied());
-    if data.first() != Some(&LAYOUT_VERSION) {
+    if !matches!(data.first(), Some(&(LAYOUT_VERSION | LAYOUT_WITH_LOGIN))) {
         return Err(layout());
     }
     let number = |at: usize| -> Result<u64, CommandError> {
@@ -465,6 +523,7 @@ pub fn adds_data(data: &[u8]) -> bool {
             | Command::RevokeLease { .. }
             | Command::ExpireLeases { .. }
             | Command::RestartLeases { .. }
+            | Command::Auth(_)
             | Command::EndLineage { .. },
         ) => false,
     }
@@ -475,16 +534,28 @@ pub fn adds_data(data: &[u8]) -> bool {
 /// # Errors
 /// If this build doesn't know the layout or the command.
 pub fn decode(data: &[u8]) -> Result<Command, CommandError> {
+    decode_with_login(data).map(|(_, command)| command)
+}
+
+/// Decodes a command and its login.
+///
+/// # Errors
+/// As [`decode`].
+pub fn decode_with_login(data: &[u8]) -> Result<(Login, Command), CommandError> {
     decode_client_request_id(data)?;
-    let (header, command) = data
+    let (header, rest) = data
         .split_at_checked(HEADER_BYTES)
         .ok_or(CommandError::Layout(Some(LAYOUT_VERSION)))?;
+    let (login, command) = match header[0] {
+        LAYOUT_WITH_LOGIN => postcard::take_from_bytes(rest).map_err(CommandError::Command)?,
+        _ => (Login::Anonymous, rest),
+    };
     let command: Command = postcard::from_bytes(command).map_err(CommandError::Command)?;
     let clock_use = header[CLOCK_USE_AT];
     if clock_use != command.clock_use() as u8 {
         return Err(CommandError::Layout(Some(clock_use)));
     }
-    Ok(command)
+    Ok((login, command))
 }
 
 #[cfg(test)]

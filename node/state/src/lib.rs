@@ -6,11 +6,12 @@
 //!
 //! ```text
 //! committed entry -> State::apply -> store: keys and values
-//!                                 -> ClusterState: members, settings, alarms, leases, ledger, Raft's
+//!                                 -> ClusterState: members, settings, alarms, leases, users, ledger, Raft's
 //!                                                  configuration
 //! ```
 
 mod alarms;
+pub mod auth;
 mod cluster_state;
 mod cluster_version;
 pub mod command;

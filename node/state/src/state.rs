@@ -14,6 +14,7 @@ use raftery_store::{
 };
 
 use crate::alarms::AlarmKind;
+use crate::auth::{AuthError, Login};
 use crate::cluster_state::{Change, ClusterState};
 use crate::cluster_version::ClusterVersion;
 use crate::command::{self, Command, Outcome};
@@ -153,7 +154,15 @@ impl<F: Fs + Clone> State<F> {
                 return Ok(Some(Outcome::Done));
             }
             Payload::Data(data) => {
-                let command = command::decode(data)?;
+                let (login, command) = command::decode_with_login(data)?;
+                match state.check_rights(&login, &command, options) {
+                    Some(Ok(())) => {}
+                    Some(Err(denial)) => {
+                        state.store.record_applied(at, None, None)?;
+                        return Ok(Some(Outcome::Denied(denial)));
+                    }
+                    None => return Ok(None),
+                }
                 if let Some(alarm) = state.refuses(&command) {
                     state.store.record_applied(at, None, None)?;
                     return Ok(Some(Outcome::Refused(alarm)));
@@ -165,7 +174,9 @@ impl<F: Fs + Clone> State<F> {
                         state.store.record_applied(at, None, None)?;
                         return Ok(Some(Outcome::Import(Err(ImportError::OtherPosition))));
                     }
-                    Command::Import(_) | Command::EndLineage { .. } if !options.may_take_long => {
+                    Command::Import(_) | Command::EndLineage { .. } | Command::Auth(_)
+                        if !options.may_take_long =>
+                    {
                         return Ok(None);
                     }
                     Command::Import(step) => {
@@ -294,6 +305,26 @@ impl<F: Fs + Clone> State<F> {
         let visits_all_leases = matches!(change, Change::Command(Command::RestartLeases { .. }));
         (visits_all_leases && self.cluster.leases.len() > QUICK_VISITS_MAX)
             || self.store.lease_visits_more_than(QUICK_VISITS_MAX, revoked)
+    }
+
+    /// Checks the rights of a command's login. Returns `None` if that takes long and `options` don't allow it.
+    fn check_rights(
+        &self,
+        login: &Login,
+        command: &Command,
+        options: ApplyOptions,
+    ) -> Option<Result<(), AuthError>> {
+        let Some(need) = command.need() else {
+            return Some(Ok(()));
+        };
+        let visits_max = if options.may_take_long {
+            usize::MAX
+        } else {
+            QUICK_VISITS_MAX
+        };
+        self.cluster
+            .auth
+            .check_in(&self.store, login, need, visits_max)
     }
 
     /// Returns the alarm because of which a client's command must be refused.

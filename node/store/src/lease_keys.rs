@@ -20,7 +20,7 @@ impl LeaseKeys {
     }
 
     /// Returns the keys of a lease, in order. There are none if the lease doesn't exist.
-    pub(crate) fn keys(&self, lease: i64) -> impl Iterator<Item = &Key> {
+    pub(crate) fn keys(&self, lease: i64) -> impl DoubleEndedIterator<Item = &Key> {
         self.0.get(&lease).into_iter().flatten()
     }
 

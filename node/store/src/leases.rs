@@ -30,7 +30,7 @@ impl<F: Fs> Store<F> {
     }
 
     /// Returns the keys that are attached to a lease, in order.
-    pub fn lease_keys(&self, lease: i64) -> impl Iterator<Item = &[u8]> {
+    pub fn lease_keys(&self, lease: i64) -> impl DoubleEndedIterator<Item = &[u8]> {
         self.index.leases.keys(lease).map(|key| &**key)
     }
 

@@ -58,4 +58,7 @@ pub enum WatchError {
     /// The client's watchers, or those of all clients, take as much memory as they may.
     #[error("etcdserver: too many requests")]
     TooManyWatchers,
+    /// The client may not read the keys. The text is a gRPC status, as Go writes it.
+    #[error("{0}")]
+    Denied(&'static str),
 }

@@ -6,7 +6,7 @@ use raftery_proto::admin as pb;
 use raftery_replica::handle::Handle;
 use tonic::Status;
 
-use crate::tls::{InstallError, IssuedCertificate, NodeTls, PortTls};
+use crate::server::tls::{InstallError, IssuedCertificate, NodeTls, PortTls};
 
 pub(super) async fn status(tls: &NodeTls, handle: &Handle) -> pb::TlsStatus {
     let peer_certificate = tls

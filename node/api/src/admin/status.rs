@@ -137,6 +137,7 @@ fn moved_response(
         rolled_back: rollback.map(describe_rollback).unwrap_or_default(),
         repairing: moved.is_repairing,
         cluster_version: cluster.settings.cluster_version.0,
+        auth: Some(auth_status(&handle.auth())),
         cluster_version_max: supported.unwrap_or(ClusterVersion::HIGHEST.0),
         db_bytes: moved.db_bytes,
         quota_bytes: handle.quota_bytes(),
@@ -240,4 +241,13 @@ fn encode_members(
         member
     };
     records.into_iter().map(member).collect()
+}
+
+fn auth_status(auth: &raftery_state::auth::Auth) -> pb::AuthStatus {
+    pb::AuthStatus {
+        enabled: auth.is_enabled(),
+        revision: auth.revision(),
+        declared_digest: auth.declared_digest().to_owned(),
+        declared_users: auth.declared_users().map(str::to_owned).collect(),
+    }
 }

@@ -181,6 +181,14 @@ impl WatchRequests {
         self.send(StreamRequest::Create(request)).await
     }
 
+    /// Refuses a watcher after all earlier requests are answered.
+    pub(crate) async fn refuse(
+        &self,
+        error: raftery_watch::WatchError,
+    ) -> Result<(), RequestError> {
+        self.send(StreamRequest::Refuse(error)).await
+    }
+
     /// Cancels a watcher. There is no response if it doesn't exist.
     ///
     /// # Errors

@@ -138,6 +138,7 @@ serve_and_refuse! {
     open(OpenRequest) -> OpenResponse;
     configure(ConfigureRequest) -> ConfigureResponse;
     ledger(LedgerRequest) -> LedgerResponse;
+    declare_users(DeclareUsersRequest) -> DeclareUsersResponse;
 }
 
 pub(super) fn cluster_name(cluster: u8) -> String {

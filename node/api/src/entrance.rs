@@ -1,0 +1,332 @@
+//! The only way in for clients. A call passes these steps in order:
+//!
+//! 1. its row in [`crate::methods`] is looked up; it gets a timer, a deadline, and a place among the calls
+//! 2. it waits while the member catches up
+//! 3. its login is established, and becomes a [`Client`]
+//! 4. its message arrives, within the limits
+//! 5. the member must be able to serve it, and the client must have the right that the row names
+
+mod admission;
+mod slow;
+mod small_call;
+
+use std::convert::Infallible;
+use std::future::ready;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::http::{Request, Response};
+use futures::future::Either;
+use futures::{FutureExt, TryFutureExt};
+use http_body_util::BodyExt;
+use raftery_replica::caller::Caller;
+use raftery_replica::client::{Client, Clients};
+use raftery_replica::error::RequestError;
+use raftery_replica::handle::Handle;
+use raftery_replica::memory::{MemoryPlan, STREAM_BYTES};
+use raftery_replica::pool::{Held, Pool};
+use raftery_state::auth::{Login, Need};
+use raftery_state::command::COMMAND_BYTES_MAX;
+use raftery_tls::Remote;
+use tokio::time::Instant;
+use tonic::Status;
+use tower::Service as _;
+
+use self::admission::{Admission, unless_behind};
+use self::slow::{SlowRequests, Timed};
+pub(crate) use self::small_call::Call;
+use crate::etcd::EtcdServices;
+use crate::etcd::kv::check_encoded_request;
+use crate::methods::{
+    Kind, LEASE_MESSAGE_BYTES_MAX, Method, Right, ServedBy, Service, message_bytes_max,
+};
+use crate::server::long_stream::{StreamPlaces, requires_leader};
+use crate::server::messages::{Messages, Reception};
+use crate::server::{deadline, gzip};
+
+/// The number of streams if memory doesn't limit it: more than all connections together may have.
+const STREAMS_UNLIMITED: u64 = 1 << 48;
+
+/// The entrance, as one connection uses it.
+#[derive(Clone)]
+pub(crate) struct Entrance {
+    port: Arc<ClientPort>,
+    caller: Caller,
+    places: StreamPlaces,
+    /// The login of the connection's certificate.
+    certificate: Login,
+}
+
+/// The services and the pools that all connections share.
+struct ClientPort {
+    handle: Handle,
+    clients: Clients,
+    services: EtcdServices,
+    /// Answers the requests that are no gRPC calls.
+    http: Router,
+    slow: SlowRequests,
+    reception: Reception,
+    streams: Arc<Pool>,
+    /// Only with a limit on memory. Even a small call takes some, and each connection may have thousands.
+    calls: Option<Arc<Pool>>,
+    hashes: Arc<Pool>,
+}
+
+/// The row of a call, and its deadline.
+#[derive(Clone, Copy)]
+struct Terms {
+    method: &'static Method,
+    deadline: Option<Instant>,
+}
+
+impl Entrance {
+    /// Creates the entrance of a node. `http` answers all paths without a row.
+    pub(crate) fn new(handle: Handle, http: Router) -> Self {
+        let (plan, metrics) = (MemoryPlan::new(handle.config()), handle.metrics());
+        plan.log(handle.config());
+        let streams = (plan.streams).map_or(STREAMS_UNLIMITED, |bytes| bytes / STREAM_BYTES);
+        let clients = Clients::new(handle.clone());
+        let port = ClientPort {
+            services: EtcdServices::new(&clients.with(Login::Member)),
+            clients,
+            http,
+            slow: SlowRequests::new(handle.config().warning_unary_request_duration),
+            reception: Reception::new(plan.requests, metrics),
+            streams: Arc::new(Pool::shared("streams", streams, metrics)),
+            calls: (plan.calls_max()).map(|calls| Arc::new(Pool::shared("calls", calls, metrics))),
+            hashes: Arc::new(Pool::in_turns("hashes", 1, metrics)),
+            handle,
+        };
+        Self {
+            places: StreamPlaces::new(port.handle.config()),
+            port: Arc::new(port),
+            caller: Caller::default(),
+            certificate: Login::Anonymous,
+        }
+    }
+
+    /// Returns the entrance for a new connection with this verified certificate.
+    pub(crate) fn for_connection(self, client: Option<&Remote>) -> Self {
+        let name = client.map_or("", |client| &client.certificate().common_name);
+        Self {
+            caller: Caller::unique(),
+            places: StreamPlaces::new(self.port.handle.config()),
+            certificate: Login::of_certificate(name),
+            port: self.port,
+        }
+    }
+
+    pub(crate) fn handle(&self) -> &Handle {
+        &self.port.handle
+    }
+
+    /// Passes a request to its service, measures it, and ends it at its deadline.
+    pub(crate) fn call(
+        &self,
+        request: Request<Body>,
+    ) -> impl Future<Output = Result<Response<Body>, Infallible>> + use<> {
+        let timer = self.port.slow.start(&request);
+        let deadline = deadline::of(request.headers());
+        let call = match Method::find(request.uri().path()) {
+            Some(method) => self.hold_place(request, Terms { method, deadline }),
+            // No HTTP endpoint reads a body.
+            None => {
+                Ok(Box::pin(self.port.http.clone().call(request.map(|_| Body::empty()))) as Call)
+            }
+        };
+        let call = call.unwrap_or_else(|status| Box::pin(ready(Ok(status.into_http()))));
+        let call = Timed::new(call, timer);
+        // This future becomes part of the call's task, so neither deadline nor caller needs an allocation.
+        self.caller.scope(match deadline {
+            None => Either::Left(call),
+            Some(deadline) => Either::Right(
+                tokio::time::timeout_at(deadline, call)
+                    .map(|answer| answer.unwrap_or_else(|_| Ok(deadline::exceeded().into_http()))),
+            ),
+        })
+    }
+
+    /// With a limit on memory, a call holds a place until it is answered.
+    fn hold_place(&self, request: Request<Body>, terms: Terms) -> Result<Call, Status> {
+        let Some(calls) = self.port.calls.as_ref().filter(|_| !terms.method.is_long()) else {
+            return self.admit(request, terms);
+        };
+        let place = match self.places.take_free_call() {
+            Some(free) => Either::Left(free),
+            None => Either::Right(calls.take_now(self.caller, 1)?),
+        };
+        let call = self.admit(request, terms)?;
+        Ok(Box::pin(call.map_ok(|answer| holding(Some(place), answer))))
+    }
+
+    /// Routes a request once the member may serve it.
+    fn admit(&self, request: Request<Body>, terms: Terms) -> Result<Call, Status> {
+        let login = self.certificate.clone();
+        let Some(admission) = Admission::of(self.handle(), terms.method) else {
+            return self.route(request, terms, login);
+        };
+        let entrance = self.clone();
+        Ok(Box::pin(async move {
+            let admitted = admission
+                .wait(entrance.handle())
+                .await
+                .map_err(Status::from);
+            match admitted.and_then(|()| entrance.route(request, terms, login)) {
+                Ok(call) => call.await,
+                Err(status) => Ok(status.into_http()),
+            }
+        }))
+    }
+
+    /// All futures are boxed. Otherwise each small call would need as much memory as the largest one.
+    fn route(
+        &self,
+        mut request: Request<Body>,
+        terms: Terms,
+        login: Login,
+    ) -> Result<Call, Status> {
+        let (port, Terms { method, deadline }) = (&self.port, terms);
+        if method.is_etcds() {
+            port.check_metadata(&request)?;
+        }
+        let mut client = port.clients.with(login);
+        if method.right == Right::Content && port.check_can_serve(method).is_ok() {
+            client = match small_call::start(&port.services.kv, client, &mut request) {
+                Ok(call) => return Ok(call),
+                Err(client) => client,
+            };
+        }
+        let is_gzip = gzip::take_encoding(request.headers_mut())?;
+        let place = method.is_long().then(|| self.take_place(&mut request));
+        let place = place.transpose()?;
+        let bytes_max = port.bytes_max(method);
+        let request = request.map(|body| {
+            port.reception
+                .messages(self.caller, body, bytes_max, is_gzip)
+        });
+        let answer = Arc::clone(port)
+            .serve(method, client, request)
+            .map(move |answer| {
+                let answer = answer.unwrap_or_else(Status::into_http);
+                Ok(deadline::limit_answer(holding(place, answer), deadline))
+            });
+        Ok(match method.is_long() {
+            true => Box::pin(unless_behind(port.handle.clone(), answer)),
+            false => Box::pin(answer),
+        })
+    }
+
+    /// Takes a place for a long stream among those of its connection, and among those of the member.
+    fn take_place(&self, request: &mut Request<Body>) -> Result<Held, Status> {
+        self.places.take(request).inspect_err(|_| {
+            self.port.streams.refuse();
+        })?;
+        Ok(self.port.streams.take_now(self.caller, 1)?)
+    }
+}
+
+impl ClientPort {
+    /// Returns the size limit for the messages of a method.
+    fn bytes_max(&self, method: &Method) -> usize {
+        match method.service {
+            Service::Lease => LEASE_MESSAGE_BYTES_MAX,
+            // The source of an import may have allowed larger values than this member does. Once the cluster
+            // is open, steps are only refused, so none needs that much memory.
+            Service::Import if !self.handle.is_open() => COMMAND_BYTES_MAX,
+            _ => message_bytes_max(self.handle.config()),
+        }
+    }
+
+    /// Refuses requests with an invalid `client-api-version`, those of clients that have asked not to wait
+    /// for a leader while there is none, and all of them if the data has moved.
+    fn check_metadata(&self, request: &Request<Body>) -> Result<(), RequestError> {
+        if self.handle.moved().is_some() {
+            return Err(RequestError::Moved);
+        }
+        let client_version = request.headers().get("client-api-version");
+        if client_version.is_some_and(|version| std::str::from_utf8(version.as_bytes()).is_err()) {
+            return Err(RequestError::InvalidClientVersion);
+        }
+        if requires_leader(request.headers()) && !self.handle.has_leader() {
+            return Err(RequestError::NoLeader);
+        }
+        Ok(())
+    }
+
+    /// Passes a request to its service. A unary one holds its memory until it is answered.
+    async fn serve(
+        self: Arc<Self>,
+        method: &'static Method,
+        mut client: Client,
+        request: Request<Messages>,
+    ) -> Result<Response<Body>, Status> {
+        if method.is_long() {
+            client = client.for_stream();
+        }
+        if method.kind == Kind::TwoWay {
+            self.check(method, &client).await?;
+            let request = request.map(Messages::into_stream);
+            return Ok(self.services.call(method, client, request).await);
+        }
+        let (head, messages) = request.into_parts();
+        let message = messages.only().await?;
+        check_encoded_request(
+            method.path,
+            self.handle.config().max_txn_ops,
+            message.content(),
+        )?;
+        self.check(method, &client).await?;
+        let _turn = match method.kind {
+            Kind::Hash => Some(self.wait_for_hashing().await?),
+            _ => None,
+        };
+        let mut request = Request::from_parts(head, Body::from(message.frame));
+        let Ok(answer) = match small_call::start(&self.services.kv, client, &mut request) {
+            Ok(call) => call.await,
+            Err(client) => Ok(self.services.call(method, client, request).await),
+        };
+        drop(message.memory);
+        Ok(answer)
+    }
+
+    /// Checks what the row demands. A client may take its time with its message, so this comes afterwards.
+    async fn check(&self, method: &Method, client: &Client) -> Result<(), RequestError> {
+        self.check_can_serve(method)?;
+        match method.right {
+            Right::Nothing | Right::Content => Ok(()),
+            Right::Anyone => client.authorize(Need::Anyone).await,
+            Right::AnyName => client.authorize(Need::AnyName).await,
+            Right::Backup => client.authorize(Need::Backup).await,
+            Right::Root => client.authorize(Need::Root).await,
+            Right::LatestRoot => client.authorize_latest(Need::Root).await,
+        }
+    }
+
+    fn check_can_serve(&self, method: &Method) -> Result<(), RequestError> {
+        match method.served_by {
+            ServedBy::Voter => self.handle.check_can_serve(),
+            ServedBy::AnyMember => Ok(()),
+        }
+    }
+
+    async fn wait_for_hashing(&self) -> Result<Held, RequestError> {
+        let running = self.handle.running_cell().get();
+        let timeout = running.map_or(Duration::ZERO, |running| running.request_timeout);
+        self.hashes.take_within(Caller::current(), 1, timeout).await
+    }
+}
+
+/// Keeps a place until the answer has ended.
+fn holding(place: Option<impl Send + 'static>, answer: Response<Body>) -> Response<Body> {
+    let Some(place) = place else {
+        return answer;
+    };
+    answer.map(|body| {
+        Body::new(body.map_frame(move |frame| {
+            let _place = &place;
+            frame
+        }))
+    })
+}

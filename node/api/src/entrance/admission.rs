@@ -1,0 +1,70 @@
+//! Holds or refuses the calls that need this member's data while it lags behind its cluster. Calls
+//! for its status, for alarms and for members always pass.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::Response;
+use raftery_replica::availability::{Availability, patience};
+use raftery_replica::error::RequestError;
+use raftery_replica::handle::Handle;
+use tonic::Status;
+
+use crate::methods::{Kind, Method};
+
+/// A call that may have to wait, or to be refused.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Admission {
+    /// It waits until its client's deadline: Go's client doesn't repeat a refused write.
+    Call,
+    /// It has no deadline, and would miss events for as long as it waits.
+    ResumedStream,
+}
+
+impl Admission {
+    /// Returns `None` if a call may be served at once.
+    pub(crate) fn of(handle: &Handle, method: &Method) -> Option<Self> {
+        match handle.availability() {
+            Availability::Serving | Availability::Leaderless => None,
+            Availability::CatchingUp | Availability::Behind => {
+                if method.kind == Kind::TwoWay {
+                    return Some(Self::ResumedStream);
+                }
+                method.needs_data().then_some(Self::Call)
+            }
+        }
+    }
+
+    /// Waits until the call may be served.
+    ///
+    /// # Errors
+    /// If the client should try another member.
+    pub(crate) async fn wait(self, handle: &Handle) -> Result<(), RequestError> {
+        let limit = match self {
+            Self::Call => Duration::MAX,
+            Self::ResumedStream => patience(handle.config().election_timeout),
+        };
+        match tokio::time::timeout(limit, handle.catching_up_ended()).await {
+            Ok(Availability::Serving | Availability::Leaderless) => Ok(()),
+            // The others would have replaced this leader if they could do better. Its data can
+            // still be read, and deletes may free space.
+            Ok(Availability::Behind) if self == Self::Call && handle.is_running_leader() => Ok(()),
+            Ok(Availability::Behind | Availability::CatchingUp) | Err(_) => {
+                Err(RequestError::Behind)
+            }
+        }
+    }
+}
+
+/// Cancels a call that may wait for ever, such as for a lock, once the member can't keep up.
+pub(crate) async fn unless_behind(
+    handle: Handle,
+    call: impl Future<Output = Result<Response<Body>, Infallible>>,
+) -> Result<Response<Body>, Infallible> {
+    tokio::select! {
+        biased;
+        answer = call => answer,
+        () = handle.fell_behind() => Ok(Status::from(RequestError::Behind).into_http()),
+    }
+}

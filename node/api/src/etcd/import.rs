@@ -1,0 +1,94 @@
+//! The service through which data enters a new cluster.
+
+use raftery_proto::imports::import_server::Import;
+use raftery_proto::imports::step_request::Step;
+use raftery_proto::imports::{self as pb, Position};
+use raftery_replica::handle::Handle;
+use raftery_state::{ImportSource, ImportStep, LEASE_TTL_MAX_S};
+use raftery_store::{ImportedPut, ImportedWrite};
+use tonic::{Request, Response, Status};
+
+pub(crate) struct ImportService(pub(crate) Handle);
+
+#[tonic::async_trait]
+impl Import for ImportService {
+    async fn step(
+        &self,
+        request: Request<pb::StepRequest>,
+    ) -> Result<Response<pb::Progress>, Status> {
+        import_step(self.0.clone(), request.into_inner())
+            .await
+            .map(Response::new)
+    }
+}
+
+/// Serves `Import.Step`. A node that imports a file itself calls this directly.
+///
+/// # Errors
+/// See `imports.proto`.
+pub async fn import_step(handle: Handle, request: pb::StepRequest) -> Result<pb::Progress, Status> {
+    let (Some(source), Some(step)) = (request.source, request.step) else {
+        return Err(Status::invalid_argument(
+            "the source or the step is missing",
+        ));
+    };
+    let source = import_source(source);
+    let step = match step {
+        Step::Begin(pb::Begin {}) => ImportStep::Begin(source),
+        Step::Records(pb::Records { after, records }) => ImportStep::Writes {
+            source,
+            after: after.map(|at| (at.revision, at.sub)),
+            writes: records.into_iter().map(write).collect(),
+        },
+        Step::Leases(pb::Leases { leases }) => {
+            let lease = |lease: pb::Lease| (lease.id, lease.ttl_seconds.min(LEASE_TTL_MAX_S));
+            let leases = leases.into_iter().map(lease).collect();
+            ImportStep::Leases { source, leases }
+        }
+        Step::Finish(pb::Finish {}) => ImportStep::Finish {
+            source,
+            missing_leases: Vec::new(),
+        },
+    };
+    let progress = handle.import(step).await?;
+    Ok(pb::Progress {
+        newest: progress
+            .newest
+            .map(|(revision, sub)| Position { revision, sub }),
+        done_bytes: progress.done_bytes,
+        total_bytes: progress.total_bytes,
+        is_finished: progress.is_finished,
+        revision: handle.header().revision,
+    })
+}
+
+/// Converts the description of a source.
+#[must_use]
+pub fn import_source(source: pb::Source) -> ImportSource {
+    ImportSource {
+        revision: source.revision,
+        compact_revision: source.compact_revision,
+        writes: source.records,
+        bytes: source.bytes,
+        hash: source.hash,
+        leases: source.leases,
+        leases_hash: source.leases_hash,
+        bump: source.bump,
+    }
+}
+
+fn write(record: pb::Record) -> ImportedWrite {
+    if record.key.is_empty() && record.sub == 0 && !record.is_delete {
+        return ImportedWrite::bump(record.revision);
+    }
+    ImportedWrite {
+        position: (record.revision, record.sub),
+        key: record.key,
+        put: (!record.is_delete).then_some(ImportedPut {
+            create_revision: record.create_revision,
+            version: record.version,
+            lease: record.lease,
+            value: record.value,
+        }),
+    }
+}

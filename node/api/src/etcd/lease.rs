@@ -1,0 +1,143 @@
+//! etcd's Lease service.
+
+use std::future::ready;
+use std::pin::Pin;
+
+use futures::{Stream, StreamExt, stream};
+use raftery_proto::etcdserverpb as pb;
+use raftery_proto::etcdserverpb::lease_server::Lease;
+use raftery_replica::client::Client;
+use raftery_replica::handle::Header;
+use tonic::{Request, Response, Status, Streaming};
+
+use super::{client_of, open};
+use crate::etcd::convert;
+use crate::etcd::large::respond;
+use crate::server::long_stream::serve_long;
+use crate::server::unread::UnreadAnswers;
+
+/// The most renewals that have arrived on one stream and are handled together.
+const RENEWALS_TOGETHER_MAX: usize = 256;
+/// The most groups of renewals of one stream that are handled at the same time. Further requests wait in
+/// the connection.
+const RENEWAL_GROUPS_MAX: usize = 16;
+
+pub(crate) struct LeaseService(pub(crate) UnreadAnswers);
+
+type KeepAliveRequest = Result<pb::LeaseKeepAliveRequest, Status>;
+type KeepAliveResponse = Result<pb::LeaseKeepAliveResponse, Status>;
+
+fn current_header(header: &Header) -> Option<pb::ResponseHeader> {
+    Some(convert::header(header, header.revision))
+}
+
+/// Renews the leases of several requests. An error ends their stream.
+async fn keep_alive(client: Client, requests: Vec<KeepAliveRequest>) -> Vec<KeepAliveResponse> {
+    // As in etcd, the header is older than the renewal. Otherwise a client could see a renewal succeed at a
+    // revision at which the lease was already revoked.
+    let header = current_header(&client.handle().header());
+    // An error means that the client has left. Nothing follows it.
+    let requests = requests.into_iter().map_while(Result::ok);
+    let leases: Vec<i64> = requests.map(|request| request.id).collect();
+    let response = |(id, ttl_s): (i64, u64)| {
+        Ok(pb::LeaseKeepAliveResponse {
+            header,
+            id,
+            ttl: ttl_s.cast_signed(),
+        })
+    };
+    match client.renew_leases(leases.clone()).await {
+        Ok(ttls) => leases.into_iter().zip(ttls).map(response).collect(),
+        Err(error) => vec![Err(error.into())],
+    }
+}
+
+#[tonic::async_trait]
+impl Lease for LeaseService {
+    type LeaseKeepAliveStream = Pin<Box<dyn Stream<Item = KeepAliveResponse> + Send>>;
+
+    async fn lease_grant(
+        &self,
+        request: Request<pb::LeaseGrantRequest>,
+    ) -> Result<Response<pb::LeaseGrantResponse>, Status> {
+        let (client, request) = open(request)?;
+        let (header, granted) = client.grant_lease(request.id, request.ttl).await?;
+        Ok(Response::new(pb::LeaseGrantResponse {
+            header: current_header(&header),
+            id: granted.id,
+            ttl: granted.ttl_s.cast_signed(),
+            error: String::new(),
+        }))
+    }
+
+    async fn lease_revoke(
+        &self,
+        request: Request<pb::LeaseRevokeRequest>,
+    ) -> Result<Response<pb::LeaseRevokeResponse>, Status> {
+        let (client, request) = open(request)?;
+        let header = client.revoke_lease(request.id).await?;
+        Ok(Response::new(pb::LeaseRevokeResponse {
+            header: current_header(&header),
+        }))
+    }
+
+    /// Renews the leases that the client names on the stream, and answers in the same order.
+    async fn lease_keep_alive(
+        &self,
+        request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
+    ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
+        let client = client_of(&request)?;
+        let leader_lost = serve_long(client.handle().clone(), &request, stream::pending());
+        let groups = request.into_inner().ready_chunks(RENEWALS_TOGETHER_MAX);
+        let answers = groups
+            .map(move |group| keep_alive(client.clone(), group))
+            .buffered(RENEWAL_GROUPS_MAX)
+            .flat_map(stream::iter);
+        // Unlike a stream of watchers, this one ends when the client sends no more requests.
+        let answers = answers.map(Some).chain(stream::once(ready(None)));
+        let answers = stream::select(answers, leader_lost.map(Some))
+            .take_while(|answer| ready(answer.is_some()))
+            .filter_map(ready);
+        Ok(Response::new(Box::pin(answers)))
+    }
+
+    async fn lease_time_to_live(
+        &self,
+        request: Request<pb::LeaseTimeToLiveRequest>,
+    ) -> Result<Response<pb::LeaseTimeToLiveResponse>, Status> {
+        let (client, pb::LeaseTimeToLiveRequest { id, keys }) = open(request)?;
+        let (header, status, reserved) = client.lease_status(id, keys).await?;
+        let header = current_header(&header);
+        let response = move || match status {
+            Some(status) => pb::LeaseTimeToLiveResponse {
+                header,
+                id,
+                ttl: status.remaining_s.cast_signed(),
+                granted_ttl: status.ttl_s.cast_signed(),
+                keys: status.keys,
+            },
+            None => pb::LeaseTimeToLiveResponse {
+                header,
+                id,
+                ttl: -1,
+                ..Default::default()
+            },
+        };
+        respond(&self.0, reserved, response).await
+    }
+
+    async fn lease_leases(
+        &self,
+        request: Request<pb::LeaseLeasesRequest>,
+    ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
+        let (header, leases, reserved) = client_of(&request)?.leases().await?;
+        let response = move || pb::LeaseLeasesResponse {
+            header: current_header(&header),
+            leases: leases
+                .into_iter()
+                .map(|id| pb::LeaseStatus { id })
+                .collect(),
+        };
+        respond(&self.0, reserved, response).await
+    }
+}

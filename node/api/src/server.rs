@@ -1,0 +1,42 @@
+//! Sockets, TLS, connections, limits and framing. Nothing here knows a service.
+
+mod connection;
+pub(crate) mod deadline;
+pub(crate) mod framing;
+pub(crate) mod gzip;
+mod handshakes;
+pub(crate) mod listen;
+pub(crate) mod long_stream;
+pub(crate) mod messages;
+mod pings;
+mod places;
+pub(crate) mod request_body;
+mod standby;
+pub(crate) mod tls;
+pub(crate) mod unread;
+
+#[cfg(test)]
+mod gzip_test;
+
+use std::convert::Infallible;
+
+use axum::body::Body;
+use axum::http::{Request, Response};
+use raftery_replica::handle::Handle;
+use raftery_tls::Remote;
+
+/// Answers the requests of a port.
+pub trait Services: Clone + Send + Sync + 'static {
+    /// Returns the services for one connection. `client` is its verified certificate.
+    #[must_use]
+    fn for_connection(self, client: Option<Remote>) -> Self;
+
+    /// Returns the node if this is the client port.
+    fn client_handle(&self) -> Option<&Handle>;
+
+    /// Answers a request.
+    fn call(
+        &self,
+        request: Request<Body>,
+    ) -> impl Future<Output = Result<Response<Body>, Infallible>> + Send + use<Self>;
+}

@@ -1,0 +1,261 @@
+//! One connection: how long it may stay open, and the settings of HTTP.
+
+use std::io;
+use std::net::IpAddr;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::Request;
+use bytes::Bytes;
+use hyper::body::Incoming;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::server::conn::auto;
+use raftery_config::NodeConfig;
+use raftery_tls::{Remote, TlsStream};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tokio_util::either::Either;
+use tokio_util::sync::CancellationToken;
+
+use crate::server::Services;
+use crate::server::handshakes::Handshakes;
+use crate::server::pings::PingLimit;
+use crate::server::places::Place;
+use crate::server::request_body::REQUEST_HEAD_BYTES_MAX;
+
+/// Time in which open connections may finish their requests when the node shuts down.
+const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_secs(1);
+/// Time in which a client may finish its requests when its certificate is no longer trusted.
+const DISTRUST_GRACE_PERIOD: Duration = Duration::from_secs(5);
+/// Time in which a client must complete its TLS handshake and show which version of HTTP it speaks.
+const OPENING_TIME_MAX: Duration = Duration::from_secs(10);
+/// With HTTP/1.1, time from one answer to the end of the next request's head.
+const HTTP1_IDLE_MAX: Duration = Duration::from_secs(10);
+/// Buffer of an HTTP/1.1 connection, which limits the head of a request.
+const HTTP1_BUFFER_BYTES: usize = 64 << 10;
+/// Flow-control window of a connection, and of each of its requests.
+const WINDOW_BYTES: u32 = 1 << 20;
+/// Limit on the requests that a client cancels before the server has seen them. Clients may cancel all
+/// requests of a connection at once.
+const CANCELLED_REQUESTS_MAX: usize = 512;
+/// A connection is closed after so many requests that the client continued although they had failed
+/// already. Clients do this when they are refused in the middle of a large request.
+const CONTINUED_REQUESTS_MAX: usize = 16 * CANCELLED_REQUESTS_MAX;
+
+/// The HTTP server of a port.
+pub(crate) type HttpServer = auto::Builder<TokioExecutor>;
+
+/// Creates a server for HTTP/1.1 and HTTP/2. Its limits permit what Go's clients do, which send all
+/// requests over one connection and may cancel all of them at once.
+pub(crate) fn http_server(config: &NodeConfig) -> HttpServer {
+    let streams_max = config.max_concurrent_streams;
+    let (interval, timeout) = (
+        config.grpc_keepalive_interval,
+        config.grpc_keepalive_timeout,
+    );
+    let pings = !interval.is_zero() && !timeout.is_zero();
+    let mut server = HttpServer::new(TokioExecutor::new());
+    server
+        .http1()
+        .timer(TokioTimer::new())
+        .header_read_timeout(HTTP1_IDLE_MAX)
+        .max_buf_size(HTTP1_BUFFER_BYTES);
+    server
+        .http2()
+        .timer(TokioTimer::new())
+        // gRPC's servers send no date, and it would be encoded and decoded for each call.
+        .auto_date_header(false)
+        .keep_alive_interval(pings.then_some(interval))
+        .keep_alive_timeout(timeout)
+        .initial_connection_window_size(WINDOW_BYTES)
+        .initial_stream_window_size(WINDOW_BYTES)
+        .max_header_list_size(REQUEST_HEAD_BYTES_MAX)
+        .max_concurrent_streams(streams_max)
+        .max_pending_accept_reset_streams(CANCELLED_REQUESTS_MAX.max(streams_max as usize))
+        .max_local_error_reset_streams(CONTINUED_REQUESTS_MAX);
+    server
+}
+
+/// Serves the connections to one URL.
+pub(crate) struct Server<S> {
+    /// `None`: the URL uses no TLS.
+    pub(crate) handshakes: Option<Handshakes>,
+    pub(crate) http: HttpServer,
+    pub(crate) services: S,
+    /// If false, even open connections give way to new ones.
+    pub(crate) keeps_connections: bool,
+}
+
+impl<S: Services> Server<S> {
+    /// Serves a connection until the client closes it, is silent for too long, or is no longer trusted.
+    /// After `stop`, its requests have [`SHUTDOWN_GRACE_PERIOD`] to finish.
+    pub(crate) async fn serve(
+        self: Arc<Self>,
+        stream: TcpStream,
+        place: Place,
+        stop: CancellationToken,
+    ) {
+        let place = Arc::new(place);
+        let opened = tokio::select! {
+            opened = self.open(stream, &place) => opened,
+            () = tokio::time::sleep(OPENING_TIME_MAX) => None,
+            () = place.displaced.cancelled() => None,
+            () = stop.cancelled() => None,
+        };
+        let Some((connection, client)) = opened else {
+            return;
+        };
+        let served = pin!(self.serve_requests(connection, client, place.address, &stop));
+        if self.keeps_connections {
+            place.finish_opening();
+            served.await;
+        } else {
+            place.displaced.run_until_cancelled(served).await;
+        }
+    }
+
+    /// Does the TLS handshake if the URL has TLS, and waits for the first bytes of HTTP.
+    async fn open(
+        &self,
+        stream: TcpStream,
+        place: &Arc<Place>,
+    ) -> Option<(Connection, Option<Remote>)> {
+        // Nagle's algorithm delays small answers.
+        stream.set_nodelay(true).ok()?;
+        let (stream, client) = match &self.handshakes {
+            None => (Either::Left(stream), None),
+            Some(handshakes) => {
+                let (stream, client) = handshakes.accept(stream, place).await?;
+                (Either::Right(Box::new(stream)), client)
+            }
+        };
+        let mut connection = Connection::open(stream).await.ok()?;
+        if let Some(handle) = self.services.client_handle()
+            && connection.first == HTTP2_PREFACE[..]
+        {
+            connection.pings = Some(PingLimit::new(handle.config().grpc_keepalive_min_time));
+        }
+        Some((connection, client))
+    }
+
+    async fn serve_requests(
+        &self,
+        connection: Connection,
+        client: Option<Remote>,
+        address: IpAddr,
+        stop: &CancellationToken,
+    ) {
+        let close = stop.child_token();
+        let verified = self.handshakes.as_ref().zip(client.clone());
+        let _watching =
+            verified.map(|(tls, client)| tls.watch_trust(client, address, close.clone()));
+        let services = self.services.clone().for_connection(client);
+        let service =
+            service_fn(move |request: Request<Incoming>| services.call(request.map(Body::new)));
+        let mut served = pin!(
+            self.http
+                .serve_connection(TokioIo::new(connection), service)
+        );
+        // Errors only say how the client has left.
+        tokio::select! {
+            _ = &mut served => return,
+            () = close.cancelled() => served.as_mut().graceful_shutdown(),
+        }
+        let grace_period = if stop.is_cancelled() {
+            SHUTDOWN_GRACE_PERIOD
+        } else {
+            DISTRUST_GRACE_PERIOD
+        };
+        let _ = tokio::time::timeout(grace_period, served).await;
+    }
+}
+
+type Stream = Either<TcpStream, Box<TlsStream>>;
+
+/// The first bytes of every HTTP/2 connection.
+const HTTP2_PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+
+/// A connection without vectored writes. The HTTP/2 library then copies small answers into one buffer
+/// and sends them with one TLS record and one system call. With vectored writes, each answer of 256
+/// bytes or more would be a buffer of its own.
+struct Connection {
+    stream: Stream,
+    /// What [`Connection::open`] has read and the HTTP library hasn't.
+    first: Bytes,
+    /// Limits how often a client of the client port may send pings.
+    pings: Option<PingLimit>,
+}
+
+impl Connection {
+    /// Waits until the client has sent the preface of HTTP/2 or something else, which is HTTP/1.1. The
+    /// HTTP library would wait for ever.
+    async fn open(mut stream: Stream) -> io::Result<Self> {
+        let mut first = [0; HTTP2_PREFACE.len()];
+        let mut length = 0;
+        while length < first.len() && HTTP2_PREFACE.starts_with(&first[..length]) {
+            match stream.read(&mut first[length..]).await? {
+                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+                read => length += read,
+            }
+        }
+        Ok(Self {
+            stream,
+            first: Bytes::copy_from_slice(&first[..length]),
+            pings: None,
+        })
+    }
+}
+
+impl AsyncRead for Connection {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if !self.first.is_empty() {
+            let length = self.first.len().min(buf.remaining());
+            buf.put_slice(&self.first.split_to(length));
+            return Poll::Ready(Ok(()));
+        }
+        let filled = buf.filled().len();
+        let connection = &mut *self;
+        ready!(Pin::new(&mut connection.stream).poll_read(cx, buf))?;
+        if let Some(pings) = &mut connection.pings
+            && pings.exceeds(&buf.filled()[filled..])
+        {
+            // The connection ends in any case, so it doesn't matter whether the client gets the reason.
+            if let Some(goaway) = pings.goaway() {
+                let _ = Pin::new(&mut connection.stream).poll_write(cx, &goaway);
+            }
+            return Poll::Ready(Err(io::Error::other("too many pings")));
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for Connection {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.stream).poll_write(cx, bytes);
+        if let Some(pings) = &mut self.pings {
+            let is_complete = matches!(written, Poll::Ready(Ok(all)) if all == bytes.len());
+            pings.on_write(bytes.len(), is_complete);
+        }
+        written
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}

@@ -1,0 +1,210 @@
+//! Listening sockets. One loop accepts the connections of every port.
+
+mod sockets;
+
+use std::fmt::Display;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::join;
+use raftery_config::ListenUrl;
+use raftery_replica::metrics::Metrics;
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tracing::{info, warn};
+
+use crate::server::Services;
+use crate::server::connection::{Server, http_server};
+use crate::server::handshakes::Handshakes;
+use crate::server::places::Places;
+use crate::server::standby::Standby;
+use crate::server::tls::PortTls;
+
+/// Pause after the system could not accept a connection, for example for lack of file descriptors.
+const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// Shortest time between two warnings that a port accepts no connections.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+/// A socket can't be bound, for example because another process uses the address.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot listen on {address} for the {purpose} port")]
+pub struct ListenError {
+    purpose: &'static str,
+    address: SocketAddr,
+    source: io::Error,
+}
+
+/// A port that is not served yet.
+pub struct Port<'a, S> {
+    /// The name of the port in the log and in metrics.
+    pub purpose: &'static str,
+    /// A port can have several addresses.
+    pub urls: &'a [ListenUrl],
+    /// Used on the https URLs.
+    pub tls: Option<&'a PortTls>,
+    /// Answers the requests.
+    pub services: S,
+    /// Limit on the connections to all URLs together. One address can't take all of them.
+    pub connections_max: u64,
+    /// If false, a connection carries one request of HTTP/1, and always gives way to new connections.
+    /// That suits short requests from anyone.
+    pub keeps_connections: bool,
+}
+
+impl<S: Services> Port<'_, S> {
+    /// Binds the sockets of each URL, and serves them until `stop` is cancelled.
+    ///
+    /// # Errors
+    /// If another process uses an address, or the machine doesn't have it.
+    pub fn serve(
+        &self,
+        metrics: &Metrics,
+        tasks: &mut JoinSet<()>,
+        stop: &CancellationToken,
+    ) -> Result<(), ListenError> {
+        let purpose = self.purpose;
+        let has_tls = self.urls.iter().any(ListenUrl::is_https);
+        let places = Places::new(metrics.port(purpose), self.connections_max, has_tls);
+        let mut standby = None;
+        for url in self.urls {
+            let address = url.address();
+            let failed = |source| ListenError {
+                purpose,
+                address,
+                source,
+            };
+            let server = Arc::new(self.server(url, metrics).map_err(failed)?);
+            for socket in sockets::bind(url).map_err(failed)? {
+                if let Ok(address) = socket.local_addr() {
+                    info!(port = purpose, %address, tls = url.is_https(), "listening");
+                }
+                let acceptor = Acceptor {
+                    port: purpose,
+                    places: Arc::clone(&places),
+                    server: Arc::clone(&server),
+                };
+                let Some(handle) = self.services.client_handle() else {
+                    tasks.spawn(acceptor.accept(socket, None, stop.clone()));
+                    continue;
+                };
+                let standby = match &standby {
+                    Some(standby) => standby,
+                    None => standby.insert(Standby::start(handle.clone()).map_err(failed)?),
+                };
+                let accepting =
+                    acceptor.accept_with_standby(socket, Arc::clone(standby), stop.clone());
+                tasks.spawn(accepting.map_err(failed)?);
+            }
+        }
+        Ok(())
+    }
+
+    fn server(&self, url: &ListenUrl, metrics: &Metrics) -> io::Result<Server<S>> {
+        let start_handshakes = || {
+            let port = self
+                .tls
+                .ok_or_else(|| io::Error::other("TLS is not configured"))?;
+            Handshakes::start(self.purpose, port.tls.clone(), metrics.port(self.purpose))
+        };
+        let config = self
+            .services
+            .client_handle()
+            .map(|handle| handle.config().clone());
+        let mut http = http_server(&config.unwrap_or_default());
+        if !self.keeps_connections {
+            http = http.http1_only();
+            http.http1().keep_alive(false);
+        }
+        Ok(Server {
+            handshakes: url.is_https().then(start_handshakes).transpose()?,
+            http,
+            services: self.services.clone(),
+            keeps_connections: self.keeps_connections,
+        })
+    }
+}
+
+/// Accepts the connections to one socket.
+#[derive(Clone)]
+struct Acceptor<S> {
+    port: &'static str,
+    places: Arc<Places>,
+    server: Arc<Server<S>>,
+}
+
+impl<S: Services> Acceptor<S> {
+    /// Like [`Acceptor::accept`]. `standby` takes over while the node's threads hang.
+    fn accept_with_standby(
+        self,
+        socket: TcpListener,
+        standby: Arc<Standby>,
+        stop: CancellationToken,
+    ) -> io::Result<impl Future<Output = ()>> {
+        let spare = self.clone();
+        let serve = move |socket, stop| spare.clone().accept(socket, None, stop).boxed();
+        let registration = standby.add_listener(&socket, Box::new(serve))?;
+        // The socket must close as soon as the node stops, before its connections have ended.
+        let stopped = stop.clone().cancelled_owned().map(|()| drop(registration));
+        Ok(join(stopped, self.accept(socket, Some(standby), stop)).map(drop))
+    }
+
+    /// Accepts and serves connections until `stop` is cancelled. Returns when all have ended.
+    ///
+    /// At the limit, new connections are closed at once: their clients then try another member. Idle ones
+    /// stay, since clients would only connect again.
+    async fn accept(
+        self,
+        socket: TcpListener,
+        standby: Option<Arc<Standby>>,
+        stop: CancellationToken,
+    ) {
+        let Self {
+            port,
+            places,
+            server,
+        } = self;
+        let connections = TaskTracker::new();
+        let mut next_warning = Instant::now();
+        let mut report = |reason: &dyn Display| {
+            if next_warning <= Instant::now() {
+                next_warning = Instant::now() + WARNING_INTERVAL;
+                warn!(port, %reason, "cannot accept new connections");
+            }
+        };
+        while let Some(accepted) = stop.run_until_cancelled(socket.accept()).await {
+            let (stream, client) = match accepted {
+                Ok(accepted) => accepted,
+                Err(error) => {
+                    report(&error);
+                    tokio::time::sleep(ACCEPT_RETRY_PAUSE).await;
+                    continue;
+                }
+            };
+            if let Some(address) = places.make_room(client.ip()) {
+                report(&format!(
+                    "{address} has too many unfinished connections; its oldest ones are closed first"
+                ));
+                // Lets the displaced connection close.
+                tokio::task::yield_now().await;
+            }
+            match places.take(client.ip()) {
+                Ok(place) => {
+                    // Without a second descriptor, the connection only stays open during a hang.
+                    let registration = standby.as_ref().map(|to| to.add_connection(&stream));
+                    let served = Arc::clone(&server).serve(stream, place, stop.clone());
+                    connections.spawn(served.map(|()| drop(registration)));
+                }
+                Err(refused) => report(&refused),
+            }
+        }
+        drop(socket);
+        connections.close();
+        connections.wait().await;
+    }
+}

@@ -1,0 +1,185 @@
+//! A client's stream of watchers. It ends before it delivers anything that its user may no longer read.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use bytes::Bytes;
+use futures::StreamExt;
+use raftery_state::auth::{Auth, AuthError, Login, Need};
+use raftery_store::KeyRange;
+use raftery_watch::{NO_WATCH_ID, WatchContent, WatchError, WatchRequest, WatchResponse};
+use tokio::sync::watch;
+
+use super::Client;
+use crate::error::RequestError;
+use crate::pool::Transfer;
+use crate::watch::{WatchRequests, WatchResponses};
+
+/// The ranges of the requested watchers that have no response yet, oldest first.
+type Requested = Arc<Mutex<VecDeque<KeyRange>>>;
+
+/// Sends the requests of a stream.
+#[derive(Debug)]
+pub struct WatchSender {
+    client: Client,
+    requests: WatchRequests,
+    requested: Requested,
+}
+
+/// Receives the responses of a stream. The stream is closed when this is dropped.
+#[derive(Debug)]
+pub struct WatchReceiver {
+    client: Client,
+    responses: WatchResponses,
+    requested: Requested,
+    /// The ranges of the watchers, as of the last response that was returned. Only the ranges of users are
+    /// kept apart: other logins may read all keys or none.
+    watched: HashMap<i64, KeyRange>,
+    auth: watch::Receiver<Arc<Auth>>,
+}
+
+impl Client {
+    /// Opens a stream of watchers.
+    ///
+    /// # Errors
+    /// `NotOpen` or `Learner`.
+    pub fn watch(&self) -> Result<(WatchSender, WatchReceiver), RequestError> {
+        let running = self.handle().running_and_serving()?;
+        let (requests, responses) = running.watch.open();
+        let sender = WatchSender {
+            client: self.clone(),
+            requests,
+            requested: Requested::default(),
+        };
+        let receiver = WatchReceiver {
+            client: self.clone(),
+            responses,
+            requested: Arc::clone(&sender.requested),
+            watched: HashMap::new(),
+            auth: running.shared.auth().subscribe(),
+        };
+        Ok((sender, receiver))
+    }
+}
+
+impl WatchSender {
+    /// Creates a watcher. The response contains its ID, or the reason why it wasn't created.
+    ///
+    /// # Errors
+    /// [`RequestError::Stopped`].
+    pub async fn create(&mut self, request: WatchRequest) -> Result<(), RequestError> {
+        let allowed = self.client.authorize_keys(Need::Read(&request.range)).await;
+        lock(&self.requested).push_back(copy(&request.range));
+        match allowed {
+            // As in etcd, a negative revision is the first reason for a refusal.
+            Err(denial) if request.start_revision >= 0 => {
+                self.requests.refuse(refusal(denial)).await
+            }
+            _ => self.requests.create(request).await,
+        }
+    }
+
+    /// See [`WatchRequests::cancel`].
+    ///
+    /// # Errors
+    /// [`RequestError::Stopped`].
+    pub async fn cancel(&self, watch_id: i64) -> Result<(), RequestError> {
+        self.requests.cancel(watch_id).await
+    }
+
+    /// See [`WatchRequests::request_progress`].
+    ///
+    /// # Errors
+    /// [`RequestError::Stopped`].
+    pub async fn request_progress(&self) -> Result<(), RequestError> {
+        self.requests.request_progress().await
+    }
+}
+
+impl WatchReceiver {
+    /// Returns the next response. Nothing is lost if the call is cancelled.
+    ///
+    /// # Errors
+    /// `RightLost`, or `Stopped` if this member can't serve the stream any more.
+    pub async fn next(&mut self) -> Result<WatchResponse, RequestError> {
+        loop {
+            let response = tokio::select! {
+                biased;
+                response = self.responses.next() => Some(response.ok_or(RequestError::Stopped)?),
+                Ok(()) = self.auth.changed() => None,
+            };
+            // Rights are published before any later event can be read.
+            if response.is_none() || self.auth.has_changed().unwrap_or(true) {
+                self.auth.mark_unchanged();
+                let mut ranges = self.watched.values();
+                ranges.try_for_each(|range| self.client.check_stream(Need::Read(range)))?;
+            }
+            if let Some(response) = response {
+                self.follow(&response)?;
+                return Ok(response);
+            }
+        }
+    }
+
+    /// See [`WatchResponses::transfer`].
+    #[must_use]
+    pub fn transfer(&self) -> Arc<Transfer> {
+        self.responses.transfer()
+    }
+
+    fn follow(&mut self, response: &WatchResponse) -> Result<(), RequestError> {
+        match response.content {
+            WatchContent::Events(..) | WatchContent::Progress => {}
+            WatchContent::Created => {
+                let range = lock(&self.requested).pop_front();
+                let range = range.ok_or(RequestError::Stopped)?;
+                self.client.check_stream(Need::Read(&range))?;
+                let is_user = matches!(self.client.login, Login::User { .. });
+                let id = if is_user {
+                    response.watch_id
+                } else {
+                    NO_WATCH_ID
+                };
+                self.watched.insert(id, range);
+            }
+            WatchContent::Refused(_) => drop(lock(&self.requested).pop_front()),
+            WatchContent::Cancelled
+            | WatchContent::Compacted { .. }
+            | WatchContent::TooLarge { .. } => drop(self.watched.remove(&response.watch_id)),
+        }
+        Ok(())
+    }
+}
+
+fn lock(requested: &Requested) -> MutexGuard<'_, VecDeque<KeyRange>> {
+    requested.lock().expect("no holder of the lock panics")
+}
+
+/// Copies a range, so that it doesn't keep the buffer of its connection alive.
+fn copy(range: &KeyRange) -> KeyRange {
+    let copy = |key: &Bytes| Bytes::copy_from_slice(key);
+    match range {
+        KeyRange::Key(key) => KeyRange::Key(copy(key)),
+        KeyRange::From(start) => KeyRange::From(copy(start)),
+        KeyRange::Span { start, end } => KeyRange::Span {
+            start: copy(start),
+            end: copy(end),
+        },
+    }
+}
+
+/// Go's client recognises the first three texts, and then logs in again.
+fn refusal(denial: AuthError) -> WatchError {
+    WatchError::Denied(match denial {
+        AuthError::InvalidToken => {
+            "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token"
+        }
+        AuthError::OldRevision => {
+            "rpc error: code = InvalidArgument desc = etcdserver: revision of auth store is old"
+        }
+        AuthError::UserEmpty => {
+            "rpc error: code = InvalidArgument desc = etcdserver: user name is empty"
+        }
+        _ => "rpc error: code = PermissionDenied desc = etcdserver: permission denied",
+    })
+}

@@ -1,0 +1,153 @@
+//! Replicates the writes of clients.
+
+use std::sync::Arc;
+
+use raftery_state::auth::Need;
+use raftery_state::command::{Command, Outcome};
+use raftery_store::{StoreError, WriteOp, WriteResult};
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::{Client, reading};
+use crate::answers::{ReservedMemory, SMALL_ANSWER_BYTES_MAX, UNRESERVED_BYTES_MAX};
+use crate::caller::Caller;
+use crate::error::RequestError;
+use crate::handle::Header;
+use crate::running::RunningMember;
+
+impl Client {
+    /// Replicates a client's write and waits until it is applied here. A large response comes with the
+    /// memory that was reserved for it before the write was proposed. The caller must hold that
+    /// reservation until the response is sent.
+    ///
+    /// # Errors
+    /// See [`RequestError`]. After `LeaderChanged`, `TimedOut` and `LeaderFailed`, the write may or may not
+    /// be applied.
+    pub async fn write(
+        &self,
+        op: WriteOp,
+    ) -> Result<(Header, WriteResult, Option<ReservedMemory>), RequestError> {
+        self.authorize_keys(Need::Write(&op)).await?;
+        if op.keeps_values() {
+            // The future of each request is copied several times. Boxes for rare cases keep it small.
+            return Box::pin(self.write_keeping_values(op)).await;
+        }
+        self.check_and_write(op).await
+    }
+
+    /// Replicates a write with `ignore_value`. A request of a few bytes can write megabytes, so the limit on
+    /// proposed bytes doesn't hold it back. Thousands would pass the check of the quota before the first one
+    /// is applied, and then fill the disks of all members.
+    async fn write_keeping_values(
+        &self,
+        op: WriteOp,
+    ) -> Result<(Header, WriteResult, Option<ReservedMemory>), RequestError> {
+        let timeout = self.handle().running_and_serving()?.request_timeout;
+        let permit = Arc::clone(&self.shared.keeping_values).acquire_owned();
+        let Ok(Ok(permit)) = tokio::time::timeout(timeout, permit).await else {
+            return Err(RequestError::TooManyRequests);
+        };
+        let client = self.clone();
+        spawn_write(permit, async move { client.check_and_write(op).await }).await
+    }
+
+    async fn check_and_write(
+        &self,
+        op: WriteOp,
+    ) -> Result<(Header, WriteResult, Option<ReservedMemory>), RequestError> {
+        let running = self.handle().running_and_serving()?;
+        let permit = match &op {
+            WriteOp::Txn(txn) => self.shared.long_txns.admit(running, txn).await?,
+            WriteOp::Put(_) | WriteOp::DeleteRange(_) | WriteOp::Compact { .. } => None,
+        };
+        let Some(permit) = permit else {
+            return self.write_admitted(running, op).await;
+        };
+        let (client, running) = (self.clone(), Arc::clone(running));
+        let write = async move { client.write_admitted(&running, op).await };
+        spawn_write(permit, write).await
+    }
+
+    async fn write_admitted(
+        &self,
+        running: &Arc<RunningMember>,
+        op: WriteOp,
+    ) -> Result<(Header, WriteResult, Option<ReservedMemory>), RequestError> {
+        // The quota is checked before the write is proposed, as in etcd. A write that is in the log is
+        // always executed.
+        if op.adds() && !self.fits_quota(running, op.added_bytes()) {
+            Box::pin(self.wait_for_quota(running, op.added_bytes())).await?;
+        }
+        if op.returns_several_pairs() {
+            return Box::pin(self.write_with_large_answer(running, op)).await;
+        }
+        let mut reserved = None;
+        if op.returns_pairs() {
+            let reserve = async {
+                let bytes = reading::answer_bytes(running, &op).await?;
+                reserve_for_answer(running, bytes).await
+            };
+            reserved = Box::pin(reserve).await?;
+        }
+        let command = Command::Write {
+            op,
+            answer_bytes_max: None,
+        };
+        match running.proposer.replicate_as(&self.login, &command).await? {
+            (_, Outcome::Write(result)) => Ok((self.handle().header(), result?, reserved)),
+            _ => Err(RequestError::LeaderChanged),
+        }
+    }
+
+    /// Replicates a write whose response may be large. The command contains the number of reserved
+    /// bytes. If the response exceeds them when the write is applied, no member executes the write. It
+    /// is then proposed again with twice as much memory.
+    async fn write_with_large_answer(
+        &self,
+        running: &Arc<RunningMember>,
+        op: WriteOp,
+    ) -> Result<(Header, WriteResult, Option<ReservedMemory>), RequestError> {
+        let mut expected = reading::answer_bytes(running, &op).await?;
+        loop {
+            let reserved = reserve_for_answer(running, expected).await?;
+            let bytes = expected.max(SMALL_ANSWER_BYTES_MAX);
+            let command = Command::Write {
+                op: op.clone(),
+                answer_bytes_max: Some(bytes),
+            };
+            match running.proposer.replicate_as(&self.login, &command).await? {
+                (_, Outcome::Write(Err(StoreError::AnswerTooLarge { .. }))) => {
+                    expected = running.answers.next_size(bytes);
+                }
+                (_, Outcome::Write(result)) => {
+                    return Ok((self.handle().header(), result?, reserved));
+                }
+                _ => return Err(RequestError::LeaderChanged),
+            }
+        }
+    }
+}
+
+/// Reserves memory for the answer to a write, unless it is tiny. The write waits for that, rather than its
+/// answer being dropped once it is applied.
+async fn reserve_for_answer(
+    running: &RunningMember,
+    bytes: u64,
+) -> Result<Option<ReservedMemory>, RequestError> {
+    if bytes <= UNRESERVED_BYTES_MAX {
+        return Ok(None);
+    }
+    let reserved = running.answers.reserve(bytes, running.request_timeout);
+    reserved.await.map(Some)
+}
+
+/// Starts a write in a task that holds `permit`, since the write is applied even if its client leaves.
+fn spawn_write<T: Send + 'static>(
+    permit: OwnedSemaphorePermit,
+    write: impl Future<Output = Result<T, RequestError>> + Send + 'static,
+) -> impl Future<Output = Result<T, RequestError>> {
+    let written = tokio::spawn(Caller::current().scope(async move {
+        let _permit = permit;
+        write.await
+    }));
+    async { written.await.map_err(|_| RequestError::Stopped)? }
+}
