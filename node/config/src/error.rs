@@ -22,8 +22,8 @@ pub struct HarmfulOverride {
 /// A value that can't be parsed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ValueError {
-    /// Not a URL of the form `http[s]://host:port`.
-    #[error("{url:?} is not of the form http[s]://host:port: {why}")]
+    /// Not a URL of the form `http[s]://host:port` or `unix[s]://path`.
+    #[error("{url:?} is not of the form {}: {why}", if .url.trim().starts_with("unix") { "unix[s]://path" } else { "http[s]://host:port" })]
     Url {
         /// The text that isn't a valid URL.
         url: String,
@@ -80,6 +80,20 @@ pub enum ConfigError {
     /// The settings of an import are impossible.
     #[error("{0}")]
     Import(&'static str),
+    /// `--auth-token` can't be parsed.
+    #[error("--auth-token: {0}")]
+    AuthToken(String),
+    /// Two settings list the first members.
+    #[error("--discovery-srv and --initial-cluster exclude each other; remove one of them")]
+    DiscoveryAndInitialCluster,
+    /// A setting has characters that DNS doesn't permit.
+    #[error("--{flag}={name:?} is not a name in DNS, such as example.com")]
+    DnsName {
+        /// Name of the flag.
+        flag: &'static str,
+        /// Its value.
+        name: String,
+    },
     /// A name that isn't valid in `--initial-cluster`.
     #[error("--name={0:?} must not be empty nor contain '=', ',' or white space")]
     Name(String),

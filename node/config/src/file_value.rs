@@ -15,9 +15,10 @@ use serde::de::{
 use crate::compaction::CompactionRetention;
 use crate::durations::{Interval, TimeSpan};
 use crate::features::FeatureGates;
+use crate::listen_url::ListenUrls;
 use crate::log::{LogOutputs, LogRotation};
 use crate::names::Names;
-use crate::url::{InitialCluster, ListenUrls, Urls};
+use crate::url::{InitialCluster, Urls};
 use crate::values::{ClusterState, CompactionMode, LogFormat, LogLevel, yaml_switch};
 
 /// Floating-point numbers above this may have been rounded.

@@ -17,7 +17,7 @@ pub struct ImportConfig {
     pub is_awaited: bool,
     /// The revision rises by this number after an import, and after `--force-new-cluster`.
     pub bump_revision: u64,
-    /// Whether data with authentication enabled is imported without its users.
+    /// Whether data is imported without its users and roles.
     pub drop_users: bool,
 }
 

@@ -18,14 +18,17 @@
 //! This crate contains only settings that may differ between nodes. Settings that all members share
 //! are replicated and changed by log entries.
 
+mod auth;
 mod cluster_start;
 mod compaction;
+mod discovery;
 mod durations;
 mod error;
 mod features;
 mod file;
 mod file_value;
 mod import;
+mod listen_url;
 mod log;
 mod names;
 mod node_config;
@@ -37,12 +40,15 @@ mod tls;
 mod url;
 mod values;
 
+pub use auth::{AuthConfig, JwtConfig, TokenKind};
 pub use cluster_start::ClusterStart;
 pub use compaction::{AutoCompaction, CompactionRetention};
+pub use discovery::SrvDiscovery;
 pub use durations::{Interval, TimeSpan};
 pub use error::{ConfigError, HarmfulOverride, UsageError, ValueError};
 pub use features::FeatureGates;
 pub use import::ImportConfig;
+pub use listen_url::{ListenAddress, ListenUrl, ListenUrls};
 pub use log::{LogConfig, LogOutput, LogOutputs, LogRotation};
 pub use names::Names;
 pub use node_config::NodeConfig;
@@ -51,7 +57,7 @@ pub use parse::{Invocation, parse};
 pub use tls::{
     CertificateFiles, CertificateSource, OPERATOR_COMMON_NAME, PortTlsConfig, TlsConfig,
 };
-pub use url::{InitialCluster, ListenUrl, ListenUrls, Urls, host_of, parse_url};
+pub use url::{InitialCluster, Urls, has_tls, host_of, parse_url, socket_of};
 pub use values::{ClusterState, CompactionMode, LogFormat, LogLevel};
 
 /// The version of etcd that clients see in `/version`, `Status.version` and `--version`. They use it to

@@ -7,14 +7,17 @@ use std::num::NonZeroU8;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::auth::AuthConfig;
 use crate::cluster_start::ClusterStart;
 use crate::compaction::AutoCompaction;
+use crate::discovery::SrvDiscovery;
 use crate::error::{ConfigError, HarmfulOverride};
 use crate::import::ImportConfig;
+use crate::listen_url::ListenUrl;
 use crate::log::LogConfig;
+use crate::names::Names;
 use crate::options::Options;
 use crate::tls::TlsConfig;
-use crate::url::ListenUrl;
 
 const NAME_DEFAULT: &str = "default";
 const CLIENT_PORT_DEFAULT: u16 = 2379;
@@ -66,6 +69,8 @@ pub struct NodeConfig {
     pub listen_admin_urls: Vec<ListenUrl>,
     /// How a node without data becomes a member of a cluster.
     pub start: ClusterStart,
+    /// If set, a node without data replaces the members in `start` by those that it finds in DNS.
+    pub discovery: Option<SrvDiscovery>,
     /// Whether a node with data continues as the only member, under a new lineage.
     pub force_new_cluster: bool,
     /// The data with which a new cluster begins.
@@ -123,6 +128,14 @@ pub struct NodeConfig {
     pub corrupt_check_time: Option<Duration>,
     /// Time between comparisons of the members' compacted data. `None`: it isn't compared.
     pub compact_hash_check_time: Option<Duration>,
+    /// Whether etcd's API is served as JSON, too.
+    pub enable_grpc_gateway: bool,
+    /// The origins whose pages may read HTTP answers. Never empty; `*` stands for all.
+    pub cors: Vec<String>,
+    /// The hosts that HTTP requests without TLS may name. Never empty; `*` stands for all.
+    pub host_whitelist: Vec<String>,
+    /// The settings of logins.
+    pub auth: AuthConfig,
     /// The settings of the log.
     pub log: LogConfig,
     /// The TLS settings of the ports.
@@ -166,6 +179,7 @@ impl Default for NodeConfig {
             listen_probe_urls: Vec::new(),
             listen_admin_urls: Vec::new(),
             start: ClusterStart::alone(NAME_DEFAULT, &peer_urls),
+            discovery: None,
             force_new_cluster: false,
             import: ImportConfig::default(),
             heartbeat_interval: Duration::from_millis(100),
@@ -193,6 +207,10 @@ impl Default for NodeConfig {
             strict_reconfig_check: true,
             corrupt_check_time: None,
             compact_hash_check_time: None,
+            enable_grpc_gateway: true,
+            cors: names_or_all(None),
+            host_whitelist: names_or_all(None),
+            auth: AuthConfig::default(),
             log: LogConfig::default(),
             tls: TlsConfig::default(),
             ledger_mongodb_uri_file: None,
@@ -219,6 +237,12 @@ fn given_path(path: &Option<PathBuf>) -> Option<PathBuf> {
     path.clone().filter(|path| !path.as_os_str().is_empty())
 }
 
+/// As in etcd, an empty list of origins or hosts permits all.
+fn names_or_all(given: Option<Names>) -> Vec<String> {
+    let given = given.filter(|names| !names.0.is_empty());
+    given.map_or_else(|| vec!["*".to_owned()], |names| names.0)
+}
+
 impl NodeConfig {
     /// Fills in the defaults and validates the result.
     pub fn from_options(mut options: Options) -> Result<Self, ConfigError> {
@@ -230,8 +254,12 @@ impl NodeConfig {
             import: ImportConfig::from_options(&options)?,
             data_dir: data_dir_of(&options),
             wal_dir: given_path(&options.wal_dir),
+            cors: names_or_all(options.cors.take()),
+            host_whitelist: names_or_all(options.host_whitelist.take()),
             ..Self::default()
         };
+        config.auth = AuthConfig::from_options(&options, &mut config.warnings)?;
+        config.discovery = SrvDiscovery::from_options(&options, &mut config.warnings)?;
         /// Replaces the defaults of these fields by the given options.
         macro_rules! set {
             ($($field:ident),* $(,)?) => {
@@ -276,6 +304,7 @@ impl NodeConfig {
             ledger_mongodb_cert_key_file,
             ledger_drop_oldest,
             probe_metrics,
+            enable_grpc_gateway,
         );
         config.ledger_mongodb_tls |= config.ledger_mongodb_ca_file.is_some()
             || config.ledger_mongodb_cert_key_file.is_some();
@@ -292,6 +321,7 @@ impl NodeConfig {
         config.share_ports();
         config.cap_request_bytes();
         config.warn_of_months();
+        config.warn_of_useless_origins();
         config.validate()?;
         Ok(config)
     }
@@ -305,10 +335,9 @@ impl NodeConfig {
         );
         let mut confined = Vec::new();
         for url in std::mem::take(&mut self.listen_admin_urls) {
-            let is_open = !url.is_https() && !url.address().ip().is_loopback();
-            let url = match is_open {
-                true => ListenUrl::localhost(url.address().port()),
-                false => url,
+            let url = match url.tcp_address() {
+                Some(address) if url.is_open_to_network() => ListenUrl::localhost(address.port()),
+                _ => url,
             };
             if !confined.contains(&url) {
                 confined.push(url);
@@ -327,7 +356,7 @@ impl NodeConfig {
             &mut self.listen_admin_urls,
         ];
         let urls: Vec<&mut ListenUrl> = lists.into_iter().flatten().collect();
-        let addresses: Vec<_> = urls.iter().map(|url| url.address()).collect();
+        let addresses: Vec<_> = urls.iter().filter_map(|url| url.tcp_address()).collect();
         for url in urls {
             url.make_room_for(&addresses);
         }
@@ -341,6 +370,16 @@ impl NodeConfig {
                 self.max_request_bytes
             ));
             self.max_request_bytes = REQUEST_BYTES_MAX;
+        }
+    }
+
+    fn warn_of_useless_origins(&mut self) {
+        for origin in self.cors.iter().filter(|origin| *origin != "*") {
+            if (origin.split_once("://")).is_none_or(|(_, host)| host.contains(['/', '*'])) {
+                self.warnings.push(format!(
+                    "--cors: {origin:?} matches no page; an origin looks like https://example.com:8443"
+                ));
+            }
         }
     }
 

@@ -10,18 +10,22 @@ use crate::compaction::CompactionRetention;
 use crate::durations::{Interval, TimeSpan};
 use crate::features::FeatureGates;
 use crate::file_value::next_value;
+use crate::listen_url::ListenUrls;
 use crate::log::{LogOutputs, LogRotation};
 use crate::names::Names;
-use crate::url::{InitialCluster, ListenUrls, Urls};
+use crate::url::{InitialCluster, Urls};
 use crate::values::{ClusterState, CompactionMode, LogFormat, LogLevel};
 
 // Headings in the output of --help. Its texts are the comments of the fields below.
 const MEMBER: &str = "Member";
-const ADDRESSES: &str = "Addresses (http://host:port or https://host:port, separated by commas; \
+const ADDRESSES: &str = "Addresses (http[s]://host:port or unix[s]://path, separated by commas; \
                          0.0.0.0 and [::] each serve IPv4 and IPv6)";
-pub(crate) const TLS: &str = "TLS for https URLs (changed files take effect without a restart)";
+pub(crate) const TLS: &str =
+    "TLS for https and unixs URLs (changed files take effect without a restart)";
 const FORMING: &str = "Forming a cluster (used only while the node has no data)";
 const CLIENTS: &str = "Limits for clients";
+const HTTP: &str = "Clients that use HTTP";
+const LOGINS: &str = "Logins (used once authentication is enabled)";
 const CLUSTER: &str = "Work of the leader";
 const LEDGER: &str = "Ledger";
 const LOG: &str = "Log";
@@ -202,6 +206,11 @@ options! {
     FORMING {
         /// The initial members with their peer URLs: NAME=URL,NAME=URL [default: only this member].
         initial_cluster: InitialCluster = "MEMBERS",
+        /// Instead of --initial-cluster: find the members by the SRV records _etcd-server-ssl._tcp.DOMAIN
+        /// and _etcd-server._tcp.DOMAIN.
+        discovery_srv: String = "DOMAIN",
+        /// Look up _etcd-server-ssl-NAME and _etcd-server-NAME instead.
+        discovery_srv_name: String = "NAME",
         /// "new" to create a cluster, "existing" to join one that has added this member [default: new].
         initial_cluster_state: ClusterState = "STATE",
         /// Distinguishes clusters that were created with the same addresses [default: etcd-cluster].
@@ -221,7 +230,7 @@ options! {
         /// With an import or --force-new-cluster: raise the revision by this number and compact all
         /// history, so that watchers list again [default: 0].
         bump_revision: u64 = "COUNT",
-        /// Import data even if etcd had authentication enabled. Every client can then use all keys.
+        /// Import data without its users and roles. Every client can then use all keys.
         drop_users: bool = SWITCH,
     }
     CLIENTS {
@@ -249,6 +258,25 @@ options! {
         watch_progress_notify_interval: TimeSpan = "TIME",
         /// Log a warning if a request takes longer than this; 0 means the default [default: 300ms].
         warning_unary_request_duration: TimeSpan = "TIME",
+    }
+    HTTP {
+        /// Serve etcd's API as JSON under /v3/ [default: true].
+        enable_grpc_gateway: bool = SWITCH,
+        /// Origins whose pages a browser lets read the answers, separated by commas; * or nothing for all
+        /// [default: *].
+        cors: Names = "ORIGINS",
+        /// Host names, without a port, that HTTP requests without TLS may have in their Host header; * or
+        /// nothing for all [default: *].
+        host_whitelist: Names = "HOSTS",
+    }
+    LOGINS {
+        /// Kind of tokens: simple, or jwt,sign-method=RS256,priv-key=FILE[,pub-key=FILE][,ttl=5m]
+        /// [default: simple].
+        auth_token: String = "KIND",
+        /// Lifetime of simple tokens; 0 means the default [default: 300].
+        auth_token_ttl: u32 = "SECONDS",
+        /// Cost of new password hashes, from 4 to 31. Each step doubles the time of a login [default: 10].
+        bcrypt_cost: u32 = "COST",
     }
     CLUSTER {
         /// Compact old revisions automatically: those that were replaced so long ago (5 for hours, or

@@ -1,7 +1,7 @@
 //! Settings of etcd that aren't [`Options`](crate::Options): most have no effect in this node, and some
 //! it can't obey yet.
 //!
-//! Ignoring a setting must be safe. So one that protects data, such as a list of hosts, ends the process,
+//! Ignoring a setting must be safe. So one that decides which cluster the node joins ends the process,
 //! unless it has the value that etcd uses anyway.
 
 use std::collections::BTreeMap;
@@ -12,19 +12,17 @@ use crate::error::UsageError;
 use crate::values::yaml_switch;
 
 /// Flags without effect. They take a value.
-const IGNORED: [&str; 24] = [
+const IGNORED: [&str; 23] = [
     "backend-batch-interval",
     "backend-batch-limit",
     "backend-bbolt-freelist-type",
     "bootstrap-defrag-threshold-megabytes",
-    // etcd connects to its own client port with these, for its JSON gateway.
+    // etcd's JSON gateway connects to its own client port with these. This node's makes no connection.
     "client-cert-file",
     "client-key-file",
     // Compaction takes effect at once, and space is freed in steps of bounded duration.
     "compaction-batch-limit",
     "compaction-sleep-interval",
-    // Browsers show no answer to the pages of other origins.
-    "cors",
     "discovery-fallback",
     "distributed-tracing-address",
     "distributed-tracing-instance-id",
@@ -43,9 +41,8 @@ const IGNORED: [&str; 24] = [
 ];
 
 /// Flags without effect that may stand without a value.
-const IGNORED_SWITCHES: [&str; 9] = [
+const IGNORED_SWITCHES: [&str; 8] = [
     "enable-distributed-tracing",
-    "enable-grpc-gateway",
     "enable-pprof",
     "initial-election-tick-advance",
     "memory-mlock",
@@ -75,17 +72,11 @@ const OBSOLETE: [&str; 15] = [
     "vv",
 ];
 
-const AUTHENTICATION: &str = "authentication";
-const DISCOVERY: &str = "discovery";
-const HOST_CHECK: &str = "a check of host names";
+const DISCOVERY: &str = "discovery through another etcd; use --initial-cluster or --discovery-srv";
 
 /// Flags that this node can't obey yet: the missing feature, and the value that etcd uses by default. A
 /// default of true or false means that the flag may stand without a value.
-const UNSUPPORTED: [(&str, &str, &str); 19] = [
-    ("auth-token", AUTHENTICATION, "simple"),
-    ("auth-token-ttl", AUTHENTICATION, "300"),
-    ("bcrypt-cost", AUTHENTICATION, "10"),
-    ("host-whitelist", HOST_CHECK, "*"),
+const UNSUPPORTED: [(&str, &str, &str); 13] = [
     ("discovery-cacert", DISCOVERY, ""),
     ("discovery-cert", DISCOVERY, ""),
     ("discovery-dial-timeout", DISCOVERY, "2s"),
@@ -97,18 +88,18 @@ const UNSUPPORTED: [(&str, &str, &str); 19] = [
     ("discovery-key", DISCOVERY, ""),
     ("discovery-password", DISCOVERY, ""),
     ("discovery-request-timeout", DISCOVERY, "5s"),
-    ("discovery-srv", DISCOVERY, ""),
-    ("discovery-srv-name", DISCOVERY, ""),
     ("discovery-token", DISCOVERY, ""),
     ("discovery-user", DISCOVERY, ""),
 ];
 
 /// Keys of files without effect that aren't flags. etcd has removed most of them.
-const IGNORED_KEYS: [&str; 15] = [
+const IGNORED_KEYS: [&str; 16] = [
     "client-transport-security.client-cert-file",
     "client-transport-security.client-key-file",
     "client-transport-security.skip-client-san-verification",
     "debug",
+    // Only with a value that is neither true nor false.
+    "enable-grpc-gateway",
     "enable-v2",
     "grpc-additional-server-options",
     "log-package-levels",
@@ -157,7 +148,7 @@ pub(crate) fn help() -> String {
     format!(
         "Flags of etcd without effect:\n{}\n\n\
          Flags of etcd that end the node unless they have etcd's default, since it has no \
-         authentication,\ndiscovery and check of host names yet:\n{}",
+         discovery\nthrough another etcd:\n{}",
         wrap(ignored),
         wrap(unsupported)
     )

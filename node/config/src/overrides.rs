@@ -7,10 +7,11 @@ use std::io;
 use std::path::Path;
 
 use crate::error::HarmfulOverride;
+use crate::listen_url::ListenUrls;
 use crate::node_config::{NodeConfig, data_dir_of};
 use crate::options::{Options, variable_of};
 use crate::tls::PortTlsConfig;
-use crate::url::ListenUrls;
+use crate::url::has_tls;
 
 /// The settings by their origin, in the order of precedence.
 pub(crate) struct Origins<'a> {
@@ -121,7 +122,7 @@ fn harm(key: &str, intended: &Options, actual: &Options, config: &NodeConfig) ->
 }
 
 fn lost_tls([intended, actual]: [Vec<String>; 2]) -> Option<String> {
-    let is_https = |url: &String| url.starts_with("https:");
+    let is_https = |url: &String| has_tls(url);
     let mut plain = actual.iter().filter(|url| !is_https(url));
     let new = plain.find(|url| !intended.contains(url))?;
     let had_tls = intended.iter().any(is_https);

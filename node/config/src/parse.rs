@@ -11,11 +11,12 @@ use clap::{Arg, Command, CommandFactory, FromArgMatches, Parser};
 use crate::error::UsageError;
 use crate::features::FeatureGates;
 use crate::file::parse_file;
+use crate::listen_url::ListenUrl;
 use crate::node_config::NodeConfig;
 use crate::options::{Options, SWITCH, TLS, variable_of};
 use crate::other_settings::{self, OtherSettings};
 use crate::overrides::Origins;
-use crate::url::{ListenUrl, Urls};
+use crate::url::Urls;
 use crate::values::parse_switch;
 use crate::{ETCD_VERSION, VERSION};
 
@@ -36,9 +37,12 @@ pub enum Invocation {
 /// Flags that can't be set by a variable. Container images set `ETCD_VERSION` for other purposes.
 const FLAGS_WITHOUT_VARIABLE: [&str; 2] = ["help", "version"];
 
-/// As in etcd, these flags count as missing if their value is empty. Scripts pass them so.
-const FLAGS_THAT_MAY_BE_EMPTY: [&str; 6] = [
+/// These flags count as missing if their value is empty. Scripts pass them so.
+const FLAGS_THAT_MAY_BE_EMPTY: [&str; 9] = [
+    "--auth-token",
+    "--auth-token-ttl",
     "--auto-compaction-retention",
+    "--bcrypt-cost",
     "--config-file",
     "--data-dir",
     "--log-format",
@@ -188,14 +192,7 @@ pub fn parse(
 /// lead nowhere, so this advertises the URLs that the node listens on.
 fn advertise_listen_urls(options: &mut Options, warnings: &mut Vec<String>) {
     if let (Some(listened), None) = (&options.listen_client_urls, &options.advertise_client_urls) {
-        let urls = Urls(
-            listened
-                .0
-                .iter()
-                .copied()
-                .map(ListenUrl::to_local_url)
-                .collect(),
-        );
+        let urls = Urls(listened.0.iter().map(ListenUrl::to_local_url).collect());
         warnings.push(format!(
             "advertise-client-urls is not set, so the member list sends clients to {urls}"
         ));

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::error::ConfigError;
+use crate::listen_url::{ListenUrl, ListenUrls};
 use crate::names::Names;
 use crate::options::Options;
-use crate::url::{ListenUrl, ListenUrls};
 
 /// The admin port accepts only certificates with this common name. No pod can have it as its name.
 pub const OPERATOR_COMMON_NAME: &str = "raftery:operator";
@@ -182,7 +182,7 @@ impl PortTlsConfig {
     fn check(
         &self,
         (port, prefix): (&'static str, &'static str),
-        https_url: Option<ListenUrl>,
+        https_url: Option<&ListenUrl>,
         has_http_url: bool,
         warnings: &mut Vec<String>,
     ) -> Result<(), ConfigError> {
@@ -193,7 +193,7 @@ impl PortTlsConfig {
                  without a certificate and without encryption. Use https:// to protect it"
             ));
         }
-        let Some(url) = https_url.map(|url| url.to_string()) else {
+        let Some(url) = https_url.map(ToString::to_string) else {
             return Ok(());
         };
         if self.certificate.is_none() {
@@ -224,7 +224,7 @@ fn source(
     options: &Options,
     files: Option<CertificateFiles>,
     auto_tls: Option<bool>,
-    https_url: Option<ListenUrl>,
+    https_url: Option<&ListenUrl>,
 ) -> Result<Option<CertificateSource>, ConfigError> {
     if let Some(files) = files {
         return Ok(Some(CertificateSource::Files(files)));
@@ -262,8 +262,8 @@ fn names(given: &Option<Names>) -> Vec<String> {
     given.clone().unwrap_or_default().0
 }
 
-fn https_url(urls: &Option<ListenUrls>) -> Option<ListenUrl> {
-    urls.as_ref()?.0.iter().copied().find(ListenUrl::is_https)
+fn https_url(urls: &Option<ListenUrls>) -> Option<&ListenUrl> {
+    urls.as_ref()?.0.iter().find(|url| url.is_https())
 }
 
 fn has_http_url(urls: &Option<ListenUrls>) -> bool {

@@ -1,33 +1,80 @@
-//! URLs to listen on and URLs to advertise.
+//! URLs under which members and clients reach a node.
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::Path;
 use std::str::FromStr;
 
 use crate::error::ValueError;
 use crate::values::serde_as_text;
 
-/// Checks a URL to advertise, `http[s]://host:port`, and returns it without surrounding white space.
-/// The host may be a name.
+/// The longest path of a Unix socket on Linux.
+const SOCKET_PATH_BYTES_MAX: usize = 107;
+
+/// Checks a URL to advertise, `http[s]://host:port` or `unix[s]://path`, and returns it without
+/// surrounding white space. The host may be a name.
 pub fn parse_url(text: &str) -> Result<String, ValueError> {
-    let (scheme, host, port) = split_url(text.trim()).map_err(|why| ValueError::Url {
+    let url = text.trim();
+    let checked = match socket_text(url) {
+        Some(path) => check_socket_path(path).map(|()| url.to_owned()),
+        None => split_url(url).map(|(scheme, host, port)| format!("{scheme}://{host}:{port}")),
+    };
+    checked.map_err(|why| ValueError::Url {
         url: text.to_owned(),
         why,
-    })?;
-    Ok(format!("{scheme}://{host}:{port}"))
+    })
 }
 
-/// Returns the host of a valid URL, in brackets if it is an IPv6 address.
+/// Returns the host of a valid URL, in brackets if it is an IPv6 address. As in etcd's clients, the host of
+/// a Unix socket is the name of its file, without `:port`.
 #[must_use]
 pub fn host_of(url: &str) -> Option<&str> {
-    split_url(url).ok().map(|(_, host, _)| host)
+    let Some(path) = socket_text(url) else {
+        return split_url(url).ok().map(|(_, host, _)| host);
+    };
+    let name = path.rsplit('/').next()?;
+    Some(name.rsplit_once(':').map_or(name, |(host, _)| host))
+}
+
+/// Returns the file if the URL is that of a Unix socket. `unix://localhost:2379` is the file
+/// `localhost:2379` in the working directory.
+#[must_use]
+pub fn socket_of(url: &str) -> Option<&Path> {
+    socket_text(url).map(Path::new)
+}
+
+/// Returns true if connections to this URL use TLS.
+#[must_use]
+pub fn has_tls(url: &str) -> bool {
+    url.starts_with("https:") || url.starts_with("unixs:")
+}
+
+pub(crate) fn socket_text(url: &str) -> Option<&str> {
+    let rest = (url.strip_prefix("unix:")).or_else(|| url.strip_prefix("unixs:"))?;
+    Some(rest.strip_prefix("//").unwrap_or(rest))
+}
+
+pub(crate) fn check_socket_path(path: &str) -> Result<(), &'static str> {
+    if path.is_empty() || path.ends_with('/') {
+        Err("the name of the socket file is missing")
+    } else if path.len() > SOCKET_PATH_BYTES_MAX {
+        Err(
+            "the path is longer than 107 bytes, the limit for sockets; use a shorter or a relative one",
+        )
+    } else if path.starts_with('@') {
+        Err("abstract sockets are not supported; name a file")
+    } else if path.contains(|c: char| c.is_control() || "?#%,".contains(c)) {
+        // Clients would take these for parts of a URL or of a list, and look for another file.
+        Err("the path contains ?, #, %, a comma or a control character")
+    } else {
+        Ok(())
+    }
 }
 
 /// Parses scheme, host (in brackets if it is an IPv6 address) and port. Nothing may follow.
 pub(crate) fn split_url(url: &str) -> Result<(&str, &str, u16), &'static str> {
     let Some((scheme @ ("http" | "https"), rest)) = url.split_once("://") else {
-        return Err("it doesn't start with http:// or https://");
+        return Err("it doesn't start with http://, https://, unix:// or unixs://");
     };
     if rest.contains(['/', '?', '#', '@']) {
         return Err("it contains more than host and port");
@@ -50,122 +97,6 @@ pub(crate) fn split_url(url: &str) -> Result<(&str, &str, u16), &'static str> {
     }
 }
 
-/// A URL to listen on: `http[s]://address:port`. The address is an IP address or `localhost`.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct ListenUrl {
-    host: ListenHost,
-    port: u16,
-    is_https: bool,
-    /// Whether another URL of the node has this port in the other version of IP.
-    shares_port: bool,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-enum ListenHost {
-    Localhost,
-    Ip(IpAddr),
-}
-
-impl ListenUrl {
-    /// Returns `http://localhost:<port>`.
-    #[must_use]
-    pub const fn localhost(port: u16) -> Self {
-        Self {
-            host: ListenHost::Localhost,
-            port,
-            is_https: false,
-            shares_port: false,
-        }
-    }
-
-    /// Returns `http://0.0.0.0:<port>`, which stands for all addresses of the machine.
-    #[must_use]
-    pub const fn any(port: u16) -> Self {
-        Self {
-            host: ListenHost::Ip(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
-            port,
-            is_https: false,
-            shares_port: false,
-        }
-    }
-
-    /// Returns true if connections to this URL use TLS.
-    #[must_use]
-    pub const fn is_https(&self) -> bool {
-        self.is_https
-    }
-
-    /// Returns true if this URL stands for all addresses of IPv4 and of IPv6. As in etcd, both `0.0.0.0`
-    /// and `[::]` do, unless another URL needs the port in the other version.
-    #[must_use]
-    pub const fn serves_both_ip_versions(&self) -> bool {
-        self.address().ip().is_unspecified() && !self.shares_port
-    }
-
-    /// Returns a URL under which clients on this machine reach this one.
-    pub(crate) fn to_local_url(mut self) -> String {
-        if self.address().ip().is_unspecified() {
-            self.host = ListenHost::Localhost;
-        }
-        self.to_string()
-    }
-
-    /// Restricts this URL to its own version of IP if one of `others` needs the port in the other one.
-    pub(crate) fn make_room_for(&mut self, others: &[SocketAddr]) {
-        let own = self.address();
-        let competes =
-            |other: &SocketAddr| other.port() == own.port() && other.is_ipv4() != own.is_ipv4();
-        self.shares_port = own.port() != 0 && others.iter().any(competes);
-    }
-
-    /// The socket address to bind. `localhost` is 127.0.0.1, as in etcd. With port 0, the system
-    /// selects a free port.
-    #[must_use]
-    pub const fn address(&self) -> SocketAddr {
-        match self.host {
-            ListenHost::Localhost => SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), self.port),
-            ListenHost::Ip(ip) => SocketAddr::new(ip, self.port),
-        }
-    }
-}
-
-impl fmt::Display for ListenUrl {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let scheme = if self.is_https { "https" } else { "http" };
-        match self.host {
-            ListenHost::Localhost => write!(f, "{scheme}://localhost:{}", self.port),
-            ListenHost::Ip(ip) => write!(f, "{scheme}://{}", SocketAddr::new(ip, self.port)),
-        }
-    }
-}
-
-impl FromStr for ListenUrl {
-    type Err = ValueError;
-    fn from_str(text: &str) -> Result<Self, ValueError> {
-        let text = text.trim();
-        let error = |why| ValueError::ListenUrl {
-            url: text.to_owned(),
-            why,
-        };
-        let (scheme, host, port) = split_url(text).map_err(error)?;
-        let host = match host.trim_start_matches('[').trim_end_matches(']') {
-            "localhost" => ListenHost::Localhost,
-            ip => ListenHost::Ip(
-                ip.parse()
-                    .map_err(|_| error("the host must be an IP address or localhost"))?,
-            ),
-        };
-        Ok(Self {
-            host,
-            port,
-            is_https: scheme == "https",
-            shares_port: false,
-        })
-    }
-}
-
-serde_as_text!(ListenUrl);
-
 /// Splits a list at commas and trims the items.
 pub(crate) fn split_list(text: &str) -> impl Iterator<Item = &str> {
     text.split(',')
@@ -182,38 +113,6 @@ pub(crate) fn write_comma_separated(
         write!(f, "{comma}{one}")?;
     }
     Ok(())
-}
-
-/// URLs to listen on, separated by commas. As in etcd, the list may be empty and may repeat a URL.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct ListenUrls(pub Vec<ListenUrl>);
-
-impl FromStr for ListenUrls {
-    type Err = ValueError;
-    fn from_str(text: &str) -> Result<Self, ValueError> {
-        let mut urls = Vec::new();
-        for url in split_list(text) {
-            let url = url.parse()?;
-            if !urls.contains(&url) {
-                urls.push(url);
-            }
-        }
-        Ok(Self(urls))
-    }
-}
-
-impl fmt::Display for ListenUrls {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write_comma_separated(f, &self.0)
-    }
-}
-
-serde_as_text!(ListenUrls);
-
-impl From<ListenUrls> for Vec<ListenUrl> {
-    fn from(urls: ListenUrls) -> Self {
-        urls.0
-    }
 }
 
 /// URLs to advertise, separated by commas. Each is checked by [`parse_url`].
@@ -289,17 +188,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn listen_urls_are_addresses_or_localhost() {
-        let urls: ListenUrls =
-            "http://localhost:2379, http://0.0.0.0:1,https://[::]:2,http://0.0.0.0:1"
-                .parse()
-                .expect("valid");
-        let addresses: Vec<String> = urls.0.iter().map(|u| u.address().to_string()).collect();
-        assert_eq!(addresses, ["127.0.0.1:2379", "0.0.0.0:1", "[::]:2"]);
-        assert_eq!(
-            urls.to_string(),
-            "http://localhost:2379,http://0.0.0.0:1,https://[::]:2"
-        );
+    fn sockets_have_every_spelling_of_etcd() {
+        for (url, path, host) in [
+            ("unix://localhost:2379", "localhost:2379", "localhost"),
+            ("unixs:///run/etcd/a.sock", "/run/etcd/a.sock", "a.sock"),
+            ("unix://run/127.0.0.1:1", "run/127.0.0.1:1", "127.0.0.1"),
+            ("unixs:/run/a", "/run/a", "a"),
+            ("unix:a", "a", "a"),
+        ] {
+            assert_eq!(parse_url(url).as_deref(), Ok(url));
+            assert_eq!(socket_of(url), Some(Path::new(path)));
+            assert_eq!(host_of(url), Some(host));
+            assert_eq!(has_tls(url), url.starts_with("unixs"));
+        }
+        let longest = format!("unix://{}", "a".repeat(SOCKET_PATH_BYTES_MAX));
+        assert!(parse_url(&longest).is_ok());
+        let message = parse_url(&format!("{longest}a")).unwrap_err().to_string();
+        assert!(message.contains("longer than 107 bytes"), "{message}");
     }
 
     #[test]
@@ -307,9 +212,17 @@ mod tests {
         for (url, why) in [
             (
                 "localhost:2379",
-                "it doesn't start with http:// or https://",
+                "it doesn't start with http://, https://, unix:// or unixs://",
             ),
-            ("unixs://a:1", "it doesn't start with http:// or https://"),
+            ("unixs://", "the name of the socket file is missing"),
+            (
+                "unix://@a",
+                "abstract sockets are not supported; name a file",
+            ),
+            (
+                "unix:///a?b",
+                "the path contains ?, #, %, a comma or a control character",
+            ),
             ("http://localhost", "the port is missing"),
             ("http://:1", "the host is missing"),
             ("http://a:70000", "the port is not a number up to 65535"),
@@ -328,13 +241,6 @@ mod tests {
                 })
             );
         }
-        let error = "http://node-0:2379"
-            .parse::<ListenUrl>()
-            .expect_err("a name");
-        assert_eq!(
-            error.to_string(),
-            "cannot listen on \"http://node-0:2379\": the host must be an IP address or localhost"
-        );
     }
 
     #[test]

@@ -59,7 +59,7 @@ async fn is_healthy(address: std::net::SocketAddr) -> std::io::Result<bool> {
 
 /// Runs a node until it is healthy, or until `time_max` has passed. Returns true if it was healthy.
 async fn becomes_healthy(config: NodeConfig, time_max: Duration) -> bool {
-    let address = config.listen_metrics_urls[0].address();
+    let address = config.listen_metrics_urls[0].tcp_address().unwrap();
     let shutdown = CancellationToken::new();
     let stop = shutdown.clone().drop_guard();
     let probe = async {

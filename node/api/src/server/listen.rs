@@ -4,7 +4,6 @@ mod sockets;
 
 use std::fmt::Display;
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,7 +35,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 #[error("cannot listen on {address} for the {purpose} port")]
 pub struct ListenError {
     purpose: &'static str,
-    address: SocketAddr,
+    address: String,
     source: io::Error,
 }
 
@@ -73,10 +72,9 @@ impl<S: Services> Port<'_, S> {
         let places = Places::new(metrics.port(purpose), self.connections_max, has_tls);
         let mut standby = None;
         for url in self.urls {
-            let address = url.address();
             let failed = |source| ListenError {
                 purpose,
-                address,
+                address: url.address().to_string(),
                 source,
             };
             let server = Arc::new(self.server(url, metrics).map_err(failed)?);

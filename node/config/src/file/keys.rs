@@ -8,6 +8,8 @@ use serde::{Deserialize, Deserializer};
 use serde_yaml::Value;
 
 use crate::options::Options;
+use crate::other_settings::to_text;
+use crate::values::parse_switch;
 
 const CLIENT_SECTION: &str = "client-transport-security";
 const PEER_SECTION: &str = "peer-transport-security";
@@ -142,6 +144,19 @@ impl Mapping<'_> {
                 section: Some(section),
                 is_merged: false,
             });
+        }
+        // Releases up to 0.5 ignored these two keys, so no value may keep a node from starting.
+        if path == "cors" {
+            keys.flat.cors = to_text(&map.next_value()?).parse().ok();
+            return Ok(());
+        }
+        if path == "enable-grpc-gateway" {
+            let value = map.next_value()?;
+            keys.flat.enable_grpc_gateway = parse_switch(&to_text(&value)).ok();
+            if keys.flat.enable_grpc_gateway.is_none() {
+                keys.others.insert(path, value);
+            }
+            return Ok(());
         }
         let known = SECTION_KEYS.into_iter().find(|(known, ..)| *known == key);
         let flag = match (section, known) {

@@ -8,7 +8,7 @@ use std::net::{IpAddr, ToSocketAddrs};
 use super::NodeConfig;
 use crate::cluster_start::ClusterStart;
 use crate::error::ConfigError;
-use crate::url::split_url;
+use crate::url::{has_tls, socket_of, split_url};
 
 /// Returns the addresses of a host.
 type Lookup<'a> = &'a dyn Fn(&str) -> io::Result<Vec<IpAddr>>;
@@ -17,10 +17,25 @@ impl NodeConfig {
     /// Returns the first reason why a node without data must not start. Blocks while it looks up host
     /// names, which it does only if two spellings of this node's peer URLs differ.
     pub fn check_first_start(&self) -> Result<(), ConfigError> {
-        self.check_first_start_with(&|host| {
-            let addresses = (host, 0).to_socket_addrs()?;
-            Ok(addresses.map(|address| address.ip()).collect())
-        })
+        self.check_first_start_with(&system_lookup)
+    }
+
+    /// Returns those of `urls` that this node advertises to its peers. If none has the same text, this looks
+    /// up their hosts, which blocks.
+    #[must_use]
+    pub fn own_peer_urls<'a>(&self, urls: &'a [String]) -> Vec<&'a String> {
+        let advertised = &self.initial_advertise_peer_urls;
+        if urls.iter().any(|url| advertised.contains(url)) {
+            return urls.iter().filter(|url| advertised.contains(url)).collect();
+        }
+        let mut addresses =
+            |host: &str| system_lookup(host.trim_matches(['[', ']'])).unwrap_or_default();
+        let is_own = |url: &&String| {
+            advertised
+                .iter()
+                .any(|own| is_same(url, own, &mut addresses))
+        };
+        urls.iter().filter(is_own).collect()
     }
 
     pub(super) fn check_first_start_with(&self, lookup: Lookup<'_>) -> Result<(), ConfigError> {
@@ -65,6 +80,11 @@ impl NodeConfig {
     }
 }
 
+fn system_lookup(host: &str) -> io::Result<Vec<IpAddr>> {
+    let addresses = (host, 0).to_socket_addrs()?;
+    Ok(addresses.map(|address| address.ip()).collect())
+}
+
 fn check_urls_are_unique(members: &BTreeMap<String, Vec<String>>) -> Result<(), ConfigError> {
     let mut owners: BTreeMap<&str, &str> = BTreeMap::new();
     for (name, urls) in members {
@@ -83,6 +103,9 @@ fn check_urls_are_unique(members: &BTreeMap<String, Vec<String>>) -> Result<(), 
 
 /// As in etcd, two URLs are the same if their hosts have an address in common.
 fn is_same(a: &str, b: &str, addresses: &mut impl FnMut(&str) -> Vec<IpAddr>) -> bool {
+    if socket_of(a).is_some() {
+        return (socket_of(a), has_tls(a)) == (socket_of(b), has_tls(b));
+    }
     let (Ok((scheme_a, a, port_a)), Ok((scheme_b, b, port_b))) = (split_url(a), split_url(b))
     else {
         return false;

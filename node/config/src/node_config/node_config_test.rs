@@ -201,9 +201,8 @@ fn a_wildcard_leaves_the_other_ip_version_to_other_urls() {
             listen_metrics_urls: list(metrics),
             ..Options::default()
         };
-        let url = NodeConfig::from_options(options)
-            .expect("valid")
-            .listen_client_urls[0];
+        let config = NodeConfig::from_options(options).expect("valid");
+        let url = &config.listen_client_urls[0];
         assert_eq!(
             url.serves_both_ip_versions(),
             serves_both,

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::NodeConfig;
 use crate::cluster_start::ClusterStart;
 use crate::error::ConfigError;
+use crate::listen_url::ListenUrl;
 
 /// Heartbeats that must fit into an election timeout; the same limit as etcd's.
 const HEARTBEATS_PER_ELECTION_MIN: u32 = 5;
@@ -70,7 +71,7 @@ impl NodeConfig {
         let open_url = self
             .listen_admin_urls
             .iter()
-            .find(|url| !url.is_https() && !url.address().ip().is_loopback());
+            .find(|url| url.is_open_to_network());
         match open_url {
             Some(url) => Err(ConfigError::AdminWithoutTls {
                 url: url.to_string(),
@@ -123,7 +124,8 @@ impl NodeConfig {
             ("listen-admin-urls", &self.listen_admin_urls),
         ] {
             // Port 0 can be used several times: the system selects a free port for each.
-            for url in urls.iter().filter(|url| url.address().port() != 0) {
+            let is_fixed = |url: &&ListenUrl| url.tcp_address().is_none_or(|tcp| tcp.port() != 0);
+            for url in urls.iter().filter(is_fixed) {
                 if let Some(first) = taken.insert(url.address(), flag) {
                     let url = url.to_string();
                     return Err(ConfigError::ListenUrlTwice {

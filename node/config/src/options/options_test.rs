@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::url::ListenUrl;
+use crate::listen_url::ListenUrl;
 
 fn rendered() -> Options {
     Options {

@@ -39,11 +39,10 @@ const FLAGS: &str = "
 
 /// The flags that end the node unless they have etcd's default.
 const UNSUPPORTED: &str = "
-    auth-token auth-token-ttl bcrypt-cost host-whitelist
     discovery-cacert discovery-cert discovery-dial-timeout discovery-endpoints
     discovery-insecure-skip-tls-verify discovery-insecure-transport discovery-keepalive-time
-    discovery-keepalive-timeout discovery-key discovery-password discovery-request-timeout discovery-srv
-    discovery-srv-name discovery-token discovery-user";
+    discovery-keepalive-timeout discovery-key discovery-password discovery-request-timeout
+    discovery-token discovery-user";
 
 /// The keys and values of etcd's sample file.
 const SAMPLE: &str = "
@@ -156,20 +155,21 @@ fn defaults_of_etcd_are_accepted_everywhere() {
     let flags: Vec<String> = flags.split_whitespace().map(str::to_owned).collect();
     let (config, ignored) = run(&flags, &[("ETCD_PEER_AUTO_TLS", "false")]).expect("defaults");
     assert_eq!(config, NodeConfig::default());
-    assert_eq!(ignored.len(), 5);
+    assert_eq!(ignored, ["discovery-dial-timeout"]);
 }
 
 #[test]
 fn settings_that_can_not_be_obeyed_are_named_by_their_origin() {
-    let message = run(&[], &[("ETCD_AUTH_TOKEN", "jwt")])
+    let message = run(&[], &[("ETCD_DISCOVERY_TOKEN", "a")])
         .expect_err("unsupported")
         .to_string();
     assert_eq!(
         message,
-        "ETCD_AUTH_TOKEN is not supported yet: this version has no authentication"
+        "ETCD_DISCOVERY_TOKEN is not supported yet: this version has no discovery through another etcd; \
+         use --initial-cluster or --discovery-srv"
     );
     for (text, end) in [
-        ("auth-token: jwt", ": auth-token is not"),
+        ("discovery-token: a", ": discovery-token is not"),
         (
             "peer-transport-security: {ca-file: /x}",
             "ca-file no longer exists; rename it to trusted-ca-file",
@@ -240,6 +240,51 @@ peer-transport-security:
     assert_eq!(run_with_file(file).expect("valid"), parsed);
     let client = parsed.0.tls.client.expect("used for metrics");
     assert_eq!(client.allowed_common_names, ["d", "e"]);
+}
+
+#[test]
+fn http_and_logins_are_the_same_in_flags_variables_and_files() {
+    let settings = [
+        ("enable-grpc-gateway", "false"),
+        ("cors", "https://a:1,http://b"),
+        ("host-whitelist", "a,b"),
+        ("auth-token", "simple"),
+        ("auth-token-ttl", "7"),
+        ("bcrypt-cost", "4"),
+    ];
+    let expected = NodeConfig {
+        enable_grpc_gateway: false,
+        cors: vec!["https://a:1".into(), "http://b".into()],
+        host_whitelist: vec!["a".into(), "b".into()],
+        auth: crate::AuthConfig {
+            token: crate::TokenKind::Simple,
+            token_ttl: Duration::from_secs(7),
+            bcrypt_cost: 4,
+        },
+        ..NodeConfig::default()
+    };
+    let flags = settings.map(|(flag, value)| format!("--{flag}={value}"));
+    let file = settings.map(|(key, value)| format!("{key}: {value}\n"));
+    let variables = settings.map(|(flag, value)| (variable_of(flag), value));
+    let variables = variables.each_ref().map(|(name, value)| (&**name, *value));
+    for parsed in [
+        run(&flags, &[]),
+        run(&[], &variables),
+        run_with_file(&file.concat()),
+    ] {
+        assert_eq!(parsed.expect("valid"), (expected.clone(), Vec::new()));
+    }
+}
+
+#[test]
+fn values_that_released_nodes_ignored_still_start() {
+    let flags = ["--cors=", "--host-whitelist=", "--discovery-srv="].map(str::to_owned);
+    assert_eq!(run(&flags, &[]).expect("valid").0, NodeConfig::default());
+    let file = "{cors: true, enable-grpc-gateway: maybe, host-whitelist: ['*'], bcrypt-cost: '10'}";
+    let (config, ignored) = run_with_file(file).expect("valid");
+    assert!(config.enable_grpc_gateway);
+    assert_eq!(ignored, ["enable-grpc-gateway"]);
+    assert!(config.warnings[0].contains("matches no page"), "{config:?}");
 }
 
 #[test]

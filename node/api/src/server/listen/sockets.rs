@@ -24,7 +24,7 @@ fn bind_with(
     url: &ListenUrl,
     bind: impl Fn(SocketAddr) -> io::Result<TcpListener>,
 ) -> io::Result<Vec<TcpListener>> {
-    let mut address = url.address();
+    let mut address = url.tcp_address().ok_or(io::ErrorKind::Unsupported)?;
     let mut sockets = Vec::new();
     if url.serves_both_ip_versions() {
         let ipv4 = bind((Ipv4Addr::UNSPECIFIED, address.port()).into())?;
@@ -36,7 +36,7 @@ fn bind_with(
         Err(error) if address.ip() != Ipv6Addr::UNSPECIFIED => return Err(error),
         Err(error) => match error.kind() {
             io::ErrorKind::AddrInUse | io::ErrorKind::PermissionDenied => {
-                if url.address().is_ipv6() {
+                if url.tcp_address().is_some_and(|own| own.is_ipv6()) {
                     return Err(error);
                 }
                 warn!(%url, %error, "cannot listen on IPv6; serving only IPv4");
