@@ -1,9 +1,11 @@
 #!/usr/bin/env python3
-"""write-samples.py NODE ETCDCTL DIRECTORY: lets a released raftery-node write the samples of its data.
+"""write-samples.py NODE ETCDCTL DIRECTORY SAMPLE...: lets a released raftery-node write samples of its data.
 
-Takes about six minutes, most of which the ledger needs to fill its first block. See README.md.
+The samples are cluster, tombstones, imported and recovered. The last two need version 0.5.0 or later, and etcd
+beside ETCDCTL. The first takes about six minutes, which the ledger needs to fill its first block. See README.md.
 """
 import json
+import shutil
 import subprocess
 import sys
 import tarfile
@@ -32,7 +34,7 @@ class Member:
         self.metrics_url = f"http://{host}:11481"
         self.process = None
 
-    def start(self, members):
+    def start(self, members, *more):
         flags = {
             "name": self.name,
             "data-dir": self.data,
@@ -48,7 +50,7 @@ class Member:
         if IS_FIRST_RELEASE:
             del flags["segment-bytes"]
         arguments = [f"--{flag}={value}" for flag, value in flags.items()]
-        self.process = subprocess.Popen([NODE, *arguments], stderr=subprocess.DEVNULL)
+        self.process = subprocess.Popen([NODE, *arguments, *more], stderr=subprocess.DEVNULL)
 
     def kill(self):
         if self.process:
@@ -62,7 +64,7 @@ class Member:
     def ctl(self, *arguments, lines=""):
         command = [ETCDCTL, f"--endpoints={self.url}", "--command-timeout=20s", "--write-out=json", *arguments]
         output = subprocess.check_output(command, input=lines.encode())
-        return output if arguments[0] == "compaction" else json.loads(output)
+        return output if arguments[0] in ("compaction", "snapshot") else json.loads(output)
 
     def wait_until_ready(self):
         for _ in range(300):
@@ -88,7 +90,8 @@ class Member:
         return revision
 
     def grant(self, years):
-        return f"{self.ctl('lease', 'grant', str(years * YEAR_S))['ID']:x}"
+        """Tests compare the hours that are left, so the time to live ends in the middle of an hour."""
+        return f"{self.ctl('lease', 'grant', str(years * YEAR_S + 1800))['ID']:x}"
 
 
 def pack(name, root, members, commands):
@@ -113,6 +116,7 @@ def pack(name, root, members, commands):
 
 
 def cluster(root, members):
+    start(members)
     first = members[0]
     old, shared, revoked, unused = (first.grant(years) for years in (1, 2, 3, 4))
     for step in range(4):
@@ -142,6 +146,7 @@ def cluster(root, members):
 
 
 def tombstones(root, members):
+    start(members)
     only = members[0]
     # These keep the oldest segment alive.
     only.put([(f"lasting/{key}", f"{key:04}" * 1024) for key in range(200)])
@@ -155,7 +160,78 @@ def tombstones(root, members):
     pack("tombstones", root, members, [["get", "", "--from-key"], ["endpoint", "hashkv", f"--rev={last}"]])
 
 
+def save_etcds_snapshot(directory: Path) -> list[str]:
+    """Writes etcd.db, which has a compaction, history and leases. Returns the leases."""
+    etcd = Member(directory, "etcd", "127.0.48.8")
+    flags = [f"--data-dir={etcd.data}", f"--listen-peer-urls={etcd.peer_url}", f"--listen-metrics-urls={etcd.metrics_url}"]
+    flags += [f"--listen-client-urls={etcd.url}", f"--advertise-client-urls={etcd.url}"]
+    etcd.process = subprocess.Popen([Path(ETCDCTL).with_name("etcd"), *flags], stderr=subprocess.DEVNULL)
+    try:
+        etcd.wait_until_ready()
+        leases = [etcd.grant(years) for years in (1, 2)]
+        etcd.put([(f"lasting/{key}", f"from etcd {key}") for key in range(20)])
+        etcd.put([("leased/old", "from before the compaction")], lease=leases[0])
+        etcd.compact()
+        etcd.put([("lasting/0", "changed"), (r"binary/\x00\xfe", r"\x00\xff")])
+        etcd.delete("lasting/1")
+        etcd.ctl("snapshot", "save", str(directory / "etcd.db"))
+        return leases
+    finally:
+        etcd.kill()
+
+
+def import_and_write(members: list[Member]) -> list[str]:
+    """Founds a cluster with a snapshot of etcd, and writes to it. Returns the leases."""
+    with tempfile.TemporaryDirectory() as directory:
+        leases = save_etcds_snapshot(Path(directory))
+        start(members, f"--import-file={directory}/etcd.db")
+    leases.append(members[0].grant(3))
+    members[0].put([("leased/new", "after the import")], lease=leases[-1])
+    members[0].put([("lasting/1", "created again")])
+    return leases
+
+
+def questions(member: Member, leases: list[str]) -> list[list[str]]:
+    """Returns the commands that read all history and all leases. Waits until the store has written them."""
+    last = member.put([("lasting/0", "last")])
+    compacted = member.ctl("endpoint", "hashkv")[0]["HashKV"]["compact_revision"]
+    time.sleep(6)
+    commands = [["get", "", "--from-key", f"--rev={revision}"] for revision in range(compacted, last + 1)]
+    commands += [["lease", "timetolive", lease, "--keys"] for lease in leases]
+    return [*commands, ["endpoint", "hashkv", f"--rev={last}"], ["lease", "list"]]
+
+
+def imported(root: Path, members: list[Member]) -> None:
+    """The steps of the import follow the last checkpoint."""
+    leases = import_and_write(members)
+    pack("imported", root, members, [*questions(members[0], leases), ["member", "list"]])
+
+
+def recovered(root: Path, members: list[Member]) -> None:
+    """The checkpoint has the import and one ended lineage. The end of a second lineage follows it."""
+    leases = import_and_write(members)
+    for member in members:
+        member.kill()
+    survivor = members[0]
+    for lost in members[1:]:
+        shutil.rmtree(lost.data)
+    start([survivor], "--force-new-cluster", "--bump-revision=1000000000")
+    # A full segment causes a checkpoint.
+    for step in range(3):
+        survivor.put([(f"filler/{step}/{key}", "x" * 8192) for key in range(50)])
+    survivor.delete("filler/")
+    time.sleep(10)
+    survivor.kill()
+    start([survivor], "--force-new-cluster", "--bump-revision=1000")
+    survivor.put([("lasting/2", "after the recovery")])
+    survivor.delete("lasting/3")
+    commands = questions(survivor, leases)
+    survivor.ctl("snapshot", "save", str(root / "saved.db"))
+    pack("recovered", root, [survivor], commands)
+
+
 def first_release(root, members):
+    start(members)
     first = members[0]
 
     def segments():
@@ -193,22 +269,31 @@ def first_release(root, members):
     pack("cluster", root, members, [*commands, ["member", "list"]])
 
 
+def start(members: list[Member], *more: str) -> None:
+    for member in members:
+        member.start(members, *more)
+    for member in members:
+        member.wait_until_ready()
+
+
 def write(sample, hosts):
     with tempfile.TemporaryDirectory() as root:
         members = [Member(Path(root), f"m{number}", host) for number, host in enumerate(hosts, 1)]
         try:
-            for member in members:
-                member.start(members)
-            for member in members:
-                member.wait_until_ready()
             sample(Path(root), members)
         finally:
             for member in members:
                 member.kill()
 
 
-if IS_FIRST_RELEASE:
-    write(first_release, ["127.0.48.5", "127.0.48.6", "127.0.48.7"])
-else:
-    write(tombstones, ["127.0.48.4"])
-    write(cluster, ["127.0.48.1", "127.0.48.2", "127.0.48.3"])
+SAMPLES = {
+    "cluster": (first_release, (5, 6, 7)) if IS_FIRST_RELEASE else (cluster, (1, 2, 3)),
+    "tombstones": (tombstones, (4,)),
+    "imported": (imported, (11, 12, 13)),
+    "recovered": (recovered, (14, 15, 16)),
+}
+if not sys.argv[4:] or not set(sys.argv[4:]) <= SAMPLES.keys():
+    sys.exit(__doc__)
+for name in sys.argv[4:]:
+    sample, numbers = SAMPLES[name]
+    write(sample, [f"127.0.48.{number}" for number in numbers])
