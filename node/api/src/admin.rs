@@ -5,8 +5,10 @@
 
 mod certificates;
 mod status;
+mod users;
 
 use raftery_config::parse_url;
+use raftery_login::Passwords;
 use raftery_proto::admin as pb;
 use raftery_proto::admin::admin_server::Admin;
 use raftery_raft::{MemberId, RoleKind, Status as Raft};
@@ -29,11 +31,17 @@ const LEDGER_ROWS_MAX: usize = 10_000;
 pub(super) struct AdminService {
     handle: Handle,
     tls: NodeTls,
+    passwords: Passwords,
 }
 
 impl AdminService {
     pub(super) fn new(handle: Handle, tls: NodeTls) -> Self {
-        Self { handle, tls }
+        let passwords = Passwords::for_operator(handle.config().auth.bcrypt_cost, handle.metrics());
+        Self {
+            handle,
+            tls,
+            passwords,
+        }
     }
 
     /// Returns Raft's status, or an error unless this member is the leader.
@@ -302,9 +310,14 @@ impl Admin for AdminService {
 
     async fn declare_users(
         &self,
-        _: Request<pb::DeclareUsersRequest>,
+        request: Request<pb::DeclareUsersRequest>,
     ) -> Result<Response<pb::DeclareUsersResponse>, Status> {
-        Err(Status::unimplemented("this version has no passwords"))
+        self.leader_status()?;
+        let declaration =
+            users::declaration(&self.handle, &self.passwords, request.into_inner()).await?;
+        let declared = self.handle.declare_users(declaration).await;
+        declared.map_err(admin_error_status)?;
+        Ok(Response::new(pb::DeclareUsersResponse {}))
     }
 
     async fn await_import(

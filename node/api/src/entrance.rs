@@ -7,6 +7,7 @@
 //! 5. the member must be able to serve it, and the client must have the right that the row names
 
 mod admission;
+mod login;
 mod slow;
 mod small_call;
 
@@ -21,6 +22,7 @@ use axum::http::{Request, Response};
 use futures::future::Either;
 use futures::{FutureExt, TryFutureExt};
 use http_body_util::BodyExt;
+use raftery_login::{JwtKeys, Logins};
 use raftery_replica::caller::Caller;
 use raftery_replica::client::{Client, Clients};
 use raftery_replica::error::RequestError;
@@ -63,6 +65,7 @@ pub(crate) struct Entrance {
 struct ClientPort {
     handle: Handle,
     clients: Clients,
+    logins: Arc<Logins>,
     services: EtcdServices,
     /// Answers the requests that are no gRPC calls.
     http: Router,
@@ -83,14 +86,16 @@ struct Terms {
 
 impl Entrance {
     /// Creates the entrance of a node. `http` answers all paths without a row.
-    pub(crate) fn new(handle: Handle, http: Router) -> Self {
+    pub(crate) fn new(handle: Handle, jwt: Option<JwtKeys>, http: Router) -> Self {
         let (plan, metrics) = (MemoryPlan::new(handle.config()), handle.metrics());
         plan.log(handle.config());
         let streams = (plan.streams).map_or(STREAMS_UNLIMITED, |bytes| bytes / STREAM_BYTES);
         let clients = Clients::new(handle.clone());
+        let logins = Arc::new(Logins::new(handle.clone(), jwt));
         let port = ClientPort {
-            services: EtcdServices::new(&clients.with(Login::Member)),
+            services: EtcdServices::new(&clients.with(Login::Member), Arc::clone(&logins)),
             clients,
+            logins,
             http,
             slow: SlowRequests::new(handle.config().warning_unary_request_duration),
             reception: Reception::new(plan.requests, metrics),
@@ -120,6 +125,15 @@ impl Entrance {
 
     pub(crate) fn handle(&self) -> &Handle {
         &self.port.handle
+    }
+
+    pub(crate) fn caller(&self) -> Caller {
+        self.caller
+    }
+
+    /// Returns the pool `requests`.
+    pub(crate) fn request_memory(&self) -> Arc<Pool> {
+        Arc::clone(&self.port.reception.memory)
     }
 
     /// Passes a request to its service, measures it, and ends it at its deadline.
@@ -161,23 +175,37 @@ impl Entrance {
         Ok(Box::pin(call.map_ok(|answer| holding(Some(place), answer))))
     }
 
-    /// Routes a request once the member may serve it.
+    /// Routes a request once the member may serve it, and its login is established.
     fn admit(&self, request: Request<Body>, terms: Terms) -> Result<Call, Status> {
-        let login = self.certificate.clone();
-        let Some(admission) = Admission::of(self.handle(), terms.method) else {
+        let admission = Admission::of(self.handle(), terms.method);
+        let (logins, headers) = (&self.port.logins, request.headers());
+        if admission.is_none()
+            && let Some(login) =
+                login::establish_now(logins, &self.certificate, terms.method, headers)
+        {
             return self.route(request, terms, login);
-        };
+        }
         let entrance = self.clone();
         Ok(Box::pin(async move {
-            let admitted = admission
-                .wait(entrance.handle())
-                .await
-                .map_err(Status::from);
-            match admitted.and_then(|()| entrance.route(request, terms, login)) {
+            match entrance.wait_and_route(admission, request, terms).await {
                 Ok(call) => call.await,
                 Err(status) => Ok(status.into_http()),
             }
         }))
+    }
+
+    async fn wait_and_route(
+        &self,
+        admission: Option<Admission>,
+        request: Request<Body>,
+        terms: Terms,
+    ) -> Result<Call, Status> {
+        if let Some(admission) = admission {
+            admission.wait(self.handle()).await?;
+        }
+        let (logins, headers) = (&self.port.logins, request.headers());
+        let login = login::establish(logins, &self.certificate, terms.method, headers).await?;
+        self.route(request, terms, login)
     }
 
     /// All futures are boxed. Otherwise each small call would need as much memory as the largest one.

@@ -2,6 +2,7 @@
 //! has made for it.
 
 mod auth;
+mod auth_passwords;
 mod cluster;
 mod contest;
 pub(crate) mod convert;
@@ -30,6 +31,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, Response};
 use axum::middleware::map_response;
+use raftery_login::Logins;
 use raftery_proto::etcdserverpb::auth_server::AuthServer;
 use raftery_proto::etcdserverpb::cluster_server::ClusterServer;
 use raftery_proto::etcdserverpb::kv_server::KvServer;
@@ -63,7 +65,7 @@ pub(crate) struct EtcdServices {
 
 impl EtcdServices {
     /// `member` deletes the keys of locks whose calls have failed.
-    pub(crate) fn new(member: &Client) -> Self {
+    pub(crate) fn new(member: &Client, logins: Arc<Logins>) -> Self {
         let handle = member.handle();
         let plan = MemoryPlan::new(handle.config());
         let unread = UnreadAnswers::new("unread_answers", plan.unread_answers, handle.metrics());
@@ -93,9 +95,10 @@ impl EtcdServices {
             .add_service(HealthServer::new(health::HealthService::new(
                 handle.clone(),
             )))
-            .add_service(AuthServer::new(auth::AuthService))
+            .add_service(AuthServer::new(auth::AuthService(logins)))
             .into_axum_router()
             .layer(map_response(async |response| large::to_axum(response)))
+            .merge(health::list_route(handle.clone()))
             .merge(watch::routes());
         Self {
             kv,

@@ -95,6 +95,8 @@ pub struct MetricsSnapshot {
     pub leases: u64,
     /// The cluster version; 0 if the node has no identity yet.
     pub cluster_version: u32,
+    /// The revision of users and roles.
+    pub auth_revision: u64,
     /// This member's slow score.
     pub score: i64,
     /// This member's fast score; 0 if it hasn't been judged yet.
@@ -127,6 +129,7 @@ struct MirroredMetrics {
     quota_bytes: Gauge,
     leases: Gauge,
     cluster_version: Gauge,
+    auth_revision: Gauge,
     score: Gauge,
     fast_score: Gauge,
     ledger_last_index: Gauge,
@@ -473,6 +476,11 @@ impl Metrics {
                 &mirrored.cluster_version,
             ),
             (
+                "etcd_debugging_auth_revision",
+                "The revision of users and roles",
+                &mirrored.auth_revision,
+            ),
+            (
                 "raftery_score",
                 "This member's slow score, -1000 to 1000: its behaviour over a long time",
                 &mirrored.score,
@@ -639,6 +647,7 @@ impl Metrics {
         mirrored
             .cluster_version
             .set(snapshot.cluster_version.into());
+        mirrored.auth_revision.set(to_i64(snapshot.auth_revision));
         mirrored.score.set(snapshot.score);
         mirrored.fast_score.set(snapshot.fast_score);
         mirrored

@@ -1,6 +1,9 @@
 //! etcd's Auth service.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
+use raftery_login::Logins;
 use raftery_proto::authpb::{self, permission};
 use raftery_proto::etcdserverpb as pb;
 use raftery_proto::etcdserverpb::auth_server::Auth;
@@ -11,9 +14,9 @@ use raftery_replica::identity::random_token_key;
 use raftery_state::auth::{Access, AuthChange, AuthError, Need, Permission, ROOT};
 use tonic::{Request, Response, Status};
 
-use super::{client_of, convert, open};
+use super::{auth_passwords, client_of, convert, open};
 
-pub(super) struct AuthService;
+pub(super) struct AuthService(pub(super) Arc<Logins>);
 
 type Answer<T> = Result<Response<T>, Status>;
 
@@ -61,23 +64,35 @@ fn proto_permission(permission: &Permission) -> authpb::Permission {
 impl Auth for AuthService {
     async fn authenticate(
         &self,
-        _: Request<pb::AuthenticateRequest>,
+        request: Request<pb::AuthenticateRequest>,
     ) -> Answer<pb::AuthenticateResponse> {
-        Err(refusal(AuthError::NotEnabled))
+        let (client, request) = open(request)?;
+        let token = self
+            .0
+            .log_in(&request.name, request.password.as_ref())
+            .await?;
+        let header = current_header(&client.handle().header());
+        Ok(Response::new(pb::AuthenticateResponse { header, token }))
     }
 
     async fn user_add(
         &self,
-        _: Request<pb::AuthUserAddRequest>,
+        request: Request<pb::AuthUserAddRequest>,
     ) -> Answer<pb::AuthUserAddResponse> {
-        Err(Status::unimplemented("this version has no passwords"))
+        let (client, request) = open(request)?;
+        let added = auth_passwords::add_user(&self.0, request).await?;
+        let header = change(&client, added).await?;
+        Ok(Response::new(pb::AuthUserAddResponse { header }))
     }
 
     async fn user_change_password(
         &self,
-        _: Request<pb::AuthUserChangePasswordRequest>,
+        request: Request<pb::AuthUserChangePasswordRequest>,
     ) -> Answer<pb::AuthUserChangePasswordResponse> {
-        Err(refusal(AuthError::UserNotFound))
+        let (client, request) = open(request)?;
+        let changed = auth_passwords::change_password(&self.0, &client, request).await?;
+        let header = change(&client, changed).await?;
+        Ok(Response::new(pb::AuthUserChangePasswordResponse { header }))
     }
 
     async fn auth_enable(

@@ -1,0 +1,148 @@
+//! Logs clients in, and recognises them by their tokens.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use raftery_replica::caller::Caller;
+use raftery_replica::error::RequestError;
+use raftery_replica::handle::Handle;
+use raftery_replica::pool::Pool;
+use raftery_state::auth::{AuthError, Login, PasswordHash};
+use tokio::time::{Instant, timeout_at};
+
+use crate::error::LoginError;
+use crate::jwt::{self, JwtKeys};
+use crate::passwords::Passwords;
+use crate::simple;
+use crate::tokens::{Reading, Tokens};
+use crate::worker::Worker;
+
+/// A login is refused after this time. etcd's clients usually give up after 5 s.
+const LOGIN_TIME_MAX: Duration = Duration::from_secs(4);
+/// The most passwords that wait for their check. Equal ones count once.
+const QUEUED_MAX: u64 = 1_024;
+
+/// The passwords and tokens of a member's clients.
+pub struct Logins {
+    handle: Handle,
+    passwords: Passwords,
+    tokens: Tokens,
+    /// Signs JSON web tokens. It is apart from the passwords, so that a cached login never waits for bcrypt.
+    signing: Arc<Worker>,
+}
+
+impl Logins {
+    /// Creates the logins of this node. Without `jwt`, tokens are simple ones.
+    #[must_use]
+    pub fn new(handle: Handle, jwt: Option<JwtKeys>) -> Self {
+        let (config, metrics) = (&handle.config().auth, handle.metrics());
+        let queue = Arc::new(Pool::shared("logins", QUEUED_MAX, metrics));
+        Self {
+            signing: Worker::new("signatures", Some(Arc::clone(&queue)), metrics),
+            passwords: Passwords::for_clients(config.bcrypt_cost, queue, metrics),
+            tokens: Tokens::new(jwt, config.token_ttl),
+            handle,
+        }
+    }
+
+    /// Checks a password, and returns a token.
+    ///
+    /// # Errors
+    /// With etcd's error for a failed login, as a linearizable read, or if too many others log in.
+    pub async fn log_in(&self, name: &str, password: &[u8]) -> Result<String, LoginError> {
+        let deadline = Instant::now() + LOGIN_TIME_MAX;
+        self.catch_up(deadline).await?;
+        // The token gets the revision of the hash that is checked. So a change of the password during the
+        // check ends the token.
+        let auth = self.handle.auth();
+        let key = auth.token_key().ok_or(AuthError::NotEnabled)?;
+        let hash = auth
+            .user(name)
+            .map(|user| user.password.clone().ok_or(LoginError::NoPassword));
+        let (key, revision, hash) = (key.clone(), auth.revision(), hash.transpose()?);
+        drop(auth);
+        let matches = timeout_at(
+            deadline,
+            self.passwords.matches(name, password, hash.as_ref()),
+        );
+        if !matches.await.map_err(|_| self.passwords.too_busy())?? {
+            return Err(AuthError::LoginFailed.into());
+        }
+        let Some(keys) = &self.tokens.jwt else {
+            return Ok(simple::issue(&key, name, revision, now_ms()));
+        };
+        let signed = timeout_at(deadline, self.sign(keys, name, revision));
+        signed.await.map_err(|_| self.signing.too_busy())?
+    }
+
+    /// All logins of a user within a second have the same claims, and share one signature.
+    async fn sign(
+        &self,
+        keys: &Arc<JwtKeys>,
+        name: &str,
+        revision: u64,
+    ) -> Result<String, LoginError> {
+        if !keys.can_sign() {
+            return Err(LoginError::VerifyOnly);
+        }
+        let content = jwt::content(keys, name, revision, now_ms());
+        let (keys, signed) = (Arc::clone(keys), content.clone());
+        let work = move || jwt::complete(&keys, &signed).map(Into::into);
+        let token = self
+            .signing
+            .run(Caller::current(), &[content.as_bytes()], &[], work)
+            .await?;
+        Ok(String::from_utf8_lossy(&token.ok_or(LoginError::NoRandomness)?).into_owned())
+    }
+
+    /// Hashes a new password of the user `name`.
+    ///
+    /// # Errors
+    /// If the password is too long, or too many others log in.
+    pub async fn hash(&self, name: &str, password: &[u8]) -> Result<PasswordHash, LoginError> {
+        let hash = tokio::time::timeout(LOGIN_TIME_MAX, self.passwords.hash(name, password, None));
+        hash.await.map_err(|_| self.passwords.too_busy())?
+    }
+
+    /// Reads a token with what this member has applied. A token that is in use costs no allocation.
+    #[must_use]
+    pub fn read(&self, token: &[u8]) -> Reading {
+        let now_ms = now_ms();
+        match (self.handle).with_auth(|auth| self.tokens.recall(token, auth, now_ms)) {
+            Some(login) => Reading::Login(login),
+            None => self.tokens.read(token, &self.handle.auth(), false, now_ms),
+        }
+    }
+
+    /// Catches up with the cluster, and reads a token that was [`Reading::Ahead`]. Returns `None` if
+    /// authentication is off.
+    ///
+    /// # Errors
+    /// As a linearizable read.
+    pub async fn read_latest(&self, token: &[u8]) -> Result<Option<Login>, RequestError> {
+        let caught_up = self.catch_up(Instant::now() + LOGIN_TIME_MAX).await;
+        let auth = self.handle.auth();
+        // While authentication is off here, the same request would pass without its token.
+        if auth.is_enabled() {
+            caught_up?;
+        }
+        Ok(match self.tokens.read(token, &auth, true, now_ms()) {
+            Reading::Login(login) => Some(login),
+            Reading::Ignored | Reading::Ahead => None,
+        })
+    }
+
+    async fn catch_up(&self, deadline: Instant) -> Result<(), RequestError> {
+        match timeout_at(deadline, self.handle.linearizable_barrier()).await {
+            Ok(result) => result,
+            Err(_) if self.handle.has_leader() => Err(RequestError::TimedOut),
+            Err(_) => Err(RequestError::NoLeader),
+        }
+    }
+}
+
+/// Tokens travel between members, so they carry the time of day.
+fn now_ms() -> u64 {
+    let since_1970 = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX)
+}

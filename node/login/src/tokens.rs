@@ -1,0 +1,150 @@
+//! Decides which login a token stands for, and remembers the tokens that are in use.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use raftery_state::auth::{Auth, Login, Proof, TokenKey};
+
+use crate::jwt::{Jwt, JwtKeys};
+use crate::recent::Recent;
+use crate::simple::SimpleToken;
+
+/// The memory for one of the two generations of tokens in use. A simple token that has dropped out lasts
+/// only from its issue, so its client logs in again.
+const GENERATION_BYTES_MAX: usize = 4 << 20;
+/// The memory of a token in use, besides its text and its user's name.
+const ENTRY_BYTES: usize = 160;
+
+/// What a token means on this member.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Reading {
+    /// The client's login. It is [`Login::InvalidToken`] for a forged or expired token.
+    Login(Login),
+    /// Authentication is off, so the token doesn't count.
+    Ignored,
+    /// The token may come from a change that this member has not yet applied.
+    Ahead,
+}
+
+/// Reads the tokens of clients.
+pub(crate) struct Tokens {
+    /// Without keys, tokens are simple ones.
+    pub(crate) jwt: Option<Arc<JwtKeys>>,
+    simple_ttl_ms: u64,
+    in_use: Mutex<InUse>,
+}
+
+/// The tokens that were verified while the cluster had this key.
+struct InUse {
+    key: Option<TokenKey>,
+    tokens: Recent<Box<[u8]>, Verified>,
+}
+
+struct Verified {
+    login: Login,
+    ends_ms: u64,
+}
+
+/// A token that is not yet verified.
+enum Claimed<'a> {
+    Simple(SimpleToken),
+    Jwt(Jwt<'a>, &'a JwtKeys),
+}
+
+impl Tokens {
+    pub(crate) fn new(jwt: Option<JwtKeys>, simple_ttl: Duration) -> Self {
+        Self {
+            jwt: jwt.map(Arc::new),
+            simple_ttl_ms: u64::try_from(simple_ttl.as_millis()).unwrap_or(u64::MAX),
+            in_use: Mutex::new(InUse::new(None)),
+        }
+    }
+
+    /// Reads a token that was read before, without an allocation.
+    pub(crate) fn recall(&self, token: &[u8], auth: &Auth, now_ms: u64) -> Option<Login> {
+        let key = auth.token_key()?;
+        let login = self.in_use(key).tokens.visit(token, |verified| {
+            (now_ms < verified.ends_ms).then(|| self.use_token(verified, now_ms))
+        });
+        login.map(|login| login.unwrap_or(Login::InvalidToken))
+    }
+
+    /// Verifies a token. If `is_latest`, `auth` has all changes from before the request, and the token is
+    /// never [`Reading::Ahead`].
+    pub(crate) fn read(&self, token: &[u8], auth: &Auth, is_latest: bool, now_ms: u64) -> Reading {
+        let claimed = match &self.jwt {
+            None => SimpleToken::parse(token).map(Claimed::Simple),
+            Some(keys) => Jwt::parse(token).map(|jwt| Claimed::Jwt(jwt, keys)),
+        };
+        let revision = claimed.as_ref().map(|claimed| match claimed {
+            Claimed::Simple(token) => token.revision,
+            Claimed::Jwt(token, _) => token.revision(),
+        });
+        // Turning authentication on doesn't count in the revision.
+        let is_ahead = |revision| (revision, true) > (auth.revision(), auth.is_enabled());
+        if !is_latest && revision.is_some_and(is_ahead) {
+            return Reading::Ahead;
+        }
+        let Some(key) = auth.token_key() else {
+            return Reading::Ignored;
+        };
+        let Some(mut verified) = claimed.and_then(|claimed| self.verify(&claimed, auth, now_ms))
+        else {
+            return Reading::Login(Login::InvalidToken);
+        };
+        let login = self.use_token(&mut verified, now_ms);
+        // The name is shorter than the token that contains it.
+        let bytes = ENTRY_BYTES + 2 * token.len();
+        (self.in_use(key).tokens).insert(token.into(), verified, bytes);
+        Reading::Login(login)
+    }
+
+    fn verify(&self, claimed: &Claimed<'_>, auth: &Auth, now_ms: u64) -> Option<Verified> {
+        let (name, proof, ends_ms) = match claimed {
+            Claimed::Simple(token) => {
+                let revision = token.revision;
+                let ends_ms = token.issued_ms.saturating_add(self.simple_ttl_ms);
+                // A later revision comes from a history that a recovery has dropped.
+                let is_valid = now_ms < ends_ms
+                    && revision <= auth.revision()
+                    && token.is_signed_by(auth.token_key()?);
+                is_valid.then_some((&*token.name, Proof::Token { revision }, ends_ms))?
+            }
+            Claimed::Jwt(token, keys) => {
+                let revision = token.revision();
+                let is_valid = token.is_valid(keys, now_ms);
+                is_valid.then_some((token.name(), Proof::Jwt { revision }, token.ends_ms()))?
+            }
+        };
+        let login = Login::User {
+            name: name.into(),
+            proof,
+        };
+        Some(Verified { login, ends_ms })
+    }
+
+    /// Each use extends the life of a simple token.
+    fn use_token(&self, verified: &mut Verified, now_ms: u64) -> Login {
+        if self.jwt.is_none() {
+            verified.ends_ms = verified
+                .ends_ms
+                .max(now_ms.saturating_add(self.simple_ttl_ms));
+        }
+        verified.login.clone()
+    }
+
+    fn in_use(&self, key: &TokenKey) -> MutexGuard<'_, InUse> {
+        let mut in_use = self.in_use.lock().unwrap_or_else(PoisonError::into_inner);
+        if in_use.key.as_ref() != Some(key) {
+            *in_use = InUse::new(Some(key.clone()));
+        }
+        in_use
+    }
+}
+
+impl InUse {
+    fn new(key: Option<TokenKey>) -> Self {
+        let tokens = Recent::new(GENERATION_BYTES_MAX);
+        Self { key, tokens }
+    }
+}

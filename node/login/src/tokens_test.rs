@@ -1,0 +1,275 @@
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use raftery_config::{AuthConfig, JwtConfig, TokenKind};
+use raftery_state::auth::{Auth, AuthChange, Login, Proof, ROOT, TokenKey};
+
+use crate::tokens::{Reading, Tokens};
+use crate::{JwtKeys, jwt, simple};
+
+const KEY: TokenKey = TokenKey([7; 32]);
+const TTL: Duration = Duration::from_secs(10);
+/// The revision of [`with_root`].
+const REVISION: u64 = 3;
+const INVALID: Reading = Reading::Login(Login::InvalidToken);
+
+fn with_root(key: Option<TokenKey>) -> Auth {
+    let (name, role) = (ROOT.to_owned(), ROOT.to_owned());
+    let add = AuthChange::AddUser {
+        name: name.clone(),
+        password: None,
+    };
+    let changes = [add, AuthChange::GrantRole { name, role }]
+        .into_iter()
+        .chain(key.map(AuthChange::Enable));
+    changes.fold(Auth::default(), |auth, change| auth.apply(change).unwrap())
+}
+
+fn root(proof: Proof) -> Reading {
+    Reading::Login(Login::User {
+        name: ROOT.into(),
+        proof,
+    })
+}
+
+fn read(tokens: &Tokens, token: &str, auth: &Auth, now_ms: u64) -> Reading {
+    let recalled = tokens.recall(token.as_bytes(), auth, now_ms);
+    recalled.map_or_else(
+        || tokens.read(token.as_bytes(), auth, false, now_ms),
+        Reading::Login,
+    )
+}
+
+#[test]
+fn a_simple_token_lasts_from_its_last_use() {
+    let (auth, token) = (
+        with_root(Some(KEY)),
+        simple::issue(&KEY, ROOT, REVISION, 1_000),
+    );
+    let (here, elsewhere) = (Tokens::new(None, TTL), Tokens::new(None, TTL));
+    for now_ms in [10_999, 20_998, 30_000] {
+        assert_eq!(
+            read(&here, &token, &auth, now_ms),
+            root(Proof::Token { revision: REVISION })
+        );
+    }
+    assert_eq!(read(&elsewhere, &token, &auth, 11_000), INVALID);
+    assert_eq!(read(&here, &token, &auth, 40_000), INVALID);
+    assert_eq!(read(&here, &token, &auth, 40_001), INVALID);
+}
+
+#[test]
+fn a_changed_or_foreign_simple_token_is_invalid() {
+    let (auth, tokens) = (with_root(Some(KEY)), Tokens::new(None, TTL));
+    let token = simple::issue(&KEY, ROOT, REVISION, 0);
+    assert_ne!(read(&tokens, &token, &auth, 0), INVALID);
+    for index in 0..token.len() {
+        let mut changed = token.clone().into_bytes();
+        changed[index] = if changed[index] == b'A' { b'Q' } else { b'A' };
+        assert_eq!(tokens.read(&changed, &auth, true, 0), INVALID, "{index}");
+        assert_eq!(
+            tokens.read(&token.as_bytes()[..index], &auth, true, 0),
+            INVALID,
+            "{index}"
+        );
+    }
+    assert_eq!(
+        read(&tokens, &token, &with_root(Some(TokenKey([8; 32]))), 0),
+        INVALID
+    );
+}
+
+#[test]
+fn a_member_that_may_be_behind_a_token_says_so() {
+    let (on, off, tokens) = (
+        with_root(Some(KEY)),
+        with_root(None),
+        Tokens::new(None, TTL),
+    );
+    for (revision, auth, at_once, when_latest) in [
+        (REVISION + 1, &on, Reading::Ahead, INVALID),
+        (REVISION + 1, &off, Reading::Ahead, Reading::Ignored),
+        (REVISION, &off, Reading::Ahead, Reading::Ignored),
+        (REVISION - 1, &off, Reading::Ignored, Reading::Ignored),
+    ] {
+        let token = simple::issue(&KEY, ROOT, revision, 0);
+        assert_eq!(read(&tokens, &token, auth, 0), at_once);
+        assert_eq!(tokens.read(token.as_bytes(), auth, true, 0), when_latest);
+    }
+    assert_eq!(read(&tokens, "ofEtcd.12", &off, 0), Reading::Ignored);
+}
+
+fn load(method: &str, public: Option<&str>, private: Option<&str>) -> Result<JwtKeys, String> {
+    let directory = tempfile::tempdir().unwrap();
+    let write = |name: &str, text: Option<&str>| {
+        let path = directory.path().join(name);
+        text.map(|text| std::fs::write(&path, text).unwrap())
+            .map(|()| path)
+    };
+    let token = TokenKind::Jwt(JwtConfig {
+        sign_method: method.to_owned(),
+        public_key: write("public", public),
+        private_key: write("private", private),
+        ttl: TTL,
+    });
+    let loaded = JwtKeys::load(&AuthConfig {
+        token,
+        ..AuthConfig::default()
+    });
+    loaded
+        .map(Option::unwrap)
+        .map_err(|error| error.to_string())
+}
+
+fn secret() -> JwtKeys {
+    load("HS256", None, Some("secret")).unwrap()
+}
+
+fn signed(keys: &JwtKeys, header: &str, claims: &str) -> String {
+    let content = [header, claims]
+        .map(|part| URL_SAFE_NO_PAD.encode(part))
+        .join(".");
+    jwt::complete(keys, &content).unwrap()
+}
+
+#[test]
+fn use_does_not_extend_a_jwt() {
+    let token = jwt::complete(&secret(), &jwt::content(&secret(), ROOT, REVISION, 1_500)).unwrap();
+    let (auth, tokens) = (with_root(Some(KEY)), Tokens::new(Some(secret()), TTL));
+    assert_eq!(
+        read(&tokens, &token, &auth, 10_999),
+        root(Proof::Jwt { revision: REVISION })
+    );
+    assert_eq!(read(&tokens, &token, &auth, 11_000), INVALID);
+}
+
+#[test]
+fn a_jwt_needs_its_claims_and_the_configured_method() {
+    const HEADER: &str = r#"{"alg":"HS256"}"#;
+    const CLAIMS: &str = r#"{"username":"root","revision":3}"#;
+    let (auth, tokens, keys) = (
+        with_root(Some(KEY)),
+        Tokens::new(Some(secret()), TTL),
+        secret(),
+    );
+    let token = signed(&keys, HEADER, CLAIMS);
+    assert_eq!(
+        read(&tokens, &token, &auth, 5_000),
+        root(Proof::Jwt { revision: 3 })
+    );
+    let unsigned = token.trim_end_matches(|letter| letter != '.').to_owned();
+    let foreign = signed(&load("HS256", None, Some("other")).unwrap(), HEADER, CLAIMS);
+    let malformed = [
+        (r#"{"alg":"none"}"#, CLAIMS),
+        (r#"{"alg":"HS512"}"#, CLAIMS),
+        ("{}", CLAIMS),
+        (HEADER, "{}"),
+        (HEADER, "null"),
+        (HEADER, r#"{"username":"root"}"#),
+        (HEADER, r#"{"revision":3}"#),
+        (HEADER, r#"{"username":1,"revision":3}"#),
+        (HEADER, r#"{"username":"root","revision":"3"}"#),
+        (HEADER, r#"{"username":"root","revision":3,"exp":5}"#),
+        (HEADER, r#"{"username":"root","revision":3,"exp":"never"}"#),
+        (HEADER, r#"{"username":"root","revision":3,"nbf":6}"#),
+    ];
+    let malformed = malformed.map(|(header, claims)| signed(&keys, header, claims));
+    let simple = simple::issue(&KEY, ROOT, REVISION, 5_000);
+    for token in malformed
+        .into_iter()
+        .chain([unsigned, foreign, simple, "..".to_owned()])
+    {
+        assert_eq!(read(&tokens, &token, &auth, 5_000), INVALID, "{token}");
+    }
+}
+
+#[test]
+fn a_jwt_of_a_later_revision_waits_only_once() {
+    let (auth, tokens) = (with_root(Some(KEY)), Tokens::new(Some(secret()), TTL));
+    let token = jwt::complete(&secret(), &jwt::content(&secret(), ROOT, 1_000, 0)).unwrap();
+    let login = root(Proof::Jwt { revision: 1_000 });
+    assert_eq!(read(&tokens, &token, &auth, 0), Reading::Ahead);
+    assert_eq!(tokens.read(token.as_bytes(), &auth, true, 0), login);
+    assert_eq!(read(&tokens, &token, &auth, 0), login);
+}
+
+#[test]
+fn key_files_work_as_editors_save_them() {
+    let key = rcgen::KeyPair::generate().unwrap();
+    let forms: [fn(&str) -> String; 4] = [
+        |pem| format!("\u{feff}{}", pem.replace('\n', "\r\n")),
+        |pem| pem.trim_end().to_owned(),
+        |pem| format!("Bag Attributes\n\n{pem}\n\n"),
+        |pem| pem.replace('\n', " \n  "),
+    ];
+    let both = key.public_key_pem() + &key.serialize_pem();
+    for form in forms {
+        assert!(
+            load("ES256", Some(&form(&both)), Some(&form(&both)))
+                .unwrap()
+                .can_sign()
+        );
+    }
+}
+
+#[test]
+fn an_unusable_key_is_explained() {
+    let [key, other] = [(); 2].map(|()| rcgen::KeyPair::generate().unwrap());
+    let (public, private, other) = (
+        key.public_key_pem(),
+        key.serialize_pem(),
+        other.serialize_pem(),
+    );
+    let encrypted = private.replace("PRIVATE", "ENCRYPTED PRIVATE");
+    for (method, public, private, why) in [
+        (
+            "ES512",
+            None,
+            Some(&*private),
+            "\"ES512\" is not supported; use HS256",
+        ),
+        ("HS256", None, Some(""), "is empty"),
+        (
+            "ES256",
+            Some(&*public),
+            Some(&other),
+            "doesn't match pub-key",
+        ),
+        (
+            "ES256",
+            None,
+            Some(&public),
+            "has no private key in PEM format",
+        ),
+        (
+            "ES256",
+            Some(&private),
+            None,
+            "has no public key or certificate in PEM format",
+        ),
+        ("ES256", None, Some(&encrypted), "is encrypted"),
+        (
+            "ES384",
+            None,
+            Some(&private),
+            "needs an ECDSA key on the curve P-384",
+        ),
+        (
+            "ES384",
+            Some(&public),
+            None,
+            "needs an ECDSA key on the curve P-384",
+        ),
+        (
+            "RS256",
+            Some(&public),
+            None,
+            "needs an RSA key of 2048 to 8192 bits",
+        ),
+        ("EdDSA", None, Some(&private), "needs an Ed25519 key"),
+    ] {
+        let message = load(method, public, private).err().unwrap();
+        assert!(message.contains(why), "{message}");
+    }
+}

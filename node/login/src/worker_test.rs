@@ -1,0 +1,109 @@
+use std::sync::{Arc, mpsc};
+
+use bytes::Bytes;
+use futures::FutureExt;
+use raftery_replica::caller::Caller;
+use raftery_replica::error::RequestError;
+use raftery_replica::metrics::Metrics;
+use raftery_replica::pool::Pool;
+
+use crate::worker::Worker;
+
+const DONE: Option<Bytes> = Some(Bytes::from_static(b"done"));
+
+/// Returns a worker whose thread is busy until the sender is dropped. The client of that job has left.
+fn busy_worker(places: u64) -> (Arc<Worker>, mpsc::Sender<()>) {
+    let metrics = Metrics::new();
+    let queue = Arc::new(Pool::shared("queue", places, &metrics));
+    let worker = Worker::new("test", Some(queue), &metrics);
+    let (release, released) = mpsc::channel();
+    let work = move || released.recv().err().and(DONE);
+    assert_eq!(
+        worker
+            .run(Caller::unique(), &[b"first"], &[], work)
+            .now_or_never(),
+        None
+    );
+    (worker, release)
+}
+
+fn must_not_run() -> Option<Bytes> {
+    Some(Bytes::from_static(b"ran again"))
+}
+
+#[tokio::test]
+async fn equal_jobs_take_one_place_and_run_once() {
+    let (worker, release) = busy_worker(8);
+    let run = |work: fn() -> Option<Bytes>| worker.run(Caller::unique(), &[b"equal"], &[], work);
+    let mut first = Box::pin(run(|| None));
+    assert_eq!((&mut first).now_or_never(), None);
+    let mut others: Vec<_> = (0..100).map(|_| Box::pin(run(must_not_run))).collect();
+    assert!(
+        others
+            .iter_mut()
+            .all(|other| other.now_or_never().is_none())
+    );
+    drop((first, release));
+    for other in others {
+        assert_eq!(other.await, Ok(None));
+    }
+    // A failure isn't kept, and a success is.
+    assert_eq!(run(|| DONE).await, Ok(DONE));
+    assert_eq!(run(must_not_run).now_or_never(), Some(Ok(DONE)));
+}
+
+#[tokio::test]
+async fn a_job_whose_client_has_left_never_starts() {
+    let (worker, release) = busy_worker(8);
+    let caller = Caller::unique();
+    for _ in 0..100 {
+        assert_eq!(
+            worker
+                .run(caller, &[b"left"], &[], must_not_run)
+                .now_or_never(),
+            None
+        );
+    }
+    drop(release);
+    assert_eq!(worker.run(caller, &[b"left"], &[], || DONE).await, Ok(DONE));
+    // The job that was running has ended, and its result is kept.
+    assert_eq!(
+        worker.run(caller, &[b"first"], &[], must_not_run).await,
+        Ok(DONE)
+    );
+}
+
+#[tokio::test]
+async fn one_caller_cannot_fill_the_queue() {
+    let (worker, release) = busy_worker(16);
+    let greedy = Caller::unique();
+    let worker = &worker;
+    let job =
+        |number: u8| Box::pin(async move { worker.run(greedy, &[&[number]], &[], || DONE).await });
+    let mut jobs: Vec<_> = (0..16).map(job).collect();
+    let at_once: Vec<_> = jobs
+        .iter_mut()
+        .filter_map(FutureExt::now_or_never)
+        .collect();
+    assert_eq!(at_once, vec![Err(RequestError::PoolFull("queue")); 8]);
+    let mut other = Box::pin(worker.run(Caller::unique(), &[b"other"], &[], || DONE));
+    assert_eq!((&mut other).now_or_never(), None);
+    drop((jobs, release));
+    assert_eq!(other.await, Ok(DONE));
+}
+
+#[tokio::test]
+async fn guesses_cannot_be_tested_without_a_turn() {
+    let (worker, release) = busy_worker(8);
+    let run =
+        |secret: &'static [u8]| worker.run(Caller::unique(), &[b"user"], secret, must_not_run);
+    worker.remember(&[b"user"], b"right", Bytes::from_static(b"done"));
+    assert_eq!(run(b"right").now_or_never(), Some(Ok(DONE)));
+    assert_eq!(run(b"wrong").now_or_never(), None);
+    for _ in 0..2 {
+        assert_eq!(run(b"right").now_or_never(), None);
+    }
+    drop(release);
+    assert_eq!(run(b"right").await, Ok(DONE));
+    assert_eq!(run(b"right").now_or_never(), Some(Ok(DONE)));
+}
