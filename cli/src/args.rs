@@ -1,6 +1,7 @@
 //! The command-line arguments, with the texts of `--help`.
 
 mod cluster;
+mod login;
 mod node;
 mod transfer;
 mod values;
@@ -12,6 +13,7 @@ use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 
 pub(crate) use self::cluster::{ClusterCommand, EnvArgs, KubeArgs, RecoverArgs, ReportArgs};
+pub(crate) use self::login::LoginArgs;
 pub(crate) use self::node::NodeArgs;
 pub(crate) use self::transfer::{ImportArgs, SnapshotCommand, SnapshotStatusArgs, TargetArgs};
 pub(crate) use self::values::Output;
@@ -103,9 +105,9 @@ Examples:
     /// Loads a snapshot, or the data directory of a stopped etcd, into a new cluster.
     ///
     /// The cluster must wait for it: create the RaftCluster with `spec.bootstrap.manual: {}`, or
-    /// start the nodes with --wait-for-import. Keys keep their revisions, history and leases. The
-    /// whole file is checked first, and the cluster serves clients once it has all data. After an
-    /// interruption, the same command continues the import.
+    /// start the nodes with --wait-for-import. Keys keep their revisions, history and leases, and
+    /// users their passwords and roles. The whole file is checked first, and the cluster serves
+    /// clients once it has all data. After an interruption, the same command continues the import.
     #[command(after_help = "\
 Examples:
   raftery import demo backup.db -n shop     into the RaftCluster demo
@@ -125,8 +127,8 @@ Examples:
     /// Saves the files that clients of a RaftCluster need, and prints the variables for etcdctl.
     ///
     /// Copies ca.crt, tls.crt and tls.key from the Secret CLUSTER-client into files that only you
-    /// can read. They give full access to the data. The copies are not renewed: run the command
-    /// again when they expire, and after a rotation of the CAs.
+    /// can read. Without --user, they give full access to the data. The copies are not renewed: run
+    /// the command again when they expire, and after a rotation of the CAs.
     ///
     /// If the cluster's clientAccess is TLS, it copies only ca.crt, and with Plaintext nothing. It
     /// unsets the variables that the cluster does not need.
@@ -134,6 +136,7 @@ Examples:
 Examples:
   eval \"$(raftery env demo)\"
   etcdctl put greeting hello
+  eval \"$(raftery env demo --user shop)\"    with the rights of the user shop
 
 The address works inside Kubernetes. From outside, run this after the eval, with http:// for
 clientAccess: Plaintext:

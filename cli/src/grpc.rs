@@ -8,15 +8,19 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, bail};
 use hyper::Uri;
 use hyper_util::rt::TokioIo;
-use raftery_proto::etcdserverpb::StatusRequest;
+use raftery_proto::etcdserverpb::auth_client::AuthClient;
 use raftery_proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use raftery_proto::etcdserverpb::{AuthStatusRequest, StatusRequest};
 use raftery_proto::imports::StepRequest;
 use raftery_proto::imports::import_client::ImportClient;
 use raftery_tls::{Http, Tls};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
+
+use crate::login::{Token, User, is_denial, with_advice};
 
 /// The time limit for the handshakes and the first answer.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
@@ -31,14 +35,20 @@ pub(crate) enum Purpose {
     Snapshot,
 }
 
+/// A channel whose calls carry the token of the connection's login.
+pub(crate) type Authorized = InterceptedService<Channel, Token>;
+
 /// A server that has answered.
 pub(crate) struct Connection {
     /// It never connects again.
-    pub(crate) channel: Channel,
+    channel: Channel,
+    token: Token,
     /// Whether the server has the service for the purpose.
     pub(crate) has_service: bool,
     /// The member's revision, if it says that it has no leader.
     pub(crate) leaderless_revision: Option<i64>,
+    /// Set if the server has refused the greeting because of who made it.
+    pub(crate) denial: Option<Status>,
 }
 
 impl Connection {
@@ -49,47 +59,104 @@ impl Connection {
         tls: Option<&Tls>,
         purpose: Purpose,
     ) -> Result<Self> {
-        let greeting = async {
+        within_greeting_timeout(async {
             stream.set_nodelay(true)?;
             let host = url.host().unwrap_or_default();
             let channel = match tls {
                 Some(tls) => channel(tls.connect(stream, host, Http::V2).await?.0, url),
                 None => channel(stream, url),
             };
-            Self::greet(channel, purpose).await
-        };
-        let seconds = GREETING_TIMEOUT.as_secs();
-        let answer = tokio::time::timeout(GREETING_TIMEOUT, greeting).await;
-        answer.map_err(|_| anyhow!("no answer within {seconds} s"))?
+            let connection = Self {
+                channel,
+                token: Token::default(),
+                has_service: false,
+                leaderless_revision: None,
+                denial: None,
+            };
+            connection.greet(purpose, None).await
+        })
+        .await
+    }
+
+    /// Repeats a denied greeting as `user`.
+    pub(crate) async fn log_in_if_denied(
+        self,
+        purpose: Purpose,
+        user: Option<&User>,
+    ) -> Result<Self> {
+        match self.denial.is_some() && user.is_some() {
+            true => within_greeting_timeout(self.greet(purpose, user)).await,
+            false => Ok(self),
+        }
     }
 
     /// Makes a call without an effect. With TLS 1.3, only this shows that a certificate is refused.
-    async fn greet(channel: Channel, purpose: Purpose) -> Result<Self> {
-        let answer = match purpose {
+    async fn greet(mut self, purpose: Purpose, user: Option<&User>) -> Result<Self> {
+        let greeting = async |channel: Authorized| match purpose {
             // A server refuses a step without a source, which shows that it knows the call.
             Purpose::Import => {
-                let mut client = ImportClient::new(channel.clone());
+                let mut client = ImportClient::new(channel);
                 client.step(StepRequest::default()).await.map(|_| None)
             }
             Purpose::Snapshot => {
-                let mut client = MaintenanceClient::new(channel.clone());
-                let answer = client.status(StatusRequest {}).await;
+                let answer = MaintenanceClient::new(channel)
+                    .status(StatusRequest {})
+                    .await;
                 answer.map(|answer| Some(answer.into_inner()))
             }
         };
-        let (has_service, status) = match answer {
-            Ok(status) => (true, status),
+        let (status, refusal) = match self.call(user, greeting).await {
+            Ok(status) => (status, None),
             Err(status) if status.source().is_some() => bail!(describe(&status)),
-            Err(status) => (status.code() != Code::Unimplemented, None),
+            Err(status) => (None, Some(status)),
         };
         let leaderless = status.filter(|status| status.leader == 0);
         Ok(Self {
-            channel,
-            has_service,
+            has_service: refusal
+                .as_ref()
+                .is_none_or(|it| it.code() != Code::Unimplemented),
             leaderless_revision: leaderless
                 .map(|status| status.header.unwrap_or_default().revision),
+            denial: refusal.filter(is_denial),
+            ..self
         })
     }
+
+    /// Makes a call. If it is denied, logs in as `user` and repeats it. That also replaces an expired token,
+    /// and no cluster gets a password that it doesn't need.
+    pub(crate) async fn call<T>(
+        &mut self,
+        user: Option<&User>,
+        call: impl AsyncFn(Authorized) -> Result<T, Status>,
+    ) -> Result<T, Status> {
+        let answer = match (call(self.authorized()).await, user) {
+            (Err(status), Some(user)) if is_denial(&status) => {
+                self.token = user.log_in(self.channel.clone()).await?;
+                call(self.authorized()).await
+            }
+            (answer, _) => answer,
+        };
+        answer.map_err(with_advice)
+    }
+
+    /// Returns true if the member serves clients. It answers this call only then, but needs no login for it.
+    pub(crate) async fn serves_clients(&self) -> bool {
+        let mut client = AuthClient::new(self.channel.clone());
+        let answer = client.auth_status(AuthStatusRequest {});
+        matches!(
+            tokio::time::timeout(GREETING_TIMEOUT, answer).await,
+            Ok(Ok(_))
+        )
+    }
+
+    fn authorized(&self) -> Authorized {
+        InterceptedService::new(self.channel.clone(), self.token.clone())
+    }
+}
+
+async fn within_greeting_timeout<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
+    let answer = tokio::time::timeout(GREETING_TIMEOUT, work).await;
+    answer.map_err(|_| anyhow!("no answer within {} s", GREETING_TIMEOUT.as_secs()))?
 }
 
 /// Returns the server's message, or what has happened to the connection.

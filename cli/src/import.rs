@@ -6,15 +6,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, bail};
 use raftery_import::{Options, Prepared, SendError};
 use raftery_proto::imports::import_client::ImportClient;
 use raftery_proto::imports::{self as pb, StepRequest};
-use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use crate::args::ImportArgs;
-use crate::grpc::{Purpose, describe};
+use crate::grpc::{Authorized, Connection, Purpose, describe};
+use crate::login::{User, is_denial};
 use crate::output::{count, format_bytes, printable};
 use crate::progress::{Progress, Unit};
 use crate::target::Target;
@@ -28,7 +28,9 @@ struct Steps<'a> {
     progress: &'a Progress,
     member: Cell<usize>,
     /// A step takes it and puts it back, so a step that times out closes the connection.
-    channel: Cell<Option<Channel>>,
+    connection: Cell<Option<Connection>>,
+    /// Whether the cluster has accepted the source. It takes no other one then.
+    has_begun: Cell<bool>,
 }
 
 pub(crate) async fn run(args: ImportArgs, program: &'static str) -> Result<()> {
@@ -36,7 +38,9 @@ pub(crate) async fn run(args: ImportArgs, program: &'static str) -> Result<()> {
     args.target.cluster()?;
     let failed = || format!("cannot import {}", file.display());
     file.metadata().with_context(failed)?;
-    let summary = Progress::during(async |progress| import(&args, program, progress).await).await;
+    let user = User::from_args(&args.target.login)?;
+    let summary =
+        Progress::during(async |progress| import(&args, user, program, progress).await).await;
     Ok(writeln!(
         io::stdout(),
         "{}",
@@ -45,8 +49,13 @@ pub(crate) async fn run(args: ImportArgs, program: &'static str) -> Result<()> {
 }
 
 /// Connects first, because the check of a large file takes a while.
-async fn import(args: &ImportArgs, program: &'static str, progress: &Progress) -> Result<String> {
-    let target = Target::find(&args.target, Purpose::Import, program, progress).await?;
+async fn import(
+    args: &ImportArgs,
+    user: Option<User>,
+    program: &'static str,
+    progress: &Progress,
+) -> Result<String> {
+    let target = Target::find(&args.target, user, Purpose::Import, program, progress).await?;
     let steps = Steps::connect(&target, progress).await?;
     let prepared = Arc::new(check(args, progress.clone()).await?);
     progress.wait("Waiting for the cluster");
@@ -67,7 +76,7 @@ async fn import(args: &ImportArgs, program: &'static str, progress: &Progress) -
     let file = args.target.file();
     Ok(summary(
         file,
-        &prepared.source,
+        &prepared,
         last.revision,
         was_finished == Some(true),
     ))
@@ -85,19 +94,33 @@ async fn check(args: &ImportArgs, progress: Progress) -> Result<Prepared> {
     Ok(tokio::task::spawn_blocking(move || Prepared::open(&path, options, report)).await??)
 }
 
-fn summary(file: &Path, source: &pb::Source, revision: i64, was_finished: bool) -> String {
+fn summary(file: &Path, prepared: &Prepared, revision: i64, was_finished: bool) -> String {
     let verb = if was_finished {
         "Already imported"
     } else {
         "Imported"
     };
+    let source = &prepared.source;
+    let users = prepared.users.as_ref().map(|all| {
+        format!(
+            " It got {} and {}{}.",
+            count(all.users.len() as u64, "user"),
+            count(all.roles.len() as u64, "role"),
+            if all.is_enabled {
+                ", and clients must log in"
+            } else {
+                ""
+            },
+        )
+    });
     format!(
-        "{verb} {}: {} ({}) up to revision {}, and {}. The cluster serves clients at revision {revision}.",
+        "{verb} {}: {} ({}) up to revision {}, and {}. The cluster serves clients at revision {revision}.{}",
         file.display(),
         count(source.records, "write"),
         format_bytes(source.bytes as i64),
         source.revision,
         count(source.leases.into(), "lease"),
+        users.unwrap_or_default(),
     )
 }
 
@@ -114,20 +137,32 @@ impl<'a> Steps<'a> {
             }
             member += 1;
         };
+        if let Some(denial) = &connection.denial {
+            let (name, cause) = (target.name(member), denial.message());
+            if connection.serves_clients().await {
+                bail!(
+                    "{name} serves clients already, so any import into it has finished. To learn \
+                     whether that was this file, you need a login: {cause}"
+                );
+            }
+            bail!("{name} refused it: {cause}");
+        }
         Ok(Self {
             target,
             progress,
             member: Cell::new(member),
-            channel: Cell::new(Some(connection.channel)),
+            connection: Cell::new(Some(connection)),
+            has_begun: Cell::new(false),
         })
     }
 
     async fn take(&self, step: StepRequest) -> Result<pb::Progress, Status> {
-        let channel = match self.channel.take() {
-            Some(channel) => channel,
+        let mut connection = match self.connection.take() {
+            Some(connection) => connection,
             None => self.reconnect().await?,
         };
-        let answer = ImportClient::new(channel.clone()).step(step).await;
+        let take = async |channel: Authorized| ImportClient::new(channel).step(step.clone()).await;
+        let answer = connection.call(self.target.user.as_ref(), take).await;
         let answer =
             answer.map(tonic::Response::into_inner).map_err(
                 |status| match std::error::Error::source(&status) {
@@ -135,7 +170,22 @@ impl<'a> Steps<'a> {
                     None => status,
                 },
             );
+        self.has_begun.set(self.has_begun.get() || answer.is_ok());
         match &answer {
+            // The last step may have turned authentication on while its answer was lost. Only that step
+            // lets this cluster serve clients.
+            Err(status)
+                if is_denial(status)
+                    && self.has_begun.get()
+                    && connection.serves_clients().await =>
+            {
+                let source = step.source.unwrap_or_default();
+                return Ok(pb::Progress {
+                    is_finished: true,
+                    revision: source.revision.saturating_add_unsigned(source.bump),
+                    ..pb::Progress::default()
+                });
+            }
             Err(status) if status.code() == Code::Unavailable => {
                 let name = self.target.name(self.member.get());
                 self.progress.note(&format!(
@@ -145,12 +195,12 @@ impl<'a> Steps<'a> {
             }
             // A member that only asks to begin again still works.
             Err(status) if status.code() != Code::Aborted => {}
-            Ok(_) | Err(_) => self.channel.set(Some(channel)),
+            Ok(_) | Err(_) => self.connection.set(Some(connection)),
         }
         answer
     }
 
-    async fn reconnect(&self) -> Result<Channel, Status> {
+    async fn reconnect(&self) -> Result<Connection, Status> {
         let member = (self.member.get() + 1) % self.target.count();
         self.member.set(member);
         tokio::time::sleep(RECONNECT_AFTER).await;
@@ -160,6 +210,6 @@ impl<'a> Steps<'a> {
         })?;
         self.progress
             .note(&format!("Continuing with {}.", self.target.name(member)));
-        Ok(connection.channel)
+        Ok(connection)
     }
 }

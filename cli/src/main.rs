@@ -19,6 +19,7 @@ mod grpc;
 mod http;
 mod import;
 mod ledger;
+mod login;
 mod node;
 mod output;
 mod progress;

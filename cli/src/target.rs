@@ -11,6 +11,7 @@ use crate::args::{NodeArgs, TargetArgs};
 use crate::cluster::pods::Pods;
 use crate::grpc::{Connection, Purpose};
 use crate::http::{CLIENT_PORT, Endpoint, with_scheme};
+use crate::login::User;
 use crate::progress::Progress;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -19,6 +20,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct Target {
     members: Members,
     purpose: Purpose,
+    pub(crate) user: Option<User>,
 }
 
 enum Members {
@@ -29,6 +31,7 @@ enum Members {
 impl Target {
     pub(crate) async fn find(
         args: &TargetArgs,
+        user: Option<User>,
         purpose: Purpose,
         program: &'static str,
         progress: &Progress,
@@ -45,7 +48,11 @@ impl Target {
                 Members::Endpoints(urls.map(load).collect::<Result<_>>()?)
             }
         };
-        Ok(Self { members, purpose })
+        Ok(Self {
+            members,
+            purpose,
+            user,
+        })
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -71,6 +78,12 @@ impl Target {
             }
             Members::Pods(pods) => pods.connect(&pods.names[member], self.purpose).await,
         };
+        let opened = async {
+            opened?
+                .log_in_if_denied(self.purpose, self.user.as_ref())
+                .await
+        }
+        .await;
         let name = self.name(member);
         match (opened, self.purpose) {
             (Err(error), _) => Err(format!("cannot use {name}: {error:#}")),

@@ -4,25 +4,30 @@ use raftery_config::{ClusterStart, ClusterState, ConfigError, NodeConfig};
 use tracing::{error, warn};
 
 use crate::bootstrap::Beginning;
+use crate::discovery::{discover, peer_server_name};
 use crate::error::RunError;
 use crate::import::{Source, adopt_members, open_source};
 
 /// How a node without data takes part in a new cluster.
 #[derive(Debug)]
 pub(crate) struct FirstStart {
-    /// The node's settings, with the members of etcd if it takes over etcd's data directory.
+    /// The node's settings, with the members of etcd if it takes over etcd's data directory, or with those
+    /// in DNS.
     pub(crate) config: NodeConfig,
     pub(crate) beginning: Beginning,
     pub(crate) source: Option<Source>,
+    /// The name that the certificates of discovered peers must have, if it is not their host.
+    pub(crate) peer_server_name: Option<String>,
 }
 
 /// Checks the settings and the data to import once it is known whether the node has data, and before it
 /// writes any. This blocks.
-pub(crate) fn check(config: &NodeConfig, has_data: bool) -> Result<FirstStart, RunError> {
+pub(crate) async fn check(config: &NodeConfig, has_data: bool) -> Result<FirstStart, RunError> {
     let mut first = FirstStart {
         config: config.clone(),
         beginning: Beginning::without_source(config),
         source: None,
+        peer_server_name: None,
     };
     if has_data {
         for harmful in &config.harmful_overrides {
@@ -53,6 +58,7 @@ pub(crate) fn check(config: &NodeConfig, has_data: bool) -> Result<FirstStart, R
             }
             first.beginning = Beginning::Imports {
                 source: source.description(),
+                users_hash: source.prepared.users_hash(),
                 is_of_member: source.own_cluster.is_some(),
             };
         }
@@ -62,6 +68,11 @@ pub(crate) fn check(config: &NodeConfig, has_data: bool) -> Result<FirstStart, R
             );
         }
         None => {}
+    }
+    let has_members = (first.source.as_ref()).is_some_and(|source| source.own_cluster.is_some());
+    if let Some(discovery) = config.discovery.as_ref().filter(|_| !has_members) {
+        first.config = discover(config, discovery).await?;
+        first.peer_server_name = peer_server_name(&first.config);
     }
     first.config.check_first_start()?;
     Ok(first)

@@ -93,8 +93,8 @@ async fn take_part(handle: &Handle, mut prepared: Option<Arc<Prepared>>) {
         if prepared.take_if(is_other).is_some() {
             warn!(
                 source = ?now.source,
-                "the cluster imports other data than this node has, or with another --bump-revision. \
-                 Another member or `raftery import` must send it"
+                "the cluster imports other data than this node has, or with another --bump-revision or \
+                 --drop-users. Another member or `raftery import` must send it"
             );
         }
         match prepared.as_ref().filter(|_| now.source.is_some()) {

@@ -6,6 +6,7 @@ use anyhow::{Result, bail, ensure};
 use clap::{Arg, Args, Subcommand};
 
 use super::cluster::KubeArgs;
+use super::login::LoginArgs;
 use super::node::NodeArgs;
 use super::values::{Output, cluster_name, revision_count};
 
@@ -15,8 +16,8 @@ pub(crate) struct ImportArgs {
     /// it if clients have seen revisions that FILE lacks. Examples: 1000000000, 1_000_000_000, 1e9.
     #[arg(long, value_name = "N", value_parser = revision_count, allow_negative_numbers = true)]
     pub(crate) bump_revision: Option<u64>,
-    /// Accept data with authentication enabled. Users and roles are not imported, so every client
-    /// gets access to all keys.
+    /// Import no users and roles, and don't enable authentication. Every client can then use all
+    /// keys.
     #[arg(long)]
     pub(crate) drop_users: bool,
     /// Accept a file without a checksum, such as a copy of etcd's member/snap/db. It may lack
@@ -29,7 +30,7 @@ pub(crate) struct ImportArgs {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SnapshotCommand {
-    /// Saves a snapshot of Raftery or etcd, with history and leases.
+    /// Saves a snapshot of Raftery or etcd, with history, leases and users.
     ///
     /// Writes FILE.part, which only you can read, checks its SHA-256, syncs it and renames it to
     /// FILE. After a failure, an existing FILE is unchanged. If a member fails, the next one is
@@ -38,9 +39,10 @@ pub(crate) enum SnapshotCommand {
 Examples:
   raftery snapshot save demo demo.db -n shop     from the RaftCluster demo
   raftery snapshot save backup.db                from $ETCDCTL_ENDPOINTS
+  raftery snapshot save backup.db --user root    asks for the password
   raftery snapshot save backup.db --endpoint https://node-1:2379 --cacert ca.crt --cert tls.crt --key tls.key")]
     Save(Box<TargetArgs>),
-    /// Checks a snapshot, and shows its revision, hash and keys, and its size by prefix.
+    /// Checks a snapshot, and shows its revision, hash, keys and users, and its size by prefix.
     ///
     /// The hash is the one that `etcdutl snapshot status` prints. KEYS and SIZE count the keys that
     /// exist at the snapshot's revision, with their values. WITH HISTORY adds their older values,
@@ -86,6 +88,8 @@ pub(crate) struct TargetArgs {
     pub(crate) kube: KubeArgs,
     #[command(flatten)]
     pub(crate) node: NodeArgs,
+    #[command(flatten)]
+    pub(crate) login: LoginArgs,
 }
 
 impl TargetArgs {

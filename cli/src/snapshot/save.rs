@@ -15,7 +15,8 @@ use tonic::{Code, Status};
 
 use super::part_file::PartFile;
 use crate::args::TargetArgs;
-use crate::grpc::{Connection, Purpose, describe};
+use crate::grpc::{Authorized, Connection, Purpose, describe};
+use crate::login::User;
 use crate::output::{format_bytes, printable};
 use crate::progress::{Progress, Unit};
 use crate::target::Target;
@@ -42,12 +43,13 @@ struct Received {
 
 pub(super) async fn run(args: &TargetArgs, program: &'static str) -> Result<()> {
     args.cluster()?;
+    let user = User::from_args(&args.login)?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     // A signal drops the work, which removes the incomplete file.
     let summary = Progress::during(async |progress| {
         tokio::select! {
-            summary = save(args, program, progress) => summary,
+            summary = save(args, user, program, progress) => summary,
             _ = interrupt.recv() => bail!("interrupted"),
             _ = terminate.recv() => bail!("terminated"),
         }
@@ -58,9 +60,14 @@ pub(super) async fn run(args: &TargetArgs, program: &'static str) -> Result<()> 
     Ok(writeln!(io::stdout(), "{}", printable(&summary))?)
 }
 
-async fn save(args: &TargetArgs, program: &'static str, progress: &Progress) -> Result<String> {
+async fn save(
+    args: &TargetArgs,
+    user: Option<User>,
+    program: &'static str,
+    progress: &Progress,
+) -> Result<String> {
     let mut file = PartFile::create(args.file())?;
-    let target = Target::find(args, Purpose::Snapshot, program, progress).await?;
+    let target = Target::find(args, user, Purpose::Snapshot, program, progress).await?;
     let mut untried = Vec::from_iter(0..target.count());
     let (name, received) = loop {
         let (member, connection) = choose(&target, &mut untried, progress).await?;
@@ -71,7 +78,7 @@ async fn save(args: &TargetArgs, program: &'static str, progress: &Progress) -> 
                  which may lack the latest writes."
             ));
         }
-        match download(connection, &mut file, progress).await {
+        match download(connection, target.user.as_ref(), &mut file, progress).await {
             Ok(received) => break (name, received),
             Err(Failure::File(error)) => return Err(error),
             Err(Failure::Member(cause)) if untried.is_empty() => bail!("{name}: {cause}"),
@@ -121,15 +128,21 @@ async fn choose(
 }
 
 async fn download(
-    connection: Connection,
+    mut connection: Connection,
+    user: Option<&User>,
     file: &mut PartFile,
     progress: &Progress,
 ) -> Result<Received, Failure> {
     progress.wait("Waiting for the member to begin");
-    let client = MaintenanceClient::new(connection.channel);
-    let mut client = client.max_decoding_message_size(MESSAGE_BYTES_MAX);
-    let call = async { Ok::<_, Status>(client.snapshot(SnapshotRequest {}).await?.into_inner()) };
-    let messages = stream::once(call).try_flatten();
+    let begin = async |channel: Authorized| {
+        let mut client =
+            MaintenanceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        let mut messages = client.snapshot(SnapshotRequest {}).await?.into_inner();
+        // A denial may arrive in place of the first message.
+        let first = messages.message().await?;
+        Ok(stream::iter(first.map(Ok)).chain(messages))
+    };
+    let messages = stream::once(connection.call(user, begin)).try_flatten();
     receive(messages, SILENCE_TIMEOUT, file, progress).await
 }
 
@@ -175,10 +188,6 @@ fn explain(status: &Status) -> Failure {
         Code::Unimplemented => {
             "it sends no snapshots; Raftery does from version 0.5.0 on".to_owned()
         }
-        Code::InvalidArgument | Code::PermissionDenied | Code::Unauthenticated => format!(
-            "{cause}. An etcd with authentication needs --cert of a user with the role root; for a \
-             password, use `etcdctl snapshot save`"
-        ),
         _ => cause,
     })
 }

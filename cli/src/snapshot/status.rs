@@ -25,6 +25,8 @@ struct Report {
     leases: u64,
     has_checksum: bool,
     has_authentication: bool,
+    users: u64,
+    roles: u64,
     /// The largest comes first.
     prefixes: Vec<Prefix>,
 }
@@ -79,6 +81,7 @@ fn read(args: &SnapshotStatusArgs, progress: &Progress) -> Result<Report> {
     }
     progress.wait("Computing the hash");
     let compact_revision = file.compact_revision()?;
+    let (users, roles) = file.count_users_and_roles()?;
     Ok(Report {
         hash: file.hash()?,
         revision: tally.revision.max(compact_revision),
@@ -92,6 +95,8 @@ fn read(args: &SnapshotStatusArgs, progress: &Progress) -> Result<Report> {
             .sum::<Result<_, _>>()?,
         has_checksum: file.has_checksum(),
         has_authentication: file.has_authentication()?,
+        users,
+        roles,
         prefixes: tally.into_prefixes(),
     })
 }
@@ -145,22 +150,24 @@ fn table(report: &Report, limit: usize) -> String {
     } else {
         "none"
     };
-    let mut facts = vec![
+    let authentication = if report.has_authentication {
+        "enabled"
+    } else {
+        "disabled"
+    };
+    let facts = [
         ("Revision:", report.revision.to_string()),
         ("Compact revision:", compacted.unwrap_or("none".to_owned())),
         ("Hash:", format!("{:x}", report.hash)),
         ("Keys:", report.total_key.to_string()),
         ("Writes:", report.writes.to_string()),
         ("Leases:", report.leases.to_string()),
+        ("Users:", report.users.to_string()),
+        ("Roles:", report.roles.to_string()),
+        ("Authentication:", authentication.to_owned()),
         ("Size:", size(report.total_size)),
         ("SHA-256:", checksum.to_owned()),
     ];
-    if report.has_authentication {
-        facts.push((
-            "Authentication:",
-            "enabled; an import needs --drop-users".to_owned(),
-        ));
-    }
     let facts = String::from_iter(
         facts
             .iter()

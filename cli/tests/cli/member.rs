@@ -1,5 +1,6 @@
 //! A stand-in for a member that takes imports and sends snapshots.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use anyhow::Result;
@@ -11,13 +12,34 @@ use http_body_util::{BodyExt, Full};
 use hyper::HeaderMap;
 use prost::Message;
 use raftery_etcd_file::{Contents, Lease, Put, Record, SnapshotWriter};
-use raftery_proto::etcdserverpb::{ResponseHeader, SnapshotResponse, StatusResponse};
+use raftery_proto::authpb::User;
+use raftery_proto::etcdserverpb::{
+    AuthStatusResponse, ResponseHeader, SnapshotResponse, StatusResponse,
+};
 use raftery_proto::imports::step_request::Step;
-use raftery_proto::imports::{Position, Progress, StepRequest};
+use raftery_proto::imports::{Position, Progress, StepRequest, Users};
 use tonic::Code;
 
 /// Returns a snapshot with one lease. The writes begin at revision 2, and a size of 0 is a delete.
 pub(crate) fn snapshot(writes: &[(&[u8], usize)]) -> Vec<u8> {
+    snapshot_with(writes, Users::default())
+}
+
+/// Returns a snapshot with one write, one user, and authentication enabled.
+pub(crate) fn snapshot_with_users() -> Vec<u8> {
+    let root = User {
+        name: "root".into(),
+        ..User::default()
+    };
+    let users = Users {
+        is_enabled: true,
+        users: vec![root],
+        ..Users::default()
+    };
+    snapshot_with(&[(b"a", 1)], users)
+}
+
+fn snapshot_with(writes: &[(&[u8], usize)], users: Users) -> Vec<u8> {
     let contents = Contents {
         compact_revision: 2,
         index: 1,
@@ -26,6 +48,7 @@ pub(crate) fn snapshot(writes: &[(&[u8], usize)]) -> Vec<u8> {
             id: 1,
             ttl_seconds: 60,
         }],
+        users,
     };
     let write = |mut writer: SnapshotWriter| {
         for (revision, (key, size)) in (2..).zip(writes) {
@@ -88,9 +111,9 @@ pub(crate) fn sending(file: &[u8], revision: i64, has_leader: bool) -> Router {
         )
 }
 
-/// What the members of one cluster have imported.
+/// What the members of one cluster have imported, and whether authentication is on.
 #[derive(Clone, Default)]
-pub(crate) struct Imported(Arc<Mutex<(Progress, Vec<Bytes>)>>);
+pub(crate) struct Imported(Arc<Mutex<(Progress, Vec<Bytes>)>>, Arc<AtomicBool>);
 
 impl Imported {
     pub(crate) fn keys(&self) -> Vec<Bytes> {
@@ -114,10 +137,20 @@ impl Imported {
                 Err(code) => answer::<Progress>(&[], code),
             }
         };
-        Router::new().route("/raftery.imports.v1.Import/Step", post(step))
+        let is_enabled = Arc::clone(&self.1);
+        let auth_status = async move || match is_enabled.load(Ordering::SeqCst) {
+            true => answer(&[AuthStatusResponse::default()], Code::Ok),
+            false => answer::<Progress>(&[], Code::Unavailable),
+        };
+        Router::new()
+            .route("/raftery.imports.v1.Import/Step", post(step))
+            .route("/etcdserverpb.Auth/AuthStatus", post(auth_status))
     }
 
     fn step(&self, request: StepRequest, keys_max: usize) -> Result<Progress, Code> {
+        if self.1.load(Ordering::SeqCst) {
+            return Err(Code::PermissionDenied);
+        }
         let (source, step) = request
             .source
             .zip(request.step)
@@ -125,7 +158,12 @@ impl Imported {
         let (progress, keys) = &mut *self.0.lock().expect("no holder panics");
         match step {
             _ if keys.len() >= keys_max => return Err(Code::Unavailable),
-            Step::Begin(_) | Step::Leases(_) => {}
+            // The step takes effect, but its answer is lost.
+            Step::FinishWithUsers(users) => {
+                self.1.store(users.is_enabled, Ordering::SeqCst);
+                return Err(Code::Unavailable);
+            }
+            Step::Begin(_) | Step::BeginWithUsers(_) | Step::Leases(_) => {}
             Step::Records(batch) if batch.after != progress.newest => return Err(Code::Aborted),
             Step::Records(batch) => {
                 for record in batch.records {

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::process::Output;
+use std::process::{Output, Stdio};
 
 use anyhow::Result;
 use axum::Router;
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use crate::member::{Imported, large_snapshot, sending, snapshot};
+use crate::member::{Imported, large_snapshot, sending, snapshot, snapshot_with_users};
 use crate::mock::{certificates, complaint, printed, serve, serve_tls};
 
 const CLOSED: &str = "http://127.0.0.1:1";
@@ -52,6 +52,55 @@ async fn an_import_continues_on_the_next_endpoint() -> Result<()> {
         printed(run(&dir, &[&well], line).await?)?,
         format!("Already imported{summary}")
     );
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_importer_that_its_import_locks_out_reports_the_end() -> Result<()> {
+    let (dir, cluster) = (directory(&snapshot_with_users())?, Imported::default());
+    let member = serve(cluster.member(9)).await?;
+    let summary = printed(run(&dir, &[&member], "import a.db --bump-revision 10").await?)?;
+    let end = "at revision 12. It got 1 user and 0 roles, and clients must log in.\n";
+    assert!(
+        summary.starts_with("Imported ") && summary.ends_with(end),
+        "{summary}"
+    );
+    let error = complaint(run(&dir, &[&member], "import a.db").await?)?;
+    assert!(
+        error.contains("has finished") && error.contains("--user"),
+        "{error}"
+    );
+    Ok(())
+}
+
+#[tokio::test]
+async fn neither_help_nor_errors_show_a_password() -> Result<()> {
+    let dir = directory(b"")?;
+    for (line, expected) in [
+        ("import --help", "ETCDCTL_PASSWORD"),
+        ("snapshot save --help", "ETCDCTL_USER"),
+        (
+            "import a.db --password -s3cret --endpoint 127.0.0.1:1",
+            "cannot use",
+        ),
+        (
+            "import a.db --user root --password=",
+            "set $ETCDCTL_PASSWORD",
+        ),
+    ] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_raftery"));
+        command.env_clear().current_dir(&dir).args(line.split(' '));
+        command.envs([
+            ("ETCDCTL_USER", "root:s3cret"),
+            ("ETCDCTL_PASSWORD", "s3cret"),
+        ]);
+        let output = command.stdin(Stdio::null()).output().await?;
+        let text = String::from_utf8([output.stdout, output.stderr].concat())?;
+        assert!(
+            text.contains(expected) && !text.contains("s3cret"),
+            "{line}: {text}"
+        );
+    }
     Ok(())
 }
 
@@ -138,6 +187,7 @@ async fn the_status_counts_existing_keys_by_prefix() -> Result<()> {
     let expected = json!({
         "hash": report["hash"], "revision": 7, "totalKey": 2, "totalSize": file.len() - 32,
         "compactRevision": 2, "writes": 5, "leases": 1, "hasChecksum": true, "hasAuthentication": false,
+        "users": 0, "roles": 0,
         "prefixes": [
             {"prefix": r"/\xff/", "keys": 1, "bytes": 100, "bytesWithHistory": 100},
             {"prefix": "/a/", "keys": 1, "bytes": 24, "bytesWithHistory": 51},

@@ -31,6 +31,14 @@ pub enum FileError {
     /// The structure or the contents are impossible.
     #[error("it is damaged: {0}. Use another snapshot, or the data of another member")]
     Damaged(String),
+    /// No cluster can hold the users and roles.
+    #[error("its users and roles take more than 4 MiB. Delete some in etcd, or add --drop-users")]
+    TooManyUsers,
+    /// A name can't be sent in a request. It is escaped.
+    #[error(
+        "the name of the user or role \"{0}\" is not UTF-8. Delete it in etcd, or add --drop-users"
+    )]
+    UserName(String),
     /// Another process has opened the file for writing.
     #[error("it is locked by a running etcd. Stop etcd, or use `etcdctl snapshot save`")]
     Locked,

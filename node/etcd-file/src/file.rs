@@ -132,16 +132,6 @@ impl EtcdFile {
         Ok(newest)
     }
 
-    /// Returns true if clients of the file's cluster had to log in.
-    ///
-    /// # Errors
-    /// If the file is unreadable or damaged.
-    pub fn has_authentication(&self) -> Result<bool, FileError> {
-        Ok(self
-            .get("auth", "authEnabled")?
-            .is_some_and(|flag| flag[..] == [1]))
-    }
-
     /// Returns the hash that `etcdutl snapshot status` prints: a CRC-32C of all buckets.
     ///
     /// # Errors
@@ -173,7 +163,7 @@ impl EtcdFile {
         self.database.pairs(self.bucket(bucket))
     }
 
-    fn get(&self, bucket: &str, key: &str) -> Result<Option<Bytes>, FileError> {
+    pub(crate) fn get(&self, bucket: &str, key: &str) -> Result<Option<Bytes>, FileError> {
         for pair in self.pairs(bucket) {
             let (found, value) = pair?;
             if found == key {

@@ -6,7 +6,10 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use fastrand::Rng;
+use prost::Message;
 use prost::encoding::{bytes as bytes_field, int64, uint64};
+use raftery_proto::authpb::{Permission, Role, User};
+use raftery_proto::imports::Users;
 
 use crate::wal::check_applied;
 use crate::*;
@@ -35,12 +38,38 @@ fn leases() -> Vec<Lease> {
         .into()
 }
 
+/// Returns this many users, each with a role of its own.
+fn users(count: usize, name_bytes: usize, permissions: usize) -> Users {
+    let names = (0..count).map(|number| format!("{number:0name_bytes$}"));
+    let user = |name: String| User {
+        name: name.clone().into(),
+        password: vec![7; 60].into(),
+        roles: vec![name],
+        options: None,
+    };
+    let role = |name: String| Role {
+        name: name.into(),
+        key_permission: vec![Permission::default(); permissions],
+    };
+    Users {
+        is_enabled: count > 0,
+        revision: 1 + count as u64,
+        users: names.clone().map(user).collect(),
+        roles: names.map(role).collect(),
+    }
+}
+
 fn snapshot(records: &[Record]) -> Vec<u8> {
+    snapshot_with(records, users(40, 8, 3))
+}
+
+fn snapshot_with(records: &[Record], users: Users) -> Vec<u8> {
     let contents = Contents {
         compact_revision: 4,
         index: 9,
         term: 2,
         leases: leases().into_iter().rev().collect(),
+        users,
     };
     let write = |mut writer: SnapshotWriter| {
         let mut file = Vec::new();
@@ -62,7 +91,8 @@ fn read(path: &Path, bytes: &[u8]) -> Result<(Vec<Record>, Vec<Lease>, i64), Fil
     std::fs::write(path, bytes).unwrap();
     let file = EtcdFile::open(path)?;
     file.verify_checksum(|_| {})?;
-    file.has_authentication()?;
+    assert!(file.users()?.encoded_len() <= bytes.len());
+    file.count_users_and_roles()?;
     file.consistent_index()?;
     file.hash()?;
     let records = file.records().collect::<Result<_, _>>()?;
@@ -91,6 +121,42 @@ fn trees_of_each_depth_are_read_as_written() {
         records.truncate(count as usize * 2);
         let found = read(&temporary(), &snapshot(&records)).unwrap();
         assert!(found == (records, leases(), 4), "{count} records");
+    }
+}
+
+fn write_and_read(users: Users) -> Result<Users, FileError> {
+    let path = temporary();
+    std::fs::write(&path, snapshot_with(&[], users)).unwrap();
+    EtcdFile::open(&path)?.users()
+}
+
+#[test]
+fn users_and_roles_are_read_as_written() {
+    for written in [
+        users(0, 1, 0),
+        users(1, 1, 0),
+        users(10_000, 8, 2),
+        users(30, 40_000, 1),
+    ] {
+        assert!(write_and_read(written.clone()).unwrap() == written);
+    }
+}
+
+#[test]
+fn users_that_no_cluster_can_hold_are_refused() {
+    let named = |name: &'static [u8]| {
+        let mut all = users(1, 1, 0);
+        all.users[0].name = name.into();
+        all
+    };
+    for (written, expected) in [
+        (users(40, 40_000, 0), "more than 4 MiB"),
+        (users(1, 1, 200_000), "more than 4 MiB"),
+        (named(b"caf\xe9"), r#""caf\xe9" is not UTF-8"#),
+        (named(b""), "authUsers is malformed"),
+    ] {
+        let error = write_and_read(written).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
     }
 }
 
@@ -160,6 +226,9 @@ fn check_log(dir: &Path, log: &[u8]) -> Result<(u64, u64), FileError> {
 fn only_unapplied_entries_that_change_data_are_refused() {
     const PUT: u32 = 4;
     const ALARM: u32 = 10;
+    const LOGIN: u32 = 1012;
+    const READ_USER: u32 = 1102;
+    const CHANGE_PASSWORD: u32 = 1103;
     let dir = tempfile::tempdir().unwrap();
     assert!(matches!(
         check_applied(dir.path(), 10),
@@ -170,6 +239,8 @@ fn only_unapplied_entries_that_change_data_are_refused() {
         (&[(10, PUT), (11, ALARM)], None),
         (&[(11, ALARM), (12, PUT), (13, ALARM)], Some(12)),
         (&[(11, PUT), (12, PUT), (11, ALARM)], None),
+        (&[(11, LOGIN), (12, READ_USER)], None),
+        (&[(11, LOGIN), (12, CHANGE_PASSWORD)], Some(12)),
     ] {
         match (check_log(dir.path(), &log(entries)), missing) {
             (Ok(owner), None) => assert_eq!(owner, (5, 6)),

@@ -10,6 +10,8 @@
 //! | `meta` | `consistent_index` | the last Raft entry in the file (8) |
 //! | `lease` | ID (8) | protobuf: ID 1, time to live 2 |
 //! | `auth` | `authEnabled` | one byte |
+//! | `auth` | `authRevision` | the auth revision (8) |
+//! | `authUsers`, `authRoles` | name | `authpb.User`, `authpb.Role` |
 //! | `members` | ID in hexadecimal | JSON |
 //!
 //! Files are untrusted: the reader checks each offset, and its time and memory are bounded. Everything in
@@ -20,6 +22,7 @@ mod data_dir;
 mod error;
 mod file;
 mod record;
+mod users;
 mod wal;
 mod writer;
 

@@ -2,6 +2,7 @@
 
 use bytes::{Buf, Bytes};
 use prost::Message;
+use prost::encoding::{DecodeContext, decode_key, skip_field};
 
 use crate::error::FileError;
 
@@ -121,6 +122,17 @@ impl Record {
     pub fn bytes(&self) -> usize {
         self.key.len() + self.put.as_ref().map_or(0, |put| put.value.len())
     }
+}
+
+/// Returns the number of each field of a protobuf message. A malformed field is the last item, `None`.
+pub(crate) fn field_numbers(mut message: &[u8]) -> impl Iterator<Item = Option<u32>> {
+    std::iter::from_fn(move || {
+        (!message.is_empty()).then_some(())?;
+        let field = decode_key(&mut message).and_then(|(field, wire_type)| {
+            skip_field(wire_type, field, &mut message, DecodeContext::default()).map(|()| field)
+        });
+        Some(field.inspect_err(|_| message = &[]).ok())
+    })
 }
 
 pub(crate) fn encode_revision(revision: i64, sub: u32) -> Vec<u8> {

@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use prost::Message;
-use prost::encoding::{DecodeContext, decode_key, skip_field};
 
 use crate::error::FileError;
+use crate::record::field_numbers;
 
 /// etcd's requests have up to 10 MiB.
 const RECORD_BYTES_MAX: u64 = 64 << 20;
@@ -20,9 +20,14 @@ const METADATA_RECORD: i64 = 1;
 const ENTRY_RECORD: i64 = 2;
 const SNAPSHOT_RECORD: i64 = 5;
 const NORMAL_ENTRY: i64 = 0;
-/// The fields of `InternalRaftRequest` that change what is imported: put, delete, transaction, compaction,
-/// granting and revoking a lease, and enabling authentication.
-const CHANGING_FIELDS: [u32; 7] = [4, 5, 6, 7, 8, 9, 1000];
+/// The fields of `InternalRaftRequest` that change what is imported. Logins and reads of users are entries too.
+const CHANGING_FIELDS: [u32; 17] = [
+    4, 5, 6, 7, // put, delete, transaction, compaction
+    8, 9, // granting and revoking a lease
+    1000, 1011, // turning authentication on and off
+    1100, 1101, 1103, 1104, 1105, // changes of users
+    1200, 1201, 1203, 1204, // changes of roles
+];
 
 #[derive(Message)]
 struct WalRecord {
@@ -153,7 +158,7 @@ impl Findings {
                 self.missing.take_if(|missing| *missing >= entry.index);
                 if entry.index > applied
                     && entry.kind == NORMAL_ENTRY
-                    && may_change_data(entry.data)
+                    && may_change_data(&entry.data)
                 {
                     self.missing.get_or_insert(entry.index);
                 }
@@ -171,17 +176,10 @@ impl Findings {
 }
 
 /// etcd 3.4 doesn't record entries in its database that change nothing, such as those of a restart.
-fn may_change_data(mut request: Bytes) -> bool {
-    let mut fields = Vec::new();
-    while !request.is_empty() {
-        let Ok((field, wire_type)) = decode_key(&mut request) else {
-            return true;
-        };
-        if skip_field(wire_type, field, &mut request, DecodeContext::default()).is_err() {
-            return true;
-        }
-        fields.push(field);
-    }
+fn may_change_data(request: &[u8]) -> bool {
+    let Some(fields) = field_numbers(request).collect::<Option<Vec<_>>>() else {
+        return true;
+    };
     // A request of the API v2 always has field 2. Its other fields have other meanings.
     !fields.contains(&2) && fields.iter().any(|field| CHANGING_FIELDS.contains(field))
 }

@@ -4,6 +4,7 @@
 //! first to learn the [`Layout`], then with it.
 
 use prost::Message;
+use raftery_proto::imports::Users;
 use sha2::{Digest, Sha256};
 
 use crate::bolt::{BUCKET_ELEMENT, PageWriter, TreeWriter, meta_pages};
@@ -20,6 +21,8 @@ pub struct Contents {
     pub term: u64,
     /// All leases, in any order.
     pub leases: Vec<Lease>,
+    /// All users and roles, sorted by their names.
+    pub users: Users,
 }
 
 /// The shape of a snapshot.
@@ -89,13 +92,26 @@ impl SnapshotWriter {
             .map(|lease| (lease.id.to_be_bytes().to_vec(), lease.encode_to_vec()));
         let leases = self.bucket(Box::new(leases));
         let meta = self.bucket(meta_pairs(contents));
+        let all = &contents.users;
+        let auth = [
+            (b"authEnabled".to_vec(), vec![all.is_enabled.into()]),
+            (
+                b"authRevision".to_vec(),
+                all.revision.to_be_bytes().to_vec(),
+            ),
+        ];
+        let auth = self.bucket(Box::new(auth.into_iter()));
+        let roles = (all.roles.iter()).map(|role| (role.name.to_vec(), role.encode_to_vec()));
+        let roles = self.bucket(Box::new(roles));
+        let users = (all.users.iter()).map(|user| (user.name.to_vec(), user.encode_to_vec()));
+        let users = self.bucket(Box::new(users));
         let mut root = TreeWriter::default();
         // Neither version of etcd is written, since etcd refuses files of a newer one.
         for (name, page) in [
             ("alarm", None),
-            ("auth", None),
-            ("authRoles", None),
-            ("authUsers", None),
+            ("auth", Some(auth)),
+            ("authRoles", Some(roles)),
+            ("authUsers", Some(users)),
             ("cluster", None),
             ("key", Some(records)),
             ("lease", Some(leases)),

@@ -8,6 +8,7 @@
 
 mod prepare;
 mod send;
+mod users;
 
 pub use self::prepare::{Options, PrepareError, Prepared};
 pub use self::send::{SendError, send};

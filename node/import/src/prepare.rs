@@ -6,6 +6,8 @@ use crc32c::crc32c_append;
 use raftery_etcd_file::{DataDir, EtcdFile, EtcdMembers, FileError};
 use raftery_proto::imports as pb;
 
+use crate::users;
+
 /// The largest key with its value. With it, a step still fits into one entry of the log.
 const RECORD_BYTES_MAX: usize = 11 << 20;
 /// The most leases that a cluster may have.
@@ -18,7 +20,7 @@ const RECORDS_PER_REPORT: u64 = 1_024;
 pub struct Options {
     /// The revision rises by this number, and all history is compacted. With 0, neither happens.
     pub bump_revision: u64,
-    /// Accepts a file with authentication enabled.
+    /// Leaves users and roles out, and doesn't turn authentication on.
     pub drop_users: bool,
     /// Accepts a database without a checksum and without its log.
     pub skip_hash_check: bool,
@@ -29,6 +31,8 @@ pub struct Options {
 pub struct Prepared {
     pub(crate) file: EtcdFile,
     pub(crate) leases: Vec<pb::Lease>,
+    /// `None` if the file has no users and no roles, or if they are dropped.
+    pub users: Option<pb::Users>,
     /// Describes the contents.
     pub source: pb::Source,
     /// The members of etcd, if the file is part of a data directory.
@@ -51,12 +55,6 @@ pub enum PrepareError {
          risk with `raftery import --skip-hash-check`"
     )]
     NoChecksum,
-    /// The data was protected by users and roles.
-    #[error(
-        "its cluster has authentication enabled, but Raftery has no users, so every client could read \
-         and change all keys. To accept that, add --drop-users"
-    )]
-    HasUsers,
     /// A write exceeds the largest request.
     #[error("the write at revision {revision} has {bytes} bytes; the limit is {RECORD_BYTES_MAX}")]
     TooLarge {
@@ -106,6 +104,12 @@ impl Prepared {
         Self::read(file, Some(members), options, on_progress)
     }
 
+    /// Returns a hash of the users and roles that doesn't depend on passwords; `None` if none are imported.
+    #[must_use]
+    pub fn users_hash(&self) -> Option<u32> {
+        self.users.as_ref().map(users::hash)
+    }
+
     fn read(
         file: EtcdFile,
         members: Option<EtcdMembers>,
@@ -119,9 +123,10 @@ impl Prepared {
         };
         let total = checked + file.file_bytes();
         file.verify_checksum(|done| on_progress(done, total))?;
-        if file.has_authentication()? && !options.drop_users {
-            return Err(PrepareError::HasUsers);
-        }
+        let users = match options.drop_users {
+            true => None,
+            false => users::read(&file)?,
+        };
         let leases = read_leases(&file)?;
         let compact_revision = file.compact_revision()?;
         let mut source = pb::Source {
@@ -136,6 +141,10 @@ impl Prepared {
             bump: options.bump_revision,
             ..pb::Source::default()
         };
+        if let Some(all) = &users {
+            // A cluster takes only one source, so no importer can finish this import without the users.
+            source.leases_hash = crc32c_append(source.leases_hash, &users::hash(all).to_be_bytes());
+        }
         let mut last = None;
         for record in file.records() {
             let record = record?;
@@ -161,6 +170,7 @@ impl Prepared {
         Ok(Self {
             file,
             leases,
+            users,
             source,
             members,
         })

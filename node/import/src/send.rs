@@ -23,6 +23,10 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// A connection can break without notice. The last step reads all data, so it gets more time.
 const STEP_TIMEOUT: Duration = Duration::from_secs(20);
 const HASHED_BYTES_PER_SECOND_MIN: u64 = 10 << 20;
+/// The answer of version 0.5.0 to a step with users.
+const UNKNOWN_STEP: &str = "the source or the step is missing";
+const TOO_OLD_FOR_USERS: &str = "the data has users or roles, but this member is older than Raftery 0.6.0. \
+                                 Upgrade all members, or add --drop-users";
 
 /// Why an import has ended before it was finished.
 #[derive(Debug, thiserror::Error)]
@@ -48,8 +52,14 @@ pub async fn send<F: Future<Output = Result<Progress, Status>>>(
     mut on_progress: impl FnMut(&Progress),
 ) -> Result<Progress, SendError> {
     let (mut done_bytes, mut give_up_at) = (0, Instant::now() + PATIENCE);
+    // The cluster checks the users once. When it has opened, it may refuse a message of their size.
+    let mut unchecked = prepared.users.as_ref();
     loop {
-        let attempt = attempt(prepared, &mut call, |progress| {
+        let begin = unchecked
+            .cloned()
+            .map_or(Step::Begin(pb::Begin {}), Step::BeginWithUsers);
+        let attempt = attempt(prepared, begin, &mut call, |progress| {
+            unchecked = None;
             if progress.done_bytes > done_bytes {
                 (done_bytes, give_up_at) = (progress.done_bytes, Instant::now() + PATIENCE);
             }
@@ -64,18 +74,20 @@ pub async fn send<F: Future<Output = Result<Progress, Status>>>(
 
 async fn attempt<F: Future<Output = Result<Progress, Status>>>(
     prepared: &Arc<Prepared>,
+    mut step: Step,
     call: &mut impl FnMut(StepRequest) -> F,
     mut on_progress: impl FnMut(&Progress),
 ) -> Result<Progress, SendError> {
     let source = prepared.source;
-    let mut step = Step::Begin(pb::Begin {});
     let mut steps = None;
     loop {
         let limit = match step {
-            Step::Finish(_) => {
+            Step::Finish(_) | Step::FinishWithUsers(_) => {
                 STEP_TIMEOUT + Duration::from_secs(source.bytes / HASHED_BYTES_PER_SECOND_MIN)
             }
-            Step::Begin(_) | Step::Records(_) | Step::Leases(_) => STEP_TIMEOUT,
+            Step::Begin(_) | Step::BeginWithUsers(_) | Step::Records(_) | Step::Leases(_) => {
+                STEP_TIMEOUT
+            }
         };
         let request = StepRequest {
             source: Some(source),
@@ -96,6 +108,9 @@ async fn attempt<F: Future<Output = Result<Progress, Status>>>(
 
 fn classify(status: Status) -> SendError {
     match status.code() {
+        Code::InvalidArgument if status.message() == UNKNOWN_STEP => {
+            SendError::Refused(Status::unimplemented(TOO_OLD_FOR_USERS))
+        }
         Code::InvalidArgument
         | Code::FailedPrecondition
         | Code::OutOfRange
@@ -150,7 +165,10 @@ fn read_ahead(
                 leases: leases.to_vec(),
             })))?;
         }
-        deliver(Ok(Step::Finish(pb::Finish {})))
+        let users = prepared.users.clone();
+        deliver(Ok(
+            users.map_or(Step::Finish(pb::Finish {}), Step::FinishWithUsers)
+        ))
     });
     receiver
 }

@@ -44,9 +44,16 @@ pub mod v3electionpb {
     tonic::include_proto!("v3electionpb");
 }
 
-/// The import of data into a new cluster.
-pub mod imports {
-    tonic::include_proto!("raftery.imports.v1");
+pub use self::raftery::imports::v1 as imports;
+
+/// The generated code finds [`authpb`] only from the depth of its package.
+mod raftery {
+    pub mod imports {
+        /// The import of data into a new cluster.
+        pub mod v1 {
+            tonic::include_proto!("raftery.imports.v1");
+        }
+    }
 }
 
 /// The peer protocol.

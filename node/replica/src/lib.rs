@@ -51,6 +51,7 @@ mod shared_status;
 pub mod start;
 mod state_lock;
 pub mod transport;
+pub mod user_table;
 pub mod volume;
 pub mod watch;
 

@@ -24,6 +24,8 @@ pub(crate) enum Beginning {
     /// The cluster imports this source.
     Imports {
         source: ImportSource,
+        /// `None` if no users are imported.
+        users_hash: Option<u32>,
         /// The source is the data of one member of etcd. Another member may have more.
         is_of_member: bool,
     },
@@ -45,7 +47,14 @@ impl Beginning {
             Self::AwaitsImport => vec![ImportStep::Await],
             Self::Imports { source, .. } => vec![ImportStep::Await, ImportStep::Begin(source)],
         };
-        let version = ClusterVersion::IMPORTS;
+        // Founders that agree on users support them, so the import needn't wait for all members.
+        let version = match self {
+            Self::Imports {
+                users_hash: Some(_),
+                ..
+            } => ClusterVersion::USERS,
+            _ => ClusterVersion::IMPORTS,
+        };
         let steps = steps.into_iter().map(Command::Import);
         [Command::SetClusterVersion { version }]
             .into_iter()
@@ -60,8 +69,10 @@ impl Beginning {
             Self::AwaitsImport => format!("{given}{SEPARATOR}awaited"),
             Self::Imports {
                 source,
+                users_hash,
                 is_of_member,
             } => {
+                let users = users_hash.map_or_else(String::new, |hash| format!(",users={hash}"));
                 let kind = if is_of_member { OF_MEMBER } else { "file" };
                 let ImportSource {
                     revision,
@@ -75,7 +86,7 @@ impl Beginning {
                 } = source;
                 format!(
                     "{given}{SEPARATOR}{kind},revision={revision},compacted={compact_revision},\
-                     hash={hash}/{writes}/{bytes},leases={leases}/{leases_hash},bump={bump}"
+                     hash={hash}/{writes}/{bytes},leases={leases}/{leases_hash},bump={bump}{users}"
                 )
             }
         }
@@ -124,6 +135,7 @@ mod tests {
         };
         Beginning::Imports {
             source,
+            users_hash: None,
             is_of_member,
         }
         .token(given)

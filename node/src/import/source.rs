@@ -8,7 +8,9 @@ use raftery_api::import_source;
 use raftery_config::{ClusterStart, ClusterState, NodeConfig};
 use raftery_etcd_file::{DataDir, EtcdMembers};
 use raftery_import::{Options, PrepareError, Prepared};
-use raftery_state::{ImportError, ImportSource, ImportStep};
+use raftery_replica::user_table;
+use raftery_state::auth::Auth;
+use raftery_state::{Import, ImportError, ImportSource, ImportStep};
 use tracing::info;
 
 use super::REPORT_PERIOD;
@@ -43,6 +45,15 @@ pub(crate) enum ImportStartError {
 impl Source {
     pub(crate) fn description(&self) -> ImportSource {
         import_source(self.prepared.source)
+    }
+
+    /// Checks that a new cluster with this quota takes the source.
+    fn check(&self, quota_bytes: u64) -> Result<(), ImportError> {
+        ImportStep::Begin(self.description()).validate()?;
+        if let Some(users) = self.prepared.users.clone() {
+            Import::check_users(&Auth::default(), &user_table::from_etcd(users)?)?;
+        }
+        self.description().check_quota(quota_bytes)
     }
 }
 
@@ -92,8 +103,7 @@ pub(crate) fn open_source(config: &NodeConfig) -> Result<Option<Source>, ImportS
         own_cluster,
     };
     let found = source.description();
-    let checked = ImportStep::Begin(found).validate();
-    if let Err(source) = checked.and_then(|()| found.check_quota(config.quota_backend_bytes)) {
+    if let Err(source) = source.check(config.quota_backend_bytes) {
         return Err(ImportStartError::Refused { path, source });
     }
     info!(
@@ -101,6 +111,7 @@ pub(crate) fn open_source(config: &NodeConfig) -> Result<Option<Source>, ImportS
         revision = found.revision,
         writes = found.writes,
         leases = found.leases,
+        users = (source.prepared.users.as_ref()).map_or(0, |all| all.users.len()),
         "found data to import"
     );
     Ok(Some(source))

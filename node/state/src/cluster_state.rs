@@ -275,6 +275,21 @@ impl ClusterState {
                 }
                 self.settings.is_open = true;
             }
+            ImportStep::FinishWithUsers {
+                source,
+                missing_leases,
+                users,
+                key,
+            } => {
+                // The size was checked. Without its users, the cluster must stay closed.
+                if let Ok(auth) = self.auth.import(users, key) {
+                    self.auth = Arc::new(auth);
+                    self.apply_import(ImportStep::Finish {
+                        source,
+                        missing_leases,
+                    });
+                }
+            }
         }
     }
 

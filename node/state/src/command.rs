@@ -236,7 +236,9 @@ impl Command {
         match self {
             Self::GrantLease { .. }
             | Self::RenewLeases { .. }
-            | Self::Import(ImportStep::Finish { .. }) => ClockUse::Reads,
+            | Self::Import(ImportStep::Finish { .. } | ImportStep::FinishWithUsers { .. }) => {
+                ClockUse::Reads
+            }
             Self::AdvanceLeaseClock { .. } | Self::RestartLeases { .. } => ClockUse::Advances,
             Self::Write { .. }
             | Self::OpenCluster

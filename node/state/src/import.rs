@@ -5,7 +5,7 @@
 //! Begin    names the source. A cluster takes only one
 //! Writes   appends writes at their own revisions
 //! Leases   collects leases. None exists yet, so none expires
-//! Finish   compacts, grants the leases, and opens the cluster
+//! Finish   compacts, grants the leases, adds users and roles, and opens the cluster
 //! ```
 //!
 //! Each step is checked against the state when it is applied. So steps can be repeated, and several
@@ -17,12 +17,16 @@ use raftery_fs::Fs;
 use raftery_store::{IMPORTED_REVISION_MAX, ImportedWrite, Store, WritePosition, logical_bytes_of};
 use serde::{Deserialize, Serialize};
 
+use crate::auth::{Auth, TokenKey, UserTable};
 use crate::leases::{LEASE_TTL_MAX_S, LEASES_MAX};
 
 /// The largest number by which a revision is raised at once.
 pub const BUMP_MAX: u64 = 1 << 50;
+/// The auth revision must be able to rise, since it ends tokens.
+const AUTH_REVISION_MAX: u64 = 1 << 62;
 
-/// A step of an import. Needs [`crate::ClusterVersion::IMPORTS`].
+/// A step of an import. Needs [`crate::ClusterVersion::IMPORTS`]. Log entries contain it, so new variants go at
+/// the end.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ImportStep {
     /// Lets a cluster that isn't open wait for an import.
@@ -53,6 +57,17 @@ pub enum ImportStep {
         /// get the longest time to live.
         missing_leases: Vec<i64>,
     },
+    /// Like [`ImportStep::Finish`], and adds users and roles. Needs [`crate::ClusterVersion::USERS`].
+    FinishWithUsers {
+        /// The source, which must be complete.
+        source: ImportSource,
+        /// Leases that keys name, but the source lacks.
+        missing_leases: Vec<i64>,
+        /// The users and roles of the source.
+        users: UserTable,
+        /// The key for tokens, if the import turns authentication on.
+        key: TokenKey,
+    },
 }
 
 /// Describes all that is imported.
@@ -70,7 +85,7 @@ pub struct ImportSource {
     pub hash: u32,
     /// The number of leases.
     pub leases: u32,
-    /// A hash of the leases. It only tells sources apart.
+    /// A hash of the leases, and of the users if the source has any. It only tells sources apart.
     pub leases_hash: u32,
     /// At the end the revision rises by this number, and all history is compacted. With 0, neither happens.
     pub bump: u64,
@@ -99,8 +114,8 @@ pub enum ImportError {
     NotAwaited,
     /// The cluster has begun or finished another import.
     #[error(
-        "this cluster has already taken other data: revision {}, hash {}, bump {}. Repeat that import, or \
-         use a new cluster", .0.revision, .0.hash, .0.bump
+        "this cluster has already taken other data: revision {}, hash {}, bump {}. Repeat that import with \
+         the same options, or use a new cluster", .0.revision, .0.hash, .0.bump
     )]
     OtherSource(ImportSource),
     /// The step doesn't follow from the previous ones.
@@ -117,6 +132,23 @@ pub enum ImportError {
         /// The quota.
         quota_bytes: u64,
     },
+    /// The cluster can't hold the users and roles of the source beside its own.
+    #[error(
+        "users and roles would take more than 4 MiB. Delete some in the source, or add --drop-users"
+    )]
+    TooManyUsers,
+    /// A member doesn't support users.
+    #[error(
+        "the data has users or roles, but a member is older than Raftery 0.6.0. Upgrade all members, or add \
+         --drop-users"
+    )]
+    OldMember,
+    /// The cluster version is too low for users, but may rise.
+    #[error(
+        "the data has users or roles, so all members must be connected and run Raftery 0.6.0 or later. Start \
+         the missing ones, or add --drop-users"
+    )]
+    AwaitsMembers,
     /// The store differs from the source.
     #[error(
         "the imported data has hash {actual}, but the source has {expected}: the file was changed during \
@@ -177,7 +209,7 @@ impl ImportStep {
                     |(id, ttl_s): &(i64, u64)| *id != 0 && (1..=LEASE_TTL_MAX_S).contains(ttl_s);
                 require(leases.iter().all(fits), "it has an impossible lease")
             }
-            Self::Finish { missing_leases, .. } => {
+            Self::Finish { missing_leases, .. } | Self::FinishWithUsers { missing_leases, .. } => {
                 require(!missing_leases.contains(&0), "it has an impossible lease")
             }
         }
@@ -191,7 +223,8 @@ impl ImportStep {
             Self::Begin(source)
             | Self::Writes { source, .. }
             | Self::Leases { source, .. }
-            | Self::Finish { source, .. } => Some(source),
+            | Self::Finish { source, .. }
+            | Self::FinishWithUsers { source, .. } => Some(source),
         }
     }
 }
@@ -260,7 +293,8 @@ impl Import {
                 }
                 true
             }
-            ImportStep::Finish { missing_leases, .. } => {
+            ImportStep::Finish { missing_leases, .. }
+            | ImportStep::FinishWithUsers { missing_leases, .. } => {
                 if import.leases.len() + missing_leases.len() > LEASES_MAX {
                     return Err(ImportError::Invalid("its keys name too many leases"));
                 }
@@ -272,6 +306,21 @@ impl Import {
             }
         };
         fits.then_some(true).ok_or(ImportError::OtherPosition)
+    }
+
+    /// Checks that a cluster with `auth` can take these users and roles.
+    ///
+    /// # Errors
+    /// [`ImportError::Invalid`] or [`ImportError::TooManyUsers`].
+    pub fn check_users(auth: &Auth, table: &UserTable) -> Result<(), ImportError> {
+        if table.users.contains_key("") || table.roles.contains_key("") {
+            return Err(ImportError::Invalid("a user or a role has no name"));
+        }
+        if table.revision > AUTH_REVISION_MAX {
+            return Err(ImportError::Invalid("its auth revision is out of range"));
+        }
+        let imported = auth.import(table.clone(), TokenKey([0; 32]));
+        imported.map(drop).map_err(|_| ImportError::TooManyUsers)
     }
 
     /// Returns the leases that imported keys name, but that weren't imported.

@@ -251,7 +251,7 @@ impl<F: Fs + Clone> State<F> {
             ImportStep::Writes { writes, .. } => {
                 Store::import(StoreLock(state), at, &writes, None, None)?;
             }
-            ImportStep::Finish { source, .. } => {
+            ImportStep::Finish { source, .. } | ImportStep::FinishWithUsers { source, .. } => {
                 let raise = (source.revision, source.bump, Some(source.compact_revision));
                 Self::apply_with_bump(state, entry, Command::Import(step), raise)?;
                 state.set_store_leases();
@@ -274,9 +274,16 @@ impl<F: Fs + Clone> State<F> {
     /// If the step doesn't fit the state.
     pub fn check_import(&self, step: &ImportStep) -> Result<bool, ImportError> {
         let ClusterState {
-            origin, settings, ..
+            origin,
+            settings,
+            auth,
+            ..
         } = &self.cluster;
-        Import::check(origin.import.as_ref(), settings.is_open, &self.store, step)
+        let is_new = Import::check(origin.import.as_ref(), settings.is_open, &self.store, step)?;
+        if is_new && let ImportStep::FinishWithUsers { users, .. } = step {
+            Import::check_users(auth, users)?;
+        }
+        Ok(is_new)
     }
 
     /// Applies a command, raises the store from `revision` by `bump`, and compacts there. Without a bump, it

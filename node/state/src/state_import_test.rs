@@ -9,6 +9,10 @@ use raftery_store::{
 
 use super::state_test::{FULL_OPTIONS, entry, write};
 use super::*;
+use crate::auth::{
+    AUTH_BYTES_MAX, Auth, AuthChange, Declaration, DeclaredUser, PasswordHash, TableUser, TokenKey,
+    UserTable,
+};
 use crate::import::ImportSource;
 use crate::leases::LEASE_TTL_MAX_S;
 
@@ -218,13 +222,41 @@ fn finish(source: ImportSource, missing_leases: &[i64]) -> ImportStep {
     }
 }
 
+/// Returns users of whom the only one has a hash of this size.
+fn users(hash_bytes: usize) -> UserTable {
+    let root = TableUser {
+        password: Some(PasswordHash(vec![7; hash_bytes])),
+        roles: ["root".to_owned()].into(),
+    };
+    UserTable {
+        is_enabled: true,
+        revision: 9,
+        users: [("root".to_owned(), root)].into(),
+        roles: BTreeMap::new(),
+    }
+}
+
+fn finish_with(source: ImportSource, users: UserTable, key: u8) -> ImportStep {
+    ImportStep::FinishWithUsers {
+        source,
+        missing_leases: Vec::new(),
+        users,
+        key: TokenKey([key; 32]),
+    }
+}
+
 #[test]
 fn imports_with_crashes_and_repeated_steps_equal_their_source() {
     for seed in 0..SEEDS {
         let rng = &mut Rng::with_seed(seed);
         let (original, source, writes) = original(rng);
         let size = rng.usize(1..9);
-        let own = steps(source, &writes, size);
+        let mut own = steps(source, &writes, size);
+        let mut auth = Auth::default();
+        if rng.bool() {
+            *own.last_mut().unwrap() = finish_with(source, users(60), 1);
+            auth = auth.import(users(60), TokenKey([1; 32])).unwrap();
+        }
         let foreign = steps(
             ImportSource {
                 hash: !source.hash,
@@ -253,11 +285,14 @@ fn imports_with_crashes_and_repeated_steps_equal_their_source() {
             log.extend([noise, Command::Import(step.clone())]);
         }
         log.extend(own.into_iter().map(Command::Import));
+        // A late importer changes neither users nor the key.
+        log.push(Command::Import(finish_with(source, users(1), 2)));
         let member = Member::new().follow(&log, rng);
         member.state.store.check_invariants();
         assert!(member.state.cluster.settings.is_open, "seed {seed}");
         assert_eq!(member.hash(), original.hash(), "seed {seed}");
         assert_eq!(member.leases(), original.leases(), "seed {seed}");
+        assert_eq!(*member.state.cluster.auth, auth, "seed {seed}");
         let bytes = [&member, &original].map(|it| it.state.store.logical_bytes());
         assert_eq!(bytes[0], bytes[1], "seed {seed}");
     }
@@ -289,6 +324,41 @@ fn steps_that_do_not_fit_are_refused_with_the_cause() {
     open.run(&Command::OpenCluster);
     open.step(ImportStep::Await).unwrap();
     assert_eq!(open.step(all[0].clone()), Err(ImportError::NotAwaited));
+}
+
+#[test]
+fn the_cluster_opens_only_with_its_users_and_the_operators() {
+    let (_, source, writes) = original(&mut Rng::with_seed(3));
+    let mut member = Member::new();
+    member.step(ImportStep::Await).unwrap();
+    let declared = DeclaredUser {
+        name: "declared".to_owned(),
+        password: Some(PasswordHash(vec![7; 1_000])),
+        read: Vec::new(),
+        write: Vec::new(),
+        is_root: true,
+    };
+    member.run(&Command::Auth(AuthChange::Declare(Declaration {
+        users: vec![declared],
+        enable: None,
+        digest: String::new(),
+    })));
+    let all = steps(source, &writes, 9);
+    for step in &all[..all.len() - 1] {
+        member.step(step.clone()).unwrap();
+    }
+    let large = users(AUTH_BYTES_MAX - 1_000);
+    assert_eq!(Import::check_users(&Auth::default(), &large), Ok(()));
+    assert_eq!(
+        member.step(finish_with(source, large, 1)),
+        Err(ImportError::TooManyUsers)
+    );
+    assert!(member.state.cluster.is_importing() && !member.state.cluster.auth.is_enabled());
+
+    member.step(finish_with(source, users(60), 1)).unwrap();
+    let cluster = &member.state.cluster;
+    assert!(cluster.settings.is_open && cluster.auth.is_enabled());
+    assert!(cluster.auth.user_names().eq(["declared", "root"]));
 }
 
 #[test]

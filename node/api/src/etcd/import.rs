@@ -3,7 +3,10 @@
 use raftery_proto::imports::import_server::Import;
 use raftery_proto::imports::step_request::Step;
 use raftery_proto::imports::{self as pb, Position};
+use raftery_replica::error::RequestError;
 use raftery_replica::handle::Handle;
+use raftery_replica::identity::random_token_key;
+use raftery_replica::user_table;
 use raftery_state::{ImportSource, ImportStep, LEASE_TTL_MAX_S};
 use raftery_store::{ImportedPut, ImportedWrite};
 use tonic::{Request, Response, Status};
@@ -33,24 +36,40 @@ pub async fn import_step(handle: Handle, request: pb::StepRequest) -> Result<pb:
         ));
     };
     let source = import_source(source);
-    let step = match step {
-        Step::Begin(pb::Begin {}) => ImportStep::Begin(source),
-        Step::Records(pb::Records { after, records }) => ImportStep::Writes {
-            source,
-            after: after.map(|at| (at.revision, at.sub)),
-            writes: records.into_iter().map(write).collect(),
-        },
+    let table = |users| user_table::from_etcd(users).map_err(RequestError::from);
+    let progress = match step {
+        Step::Begin(pb::Begin {}) => handle.import(ImportStep::Begin(source)).await,
+        Step::BeginWithUsers(users) => handle.begin_import_with(source, &table(users)?).await,
+        Step::Records(pb::Records { after, records }) => {
+            let after = after.map(|at| (at.revision, at.sub));
+            let writes = records.into_iter().map(write).collect();
+            handle
+                .import(ImportStep::Writes {
+                    source,
+                    after,
+                    writes,
+                })
+                .await
+        }
         Step::Leases(pb::Leases { leases }) => {
             let lease = |lease: pb::Lease| (lease.id, lease.ttl_seconds.min(LEASE_TTL_MAX_S));
             let leases = leases.into_iter().map(lease).collect();
-            ImportStep::Leases { source, leases }
+            handle.import(ImportStep::Leases { source, leases }).await
         }
-        Step::Finish(pb::Finish {}) => ImportStep::Finish {
-            source,
-            missing_leases: Vec::new(),
-        },
-    };
-    let progress = handle.import(step).await?;
+        Step::Finish(pb::Finish {}) => {
+            let missing_leases = Vec::new();
+            handle
+                .import(ImportStep::Finish {
+                    source,
+                    missing_leases,
+                })
+                .await
+        }
+        Step::FinishWithUsers(users) => {
+            let (users, key) = (table(users)?, random_token_key()?);
+            handle.finish_import_with(source, users, key).await
+        }
+    }?;
     Ok(pb::Progress {
         newest: progress
             .newest

@@ -25,7 +25,8 @@ const PAGE_SIZES: [u64; 8] = [
 ];
 /// bbolt doesn't split a leaf of up to four values, and etcd's values have up to 10 MiB.
 const LEAF_BYTES_MAX: u64 = 64 << 20;
-const BRANCH_BYTES_MAX: u64 = 1 << 20;
+/// The names of users are keys, and may take 4 MiB together.
+const BRANCH_BYTES_MAX: u64 = 5 << 20;
 /// Each branch has two children or more, so no file is deeper.
 const DEPTH_MAX: usize = 40;
 /// etcd has about a dozen buckets.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raftery_etcd_file::{Contents, Layout, Lease, SnapshotWriter};
 use raftery_fs::RealFs;
+use raftery_proto::imports::Users;
 use raftery_state::auth::Need;
 use raftery_store::{EtcdWrites, ExportVisit};
 use tokio::runtime;
@@ -18,6 +19,7 @@ use crate::error::RequestError;
 use crate::handle::Header;
 use crate::running::RunningMember;
 use crate::state_lock::State;
+use crate::user_table;
 
 /// Clients of other languages accept messages of 4 MiB.
 const CHUNK_BYTES_MAX: usize = 256 << 10;
@@ -127,19 +129,24 @@ fn export(running: &RunningMember, output: &mut Output) -> Result<(), RequestErr
     Ok(())
 }
 
-/// Returns the revision, the leases and the writes of one moment.
+/// Returns the revision, the leases, the users and the writes of one moment.
 fn find_writes(running: &RunningMember) -> (i64, Contents, EtcdWrites<RealFs>) {
     let lock = || running.state.read_between_entries();
     let mut restarts = 0;
     loop {
         let mut state = lock();
         let (revision, contents) = (state.store.revision(), contents(&state));
+        let auth = Arc::clone(&state.cluster.auth);
         let mut scope = state.store.export();
         loop {
             match state.store.visit_for_export(scope) {
                 ExportVisit::More(rest) => scope = rest,
                 ExportVisit::Outdated => break,
-                ExportVisit::Done(writes) => return (revision, contents, writes),
+                ExportVisit::Done(writes) => {
+                    drop(state);
+                    let users = user_table::to_etcd(auth.export());
+                    return (revision, Contents { users, ..contents }, writes);
+                }
             }
             if restarts < RESTARTS_MAX {
                 drop(state);
@@ -150,6 +157,7 @@ fn find_writes(running: &RunningMember) -> (i64, Contents, EtcdWrites<RealFs>) {
     }
 }
 
+/// Leaves the users out, because they can be copied without the lock.
 fn contents(state: &State) -> Contents {
     let applied = state.applied();
     let leases = state.cluster.leases.iter().map(|(id, lease)| Lease {
@@ -161,6 +169,7 @@ fn contents(state: &State) -> Contents {
         index: applied.index.0,
         term: applied.term.0,
         leases: leases.collect(),
+        users: Users::default(),
     }
 }
 

@@ -1,16 +1,23 @@
 //! Replicates the steps of an import; see [`raftery_state::ImportStep`].
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use raftery_state::auth::{TokenKey, UserTable};
 use raftery_state::command::{Command, Outcome};
-use raftery_state::{ClusterVersion, ImportError, ImportSource, ImportStep};
+use raftery_state::{ClusterVersion, Import, ImportError, ImportSource, ImportStep};
 use raftery_store::WritePosition;
+use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use super::Handle;
 use crate::error::RequestError;
 use crate::running::RunningMember;
 use crate::state_lock::State;
+
+/// The leader of a new cluster raises the cluster version within this time, if all members are there.
+const VERSION_WAIT_MAX: Duration = Duration::from_secs(3);
+const VERSION_CHECK_PERIOD: Duration = Duration::from_millis(20);
 
 /// How far an import has come, as this member has applied it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -85,7 +92,9 @@ impl Handle {
             // The operator hasn't decided yet.
             return Err(RequestError::NotOpen);
         }
-        if let ImportStep::Finish { missing_leases, .. } = &mut step {
+        if let ImportStep::Finish { missing_leases, .. }
+        | ImportStep::FinishWithUsers { missing_leases, .. } = &mut step
+        {
             *missing_leases = find_missing_leases(running).await?;
         }
         let is_new = running
@@ -103,6 +112,67 @@ impl Handle {
         Ok(progress.ok_or(ImportError::NotAwaited)?)
     }
 
+    /// Begins an import, or says where it continues, if the cluster can take these users at its end.
+    ///
+    /// # Errors
+    /// As [`Handle::import`].
+    pub async fn begin_import_with(
+        &self,
+        source: ImportSource,
+        users: &UserTable,
+    ) -> Result<ImportProgress, RequestError> {
+        self.check_takes_users(users).await?;
+        self.import(ImportStep::Begin(source)).await
+    }
+
+    /// Takes the last step of an import with users.
+    ///
+    /// # Errors
+    /// As [`Handle::import`].
+    pub async fn finish_import_with(
+        &self,
+        source: ImportSource,
+        users: UserTable,
+        key: TokenKey,
+    ) -> Result<ImportProgress, RequestError> {
+        self.check_takes_users(&users).await?;
+        let missing_leases = Vec::new();
+        self.import(ImportStep::FinishWithUsers {
+            source,
+            missing_leases,
+            users,
+            key,
+        })
+        .await
+    }
+
+    async fn check_takes_users(&self, users: &UserTable) -> Result<(), RequestError> {
+        self.linearizable_barrier().await?;
+        if self.is_open() {
+            // No step has an effect any more.
+            return Ok(());
+        }
+        Import::check_users(&self.auth(), users)?;
+        let (members, give_up_at) = (
+            self.running()?.shared.members(),
+            Instant::now() + VERSION_WAIT_MAX,
+        );
+        while self.cluster_version() < ClusterVersion::USERS {
+            let is_old = |id: &_| {
+                self.cluster_version_of(*id)
+                    .is_some_and(|highest| highest < ClusterVersion::USERS)
+            };
+            if members.borrow().keys().any(is_old) {
+                return Err(ImportError::OldMember.into());
+            }
+            if Instant::now() >= give_up_at {
+                return Err(ImportError::AwaitsMembers.into());
+            }
+            sleep(VERSION_CHECK_PERIOD).await;
+        }
+        Ok(())
+    }
+
     /// Checks what depends on this member's settings, or takes too long to be checked when it is applied.
     async fn check_step(&self, step: &ImportStep) -> Result<(), RequestError> {
         match step {
@@ -113,6 +183,11 @@ impl Handle {
             ImportStep::Finish {
                 source,
                 missing_leases,
+            }
+            | ImportStep::FinishWithUsers {
+                source,
+                missing_leases,
+                ..
             } => {
                 let hash = self.hash_own_keys(0).await?;
                 // Another importer may have finished meanwhile.
