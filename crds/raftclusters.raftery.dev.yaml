@@ -59,6 +59,84 @@ spec:
           spec:
             description: Desired state of the cluster.
             properties:
+              auth:
+                description: |-
+                  If set, clients must log in as a user, with a certificate or a password. The Secret
+                  `<name>-client` keeps all rights. Removing this field deletes its users, and leaves
+                  authentication on. Needs version 0.6 or later, and restarts no pod.
+                properties:
+                  users:
+                    description: |-
+                      Each user gets the Secret `<name>-user-<user>` with a certificate, unless
+                      tls.clientCASecretRef is set. An existing user of the same name is taken over.
+                    items:
+                      description: A user and its rights.
+                      properties:
+                        name:
+                          description: Name of the user, and common name of its certificates. The user root has all rights.
+                          maxLength: 63
+                          minLength: 1
+                          type: string
+                          x-kubernetes-validations:
+                          - message: 'must be a name that can be part of the name of a Secret: words of lower-case letters and digits, joined by ''-'' or ''.'''
+                            rule: self.matches(r'^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
+                        passwordSecretRef:
+                          description: |-
+                            Secret with the user's password: one line of at most 72 bytes. A final line break does not
+                            count. Default: the user can only present a certificate.
+                          properties:
+                            key:
+                              default: password
+                              description: Key within the Secret.
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                              x-kubernetes-validations:
+                              - message: must be a key of letters, digits, '-', '_' and '.'
+                                rule: self.matches(r'^[-._a-zA-Z0-9]+$')
+                            name:
+                              description: Name of the Secret.
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                              x-kubernetes-validations:
+                              - message: must be a name of lower-case letters, digits, '-' and '.' that begins and ends with a letter or digit
+                                rule: self.matches(r'^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')
+                          required:
+                          - name
+                          type: object
+                        read:
+                          description: Prefixes of the keys that the user may read and watch. "" stands for all keys.
+                          items:
+                            maxLength: 256
+                            type: string
+                            x-kubernetes-validations:
+                            - message: must be a prefix such as /shop/, without a final '*'; "" stands for all keys
+                              rule: self.matches(r'(^|[^*])$')
+                          maxItems: 32
+                          type: array
+                        write:
+                          description: Prefixes of the keys that the user may write and delete. This does not include reading them.
+                          items:
+                            maxLength: 256
+                            type: string
+                            x-kubernetes-validations:
+                            - message: must be a prefix such as /shop/, without a final '*'; "" stands for all keys
+                              rule: self.matches(r'(^|[^*])$')
+                          maxItems: 32
+                          type: array
+                      required:
+                      - name
+                      type: object
+                      x-kubernetes-validations:
+                      - message: 'the user root has all rights: remove read and write, or choose another name'
+                        rule: self.name != 'root' || (!has(self.read) && !has(self.write))
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                type: object
               behaviour:
                 description: 'Deprecated: use spec.scoring, whose fields take precedence.'
                 properties:
@@ -2885,9 +2963,10 @@ spec:
                       rule: self.matches(r'^[0-9]+(\.[0-9]+)?(ms|s|m|h|d)([0-9]+(\.[0-9]+)?(ms|s|m|h))*$')
                   clientCASecretRef:
                     description: |-
-                      Secret with ca.crt: the CAs whose certificates give clients access to all data. Default: the
-                      operator's client CA, with a client certificate in the Secret `<name>-client`. Naming
-                      another Secret restarts the pods one at a time.
+                      Secret with ca.crt: the CAs whose certificates give clients access to all data, or with
+                      spec.auth the rights of the user in their common name. Default: the operator's client CA, with
+                      a client certificate in the Secret `<name>-client`. Naming another Secret restarts the pods one
+                      at a time.
                     properties:
                       name:
                         description: Name of the Secret.
@@ -2999,6 +3078,20 @@ spec:
                   - type
                   type: object
                 type: array
+              auth:
+                description: State of authentication. Absent while it is off and there is no spec.auth.
+                properties:
+                  enabled:
+                    default: false
+                    description: Whether clients must log in as a user.
+                    type: boolean
+                  users:
+                    default: []
+                    description: The users of spec.auth that exist in the cluster.
+                    items:
+                      type: string
+                    type: array
+                type: object
               clientAccess:
                 description: What clients need to connect.
                 enum:
@@ -3014,7 +3107,7 @@ spec:
                 description: |-
                   Conditions: Ready, Writable, Reconciling, Stalled, QuorumHealthy, StorageFits, MembersSpread,
                   CertificatesReady, PeersIdentified and ClientsAuthenticated; LedgerExported if a MongoDB is configured;
-                  NodeLost while a pod cannot end because its Kubernetes node is not ready.
+                  UsersReady with spec.auth; NodeLost while a pod cannot end because its Kubernetes node is not ready.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -3380,6 +3473,8 @@ spec:
           rule: '!has(self.spec.ledger.mongodb) || !has(self.spec.ledger.mongodb.uriSecretRef) || self.spec.ledger.mongodb.uriSecretRef.name != self.metadata.name + ''-ca'''
         - message: 'spec.ledger.mongodb.caSecretRef must not name the Secret <name>-ca: the operator keeps its CA keys there'
           rule: '!has(self.spec.ledger.mongodb) || !has(self.spec.ledger.mongodb.caSecretRef) || self.spec.ledger.mongodb.caSecretRef.name != self.metadata.name + ''-ca'''
+        - message: 'spec.auth.users must not contain <name>-client: that is the user of the Secret <name>-client, which has all rights'
+          rule: '!has(self.spec.auth) || !has(self.spec.auth.users) || !((self.metadata.name + ''-client'') in self.spec.auth.users.map(u, u.name))'
         - message: metadata.name must be at most 40 characters long
           rule: self.metadata.name.size() <= 40
         - message: 'metadata.name must be a DNS-1035 label: lower-case letters, digits and ''-'', starting with a letter, ending with a letter or digit'

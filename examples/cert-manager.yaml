@@ -10,7 +10,7 @@ metadata:
 spec:
   selfSigned: {}
 ---
-# Every client certificate from this CA gives access to all data, so use the CA for nothing else.
+# Without spec.auth, every client certificate from this CA gives access to all data. Use the CA for nothing else.
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
@@ -36,7 +36,7 @@ metadata:
   name: certified-server
 spec:
   secretName: certified-server
-  commonName: certified-client
+  commonName: certified-server
   dnsNames:
   - certified-client
   - certified-client.default.svc

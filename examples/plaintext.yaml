@@ -1,6 +1,6 @@
 # For applications whose charts take only an endpoint: http://plain-client.NAMESPACE.svc:2379.
-# Everybody who reaches that port can read and change all data, so the NetworkPolicy is the only protection. It needs a
-# network plugin that enforces policies. The members still use TLS among themselves.
+# Everybody who reaches that port can read and change all data, so without spec.auth the NetworkPolicy is the only
+# protection. It needs a network plugin that enforces policies. The members still use TLS among themselves.
 apiVersion: raftery.dev/v1alpha1
 kind: RaftCluster
 metadata:

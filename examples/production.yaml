@@ -12,7 +12,7 @@ kind: RaftCluster
 metadata:
   name: production
 spec:
-  version: "0.5.0"
+  version: "0.6.0"
   replicas: 5
   storage:
     size: 32Gi
@@ -27,8 +27,11 @@ spec:
   resources:
     # No memory limit: all members hold the same data, so they would all be killed at the same time.
     requests: {cpu: "1", memory: 4Gi}
+  auth:
+    users:
+    - {name: shop, read: [/shop/], write: [/shop/]}
   network:
-    # Both also need a certificate, such as the one in the Secret production-client.
+    # Both also need a certificate, from the Secrets production-user-shop and production-monitoring.
     clients:
     - podSelector:
         matchLabels: {app.kubernetes.io/part-of: shop}

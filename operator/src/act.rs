@@ -10,6 +10,7 @@ mod mongodb;
 mod step;
 mod takeover;
 mod upkeep;
+mod users;
 mod workload;
 mod writer;
 
@@ -17,4 +18,5 @@ pub(crate) use apply::apply;
 pub(crate) use certificates::Issuer;
 pub(crate) use claims::{disown, disown_claims};
 pub(crate) use takeover::{delete_old_pod, delete_old_statefulset, label_old_object};
+pub(crate) use users::{declaration, declare_users};
 pub(crate) use writer::{Applied, Writer};

@@ -4,6 +4,7 @@
 //! API server checks most rules. [`DesiredCluster::from_cluster`] checks the rest, and its result
 //! needs no further validation.
 
+mod auth;
 mod bootstrap;
 mod clients;
 mod cluster;
@@ -35,6 +36,7 @@ mod storage;
 mod tls;
 mod version;
 
+pub(crate) use auth::{AuthStatus, PasswordSecretRef, UserSpec};
 pub(crate) use bootstrap::{ImportPhase, ImportStatus};
 pub(crate) use clients::ClientAccess;
 pub(crate) use cluster::RaftCluster;
@@ -54,4 +56,4 @@ pub(crate) use recovery::{RecoveryStatus, SurvivorStatus};
 pub(crate) use size::{Size, parse_bytes, parse_millis};
 pub(crate) use status::{Handled, RaftClusterStatus};
 pub(crate) use storage::{QUOTA_BYTES_DEFAULT, WhenDeleted, fitting_quota};
-pub(crate) use version::{OPERATOR_VERSION, V0_2, V0_3, V0_4, V0_5, is_at_least, minor};
+pub(crate) use version::{OPERATOR_VERSION, V0_2, V0_3, V0_4, V0_5, V0_6, is_at_least, minor};

@@ -3,12 +3,13 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::runtime::events::{Event, EventType, Recorder, Reporter};
 use kube::{Client, Resource, ResourceExt};
+use raftery_plan::certificates::{ClientSecret, Holder};
 use raftery_plan::{ClusterView, Step};
 use tracing::warn;
 
 use crate::api::{DesiredCluster, RaftClusterStatus};
 use crate::kubernetes::WatchedCluster;
-use crate::observe::Snapshot;
+use crate::observe::{Passwords, Snapshot};
 
 /// Kubernetes limits the length of an event's note.
 const NOTE_BYTES_MAX: usize = 1024;
@@ -186,6 +187,26 @@ pub(crate) fn of_adoption(snapshot: &Snapshot) -> Option<(&'static str, String)>
     );
     let is_adopted = secret.owner_references().is_empty();
     is_adopted.then_some(("AdoptedCA", note))
+}
+
+/// Returns reason and note of a warning for each Secret whose trouble stalls nothing. A Secret
+/// `<name>-monitoring` of somebody else may be older than this operator.
+pub(crate) fn of_secrets(
+    snapshot: &Snapshot,
+    passwords: &Passwords,
+) -> Vec<(&'static str, String)> {
+    let trimmed = passwords.trimmed.iter();
+    let mut warnings: Vec<_> = trimmed
+        .map(|note| ("PasswordTrimmed", note.clone()))
+        .collect();
+    let secrets = &snapshot.credentials.observed.limited;
+    if let Some(ClientSecret::NameTaken(why)) = secrets.get(&Holder::Monitoring) {
+        warnings.push((
+            "NameTaken",
+            format!("the monitoring gets no certificate: {why}"),
+        ));
+    }
+    warnings
 }
 
 pub(crate) fn normal(reason: &str, note: &str) -> Event {

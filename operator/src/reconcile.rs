@@ -8,6 +8,7 @@ mod pass;
 mod prepare;
 mod takeover;
 mod target;
+mod users;
 
 #[cfg(test)]
 mod access_test;
@@ -25,6 +26,8 @@ mod steps_test;
 mod takeover_test;
 #[cfg(test)]
 mod templates_test;
+#[cfg(test)]
+mod users_test;
 #[cfg(test)]
 mod volumes_test;
 #[cfg(test)]

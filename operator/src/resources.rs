@@ -24,8 +24,8 @@ mod platform_test;
 mod resources_test;
 
 pub(crate) use certificates::{
-    admin_host, admin_profile, certificate_secret, client_endpoint, client_profile, node_profile,
-    operator_profile,
+    admin_host, admin_profile, certificate_secret, client_endpoint, client_profile,
+    limited_profile, node_profile, operator_profile,
 };
 pub(crate) use config_map::{config_map, stored_template};
 pub(crate) use etc_volume::user_secrets;

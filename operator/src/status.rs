@@ -20,6 +20,7 @@ mod recovery;
 mod stalled;
 mod storage;
 mod takeover;
+mod users_ready;
 mod writable;
 
 #[cfg(test)]
@@ -34,7 +35,7 @@ use crate::api::{Handled, MemberRole, MemberStatus, OperatorNotes, RaftClusterSt
 use crate::resources::{COMPONENT_NODE, selector_text};
 use conditions::{ConditionValue, merge_conditions};
 
-pub(crate) use inputs::StatusInputs;
+pub(crate) use inputs::{StatusInputs, UsersInputs};
 pub(crate) use problem::{Failure, Problem};
 pub(crate) use takeover::status_of_takeover;
 
@@ -69,7 +70,10 @@ pub(crate) fn compute_status(
     };
     let authorities = inputs.snapshot.credentials.authorities.as_ref();
     let recovery = recovery::recovery(view, goal);
+    let auth = users_ready::auth(inputs, previous.auth.as_ref());
+    let demands_login = auth.as_ref().is_some_and(|auth| auth.enabled);
     let mut status = RaftClusterStatus {
+        auth,
         lineage: leader
             .map(|leader| leader.lineage.to_string())
             .or_else(|| Some(recovery.as_ref()?.lineage.clone()))
@@ -101,7 +105,8 @@ pub(crate) fn compute_status(
             .map(|problem| &problem.advice)
             .or(plan.advice.as_ref())
             .or(inputs.certificates.report.advice.as_ref())
-            .cloned(),
+            .cloned()
+            .or_else(|| Some(users_ready::problem(inputs)?.advice)),
         handled: Handled {
             recover: plan.notes.handled.recover.clone(),
             replace: plan.notes.handled.replace.map(|id| id.to_string()),
@@ -113,7 +118,7 @@ pub(crate) fn compute_status(
         },
         conditions: merge_conditions(
             &previous.conditions,
-            condition_values(inputs, &voters),
+            condition_values(inputs, &voters, demands_login),
             goal.generation,
             now,
         ),
@@ -199,6 +204,7 @@ pub(crate) fn is_worth_writing(
 fn condition_values(
     inputs: &StatusInputs<'_>,
     voters: &[&MemberStatus],
+    demands_login: bool,
 ) -> Vec<(&'static str, ConditionValue)> {
     let (mut ready, stalled) = (ready::condition(inputs), stalled::condition(inputs));
     let is_stalled = stalled.is_true == Some(true);
@@ -217,9 +223,10 @@ fn condition_values(
         ("PeersIdentified", peers_identified::condition(inputs)),
         (
             "ClientsAuthenticated",
-            clients_authenticated::condition(inputs),
+            clients_authenticated::condition(inputs, demands_login),
         ),
     ];
+    values.extend(users_ready::condition(inputs).map(|value| ("UsersReady", value)));
     values.extend(ledger_exported::condition(inputs).map(|value| ("LedgerExported", value)));
     values.extend(members::node_lost(inputs).map(|value| ("NodeLost", value)));
     values

@@ -4,6 +4,7 @@
 //! waits for the other.
 
 mod issue;
+mod limited;
 mod observed;
 mod rotation;
 mod state;
@@ -15,7 +16,7 @@ use crate::spec::Spec;
 use observed::View;
 
 pub use observed::{
-    Authorities, CA_LIFETIME, Certificate, ClientSecret, Contact, Observed, Phase, Port,
+    Authorities, CA_LIFETIME, Certificate, ClientSecret, Contact, Holder, Observed, Phase, Port,
     PortReport, Secret, Settings,
 };
 pub use state::{Report, State};
@@ -45,7 +46,7 @@ pub fn plan(spec: &Spec, settings: &Settings, observed: &Observed, now: Timestam
         authorities,
         now,
     };
-    let mut steps = issue::steps(&view);
+    let mut steps: Vec<Step> = limited::steps(&view).chain(issue::steps(&view)).collect();
     let (step, rotation) = rotation::plan(&view).unzip();
     let report = state::report(&view, &steps, rotation);
     steps.extend(step.flatten());

@@ -37,10 +37,13 @@ pub(crate) fn plan(view: &ClusterView<'_>) -> Option<Decision> {
 }
 
 /// Records that all members have joined. Once that is stored, lets the cluster accept clients, or
-/// wait for an import.
+/// wait for an import. The users come first, so that no anonymous client is ever served.
 pub(crate) fn open(view: &ClusterView<'_>) -> Option<Decision> {
     if view.leader?.identity.is_founded() {
         return None;
+    }
+    if view.notes.founded && view.awaits_users() {
+        return Some(wait_for_users(view));
     }
     if view.spec.awaits_import {
         if (view.identities()).any(|(_, own)| !own.can_import_and_recover) {
@@ -119,6 +122,17 @@ fn refuse_old_members(view: &ClusterView<'_>) -> Decision {
              a later spec.version. To start empty instead, remove spec.bootstrap with {}.",
             view.edit_command()
         ))
+}
+
+fn wait_for_users(view: &ClusterView<'_>) -> Decision {
+    let wait = Decision::wait("waiting for the users of spec.auth before clients are accepted");
+    if view.auth().is_some() {
+        return wait;
+    }
+    wait.advise(
+        "spec.auth needs members of version 0.6.0 or later. If they are older, delete the cluster, \
+         which has no data yet, and its volume claims, and create it again with a later spec.version.",
+    )
 }
 
 fn conflict_decision(summary: String) -> Decision {

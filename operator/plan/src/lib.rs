@@ -33,6 +33,7 @@ mod step;
 mod survivors;
 pub mod takeover;
 mod template;
+pub mod users;
 mod veto;
 mod view;
 mod volumes;
@@ -43,9 +44,9 @@ pub use fence::{Fence, PendingRecovery};
 pub use ids::{ClusterId, Incarnation, Lineage, MemberId, ParseIdError};
 pub use notes::{FailedRollout, HandledRequests, MemberNote, Notes, Slowness};
 pub use observed::{
-    Alarm, Blocker, Claim, ClaimTemplate, Container, Disk, Exit, Identity, Import, LedgerExport,
-    Machine, MachineState, Member, Moved, NodeReport, ObjectVersion, Observed, Ordinal, Pod, Role,
-    Space, StatefulSet, WaitingFor,
+    Alarm, AuthReport, Blocker, Claim, ClaimTemplate, Container, Disk, Exit, Identity, Import,
+    LedgerExport, Machine, MachineState, Member, Moved, NodeReport, ObjectVersion, Observed,
+    Ordinal, Pod, Role, Space, StatefulSet, WaitingFor,
 };
 pub use plan::{Plan, PlanState, Workload, plan};
 pub use spec::{FailSlow, RecoverRequest, Spec, TransferRequest};

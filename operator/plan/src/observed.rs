@@ -231,6 +231,8 @@ pub struct Identity {
     pub import: Option<Import>,
     /// The node's version has imports, and recoveries from a lost quorum.
     pub can_import_and_recover: bool,
+    /// `None` while the cluster version has no users.
+    pub auth: Option<AuthReport>,
     /// The lineages that its own has replaced after a lost quorum.
     pub ended: Vec<Lineage>,
     /// The revision that it has applied.
@@ -304,6 +306,17 @@ pub struct Import {
     pub done_bytes: u64,
     /// How much the source contains.
     pub total_bytes: u64,
+}
+
+/// What a node reports about authentication.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AuthReport {
+    /// Clients must log in.
+    pub is_enabled: bool,
+    /// The digest of the last declaration. It is empty after an import or a change by a client.
+    pub digest: String,
+    /// The names of the declared users.
+    pub declared: Vec<String>,
 }
 
 /// Where a disk comes from.

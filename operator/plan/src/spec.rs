@@ -27,6 +27,8 @@ pub struct Spec {
     pub paused: bool,
     /// `spec.bootstrap.manual`: the founding ends with a wait for an import.
     pub awaits_import: bool,
+    /// The names in `spec.auth.users`. `None` if there is no `spec.auth`.
+    pub users: Option<Vec<String>>,
     /// Hash of all settings whose change restarts the pods.
     pub template: String,
     /// How members are scored.
@@ -96,6 +98,11 @@ impl Spec {
         let digits = pod_name.strip_prefix(&self.name)?.strip_prefix('-')?;
         let ordinal: u32 = digits.parse().ok()?;
         (ordinal <= ORDINAL_MAX && digits.len() == 1).then_some(ordinal)
+    }
+
+    /// Returns whether `spec.auth` has this user.
+    pub fn has_user(&self, name: &str) -> bool {
+        self.users.iter().flatten().any(|user| user == name)
     }
 
     /// Returns a kubectl command for the namespace of the cluster, to be shown to users.

@@ -16,7 +16,8 @@ use crate::spec::Spec;
 
 /// The observed cluster from the point of view of its current leader.
 pub struct ClusterView<'a> {
-    pub(crate) spec: &'a Spec,
+    /// What the user asks for.
+    pub spec: &'a Spec,
     pub(crate) observed: &'a Observed,
     pub(crate) notes: Notes,
     pub(crate) now: Timestamp,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::ResourceExt;
-use raftery_plan::certificates::{Port, Step};
+use raftery_plan::certificates::{Holder, Port, Step};
 use raftery_proto::admin;
 use raftery_tls::Issued;
 use serde_json::json;
@@ -15,12 +15,12 @@ use super::writer::{Writer, worst};
 use crate::api::DesiredCluster;
 use crate::authorities::{Authorities, SecretData};
 use crate::error::{Error, format_error_chain};
-use crate::kubernetes::Objects;
+use crate::kubernetes::{Objects, version_of};
 use crate::observe::{Credentials, DerivedSecret, Snapshot, data_of};
 use crate::resources::{
     CERTIFICATE_KEY, CLIENT_CA_KEY, COMPONENT_MONGODB, PEER_CA_KEY, PRIVATE_KEY_KEY, admin_profile,
     admin_secret_name, ca_secret_name, certificate_secret, client_profile, client_secret_name,
-    managed_mongodb_name, mongodb_tls_secret_name, node_profile, selector_labels,
+    limited_profile, managed_mongodb_name, mongodb_tls_secret_name, node_profile, selector_labels,
     with_spec_metadata,
 };
 
@@ -63,6 +63,20 @@ impl Issuer<'_> {
                 return self
                     .publish(client_secret_name(name), &own.client, issued.transpose()?)
                     .await;
+            }
+            Step::PublishLimited { holder, reissues } => {
+                let ca = &self.authorities().client.signing;
+                let issued = reissues.then(|| ca.issue(&limited_profile(desired, &holder)));
+                return self
+                    .publish(
+                        holder.secret_name(name),
+                        &own.limited[&holder],
+                        issued.transpose()?,
+                    )
+                    .await;
+            }
+            Step::DeleteUserSecret { user } => {
+                return self.delete(&own.limited[&Holder::User(user)]).await;
             }
             Step::CreateCa => {
                 let data = own.admin.data();
@@ -121,6 +135,13 @@ impl Issuer<'_> {
         self.write(name, secret.live.as_deref(), data).await
     }
 
+    async fn delete(&self, secret: &DerivedSecret) -> Result<(), Error> {
+        let live = secret.live.as_deref();
+        let live = live.expect("a former user is only observed while it has a Secret");
+        let (name, version) = (live.name_any(), version_of(live));
+        self.objects.delete::<Secret>(&name, &version, None).await
+    }
+
     async fn write(
         &self,
         name: String,
@@ -146,10 +167,9 @@ impl Writer<'_> {
     pub(super) async fn adopt_secrets(&mut self) -> Result<(), Error> {
         let (desired, own) = (self.desired, &self.snapshot.credentials);
         let mut results = Vec::new();
-        for live in [&own.ca, &own.admin.live, &own.client.live]
-            .into_iter()
-            .flatten()
-        {
+        let mut all = vec![&own.ca, &own.admin.live, &own.client.live];
+        all.extend(own.limited.values().map(|secret| &secret.live));
+        for live in all.into_iter().flatten() {
             let owned = certificate_secret(desired, live.name_any(), Some(live), data_of(live));
             results.push(self.update_metadata(live, owned).await);
         }

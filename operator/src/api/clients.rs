@@ -9,8 +9,11 @@ use serde::{Deserialize, Serialize};
 use super::metadata::Labels;
 use super::patterns::{CIDR, QUALIFIED_NAME};
 
+// The strictest way comes first.
 /// What clients need to connect.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 pub(crate) enum ClientAccess {
     /// TLS with a client certificate.
     #[default]

@@ -5,6 +5,7 @@ use k8s_openapi::api::core::v1::ResourceRequirements;
 use kube::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
 
+use super::auth::AuthSpec;
 use super::bootstrap::BootstrapSpec;
 use super::clients::{ClientAccess, ClientService};
 use super::deprecated::{DeprecatedBehaviour, DeprecatedPod, DeprecatedRaft};
@@ -97,6 +98,8 @@ use super::tls::TlsSpec;
         .message("spec.ledger.mongodb.uriSecretRef must not name the Secret <name>-ca: the operator keeps its CA keys there"),
     validation = Rule::new("!has(self.spec.ledger.mongodb) || !has(self.spec.ledger.mongodb.caSecretRef) || self.spec.ledger.mongodb.caSecretRef.name != self.metadata.name + '-ca'")
         .message("spec.ledger.mongodb.caSecretRef must not name the Secret <name>-ca: the operator keeps its CA keys there"),
+    validation = Rule::new("!has(self.spec.auth) || !has(self.spec.auth.users) || !((self.metadata.name + '-client') in self.spec.auth.users.map(u, u.name))")
+        .message("spec.auth.users must not contain <name>-client: that is the user of the Secret <name>-client, which has all rights"),
     validation = Rule::new("self.metadata.name.size() <= 40")
         .message("metadata.name must be at most 40 characters long"),
     validation = Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")
@@ -162,10 +165,15 @@ pub(crate) struct RaftClusterSpec {
     pub(crate) client_service: ClientService,
     /// What clients need to connect: a certificate (MutualTLS), only the servers' CA (TLS), or
     /// nothing (Plaintext). With TLS and Plaintext, everybody who reaches the client port can read
-    /// and change all data. Members always use TLS among themselves. Default: MutualTLS. A change
-    /// restarts the pods one at a time.
+    /// and change all data, unless auth is set. Members always use TLS among themselves. Default:
+    /// MutualTLS. A change restarts the pods one at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) client_access: Option<ClientAccess>,
+    /// If set, clients must log in as a user, with a certificate or a password. The Secret
+    /// `<name>-client` keeps all rights. Removing this field deletes its users, and leaves
+    /// authentication on. Needs version 0.6 or later, and restarts no pod.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) auth: Option<AuthSpec>,
     /// If true, port 2381 serves /metrics without TLS. Needs version 0.3 or later. A change restarts
     /// the pods one at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -4,6 +4,7 @@ use k8s_openapi::api::core::v1::{LimitRangeItem, LocalObjectReference};
 use kube::ResourceExt;
 use raftery_plan::{FailSlowVeto, Spec};
 
+use super::auth::UserSpec;
 use super::clients::ClientAccess;
 use super::cluster::{RaftCluster, RaftClusterSpec};
 use super::fold::fold;
@@ -55,6 +56,8 @@ impl DesiredCluster {
         let uid = cluster.uid().unwrap_or_default();
         let levers = Levers::parse(cluster.annotations(), &uid);
         let veto = cluster.annotations().get(FAIL_SLOW_VETO_ANNOTATION);
+        let auth = spec.auth.as_ref();
+        let users = auth.map(|auth| auth.validate(&cluster.name_any()));
         let goal = Spec {
             name: cluster.name_any(),
             namespace: cluster.namespace().unwrap_or_default(),
@@ -63,6 +66,7 @@ impl DesiredCluster {
             storage_class: spec.storage.storage_class_name.clone(),
             paused: spec.paused,
             awaits_import: (spec.bootstrap.as_ref()).is_some_and(|it| it.manual.is_some()),
+            users: users.transpose()?,
             template: String::new(),
             scoring: spec.scoring.parse()?,
             unresponsive_after: healing.unresponsive_after()?,
@@ -117,6 +121,10 @@ impl DesiredCluster {
 
     pub(crate) fn client_access(&self) -> ClientAccess {
         self.spec.client_access.unwrap_or_default()
+    }
+
+    pub(crate) fn users(&self) -> &[UserSpec] {
+        self.spec.auth.as_ref().map_or(&[], |auth| &auth.users)
     }
 
     pub(crate) fn has_plain_metrics(&self) -> bool {
@@ -174,6 +182,14 @@ mod tests {
                 "spec.tls.certificateLifetime",
             ),
             (json!({"tls": {"caOverlap": "0s"}}), "spec.tls.caOverlap"),
+            (
+                json!({"auth": {"users": [{"name": "demo-client"}]}}),
+                "must not contain demo-client",
+            ),
+            (
+                json!({"auth": {"users": [{"name": "a"}, {"name": "a"}]}}),
+                "has a twice",
+            ),
             (json!({"replicas": 10}), "spec.replicas is 10"),
             (json!({"options": {"segmentBytes": "257Mi"}}), "1/32 of"),
             (json!({"storage": {"quota": "9Gi"}}), "spec.storage.quota"),

@@ -36,6 +36,9 @@ pub(crate) struct OperatorNotes {
     /// The warning about deprecated fields. An event is published when it changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) deprecation: Option<String>,
+    /// The users that may exist in the cluster or have a Secret. The operator cannot list Secrets.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) users: Vec<String>,
     /// Set for a cluster that comes from the release e2a9e84.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) takeover: Option<takeover::Phase>,

@@ -10,7 +10,11 @@ pub(super) const CIDR: &str = r"^(((25[0-5]|2[0-4][0-9]|1[0-9]{2}|[1-9]?[0-9])\.
 pub(super) const LABEL_VALUE: &str = "^([A-Za-z0-9]([-_.A-Za-z0-9]*[A-Za-z0-9])?)?$";
 /// The key of a label or an annotation, or the class of a load balancer.
 pub(super) const QUALIFIED_NAME: &str = r"^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-_.A-Za-z0-9]{0,61}[A-Za-z0-9])?$";
-const SECRET_KEY: &str = "^[-._a-zA-Z0-9]+$";
+pub(super) const SECRET_KEY: &str = "^[-._a-zA-Z0-9]+$";
+/// It becomes part of the name of a Secret.
+pub(super) const USER_NAME: &str =
+    r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$";
+pub(super) const KEY_PREFIX: &str = "(^|[^*])$";
 
 /// Returns what a text must be to match a pattern.
 pub(super) fn in_words(pattern: &str) -> Option<&'static str> {
@@ -32,6 +36,11 @@ pub(super) fn in_words(pattern: &str) -> Option<&'static str> {
         }
         QUALIFIED_NAME => "a name with an optional prefix, such as example.com/internal",
         SECRET_KEY => "a key of letters, digits, '-', '_' and '.'",
+        USER_NAME => {
+            "a name that can be part of the name of a Secret: words of lower-case letters and \
+             digits, joined by '-' or '.'"
+        }
+        KEY_PREFIX => "a prefix such as /shop/, without a final '*'; \"\" stands for all keys",
         _ => return None,
     })
 }

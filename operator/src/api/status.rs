@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::ClientAccess;
+use super::auth::AuthStatus;
 use super::bootstrap::ImportStatus;
 use super::lenient;
 use super::member::{MemberStatus, SwapStatus};
@@ -76,6 +77,9 @@ pub(crate) struct RaftClusterStatus {
     /// How clients connect to all running members. Absent while the members differ.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) client_access: Option<ClientAccess>,
+    /// State of authentication. Absent while it is off and there is no spec.auth.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) auth: Option<AuthStatus>,
     /// Size of the data, and the room for it. Absent if the members are older than 0.3.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) storage: Option<StorageStatus>,
@@ -108,7 +112,7 @@ pub(crate) struct RaftClusterStatus {
     pub(crate) operator: OperatorNotes,
     /// Conditions: Ready, Writable, Reconciling, Stalled, QuorumHealthy, StorageFits, MembersSpread,
     /// CertificatesReady, PeersIdentified and ClientsAuthenticated; LedgerExported if a MongoDB is configured;
-    /// NodeLost while a pod cannot end because its Kubernetes node is not ready.
+    /// UsersReady with spec.auth; NodeLost while a pod cannot end because its Kubernetes node is not ready.
     #[serde(default, deserialize_with = "lenient::items")]
     #[schemars(extend(
         "x-kubernetes-list-type" = "map",

@@ -33,9 +33,10 @@ pub(crate) struct TlsSpec {
     /// Secret restarts the pods one at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     server_secret_ref: Option<SecretRef>,
-    /// Secret with ca.crt: the CAs whose certificates give clients access to all data. Default: the
-    /// operator's client CA, with a client certificate in the Secret `<name>-client`. Naming
-    /// another Secret restarts the pods one at a time.
+    /// Secret with ca.crt: the CAs whose certificates give clients access to all data, or with
+    /// spec.auth the rights of the user in their common name. Default: the operator's client CA, with
+    /// a client certificate in the Secret `<name>-client`. Naming another Secret restarts the pods one
+    /// at a time.
     #[serde(
         default,
         rename = "clientCASecretRef",

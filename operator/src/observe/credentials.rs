@@ -1,14 +1,16 @@
 //! Reads the Secrets with the CAs and certificates of a cluster.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Secret;
-use raftery_plan::certificates::{self, ClientSecret};
+use raftery_plan::certificates::{self, ClientSecret, Holder};
 use raftery_plan::{Blocker, ObjectVersion};
 use raftery_tls::{Issued, Source, Tls};
 
-use super::blocking_object::Owner;
+use super::blocking_object::{BlockingObject, Owner};
 use super::certificates::{observed_authorities, observed_certificate};
+use super::limited::{self, Reading};
 use super::node_client::NodeClient;
 use super::secrets::{Secrets, data_of, text_of};
 use super::server_cas::{self, ServerCa};
@@ -33,11 +35,13 @@ pub(crate) struct Credentials {
     pub(crate) authorities: Option<Authorities>,
     pub(crate) admin: DerivedSecret,
     pub(crate) client: DerivedSecret,
+    /// The Secrets of the users and of the monitoring, except those that the operator cannot write.
+    pub(crate) limited: BTreeMap<Holder, DerivedSecret>,
     pub(crate) node_client: NodeClient,
     /// Replaces `node_client` for signing while the retired CA must not be trusted for that.
     pub(crate) signing_client: Option<NodeClient>,
     /// Without the nodes.
-    pub(super) observed: certificates::Observed,
+    pub(crate) observed: certificates::Observed,
 }
 
 /// A Secret with a certificate, and with the CAs that its holder trusts.
@@ -53,20 +57,23 @@ pub(crate) struct DerivedSecret {
 struct Sources {
     generation: Option<i64>,
     versions: [Option<ObjectVersion>; 3],
+    limited: Vec<(Holder, Result<Option<ObjectVersion>, String>)>,
     server_cas: Vec<ServerCa>,
     client_error: Option<String>,
 }
 
 impl Credentials {
     /// Returns the present credentials. If nothing has changed, these are the same, with their
-    /// open connections.
+    /// open connections. `noted_users` may have Secrets although the spec does not name them.
     pub(crate) async fn refresh(
         self: &Arc<Self>,
         objects: Objects<'_>,
         cache: &Cache,
         secrets: &mut Secrets,
         desired: &DesiredCluster,
+        noted_users: &[String],
     ) -> Result<Arc<Self>, Error> {
+        let limited = limited::read(objects, secrets, desired, noted_users).await;
         let for_clients = read_for_clients(objects, cache, secrets, desired).await;
         let admin = secrets
             .get(objects, &admin_secret_name(desired.name()))
@@ -80,7 +87,12 @@ impl Credentials {
             .err()
             .map(|error| format_error_chain(error));
         let (client, server_cas) = for_clients.unwrap_or_default();
+        let version = |(holder, reading): (&Holder, &Reading)| {
+            let version = reading.clone().map(|it| it.as_deref().map(version_of));
+            (holder.clone(), version)
+        };
         let sources = Sources {
+            limited: limited.iter().map(version).collect(),
             generation: Some(desired.goal.generation),
             versions: [&ca, &admin, &client].map(|secret| secret.as_deref().map(version_of)),
             server_cas,
@@ -111,6 +123,10 @@ impl Credentials {
         let admin = &mut own.observed.admin.certificate;
         admin.take_if(|certificate| !certificate.hosts.contains(&admin_host(desired)));
         own.observed.client = own.admit_client(desired, &owner, client);
+        for (holder, reading) in limited {
+            let secret = own.admit_limited(&owner, &holder, reading);
+            own.observed.limited.insert(holder, secret);
+        }
         Ok(Arc::new(own))
     }
 
@@ -172,14 +188,29 @@ impl Credentials {
             return ClientSecret::Unavailable(error.clone());
         }
         match owner.check(secret.as_deref()) {
-            Some(object) if object.is_left_over() => ClientSecret::Unavailable(object.to_string()),
-            Some(object) => ClientSecret::NameTaken(object.to_string()),
+            Some(object) => refused(&object),
             None if desired.tls.client_ca_secret.is_some() => ClientSecret::Unwanted,
             None => {
                 self.client.live = secret;
                 ClientSecret::Managed(self.client.observe())
             }
         }
+    }
+
+    /// These Secrets have the same keys as `<name>-client`.
+    fn admit_limited(&mut self, owner: &Owner, holder: &Holder, reading: Reading) -> ClientSecret {
+        let live = match self.sources.client_error.clone().map_or(reading, Err) {
+            Ok(live) => live,
+            Err(why) => return ClientSecret::Unavailable(why),
+        };
+        if let Some(object) = owner.check(live.as_deref()) {
+            return refused(&object);
+        }
+        let wanted = self.client.wanted.clone();
+        let secret = DerivedSecret { live, wanted };
+        let observed = ClientSecret::Managed(secret.observe());
+        self.limited.insert(holder.clone(), secret);
+        observed
     }
 }
 
@@ -221,6 +252,13 @@ async fn read_for_clients(
         .await?;
     let cas = server_cas::read(objects, cache, secrets, desired).await?;
     Ok((client, cas))
+}
+
+fn refused(object: &BlockingObject) -> ClientSecret {
+    if object.is_left_over() {
+        return ClientSecret::Unavailable(object.to_string());
+    }
+    ClientSecret::NameTaken(object.to_string())
 }
 
 fn outdated(desired: &DesiredCluster) -> Blocker {

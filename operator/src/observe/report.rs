@@ -4,13 +4,15 @@ use std::time::Duration;
 
 use raftery_behaviour::Scoring;
 use raftery_plan::{
-    Alarm, ClusterId, Disk, Identity, Import, Incarnation, LedgerExport, Lineage, Member, MemberId,
-    Moved, NodeReport, Role, Space,
+    Alarm, AuthReport, ClusterId, Disk, Identity, Import, Incarnation, LedgerExport, Lineage,
+    Member, MemberId, Moved, NodeReport, Role, Space,
 };
 use raftery_proto::admin;
 
 /// The cluster version that has imports, raised revisions and ended lineages.
 const IMPORT_VERSION: u32 = 3;
+/// The cluster version that has users, and limits the certificate of the monitoring.
+const USERS_VERSION: u32 = 4;
 
 /// Converts a node's answer. Returns `None` for an invalid answer, which counts as no answer.
 ///
@@ -36,6 +38,7 @@ pub(super) fn from_wire(
     };
     let (moved, alarms, space) = (moved(&answer, peer_url), alarms(&answer), space(&answer));
     let ledger = answer.ledger.unwrap_or_default();
+    let auth = (answer.auth).filter(|_| answer.cluster_version >= USERS_VERSION);
     let identity = Identity {
         last_entry: (answer.last_term, answer.last_index),
         moved,
@@ -51,6 +54,11 @@ pub(super) fn from_wire(
             total_bytes: import.total_bytes,
         }),
         can_import_and_recover: answer.cluster_version_max >= IMPORT_VERSION,
+        auth: auth.map(|auth| AuthReport {
+            is_enabled: auth.enabled,
+            digest: auth.declared_digest,
+            declared: auth.declared_users,
+        }),
         ended: answer.ended_lineages.into_iter().map(Lineage).collect(),
         revision: answer.revision,
         role,

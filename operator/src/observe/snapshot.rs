@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::jiff::Timestamp;
 use raftery_plan::certificates::{self, Contact};
-use raftery_plan::{Container, Notes, Observed, Ordinal, StatefulSet, WaitingFor};
+use raftery_plan::{ClusterView, Container, Notes, Observed, Ordinal, StatefulSet, WaitingFor};
 use raftery_proto::admin::TlsStatus;
 
 use super::certificates::{observed_ports, server_certificate_expiry};
@@ -16,7 +17,7 @@ use super::credentials::Credentials;
 use super::node_client::NoStatus;
 use super::pod::{node_name, observed_pod};
 use super::{events, machine, report};
-use crate::api::DesiredCluster;
+use crate::api::{ClientAccess, DesiredCluster};
 use crate::error::Error;
 use crate::kubernetes::{Cache, Objects};
 use crate::resources::{fence_of, peer_url};
@@ -86,6 +87,27 @@ impl Snapshot {
         Ok(())
     }
 
+    pub(crate) fn view<'a>(
+        &'a self,
+        desired: &'a DesiredCluster,
+        notes: &Notes,
+    ) -> ClusterView<'a> {
+        ClusterView::new(
+            &desired.goal,
+            &self.observed,
+            notes.clone(),
+            Timestamp::now(),
+        )
+    }
+
+    /// Returns the way of access that each pod serves.
+    pub(crate) fn served_access(&self) -> impl Iterator<Item = ClientAccess> {
+        self.observed.ordinals.values().filter_map(|seen| {
+            let template = self.children.templates.get(&seen.pod.as_ref()?.template)?;
+            Some(template.inputs.client_access.unwrap_or_default())
+        })
+    }
+
     /// Returns what the plan for the certificates depends on.
     pub(crate) fn certificates(
         &self,
@@ -96,6 +118,7 @@ impl Snapshot {
         let members = &notes.members;
         let fence = notes.fence.as_ref().or(self.observed.fence.as_ref());
         let mut observed = credentials.observed.clone();
+        observed.auth = self.view(desired, notes).auth().cloned();
         // Until a leader has listed the members, each pod may be one.
         let assumed = (0..desired.goal.replicas).filter(|_| members.is_empty());
         let expected = members.iter().map(|note| note.ordinal).chain(assumed);

@@ -29,11 +29,17 @@ impl Pass<'_> {
         &mut self,
         desired: &DesiredCluster,
     ) -> Result<Arc<Credentials>, Error> {
-        let memory = &mut self.memory;
+        let (memory, users) = (&mut self.memory, &self.status.operator.users);
         memory.secrets.forget_older_than(check_interval(desired));
         memory.credentials = memory
             .credentials
-            .refresh(self.objects, self.cache, &mut memory.secrets, desired)
+            .refresh(
+                self.objects,
+                self.cache,
+                &mut memory.secrets,
+                desired,
+                users,
+            )
             .await?;
         Ok(Arc::clone(&memory.credentials))
     }
@@ -68,7 +74,7 @@ impl Pass<'_> {
         snapshot: &Snapshot,
         plan: &Plan,
     ) -> bool {
-        let Some(&first) = self.due_steps(plan).first() else {
+        let Some(first) = self.due_steps(plan).into_iter().next() else {
             return false;
         };
         let mut taken = Box::pin(self.take_current_steps(desired, snapshot)).await;
@@ -123,7 +129,7 @@ impl Pass<'_> {
             snapshot,
             credentials: &credentials,
         };
-        let results = join_all(steps.iter().map(|step| issuer.take(*step))).await;
+        let results = join_all(steps.iter().map(|step| issuer.take(step.clone()))).await;
         let mut taken = Vec::new();
         for (step, result) in steps.into_iter().zip(results) {
             if !matches!(step, Step::Issue { .. }) {
@@ -134,7 +140,7 @@ impl Pass<'_> {
                 info!(step = step.kind(), "{summary}");
                 self.context.metrics.count_step(step.kind());
                 self.events.push(events::normal(step.kind(), &summary));
-                taken.push(step);
+                taken.push(step.clone());
             }
             self.record_step(step, result);
         }
@@ -143,9 +149,10 @@ impl Pass<'_> {
 
     fn due_steps(&self, plan: &Plan) -> Vec<Step> {
         let failures = &self.memory.certificate_failures;
-        let steps = plan.steps.iter().copied();
+        let steps = plan.steps.iter();
         steps
-            .filter(|step| is_due(failures.get(step).and_then(Option::as_ref)))
+            .filter(|step| is_due(failures.get(*step).and_then(Option::as_ref)))
+            .cloned()
             .collect()
     }
 
@@ -157,7 +164,8 @@ impl Pass<'_> {
     }
 }
 
-/// Returns the part of the spec on which the Secrets depend.
+/// Returns the part of the spec on which the Secrets depend. It is paused, so the Secrets of the noted
+/// users are renewed, and none is deleted.
 fn with_tls_only(cluster: &RaftCluster) -> Option<DesiredCluster> {
     let spec = json!({
         "paused": true,

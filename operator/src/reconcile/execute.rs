@@ -28,10 +28,11 @@ impl Pass<'_> {
         );
         let set = observed.statefulset.as_ref();
         // Rendering the objects only to find them unchanged would be most of the work when idle.
+        let declares = self.is_declaration_due(&prepared.users);
         let workload = plan
             .workload
             .as_ref()
-            .filter(|_| !self.memory.is_settled(plan));
+            .filter(|_| declares || !self.memory.is_settled(plan));
         let Some(workload) = workload else {
             self.memory.step_failure = None;
             self.memory.upkeep_failure = None;
@@ -43,7 +44,7 @@ impl Pass<'_> {
             set.replicas != workload.replicas || set.template != workload.template
         });
         let changes_service = observed.fence != plan.notes.fence;
-        let needs_proof = plan.step.is_some() || changes_pods || changes_service;
+        let needs_proof = plan.step.is_some() || changes_pods || changes_service || declares;
         self.store_plan(prepared, &view, needs_proof).await?;
         // The first pods should find their DNS names and their Secrets. Later, the step
         // comes first, because its plan gets older with each request.
@@ -52,6 +53,12 @@ impl Pass<'_> {
             self.keep_up(prepared, workload, &view).await;
         }
         let mut is_taken = self.advance(prepared, workload, &view).await;
+        if declares {
+            let (desired, snapshot) = (&prepared.desired, &prepared.snapshot);
+            is_taken |= self
+                .keep_users(desired, snapshot, &view, &prepared.users)
+                .await;
+        }
         if set.is_some() {
             is_taken |= self.certify(prepared).await;
             self.keep_up(prepared, workload, &view).await;
@@ -78,6 +85,10 @@ impl Pass<'_> {
         self.events.extend(slowness);
         let mut warnings = events::of_requests(&prepared.desired, view);
         warnings.extend(events::of_adoption(&prepared.snapshot));
+        warnings.extend(events::of_secrets(
+            &prepared.snapshot,
+            &prepared.users.passwords,
+        ));
         self.warn_once(warnings);
         Ok(())
     }
@@ -103,6 +114,7 @@ impl Pass<'_> {
             is_template_refused: prepared.is_template_refused,
             plan: &prepared.plan,
             certificates: &prepared.certificates,
+            users: &prepared.users,
             problems: failures.chain(prepared.problems.iter().cloned()).collect(),
             mongodb: prepared.mongodb.as_ref(),
             mongodb_problem: self.memory.mongodb_failure.as_ref().map(problem),
@@ -210,6 +222,7 @@ impl Pass<'_> {
             && !is_importing
             && plan.is_rolled_out
             && !has_failure
+            && !prepared.users.is_pending()
             && !lacks_uri
             && !lacks_policy;
         if is_steady || matches!(plan.state, PlanState::Paused | PlanState::Stopped) {

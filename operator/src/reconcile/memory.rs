@@ -76,6 +76,7 @@ pub(super) struct Memory {
     pub(super) pass_failure: Option<Failure>,
     pub(super) step_failure: Option<Failure>,
     pub(super) upkeep_failure: Option<Failure>,
+    pub(super) users_failure: Option<Failure>,
     pub(super) mongodb_failure: Option<Failure>,
     pub(super) certificate_failures: BTreeMap<certificates::Step, Option<Failure>>,
     /// What the operator waits for, and since when. `None` while the cluster is idle.
@@ -110,6 +111,7 @@ impl Memory {
             self.applied.clear();
             self.limit_ranges_read = None;
             self.upkeep_failure = None;
+            self.users_failure = None;
             self.mongodb_failure = None;
         }
         let age = if self.waiting.is_some() {
@@ -138,6 +140,7 @@ impl Memory {
         self.step_failure
             .iter()
             .chain(&self.upkeep_failure)
+            .chain(&self.users_failure)
             .chain(self.certificate_failures.values().flatten())
     }
 

@@ -10,11 +10,11 @@ use super::memory::{DryRun, record};
 use super::pass::Pass;
 use super::target::{has_members, latch, latch_images, running_template, wanted_template};
 use crate::act::apply;
-use crate::api::{DesiredCluster, OperatorNotes, V0_5, is_at_least};
+use crate::api::{DesiredCluster, OperatorNotes, V0_5, V0_6, is_at_least};
 use crate::error::Error;
-use crate::observe::{ObservedMongodb, Snapshot, read_limit_ranges};
+use crate::observe::{ObservedMongodb, Passwords, Snapshot, read_limit_ranges};
 use crate::resources::{needs_network_policy, statefulset, user_secrets};
-use crate::status::{Failure, Problem};
+use crate::status::{Failure, Problem, UsersInputs};
 use crate::template::{TEMPLATE_BYTES_MAX, Template};
 
 /// A refused template is checked again after this time, because a policy may have changed.
@@ -33,6 +33,7 @@ pub(super) struct Prepared {
     pub(super) problems: Vec<Problem>,
     pub(super) plan: Plan,
     pub(super) certificates: certificates::Plan,
+    pub(super) users: UsersInputs,
     pub(super) now: Timestamp,
 }
 
@@ -46,6 +47,7 @@ impl Pass<'_> {
         let known = self.status.notes();
         self.complete(&mut desired).await;
         let mongodb = self.read_mongodb(&desired).await;
+        let passwords = Passwords::read(self.objects, &mut self.memory.secrets, &desired).await;
         let credentials = self.read_credentials(&desired).await?;
         let mut snapshot =
             Snapshot::read(self.objects, self.cache, credentials, &desired, &known).await?;
@@ -63,6 +65,9 @@ impl Pass<'_> {
             .images
             .release(&desired, notes.release.as_ref());
         let wanted = wanted_template(&desired, &release, &notes, &snapshot, mongodb.as_ref());
+        let view = snapshot.view(&desired, &known);
+        let wanted = self.hold_back_access(&view, wanted, running.as_ref());
+        notes.users = self.noted_users(&view, &snapshot);
         snapshot
             .children
             .find_config_map(self.objects, &desired, &wanted.hash)
@@ -107,6 +112,13 @@ impl Pass<'_> {
         .collect();
         Ok(Ok(Prepared {
             certificates: self.plan_certificates(&desired, &snapshot),
+            users: self.plan_users(
+                &desired,
+                &snapshot,
+                &plan,
+                passwords,
+                &template.inputs.version,
+            ),
             desired,
             snapshot,
             mongodb,
@@ -151,11 +163,16 @@ impl Pass<'_> {
         }
         let version = &template.inputs.version;
         let is_new = !self.status.founded && !desired.is_taken_over && !has_members(snapshot);
-        if is_new && desired.goal.awaits_import && !is_at_least(version, V0_5) {
-            return Ok(Err(self.invalid_spec(format!(
-                "spec.bootstrap.manual is unknown to members of version {version}: set \
-                 spec.version to 0.5.0 or later"
-            ))));
+        for (field, is_set, first @ (major, minor)) in [
+            ("spec.bootstrap.manual", desired.goal.awaits_import, V0_5),
+            ("spec.auth", desired.spec.auth.is_some(), V0_6),
+        ] {
+            if is_new && is_set && !is_at_least(version, first) {
+                return Ok(Err(self.invalid_spec(format!(
+                    "{field} is unknown to members of version {version}: set spec.version to \
+                     {major}.{minor}.0 or later"
+                ))));
+            }
         }
         if template.text.len() > TEMPLATE_BYTES_MAX {
             return Ok(Err(self.invalid_spec(format!(

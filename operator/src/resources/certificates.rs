@@ -6,12 +6,12 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use raftery_config::OPERATOR_COMMON_NAME;
-use raftery_plan::certificates::{CA_LIFETIME, Port};
+use raftery_plan::certificates::{CA_LIFETIME, Holder, Port};
 use raftery_tls::{Certificate, Profile, Usage, valid_for};
 
 use super::names::{
-    CLIENT_PORT, COMPONENT_NODE, admin_secret_name, client_secret_name, client_service_name,
-    metadata, owner_reference, pod_host,
+    CLIENT_PORT, COMPONENT_NODE, admin_secret_name, ca_secret_name, client_secret_name,
+    client_service_name, metadata, owner_reference, pod_host,
 };
 use super::secret_metadata::with_spec_metadata;
 use crate::api::DesiredCluster;
@@ -19,6 +19,8 @@ use crate::authorities::SecretData;
 
 /// Names in another domain belong in `spec.tls.extraNames`.
 const CLUSTER_DOMAIN: &str = "cluster.local";
+/// Members give this name no access to data, even while authentication is off.
+const MONITORING_COMMON_NAME: &str = "raftery:monitoring";
 
 /// Returns a Secret with this content, without its empty values. An existing one keeps its metadata.
 pub(crate) fn certificate_secret(
@@ -28,7 +30,8 @@ pub(crate) fn certificate_secret(
     data: SecretData,
 ) -> Secret {
     let mut secret = live.cloned().unwrap_or_else(|| {
-        let is_for_clients = name == client_secret_name(desired.name());
+        let is_for_clients =
+            name != ca_secret_name(desired.name()) && name != admin_secret_name(desired.name());
         let new = Secret {
             type_: is_for_clients.then(|| "kubernetes.io/tls".to_owned()),
             metadata: metadata(desired, name, COMPONENT_NODE),
@@ -99,6 +102,16 @@ pub(crate) fn client_profile(desired: &DesiredCluster) -> Profile {
         hosts: Vec::new(),
         usage: Usage::Client,
         validity: valid_for(desired.tls.certificate_lifetime),
+    }
+}
+
+pub(crate) fn limited_profile(desired: &DesiredCluster, holder: &Holder) -> Profile {
+    Profile {
+        common_name: match holder {
+            Holder::Monitoring => MONITORING_COMMON_NAME.to_owned(),
+            Holder::User(name) => name.clone(),
+        },
+        ..client_profile(desired)
     }
 }
 

@@ -1,4 +1,5 @@
-//! `status.clientAccess`, and the condition `ClientsAuthenticated`: clients need a certificate.
+//! `status.clientAccess`, and the condition `ClientsAuthenticated`: clients need a certificate or
+//! a password.
 
 use super::conditions::ConditionValue;
 use super::inputs::StatusInputs;
@@ -6,17 +7,22 @@ use crate::api::ClientAccess;
 
 /// Returns the way that all pods serve, or `None` while they differ.
 pub(super) fn access(inputs: &StatusInputs<'_>) -> Option<ClientAccess> {
-    let mut ways = served(inputs);
+    let mut ways = inputs.snapshot.served_access();
     let first = ways.next()?;
     ways.all(|way| way == first).then_some(first)
 }
 
 /// Reports the weakest way that the spec asks for or that a pod still serves.
-pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
+pub(super) fn condition(inputs: &StatusInputs<'_>, demands_login: bool) -> ConditionValue {
     let wanted = inputs.desired.spec.client_access.unwrap_or_default();
-    let allows = |way| wanted == way || served(inputs).any(|served| served == way);
+    let allows = |way| wanted == way || inputs.snapshot.served_access().any(|served| served == way);
     let risk = "whoever can connect to port 2379 can read and change all data";
-    if allows(ClientAccess::Plaintext) {
+    if demands_login && allows(ClientAccess::Plaintext) {
+        let message = "clients need a password, but passwords and data are not encrypted";
+        ConditionValue::yes("Password", message)
+    } else if demands_login && allows(ClientAccess::Tls) {
+        ConditionValue::yes("Password", "clients need a password")
+    } else if allows(ClientAccess::Plaintext) {
         let message = format!("clients connect without TLS: {risk}, and traffic is not encrypted");
         ConditionValue::no("Plaintext", message)
     } else if allows(ClientAccess::Tls) {
@@ -24,15 +30,4 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
     } else {
         ConditionValue::yes("MutualTLS", "clients need a certificate")
     }
-}
-
-fn served<'a>(inputs: &StatusInputs<'a>) -> impl Iterator<Item = ClientAccess> + use<'a> {
-    let (snapshot, ordinals) = (inputs.snapshot, inputs.snapshot.observed.ordinals.values());
-    ordinals.filter_map(|seen| {
-        let template = snapshot
-            .children
-            .templates
-            .get(&seen.pod.as_ref()?.template)?;
-        Some(template.inputs.client_access.unwrap_or_default())
-    })
 }

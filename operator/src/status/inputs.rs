@@ -1,10 +1,10 @@
 //! What the status depends on.
 
-use raftery_plan::{ClusterView, Plan, PlanState, certificates};
+use raftery_plan::{ClusterView, Plan, PlanState, certificates, users};
 
 use super::problem::Problem;
-use crate::api::DesiredCluster;
-use crate::observe::{ObservedMongodb, Snapshot};
+use crate::api::{DesiredCluster, V0_6, is_at_least};
+use crate::observe::{ObservedMongodb, Passwords, Snapshot};
 
 pub(crate) struct StatusInputs<'a> {
     pub(crate) desired: &'a DesiredCluster,
@@ -12,6 +12,7 @@ pub(crate) struct StatusInputs<'a> {
     pub(crate) view: &'a ClusterView<'a>,
     pub(crate) plan: &'a Plan,
     pub(crate) certificates: &'a certificates::Plan,
+    pub(crate) users: &'a UsersInputs,
     /// The plan is for the template that runs, not for that of the spec.
     pub(crate) is_template_refused: bool,
     /// The most important one first.
@@ -19,6 +20,28 @@ pub(crate) struct StatusInputs<'a> {
     /// `None` if it could not be read.
     pub(crate) mongodb: Option<&'a ObservedMongodb>,
     pub(crate) mongodb_problem: Option<Problem>,
+}
+
+/// The plan for the users, and what it is based on.
+#[derive(Default)]
+pub(crate) struct UsersInputs {
+    pub(crate) plan: users::Plan,
+    pub(crate) passwords: Passwords,
+    /// The version that the members should run.
+    pub(crate) version: String,
+}
+
+impl UsersInputs {
+    pub(super) fn needs_upgrade(&self) -> bool {
+        self.plan == users::Plan::OldMembers && !is_at_least(&self.version, V0_6)
+    }
+
+    /// Returns whether the users are about to change without a person's help.
+    pub(crate) fn is_pending(&self) -> bool {
+        self.plan.step_kind().is_some()
+            || self.passwords.error.is_some()
+            || (self.plan == users::Plan::OldMembers && !self.needs_upgrade())
+    }
 }
 
 impl StatusInputs<'_> {

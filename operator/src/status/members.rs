@@ -194,6 +194,7 @@ mod tests {
             snapshot: &snapshot,
             view: &ClusterView::new(&model.spec, &snapshot.observed, notes, model.now),
             plan: &plan,
+            users: &crate::status::UsersInputs::default(),
             certificates: &certificates::Plan {
                 steps: Vec::new(),
                 report: Report {

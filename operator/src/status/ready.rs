@@ -1,5 +1,6 @@
 //! `Ready`: the cluster has the desired number of voters, their pods are ready and up to date, one
-//! of them leads, and no alarm refuses writes. The state of MongoDB does not matter.
+//! of them leads, no alarm refuses writes, and authentication is on if the spec says so.
+//! The state of MongoDB does not matter.
 
 use super::conditions::ConditionValue;
 use super::import;
@@ -55,6 +56,11 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
         let message =
             format!("the volume of {name} does not have the storage class of the spec yet");
         return ConditionValue::no("MovingVolumes", message);
+    }
+    // A leader that was just elected may not have applied the declaration yet.
+    if view.awaits_users() && !leader.identity.members_may_be_stale {
+        let message = "spec.auth is set, but authentication is not on yet";
+        return ConditionValue::no("WaitingForUsers", message);
     }
     if voters.len() != wanted as usize {
         let message = format!("{} voting members, {wanted} desired", voters.len());

@@ -5,6 +5,7 @@ use raftery_plan::Obstacle;
 use super::conditions::ConditionValue;
 use super::inputs::StatusInputs;
 use super::problem::Problem;
+use super::users_ready;
 
 pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
     let (plan, certificates) = (inputs.plan, &inputs.certificates.report);
@@ -21,7 +22,10 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
                 &certificates.summary,
                 advice,
             ),
-            None => ConditionValue::no("NotStalled", "no wait has passed its deadline"),
+            None => match users_ready::problem(inputs) {
+                Some(problem) => of_problem(&problem),
+                None => ConditionValue::no("NotStalled", "no wait has passed its deadline"),
+            },
         },
     }
 }

@@ -7,7 +7,7 @@ use raftery_plan::{Alarm, ClusterId, ClusterView, Identity, Observed, plan};
 use raftery_walks::Model;
 use serde_json::json;
 
-use super::{StatusInputs, compute_status, is_worth_writing, members_spread};
+use super::{StatusInputs, UsersInputs, compute_status, is_worth_writing, members_spread};
 use crate::api::{DesiredCluster, MemberPhase, MemberRole, RaftClusterStatus};
 use crate::events;
 use crate::observe::{ObservedMongodb, Snapshot};
@@ -58,6 +58,7 @@ fn status_for(
                 idle_for: Duration::MAX,
             },
         },
+        users: &UsersInputs::default(),
         is_template_refused: false,
         problems: Vec::new(),
         mongodb: Some(&mongodb),

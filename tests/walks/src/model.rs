@@ -142,6 +142,7 @@ impl Model {
             storage_class: None,
             paused: false,
             awaits_import: false,
+            users: None,
             template: "t1".to_owned(),
             scoring: Scoring::default(),
             unresponsive_after: Duration::from_secs(30),

@@ -60,7 +60,7 @@ fn awaits_admin_certificate(view: &View<'_>, node: u32) -> bool {
             .any(|used| !own.signing.contains(&used.issuer))
 }
 
-fn needs_new(
+pub(super) fn needs_new(
     view: &View<'_>,
     certificate: Option<&Certificate>,
     lifetime: Duration,

@@ -7,6 +7,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::observed::AuthReport;
 use crate::spec::Spec;
 
 /// Lifetime of the CAs, and of the certificates on both ends of the admin port.
@@ -32,6 +33,10 @@ pub struct Observed {
     pub admin: Secret,
     /// Secret `<name>-client`.
     pub client: ClientSecret,
+    /// The Secrets of the monitoring and of the users in the spec, and those that remain of other users.
+    pub limited: BTreeMap<Holder, ClientSecret>,
+    /// What the leader reports. `None` without a leader, or if the cluster version has no users.
+    pub auth: Option<AuthReport>,
     /// Every member, and every other node that runs, by ordinal.
     pub nodes: BTreeMap<u32, Contact>,
 }
@@ -87,7 +92,26 @@ pub struct Secret {
     pub certificate: Option<Certificate>,
 }
 
-/// The Secret for clients.
+/// The holder of a client certificate with limited rights.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Holder {
+    /// Reads metrics and health, but no data.
+    Monitoring,
+    /// A user of `spec.auth`.
+    User(String),
+}
+
+impl Holder {
+    /// Returns the name of its Secret.
+    pub fn secret_name(&self, cluster: &str) -> String {
+        match self {
+            Self::Monitoring => format!("{cluster}-monitoring"),
+            Self::User(name) => format!("{cluster}-user-{name}"),
+        }
+    }
+}
+
+/// A Secret for clients.
 #[derive(Clone, Debug, Default)]
 pub enum ClientSecret {
     /// Clients get their certificates from another CA.

@@ -9,6 +9,7 @@
 use std::time::Duration;
 
 use super::issue::secret_steps;
+use super::limited::find_outdated;
 use super::observed::{ClientSecret, Contact, Phase, PortReport, View, time_between};
 use super::state::{Report, State};
 use super::step::Step;
@@ -30,7 +31,7 @@ pub(super) fn plan(view: &View<'_>) -> Option<(Option<Step>, Report)> {
         Phase::Reissuing => end_phase(view, Step::DropOldCa),
     };
     let (step, mut report) = match next {
-        Ok(step) => (Some(step), rotating(&step.describe(view.spec))),
+        Ok(step) => (Some(step.clone()), rotating(&step.describe(view.spec))),
         Err(wait) => (None, wait),
     };
     if is_requested && authorities.phase != Phase::Stable {
@@ -46,6 +47,9 @@ fn end_phase(view: &View<'_>, last: Step) -> Result<Step, Report> {
     }
     if let ClientSecret::NameTaken(why) | ClientSecret::Unavailable(why) = &view.observed.client {
         return Err(rotating(why));
+    }
+    if let Some(why) = find_outdated(view) {
+        return Err(rotating(&why));
     }
     let Some(published) = view.authorities.published else {
         return Ok(Step::StartOverlap);

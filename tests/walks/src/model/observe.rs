@@ -108,6 +108,7 @@ impl Model {
             open: raft.open && is_own && !raft.is_importing(),
             import: raft.import.filter(|_| is_own),
             can_import_and_recover: template.is_none_or(|it| !self.old_templates.contains(it)),
+            auth: raft.auth.clone(),
             ended: raft.ended.clone(),
             revision: 7,
             role: if raft.leader == Some(id) {

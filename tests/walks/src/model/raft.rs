@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use raftery_behaviour::Scoring;
-use raftery_plan::{Alarm, ClusterId, Import, Incarnation, Lineage, MemberId};
+use raftery_plan::{Alarm, AuthReport, ClusterId, Import, Incarnation, Lineage, MemberId};
 
 use super::{Flaw, Model};
 
@@ -31,6 +31,8 @@ pub struct Raft {
     /// A voter that the leader does not list, because it has not applied its addition yet.
     pub unlisted: Option<MemberId>,
     pub alarm: Option<Alarm>,
+    /// `None` while the cluster version has no users.
+    pub auth: Option<AuthReport>,
     /// How often a member has begun a new lineage.
     pub(super) recoveries: u64,
 }

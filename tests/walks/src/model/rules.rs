@@ -52,6 +52,11 @@ impl Model {
                     "a cluster waits for an import exactly if the spec says so",
                 );
                 self.require(self.notes.founded, "founded is stored before clients come");
+                let is_enabled = self.raft.auth.as_ref().is_some_and(|auth| auth.is_enabled);
+                self.require(
+                    self.spec.users.is_none() || is_enabled,
+                    "users come before clients",
+                );
             }
             Some(Step::StartReplacement { id, .. }) => self.require(
                 self.deserves_replacement(id),

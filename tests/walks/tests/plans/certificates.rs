@@ -4,9 +4,10 @@ mod world;
 
 use std::time::Duration;
 
-use raftery_plan::certificates::{CA_LIFETIME, Certificate, State, Step};
+use raftery_plan::AuthReport;
+use raftery_plan::certificates::{CA_LIFETIME, Certificate, Holder, State, Step};
 
-use world::World;
+use world::{Files, World};
 
 type Change = fn(&mut World);
 
@@ -136,8 +137,8 @@ fn everybody_trusts_everybody_in_random_walks() {
             }
             for step in world.plan().steps {
                 if second >= operator_returns && rng.u8(..3) == 0 {
-                    world.take(step);
                     rotations += u32::from(step == Step::DropOldCa);
+                    world.take(step);
                 }
             }
             world.tick();
@@ -186,4 +187,49 @@ fn an_expired_ca_is_replaced_without_contact() {
     let steps = world.run(100);
     assert!(steps.ends_with("DropOldCA WriteSecret"), "{steps}");
     assert_eq!(world.plan().report.state, State::Valid);
+}
+
+#[test]
+fn a_limited_certificate_waits_until_its_limits_hold() {
+    let report = |is_enabled, name: &str| AuthReport {
+        is_enabled,
+        declared: vec![name.to_owned()],
+        ..AuthReport::default()
+    };
+    let (monitoring, app) = ("write Secret demo-monitoring", "write Secret demo-user-app");
+    for (auth, expected) in [
+        (None, &[][..]),
+        (Some(report(false, "app")), &[monitoring]),
+        (Some(report(true, "other")), &[monitoring]),
+        (Some(report(true, "app")), &[monitoring, app]),
+    ] {
+        let mut world = World::new();
+        let holders = [Holder::Monitoring, Holder::User("app".into())];
+        world.limited = holders.map(|holder| (holder, Files::default())).into();
+        (world.spec.users, world.auth) = (Some(vec!["app".into()]), auth);
+        let steps = world.plan().steps;
+        let described = Vec::from_iter(steps.iter().map(|step| step.describe(&world.spec)));
+        assert_eq!(described, expected);
+
+        // Existing certificates need no leader, and missing ones hold up no rotation.
+        world.run(1);
+        (world.auth, world.settings.rotate) = (None, Some("now".into()));
+        world.run(20);
+        assert_eq!(world.run(100), FINISH);
+        world.limited.retain(|_, files| files.certificate.is_some());
+        assert_eq!(world.limited.len(), expected.len());
+        assert!(world.everybody_trusts_everybody());
+    }
+}
+
+#[test]
+fn the_secret_of_a_removed_user_outlasts_only_a_pause() {
+    let mut world = World::new();
+    world
+        .limited
+        .insert(Holder::User("app".into()), world.client.clone());
+    world.spec.paused = true;
+    assert_eq!(world.run(5), "");
+    world.spec.paused = false;
+    assert_eq!(world.run(5), "DeleteSecret");
 }

@@ -15,6 +15,7 @@ mod rollout;
 mod scaling;
 mod slow;
 mod takeover;
+mod users;
 mod volumes;
 
 use raftery_plan::{MemberId, Observed, Obstacle, Plan, PlanState};

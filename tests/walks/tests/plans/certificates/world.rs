@@ -1,21 +1,21 @@
 //! A model of Secrets, kubelets and one client. One CA stands for both of a cluster.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use jiff::Timestamp;
-use raftery_plan::Spec;
 use raftery_plan::certificates::{
-    self, Authorities, CA_LIFETIME, Certificate, ClientSecret, Contact, Observed, Phase, Plan,
-    Port, PortReport, Secret, Settings, Step,
+    self, Authorities, CA_LIFETIME, Certificate, ClientSecret, Contact, Holder, Observed, Phase,
+    Plan, Port, PortReport, Secret, Settings, Step,
 };
+use raftery_plan::{AuthReport, Spec};
 use raftery_walks::Model;
 
 /// The content of a Secret, or a copy of it.
 #[derive(Clone, Default)]
 pub(super) struct Files {
     trusted: Vec<String>,
-    certificate: Option<Certificate>,
+    pub(super) certificate: Option<Certificate>,
 }
 
 #[derive(Default)]
@@ -32,6 +32,8 @@ pub(super) struct World {
     pub(super) ca: Option<Authorities>,
     pub(super) admin: Files,
     pub(super) client: Files,
+    pub(super) limited: BTreeMap<Holder, Files>,
+    pub(super) auth: Option<AuthReport>,
     pub(super) nodes: [Node; 3],
     /// What the client has loaded, and when. It takes all the time that it may.
     loaded: (Files, Timestamp),
@@ -52,6 +54,8 @@ impl World {
             ca: None,
             admin: Files::default(),
             client: Files::default(),
+            limited: [(Holder::Monitoring, Files::default())].into(),
+            auth: Some(AuthReport::default()),
             nodes: Default::default(),
             loaded: (Files::default(), now),
         };
@@ -64,8 +68,8 @@ impl World {
         let mut kinds = Vec::new();
         for _ in 0..seconds {
             for step in self.plan().steps {
-                self.take(step);
                 kinds.push(step.kind());
+                self.take(step);
             }
             for node in &mut self.nodes {
                 node.mounted = self.admin.clone();
@@ -92,6 +96,10 @@ impl World {
             authorities: self.ca.clone(),
             admin: secret(&self.admin),
             client: ClientSecret::Managed(secret(&self.client)),
+            limited: (self.limited.iter())
+                .map(|(holder, files)| (holder.clone(), ClientSecret::Managed(secret(files))))
+                .collect(),
+            auth: self.auth.clone(),
             nodes: (0..)
                 .zip(self.nodes.iter().map(|node| self.ask(node)))
                 .collect(),
@@ -131,6 +139,12 @@ impl World {
             Step::CreateCa => {}
             Step::PublishAdmin { reissues } => publish(&mut self.admin, reissues, CA_LIFETIME),
             Step::PublishClient { reissues } => publish(&mut self.client, reissues, lifetime),
+            Step::PublishLimited { holder, reissues } => {
+                publish(self.limited.get_mut(&holder).unwrap(), reissues, lifetime);
+            }
+            Step::DeleteUserSecret { user } => self
+                .limited
+                .retain(|it, _| *it != Holder::User(user.clone())),
             Step::Issue { ordinal, .. } => {
                 self.nodes[ordinal as usize].certificate = Some(sign(&ca.signing[0], lifetime));
             }
@@ -156,6 +170,7 @@ impl World {
     pub(super) fn everybody_trusts_everybody(&self) -> bool {
         let mounted = self.nodes.iter().map(|node| &node.mounted);
         let files = mounted.chain([&self.admin, &self.client, &self.loaded.0]);
+        let files = files.chain(self.limited.values());
         let issued = self.nodes.iter().flat_map(|node| &node.certificate);
         let mut all = issued.chain(files.clone().flat_map(|files| &files.certificate));
         all.all(|used| {

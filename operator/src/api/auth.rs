@@ -1,0 +1,89 @@
+//! `spec.auth` and `status.auth`: the users of a cluster.
+
+use kube::KubeSchema;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::invalid::{InvalidSpec, require};
+use super::patterns::{KEY_PREFIX, OBJECT_NAME, SECRET_KEY, USER_NAME};
+
+/// The operator reads up to two Secrets for each user, and the leader hashes each password.
+const USERS_MAX: usize = 64;
+
+/// Authentication, and the users that the operator declares.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct AuthSpec {
+    /// Each user gets the Secret `<name>-user-<user>` with a certificate, unless
+    /// tls.clientCASecretRef is set. An existing user of the same name is taken over.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = USERS_MAX))]
+    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
+    pub(crate) users: Vec<UserSpec>,
+}
+
+/// A user and its rights.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[x_kube(
+    validation = Rule::new("self.name != 'root' || (!has(self.read) && !has(self.write))")
+        .message("the user root has all rights: remove read and write, or choose another name")
+)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct UserSpec {
+    /// Name of the user, and common name of its certificates. The user root has all rights.
+    #[schemars(length(min = 1, max = 63), regex(pattern = USER_NAME))]
+    pub(crate) name: String,
+    /// Prefixes of the keys that the user may read and watch. "" stands for all keys.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32), inner(length(max = 256), regex(pattern = KEY_PREFIX)))]
+    pub(crate) read: Vec<String>,
+    /// Prefixes of the keys that the user may write and delete. This does not include reading them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32), inner(length(max = 256), regex(pattern = KEY_PREFIX)))]
+    pub(crate) write: Vec<String>,
+    /// Secret with the user's password: one line of at most 72 bytes. A final line break does not
+    /// count. Default: the user can only present a certificate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) password_secret_ref: Option<PasswordSecretRef>,
+}
+
+/// A password in a Secret in the namespace of the RaftCluster.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct PasswordSecretRef {
+    /// Name of the Secret.
+    #[schemars(length(min = 1, max = 253), regex(pattern = OBJECT_NAME))]
+    pub(crate) name: String,
+    /// Key within the Secret.
+    #[serde(default = "default_password_key")]
+    #[schemars(length(min = 1, max = 253), regex(pattern = SECRET_KEY))]
+    pub(crate) key: String,
+}
+
+/// Authentication, as the leader reported it last.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub(crate) struct AuthStatus {
+    /// Whether clients must log in as a user.
+    pub(crate) enabled: bool,
+    /// The users of spec.auth that exist in the cluster.
+    pub(crate) users: Vec<String>,
+}
+
+impl AuthSpec {
+    /// Returns the names of the users.
+    pub(super) fn validate(&self, cluster: &str) -> Result<Vec<String>, InvalidSpec> {
+        let field = "spec.auth.users";
+        let mut names = Vec::new();
+        for UserSpec { name, .. } in &self.users {
+            let is_reserved = name.strip_suffix("-client") == Some(cluster);
+            let rule = format!("must not contain {name}, the user of the Secret {name}");
+            require(!is_reserved, field, &rule)?;
+            require(!names.contains(name), field, &format!("has {name} twice"))?;
+            names.push(name.clone());
+        }
+        Ok(names)
+    }
+}
+
+fn default_password_key() -> String {
+    "password".to_owned()
+}
