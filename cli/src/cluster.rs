@@ -22,6 +22,7 @@ mod report;
 mod request;
 mod resource;
 mod screen;
+mod user;
 
 use std::io::{self, Write};
 

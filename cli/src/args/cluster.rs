@@ -144,9 +144,16 @@ pub(crate) struct RecoverArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct EnvArgs {
-    /// Directory for the files [default: ~/.kube/raftery/API_SERVER/NAMESPACE/CLUSTER].
+    /// Directory for the files [default: ~/.kube/raftery/API_SERVER/NAMESPACE/CLUSTER, and below
+    /// it users/USER with --user].
     #[arg(long)]
     pub(crate) dir: Option<PathBuf>,
+    /// Act as this user of spec.auth.users, instead of with all rights.
+    ///
+    /// Uses the certificate in the Secret CLUSTER-user-USER. If the cluster's clientAccess is TLS or
+    /// Plaintext, it also saves the user's password, and sets ETCDCTL_USER and ETCDCTL_PASSWORD.
+    #[arg(long)]
+    pub(crate) user: Option<String>,
     #[command(flatten)]
     pub(crate) target: ClusterArgs,
 }

@@ -66,7 +66,7 @@ impl Credentials {
                 };
             }
         } else if authorities.is_none() || lacks_identity {
-            let secret = client_secret(api, cluster, access).await?;
+            let secret = client_secret(api, cluster, access, &cluster.client_name()).await?;
             // Without ca.crt, the server's certificate is from a CA that the system trusts.
             authorities = authorities.or(pem(&secret, "ca.crt"));
             if lacks_identity {

@@ -10,7 +10,7 @@ use k8s_openapi::api::core::v1::Secret;
 use tempfile::NamedTempFile;
 
 use super::api::ClusterApi;
-use super::resource::{Metadata, RaftCluster};
+use super::resource::{Metadata, RaftCluster, User};
 use super::screen::{kubectl_options, shell_quote};
 use crate::args::{EnvArgs, KubeArgs};
 use crate::output::printable;
@@ -25,6 +25,8 @@ const FILES: [(&str, &str); 3] = [
 
 /// `raftery ledger` prefers this variable to `ETCDCTL_ENDPOINTS`.
 const OWN_ENDPOINT: &str = "RAFTERY_ENDPOINT";
+const USER_VARIABLE: &str = "ETCDCTL_USER";
+const PASSWORD_VARIABLE: &str = "ETCDCTL_PASSWORD";
 
 /// The way in which clients connect.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -34,25 +36,37 @@ pub(super) enum Access {
     Plaintext,
 }
 
-pub(crate) async fn run(EnvArgs { dir, target }: EnvArgs) -> Result<()> {
+pub(crate) async fn run(EnvArgs { dir, user, target }: EnvArgs) -> Result<()> {
     let api = ClusterApi::connect(&target.kube, false)?;
     let (namespace, _) = api.list().await?;
     let cluster = namespace.cluster(target.cluster.as_deref())?;
     let access = Access::of(cluster)?;
+    let user = user.map(|name| User::find(cluster, &name)).transpose()?;
+    let dir = || -> Result<PathBuf> {
+        let dir = match &dir {
+            Some(dir) => dir.clone(),
+            None => std::env::home_dir()
+                .context("cannot find your home directory; choose a directory with --dir")?
+                .join(default_dir(api.url(), &cluster.metadata, user)),
+        };
+        Ok(std::path::absolute(dir)?)
+    };
     let mut script = if access == Access::Plaintext {
         plaintext(cluster)
     } else {
-        let secret = client_secret(&api, cluster, access).await?;
-        let dir = match dir {
-            Some(dir) => dir,
-            None => std::env::home_dir()
-                .context("cannot find your home directory; choose a directory with --dir")?
-                .join(default_dir(api.url(), &cluster.metadata)),
-        };
-        save(&secret, access, &std::path::absolute(dir)?)?
+        let name = user.map_or_else(|| cluster.client_name(), |user| user.secret_name(cluster));
+        let secret = client_secret(&api, cluster, access, &name).await?;
+        save(&secret, access, &dir()?)?
     };
-    if std::env::var_os(OWN_ENDPOINT).is_some() {
-        script += &unset(OWN_ENDPOINT);
+    let mut unused = vec![OWN_ENDPOINT];
+    match user.filter(|_| access != Access::MutualTls) {
+        Some(user) => script += &save_password(&user.name, &user.password(&api).await?, &dir()?)?,
+        None => unused.extend([USER_VARIABLE, PASSWORD_VARIABLE]),
+    }
+    unused.retain(|variable| std::env::var_os(variable).is_some());
+    script.extend(unused.into_iter().map(unset));
+    if user.is_none() && access != Access::MutualTls && cluster.status.auth.enabled {
+        script += "# This cluster needs a password. Choose a user of spec.auth with --user.\n";
     }
     if is_changing(cluster) {
         script += "# The members may not serve spec.clientAccess yet. Run this again after the rollout.\n";
@@ -93,8 +107,8 @@ pub(super) async fn client_secret(
     api: &ClusterApi,
     cluster: &RaftCluster,
     access: Access,
+    name: &str,
 ) -> Result<Secret> {
-    let name = cluster.client_name();
     if cluster.spec.tls.client_ca.is_some() {
         let remedy = match access {
             Access::MutualTls => {
@@ -109,7 +123,7 @@ pub(super) async fn client_secret(
              CA; {remedy} yourself"
         );
     }
-    api.secret(&name).await?.with_context(|| {
+    api.secret(name).await?.with_context(|| {
         format!(
             "the operator has not created the Secret {name} yet; try again, or find out why with {}",
             cluster.kubectl("describe raftcluster", &[])
@@ -119,11 +133,14 @@ pub(super) async fn client_secret(
 
 /// Returns a path below the home directory. It names the API server rather than the context, because
 /// different kubeconfigs often use the same name for their contexts.
-fn default_dir(server_url: &str, cluster: &Metadata) -> PathBuf {
+fn default_dir(server_url: &str, cluster: &Metadata, user: Option<&User>) -> PathBuf {
     let server = server_url
         .trim_start_matches("https://")
         .trim_end_matches('/');
+    let below = user.into_iter().flat_map(|user| ["users", &user.name]);
     let parts = [server, &cluster.namespace, &cluster.name]
+        .into_iter()
+        .chain(below)
         .map(|part| part.replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', "_"));
     Path::new(".kube/raftery").join(PathBuf::from_iter(parts))
 }
@@ -151,6 +168,18 @@ fn save(secret: &Secret, access: Access, dir: &Path) -> Result<String> {
         exports += &export(variable, &path);
     }
     Ok(exports)
+}
+
+/// The shell reads the password from a file, so that it appears in no terminal and no log.
+fn save_password(user: &str, password: &str, dir: &Path) -> Result<String> {
+    let path = dir.join("password").display().to_string();
+    write_private(dir, "password", password.as_bytes())
+        .with_context(|| format!("cannot write {path}; choose another directory with --dir"))?;
+    let read = format!(
+        "export {PASSWORD_VARIABLE}=\"$(cat {})\"\n",
+        shell_quote(&path)
+    );
+    Ok(export(USER_VARIABLE, user) + &read)
 }
 
 fn value<'a>(secret: &'a Secret, key: &str) -> Result<&'a [u8]> {

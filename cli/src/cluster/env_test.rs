@@ -31,12 +31,13 @@ fn a_hostile_secret_or_name_runs_no_command() {
             &dir.path().join("my files"),
         )
         .unwrap()
+        + &save_password(hostile, hostile, &dir.path().join("$(echo f)")).unwrap()
         + &forwarding_hint(&cluster, Access::MutualTls, &KubeArgs::default())
-        + "\nprintenv ETCDCTL_ENDPOINTS; cat \"$ETCDCTL_KEY\"";
+        + "\nprintenv ETCDCTL_ENDPOINTS ETCDCTL_USER ETCDCTL_PASSWORD; cat \"$ETCDCTL_KEY\"";
     let ran = Command::new("sh").args(["-c", &script]).output().unwrap();
     assert_eq!(
         String::from_utf8(ran.stdout).unwrap(),
-        format!("{hostile}\n{hostile}")
+        [hostile; 4].join("\n")
     );
 }
 
@@ -71,7 +72,7 @@ fn names_cannot_lead_out_of_the_default_directory() {
     cluster.metadata.namespace = "/my-shop".to_owned();
     cluster.metadata.name = "../demo".to_owned();
     assert_eq!(
-        default_dir("https://k8s.example:6443/", &cluster.metadata),
+        default_dir("https://k8s.example:6443/", &cluster.metadata, None),
         Path::new(".kube/raftery/k8s_example_6443/_my-shop/___demo")
     );
 }

@@ -47,6 +47,26 @@ pub(super) struct Spec {
     pub(super) paused: bool,
     pub(super) tls: TlsSpec,
     pub(super) bootstrap: Bootstrap,
+    pub(super) auth: AuthSpec,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct AuthSpec {
+    pub(super) users: Vec<User>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct User {
+    pub(super) name: String,
+    pub(super) password_secret_ref: Option<SecretRef>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct AuthStatus {
+    pub(super) enabled: bool,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -69,6 +89,7 @@ pub(super) struct TlsSpec {
 #[serde(default)]
 pub(super) struct SecretRef {
     pub(super) name: String,
+    pub(super) key: Option<String>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -84,6 +105,7 @@ pub(super) struct Status {
     pub(super) members: Vec<Member>,
     /// What all running members serve. Absent while they differ.
     pub(super) client_access: Option<String>,
+    pub(super) auth: AuthStatus,
     pub(super) storage: Storage,
     pub(super) alarms: Vec<Alarm>,
     pub(super) lineage: Option<String>,

@@ -100,3 +100,59 @@ async fn the_ledger_is_reached_in_each_way_of_access() -> Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn a_user_gets_its_certificate_or_else_its_password() -> Result<()> {
+    let bytes = |text: &str| ByteString(text.into());
+    let secret = Json(json!({"metadata": {}, "data": {
+        "endpoints": bytes("https://demo"), "tls.crt": bytes("certificate"), "tls.key": bytes("key"),
+        "word": bytes("open sesame\r\n"),
+    }}));
+    let users = json!([
+        {"name": "app", "passwordSecretRef": {"name": "demo-user-app", "key": "word"}},
+        {"name": "bare"},
+    ]);
+    for (access, user, expected) in [
+        ("MutualTLS", "app", Ok("tls.key  ")),
+        ("TLS", "app", Ok(" app open sesame")),
+        ("Plaintext", "app", Ok(" app open sesame")),
+        ("Plaintext", "bare", Err("give it a passwordSecretRef")),
+        ("MutualTLS", "../other", Err(r#"has ["app", "bare"]"#)),
+    ] {
+        let clusters = Json(json!({"items": [{
+            "metadata": {"name": "demo", "namespace": "shop"},
+            "spec": {"clientAccess": access, "auth": {"users": users}},
+        }]}));
+        let path = "/api/v1/namespaces/shop/secrets/demo-user-app";
+        let api = Router::new().route(CLUSTERS, get(clusters));
+        let cluster = json!({"server": serve(api.route(path, get(secret.clone()))).await?});
+        let (dir, left_over) = (tempfile::tempdir()?, [("ETCDCTL_USER", "left-over")]);
+        let args = [
+            "env",
+            "demo",
+            "--user",
+            user,
+            "--dir",
+            &dir.path().display().to_string(),
+        ];
+        let output = raftery_with(&cluster, &left_over, &args).await?;
+        let expected = match expected {
+            Ok(expected) => expected,
+            Err(words) => {
+                let error = String::from_utf8(output.stderr)?;
+                assert!(error.contains(words), "{error}");
+                continue;
+            }
+        };
+        let lines = printed(output)?;
+        assert!(!lines.contains("sesame"), "{lines}");
+        let script = r#"eval "$0"; printf %s "${ETCDCTL_KEY##*/} $ETCDCTL_USER $ETCDCTL_PASSWORD""#;
+        let mut shell = Command::new("/bin/sh");
+        shell
+            .env_clear()
+            .envs(left_over)
+            .args(["-c", script, &lines]);
+        assert_eq!(String::from_utf8(shell.output().await?.stdout)?, expected);
+    }
+    Ok(())
+}
