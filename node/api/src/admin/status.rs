@@ -69,6 +69,7 @@ pub(super) async fn status_response(handle: &Handle) -> pb::StatusResponse {
     response.store_file_bytes = handle.store_file_bytes();
     response.behind = handle.availability() == Availability::Behind;
     response.cluster_version = handle.cluster_version().0;
+    response.auth = Some(auth_status(&handle.auth()));
     let supported = handle.cluster_version_of(raft.id);
     response.cluster_version_max = supported.map_or(0, |supported| supported.0);
     response.ledger = Some(pb::LedgerStatus {
@@ -137,7 +138,6 @@ fn moved_response(
         rolled_back: rollback.map(describe_rollback).unwrap_or_default(),
         repairing: moved.is_repairing,
         cluster_version: cluster.settings.cluster_version.0,
-        auth: Some(auth_status(&handle.auth())),
         cluster_version_max: supported.unwrap_or(ClusterVersion::HIGHEST.0),
         db_bytes: moved.db_bytes,
         quota_bytes: handle.quota_bytes(),
