@@ -124,6 +124,10 @@ defects! { node {
     ExpireRenewedLease,
     /// A leader renews leases without advancing the lease clock first.
     RenewAtOldTime,
+    /// A write is applied although its user has lost the right since it was proposed.
+    ApplyWithoutRight,
+    /// Checkpoints and snapshots lack users and roles.
+    ForgetUsers,
     /// A rewrite drops tombstones of keys whose older values are still on disk.
     DropTombstone,
     /// The store's recovery accepts an entry that a crash left incomplete.

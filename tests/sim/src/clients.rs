@@ -1,5 +1,5 @@
 //! The requests of clients: puts, compare-and-puts, deletes, compactions and gets of a few
-//! registers, and leases that delete registers when they expire.
+//! registers, leases that delete registers when they expire, and changes of users.
 
 use std::fmt;
 
@@ -7,12 +7,15 @@ use bytes::Bytes;
 use fastrand::Rng;
 use raftery_fs::MemFs;
 use raftery_raft::{Instant, MemberId, Payload, ReadId};
+use raftery_state::auth::Auth;
 use raftery_state::command::{self, ClientRequestId, Command};
 use raftery_state::{CommandError, LeaseRenewal};
 use raftery_store::{
     Compare, CompareResult, CompareTarget, DeleteRangeOp, KeyRange, PutOp, RangeOp, ReadError,
     Store, TxnOp, TxnRequestOp, WriteOp,
 };
+
+use crate::users::{User, UserChange};
 
 /// Only a few, so that clients access the same ones.
 const KEYS: u8 = 8;
@@ -83,6 +86,7 @@ pub(crate) enum Operation {
     Attach(Key, i64),
     Renew(i64),
     Revoke(i64),
+    ChangeUsers(UserChange),
 }
 
 /// A client's write.
@@ -90,6 +94,8 @@ pub(crate) enum Operation {
 pub(crate) struct Write {
     pub(crate) id: WriteId,
     pub(crate) operation: Operation,
+    /// `None` for an anonymous client.
+    pub(crate) user: Option<User>,
     /// When the client sent it, in simulated time. Entries don't contain this.
     pub(crate) asked_at: Instant,
     /// Number of the attempt, starting at 0.
@@ -132,12 +138,17 @@ impl Write {
             origin,
             request: self.request().0,
         };
-        command::encode(waiter, &self.command(now))
+        let login = self.user.map(User::login);
+        command::encode_as(waiter, login.as_ref(), &self.command(now))
+    }
+
+    /// Whether the write asks for the previous value. Only the member whose client waits reads it.
+    pub(crate) fn prev_kv(self) -> bool {
+        self.id.0.is_multiple_of(4)
     }
 
     fn command(self, now: Instant) -> Command {
-        // Only the member whose client waits reads the previous value for the answer.
-        let prev_kv = self.id.0.is_multiple_of(4);
+        let prev_kv = self.prev_kv();
         let put = |key: Key| PutOp {
             key: key.name(),
             value: self.id.value(),
@@ -158,6 +169,7 @@ impl Write {
                 return Command::RenewLeases { renewals };
             }
             Operation::Revoke(lease) => return Command::RevokeLease { lease },
+            Operation::ChangeUsers(change) => return Command::Auth(change.get().clone()),
             Operation::Swap(key, expected) => WriteOp::Txn(TxnOp {
                 compare: vec![Compare {
                     range: KeyRange::Key(key.name()),
@@ -186,17 +198,20 @@ impl Write {
         let Payload::Data(data) = payload else {
             return None;
         };
-        let operation = match command::decode(data).ok()? {
+        let (login, command) = command::decode_with_login(data).ok()?;
+        let operation = match command {
             Command::Write { op, .. } => Operation::of(op)?,
             Command::GrantLease { ttl_s, .. } => Operation::Grant { ttl_s },
             Command::RenewLeases { renewals } => Operation::Renew(renewals.first()?.lease),
             Command::RevokeLease { lease } => Operation::Revoke(lease),
+            Command::Auth(change) => Operation::ChangeUsers(UserChange::of(&change)?),
             _ => return None,
         };
         let request = RequestId::of(payload)?;
         Some(Self {
             id: request.write(),
             operation,
+            user: User::of(&login),
             asked_at: Instant::default(),
             attempt: request.0 % ATTEMPTS_MAX,
         })
@@ -252,6 +267,9 @@ impl WriteId {
 impl fmt::Display for Write {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let id = self.id.0;
+        if let Some(user) = self.user {
+            write!(f, "{}: ", user.name)?;
+        }
         match self.operation {
             Operation::Put(key) => write!(f, "put {} = {id}", key.0),
             Operation::Swap(key, expected) => {
@@ -264,6 +282,7 @@ impl fmt::Display for Write {
             Operation::Attach(key, lease) => write!(f, "put {} = {id} with lease {lease}", key.0),
             Operation::Renew(lease) => write!(f, "renew lease {lease} ({id})"),
             Operation::Revoke(lease) => write!(f, "revoke lease {lease} ({id})"),
+            Operation::ChangeUsers(change) => write!(f, "{:?} ({id})", change.get()),
         }
     }
 }
@@ -278,6 +297,8 @@ pub(crate) struct Clients {
     revision: i64,
     /// The leases that clients renew. Others are left to expire.
     leases: [Option<i64>; HELD_LEASES],
+    /// How many steps towards turning authentication on were sent.
+    granting_steps: usize,
     pub(crate) acknowledged: u64,
     /// Compare-and-puts that wrote their value, and those that found another one.
     pub(crate) swapped: u64,
@@ -289,6 +310,9 @@ pub(crate) struct Clients {
     pub(crate) renewed: u64,
     /// Renewals of leases that had expired or were revoked.
     pub(crate) renewed_late: u64,
+    pub(crate) user_changes: u64,
+    /// Writes that were refused for lack of a right.
+    pub(crate) denied: u64,
 }
 
 impl Clients {
@@ -307,6 +331,9 @@ impl Clients {
             granted: 0,
             renewed: 0,
             renewed_late: 0,
+            granting_steps: 0,
+            user_changes: 0,
+            denied: 0,
         }
     }
 
@@ -321,6 +348,22 @@ impl Clients {
             _ => Operation::Put(key),
         };
         self.write(now, operation)
+    }
+
+    /// Like `next_write`, as some user. `auth` contains the users that the client's member knows.
+    pub(crate) fn next_write_of_user(&mut self, rng: &mut Rng, now: Instant, auth: &Auth) -> Write {
+        let mut write = self.next_write(rng, now);
+        write.user = User::random(rng, auth);
+        if !auth.is_enabled() && rng.bool() {
+            write.operation = Operation::ChangeUsers(UserChange::granting(self.granting_steps));
+            self.granting_steps += 1;
+        } else if rng.u8(..6) == 0 {
+            write.operation = Operation::ChangeUsers(UserChange::random(rng));
+            if rng.u8(..4) > 0 {
+                write.user = Some(User::ROOT);
+            }
+        }
+        write
     }
 
     fn lease_operation(&mut self, rng: &mut Rng, key: Key) -> Operation {
@@ -340,11 +383,13 @@ impl Clients {
         }
     }
 
+    /// Returns a write that no member refuses.
     fn write(&mut self, asked_at: Instant, operation: Operation) -> Write {
         self.next += 1;
         Write {
             id: WriteId(self.next),
             operation,
+            user: (self.granting_steps > 0).then_some(User::ROOT),
             asked_at,
             attempt: 0,
         }
@@ -379,6 +424,7 @@ impl Clients {
                 self.seen[key.place()] = None;
             }
             Operation::Compact(_) => self.compactions += u64::from(took_effect),
+            Operation::ChangeUsers(_) => self.user_changes += u64::from(took_effect),
             Operation::Grant { .. } => {
                 self.granted += 1;
                 if let Some(free) = self.leases.iter_mut().find(|lease| lease.is_none()) {

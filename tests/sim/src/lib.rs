@@ -15,6 +15,7 @@
 //! - the disk below the log and the state: syncs take time, a crash loses unsynced bytes or mangles
 //!   the last writes, durable sectors get damaged, and space runs out
 //! - the clients, which send a write again if it was certainly lost, and renew leases or forget them
+//! - their users, whose rights change while writes are under way
 //! - an operator that replaces and demotes members, one or two at a time, and moves leadership
 //!
 //! Most faults come at random times. Some wait for the moment at which they do the most harm
@@ -53,6 +54,7 @@ mod report;
 mod store_maintenance;
 mod streams;
 mod trace;
+mod users;
 mod world;
 
 pub use faults::FaultCounts;

@@ -1,4 +1,6 @@
-//! A simple model of the state: the registers at each revision, and the leases.
+//! A simple model of the state: the registers at each revision, the leases, and the users.
+
+mod rights;
 
 use std::collections::BTreeMap;
 
@@ -9,6 +11,7 @@ use raftery_state::State;
 use raftery_state::command::{self, Command};
 use raftery_store::{Event, KeyRange, KeyValue, RangeOp};
 
+use self::rights::Rights;
 use crate::clients::{Key, Operation, Value, Write, WriteId};
 
 /// A register that has a value.
@@ -39,6 +42,8 @@ pub(crate) struct Model {
     /// For each log index, starting with 0: the entry's ID, the revision and compact revision after
     /// it, and whether its write took effect.
     places: Vec<Place>,
+    /// Users and roles at first, and after each of their changes.
+    rights: Vec<Rights>,
     lease_clock: u64,
     leases: BTreeMap<i64, Lease>,
     /// The leases that the last entry has revoked because they had expired.
@@ -50,6 +55,8 @@ struct Place {
     id: LogId,
     revision: i64,
     compacted: i64,
+    /// A position in `Model::rights`.
+    rights: usize,
     effect: Option<(Write, bool)>,
 }
 
@@ -59,11 +66,13 @@ impl Model {
             id: LogId::default(),
             revision: 1,
             compacted: -1,
+            rights: 0,
             effect: None,
         };
         Self {
             states: vec![Registers::default()],
             places: vec![beginning],
+            rights: vec![Rights::default()],
             lease_clock: 0,
             leases: BTreeMap::new(),
             expired: Vec::new(),
@@ -88,7 +97,17 @@ impl Model {
             ..before
         };
         if let Some(write) = write {
+            let rights = &self.rights[before.rights];
             match write.operation {
+                _ if !rights.allow(write, |lease| self.keys_of(lease)) => {
+                    place.effect = Some((write, false));
+                }
+                Operation::ChangeUsers(change) => {
+                    let changed = rights.after(change.get());
+                    place.effect = Some((write, changed.is_some()));
+                    self.rights.extend(changed);
+                    place.rights = self.rights.len() - 1;
+                }
                 Operation::Put(key) => place.revision = self.put(key, write.id, 0),
                 Operation::Swap(key, expected) if expected == self.newest(key) => {
                     place.revision = self.put(key, write.id, 0);
@@ -185,6 +204,12 @@ impl Model {
         self.revision()
     }
 
+    fn keys_of(&self, lease: i64) -> Vec<Key> {
+        let registers = (0..).zip(self.states[self.states.len() - 1]);
+        let attached = registers.filter(|(_, it)| it.is_some_and(|it| it.lease == lease));
+        attached.map(|(place, _)| Key(place)).collect()
+    }
+
     fn revision(&self) -> i64 {
         i64::try_from(self.states.len()).expect("a small number")
     }
@@ -260,7 +285,7 @@ impl Model {
         (0..Key::COUNT).filter(is_changed).map(event).collect()
     }
 
-    /// Checks a member's store at the newest, the oldest and a middle revision.
+    /// Checks a member's users, and its store at the newest, the oldest and a middle revision.
     pub(crate) fn check(&self, state: &State<MemFs>) -> Result<(), String> {
         let (applied, store) = (state.applied(), &state.store);
         let place = self
@@ -280,6 +305,8 @@ impl Model {
                 "after {applied}, store and state know other leases"
             ));
         }
+        let users = self.rights[place.rights].check(&state.cluster.auth);
+        users.map_err(|what| format!("after {applied}, {what}"))?;
         let oldest = place.compacted.max(1);
         let middle = i64::midpoint(oldest, place.revision);
         for revision in [place.revision, middle, oldest] {

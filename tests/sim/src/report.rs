@@ -15,16 +15,19 @@ pub struct Options {
     pub events: u64,
     /// How leaders confirm linearizable reads.
     pub reads: Reads,
+    /// Whether clients write as users, and change users and roles.
+    pub has_users: bool,
 }
 
 impl Options {
-    /// Returns the options of a run in which reads are confirmed correctly.
+    /// Returns the options of a run in which reads are confirmed correctly. Every third seed has users.
     #[must_use]
     pub fn new(seed: u64, events: u64) -> Self {
         Self {
             seed,
             events,
             reads: Reads::Correct,
+            has_users: seed % 3 == 1,
         }
     }
 }
@@ -64,6 +67,10 @@ pub struct Report {
     pub renewed: u64,
     /// Renewals that found no lease.
     pub renewed_late: u64,
+    /// Acknowledged changes of users and roles.
+    pub user_changes: u64,
+    /// Writes that were refused for lack of a right.
+    pub denied: u64,
     /// Commands that revoke expired leases.
     pub revocations: u64,
     /// Runs that ended with the death of a leader and of a client that had a lease.
@@ -121,6 +128,8 @@ impl Report {
         self.granted += other.granted;
         self.renewed += other.renewed;
         self.renewed_late += other.renewed_late;
+        self.user_changes += other.user_changes;
+        self.denied += other.denied;
         self.revocations += other.revocations;
         self.buried += other.buried;
         self.lease_restarts += other.lease_restarts;
@@ -180,6 +189,8 @@ impl Report {
             ("granted leases", self.granted),
             ("renewals of leases", self.renewed),
             ("renewals that came too late", self.renewed_late),
+            ("changes of users and roles", self.user_changes),
+            ("writes refused for lack of a right", self.denied),
             ("commands that revoke expired leases", self.revocations),
             ("leaders that died with a holder", self.buried),
             ("commands that restart leases", self.lease_restarts),

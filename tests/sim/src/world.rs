@@ -126,6 +126,8 @@ impl<'a> World<'a> {
         self.report.granted = clients.granted;
         self.report.renewed = clients.renewed;
         self.report.renewed_late = clients.renewed_late;
+        self.report.user_changes = clients.user_changes;
+        self.report.denied = clients.denied;
         result
             .map(|()| self.report)
             .map_err(|(property, what)| Violation {

@@ -32,7 +32,12 @@ fn search(defect: Defect) -> Search {
     let (mut seeds, mut panics, mut found) = (0, 0, None);
     while found.is_none() && seeds < SEEDS_MAX {
         seeds += 1;
-        match with(defect, || run(Options::new(seeds, EVENTS))) {
+        let options = Options {
+            // Refused writes would only make the other defects rarer.
+            has_users: matches!(defect, Defect::ApplyWithoutRight | Defect::ForgetUsers),
+            ..Options::new(seeds, EVENTS)
+        };
+        match with(defect, || run(options)) {
             Ok(_) => {}
             Err(violation) if violation.property == NO_PANIC => panics += 1,
             Err(violation) => found = Some(violation),

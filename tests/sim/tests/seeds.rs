@@ -37,6 +37,22 @@ fn every_property_holds_in_twenty_more_runs() {
 }
 
 #[test]
+fn users_are_often_allowed_and_often_refused_under_all_faults() {
+    let mut sum = Report::default();
+    for seed in 1_001..=1_024 {
+        let options = Options {
+            has_users: true,
+            ..Options::new(seed, EVENTS)
+        };
+        sum.add(&run(options).unwrap_or_else(|violation| panic!("{violation}")));
+    }
+    assert!(sum.denied * 10 > sum.acknowledged, "{sum:#?}");
+    assert!(sum.denied < sum.acknowledged, "{sum:#?}");
+    assert!(sum.user_changes > 500, "{sum:#?}");
+    assert!(sum.installed > 0 && sum.faults.crashes > 0, "{sum:#?}");
+}
+
+#[test]
 fn the_same_seed_does_the_same_again() {
     let tell = |seed| format!("{:?}", run_seed(seed));
     assert_eq!(tell(17), tell(17));

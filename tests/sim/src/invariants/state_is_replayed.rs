@@ -1,5 +1,6 @@
-//! A member's keys, including their history, are what a replay of the log returns. Checked after
-//! each start, after each snapshot, from time to time, and at the end of the run.
+//! A member's users and keys, including the history, are what a replay of the log returns. The replay
+//! skips each write whose user lacks a right at that place in the log. Checked after each start, after
+//! each snapshot, from time to time, and at the end of the run.
 
 use super::{Invariant, Observation};
 use crate::model::Model;

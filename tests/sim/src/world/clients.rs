@@ -1,6 +1,7 @@
 //! Executes the requests of clients.
 
 use raftery_raft::{LogId, MemberId, ReadGrant, ReadId, Status};
+use raftery_state::ClusterVersion;
 use raftery_state::command::Outcome;
 use raftery_store::WriteResult;
 
@@ -31,7 +32,7 @@ impl World<'_> {
             return Ok(());
         };
         for _ in 0..self.burst() {
-            let write = self.clients.next_write(&mut self.rng, self.now);
+            let write = self.next_write(member);
             self.invariants
                 .observe(&Observation::WriteAsked { write })?;
             let process = self.members[&member].process;
@@ -44,6 +45,17 @@ impl World<'_> {
             self.schedule_in(takes, event);
         }
         Ok(())
+    }
+
+    fn next_write(&mut self, member: MemberId) -> Write {
+        let running = self.members[&member].running.as_ref();
+        let cluster = &running.expect("it has a status").state.cluster;
+        let (clients, rng) = (&mut self.clients, &mut self.rng);
+        if self.options.has_users && cluster.settings.cluster_version >= ClusterVersion::USERS {
+            clients.next_write_of_user(rng, self.now, &cluster.auth)
+        } else {
+            clients.next_write(rng, self.now)
+        }
     }
 
     /// A client reads from a random member, sometimes several times at once.
@@ -209,9 +221,13 @@ impl World<'_> {
             Outcome::Write(Ok(result)) => (true, result.revision()),
             Outcome::LeaseChanged(revision) => (revision.is_ok(), 0),
             Outcome::Renewed(ttls) => (ttls.iter().all(|ttl| *ttl > 0), 0),
+            Outcome::Auth(changed) => (changed.is_ok(), 0),
             _ => (false, 0),
         };
-        self.clients.written(&write, took_effect, revision);
+        match outcome {
+            Outcome::Denied(_) => self.clients.denied += 1,
+            _ => self.clients.written(&write, took_effect, revision),
+        }
         self.print(format_args!("{write} is done at {id}: {took_effect}"));
         self.invariants.observe(&Observation::WriteAnswered {
             write: write.id,
