@@ -25,11 +25,15 @@ watcher    reads_nothing                        promised                a watche
 watchers   idle_watchers                        promised                100,000 idle watchers, ten times
 memory     members_with_a_memory_limit          figure:                 the worst requests on members limited to 512 MiB
 answers    random_requests_are_answered         SEED                            random requests to Raftery and to etcd
+users      requests_of_random_users             SEED|figure:            200,000 requests of random users to Raftery and to etcd
 upgrade    upgraded_one_by_one                  figure:                 members are upgraded from c1f489c under load, and back
 conversion members_of_e2a9e84                   figure:                 members of e2a9e84 are killed under load and converted, or mixed with new ones
 snapshots  snapshots::round_trips::             figure:                 1,000 histories from etcd to Raftery and back, and 100 each with etcd 3.4 to 3.6
 etcd-data  snapshots::directories::             figure:                 the data directories of etcd 3.4 to 3.7 are imported
+etcd-users snapshots::users::                   figure:                 users and roles go from etcd 3.4 to 3.7 to Raftery, and back
 snapshot-speed snapshots::speed::               figure:                 2,000 MB, or MEGABYTES, and a tenth go in and out, beside etcd
+patroni    patroni_fails_over                   figure:                 Patroni and two PostgreSQL servers: our leader is killed ten times, then the primary
+logins     logins::                             promised|figure:        5,000 logins at once, a flood of wrong passwords, 200 declared users
 etcdctl    etcdctl_prints                       1.passed                        etcdctl, with its own test of performance
 "
 cargo_tests=(cargo test --release --locked --workspace --no-fail-fast)
@@ -65,6 +69,12 @@ fuzz() {
 fuzz-files() {
   RAFTERY_FUZZ_SECONDS=${FOR:-3600} step "damaged files of etcd" "${cargo_tests[@]}" --lib -- --show-output no_damaged_file_makes
   grep '^figure: ' "$STEP_LOG" || die "fuzz-files: the test didn't run"
+}
+
+# Gives the decoder of the JSON gateway random documents, for an hour or for FOR=seconds.
+fuzz-json() {
+  RAFTERY_FUZZ_SECONDS=${FOR:-3600} step "random JSON" "${cargo_tests[@]}" --lib -- --show-output no_json_document_harms
+  grep '^figure: ' "$STEP_LOG" || die "fuzz-json: the test didn't run"
 }
 
 # Runs the operator's planner against a model of Kubernetes with random faults.
@@ -183,7 +193,7 @@ mongodb-volume() {
 
 cargo-install() { step "cargo install --git" tests/release/cargo-install.sh; }
 
-others="simulator fuzz fuzz-files walks founders fleet kubernetes kubernetes-etcd store store-kills cargo-install"
+others="simulator fuzz fuzz-files fuzz-json walks founders fleet kubernetes kubernetes-etcd store store-kills cargo-install"
 others+=" mongodb-volume ipv6 dual-stack dns-cache operator-upgrade takeover store-move"
 names="$(awk 'NF { print $1 }' <<< "$cases") $others"
 chosen=${CASE:-$names}
@@ -205,9 +215,13 @@ for name in $chosen; do
   case $name in
     simulator | fuzz* | walks | founders | fleet | kubernetes* | store* | cargo-install) "$name" ;;
     mongodb-volume | ipv6 | dual-stack | dns-cache | operator-upgrade | takeover) "$name" ;;
-    snapshots | etcd-data)
+    snapshots | etcd-data | etcd-users)
       step "providing etcd 3.4, 3.5 and 3.6" hack/tools/older-etcds.sh
       long_form "$name"
+      ;;
+    patroni)
+      step "installing Patroni and PostgreSQL" hack/tools/patroni.sh
+      RAFTERY_PATRONI=$(tail -n 1 "$STEP_LOG") long_form "$name"
       ;;
     # Otherwise the freed memory that the allocator keeps would hide the member's own.
     steady) MIMALLOC_PURGE_DELAY=0 long_form "$name" ;;

@@ -21,6 +21,8 @@ use tokio::process::Command;
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The size of segments with which the samples were written.
 const SEGMENT_BYTES: u64 = 1 << 20;
+/// The fields of etcdctl's output that depend on the member, its ports and the time.
+const PASSING: [&str; 4] = ["member_id", "raft_term", "Endpoint", "clientURLs"];
 
 /// What the release itself reported before it was killed.
 #[derive(Deserialize)]
@@ -47,13 +49,48 @@ struct ExpectedAnswer {
 struct Sample {
     cluster: Cluster,
     expected: Expected,
-    /// Peer URLs are part of the data, so only one test on this machine can run a sample at a time.
+    /// Peer URLs are part of the data, so only one test on this machine can use them at a time.
     _lock: File,
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_cluster_of_c1f489c_opens_whole() -> Outcome {
-    let mut sample = Sample::unpack("c1f489c/cluster", 3).await?;
+    Ok(check_opens_whole(&mut Sample::unpack("c1f489c/cluster", 3).await?).await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_killed_cluster_of_7ee7e3b_opens_whole() -> Outcome {
+    Ok(check_opens_whole(&mut Sample::unpack("7ee7e3b/cluster", 3).await?).await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_that_7ee7e3b_has_imported_opens_whole() -> Outcome {
+    Ok(check_opens_whole(&mut Sample::unpack("7ee7e3b/imported", 3).await?).await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_7ee7e3b_has_recovered_opens_whole() -> Outcome {
+    let mut sample = Sample::unpack("7ee7e3b/recovered", 1).await?;
+    check_opens_whole(&mut sample).await?;
+    let status = sample.cluster.nodes[0].admin()?.status().await?;
+    assert_eq!(status.ended_lineages.len(), 2);
+    assert!(status.import.is_some());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_that_7ee7e3b_has_saved_is_imported_whole() -> Outcome {
+    let sample = Sample::unpack("7ee7e3b/recovered", 1).await?;
+    let mut cluster = Cluster::new(1)?;
+    let file = sample.cluster.directory().join("saved.db");
+    cluster.set("import-file", &file.display().to_string());
+    cluster.start().await?;
+    let passing = [&PASSING[..], &["cluster_id"]].concat();
+    Ok(sample.check_answers(&cluster.nodes[0], &passing).await?)
+}
+
+/// Checks a sample before and after a restart, and then revokes its leases.
+async fn check_opens_whole(sample: &mut Sample) -> Result<()> {
     sample.start().await?;
     sample.check().await?;
     wait_for_version(&sample.cluster, ClusterVersion::HIGHEST).await?;
@@ -61,7 +98,8 @@ async fn a_killed_cluster_of_c1f489c_opens_whole() -> Outcome {
     sample.check().await?;
 
     // The leases still know their keys.
-    let mut client = sample.cluster.nodes[2].client().await?;
+    let last = sample.cluster.nodes.last().context("no member")?;
+    let mut client = last.client().await?;
     for lease in client.leases().await?.leases() {
         client.lease_revoke(lease.id()).await?;
     }
@@ -70,7 +108,7 @@ async fn a_killed_cluster_of_c1f489c_opens_whole() -> Outcome {
         .etcdctl()
         .run(&["get", "leased/", "--prefix"])
         .await?;
-    assert_eq!(left.trim(), "");
+    ensure!(left.trim().is_empty(), "{left}");
     Ok(())
 }
 
@@ -92,7 +130,9 @@ async fn a_store_that_c1f489c_has_bloated_opens_whole_and_shrinks() -> Outcome {
 
 impl Sample {
     async fn unpack(name: &str, size: usize) -> Result<Self> {
-        let lock = std::env::temp_dir().join(format!("raftery-{}.lock", name.replace('/', "-")));
+        // The samples of one kind have the same URLs in all releases, except for the first release.
+        let kind = name.rsplit('/').next().unwrap_or(name);
+        let lock = std::env::temp_dir().join(format!("raftery-sample-{kind}.lock"));
         let lock = File::open(&lock).or_else(|_| File::create(&lock))?;
         let lock = tokio::task::spawn_blocking(|| lock.lock().map(|()| lock)).await??;
         let mut cluster = Cluster::new(size)?;
@@ -139,16 +179,22 @@ impl Sample {
         Ok(())
     }
 
-    async fn check_member(&self, node: &Node) -> Result<()> {
+    async fn check_answers(&self, node: &Node, passing: &[&str]) -> Result<()> {
         let etcdctl = Etcdctl::new(&[node.client_url()]);
         for ExpectedAnswer { arguments, output } in &self.expected.answers {
             let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-            let (found, expected) = (lasting(&etcdctl.json(&arguments).await?), lasting(output));
+            let found = lasting(&etcdctl.json(&arguments).await?, passing);
+            let expected = lasting(output, passing);
             ensure!(
                 found == expected,
                 "{arguments:?}: {found} instead of {expected}"
             );
         }
+        Ok(())
+    }
+
+    async fn check_member(&self, node: &Node) -> Result<()> {
+        self.check_answers(node, &PASSING).await?;
         let batches = self.expected.ledger.len();
         let (_, page) =
             http::get(&format!("{}/ledger?limit={batches}", node.metrics_url())).await?;
@@ -187,19 +233,18 @@ fn bytes_under(path: &Path) -> u64 {
     }
 }
 
-/// Returns etcdctl's output without what depends on the member, its ports and the time.
-fn lasting(output: &Value) -> Value {
-    const PASSING: [&str; 4] = ["member_id", "raft_term", "Endpoint", "clientURLs"];
+/// Returns etcdctl's output without the fields in `passing`.
+fn lasting(output: &Value, passing: &[&str]) -> Value {
     match output {
-        Value::Array(items) => items.iter().map(lasting).collect(),
+        Value::Array(items) => items.iter().map(|item| lasting(item, passing)).collect(),
         Value::Object(fields) => {
             let fields = fields
                 .iter()
-                .filter(|(name, _)| !PASSING.contains(&name.as_str()));
+                .filter(|(name, _)| !passing.contains(&name.as_str()));
             let field = |(name, value): (&String, &Value)| match (name.as_str(), value.as_i64()) {
-                // What is left of a lease, in hours: each has whole years, less a few minutes.
+                // What is left of a lease, in hours: each is several minutes away from the next lower one.
                 ("ttl", Some(left_s)) => (name.clone(), (left_s / 3_600).into()),
-                _ => (name.clone(), lasting(value)),
+                _ => (name.clone(), lasting(value, passing)),
             };
             Value::Object(fields.map(field).collect())
         }

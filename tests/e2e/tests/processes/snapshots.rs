@@ -4,6 +4,7 @@
 //! and its tools. The other modules are tests.
 
 mod directories;
+mod dropped_users;
 mod etcds;
 mod history;
 mod interruptions;
@@ -11,6 +12,7 @@ mod recovery;
 mod refusals;
 mod round_trips;
 mod speed;
+mod users;
 mod view;
 
 use std::path::Path;

@@ -60,6 +60,7 @@ impl Etcd {
         cluster.set("heartbeat-interval", "5");
         cluster.set("election-timeout", "50");
         cluster.set("unsafe-no-fsync", "true");
+        cluster.set("bcrypt-cost", "4");
         cluster.set("quota-backend-bytes", &(8_u64 << 30).to_string());
         if let Some(file) = snapshot {
             self.restore(file, &cluster, &[]).await?;

@@ -126,34 +126,6 @@ async fn a_running_or_killed_etcd_must_be_stopped_first() -> Outcome {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn users_are_dropped_only_on_request() -> Outcome {
-    let source = Etcd::pinned()?.single(None).await?;
-    let file = source.directory().join("snapshot.db");
-    write_random(&source.nodes[0], 1).await?;
-    let view = View::of(&source.nodes[0]).await?;
-    for command in [
-        &["user", "add", "root:secret"][..],
-        &["auth", "enable"],
-        &["--user=root:secret", "snapshot", "save", &text(&file)],
-    ] {
-        source.etcdctl().run(command).await?;
-    }
-
-    let (mut blank, mut waiting) = (Cluster::new(1)?, Cluster::new(1)?);
-    blank.set("import-file", &text(&file));
-    check_start_fails(&mut blank.nodes[0], "--drop-users").await?;
-    blank.set("drop-users", "true");
-    start(&mut blank).await?;
-    view.check(&blank.nodes).await?;
-
-    start_waiting(&mut waiting).await?;
-    check_import_fails(&waiting.nodes[0], &file, "--drop-users").await?;
-    import(&waiting.nodes[0], &file, &["--drop-users"]).await?;
-    view.check(&waiting.nodes).await?;
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_takes_one_source_and_only_when_new() -> Outcome {
     let etcd = Etcd::pinned()?;
     let source = etcd.single(None).await?;
@@ -204,7 +176,7 @@ async fn save_random(
     Ok((file, View::of(node).await?))
 }
 
-async fn check_start_fails(node: &mut Node, cause: &str) -> Result<()> {
+pub(super) async fn check_start_fails(node: &mut Node, cause: &str) -> Result<()> {
     let earlier = node.log().len();
     let code = exit_code(node).await?;
     let log = &node.log()[earlier..];
@@ -215,7 +187,7 @@ async fn check_start_fails(node: &mut Node, cause: &str) -> Result<()> {
     Ok(())
 }
 
-async fn check_import_fails(node: &Node, path: &Path, cause: &str) -> Result<()> {
+pub(super) async fn check_import_fails(node: &Node, path: &Path, cause: &str) -> Result<()> {
     let error = import(node, path, &[]).await.err();
     let error = error.with_context(|| format!("{} was imported", path.display()))?;
     ensure!(
