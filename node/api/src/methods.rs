@@ -78,7 +78,7 @@ pub(crate) enum Right {
 
 /// The most frequent methods come first.
 #[rustfmt::skip]
-pub(crate) static METHODS: [Method; 52] = [
+pub(crate) static METHODS: [Method; 53] = [
     row(Kv,          "/etcdserverpb.KV/Range",                    Unary,        AnyMember, Content,    &["kv/range"]),
     row(Kv,          "/etcdserverpb.KV/RangeStream",              AnswerStream, Voter,     Content,    &[]),
     row(Kv,          "/etcdserverpb.KV/Put",                      Unary,        Voter,     Content,    &["kv/put"]),
@@ -130,6 +130,7 @@ pub(crate) static METHODS: [Method; 52] = [
     row(Election,    "/v3electionpb.Election/Resign",             Unary,        Voter,     Content,    &["election/resign"]),
     row(Import,      "/raftery.imports.v1.Import/Step",           Unary,        AnyMember, Backup,     &[]),
     row(Health,      "/grpc.health.v1.Health/Check",              Unary,        AnyMember, Nothing,    &[]),
+    row(Health,      "/grpc.health.v1.Health/List",               Unary,        AnyMember, Nothing,    &[]),
     row(Health,      "/grpc.health.v1.Health/Watch",              AnswerStream, AnyMember, Nothing,    &[]),
 ];
 

@@ -1,11 +1,17 @@
 //! The gRPC health service `grpc.health.v1`. It reports whether this node can serve clients, without
 //! asking other members.
 
+use std::collections::BTreeMap;
+use std::future::ready;
 use std::time::Duration;
 
+use axum::Router;
+use axum::routing::post;
 use futures::Stream;
 use futures::stream::{self, BoxStream, StreamExt};
+use raftery_proto::codec::LeanCodec;
 use raftery_replica::handle::Handle;
+use tonic::server::Grpc;
 use tonic::{Request, Response, Status};
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_server::Health;
@@ -24,6 +30,25 @@ impl HealthService {
     pub(crate) fn new(handle: Handle) -> Self {
         Self { handle }
     }
+}
+
+/// The answer of `List`: the status of each service by its name.
+#[derive(prost::Message)]
+struct HealthListResponse {
+    #[prost(btree_map = "string, message", tag = "1")]
+    statuses: BTreeMap<String, HealthCheckResponse>,
+}
+
+/// Builds the route of `List`, which tonic-health lacks. As in etcd, it names only the whole server.
+pub(crate) fn list_route(handle: Handle) -> Router {
+    let list = tower::service_fn(move |_: Request<()>| {
+        let statuses = [(String::new(), health_response(serving_status(&handle)))].into();
+        ready(Ok(Response::new(HealthListResponse { statuses })))
+    });
+    let serve = |request: axum::extract::Request| async move {
+        Grpc::new(LeanCodec::default()).unary(list, request).await
+    };
+    Router::new().route("/grpc.health.v1.Health/List", post(serve))
 }
 
 /// As in etcd, a member without a leader is healthy: it serves some reads, and restarting it doesn't help.

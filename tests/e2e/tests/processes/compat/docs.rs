@@ -179,4 +179,5 @@ const CALLS: &[&str] = &[
     "/v3electionpb.Election/Proclaim",
     "/v3electionpb.Election/Leader",
     "/v3electionpb.Election/Resign",
+    "/grpc.health.v1.Health/List",
 ];
