@@ -70,7 +70,7 @@ impl TestMember {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         Self {
-            gateway: client_service_router(handle.clone(), NodeTls::default()),
+            gateway: client_service_router(handle.clone(), NodeTls::default(), None),
             client: Clients::new(handle.clone()).with(Login::Member),
             handle,
             _tasks: tasks,
@@ -78,9 +78,14 @@ impl TestMember {
         }
     }
 
-    /// Returns a connection to the client port.
+    /// Returns a connection to the client port, for generated clients.
     pub(crate) fn channel(&self) -> Channel {
-        Channel(self.gateway.clone().for_connection(None))
+        Channel(self.connect(None))
+    }
+
+    /// Returns a connection to the client port with this verified certificate.
+    pub(crate) fn connect(&self, certificate: Option<raftery_tls::Remote>) -> ServiceRouter {
+        self.gateway.clone().for_connection(certificate)
     }
 }
 
