@@ -2,19 +2,31 @@
 
 use std::fmt::Debug;
 
+use raftery_proto::etcdserverpb::auth_client::AuthClient;
 use raftery_proto::etcdserverpb::cluster_client::ClusterClient;
 use raftery_proto::etcdserverpb::kv_client::KvClient;
 use raftery_proto::etcdserverpb::lease_client::LeaseClient;
 use raftery_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use raftery_proto::etcdserverpb::{
-    AlarmRequest, AlarmResponse, CompactionRequest, CompactionResponse, DeleteRangeRequest,
-    DeleteRangeResponse, HashKvRequest, HashKvResponse, LeaseGrantRequest, LeaseGrantResponse,
-    LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse,
-    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, Member, MemberAddRequest, MemberAddResponse,
-    MemberListRequest, MemberListResponse, MemberPromoteRequest, MemberPromoteResponse,
-    MemberRemoveRequest, MemberRemoveResponse, MemberUpdateRequest, MemberUpdateResponse,
-    MoveLeaderRequest, MoveLeaderResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
-    StatusRequest, StatusResponse, TxnRequest, TxnResponse,
+    AlarmRequest, AlarmResponse, AuthDisableRequest, AuthDisableResponse, AuthEnableRequest,
+    AuthEnableResponse, AuthRoleAddRequest, AuthRoleAddResponse, AuthRoleDeleteRequest,
+    AuthRoleDeleteResponse, AuthRoleGetRequest, AuthRoleGetResponse,
+    AuthRoleGrantPermissionRequest, AuthRoleGrantPermissionResponse, AuthRoleListRequest,
+    AuthRoleListResponse, AuthRoleRevokePermissionRequest, AuthRoleRevokePermissionResponse,
+    AuthStatusRequest, AuthStatusResponse, AuthUserAddRequest, AuthUserAddResponse,
+    AuthUserChangePasswordRequest, AuthUserChangePasswordResponse, AuthUserDeleteRequest,
+    AuthUserDeleteResponse, AuthUserGetRequest, AuthUserGetResponse, AuthUserGrantRoleRequest,
+    AuthUserGrantRoleResponse, AuthUserListRequest, AuthUserListResponse,
+    AuthUserRevokeRoleRequest, AuthUserRevokeRoleResponse, AuthenticateRequest,
+    AuthenticateResponse, CompactionRequest, CompactionResponse, DefragmentRequest,
+    DefragmentResponse, DeleteRangeRequest, DeleteRangeResponse, DowngradeRequest,
+    DowngradeResponse, HashKvRequest, HashKvResponse, HashRequest, HashResponse, LeaseGrantRequest,
+    LeaseGrantResponse, LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest,
+    LeaseRevokeResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, Member, MemberAddRequest,
+    MemberAddResponse, MemberListRequest, MemberListResponse, MemberPromoteRequest,
+    MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse, MemberUpdateRequest,
+    MemberUpdateResponse, MoveLeaderRequest, MoveLeaderResponse, PutRequest, PutResponse,
+    RangeRequest, RangeResponse, StatusRequest, StatusResponse, TxnRequest, TxnResponse,
 };
 use raftery_proto::v3electionpb::election_client::ElectionClient;
 use raftery_proto::v3electionpb::{
@@ -92,8 +104,30 @@ calls! {
     AlarmRequest => MaintenanceClient.alarm -> AlarmResponse,
         |answer: &mut AlarmResponse| answer.alarms.sort_by_key(|alarm| (alarm.alarm, alarm.member_id));
     StatusRequest => MaintenanceClient.status -> StatusResponse;
+    DefragmentRequest => MaintenanceClient.defragment -> DefragmentResponse;
+    DowngradeRequest => MaintenanceClient.downgrade -> DowngradeResponse;
+    HashRequest => MaintenanceClient.hash -> HashResponse;
     HashKvRequest => MaintenanceClient.hash_kv -> HashKvResponse;
     MoveLeaderRequest => MaintenanceClient.move_leader -> MoveLeaderResponse;
+
+    AuthEnableRequest => AuthClient.auth_enable -> AuthEnableResponse;
+    AuthDisableRequest => AuthClient.auth_disable -> AuthDisableResponse;
+    AuthStatusRequest => AuthClient.auth_status -> AuthStatusResponse;
+    AuthenticateRequest => AuthClient.authenticate -> AuthenticateResponse;
+    AuthUserAddRequest => AuthClient.user_add -> AuthUserAddResponse;
+    AuthUserGetRequest => AuthClient.user_get -> AuthUserGetResponse;
+    AuthUserListRequest => AuthClient.user_list -> AuthUserListResponse;
+    AuthUserDeleteRequest => AuthClient.user_delete -> AuthUserDeleteResponse;
+    AuthUserChangePasswordRequest => AuthClient.user_change_password -> AuthUserChangePasswordResponse;
+    AuthUserGrantRoleRequest => AuthClient.user_grant_role -> AuthUserGrantRoleResponse;
+    AuthUserRevokeRoleRequest => AuthClient.user_revoke_role -> AuthUserRevokeRoleResponse;
+    AuthRoleAddRequest => AuthClient.role_add -> AuthRoleAddResponse;
+    AuthRoleGetRequest => AuthClient.role_get -> AuthRoleGetResponse,
+        |answer: &mut AuthRoleGetResponse| answer.perm.sort_by_key(|it| (it.key.clone(), it.range_end.clone()));
+    AuthRoleListRequest => AuthClient.role_list -> AuthRoleListResponse;
+    AuthRoleDeleteRequest => AuthClient.role_delete -> AuthRoleDeleteResponse;
+    AuthRoleGrantPermissionRequest => AuthClient.role_grant_permission -> AuthRoleGrantPermissionResponse;
+    AuthRoleRevokePermissionRequest => AuthClient.role_revoke_permission -> AuthRoleRevokePermissionResponse;
 
     LockRequest => LockClient.lock -> LockResponse;
     UnlockRequest => LockClient.unlock -> UnlockResponse;
