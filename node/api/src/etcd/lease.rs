@@ -36,7 +36,8 @@ async fn keep_alive(client: Client, requests: Vec<KeepAliveRequest>) -> Vec<Keep
     // As in etcd, the header is older than the renewal. Otherwise a client could see a renewal succeed at a
     // revision at which the lease was already revoked.
     let header = current_header(&client.handle().header());
-    // An error means that the client has left. Nothing follows it.
+    // Nothing follows a request that can't be read. Its error ends the stream.
+    let failure = requests.iter().find_map(|request| request.clone().err());
     let requests = requests.into_iter().map_while(Result::ok);
     let leases: Vec<i64> = requests.map(|request| request.id).collect();
     let response = |(id, ttl_s): (i64, u64)| {
@@ -47,7 +48,9 @@ async fn keep_alive(client: Client, requests: Vec<KeepAliveRequest>) -> Vec<Keep
         })
     };
     match client.renew_leases(leases.clone()).await {
-        Ok(ttls) => leases.into_iter().zip(ttls).map(response).collect(),
+        Ok(ttls) => (leases.into_iter().zip(ttls).map(response))
+            .chain(failure.map(Err))
+            .collect(),
         Err(error) => vec![Err(error.into())],
     }
 }
