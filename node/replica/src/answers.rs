@@ -38,7 +38,8 @@ pub struct AnswerBudget {
     /// The value of `--max-response-bytes`.
     response_bytes_max: u64,
     pub(crate) plan: MemoryPlan,
-    pub(crate) memory: Arc<Pool>,
+    /// The pool `answers`.
+    pub memory: Arc<Pool>,
     pub(crate) threads: Arc<Pool>,
     turns: Semaphore,
 }

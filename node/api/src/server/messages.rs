@@ -29,7 +29,7 @@ const SMALL_BYTES_MAX: usize = 8 << 10;
 /// What all calls on the client port share for their requests.
 #[derive(Clone)]
 pub(crate) struct Reception {
-    memory: Arc<Pool>,
+    pub(crate) memory: Arc<Pool>,
     unpacker: Unpacker,
 }
 
