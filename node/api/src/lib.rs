@@ -5,13 +5,15 @@
 //! only through the `Client` that the entrance gives them.
 //!
 //! ```text
-//! client ── server ── router ── entrance ── etcd's services ──> Client
+//! client ── server ── router ─┬──────────┬─ entrance ── etcd's services ──> Client
+//!                             └── json ──┘
 //! ```
 
 mod admin;
 mod entrance;
 mod etcd;
 mod http;
+mod json;
 mod methods;
 mod peers;
 mod router;
@@ -20,12 +22,15 @@ mod server;
 #[cfg(test)]
 mod fuzz_test;
 #[cfg(test)]
+mod rights_test;
+#[cfg(test)]
 mod testing;
 
 use axum::Router;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::map_request_with_state;
 use axum::response::{IntoResponse, Response};
+use raftery_login::JwtKeys;
 use raftery_proto::admin::admin_server::AdminServer;
 use raftery_proto::peer::peer_server::PeerServer;
 use raftery_replica::handle::Handle;
@@ -41,23 +46,20 @@ pub use self::peers::BootstrapInfo;
 use self::peers::PeerService;
 pub use self::router::ServiceRouter;
 pub use self::server::Services;
-pub use self::server::listen::{ListenError, Port};
+pub use self::server::listen::{ListenError, Port, SocketFile};
 use self::server::request_body::{RequestMemory, limit_arrival};
 pub use self::server::tls::{NodeTls, PortTls};
 
-/// Builds the client port: etcd's services, gRPC health checks, and HTTP endpoints unless these have a
-/// port of their own. Like the other functions for ports, it must be called in a Tokio runtime.
-pub fn client_service_router(handle: Handle, tls: NodeTls) -> ServiceRouter {
-    let http = if handle.config().listen_client_http_urls.is_empty() {
-        http::client_routes(handle.clone(), tls)
-    } else {
-        Router::new()
-    };
-    ServiceRouter::for_clients(Entrance::new(handle, http.fallback(unknown_path)))
+/// Builds the client port: etcd's services and gRPC health checks, and the JSON gateway and the HTTP endpoints unless
+/// these have [a port of their own](ServiceRouter::for_http_port). Like the other functions for ports, it must be
+/// called in a Tokio runtime.
+pub fn client_service_router(handle: Handle, tls: NodeTls, jwt: Option<JwtKeys>) -> ServiceRouter {
+    let http = client_http_router(handle.clone(), tls);
+    ServiceRouter::for_clients(Entrance::new(handle, jwt, http))
 }
 
-/// Builds the port for clients that use only HTTP.
-pub fn client_http_router(handle: Handle, tls: NodeTls) -> Router {
+/// Builds the HTTP endpoints for clients, apart from the JSON gateway.
+fn client_http_router(handle: Handle, tls: NodeTls) -> Router {
     http::client_routes(handle, tls).fallback(unknown_path)
 }
 

@@ -1,17 +1,23 @@
 //! Passes the requests on each port to its services.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
+use axum::http::header::ORIGIN;
 use axum::http::{Request, Response};
+use futures::FutureExt;
 use futures::future::Either;
 use raftery_replica::handle::Handle;
 use raftery_tls::Remote;
 use tower::Service;
 
 use crate::entrance::{Call, Entrance};
+use crate::json::Gateway;
+use crate::methods::Method;
 use crate::server::Services;
+use crate::unknown_path;
 
 /// The services of one port. All ports use this type, so that the HTTP server is compiled only once.
 #[derive(Clone)]
@@ -19,34 +25,71 @@ pub struct ServiceRouter(Target);
 
 #[derive(Clone)]
 enum Target {
-    Clients(Entrance),
+    Clients(ClientServices),
     /// With the certificate of the connection, which each request gets as an extension.
     Other(Router, Option<Remote>),
 }
 
+#[derive(Clone)]
+struct ClientServices {
+    entrance: Entrance,
+    gateway: Arc<Gateway>,
+    protocols: Protocols,
+}
+
+/// What a port for clients serves. `--listen-client-http-urls` separates the two protocols.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Protocols {
+    Both,
+    Grpc,
+    Http,
+}
+
 impl ServiceRouter {
-    /// Creates the services of any port except the client port. `router` handles all requests.
+    /// Creates the services of any port except those for clients. `router` handles all requests.
     pub fn new(router: Router) -> Self {
         Self(Target::Other(router, None))
     }
 
     /// Creates the services of the client port.
     pub(crate) fn for_clients(entrance: Entrance) -> Self {
-        Self(Target::Clients(entrance))
+        let handle = entrance.handle();
+        Self(Target::Clients(ClientServices {
+            gateway: Arc::new(Gateway::new(handle.metrics())),
+            protocols: match handle.config().listen_client_http_urls.is_empty() {
+                true => Protocols::Both,
+                false => Protocols::Grpc,
+            },
+            entrance,
+        }))
+    }
+
+    /// Returns the services of `--listen-client-http-urls`, given those of the client port. Both ports share their
+    /// pools and their logins.
+    #[must_use]
+    pub fn for_http_port(&self) -> Self {
+        let mut services = self.clone();
+        if let Target::Clients(clients) = &mut services.0 {
+            clients.protocols = Protocols::Http;
+        }
+        services
     }
 }
 
 impl Services for ServiceRouter {
     fn for_connection(self, client: Option<Remote>) -> Self {
         Self(match self.0 {
-            Target::Clients(entrance) => Target::Clients(entrance.for_connection(client.as_ref())),
+            Target::Clients(clients) => Target::Clients(ClientServices {
+                entrance: clients.entrance.for_connection(client.as_ref()),
+                ..clients
+            }),
             Target::Other(router, _) => Target::Other(router, client),
         })
     }
 
     fn client_handle(&self) -> Option<&Handle> {
         match &self.0 {
-            Target::Clients(entrance) => Some(entrance.handle()),
+            Target::Clients(clients) => Some(clients.entrance.handle()),
             Target::Other(..) => None,
         }
     }
@@ -56,7 +99,7 @@ impl Services for ServiceRouter {
         mut request: Request<Body>,
     ) -> impl Future<Output = Result<Response<Body>, Infallible>> + Send + use<> {
         match &self.0 {
-            Target::Clients(entrance) => Either::Left(entrance.call(request)),
+            Target::Clients(clients) => clients.call(request),
             Target::Other(router, client) => {
                 if let Some(client) = client {
                     request.extensions_mut().insert(client.clone());
@@ -64,6 +107,28 @@ impl Services for ServiceRouter {
                 Either::Right(Box::pin(router.clone().call(request)) as Call)
             }
         }
+    }
+}
+
+impl ClientServices {
+    fn call(
+        &self,
+        request: Request<Body>,
+    ) -> Either<impl Future<Output = Result<Response<Body>, Infallible>> + Send + use<>, Call> {
+        let is_grpc = Method::find(request.uri().path()).is_some();
+        // Only browsers send an origin. A page must not get past the gateway's settings by posting a gRPC message.
+        if is_grpc && self.protocols != Protocols::Http && !request.headers().contains_key(ORIGIN) {
+            return Either::Left(self.entrance.call(request));
+        }
+        if is_grpc || self.protocols == Protocols::Grpc {
+            return Either::Right(Box::pin(unknown_path(request.headers().clone()).map(Ok)));
+        }
+        let Self {
+            entrance, gateway, ..
+        } = self.clone();
+        Either::Right(Box::pin(async move {
+            Ok(gateway.serve(&entrance, request).await)
+        }))
     }
 }
 
@@ -79,13 +144,11 @@ mod tests {
     use super::*;
     use crate::server::framing::grpc_frame_head;
     use crate::{
-        BootstrapInfo, NodeTls, admin_router, client_http_router, client_service_router,
-        peer_router, probe_router,
+        BootstrapInfo, NodeTls, admin_router, client_service_router, peer_router, probe_router,
     };
     use raftery_config::NodeConfig;
     use raftery_replica::memory::MESSAGE_OVERHEAD_BYTES_MAX;
     use raftery_replica::metrics::Metrics;
-    use std::sync::Arc;
 
     fn blank_node() -> Handle {
         node_with(NodeConfig::default())
@@ -115,7 +178,7 @@ mod tests {
     async fn a_request_that_never_completes_fails_on_every_port() {
         let handle = blank_node();
         let bootstrap = BootstrapInfo::new(&NodeConfig::default(), 1);
-        let clients = client_service_router(handle.clone(), NodeTls::default());
+        let clients = client_service_router(handle.clone(), NodeTls::default(), None);
         let peers = ServiceRouter::new(peer_router(handle.clone(), bootstrap));
         let admin = ServiceRouter::new(admin_router(handle, NodeTls::default()));
         for (gateway, path) in [
@@ -131,7 +194,7 @@ mod tests {
 
     #[tokio::test]
     async fn metadata_is_checked_as_in_etcd() {
-        let clients = client_service_router(blank_node(), NodeTls::default());
+        let clients = client_service_router(blank_node(), NodeTls::default(), None);
         for (name, value, message) in [
             (
                 "client-api-version",
@@ -161,7 +224,7 @@ mod tests {
             .header("content-type", "application/grpc")
             .body(Body::from(frame))
             .expect("a request");
-        let answer = client_service_router(handle, NodeTls::default())
+        let answer = client_service_router(handle, NodeTls::default(), None)
             .call(request)
             .await
             .expect("an answer");
@@ -183,7 +246,7 @@ mod tests {
             .header("content-type", "application/grpc")
             .body(Body::from_stream(stream::iter(frames)))
             .expect("a request");
-        let clients = client_service_router(blank_node(), NodeTls::default());
+        let clients = client_service_router(blank_node(), NodeTls::default(), None);
         let answer = clients.call(request).await.expect("an answer");
         let status = Status::from_header_map(answer.headers()).expect("a status");
         assert_eq!(
@@ -217,13 +280,16 @@ mod tests {
         };
         let handle = node_with(own_port);
         for (gateway, status) in [
-            (client_service_router(blank_node(), NodeTls::default()), 200),
             (
-                client_service_router(handle.clone(), NodeTls::default()),
+                client_service_router(blank_node(), NodeTls::default(), None),
+                200,
+            ),
+            (
+                client_service_router(handle.clone(), NodeTls::default(), None),
                 404,
             ),
             (
-                ServiceRouter::new(client_http_router(handle, NodeTls::default())),
+                client_service_router(handle, NodeTls::default(), None).for_http_port(),
                 200,
             ),
         ] {

@@ -1,0 +1,72 @@
+//! What the requests on a connection of HTTP/1 know about it.
+//!
+//! The HTTP library makes one chunk of each frame of a body, and keeps the frame until the client has taken all of
+//! it. A pool can get the memory of a large chunk back only by closing the connection.
+
+use std::sync::Arc;
+use std::task::Poll;
+
+use bytes::Bytes;
+use raftery_replica::pool::{Held, InTransit, Transfer};
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+/// A connection of HTTP/1. Each of its requests has this as an extension.
+#[derive(Clone)]
+pub(crate) struct Http1Link(Arc<Shared>);
+
+struct Shared {
+    is_tls: bool,
+    transfer: Arc<Transfer>,
+    /// Closes the connection when a pool ends the transfer.
+    open: InTransit<DropGuard>,
+    close: CancellationToken,
+}
+
+impl Http1Link {
+    /// Cancelling `close` must close the connection.
+    pub(crate) fn new(is_tls: bool, close: CancellationToken) -> Self {
+        let transfer = Arc::<Transfer>::default();
+        let open = InTransit::new(Arc::clone(&transfer), close.clone().drop_guard());
+        Self(Arc::new(Shared {
+            is_tls,
+            transfer,
+            open,
+            close,
+        }))
+    }
+
+    pub(crate) fn is_tls(&self) -> bool {
+        self.0.is_tls
+    }
+
+    /// Returns a token that is cancelled shortly before the member closes the connection.
+    pub(crate) fn closing(&self) -> CancellationToken {
+        self.0.close.child_token()
+    }
+
+    /// Notes that the client has taken some bytes.
+    pub(crate) fn note_progress(&self) {
+        let _ = self.0.open.advance(|_| Poll::Ready(()));
+    }
+
+    /// Returns a chunk that holds `memory` until it is sent. The pool closes the connection if the client stalls.
+    pub(crate) fn holding(&self, chunk: Vec<u8>, memory: Held) -> Bytes {
+        self.note_progress();
+        memory.depends_on(&self.0.transfer);
+        Bytes::from_owner(UnsentChunk {
+            chunk,
+            _memory: memory,
+        })
+    }
+}
+
+struct UnsentChunk {
+    chunk: Vec<u8>,
+    _memory: Held,
+}
+
+impl AsRef<[u8]> for UnsentChunk {
+    fn as_ref(&self) -> &[u8] {
+        &self.chunk
+    }
+}
