@@ -30,6 +30,7 @@ require util-linux unshare
 require e2fsprogs mkfs.ext4 # for tests with volumes of a fixed size
 require btrfs-progs mkfs.btrfs # for the test of a full btrfs
 require openssl openssl # for the tests of TLS and the development cluster
+require curl curl # for the tests of the JSON gateway
 require ca-certificates /etc/ssl/certs/ca-certificates.crt
 python3 -c 'import ensurepip, venv' 2> /dev/null || need+=(python3-venv) # for the tests' Python client only
 if [ "${RAFTERY_USE_KUBECONFIG:-}" != 1 ]; then # the development cluster

@@ -8,6 +8,7 @@
 //! can have every value, also an invalid one.
 
 mod calls;
+mod json_bridge;
 mod system;
 mod text;
 mod watch_stream;
@@ -21,6 +22,7 @@ use tonic::Status;
 use crate::bare::{Cluster, Program};
 
 pub use calls::Call;
+pub use json_bridge::{json_routes, through_json};
 pub use system::System;
 pub use watch_stream::{Observed, WatchStream};
 
@@ -78,7 +80,7 @@ impl SideBySide {
                     node.set(flag, value);
                 }
             }
-            System::start(cluster).await
+            System::start(cluster, program).await
         };
         let (etcd, raftery) =
             futures::future::try_join(start(Program::Etcd), start(Program::Raftery)).await?;

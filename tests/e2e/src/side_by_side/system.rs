@@ -10,8 +10,9 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
 use super::calls::Call;
+use super::json_bridge::{self, Bridge};
 use super::text::{self, Names};
-use crate::bare::Cluster;
+use crate::bare::{Cluster, Program};
 use crate::etcd::Etcdctl;
 use crate::wait;
 
@@ -27,6 +28,7 @@ pub struct System {
     /// In the order of the nodes.
     members: Vec<Member>,
     names: Mutex<Names>,
+    program: Program,
 }
 
 struct Member {
@@ -36,13 +38,14 @@ struct Member {
 
 impl System {
     /// Starts the cluster and waits until its members know each other's URLs.
-    pub(super) async fn start(mut cluster: Cluster) -> Result<Self> {
+    pub(super) async fn start(mut cluster: Cluster, program: Program) -> Result<Self> {
         cluster.start().await?;
         let mut system = Self {
             cluster,
             asked: 0,
             members: Vec::new(),
             names: Mutex::default(),
+            program,
         };
         for _ in 0..system.cluster.nodes.len() {
             system.connect_next().await?;
@@ -67,7 +70,15 @@ impl System {
     async fn connect_next(&mut self) -> Result<()> {
         let node = &self.cluster.nodes[self.members.len()];
         let endpoint = Endpoint::from_shared(node.client_url())?.connect_timeout(CONNECT_TIMEOUT);
-        let channel = endpoint.connect_lazy();
+        let mut channel = endpoint.connect_lazy();
+        if json_bridge::is_chosen() {
+            let bridge = Bridge {
+                address: node.client_url().replace("http://", ""),
+                grpc: channel,
+                is_full_duplex: self.program == Program::Raftery,
+            };
+            channel = bridge.start().await?;
+        }
         let what = format!("{} answers", node.name);
         let (header, _) = wait::until(&what, SETTLE_TIMEOUT, async || {
             let status = StatusRequest::send(Request::new(StatusRequest {}), channel.clone());

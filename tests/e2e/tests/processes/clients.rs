@@ -3,6 +3,7 @@
 
 mod etcdctl;
 mod go;
+mod patroni;
 mod python;
 mod rust;
 

@@ -3,13 +3,16 @@
 
 mod cluster;
 mod docs;
+mod downgrade;
 mod election;
+mod json;
 mod known;
 mod kv;
 mod lease;
 mod lock;
 mod maintenance;
 mod metadata;
+mod probes;
 mod quorum;
 mod random;
 mod txn;

@@ -55,7 +55,7 @@ async fn id_of(system: &System, peer_url: &str) -> Result<u64, Status> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_single_member_and_a_learner_answer_as_those_of_etcd() -> Outcome {
+pub(super) async fn a_single_member_and_a_learner_answer_as_those_of_etcd() -> Outcome {
     let mut both = SideBySide::start(1).await?;
     both.same(put("a", "1")).await;
     for linearizable in [false, true] {

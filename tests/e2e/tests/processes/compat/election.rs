@@ -18,7 +18,7 @@ const WAITING: Duration = Duration::from_millis(500);
 const OBSERVED_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn elections_are_answered_as_by_etcd() -> Outcome {
+pub(super) async fn elections_are_answered_as_by_etcd() -> Outcome {
     let mut both = SideBySide::start(1).await?;
     for id in [1, 2, 3] {
         both.same(grant(id, 1000)).await;

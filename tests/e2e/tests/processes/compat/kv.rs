@@ -15,7 +15,7 @@ const MESSAGE_TOO_LARGE_BYTES: usize = 2_200_000;
 const LEASE: i64 = 7;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reads_writes_and_compactions_are_answered_as_by_etcd() -> Outcome {
+pub(super) async fn reads_writes_and_compactions_are_answered_as_by_etcd() -> Outcome {
     let mut both = SideBySide::start(1).await?;
     // An empty store.
     both.same(everything()).await;

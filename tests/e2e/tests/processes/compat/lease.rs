@@ -23,7 +23,7 @@ const SHORT_TTL: Duration = Duration::from_secs(2);
 const EXPIRY_DELAY_MAX: Duration = Duration::from_secs(3);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leases_are_answered_as_by_etcd() -> Outcome {
+pub(super) async fn leases_are_answered_as_by_etcd() -> Outcome {
     let mut both = SideBySide::start(1).await?;
     grants(&mut both).await;
     attached_keys(&mut both).await;

@@ -16,7 +16,7 @@ use super::{everything, grant, known, range};
 const WAITING: Duration = Duration::from_millis(500);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn locks_are_answered_as_by_etcd() -> Outcome {
+pub(super) async fn locks_are_answered_as_by_etcd() -> Outcome {
     let mut both = SideBySide::start(1).await?;
     for id in [1, 2, 3] {
         both.same(grant(id, 1000)).await;

@@ -18,7 +18,7 @@ use super::{delete, everything, grant, known, put, txn};
 const APPLIED_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn maintenance_is_answered_as_by_etcd() -> Outcome {
+pub(super) async fn maintenance_is_answered_as_by_etcd() -> Outcome {
     let mut both = SideBySide::start(1).await?;
     both.same(StatusRequest {}).await;
     for key in ["a", "b", "a"] {
@@ -121,7 +121,7 @@ async fn alarms(both: &mut SideBySide, alarm: AlarmType) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_and_its_followers_answer_as_those_of_etcd() -> Outcome {
+pub(super) async fn a_leader_and_its_followers_answer_as_those_of_etcd() -> Outcome {
     let mut both = SideBySide::start(3).await?;
     for role in [Role::Follower, Role::Leader] {
         both.ask(role).await?;

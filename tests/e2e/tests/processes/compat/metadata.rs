@@ -9,7 +9,7 @@ use tonic::metadata::{Ascii, MetadataValue};
 use super::{everything, put};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn metadata_is_understood_as_by_etcd() -> Outcome {
+pub(super) async fn metadata_is_understood_as_by_etcd() -> Outcome {
     let mut both = SideBySide::start(1).await?;
     for (name, value) in [
         ("hasleader", &b"true"[..]),

@@ -24,7 +24,7 @@ const WATCHED_REQUESTS: usize = 100;
 const PRINTED_REQUESTS: usize = 12;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn random_requests_are_answered_as_by_etcd() -> Outcome {
+pub(super) async fn random_requests_are_answered_as_by_etcd() -> Outcome {
     let seed = seed()?;
     let requests = if is_soak() {
         REQUESTS_IN_SOAK

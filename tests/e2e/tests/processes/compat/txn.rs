@@ -14,7 +14,7 @@ use super::{delete, everything, grant, known, ops, put, range, txn};
 const LEASE: i64 = 7;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn transactions_are_answered_as_by_etcd() -> Outcome {
+pub(super) async fn transactions_are_answered_as_by_etcd() -> Outcome {
     let mut both = SideBySide::start(1).await?;
     both.same(grant(LEASE, 1000)).await;
     both.same(txn(vec![])).await;

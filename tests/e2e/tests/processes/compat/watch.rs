@@ -22,7 +22,7 @@ const SILENCE: Duration = Duration::from_millis(400);
 const LARGE_VALUE_BYTES: usize = 700 << 10;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn watchers_are_told_the_same_as_by_etcd() -> Outcome {
+pub(super) async fn watchers_are_told_the_same_as_by_etcd() -> Outcome {
     let mut both = SideBySide::start(1).await?;
     both.compare("creating and canceling", control).await;
     history(&mut both).await;
@@ -292,7 +292,7 @@ async fn compacted(both: &mut SideBySide) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn idle_watchers_that_ask_for_it_are_told_the_progress() -> Outcome {
+pub(super) async fn idle_watchers_that_ask_for_it_are_told_the_progress() -> Outcome {
     let flags = [("watch-progress-notify-interval", "200ms")];
     let mut both = SideBySide::start_with(1, &flags).await?;
     both.compare("progress notifications", async |system| {
