@@ -5,9 +5,12 @@
 //! | `/health` | x | x | etcd's JSON; 503 if a linearizable read fails or an alarm is active |
 //! | `/livez` | x | x | succeeds if the driver makes progress; never needs a quorum |
 //! | `/readyz` | x | x | succeeds if this member can serve linearizable reads, is no learner, has valid certificates and data isn't corrupt |
+//! | `/livez/CHECK`, `/readyz/CHECK` | x | x | one check of the two |
 //! | `/version` | x | | etcd's JSON |
 //! | `/metrics` | x | x | Prometheus text |
 //! | `/ledger` | x | x | batches of verdicts and intervals as JSON |
+//!
+//! None of these needs a user when authentication is on, so none may show a key or a value.
 //!
 //! The probe port is open to anyone. It has only `/livez` and `/readyz`, and tells no reasons. With
 //! `--probe-metrics`, it also has `/metrics`, and if no client URL has TLS, `/health` and `/ledger`.
@@ -15,9 +18,10 @@
 //! Load balancers also ask with HEAD and OPTIONS, and HAProxy's default is `OPTIONS /`. They get the
 //! status of a GET, so that they notice an unhealthy member.
 
+mod checks;
 pub(crate) mod peer;
+mod serving;
 
-use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -36,14 +40,14 @@ use raftery_replica::metrics::MetricsSnapshot;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
+pub(crate) use self::serving::{CannotServe, can_serve};
+use self::serving::{linearizable_read, no_member};
 use crate::server::tls::NodeTls;
 use crate::server::unread::UnreadAnswers;
 use crate::unknown_path;
 
 /// The methods of health checks. GET includes HEAD.
 pub(crate) const CHECK: MethodFilter = MethodFilter::GET.or(MethodFilter::OPTIONS);
-/// Time in which a health check's linearizable read must succeed.
-const HEALTH_READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// Shortest time between two readiness checks for the probe port, and between two pages of metrics.
 const PROBE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Number of ledger batches in an answer if the request has no limit.
@@ -62,8 +66,10 @@ pub fn metrics_router(handle: Handle, tls: NodeTls) -> Router {
     Router::new()
         .route("/", options(health).fallback(unknown_path))
         .route("/health", on(CHECK, health))
-        .route("/livez", on(CHECK, livez))
-        .route("/readyz", on(CHECK, readyz))
+        .route("/livez", on(CHECK, checks::livez))
+        .route("/livez/{check}", on(CHECK, checks::livez))
+        .route("/readyz", on(CHECK, checks::readyz))
+        .route("/readyz/{check}", on(CHECK, checks::readyz))
         .route("/metrics", get(metrics))
         .route("/ledger", get(ledger))
         .route_layer((Extension(unread), Extension(tls)))
@@ -75,7 +81,7 @@ pub fn probe_router(handle: Handle, tls: NodeTls) -> Router {
     let livez = |State(handle): State<Handle>| async move { probe_response(handle.is_alive()) };
     let (check, own_tls) = (Arc::new(SharedResult::default()), tls.clone());
     let readyz = |State(handle): State<Handle>| async move {
-        let passes = async move { all_pass(&readiness_checks(&handle, &own_tls).await) };
+        let passes = checks::is_ready(handle, own_tls);
         probe_response(check.get(Instant::now(), passes.boxed()).await)
     };
     let (page, own_tls) = (Arc::new(SharedResult::default()), tls.clone());
@@ -126,72 +132,6 @@ fn probe_response(is_ok: bool) -> (StatusCode, &'static str) {
         (StatusCode::OK, "ok")
     } else {
         (StatusCode::SERVICE_UNAVAILABLE, "not ok")
-    }
-}
-
-/// Why a node can't serve clients.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum CannotServe {
-    #[error("the node's driver makes no progress")]
-    Stuck,
-    #[error("this node has no identity yet")]
-    Blank,
-    #[error("this member's data is a copy from another address, and waits to be recovered")]
-    Moved,
-    #[error("the cluster is being bootstrapped and does not serve clients yet")]
-    NotOpen,
-    #[error("the cluster is waiting for an import to finish")]
-    Importing,
-    #[error("no leader")]
-    NoLeader,
-    #[error("this member is catching up with the cluster")]
-    CatchingUp,
-    #[error("this member cannot keep up with the cluster")]
-    Behind,
-}
-
-/// Checks whether this node can serve clients, without asking other members.
-pub(crate) fn can_serve(handle: &Handle) -> Result<(), CannotServe> {
-    if handle.is_importing() {
-        return Err(CannotServe::Importing);
-    }
-    takes_part(handle)
-}
-
-/// Like [`can_serve`], but an import counts as serving.
-fn takes_part(handle: &Handle) -> Result<(), CannotServe> {
-    if !handle.is_alive() {
-        return Err(CannotServe::Stuck);
-    }
-    let raft = handle.status().ok_or_else(|| no_member(handle))?;
-    if !handle.is_importing() && !handle.is_open() {
-        return Err(CannotServe::NotOpen);
-    }
-    if raft.leader.is_none() {
-        return Err(CannotServe::NoLeader);
-    }
-    match handle.availability() {
-        Availability::Serving | Availability::Leaderless => Ok(()),
-        Availability::CatchingUp => Err(CannotServe::CatchingUp),
-        Availability::Behind => Err(CannotServe::Behind),
-    }
-}
-
-/// Returns why the node runs no member.
-fn no_member(handle: &Handle) -> CannotServe {
-    (handle.moved()).map_or(CannotServe::Blank, |_| CannotServe::Moved)
-}
-
-/// Confirms with a quorum that a linearizable read is possible. Otherwise returns the reason as text for
-/// users.
-async fn linearizable_read(handle: &Handle) -> Result<(), String> {
-    match tokio::time::timeout(HEALTH_READ_TIMEOUT, handle.linearizable_barrier()).await {
-        Ok(Ok(())) => Ok(()),
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!(
-            "a linearizable read took more than {} ms",
-            HEALTH_READ_TIMEOUT.as_millis()
-        )),
     }
 }
 
@@ -269,89 +209,6 @@ async fn health(
     (status, Json(health)).into_response()
 }
 
-#[derive(Deserialize)]
-struct ProbeQuery {
-    verbose: Option<String>,
-}
-
-/// The name of a check, and its result with the reason for a failure.
-type CheckResult = (&'static str, Result<(), String>);
-
-/// Checks this process only. If there is no quorum, restarting the node would not help.
-async fn livez(State(handle): State<Handle>, query: Query<ProbeQuery>) -> Response {
-    let driver = if handle.is_alive() {
-        Ok(())
-    } else {
-        Err(CannotServe::Stuck.to_string())
-    };
-    checks_response("livez", &[("driver", driver)], query.verbose.is_some())
-}
-
-async fn readyz(
-    State(handle): State<Handle>,
-    Extension(tls): Extension<NodeTls>,
-    query: Query<ProbeQuery>,
-) -> Response {
-    let checks = readiness_checks(&handle, &tls).await;
-    checks_response("readyz", &checks, query.verbose.is_some())
-}
-
-async fn readiness_checks(handle: &Handle, tls: &NodeTls) -> Vec<CheckResult> {
-    // An importer reaches the members of a RaftCluster through its Service, and rollouts wait for ready pods.
-    let serving = match handle.is_managed() {
-        true => takes_part(handle),
-        false => can_serve(handle),
-    };
-    let mut checks: Vec<CheckResult> = vec![("serving", serving.map_err(|e| e.to_string()))];
-    // Without a leader, the read would only run into its timeout.
-    if all_pass(&checks) {
-        checks.push(("linearizable_read", linearizable_read(handle).await));
-    }
-    let is_learner = handle
-        .status()
-        .is_some_and(|raft| raft.role == RoleKind::Learner);
-    let non_learner = if is_learner {
-        Err("not supported for learner".to_owned())
-    } else {
-        Ok(())
-    };
-    checks.push(("non_learner", non_learner));
-    let is_corrupt = handle.alarms().refuses_write(false).is_some();
-    let data_corruption = if is_corrupt {
-        Err("alarm activated: CORRUPT".to_owned())
-    } else {
-        Ok(())
-    };
-    checks.push(("data_corruption", data_corruption));
-    checks.push(("certificates", tls.check_ready()));
-    checks
-}
-
-fn all_pass(checks: &[CheckResult]) -> bool {
-    checks.iter().all(|(_, result)| result.is_ok())
-}
-
-/// Formats checks as etcd does. All checks are listed if the client asks for it or if one fails.
-fn checks_response(name: &str, checks: &[CheckResult], is_verbose: bool) -> Response {
-    let is_ok = all_pass(checks);
-    let mut text = String::new();
-    if is_verbose || !is_ok {
-        for (check, result) in checks {
-            let _ = match result {
-                Ok(()) => writeln!(text, "[+]{check} ok"),
-                Err(reason) => writeln!(text, "[-]{check} failed: {reason}"),
-            };
-        }
-    }
-    if is_ok {
-        text.push_str("ok\n");
-        (StatusCode::OK, text).into_response()
-    } else {
-        let _ = writeln!(text, "{name} check failed");
-        (StatusCode::SERVICE_UNAVAILABLE, text).into_response()
-    }
-}
-
 pub(crate) async fn version() -> Response {
     #[derive(Serialize)]
     struct Version {
@@ -411,6 +268,7 @@ async fn metrics_snapshot(handle: &Handle) -> MetricsSnapshot {
         quota_bytes: handle.quota_bytes(),
         leases: handle.lease_count(),
         cluster_version: handle.cluster_version().0,
+        auth_revision: handle.with_auth(|auth| auth.revision()),
         score: score.map_or(0, |score| score.slow().into()),
         fast_score: score.map_or(0, |score| score.fast().into()),
         ledger_last_index: ledger.last_index,

@@ -14,25 +14,43 @@ async fn text(response: Response) -> (StatusCode, String) {
 }
 
 #[tokio::test]
-async fn successful_checks_answer_ok() {
-    let checks = [("a", Ok(()))];
-    assert_eq!(
-        text(checks_response("livez", &checks, false)).await,
-        (StatusCode::OK, "ok\n".into())
-    );
-    let verbose = text(checks_response("livez", &checks, true)).await;
-    assert_eq!(verbose, (StatusCode::OK, "[+]a ok\nok\n".into()));
-}
-
-#[tokio::test]
-async fn a_failed_check_is_answered_with_its_reason() {
-    let checks = [("a", Ok(())), ("b", Err("no leader".to_owned()))];
-    let (status, body) = text(checks_response("readyz", &checks, false)).await;
-    assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
-    assert_eq!(
-        body,
-        "[+]a ok\n[-]b failed: no leader\nreadyz check failed\n"
-    );
+async fn checks_can_be_listed_excluded_and_asked_alone() {
+    let router = metrics_router(blank_node(), NodeTls::default());
+    let no_reads = "exclude=linearizable_read&exclude=serializable_read";
+    for (path, status, body) in [
+        ("/livez", 200, "ok\n"),
+        (
+            "/livez?verbose&verbose=0&exclude=other",
+            200,
+            "[+]driver ok\n[+]serializable_read ok\nok\n",
+        ),
+        ("/livez?verbose&exclude=serializable_read", 200, "ok\n"),
+        (
+            "/livez/driver?verbose&exclude=driver",
+            200,
+            "[+]driver ok\nok\n",
+        ),
+        ("/livez/non_learner", 404, "404 page not found\n"),
+        ("/readyz/non_learner", 200, "ok\n"),
+        (&format!("/readyz?{no_reads}"), 200, "ok\n"),
+        (
+            "/readyz?exclude=linearizable_read&exclude=certificates",
+            503,
+            "[-]serializable_read failed: this node has no identity yet\n[+]non_learner ok\n\
+             [+]data_corruption ok\nreadyz check failed\n",
+        ),
+        (
+            "/readyz/serving",
+            503,
+            "[-]serving failed: this node has no identity yet\nreadyz check failed\n",
+        ),
+    ] {
+        assert_eq!(
+            ask(&router, "GET", path).await,
+            (status, body.to_owned()),
+            "{path}"
+        );
+    }
 }
 
 #[test]
