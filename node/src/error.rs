@@ -9,6 +9,7 @@ use raftery_state::StateError;
 use raftery_store::StoreIoError;
 use raftery_wal::WalError;
 
+use crate::discovery::DiscoveryError;
 use crate::import::ImportStartError;
 
 /// Exit code for invalid flags, environment variables or configuration files, as in most Unix programs.
@@ -24,7 +25,11 @@ pub(crate) enum RunError {
     #[error("invalid TLS settings")]
     Tls(#[from] raftery_tls::Error),
     #[error(transparent)]
+    Jwt(#[from] raftery_login::JwtKeyError),
+    #[error(transparent)]
     FirstStart(#[from] raftery_config::ConfigError),
+    #[error(transparent)]
+    Discovery(#[from] DiscoveryError),
     #[error("cannot read {path}")]
     File {
         path: String,
@@ -74,11 +79,15 @@ impl RunError {
     /// The exit code of the process. The operator and other supervisors decide by it.
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
+            // DNS may be right at the next start.
+            Self::Discovery(_) => 1,
             Self::Listen(_) | Self::File { .. } | Self::DataDir(_) | Self::Task(_) => 1,
             // The operator blames this code on the settings. After most others it replaces the disk.
-            Self::Tls(_) | Self::FirstStart(_) | Self::EtcdData { .. } | Self::Import(_) => {
-                EXIT_USAGE
-            }
+            Self::Tls(_)
+            | Self::Jwt(_)
+            | Self::FirstStart(_)
+            | Self::EtcdData { .. }
+            | Self::Import(_) => EXIT_USAGE,
             Self::Removed | Self::LineageEnded => 10,
             Self::Start(error) => start_exit_code(error),
             Self::Convert(ConvertError::Io(_) | ConvertError::NoRoom { .. }) => 1,

@@ -4,6 +4,7 @@
 mod allocator;
 mod bootstrap;
 mod conversion;
+mod discovery;
 mod error;
 mod first_start;
 mod foreign_data;

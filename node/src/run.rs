@@ -3,9 +3,10 @@
 use std::future::Future;
 use std::sync::Arc;
 
-use raftery_api::{BootstrapInfo, NodeTls, Port, ServiceRouter};
+use raftery_api::{BootstrapInfo, NodeTls, Port, ServiceRouter, SocketFile};
 use raftery_config::{ClusterStart, NodeConfig};
 use raftery_fs::{RealFs, path_error};
+use raftery_login::JwtKeys;
 use raftery_replica::error::StartError;
 use raftery_replica::handle::{ComparedData, Handle};
 use raftery_replica::identity::{AssignError, Assignment};
@@ -42,6 +43,7 @@ pub(crate) async fn run(
     mut config: NodeConfig,
     shutdown: CancellationToken,
 ) -> Result<AfterStop, RunError> {
+    let jwt = JwtKeys::load(&config.auth)?;
     foreign_data::check(&RealFs, &config)?;
     volume::fit_segments(&mut config);
     reserve::make_room_to_start(&RealFs, &config.data_dir)
@@ -54,7 +56,10 @@ pub(crate) async fn run(
     if log.is_none() {
         foreign_data::check_no_store(&RealFs, &config)?;
     }
-    let first = first_start::check(&config, log.is_some())?;
+    let first = first_start::check(&config, log.is_some());
+    let Some(first) = shutdown.run_until_cancelled(first).await.transpose()? else {
+        return Ok(AfterStop::Exit);
+    };
     // Peers that found a cluster with this node must pass its check of their certificates.
     config.start = first.config.start.clone();
     let incarnation = bootstrap::open_disk(&RealFs, &config.data_dir, log.is_some())
@@ -65,7 +70,8 @@ pub(crate) async fn run(
     }
     let tls = NodeTls::load(&config)?;
     let _reloading = AbortOnDropHandle::new(tokio::spawn(tls.clone().reload_regularly()));
-    let peers = PeerConnector::new(&config, tls.peer.as_ref().map(|port| port.tls.clone()));
+    let peers = PeerConnector::new(&config, tls.peer.as_ref().map(|port| port.tls.clone()))
+        .with_server_name(first.peer_server_name.clone());
     let metrics = Arc::new(Metrics::new());
     let (assignments, mut assignments_in) = mpsc::channel(1);
     let handle = Handle::new(config.clone(), incarnation, metrics, assignments);
@@ -92,7 +98,7 @@ pub(crate) async fn run(
     let mut client_port = ServedPorts::default();
     let mut other_ports = ServedPorts::default();
     let served = (&mut client_port, &mut other_ports);
-    serve(&config, &info, &handle, &tls, served)?;
+    serve(&config, &info, &handle, &tls, jwt, served)?;
     let stop = async {
         tokio::select! {
             () = shutdown.cancelled() => {}
@@ -156,25 +162,35 @@ fn report_move(config: &NodeConfig, moved: &MovedMember) {
 /// Ports that are being served.
 #[derive(Debug, Default)]
 struct ServedPorts {
+    /// Dropped before the tasks, which own the sockets.
+    socket_files: Vec<SocketFile>,
     tasks: JoinSet<()>,
     stop_signal: CancellationToken,
 }
 
 impl ServedPorts {
+    fn add(&mut self, port: &Port<'_, ServiceRouter>, metrics: &Metrics) -> Result<(), RunError> {
+        let files = port.serve(metrics, &mut self.tasks, &self.stop_signal)?;
+        self.socket_files.extend(files);
+        Ok(())
+    }
+
     /// Accepts no more requests. Returns when the running ones are answered or have used up their grace
     /// period.
     async fn stop(&mut self) {
+        self.socket_files.clear();
         self.stop_signal.cancel();
         while self.tasks.join_next().await.is_some() {}
     }
 }
 
-/// Binds all ports and serves them. The client port is separate, since it closes first.
+/// Binds all ports and serves them. The ports for clients are separate, since they close first.
 fn serve(
     config: &NodeConfig,
     info: &BootstrapInfo,
     handle: &Handle,
     tls: &NodeTls,
+    jwt: Option<JwtKeys>,
     (client_port, other_ports): (&mut ServedPorts, &mut ServedPorts),
 ) -> Result<(), RunError> {
     let peers = ServiceRouter::new(raftery_api::peer_router(handle.clone(), info.clone()));
@@ -183,8 +199,8 @@ fn serve(
     let admin = gateway(raftery_api::admin_router);
     let metrics = gateway(raftery_api::metrics_router);
     let probes = gateway(raftery_api::probe_router);
-    let http = gateway(raftery_api::client_http_router);
-    let clients = raftery_api::client_service_router(handle.clone(), tls.clone());
+    let clients = raftery_api::client_service_router(handle.clone(), tls.clone(), jwt);
+    let http = clients.for_http_port();
     let http_urls = &config.listen_client_http_urls;
     let connections_max = open_files::connections_per_port(4 + u64::from(!http_urls.is_empty()));
     let connections_max = connections_max.min(MemoryPlan::new(config).connections_max());
@@ -204,19 +220,21 @@ fn serve(
         port("peer", peer_urls, &tls.peer, peers),
         port("admin", &config.listen_admin_urls, &tls.admin, admin),
         port("metrics", &config.listen_metrics_urls, &tls.client, metrics),
-        port("client-http", http_urls, &tls.client, http),
         Port {
             connections_max: connections_max.div_ceil(open_files::PROBE_PORT_DIVISOR),
             keeps_connections: false,
             ..port("probe", &config.listen_probe_urls, &None, probes)
         },
     ] {
-        let ServedPorts { tasks, stop_signal } = &mut *other_ports;
-        port.serve(handle.metrics(), tasks, stop_signal)?;
+        other_ports.add(&port, handle.metrics())?;
     }
-    let ServedPorts { tasks, stop_signal } = client_port;
-    let port = port("client", &config.listen_client_urls, &tls.client, clients);
-    Ok(port.serve(handle.metrics(), tasks, stop_signal)?)
+    for port in [
+        port("client-http", http_urls, &tls.client, http),
+        port("client", &config.listen_client_urls, &tls.client, clients),
+    ] {
+        client_port.add(&port, handle.metrics())?;
+    }
+    Ok(())
 }
 
 /// Starts the member from its data and makes it available to the services.

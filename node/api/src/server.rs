@@ -1,11 +1,14 @@
 //! Sockets, TLS, connections, limits and framing. Nothing here knows a service.
 
+mod caller_address;
 mod connection;
 pub(crate) mod deadline;
 pub(crate) mod framing;
 pub(crate) mod gzip;
 mod handshakes;
+pub(crate) mod http1;
 pub(crate) mod listen;
+mod listener;
 pub(crate) mod long_stream;
 pub(crate) mod messages;
 mod pings;

@@ -162,6 +162,7 @@ fn start_node(config: &NodeConfig) -> (Handle, MemberTasks, [ServedPorts; 2]) {
         &info,
         &handle,
         &NodeTls::default(),
+        None,
         (clients, others),
     )
     .unwrap();

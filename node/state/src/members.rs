@@ -13,7 +13,7 @@ use crate::error::CommandError;
 pub struct MemberRecord {
     /// The node's name; empty until the node has started and published it.
     pub name: String,
-    /// URLs for other members, of the form `http[s]://host:port`.
+    /// URLs for other members; see [`is_peer_url`].
     pub peer_urls: Vec<String>,
     /// URLs for clients.
     pub client_urls: Vec<String>,
@@ -27,9 +27,12 @@ pub struct MemberRecord {
 /// The records of all current members.
 pub type Members = BTreeMap<MemberId, MemberRecord>;
 
-/// Returns true for URLs of the form `http[s]://host:port`.
+/// Returns true for URLs of the form `http[s]://host:port` or `unix[s]://path`.
 #[must_use]
 pub fn is_peer_url(url: &str) -> bool {
+    if let Some(("unix" | "unixs", path)) = url.split_once(':') {
+        return !path.trim_matches('/').is_empty();
+    }
     url.strip_prefix("http://")
         .or_else(|| url.strip_prefix("https://"))
         .and_then(|rest| rest.rsplit_once(':'))

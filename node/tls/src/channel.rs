@@ -1,6 +1,7 @@
 //! gRPC connections. The TLS of tonic can't replace its certificates.
 
 use std::io;
+use std::path::Path;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -9,7 +10,7 @@ use futures::future::{BoxFuture, FutureExt, MaybeDone, maybe_done};
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
+use tokio::net::UnixStream;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::ServiceExt;
 
@@ -44,17 +45,34 @@ impl Tls {
         });
         Channel::new(connector, endpoint)
     }
+
+    /// Like [`Tls::channel`], for a server on the Unix socket at `path`.
+    #[must_use]
+    pub fn unix_channel(&self, endpoint: Endpoint, path: &Path, server_name: &str) -> Channel {
+        let limit = endpoint.get_connect_timeout().unwrap_or(Duration::MAX);
+        let server = (self.clone(), path.to_owned(), server_name.to_owned());
+        let connector = tower::service_fn(move |_: Uri| {
+            let (tls, path, name) = server.clone();
+            async move {
+                let stream = UnixStream::connect(path).await?;
+                let opened = tokio::time::timeout(limit, Connection::open(tls, stream, name));
+                let connection = opened.await.map_err(io::Error::from)??;
+                Ok::<_, HandshakeError>(TokioIo::new(connection))
+            }
+        });
+        Channel::new(connector, endpoint)
+    }
 }
 
 /// A connection that fails when its server is no longer trusted. It has no vectored writes, so the HTTP/2
 /// library collects small messages into one TLS record.
-struct Connection {
-    stream: TlsStream,
+struct Connection<S> {
+    stream: TlsStream<S>,
     distrusted: MaybeDone<BoxFuture<'static, String>>,
 }
 
-impl Connection {
-    async fn open(tls: Tls, stream: TcpStream, name: String) -> Result<Self, HandshakeError> {
+impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
+    async fn open(tls: Tls, stream: S, name: String) -> Result<Self, HandshakeError> {
         let (stream, server) = tls.connect(stream, &name, Http::V2).await?;
         let distrusted = async move {
             let reason = tls.distrusted(&server).await;
@@ -68,7 +86,7 @@ impl Connection {
     }
 }
 
-impl AsyncRead for Connection {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Connection<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -82,7 +100,7 @@ impl AsyncRead for Connection {
     }
 }
 
-impl AsyncWrite for Connection {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Connection<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,

@@ -1,6 +1,7 @@
 //! Accepts and opens connections with the present certificates.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use rustls::pki_types::ServerName;
 use rustls::server::NoServerSessionStorage;
 use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, ServerConfig};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
@@ -25,7 +27,7 @@ use crate::verifier::{Remote, Verifier};
 pub(crate) const DISTRUST_DELAY: Duration = Duration::from_millis(1500);
 
 /// An established connection.
-pub type TlsStream = tokio_rustls::TlsStream<TcpStream>;
+pub type TlsStream<S = TcpStream> = tokio_rustls::TlsStream<S>;
 
 /// The TLS of one port, or of a client. Clones share their certificates.
 ///
@@ -141,11 +143,24 @@ impl Tls {
         stream: TcpStream,
     ) -> Result<(TlsStream, Option<Remote>), HandshakeError> {
         let address = stream.peer_addr()?.ip().to_canonical();
+        self.accept_from(stream, Some(address)).await
+    }
+
+    /// Like [`Tls::accept`], on any stream. A client on a Unix socket has no `address` to verify.
+    ///
+    /// # Errors
+    /// If one side refuses the other, or the connection breaks.
+    pub async fn accept_from<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        stream: S,
+        address: Option<IpAddr>,
+    ) -> Result<(TlsStream<S>, Option<Remote>), HandshakeError> {
         let verifier = self.verifier();
         let acceptor = TlsAcceptor::from(self.server_config(&verifier)?);
         let (stream, client) = verifier.finish(acceptor.accept(stream).await)?;
         if let Some(certificate) = client.as_ref().map(Remote::certificate)
             && self.settings.verifies_client_address
+            && let Some(address) = address
             && !certificate.allows_address(address, &self.resolver).await
         {
             return Err(HandshakeError::Distrusted(format!(
@@ -160,12 +175,12 @@ impl Tls {
     ///
     /// # Errors
     /// If one side refuses the other, or the connection breaks.
-    pub async fn connect(
+    pub async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
-        stream: TcpStream,
+        stream: S,
         server_name: &str,
         http: Http,
-    ) -> Result<(TlsStream, Remote), HandshakeError> {
+    ) -> Result<(TlsStream<S>, Remote), HandshakeError> {
         let name =
             ServerName::try_from(without_brackets(server_name).to_owned()).map_err(|_| {
                 HandshakeError::Refused(format!("{server_name:?} is no DNS name or IP address"))

@@ -34,7 +34,7 @@ pub(super) async fn recorded_urls(members: &Members, urls: &[String]) -> Option<
 
 /// Returns the socket addresses of a URL, each with whether the scheme is https.
 async fn resolve(url: &str) -> BTreeSet<(bool, SocketAddr)> {
-    let Some((scheme, authority)) = url.split_once("://") else {
+    let Some((scheme @ ("http" | "https"), authority)) = url.split_once("://") else {
         return BTreeSet::new();
     };
     let lookup = tokio::time::timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host(authority));
@@ -67,6 +67,7 @@ mod tests {
         assert_eq!(find(&[other, address], name).await.unwrap(), address);
         assert_eq!(find(&[other], name).await, None);
         assert_eq!(find(&[address], "https://localhost:2").await, None);
+        assert_eq!(find(&[address], "unix://localhost:2").await, None);
     }
 
     #[tokio::test]

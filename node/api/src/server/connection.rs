@@ -1,7 +1,6 @@
 //! One connection: how long it may stay open, and the settings of HTTP.
 
 use std::io;
-use std::net::IpAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -17,12 +16,14 @@ use hyper_util::server::conn::auto;
 use raftery_config::NodeConfig;
 use raftery_tls::{Remote, TlsStream};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 
 use crate::server::Services;
+use crate::server::caller_address::CallerAddress;
 use crate::server::handshakes::Handshakes;
+use crate::server::http1::Http1Link;
+use crate::server::listener::Accepted;
 use crate::server::pings::PingLimit;
 use crate::server::places::Place;
 use crate::server::request_body::REQUEST_HEAD_BYTES_MAX;
@@ -63,6 +64,8 @@ pub(crate) fn http_server(config: &NodeConfig) -> HttpServer {
         .http1()
         .timer(TokioTimer::new())
         .header_read_timeout(HTTP1_IDLE_MAX)
+        // Otherwise a large chunk is copied into a buffer that no pool counts and that never shrinks.
+        .writev(true)
         .max_buf_size(HTTP1_BUFFER_BYTES);
     server
         .http2()
@@ -95,7 +98,7 @@ impl<S: Services> Server<S> {
     /// After `stop`, its requests have [`SHUTDOWN_GRACE_PERIOD`] to finish.
     pub(crate) async fn serve(
         self: Arc<Self>,
-        stream: TcpStream,
+        stream: Accepted,
         place: Place,
         stop: CancellationToken,
     ) {
@@ -121,11 +124,13 @@ impl<S: Services> Server<S> {
     /// Does the TLS handshake if the URL has TLS, and waits for the first bytes of HTTP.
     async fn open(
         &self,
-        stream: TcpStream,
+        stream: Accepted,
         place: &Arc<Place>,
     ) -> Option<(Connection, Option<Remote>)> {
-        // Nagle's algorithm delays small answers.
-        stream.set_nodelay(true).ok()?;
+        if let Either::Left(tcp) = &stream {
+            // Nagle's algorithm delays small answers.
+            tcp.set_nodelay(true).ok()?;
+        }
         let (stream, client) = match &self.handshakes {
             None => (Either::Left(stream), None),
             Some(handshakes) => {
@@ -144,9 +149,9 @@ impl<S: Services> Server<S> {
 
     async fn serve_requests(
         &self,
-        connection: Connection,
+        mut connection: Connection,
         client: Option<Remote>,
-        address: IpAddr,
+        address: CallerAddress,
         stop: &CancellationToken,
     ) {
         let close = stop.child_token();
@@ -154,8 +159,15 @@ impl<S: Services> Server<S> {
         let _watching =
             verified.map(|(tls, client)| tls.watch_trust(client, address, close.clone()));
         let services = self.services.clone().for_connection(client);
-        let service =
-            service_fn(move |request: Request<Incoming>| services.call(request.map(Body::new)));
+        let link = (connection.first != HTTP2_PREFACE[..])
+            .then(|| Http1Link::new(self.handshakes.is_some(), close.clone()));
+        connection.http1.clone_from(&link);
+        let service = service_fn(move |mut request: Request<Incoming>| {
+            if let Some(link) = &link {
+                request.extensions_mut().insert(link.clone());
+            }
+            services.call(request.map(Body::new))
+        });
         let mut served = pin!(
             self.http
                 .serve_connection(TokioIo::new(connection), service)
@@ -174,12 +186,12 @@ impl<S: Services> Server<S> {
     }
 }
 
-type Stream = Either<TcpStream, Box<TlsStream>>;
+type Stream = Either<Accepted, Box<TlsStream<Accepted>>>;
 
 /// The first bytes of every HTTP/2 connection.
 const HTTP2_PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// A connection without vectored writes. The HTTP/2 library then copies small answers into one buffer
+/// A connection that offers no vectored writes. The HTTP/2 library then copies small answers into one buffer
 /// and sends them with one TLS record and one system call. With vectored writes, each answer of 256
 /// bytes or more would be a buffer of its own.
 struct Connection {
@@ -188,6 +200,7 @@ struct Connection {
     first: Bytes,
     /// Limits how often a client of the client port may send pings.
     pings: Option<PingLimit>,
+    http1: Option<Http1Link>,
 }
 
 impl Connection {
@@ -206,6 +219,7 @@ impl Connection {
             stream,
             first: Bytes::copy_from_slice(&first[..length]),
             pings: None,
+            http1: None,
         })
     }
 }
@@ -249,6 +263,21 @@ impl AsyncWrite for Connection {
             pings.on_write(bytes.len(), is_complete);
         }
         written
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let Self { stream, http1, .. } = &mut *self;
+        let Some(link) = http1 else {
+            let first = slices.iter().find(|slice| !slice.is_empty());
+            return self.poll_write(cx, first.map_or(&[], |slice| slice));
+        };
+        let written = ready!(Pin::new(stream).poll_write_vectored(cx, slices));
+        link.note_progress();
+        Poll::Ready(written)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -5,7 +5,6 @@
 //! that thread, the addresses of the clients take turns.
 
 use std::io;
-use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
@@ -13,12 +12,13 @@ use std::task::Poll;
 use raftery_replica::log_limit::LogLimit;
 use raftery_replica::metrics::PortMetrics;
 use raftery_tls::{HandshakeError, Remote, Tls, TlsStream};
-use tokio::net::TcpStream;
 use tokio::runtime::{self, Runtime};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::warn;
 
+use crate::server::caller_address::CallerAddress;
+use crate::server::listener::Accepted;
 use crate::server::places::{Place, Turns};
 
 pub(crate) struct Handshakes {
@@ -56,12 +56,14 @@ impl Handshakes {
     /// Does a handshake, without a time limit. Returns `None` if it fails.
     pub(crate) async fn accept(
         &self,
-        stream: TcpStream,
+        stream: Accepted,
         place: &Arc<Place>,
-    ) -> Option<(TlsStream, Option<Remote>)> {
+    ) -> Option<(TlsStream<Accepted>, Option<Remote>)> {
         // The place stays taken until the other thread has closed the socket.
         let (tls, taken) = (self.tls.clone(), Arc::clone(place));
-        let handshake = async move { in_turns(&taken.turns, tls.accept(stream)).await };
+        let handshake = async move {
+            in_turns(&taken.turns, tls.accept_from(stream, taken.address.ip())).await
+        };
         let accepted = AbortOnDropHandle::new(self.thread.spawn(handshake))
             .await
             .ok()?;
@@ -86,7 +88,7 @@ impl Handshakes {
     pub(crate) fn watch_trust(
         &self,
         client: Remote,
-        address: IpAddr,
+        address: CallerAddress,
         close: CancellationToken,
     ) -> AbortOnDropHandle<()> {
         let (port, tls, logged) = (self.port, self.tls.clone(), Arc::clone(&self.logged));

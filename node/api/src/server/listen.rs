@@ -1,5 +1,6 @@
 //! Listening sockets. One loop accepts the connections of every port.
 
+mod socket_file;
 mod sockets;
 
 use std::fmt::Display;
@@ -9,18 +10,19 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::join;
-use raftery_config::ListenUrl;
+use raftery_config::{ListenAddress, ListenUrl};
 use raftery_replica::metrics::Metrics;
-use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{info, warn};
 
+pub use self::socket_file::SocketFile;
 use crate::server::Services;
 use crate::server::connection::{Server, http_server};
 use crate::server::handshakes::Handshakes;
+use crate::server::listener::Listener;
 use crate::server::places::Places;
 use crate::server::standby::Standby;
 use crate::server::tls::PortTls;
@@ -57,7 +59,8 @@ pub struct Port<'a, S> {
 }
 
 impl<S: Services> Port<'_, S> {
-    /// Binds the sockets of each URL, and serves them until `stop` is cancelled.
+    /// Binds the sockets of each URL, and serves them until `stop` is cancelled. Returns the files of the
+    /// Unix sockets.
     ///
     /// # Errors
     /// If another process uses an address, or the machine doesn't have it.
@@ -66,11 +69,11 @@ impl<S: Services> Port<'_, S> {
         metrics: &Metrics,
         tasks: &mut JoinSet<()>,
         stop: &CancellationToken,
-    ) -> Result<(), ListenError> {
+    ) -> Result<Vec<SocketFile>, ListenError> {
         let purpose = self.purpose;
         let has_tls = self.urls.iter().any(ListenUrl::is_https);
         let places = Places::new(metrics.port(purpose), self.connections_max, has_tls);
-        let mut standby = None;
+        let (mut standby, mut files) = (None, Vec::new());
         for url in self.urls {
             let failed = |source| ListenError {
                 purpose,
@@ -78,10 +81,12 @@ impl<S: Services> Port<'_, S> {
                 source,
             };
             let server = Arc::new(self.server(url, metrics).map_err(failed)?);
-            for socket in sockets::bind(url).map_err(failed)? {
-                if let Ok(address) = socket.local_addr() {
-                    info!(port = purpose, %address, tls = url.is_https(), "listening");
-                }
+            for socket in bind(url, &mut files).map_err(failed)? {
+                let address = match &socket {
+                    Listener::Tcp(tcp) => tcp.local_addr().map_err(failed)?.to_string(),
+                    Listener::Unix(_) => url.address().to_string(),
+                };
+                info!(port = purpose, %address, tls = url.is_https(), "listening");
                 let acceptor = Acceptor {
                     port: purpose,
                     places: Arc::clone(&places),
@@ -100,7 +105,7 @@ impl<S: Services> Port<'_, S> {
                 tasks.spawn(accepting.map_err(failed)?);
             }
         }
-        Ok(())
+        Ok(files)
     }
 
     fn server(&self, url: &ListenUrl, metrics: &Metrics) -> io::Result<Server<S>> {
@@ -128,6 +133,18 @@ impl<S: Services> Port<'_, S> {
     }
 }
 
+/// Returns the listening sockets of a URL. Adds the file of a Unix socket to `files`.
+fn bind(url: &ListenUrl, files: &mut Vec<SocketFile>) -> io::Result<Vec<Listener>> {
+    match url.address() {
+        ListenAddress::Tcp(_) => Ok(sockets::bind(url)?.into_iter().map(Listener::Tcp).collect()),
+        ListenAddress::Unix(path) => {
+            let (socket, file) = socket_file::bind(path)?;
+            files.push(file);
+            Ok(vec![socket])
+        }
+    }
+}
+
 /// Accepts the connections to one socket.
 #[derive(Clone)]
 struct Acceptor<S> {
@@ -140,7 +157,7 @@ impl<S: Services> Acceptor<S> {
     /// Like [`Acceptor::accept`]. `standby` takes over while the node's threads hang.
     fn accept_with_standby(
         self,
-        socket: TcpListener,
+        socket: Listener,
         standby: Arc<Standby>,
         stop: CancellationToken,
     ) -> io::Result<impl Future<Output = ()>> {
@@ -158,7 +175,7 @@ impl<S: Services> Acceptor<S> {
     /// stay, since clients would only connect again.
     async fn accept(
         self,
-        socket: TcpListener,
+        socket: Listener,
         standby: Option<Arc<Standby>>,
         stop: CancellationToken,
     ) {
@@ -184,14 +201,14 @@ impl<S: Services> Acceptor<S> {
                     continue;
                 }
             };
-            if let Some(address) = places.make_room(client.ip()) {
+            if let Some(address) = places.make_room(client) {
                 report(&format!(
                     "{address} has too many unfinished connections; its oldest ones are closed first"
                 ));
                 // Lets the displaced connection close.
                 tokio::task::yield_now().await;
             }
-            match places.take(client.ip()) {
+            match places.take(client) {
                 Ok(place) => {
                     // Without a second descriptor, the connection only stays open during a hang.
                     let registration = standby.as_ref().map(|to| to.add_connection(&stream));

@@ -5,11 +5,12 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
-use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use raftery_replica::metrics::PortMetrics;
 use tokio_util::sync::CancellationToken;
+
+use crate::server::caller_address::CallerAddress;
 
 /// Limit on opening connections for each free place. Places must be left for new connections, since a
 /// displaced one takes a moment to close.
@@ -27,7 +28,10 @@ pub(crate) enum NoPlace {
     #[error("the port has {connections} connections already")]
     Port { connections: u64 },
     #[error("{address} has {connections} connections to the port already")]
-    Address { address: IpAddr, connections: u64 },
+    Address {
+        address: CallerAddress,
+        connections: u64,
+    },
 }
 
 /// The places that a port has for connections.
@@ -42,7 +46,7 @@ pub(crate) struct Places {
 #[derive(Debug, Default)]
 struct Taken {
     /// Each address that has connections.
-    by_address: HashMap<IpAddr, Client>,
+    by_address: HashMap<CallerAddress, Client>,
     /// The opening connections of all addresses.
     opening: u64,
     last_number: u64,
@@ -69,14 +73,13 @@ impl Places {
 
     /// Closes an opening connection if few places are left for `address` or too many handshakes wait, and
     /// returns where it came from. It is the oldest one of the address that causes the shortage.
-    pub(crate) fn make_room(&self, address: IpAddr) -> Option<IpAddr> {
+    pub(crate) fn make_room(&self, mut address: CallerAddress) -> Option<CallerAddress> {
         let is_crowded = |opening: u64, free: u64| opening > free * OPENING_PER_FREE_PLACE_MAX;
         let is_at_own_limit = |client: &Client| {
             let free = self.connections_per_address_max() - client.connections;
             is_crowded(client.opening.len() as u64, free)
         };
         let mut taken = self.taken();
-        let mut address = address.to_canonical();
         if !taken.by_address.get(&address).is_some_and(is_at_own_limit) {
             let free = self.connections_max.saturating_sub(self.connections());
             let is_queue_full = self.has_tls && taken.opening >= TLS_OPENING_MAX;
@@ -98,8 +101,7 @@ impl Places {
     }
 
     /// Takes a place for an opening connection from `address`.
-    pub(crate) fn take(self: &Arc<Self>, address: IpAddr) -> Result<Place, NoPlace> {
-        let address = address.to_canonical();
+    pub(crate) fn take(self: &Arc<Self>, address: CallerAddress) -> Result<Place, NoPlace> {
         let taken = &mut *self.taken();
         let connections = self.connections();
         if connections >= self.connections_max {
@@ -155,7 +157,7 @@ pub(crate) struct Place {
     places: Arc<Places>,
     /// Counts the places in the order in which they were taken.
     number: u64,
-    pub(crate) address: IpAddr,
+    pub(crate) address: CallerAddress,
     /// Cancelled when the connection must close to make room for others.
     pub(crate) displaced: CancellationToken,
     pub(crate) turns: Turns,
@@ -190,6 +192,8 @@ impl Drop for Place {
 
 #[cfg(test)]
 mod tests {
+    use std::net::IpAddr;
+
     use raftery_replica::metrics::Metrics;
 
     use super::*;
@@ -198,9 +202,9 @@ mod tests {
     fn one_address_leaves_places_for_others() {
         let port = Metrics::new().port("metrics");
         let places = Places::new(port.clone(), 8, false);
-        let [flood, mapped, probe, other]: [IpAddr; 4] =
+        let [flood, mapped, probe, other]: [CallerAddress; 4] =
             ["10.0.0.1", "::ffff:10.0.0.1", "10.0.0.2", "fd00::1"]
-                .map(|address| address.parse().expect("an address"));
+                .map(|address| address.parse::<IpAddr>().expect("an address").into());
         let mut taken: Vec<_> = (0..6).map(|_| places.take(flood).expect("free")).collect();
         let refused = NoPlace::Address {
             address: flood,
@@ -225,7 +229,7 @@ mod tests {
         for addresses in [1, 4] {
             let places = Places::new(Metrics::new().port("client"), 40, false);
             let connect = |host: u8| {
-                let address = IpAddr::from([10, 0, 0, host]);
+                let address = CallerAddress::Ip([10, 0, 0, host].into());
                 places.make_room(address);
                 places.take(address).expect("there is always a place")
             };
@@ -251,7 +255,7 @@ mod tests {
     fn handshakes_are_limited_although_places_are_free() {
         for (has_tls, opening) in [(true, TLS_OPENING_MAX), (false, 2_000)] {
             let places = Places::new(Metrics::new().port("client"), 10_000, has_tls);
-            let address = IpAddr::from([10, 0, 0, 1]);
+            let address = CallerAddress::User(1_000);
             let mut flood = Vec::new();
             for _ in 0..2_000 {
                 places.make_room(address);

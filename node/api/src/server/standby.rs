@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{Shutdown, TcpStream};
+use std::net::Shutdown;
 use std::os::fd::AsFd;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
@@ -15,16 +15,18 @@ use std::time::Duration;
 use futures::future::{BoxFuture, join_all};
 use raftery_replica::availability::patience;
 use raftery_replica::handle::Handle;
-use tokio::net::TcpListener;
+use socket2::Socket;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
+
+use crate::server::listener::{Accepted, Listener, duplicate};
 
 /// How often the driver's progress is checked. Checks are counted instead of time, so that a pause of
 /// the whole process doesn't look like a hang.
 const CHECK_PERIOD: Duration = Duration::from_millis(250);
 
 /// Serves the connections to a listening socket until it is told to stop.
-type Serve = Box<dyn Fn(TcpListener, CancellationToken) -> BoxFuture<'static, ()> + Send>;
+type Serve = Box<dyn Fn(Listener, CancellationToken) -> BoxFuture<'static, ()> + Send>;
 
 /// Second descriptors of a port's sockets, with which another thread can serve or close them.
 pub(crate) struct Standby {
@@ -34,8 +36,8 @@ pub(crate) struct Standby {
 
 #[derive(Default)]
 struct Sockets {
-    listeners: BTreeMap<u64, (std::net::TcpListener, Serve)>,
-    connections: BTreeMap<u64, TcpStream>,
+    listeners: BTreeMap<u64, (Socket, Serve)>,
+    connections: BTreeMap<u64, Socket>,
     last_number: u64,
 }
 
@@ -68,7 +70,7 @@ impl Standby {
 
     pub(crate) fn add_listener(
         self: &Arc<Self>,
-        socket: &TcpListener,
+        socket: &Listener,
         serve: Serve,
     ) -> io::Result<Registration> {
         let socket = socket.as_fd().try_clone_to_owned()?.into();
@@ -77,8 +79,8 @@ impl Standby {
         }))
     }
 
-    pub(crate) fn add_connection(self: &Arc<Self>, socket: &impl AsFd) -> io::Result<Registration> {
-        let socket = socket.as_fd().try_clone_to_owned()?.into();
+    pub(crate) fn add_connection(self: &Arc<Self>, socket: &Accepted) -> io::Result<Registration> {
+        let socket = duplicate(socket)?;
         Ok(self.register(|sockets, number| drop(sockets.connections.insert(number, socket))))
     }
 
@@ -114,7 +116,7 @@ impl Standby {
             let mut ports = Vec::new();
             for (socket, serve) in self.sockets().listeners.values() {
                 ports.push(serve(
-                    TcpListener::from_std(socket.try_clone()?)?,
+                    Listener::register(socket.try_clone()?)?,
                     stop.clone(),
                 ));
             }

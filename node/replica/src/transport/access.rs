@@ -1,5 +1,6 @@
 //! The rules that say for which member a caller may speak, and what it may change. ADR 22 explains them.
 
+use raftery_config::{host_of, socket_of};
 use raftery_state::MemberRecord;
 use raftery_state::command::Command;
 use raftery_tls::Certificate;
@@ -15,6 +16,9 @@ const CLIENT_URL_BYTES_MAX: usize = 512;
 /// Returns true if the certificate names the host of this URL.
 #[must_use]
 pub fn names_url(certificate: &Certificate, url: &str) -> bool {
+    if socket_of(url).is_some() {
+        return host_of(url).is_some_and(|host| certificate.names_host(host));
+    }
     let url = url.parse::<Uri>();
     url.is_ok_and(|url| url.host().is_some_and(|host| certificate.names_host(host)))
 }
@@ -120,6 +124,9 @@ mod tests {
             ("https://[::1]:2380", Accepted),
             ("https://b.peers:2380", OtherHost),
             ("https://a.peers:1@b.peers:2380", OtherHost),
+            ("unixs://a.peers:2380", Accepted),
+            ("unixs:///run/a.peers", Accepted),
+            ("unixs://a.peers/b.peers", OtherHost),
             ("no URL", OtherHost),
         ] {
             let found = Identification::of(Some(&certificate), Some(&record(url)));

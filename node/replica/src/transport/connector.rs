@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::time::Duration;
 
-use raftery_config::{ClusterStart, NodeConfig};
+use raftery_config::{ClusterStart, NodeConfig, has_tls, host_of, socket_of};
 use raftery_proto::peer::peer_client::PeerClient;
 use raftery_tls::Tls;
 use tonic::Status;
@@ -23,6 +23,8 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct PeerConnector {
     tls: Option<Tls>,
     allows_plaintext: bool,
+    /// The name that the certificates of all peers must have. `None`: the host of each URL.
+    server_name: Option<String>,
 }
 
 impl PeerConnector {
@@ -34,6 +36,16 @@ impl PeerConnector {
             tls,
             allows_plaintext: config.start != ClusterStart::Managed
                 || config.listen_peer_urls.iter().any(|url| !url.is_https()),
+            server_name: None,
+        }
+    }
+
+    /// Requires this name in the certificates of peers, instead of the host of their URL.
+    #[must_use]
+    pub fn with_server_name(self, server_name: Option<String>) -> Self {
+        Self {
+            server_name,
+            ..self
         }
     }
 
@@ -43,16 +55,28 @@ impl PeerConnector {
     /// If the URL is malformed, or its scheme doesn't fit this node's flags.
     pub fn client(&self, url: &str) -> Result<PeerClient<Channel>, Status> {
         let unusable = |why: &str| Status::unavailable(format!("cannot use peer URL {url}: {why}"));
-        let endpoint = Endpoint::from_shared(url.to_owned())
+        let socket = socket_of(url);
+        let target = socket.map_or_else(
+            || url.to_owned(),
+            |path| format!("unix://{}", path.display()),
+        );
+        let endpoint = Endpoint::from_shared(target)
             .map_err(|_| unusable("it is malformed"))?
             .connect_timeout(CONNECT_TIMEOUT)
             .tcp_nodelay(true)
             .http2_keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
             .keep_alive_while_idle(true);
-        let channel = match (endpoint.uri().scheme_str(), &self.tls) {
-            (Some("https"), Some(tls)) => Ok(tls.channel(endpoint, None)),
-            (Some("https"), None) => {
+        let needs_tls = has_tls(url) || endpoint.uri().scheme_str() == Some("https");
+        let name = self.server_name.as_deref();
+        let channel = match (needs_tls, &self.tls) {
+            (true, Some(tls)) => Ok(match socket {
+                Some(path) => {
+                    tls.unix_channel(endpoint, path, name.or(host_of(url)).unwrap_or_default())
+                }
+                None => tls.channel(endpoint, name),
+            }),
+            (true, None) => {
                 Err("TLS needs --peer-cert-file, --peer-key-file and --peer-trusted-ca-file")
             }
             _ if self.allows_plaintext => Ok(endpoint.connect_lazy()),
@@ -92,10 +116,14 @@ mod tests {
         let connector = |allows_plaintext| PeerConnector {
             tls: None,
             allows_plaintext,
+            server_name: None,
         };
         assert!(connector(true).client("http://a:2380").is_ok());
         assert!(connector(true).client("https://a:2380").is_err());
         assert!(connector(false).client("http://a:2380").is_err());
+        assert!(connector(true).client("unix://a:2380").is_ok());
+        assert!(connector(true).client("unixs://a:2380").is_err());
+        assert!(connector(false).client("unix:///a").is_err());
     }
 
     #[test]

@@ -64,6 +64,8 @@ pub struct Node {
     pub open_files_max: Option<u64>,
     /// The directory of the control group in which the process starts, if it isn't that of the test.
     pub control_group: Option<PathBuf>,
+    /// A command that runs the program, such as `env NAME=VALUE`. Usually empty.
+    pub launcher: Vec<String>,
     pub(super) log: PathBuf,
     client_port: u16,
     address: Arc<NodeAddress>,
@@ -99,6 +101,7 @@ impl Node {
             flag_style: FlagStyle::Joined,
             open_files_max: None,
             control_group: None,
+            launcher: Vec::new(),
             log: directory.join(format!("{name}.log")),
             client_port: 0,
             address: Arc::default(),
@@ -329,6 +332,11 @@ impl Node {
                 limited
             }
         };
+        if let [launcher, arguments @ ..] = &self.launcher[..] {
+            let inner = std::mem::replace(&mut command, Command::new(launcher));
+            command.args(arguments).arg(inner.get_program());
+            command.args(inner.get_args());
+        }
         if let Some(group) = &self.control_group {
             let inner = std::mem::replace(&mut command, Command::new("sh"));
             command.args(["-c", r#"echo $$ > "$0/cgroup.procs" && exec "$@""#]);

@@ -3,6 +3,7 @@
 mod clients;
 mod flood;
 mod issued;
+mod listeners;
 mod load;
 mod members;
 mod openssl;

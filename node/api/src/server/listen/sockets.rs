@@ -1,4 +1,4 @@
-//! Binds the sockets of a URL. As in etcd, `0.0.0.0` and `[::]` each serve IPv4 and IPv6.
+//! Binds the TCP sockets of a URL. As in etcd, `0.0.0.0` and `[::]` each serve IPv4 and IPv6.
 //!
 //! Each version of IP has a socket of its own. So IPv4 works on a machine without IPv6, and its clients
 //! never appear under a mapped address.
@@ -11,9 +11,7 @@ use socket2::SockRef;
 use tokio::net::{TcpListener, TcpSocket};
 use tracing::{info, warn};
 
-/// Connections that the system holds until they are accepted. Further clients must try again a second
-/// later. This is the most that Linux permits by default.
-const BACKLOG: u32 = 4_096;
+use crate::server::listener::BACKLOG;
 
 /// Returns the listening sockets of a URL.
 pub(super) fn bind(url: &ListenUrl) -> io::Result<Vec<TcpListener>> {
@@ -57,7 +55,7 @@ fn bind_one(address: SocketAddr) -> io::Result<TcpListener> {
     }
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
-    socket.listen(BACKLOG)
+    socket.listen(BACKLOG.into())
 }
 
 #[cfg(test)]

@@ -75,6 +75,8 @@ fn hosts(node: &NodeConfig) -> Vec<String> {
     let urls = listened.chain(advertised.cloned());
     let hosts: BTreeSet<_> = urls
         .filter_map(|url| host_of(&url).map(str::to_owned))
+        // The name of a socket's file may have characters that a certificate can't hold.
+        .filter(|host| host.is_ascii())
         .collect();
     hosts.into_iter().collect()
 }
