@@ -28,6 +28,7 @@ mod storage;
 mod store;
 mod takeover;
 mod tls;
+mod users;
 mod validation;
 mod volumes;
 mod watched;

@@ -26,6 +26,7 @@ async fn a_restored_copy_serves_and_leaves_the_original_alone() -> Outcome {
     let first = crate::sandbox("e2e-original").await?;
     let second = crate::sandbox("e2e-restored").await?;
     let spec = json!({
+        "auth": {},
         // So the original would accept the connections of the copy.
         "tls": { "verifyPeerAddresses": false },
         // Neither a copy nor a busy machine causes an election or a replacement.

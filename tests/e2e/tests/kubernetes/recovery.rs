@@ -30,7 +30,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 async fn one_survivor_continues_and_the_old_majority_never_serves() -> Outcome {
     let sandbox = crate::sandbox("e2e-recovery").await?;
     // A busy machine must not cause a replacement.
-    let spec = json!({ "healing": { "unresponsiveAfter": "10m" } });
+    let spec = json!({ "auth": {}, "healing": { "unresponsiveAfter": "10m" } });
     let demo = clusters::create(&sandbox.kube, "demo", &spec).await?;
     let etcdctl = clusters::etcdctl(&demo).await?;
     for number in 0..5 {
