@@ -213,7 +213,11 @@ impl Maintenance for MaintenanceService {
         &self,
         request: Request<pb::DowngradeRequest>,
     ) -> Result<Response<pb::DowngradeResponse>, Status> {
-        Err(downgrade::refusal(request.get_ref()))
+        let header = self.handle.header();
+        Ok(Response::new(pb::DowngradeResponse {
+            header: Some(convert::header(&header, header.revision)),
+            version: downgrade::answer(request.get_ref())?.to_owned(),
+        }))
     }
 }
 
