@@ -122,10 +122,11 @@ impl Client {
         self.authorize_keys(Need::Root).await?;
         if self.handle().cluster_version() < ClusterVersion::USERS {
             // No user can exist yet.
-            return match change {
-                AuthChange::Disable => Ok(running.header()),
-                _ => Err(AuthError::OldMembers.into()),
-            };
+            if matches!(change, AuthChange::Disable) {
+                return Ok(running.header());
+            }
+            let raised = self.handle().wait_for_version_with_users().await;
+            raised.map_err(|_| AuthError::OldMembers)?;
         }
         let command = Command::Auth(change);
         match running.proposer.replicate_as(&self.login, &command).await? {

@@ -153,6 +153,12 @@ impl Handle {
             return Ok(());
         }
         Import::check_users(&self.auth(), users)?;
+        self.wait_for_version_with_users().await
+    }
+
+    /// A new cluster reaches [`ClusterVersion::USERS`] only a moment after its start. Fails at once if a
+    /// member is known to be too old.
+    pub(crate) async fn wait_for_version_with_users(&self) -> Result<(), RequestError> {
         let (members, give_up_at) = (
             self.running()?.shared.members(),
             Instant::now() + VERSION_WAIT_MAX,
