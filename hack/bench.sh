@@ -4,6 +4,7 @@
 #
 #   hack/bench.sh --help
 #   hack/bench.sh steady --minutes 10
+#   hack/bench.sh login-cost --baseline "$(hack/released-node.sh 7ee7e3b)"
 #   hack/bench.sh faults --case leader-killed --times 3
 #   hack/bench.sh compare --only put --rounds 5 --update-docs docs/reference   # renews one workload on the page
 #   hack/bench.sh report                                                       # the pages, from the stored results

@@ -7,6 +7,9 @@ use raftery_rig::certificates::{Ca, profile};
 use raftery_tls::{Tls, Usage};
 use tempfile::TempDir;
 
+/// The common name of the load generator.
+pub(crate) const CLIENT_NAME: &str = "load";
+
 /// The certificates of members and clients. Their files are removed when this is dropped.
 pub(crate) struct Certificates {
     /// Arguments with which a member requires certificates on its client and peer ports.
@@ -31,7 +34,9 @@ impl Certificates {
         }
         Ok(Self {
             arguments,
-            client: clients.issue(&profile("load", &[], Usage::Client))?.tls()?,
+            client: clients
+                .issue(&profile(CLIENT_NAME, &[], Usage::Client))?
+                .tls()?,
             _directory: directory,
         })
     }

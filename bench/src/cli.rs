@@ -40,6 +40,8 @@ Example:
     Load(LoadArgs),
     /// Keep a Raftery cluster of three under full load, and fail if it holds an election
     Steady(SteadyArgs),
+    /// Measure the CPU time of puts and gets without authentication, with a certificate and with a token
+    LoginCost(LoginCostArgs),
     /// Inject faults into members of Raftery and etcd clusters under constant load
     #[command(after_help = "\
 Examples:
@@ -172,6 +174,21 @@ pub(crate) struct SteadyArgs {
     /// Number of concurrent callers
     #[arg(long, value_name = "N", default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub(crate) callers: u32,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct LoginCostArgs {
+    #[command(flatten)]
+    pub(crate) paths: ProgramPaths,
+    /// Path of another raftery-node, such as a release, that is also measured without authentication
+    #[arg(long, value_name = "PATH")]
+    pub(crate) baseline: Option<PathBuf>,
+    /// Measured time of each workload in each case and round, in seconds
+    #[arg(long, default_value = "2", value_parser = parse_seconds)]
+    pub(crate) seconds: Duration,
+    /// Number of rounds; each case starts a new cluster of three in each
+    #[arg(long, value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=100))]
+    pub(crate) rounds: u32,
 }
 
 #[derive(Args, Debug)]

@@ -17,6 +17,7 @@ mod figures;
 mod growth;
 mod keys;
 mod load;
+mod login_cost;
 mod machine;
 mod programs;
 mod progress;
@@ -43,6 +44,7 @@ pub async fn run(cli: Cli) -> Result<ExitCode> {
         Command::Compare(args) => compare::compare(args).await,
         Command::Load(args) => run_load(args).await,
         Command::Steady(args) => steady::steady(args).await,
+        Command::LoginCost(args) => login_cost::login_cost(args).await,
         Command::Faults(args) => faults::faults(args).await,
         Command::Report { directory } => report::rewrite(&directory).map(|()| ExitCode::SUCCESS),
     }

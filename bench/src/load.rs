@@ -143,6 +143,13 @@ impl LoadGenerator {
         })
     }
 
+    /// Sends this token with all further requests.
+    pub(crate) fn send_token(&mut self, token: &http::HeaderValue) {
+        for connection in &mut self.connections {
+            connection.token = Some(token.clone());
+        }
+    }
+
     /// Writes every key once. Returns the number of keys written per second.
     pub(crate) async fn fill(&self) -> Result<f64> {
         let began = Instant::now();

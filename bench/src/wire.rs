@@ -15,7 +15,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use h2::client::{ResponseFuture, SendRequest};
 use h2::{RecvStream, SendStream};
 use http::header::{CONTENT_TYPE, TE};
-use http::{HeaderMap, HeaderValue, Method, Request, Uri};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri};
 use prost::Message;
 use raftery_proto::etcdserverpb::{
     CompactionRequest, CompactionResponse, LeaseGrantRequest, LeaseGrantResponse,
@@ -75,6 +75,8 @@ struct MethodPaths {
 pub(crate) struct Connection {
     sender: SendRequest<Bytes>,
     paths: Rc<MethodPaths>,
+    /// Sent with each call.
+    pub(crate) token: Option<HeaderValue>,
 }
 
 impl Connection {
@@ -107,6 +109,7 @@ impl Connection {
         };
         Ok(Self {
             sender,
+            token: None,
             paths: Rc::new(MethodPaths {
                 put: path("/etcdserverpb.KV/Put")?,
                 range: path("/etcdserverpb.KV/Range")?,
@@ -158,6 +161,18 @@ impl Connection {
     ) -> Result<LeaseGrantResponse, CallError> {
         let url = self.paths.grant.clone();
         self.call(url, request).await
+    }
+
+    /// Calls a method of the Auth service.
+    pub(crate) async fn call_auth<A: Message + Default>(
+        &mut self,
+        method: &str,
+        request: &impl Message,
+    ) -> Result<A> {
+        let mut url = self.paths.put.clone().into_parts();
+        url.path_and_query = Some(format!("/etcdserverpb.Auth/{method}").parse()?);
+        let answer = self.call(url.try_into()?, request).await;
+        answer.with_context(|| format!("{method} failed"))
     }
 
     /// Reads a range as a stream of parts.
@@ -228,6 +243,9 @@ impl Connection {
         let headers = head.headers_mut();
         headers.insert(TE, HeaderValue::from_static("trailers"));
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+        if let Some(token) = &self.token {
+            headers.insert(HeaderName::from_static("token"), token.clone());
+        }
         Ok(self.sender.send_request(head, false)?)
     }
 }

@@ -11,6 +11,7 @@ use x509_parser::prelude::FromDer;
 use x509_parser::x509::SubjectPublicKeyInfo;
 
 const RSA: &str = "1.2.840.113549.1.1.1";
+const ECDSA: &str = "1.2.840.10045.2.1";
 const ED25519: &str = "1.3.101.112";
 pub(super) const P256: &str = "1.2.840.10045.3.1.7";
 pub(super) const P384: &str = "1.3.132.0.34";
@@ -89,15 +90,10 @@ pub(super) fn public_key(der: &[u8], family: Family) -> Option<Vec<u8>> {
     let info = certificate.map(|(_, certificate)| certificate.tbs_certificate.subject_pki);
     let (kind, key) = match info.or_else(|| Some(SubjectPublicKeyInfo::from_der(der).ok()?.1)) {
         Some(info) => {
-            let curve = info
-                .algorithm
-                .parameters
-                .as_ref()
-                .and_then(|curve| curve.as_oid().ok());
-            let kind = curve
-                .as_ref()
-                .unwrap_or(&info.algorithm.algorithm)
-                .to_id_string();
+            let mut kind = info.algorithm.algorithm.to_id_string();
+            if kind == ECDSA {
+                kind = info.algorithm.parameters?.as_oid().ok()?.to_id_string();
+            }
             (kind, info.subject_public_key.data.to_vec())
         }
         None => (RSA.to_owned(), der.to_vec()),

@@ -1,0 +1,7 @@
+//! Logins with passwords, and the tokens that they give.
+
+mod declared;
+mod jwt;
+mod load;
+mod member;
+mod passwords;
