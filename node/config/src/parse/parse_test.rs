@@ -265,7 +265,7 @@ fn errors_name_flag_and_value_in_one_line() {
         (
             &["--listen-client-urls=localhost:2379"],
             "--listen-client-urls: cannot listen on \"localhost:2379\": it doesn't start with \
-             http:// or https://",
+             http://, https://, unix:// or unixs://",
         ),
         (
             &["--initial-cluster-state=old"],

@@ -190,17 +190,13 @@ async fn calls_about_users_are_answered_as_by_etcd_without_any() -> Outcome {
         "role delete reader",
         "role grant-permission reader read key",
         "role revoke-permission reader key",
+        "auth enable",
     ] {
         assert_eq!(
             output(&ours, line).await?,
             output(&etcd, line).await?,
             "{line}"
         );
-    }
-    for line in ["auth enable", "user add root:word", "role add root"] {
-        let answer = output(&ours, line).await?;
-        assert!(answer.starts_with("exit code 1"), "{answer}");
-        assert!(answer.contains("has no users and roles"), "{answer}");
     }
     Ok(())
 }
