@@ -71,7 +71,7 @@ pub(crate) fn compute_status(
     let authorities = inputs.snapshot.credentials.authorities.as_ref();
     let recovery = recovery::recovery(view, goal);
     let auth = users_ready::auth(inputs, previous.auth.as_ref());
-    let demands_login = auth.as_ref().is_some_and(|auth| auth.enabled);
+    let is_auth_enabled = auth.as_ref().is_some_and(|auth| auth.enabled);
     let mut status = RaftClusterStatus {
         auth,
         lineage: leader
@@ -118,7 +118,7 @@ pub(crate) fn compute_status(
         },
         conditions: merge_conditions(
             &previous.conditions,
-            condition_values(inputs, &voters, demands_login),
+            condition_values(inputs, &voters, is_auth_enabled),
             goal.generation,
             now,
         ),
@@ -204,7 +204,7 @@ pub(crate) fn is_worth_writing(
 fn condition_values(
     inputs: &StatusInputs<'_>,
     voters: &[&MemberStatus],
-    demands_login: bool,
+    is_auth_enabled: bool,
 ) -> Vec<(&'static str, ConditionValue)> {
     let (mut ready, stalled) = (ready::condition(inputs), stalled::condition(inputs));
     let is_stalled = stalled.is_true == Some(true);
@@ -223,7 +223,7 @@ fn condition_values(
         ("PeersIdentified", peers_identified::condition(inputs)),
         (
             "ClientsAuthenticated",
-            clients_authenticated::condition(inputs, demands_login),
+            clients_authenticated::condition(inputs, is_auth_enabled),
         ),
     ];
     values.extend(users_ready::condition(inputs).map(|value| ("UsersReady", value)));

@@ -213,6 +213,7 @@ async fn more_open_access_waits_until_authentication_is_on() {
         spec["auth"] = json!({});
         world.edit(DEMO, json!({"spec": spec})).await;
         assert_eq!(world.hash(), before);
+        assert_eq!(world.api.count_events("TLS"), 0);
         declare(&mut world).await;
         world.reconcile("demo").await;
         assert_ne!(world.hash(), before);

@@ -13,9 +13,14 @@ pub(super) fn access(inputs: &StatusInputs<'_>) -> Option<ClientAccess> {
 }
 
 /// Reports the weakest way that the spec asks for or that a pod still serves.
-pub(super) fn condition(inputs: &StatusInputs<'_>, demands_login: bool) -> ConditionValue {
+pub(super) fn condition(inputs: &StatusInputs<'_>, is_auth_enabled: bool) -> ConditionValue {
     let wanted = inputs.desired.spec.client_access.unwrap_or_default();
-    let allows = |way| wanted == way || inputs.snapshot.served_access().any(|served| served == way);
+    // With spec.auth, a new cluster serves nobody before it has its users, and the way of the spec
+    // reaches the pods of an older one only afterwards.
+    let has_auth = inputs.desired.spec.auth.is_some();
+    let demands_login = is_auth_enabled || (has_auth && !inputs.plan.notes.founded);
+    let wanted = Some(wanted).filter(|_| demands_login || !has_auth);
+    let allows = |way| wanted == Some(way) || inputs.snapshot.served_access().any(|it| it == way);
     let risk = "whoever can connect to port 2379 can read and change all data";
     if demands_login && allows(ClientAccess::Plaintext) {
         let message = "clients need a password, but passwords and data are not encrypted";
