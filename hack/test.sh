@@ -109,7 +109,7 @@ step "building the tests" hack/nextest.sh --no-run
 step "building the end-to-end tests" hack/nextest.sh --no-run --test processes --test kubernetes
 suite "unit tests and simulations" "${unit[@]}"
 suite "tests with processes" hack/nextest.sh --test processes --profile processes
-check "the guides for backups and for the move from etcd" tests/manual/local-guides.sh
+check "the guides that need no Kubernetes" tests/manual/local-guides.sh
 # These need root or Go.
 suite "MongoDB's first start and volume" hack/nextest.sh --test mongodb --run-ignored only
 start_mutants

@@ -111,6 +111,10 @@ fn urls(args: &NodeArgs, variable: Option<&str>) -> Vec<String> {
 }
 
 fn parse(url: &str) -> Result<Uri> {
+    anyhow::ensure!(
+        !url.starts_with("unix:/") && !url.starts_with("unixs:/"),
+        "the endpoint {url:?} is a Unix socket, which raftery can't use; name an http:// or https:// URL"
+    );
     let invalid = || format!("the endpoint {url:?} is invalid; write it like https://node-1:2379");
     let uri: Uri = url.parse().ok().with_context(invalid)?;
     let (host, authority) = uri.host().zip(uri.authority()).with_context(invalid)?;

@@ -33,6 +33,7 @@ use raftery_replica::pool::Pool;
 use tonic::Status;
 
 use self::answers::Form;
+pub(crate) use self::browsers::may_call_grpc;
 use self::errors::refusal;
 use self::requests::Requests;
 use self::resources::{Resources, THREADS_MAX};

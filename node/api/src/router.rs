@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
-use axum::http::header::ORIGIN;
 use axum::http::{Request, Response};
 use futures::FutureExt;
 use futures::future::Either;
@@ -14,7 +13,7 @@ use raftery_tls::Remote;
 use tower::Service;
 
 use crate::entrance::{Call, Entrance};
-use crate::json::Gateway;
+use crate::json::{Gateway, may_call_grpc};
 use crate::methods::Method;
 use crate::server::Services;
 use crate::unknown_path;
@@ -116,8 +115,8 @@ impl ClientServices {
         request: Request<Body>,
     ) -> Either<impl Future<Output = Result<Response<Body>, Infallible>> + Send + use<>, Call> {
         let is_grpc = Method::find(request.uri().path()).is_some();
-        // Only browsers send an origin. A page must not get past the gateway's settings by posting a gRPC message.
-        if is_grpc && self.protocols != Protocols::Http && !request.headers().contains_key(ORIGIN) {
+        let config = self.entrance.handle().config();
+        if is_grpc && self.protocols != Protocols::Http && may_call_grpc(config, &request) {
             return Either::Left(self.entrance.call(request));
         }
         if is_grpc || self.protocols == Protocols::Grpc {

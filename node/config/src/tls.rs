@@ -266,10 +266,11 @@ fn https_url(urls: &Option<ListenUrls>) -> Option<&ListenUrl> {
     urls.as_ref()?.0.iter().find(|url| url.is_https())
 }
 
+/// A Unix socket doesn't count: the permissions of its file protect it.
 fn has_http_url(urls: &Option<ListenUrls>) -> bool {
     urls.iter()
         .flat_map(|urls| &urls.0)
-        .any(|url| !url.is_https())
+        .any(|url| !url.is_https() && url.tcp_address().is_some())
 }
 
 #[cfg(test)]

@@ -19,6 +19,8 @@ use crate::worker::Worker;
 
 /// A login is refused after this time. etcd's clients usually give up after 5 s.
 const LOGIN_TIME_MAX: Duration = Duration::from_secs(4);
+/// How long a login waits for a leader. etcdctl gives up after 2 s.
+const ELECTION_WAIT: Duration = Duration::from_secs(1);
 /// The most passwords that wait for their check. Equal ones count once.
 const QUEUED_MAX: u64 = 1_024;
 
@@ -50,8 +52,35 @@ impl Logins {
     /// # Errors
     /// With etcd's error for a failed login, as a linearizable read, or if too many others log in.
     pub async fn log_in(&self, name: &str, password: &[u8]) -> Result<String, LoginError> {
-        let deadline = Instant::now() + LOGIN_TIME_MAX;
-        self.catch_up(deadline).await?;
+        let began = Instant::now();
+        let deadline = began + LOGIN_TIME_MAX;
+        let patience = if self.handle.has_leader() {
+            deadline
+        } else {
+            began + ELECTION_WAIT
+        };
+        match self.catch_up(patience).await {
+            Ok(()) => self.check_password(name, password, deadline).await,
+            // Snapshots and serializable reads need no quorum. They return data that is as old as the users here.
+            Err(RequestError::NoLeader) => {
+                match self.check_password(name, password, deadline).await {
+                    // The user or the password may be newer.
+                    Err(LoginError::Request(
+                        RequestError::Auth(AuthError::LoginFailed) | RequestError::PoolFull(_),
+                    )) => Err(RequestError::NoLeader.into()),
+                    other => other,
+                }
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    async fn check_password(
+        &self,
+        name: &str,
+        password: &[u8],
+        deadline: Instant,
+    ) -> Result<String, LoginError> {
         // The token gets the revision of the hash that is checked. So a change of the password during the
         // check ends the token.
         let auth = self.handle.auth();

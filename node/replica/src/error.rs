@@ -129,7 +129,7 @@ pub enum RequestError {
     Auth(#[from] AuthError),
     /// The login of a stream has ended, or lost a right that the stream uses. Clients open the stream again, and
     /// then get the exact error.
-    #[error("the user of this stream has lost a right that it uses, or has a new password")]
+    #[error("users or roles have changed, and this stream no longer has a right that it uses")]
     RightLost,
     /// The leader refused a request that this member had forwarded. The client gets the leader's own
     /// code and message.

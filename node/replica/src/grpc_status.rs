@@ -117,6 +117,7 @@ fn auth_code(error: AuthError) -> Code {
         | AuthError::LoginFailed
         | AuthError::OldRevision
         | AuthError::PermissionNotGiven
+        | AuthError::NameTooLong
         | AuthError::InvalidChange => Code::InvalidArgument,
         AuthError::InvalidToken => Code::Unauthenticated,
         AuthError::PermissionDenied => Code::PermissionDenied,

@@ -15,10 +15,9 @@ use raftery_store::{
     Store, TxnOp, TxnRequestOp, WriteOp,
 };
 
+use crate::key::Key;
 use crate::users::{User, UserChange};
 
-/// Only a few, so that clients access the same ones.
-const KEYS: u8 = 8;
 /// Usual size of a value, so that logs fill several segments.
 const VALUE_BYTES: usize = 64;
 /// Maximum size of the occasional large value, which fills several sectors.
@@ -30,30 +29,7 @@ const HELD_LEASES: usize = 3;
 /// Their time to live in seconds.
 const TTL_S: u64 = 1;
 
-/// A register, which is a key of the store.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Key(pub(crate) u8);
-
 impl Key {
-    pub(crate) const COUNT: usize = KEYS as usize;
-
-    pub(crate) fn random(rng: &mut Rng) -> Self {
-        Self(rng.u8(0..KEYS))
-    }
-
-    pub(crate) fn place(self) -> usize {
-        self.0.into()
-    }
-
-    /// The store's key for the register.
-    pub(crate) fn name(self) -> Bytes {
-        Bytes::from(format!("register {}", self.0))
-    }
-
-    fn of(name: &[u8]) -> Option<Self> {
-        name.last().map(|digit| Self(digit - b'0'))
-    }
-
     /// Returns the register's value in `store`.
     pub(crate) fn read(self, store: &Store<MemFs>) -> Result<Value, ReadError> {
         let found = store.range(&RangeOp::new(KeyRange::Key(self.name())))?;

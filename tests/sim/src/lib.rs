@@ -45,6 +45,7 @@ mod disk;
 mod expected_disk;
 mod faults;
 mod invariants;
+mod key;
 mod lease_work;
 mod member;
 mod model;

@@ -9,9 +9,10 @@ use raftery_raft::{
 };
 use raftery_state::{CommandStreams, EntryWaiters, LeaseClock, LogRetention, State};
 
-use crate::clients::{Key, Write};
+use crate::clients::Write;
 use crate::clock::Clock;
 use crate::disk::Disk;
+use crate::key::Key;
 use crate::lease_work::LeaseWork;
 use crate::queue::Event;
 use crate::store_maintenance::StoreMaintenance;

@@ -12,7 +12,8 @@ use raftery_state::command::{self, Command};
 use raftery_store::{Event, KeyRange, KeyValue, RangeOp};
 
 use self::rights::Rights;
-use crate::clients::{Key, Operation, Value, Write, WriteId};
+use crate::clients::{Operation, Value, Write, WriteId};
+use crate::key::Key;
 
 /// A register that has a value.
 #[derive(Clone, Copy, Debug)]

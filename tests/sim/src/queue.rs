@@ -5,7 +5,8 @@ use std::collections::BinaryHeap;
 
 use raftery_raft::{Entry, Instant, LogId, MemberId, PeerMessage, ReadId};
 
-use crate::clients::{Key, Write};
+use crate::clients::Write;
+use crate::key::Key;
 use crate::streams::Forwarding;
 
 /// An event. `process` is the number of the process that the event is meant for. If the member

@@ -10,7 +10,7 @@ use raftery_state::auth::{
     Access, Auth, AuthChange, Login, PasswordHash, Permission, Proof, ROOT, TokenKey,
 };
 
-use crate::clients::Key;
+use crate::key::Key;
 
 /// The user root comes first. It is never deleted, and never loses its role.
 const USERS: [&str; 3] = [ROOT, "alice", "bob"];

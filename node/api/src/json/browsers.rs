@@ -2,14 +2,27 @@
 
 use axum::body::Body;
 use axum::http::header::{
-    ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN, HOST,
-    ORIGIN, VARY,
+    ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
+    CONTENT_TYPE, HOST, ORIGIN, VARY,
 };
 use axum::http::uri::Scheme;
 use axum::http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
 use axum::response::IntoResponse;
+use raftery_config::NodeConfig;
 
 use crate::server::http1::Http1Link;
+
+/// Returns false if a page tries to get past these settings by posting a gRPC message. A proxy for gRPC-Web passes
+/// the origin on, but with gRPC's content type, which a page can only send to its own host.
+pub(crate) fn may_call_grpc(config: &NodeConfig, request: &Request<Body>) -> bool {
+    let is_grpc = |kind: &HeaderValue| {
+        let rest = kind.as_bytes().strip_prefix(b"application/grpc");
+        rest.is_some_and(|rest| matches!(rest, [] | [b'+' | b';', ..]))
+    };
+    !request.headers().contains_key(ORIGIN)
+        || (request.headers().get(CONTENT_TYPE).is_some_and(is_grpc)
+            && refuse_host(&config.host_whitelist, request).is_none())
+}
 
 /// Returns the refusal for a plaintext request whose host isn't listed. A page whose own name leads to this
 /// node (DNS rebinding) sends that name.

@@ -259,3 +259,22 @@ async fn without_the_gateway_no_page_reaches_a_service() {
         .await;
     assert_eq!(answer.status(), 404);
 }
+
+#[tokio::test]
+async fn a_proxy_may_pass_an_origin_to_a_listed_host() {
+    let config = NodeConfig {
+        host_whitelist: vec!["listed".to_owned()],
+        ..NodeConfig::default()
+    };
+    let member = TestMember::with_config(config).await;
+    let revision = member.handle.header().revision;
+    for (host, puts) in [("other", 0), ("listed", 1)] {
+        let put = Body::from(&b"\0\0\0\0\x03\x0a\x01a"[..]);
+        let request = Request::post(format!("http://{host}/etcdserverpb.KV/Put"))
+            .header("origin", "https://example.com")
+            .header("content-type", "application/grpc")
+            .body(tonic::body::Body::new(put));
+        let Ok(_) = member.channel().call(request.unwrap()).await;
+        assert_eq!(member.handle.header().revision, revision + puts, "{host}");
+    }
+}

@@ -216,10 +216,14 @@ fn a_prefix_ends_where_etcd_ends_it() {
 }
 
 #[test]
-fn users_are_limited_in_size() {
-    let auth = changed(&enabled(), [add_user(&"a".repeat(AUTH_BYTES_MAX / 2))]);
-    let more = auth.apply(add_user(&"b".repeat(AUTH_BYTES_MAX / 2)));
-    assert_eq!(more.err(), Some(AuthError::TooLarge));
+fn users_and_their_names_are_limited_in_size() {
+    let long = |number: usize| add_user(&format!("{number:04096}"));
+    let auth = changed(&enabled(), (0..991).map(long));
+    assert_eq!(auth.apply(long(991)).err(), Some(AuthError::TooLarge));
+    let name = "n".repeat(4_097);
+    for change in [add_user(&name), add_role(&name)] {
+        assert_eq!(enabled().apply(change).err(), Some(AuthError::NameTooLong));
+    }
 }
 
 #[test]

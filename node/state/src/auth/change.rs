@@ -12,6 +12,9 @@ use super::role::{Permission, Role};
 use super::secret::{PasswordHash, TokenKey};
 use super::{AUTH_BYTES_MAX, Auth, ROOT, User};
 
+/// A token contains its user's name, and must fit into the metadata of a request. etcd's files allow 32 KiB.
+const NAME_BYTES_MAX: usize = 4 << 10;
+
 /// A change of users or roles. Log entries contain it, so new variants go at the end.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "all but the last are etcd's calls")]
@@ -91,6 +94,7 @@ impl Auth {
             AuthChange::Disable => (self.token_key, self.tokens_from) = (None, next_revision),
             AuthChange::AddUser { name, password } => {
                 require(!name.is_empty(), AuthError::UserEmpty)?;
+                require(name.len() <= NAME_BYTES_MAX, AuthError::NameTooLong)?;
                 require(self.user(&name).is_none(), AuthError::UserExists)?;
                 let user = User {
                     password,
@@ -122,6 +126,7 @@ impl Auth {
             }
             AuthChange::AddRole { role } => {
                 require(!role.is_empty(), AuthError::RoleEmpty)?;
+                require(role.len() <= NAME_BYTES_MAX, AuthError::NameTooLong)?;
                 require(self.role(&role).is_none(), AuthError::RoleExists)?;
                 self.roles.insert(role.into(), Arc::default());
             }

@@ -1,7 +1,7 @@
 //! The errors of users and roles.
 
 /// Why a request or a change was refused. Clients recognise these texts, which are etcd's, except the last
-/// two.
+/// three.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the texts say it")]
 pub enum AuthError {
@@ -39,6 +39,8 @@ pub enum AuthError {
     PermissionNotGranted,
     #[error("invalid auth management")]
     InvalidChange,
+    #[error("the name is longer than 4 KiB")]
+    NameTooLong,
     #[error("users and roles would take more than 4 MiB; delete some, or grant fewer ranges")]
     TooLarge,
     #[error("users and roles need Raftery 0.6.0 or later on all members; finish the upgrade first")]

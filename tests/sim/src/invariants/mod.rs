@@ -26,8 +26,9 @@ use raftery_fs::MemFs;
 use raftery_raft::{Entry, HardState, Instant, LogId, LogIndex, MemberId, ReadId, Term};
 use raftery_state::State;
 
-use crate::clients::{Key, RequestId, Value, Write, WriteId};
+use crate::clients::{RequestId, Value, Write, WriteId};
 use crate::expected_disk::ExpectedDisk;
+use crate::key::Key;
 use crate::member::Running;
 
 /// An observation in the simulated cluster.

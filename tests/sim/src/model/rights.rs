@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use raftery_state::auth::{Access, Auth, AuthChange, ROOT};
 
-use crate::clients::{Key, Operation, Write};
+use crate::clients::{Operation, Write};
+use crate::key::Key;
 
 /// The access to each range of keys.
 type Grants = BTreeMap<(Bytes, Bytes), Access>;

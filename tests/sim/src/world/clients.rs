@@ -7,9 +7,10 @@ use raftery_store::WriteResult;
 
 use super::scenario::Clients;
 use super::{BrokenProperty, World};
-use crate::clients::{Key, Write};
+use crate::clients::Write;
 use crate::faults::micros;
 use crate::invariants::Observation;
+use crate::key::Key;
 use crate::queue::Event;
 
 impl World<'_> {

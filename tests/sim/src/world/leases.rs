@@ -9,8 +9,9 @@ use raftery_state::command::{self, Command, NO_CLIENT};
 
 use super::crash::Crash;
 use super::{BrokenProperty, World};
-use crate::clients::{Key, Write};
+use crate::clients::Write;
 use crate::invariants::Observation;
+use crate::key::Key;
 use crate::queue::Event;
 
 /// How often a leader looks for expired leases, as in the server.

@@ -50,39 +50,17 @@ fn the_documentation_lists_exactly_the_known_differences() -> Outcome {
     Ok(())
 }
 
-/// Returns the calls in the table of missing calls, as paths.
-fn missing_calls() -> Result<BTreeSet<String>> {
-    let mut calls = BTreeSet::new();
-    for line in section("### Missing calls")? {
-        let mut cells = line.split('|').map(str::trim).skip(1);
-        let (Some(service), Some(methods)) = (cells.next(), cells.next()) else {
-            continue;
-        };
-        let methods = methods.split('`').skip(1).step_by(2);
-        calls.extend(methods.map(|method| format!("/etcdserverpb.{service}/{method}")));
-    }
-    Ok(calls)
-}
-
 #[tokio::test(flavor = "multi_thread")]
-async fn missing_calls_and_shared_metrics_are_as_documented() -> Outcome {
+async fn all_calls_answer_and_shared_metrics_are_as_documented() -> Outcome {
     let both = SideBySide::start(1).await?;
-    let documented = missing_calls()?;
     for call in CALLS {
         let (etcd, raftery) = (
             code(&both.etcd, call).await,
             code(&both.raftery, call).await,
         );
         assert_ne!(etcd, Code::Unimplemented, "{call}");
-        let is_missing = raftery == Code::Unimplemented;
-        assert_eq!(
-            is_missing,
-            documented.contains(*call),
-            "{call}: {raftery:?}"
-        );
+        assert_ne!(raftery, Code::Unimplemented, "{call}");
     }
-    let known: BTreeSet<String> = CALLS.iter().map(ToString::to_string).collect();
-    assert!(documented.is_subset(&known), "{documented:?}");
 
     let [theirs, ours] = [metrics(&both.etcd).await?, metrics(&both.raftery).await?];
     let shared: Vec<&String> = theirs.intersection(&ours).collect();

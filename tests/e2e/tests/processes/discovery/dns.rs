@@ -62,7 +62,13 @@ impl Dns {
         std::thread::spawn(move || {
             let mut query = [0; 512];
             while let Ok((_, client)) = socket.recv_from(&mut query) {
-                let _ = socket.send_to(&answer(&query, &records.lock().unwrap()), client);
+                let _ = socket.send_to(
+                    &answer(
+                        &query,
+                        &records.lock().expect("no holder of the lock panics"),
+                    ),
+                    client,
+                );
             }
         });
         Ok(dns)
@@ -76,14 +82,17 @@ impl Dns {
             target.push(label.len() as u8);
             target.extend(label.bytes());
         }
-        self.0.lock().unwrap().extend([
-            (service.to_owned(), TYPE_SRV, target),
-            (host.to_owned(), TYPE_A, address.octets().into()),
-        ]);
+        self.0
+            .lock()
+            .expect("no holder of the lock panics")
+            .extend([
+                (service.to_owned(), TYPE_SRV, target),
+                (host.to_owned(), TYPE_A, address.octets().into()),
+            ]);
     }
 
     pub(super) fn clear(&self) {
-        self.0.lock().unwrap().clear();
+        self.0.lock().expect("no holder of the lock panics").clear();
     }
 }
 

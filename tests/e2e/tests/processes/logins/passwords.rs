@@ -347,3 +347,31 @@ async fn no_secret_reaches_the_log_or_the_status_or_a_metric() -> Outcome {
     );
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_password_saves_a_snapshot_without_a_quorum() -> Outcome {
+    let mut cluster = cluster(3)?;
+    start_with_root(&mut cluster).await?;
+    let survivor = Member::of(&cluster.nodes[0])?;
+    survivor.wait_for_login().await?;
+    cluster.nodes[1].kill()?;
+    cluster.nodes[2].kill()?;
+    let refuses = async || {
+        let refused = refusal(survivor.log_in("root", "wrong").await);
+        ensure!(refused == "etcdserver: no leader", "{refused}");
+        Ok(())
+    };
+    wait::until("the survivor knows no leader", TIMEOUT, refuses).await?;
+    let file = cluster.directory().join("saved.db");
+    let etcdctl = raftery_e2e::etcd::Etcdctl::new(&[cluster.nodes[0].client_url()]);
+    let save = [
+        AS_ROOT,
+        "--dial-timeout=20s",
+        "snapshot",
+        "save",
+        &file.to_string_lossy(),
+    ];
+    etcdctl.run(&save).await?;
+    assert_eq!(file.metadata()?.len() % 512, 32);
+    Ok(())
+}
