@@ -53,7 +53,7 @@ pub(crate) use notes::{Contender, OperatorNotes, Release};
 pub(crate) use options::OptionsSpec;
 pub(crate) use pod_template::PodTemplate;
 pub(crate) use recovery::{RecoveryStatus, SurvivorStatus};
-pub(crate) use size::{Size, parse_bytes, parse_millis};
+pub(crate) use size::{Size, parse_bytes, parse_millis, with_unit};
 pub(crate) use status::{Handled, RaftClusterStatus};
 pub(crate) use storage::{QUOTA_BYTES_DEFAULT, WhenDeleted, fitting_quota};
 pub(crate) use version::{OPERATOR_VERSION, V0_2, V0_3, V0_4, V0_5, V0_6, is_at_least, minor};

@@ -91,7 +91,7 @@ impl<const MIN: i64, const MAX: i64> JsonSchema for Size<MIN, MAX> {
 }
 
 /// Returns the bytes in the largest binary unit that leaves no fraction.
-fn with_unit(bytes: i64) -> String {
+pub(crate) fn with_unit(bytes: i64) -> String {
     let units = BINARY_UNITS.into_iter().zip(1..);
     let fitting = units.take_while(|(_, power)| bytes.trailing_zeros() >= 10 * power);
     let (unit, power) = fitting.last().unwrap_or(("", 0));

@@ -74,7 +74,7 @@ async fn a_volume_that_somebody_else_has_grown_is_a_warning() {
     assert_eq!(world.stalled("demo").0, "NotStalled");
     assert_eq!(world.condition("demo", "StorageFits").0, "VolumeLarger");
     let requests = claim_template(&world)["spec"]["resources"]["requests"].take();
-    assert_eq!(requests["storage"], (16_u64 << 30).to_string());
+    assert_eq!(requests["storage"], "16Gi");
     assert_eq!(world.object(CLAIM)["spec"]["resources"]["requests"], size);
 }
 

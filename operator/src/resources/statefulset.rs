@@ -19,7 +19,7 @@ use super::names::{
     peers_service_name, pod_selector,
 };
 use super::pod::{DATA_VOLUME, pod_template};
-use crate::api::{DesiredCluster, parse_bytes};
+use crate::api::{DesiredCluster, parse_bytes, with_unit};
 use crate::template::{Template, fingerprint};
 
 pub(crate) fn statefulset(
@@ -99,7 +99,7 @@ pub(crate) fn claim_template(
     grown_bytes: Option<i64>,
 ) -> PersistentVolumeClaim {
     let storage = &desired.spec.storage;
-    let size = grown_bytes.map_or_else(|| storage.size.text(), |bytes| bytes.to_string());
+    let size = grown_bytes.map_or_else(|| storage.size.text(), with_unit);
     let mut claim = PersistentVolumeClaim {
         metadata: claim_metadata(desired, DATA_VOLUME.to_owned(), COMPONENT_NODE),
         spec: Some(claim_spec(&size, storage.storage_class_name.clone())),
