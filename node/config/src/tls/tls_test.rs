@@ -106,3 +106,10 @@ fn settings_that_protect_too_little_cause_a_warning() {
         );
     }
 }
+
+#[test]
+fn a_unix_socket_beside_tls_causes_no_warning() {
+    let urls = "listen-client-urls: 'https://0.0.0.0:1,unix:///run/clients.sock'";
+    let tls = config(&[urls, "managed: true, trusted-ca-file: a"]).unwrap();
+    assert_eq!(tls.warnings, [""; 0]);
+}
