@@ -71,7 +71,7 @@ fuzz-files() {
   grep '^figure: ' "$STEP_LOG" || die "fuzz-files: the test didn't run"
 }
 
-# Gives the decoder of the JSON gateway random documents, for an hour or for FOR=seconds.
+# Feeds random documents to the decoder of the JSON gateway, for an hour or for FOR=seconds.
 fuzz-json() {
   RAFTERY_FUZZ_SECONDS=${FOR:-3600} step "random JSON" "${cargo_tests[@]}" --lib -- --show-output no_json_document_harms
   grep '^figure: ' "$STEP_LOG" || die "fuzz-json: the test didn't run"

@@ -111,7 +111,7 @@ pub(crate) fn sending(file: &[u8], revision: i64, has_leader: bool) -> Router {
         )
 }
 
-/// What the members of one cluster have imported, and whether authentication is on.
+/// The imported data of one cluster, and whether authentication is on.
 #[derive(Clone, Default)]
 pub(crate) struct Imported(Arc<Mutex<(Progress, Vec<Bytes>)>>, Arc<AtomicBool>);
 

@@ -36,7 +36,7 @@ struct ClientServices {
     protocols: Protocols,
 }
 
-/// What a port for clients serves. `--listen-client-http-urls` separates the two protocols.
+/// The protocols that a port for clients serves. `--listen-client-http-urls` separates the two.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Protocols {
     Both,

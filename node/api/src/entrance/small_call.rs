@@ -25,7 +25,7 @@ use crate::server::framing::grpc_frame_head;
 /// The future of a call's response.
 pub(crate) type Call = BoxFuture<Response<Body>, Infallible>;
 
-/// Starts a call of Range, Put or Txn. Gives the client back for other methods and for incomplete or compressed
+/// Starts a call of Range, Put or Txn. Returns the client for other methods and for incomplete or compressed
 /// requests, whose content is unchanged then.
 pub(crate) fn start(
     kv: &Arc<KvService>,

@@ -44,7 +44,7 @@ struct Answers {
     form: Form,
     message: MessageType,
     body: Body,
-    /// What has arrived and isn't converted yet.
+    /// Received bytes that aren't converted yet.
     arrived: Bytes,
     /// The message of which a part was returned.
     unfinished: Option<Encoder>,

@@ -32,7 +32,7 @@ pub(super) enum Pause {
 pub(super) struct Encoder {
     /// The messages that have begun and not ended, the outermost first.
     open: Vec<OpenMessage>,
-    /// What is left of a field of the type `bytes`.
+    /// The unconverted rest of a field of the type `bytes`.
     unwritten_bytes: usize,
 }
 

@@ -18,7 +18,7 @@ use crate::methods::METHODS;
 
 /// The largest document that a node takes by default.
 const DOCUMENT_BYTES_MAX: usize = 6 << 20;
-/// What the test itself needs for a few copies of the largest document, and as much again.
+/// Twice the memory that the test itself needs for its copies of the largest document.
 const PEAK_GROWTH_MIB_MAX: u64 = 128;
 /// Documents up to this size are also compared with what serde_json reads.
 const COMPARED_BYTES_MAX: usize = 16 << 10;

@@ -1,4 +1,4 @@
-//! What the tests beside etcd can't show: the limits, the pools, and the intended differences.
+//! Tests the gateway's limits, its pools, and its intended differences from etcd.
 
 use std::convert::Infallible;
 use std::time::Duration;

@@ -36,7 +36,7 @@ pub(super) struct Requests {
     message: MessageType,
     body: Body,
     is_http1: bool,
-    /// What has arrived after the last document.
+    /// Bytes that have arrived after the last document.
     arrived: Bytes,
     has_ended: bool,
 }

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 /// Limit on the objects and lists within each other. It permits every transaction that gRPC permits.
 const DEPTH_MAX: usize = 160;
 
-/// What is wrong with a document.
+/// The reason why a document is invalid.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct BadJson(pub(super) String);

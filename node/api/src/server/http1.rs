@@ -1,4 +1,4 @@
-//! What the requests on a connection of HTTP/1 know about it.
+//! Links requests to their HTTP/1 connection.
 //!
 //! The HTTP library makes one chunk of each frame of a body, and keeps the frame until the client has taken all of
 //! it. A pool can get the memory of a large chunk back only by closing the connection.
