@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
 """write-samples.py NODE ETCDCTL DIRECTORY SAMPLE...: lets a released raftery-node write samples of its data.
 
-The samples are cluster, tombstones, imported and recovered. The last two need version 0.5.0 or later, and etcd
-beside ETCDCTL. The first takes about six minutes, which the ledger needs to fill its first block. See README.md.
+The samples are cluster, tombstones, imported, recovered and users. imported and recovered need version 0.5.0 or later,
+and etcd beside ETCDCTL. users needs 0.6.0 or later. cluster takes about six minutes, which the ledger needs to fill its
+first block. See README.md.
 """
 import json
 import shutil
@@ -22,6 +23,7 @@ YEAR_S = 365 * 24 * 3600
 LEDGER_BATCHES = 270
 # e2a9e84 has no such flag: its segments have 64 MiB. It has no leases either.
 IS_FIRST_RELEASE = b"--segment-bytes" not in subprocess.check_output([NODE, "--help"])
+AS_ROOT = "--user=root:root-password"
 HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
@@ -33,6 +35,7 @@ class Member:
         self.peer_url, self.url = f"http://{host}:11480", f"http://{host}:11479"
         self.metrics_url = f"http://{host}:11481"
         self.process = None
+        self.login: list[str] = []
 
     def start(self, members, *more):
         flags = {
@@ -63,8 +66,16 @@ class Member:
 
     def ctl(self, *arguments, lines=""):
         command = [ETCDCTL, f"--endpoints={self.url}", "--command-timeout=20s", "--write-out=json", *arguments]
-        output = subprocess.check_output(command, input=lines.encode())
-        return output if arguments[0] in ("compaction", "snapshot") else json.loads(output)
+        output = subprocess.check_output([*command, *self.login], input=lines.encode())
+        return output if arguments[0] in ("auth", "compaction", "snapshot") else json.loads(output)
+
+    def attempt(self, arguments: list[str], refusal: str | None) -> dict[str, object]:
+        """Checks that a command succeeds, or fails with this message. Returns both for expected.json."""
+        command = [ETCDCTL, f"--endpoints={self.url}", *arguments]
+        result = subprocess.run(command, capture_output=True, text=True, check=False)
+        if (result.returncode == 0) != (refusal is None) or (refusal or "") not in result.stderr:
+            sys.exit(f"{arguments}: expected {refusal or 'success'}, but found: {result.stderr or 'success'}")
+        return {"arguments": arguments, "refusal": refusal}
 
     def wait_until_ready(self):
         for _ in range(300):
@@ -94,12 +105,13 @@ class Member:
         return f"{self.ctl('lease', 'grant', str(years * YEAR_S + 1800))['ID']:x}"
 
 
-def pack(name, root, members, commands):
-    """Records the first member's answers, kills all members and packs their directories."""
+def pack(name: str, root: Path, members: list[Member], commands: list[list[str]], **more: object) -> None:
+    """Records the first member's answers and `more`, kills all members and packs their directories."""
     expected = {
         "members": [{"name": it.name, "peer_url": it.peer_url} for it in members],
         "answers": [{"arguments": it, "output": members[0].ctl(*it)} for it in commands],
         "ledger": members[0].http("/ledger?from=0&limit=1000")["rows"],
+        **more,
     }
     for member in members:
         member.kill()
@@ -230,6 +242,87 @@ def recovered(root: Path, members: list[Member]) -> None:
     pack("recovered", root, [survivor], commands)
 
 
+def users(root: Path, members: list[Member]) -> None:
+    """The checkpoint has users and roles. Changes of them, and writes with a login, follow it."""
+    start(members, "--bcrypt-cost=4")
+    first = members[0]
+    # The members must first agree on a cluster version that has users.
+    time.sleep(5)
+
+    def add(name: str, role: str) -> None:
+        first.ctl("user", "add", f"{name}:{name}-password")
+        first.ctl("user", "grant-role", name, role)
+
+    def login(name: str) -> str:
+        return f"--user={name}:{name}-password"
+
+    for role in ("root", "reading", "writing"):
+        first.ctl("role", "add", role)
+    first.ctl("role", "grant-permission", "reading", "read", "app/", "--prefix")
+    first.ctl("role", "grant-permission", "reading", "read", "revoked")
+    first.ctl("role", "grant-permission", "writing", "readwrite", "app/", "--prefix")
+    first.ctl("role", "grant-permission", "writing", "write", "range/b", "range/d")
+    add("root", "root")
+    add("writer", "writing")
+    for name in ("reader", "changed", "deleted", "demoted"):
+        add(name, "reading")
+    first.ctl("user", "add", "certified", "--no-password")
+    first.ctl("auth", "enable")
+    first.login = [AS_ROOT]
+    leases = [first.grant(1)]
+    first.put([("leased/old", "from before the checkpoint")], lease=leases[0])
+    # A full segment causes a checkpoint.
+    for step in range(3):
+        first.put([(f"filler/{step}/{key}", "x" * 8192) for key in range(50)])
+    first.delete("filler/")
+    first.compact()
+    time.sleep(10)
+    first.ctl("user", "passwd", "changed", "--interactive=false", lines="another-password\n")
+    first.ctl("user", "delete", "deleted")
+    first.ctl("role", "revoke-permission", "reading", "revoked")
+    # The last member misses the last writes, so a later build has to execute their entries.
+    members[2].kill()
+    time.sleep(3)
+    first.ctl("user", "revoke-role", "demoted", "reading")
+    first.ctl("role", "add", "late")
+    first.ctl("role", "grant-permission", "late", "read", "x", "--from-key")
+    add("late", "late")
+    first.login = [login("writer")]
+    leases.append(first.grant(2))
+    first.put([("app/leased", "from writer")], lease=leases[1])
+    first.ctl("put", "app/lasting", "from writer")
+    first.login = [AS_ROOT]
+
+    # No attempt changes a key, so tests can repeat them. Deleting a missing key needs the right to write.
+    denied, failed = "permission denied", "authentication failed"
+    attempts = [
+        (["get", "app/lasting"], "user name is empty"),
+        (["--user=root:wrong", "get", "app/lasting"], failed),
+        ([login("reader"), "get", "app/", "--prefix"], None),
+        ([login("reader"), "put", "app/lasting", "from reader"], denied),
+        ([login("reader"), "get", "revoked"], denied),
+        ([login("reader"), "user", "list"], denied),
+        ([login("writer"), "get", "app/lasting"], None),
+        ([login("writer"), "del", "app/missing"], None),
+        ([login("writer"), "del", "range/b"], None),
+        ([login("writer"), "del", "range/d"], denied),
+        ([login("writer"), "get", "range/b"], denied),
+        ([login("changed"), "get", "app/lasting"], failed),
+        (["--user=changed:another-password", "get", "app/lasting"], None),
+        ([login("deleted"), "get", "app/lasting"], failed),
+        ([login("demoted"), "get", "app/lasting"], denied),
+        ([login("late"), "get", "z"], None),
+        ([login("late"), "get", "app/lasting"], denied),
+        ([login("certified"), "get", "app/lasting"], "password was given for no password user"),
+    ]
+    recorded = [first.attempt(*it) for it in attempts]
+    commands = [*questions(first, leases), ["user", "list"], ["role", "list"]]
+    commands += [["user", "get", name] for name in first.ctl("user", "list")["users"]]
+    commands += [["role", "get", name] for name in first.ctl("role", "list")["roles"]]
+    first.ctl("snapshot", "save", str(root / "saved.db"))
+    pack("users", root, members, commands, login=AS_ROOT, attempts=recorded)
+
+
 def first_release(root, members):
     start(members)
     first = members[0]
@@ -291,6 +384,7 @@ SAMPLES = {
     "tombstones": (tombstones, (4,)),
     "imported": (imported, (11, 12, 13)),
     "recovered": (recovered, (14, 15, 16)),
+    "users": (users, (17, 18, 19)),
 }
 if not sys.argv[4:] or not set(sys.argv[4:]) <= SAMPLES.keys():
     sys.exit(__doc__)

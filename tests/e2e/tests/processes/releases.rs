@@ -7,7 +7,7 @@ use std::fs::File;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use raftery_e2e::bare::{Cluster, Node};
 use raftery_e2e::environment::checkout;
 use raftery_e2e::etcd::Etcdctl;
@@ -31,6 +31,10 @@ struct Expected {
     answers: Vec<ExpectedAnswer>,
     /// The rows of `GET /ledger`.
     ledger: Vec<Value>,
+    /// The option with which etcdctl logs in as root, if authentication is on.
+    login: Option<String>,
+    #[serde(default)]
+    attempts: Vec<ExpectedAttempt>,
 }
 
 #[derive(Deserialize)]
@@ -43,6 +47,14 @@ struct ExpectedMember {
 struct ExpectedAnswer {
     arguments: Vec<String>,
     output: Value,
+}
+
+/// A run of etcdctl that tests a password or a right, and changes no key.
+#[derive(Deserialize)]
+struct ExpectedAttempt {
+    arguments: Vec<String>,
+    /// A part of the error message, if the release has refused the request.
+    refusal: Option<String>,
 }
 
 /// The members of a sample, run by this build.
@@ -70,7 +82,44 @@ async fn a_cluster_that_7ee7e3b_has_imported_opens_whole() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_7ee7e3b_has_recovered_opens_whole() -> Outcome {
-    let mut sample = Sample::unpack("7ee7e3b/recovered", 1).await?;
+    Ok(check_recovered("7ee7e3b/recovered").await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_that_7ee7e3b_has_saved_is_imported_whole() -> Outcome {
+    Ok(check_snapshot(&Sample::unpack("7ee7e3b/recovered", 1).await?).await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_that_8ce56de_has_imported_opens_whole() -> Outcome {
+    Ok(check_opens_whole(&mut Sample::unpack("8ce56de/imported", 3).await?).await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_8ce56de_has_recovered_opens_whole() -> Outcome {
+    Ok(check_recovered("8ce56de/recovered").await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_that_8ce56de_has_saved_is_imported_whole() -> Outcome {
+    Ok(check_snapshot(&Sample::unpack("8ce56de/recovered", 1).await?).await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_killed_cluster_of_8ce56de_keeps_passwords_and_rights() -> Outcome {
+    let mut sample = Sample::unpack("8ce56de/users", 3).await?;
+    assert!(!sample.expected.attempts.is_empty());
+    Ok(check_opens_whole(&mut sample).await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_of_8ce56de_keeps_passwords_and_rights() -> Outcome {
+    Ok(check_snapshot(&Sample::unpack("8ce56de/users", 3).await?).await?)
+}
+
+/// Checks the sample of a member that has continued alone twice after an import.
+async fn check_recovered(name: &str) -> Result<()> {
+    let mut sample = Sample::unpack(name, 1).await?;
     check_opens_whole(&mut sample).await?;
     let status = sample.cluster.nodes[0].admin()?.status().await?;
     assert_eq!(status.ended_lineages.len(), 2);
@@ -78,15 +127,19 @@ async fn a_member_that_7ee7e3b_has_recovered_opens_whole() -> Outcome {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_that_7ee7e3b_has_saved_is_imported_whole() -> Outcome {
-    let sample = Sample::unpack("7ee7e3b/recovered", 1).await?;
+/// Imports the snapshot of a sample into a new cluster, which must answer as the release did.
+async fn check_snapshot(sample: &Sample) -> Result<()> {
     let mut cluster = Cluster::new(1)?;
     let file = sample.cluster.directory().join("saved.db");
     cluster.set("import-file", &file.display().to_string());
-    cluster.start().await?;
+    if sample.expected.login.is_some() {
+        cluster.nodes[0].start()?;
+        sample.wait_until_root_reads(&cluster).await?;
+    } else {
+        cluster.start().await?;
+    }
     let passing = [&PASSING[..], &["cluster_id"]].concat();
-    Ok(sample.check_answers(&cluster.nodes[0], &passing).await?)
+    sample.check_answers(&cluster.nodes[0], &passing).await
 }
 
 /// Checks a sample before and after a restart, and then revokes its leases.
@@ -99,16 +152,19 @@ async fn check_opens_whole(sample: &mut Sample) -> Result<()> {
 
     // The leases still know their keys.
     let last = sample.cluster.nodes.last().context("no member")?;
-    let mut client = last.client().await?;
-    for lease in client.leases().await?.leases() {
-        client.lease_revoke(lease.id()).await?;
+    let etcdctl = Etcdctl::new(&[last.client_url()]);
+    let list = etcdctl.json(&sample.with_login(&["lease", "list"])).await?;
+    for lease in list["leases"].as_array().context("no leases")? {
+        let id = format!("{:x}", lease["id"].as_i64().context("no ID")?);
+        etcdctl
+            .run(&sample.with_login(&["lease", "revoke", &id]))
+            .await?;
     }
-    let left = sample
-        .cluster
-        .etcdctl()
-        .run(&["get", "leased/", "--prefix"])
-        .await?;
-    ensure!(left.trim().is_empty(), "{left}");
+    for prefix in ["leased/", "app/leased"] {
+        let get = sample.with_login(&["get", prefix, "--prefix"]);
+        let left = sample.cluster.etcdctl().run(&get).await?;
+        ensure!(left.trim().is_empty(), "{left}");
+    }
     Ok(())
 }
 
@@ -162,7 +218,28 @@ impl Sample {
     /// Unlike `Cluster::start`, never deletes the data to try again.
     async fn start(&mut self) -> Result<()> {
         self.cluster.nodes.iter_mut().try_for_each(Node::start)?;
+        if self.expected.login.is_some() {
+            return self.wait_until_root_reads(&self.cluster).await;
+        }
         self.cluster.wait_until_all_ready(TIMEOUT).await
+    }
+
+    /// Like `Cluster::wait_until_all_ready`, whose reads have no login.
+    async fn wait_until_root_reads(&self, cluster: &Cluster) -> Result<()> {
+        let get = self.with_login(&["get", "ready?"]);
+        for node in &cluster.nodes {
+            let etcdctl = Etcdctl::new(&[node.client_url()]);
+            let what = format!("node {} answers root's reads", node.name);
+            wait::until(&what, TIMEOUT, async || etcdctl.run(&get).await).await?;
+        }
+        Ok(())
+    }
+
+    /// Adds root's login to arguments of etcdctl, if authentication is on.
+    fn with_login<'a>(&'a self, arguments: &[&'a str]) -> Vec<&'a str> {
+        let mut all = arguments.to_vec();
+        all.extend(self.expected.login.as_deref());
+        all
     }
 
     async fn restart(&mut self) -> Result<()> {
@@ -183,12 +260,21 @@ impl Sample {
         let etcdctl = Etcdctl::new(&[node.client_url()]);
         for ExpectedAnswer { arguments, output } in &self.expected.answers {
             let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-            let found = lasting(&etcdctl.json(&arguments).await?, passing);
+            let found = lasting(&etcdctl.json(&self.with_login(&arguments)).await?, passing);
             let expected = lasting(output, passing);
             ensure!(
                 found == expected,
                 "{arguments:?}: {found} instead of {expected}"
             );
+        }
+        for ExpectedAttempt { arguments, refusal } in &self.expected.attempts {
+            let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+            match (etcdctl.run(&arguments).await, refusal) {
+                (Ok(_), None) => {}
+                (Ok(_), Some(refusal)) => bail!("{arguments:?}: success instead of {refusal}"),
+                (Err(error), Some(refusal)) if error.to_string().contains(refusal.as_str()) => {}
+                (Err(error), _) => return Err(error),
+            }
         }
         Ok(())
     }
