@@ -103,6 +103,7 @@ step "checking this machine" hack/preflight.sh
 step "installing Kubernetes and Helm, building etcd" hack/tools/build.sh
 step "installing MongoDB" hack/tools/mongodb.sh
 step "installing the Python client" hack/tools/python-client.sh
+step "installing MinIO" hack/tools/conda.sh minio
 step "building node and operator" hack/build.sh
 step "building the tests" hack/nextest.sh --no-run
 # These have `test = false`, so they are only built and run when they are named.

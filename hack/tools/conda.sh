@@ -1,6 +1,6 @@
 #!/bin/bash
-# conda.sh crane|helm|helm3|linters|nextest: installs these pinned programs from conda-forge into the cache, once, and prints
-# their directory.
+# conda.sh crane|helm|helm3|linters|minio|nextest: installs these pinned programs from conda-forge into the cache, once,
+# and prints their directory.
 set -euo pipefail
 # shellcheck source=hack/lib.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../lib.sh"
@@ -10,8 +10,9 @@ case ${1:-} in
   helm) packages=(kubernetes-helm=4.2.0) ;;
   helm3) packages=(kubernetes-helm=3.19.0) ;;
   linters) packages=(actionlint=1.7.12 cargo-deny=0.19.0 mypy=2.3.0 ruff=0.16.9 shellcheck=0.11.0) ;;
+  minio) packages=(minio-server=2025.01.20.14.49.07) ;;
   nextest) packages=(cargo-nextest=0.9.132) ;;
-  *) die "usage: conda.sh crane|helm|helm3|linters|nextest" ;;
+  *) die "usage: conda.sh crane|helm|helm3|linters|minio|nextest" ;;
 esac
 home=$RAFTERY_CACHE/$1-$(sha256sum <<< "${packages[*]}" | cut -c1-16)
 

@@ -9,6 +9,7 @@
 //! - [`proxy`], [`slowfs`], [`volume`]: network and disk faults. They come from [`raftery_rig`],
 //!   which the benchmarks use, too. [`peer_proxy`]: faults in the peers' messages.
 //! - [`writer`], [`clients`], [`churn`], [`etcd`], [`mongo`]: clients.
+//! - [`s3`]: an S3 server for backups.
 //! - [`side_by_side`]: the same requests to etcd and to Raftery, and a comparison of their answers.
 //! - [`recorder`], [`linear`]: clients that record their requests, and a check of the recorded
 //!   history for linearizability.
@@ -43,6 +44,7 @@ pub mod pki;
 pub mod pods;
 pub mod recorder;
 pub mod report;
+pub mod s3;
 pub mod side_by_side;
 pub mod undo;
 pub mod writer;
