@@ -7,14 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
+use raftery_backup::client::{Authorized, Connection, Purpose, User, describe, is_denial};
 use raftery_import::{Options, Prepared, SendError};
 use raftery_proto::imports::import_client::ImportClient;
 use raftery_proto::imports::{self as pb, StepRequest};
 use tonic::{Code, Status};
 
 use crate::args::ImportArgs;
-use crate::grpc::{Authorized, Connection, Purpose, describe};
-use crate::login::{User, is_denial};
+use crate::login;
 use crate::output::{count, format_bytes, printable};
 use crate::progress::{Progress, Unit};
 use crate::target::Target;
@@ -38,7 +38,7 @@ pub(crate) async fn run(args: ImportArgs, program: &'static str) -> Result<()> {
     args.target.cluster()?;
     let failed = || format!("cannot import {}", file.display());
     file.metadata().with_context(failed)?;
-    let user = User::from_args(&args.target.login)?;
+    let user = login::user(&args.target.login)?;
     let summary =
         Progress::during(async |progress| import(&args, user, program, progress).await).await;
     Ok(writeln!(

@@ -15,7 +15,6 @@
 
 mod args;
 mod cluster;
-mod grpc;
 mod http;
 mod import;
 mod ledger;

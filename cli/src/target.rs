@@ -4,14 +4,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use hyper::Uri;
+use raftery_backup::client::{Connection, Purpose, User};
 use raftery_tls::Tls;
 use tokio::net::TcpStream;
 
 use crate::args::{NodeArgs, TargetArgs};
 use crate::cluster::pods::Pods;
-use crate::grpc::{Connection, Purpose};
 use crate::http::{CLIENT_PORT, Endpoint, with_scheme};
-use crate::login::User;
 use crate::progress::Progress;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);

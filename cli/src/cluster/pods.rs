@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use raftery_backup::client::{Connection, Purpose};
 use raftery_tls::HandshakeError;
 use tokio::time::Instant;
 
@@ -14,7 +15,6 @@ use super::look::look_at;
 use super::resource::RaftCluster;
 use super::screen::Screen;
 use crate::args::TargetArgs;
-use crate::grpc::{Connection, Purpose};
 use crate::http::CLIENT_PORT;
 use crate::progress::Progress;
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, bail};
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use hyper::body::Bytes;
+use raftery_backup::client::{Authorized, Connection, Purpose, User, describe};
 use raftery_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use raftery_proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 use sha2::{Digest, Sha256};
@@ -15,8 +16,7 @@ use tonic::{Code, Status};
 
 use super::part_file::PartFile;
 use crate::args::TargetArgs;
-use crate::grpc::{Authorized, Connection, Purpose, describe};
-use crate::login::User;
+use crate::login;
 use crate::output::{format_bytes, printable};
 use crate::progress::{Progress, Unit};
 use crate::target::Target;
@@ -43,7 +43,7 @@ struct Received {
 
 pub(super) async fn run(args: &TargetArgs, program: &'static str) -> Result<()> {
     args.cluster()?;
-    let user = User::from_args(&args.login)?;
+    let user = login::user(&args.login)?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     // A signal drops the work, which removes the incomplete file.

@@ -1,7 +1,7 @@
 //! The only way in for clients. A call passes these steps in order:
 //!
 //! 1. its row in [`crate::methods`] is looked up; it gets a timer, a deadline, and a place among the calls
-//! 2. it waits while the member catches up
+//! 2. it waits while a move ends, and while the member catches up
 //! 3. its login is established, and becomes a [`Client`]
 //! 4. its message arrives, within the limits
 //! 5. the member must be able to serve it, and the client must have the right that the row names
@@ -180,6 +180,7 @@ impl Entrance {
         let admission = Admission::of(self.handle(), terms.method);
         let (logins, headers) = (&self.port.logins, request.headers());
         if admission.is_none()
+            && !self.handle().holds_clients()
             && let Some(login) =
                 login::establish_now(logins, &self.certificate, terms.method, headers)
         {
@@ -200,6 +201,9 @@ impl Entrance {
         request: Request<Body>,
         terms: Terms,
     ) -> Result<Call, Status> {
+        if self.handle().holds_clients() && terms.method.waits_for_move() {
+            self.handle().hold_ended().await?;
+        }
         if let Some(admission) = admission {
             admission.wait(self.handle()).await?;
         }

@@ -78,7 +78,7 @@ pub(crate) enum Right {
 
 /// The most frequent methods come first.
 #[rustfmt::skip]
-pub(crate) static METHODS: [Method; 53] = [
+pub(crate) static METHODS: [Method; 54] = [
     row(Kv,          "/etcdserverpb.KV/Range",                    Unary,        AnyMember, Content,    &["kv/range"]),
     row(Kv,          "/etcdserverpb.KV/RangeStream",              AnswerStream, Voter,     Content,    &[]),
     row(Kv,          "/etcdserverpb.KV/Put",                      Unary,        Voter,     Content,    &["kv/put"]),
@@ -129,6 +129,7 @@ pub(crate) static METHODS: [Method; 53] = [
     row(Election,    "/v3electionpb.Election/Observe",            Following,    Voter,     Content,    &["election/observe"]),
     row(Election,    "/v3electionpb.Election/Resign",             Unary,        Voter,     Content,    &["election/resign"]),
     row(Import,      "/raftery.imports.v1.Import/Step",           Unary,        AnyMember, Backup,     &[]),
+    row(Import,      "/raftery.imports.v1.Import/Move",           Unary,        AnyMember, Backup,     &[]),
     row(Health,      "/grpc.health.v1.Health/Check",              Unary,        AnyMember, Nothing,    &[]),
     row(Health,      "/grpc.health.v1.Health/List",               Unary,        AnyMember, Nothing,    &[]),
     row(Health,      "/grpc.health.v1.Health/Watch",              AnswerStream, AnyMember, Nothing,    &[]),
@@ -166,6 +167,11 @@ impl Method {
     /// Returns true if a member that lags behind its cluster must not answer.
     pub(crate) fn needs_data(&self) -> bool {
         matches!(self.service, Kv | Watch | Lease | Lock | Election)
+    }
+
+    /// Returns true if a call waits for the end of a move. Status doesn't, so that a mover can tell who answers.
+    pub(crate) fn waits_for_move(&self) -> bool {
+        self.is_etcds() && self.path != "/etcdserverpb.Maintenance/Status"
     }
 
     /// Returns true if etcd has this service, so that the metadata of etcd's clients counts.

@@ -44,6 +44,14 @@ impl EtcdFile {
         if let Err(TryLockError::WouldBlock) = file.try_lock_shared() {
             return Err(FileError::Locked);
         }
+        Self::from_file(file, path)
+    }
+
+    /// Like [`EtcdFile::open`], for a file that is open already. Errors call it `path`.
+    ///
+    /// # Errors
+    /// If the file is unreadable, cut off or of another format.
+    pub fn from_file(file: File, path: &Path) -> Result<Self, FileError> {
         let file_bytes = file.metadata().map_err(FileError::io(path))?.len();
         let database = Database::open(file, path, without_checksum(file_bytes))?;
         let buckets = database.buckets()?;
@@ -105,6 +113,15 @@ impl EtcdFile {
     #[must_use]
     pub fn records(&self) -> Records<'_> {
         Records(self.pairs("key"))
+    }
+
+    /// Returns the revision that etcd has with this file. This reads all writes.
+    ///
+    /// # Errors
+    /// If the file is unreadable or damaged.
+    pub fn revision(&self) -> Result<i64, FileError> {
+        let least = self.compact_revision()?.max(1);
+        (self.records()).try_fold(least, |newest, record| Ok(record?.revision.max(newest)))
     }
 
     /// Returns all leases.

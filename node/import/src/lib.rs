@@ -11,4 +11,4 @@ mod send;
 mod users;
 
 pub use self::prepare::{Options, PrepareError, Prepared};
-pub use self::send::{SendError, send};
+pub use self::send::{LEASES_PER_STEP, RECORD_OVERHEAD_BYTES, STEP_BYTES, SendError, encode, send};

@@ -104,6 +104,18 @@ impl Prepared {
         Self::read(file, Some(members), options, on_progress)
     }
 
+    /// Like [`Prepared::open`], for a snapshot that is open already.
+    ///
+    /// # Errors
+    /// See [`PrepareError`].
+    pub fn from_file(
+        file: EtcdFile,
+        options: Options,
+        on_progress: impl FnMut(u64, u64),
+    ) -> Result<Self, PrepareError> {
+        Self::read(file, None, options, on_progress)
+    }
+
     /// Returns a hash of the users and roles that doesn't depend on passwords; `None` if none are imported.
     #[must_use]
     pub fn users_hash(&self) -> Option<u32> {

@@ -13,10 +13,11 @@ use tonic::{Code, Status};
 use crate::prepare::Prepared;
 
 /// The size of a step, unless one record is larger.
-const STEP_BYTES: usize = 2 << 20;
+pub const STEP_BYTES: usize = 2 << 20;
 /// What a record takes in a step besides its key and value, at most.
-const RECORD_OVERHEAD_BYTES: usize = 64;
-const LEASES_PER_STEP: usize = 50_000;
+pub const RECORD_OVERHEAD_BYTES: usize = 64;
+/// The most leases in one step.
+pub const LEASES_PER_STEP: usize = 50_000;
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// The import is given up after so long without progress.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -173,7 +174,9 @@ fn read_ahead(
     receiver
 }
 
-fn encode(
+/// Converts a record for a step.
+#[must_use]
+pub fn encode(
     Record {
         revision,
         sub,

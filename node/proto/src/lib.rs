@@ -19,6 +19,9 @@ pub use self::item_limit::txn_has_more_items;
 /// The encoded `FileDescriptorSet` of all protocols.
 pub const DESCRIPTORS: &[u8] = tonic::include_file_descriptor_set!("descriptors");
 
+/// With this metadata, `Maintenance.Snapshot` sends only leases and users. etcd ignores it.
+pub const SNAPSHOT_WITHOUT_KEYS: &str = "raftery-without-keys";
+
 /// etcd's v3 API.
 pub mod etcdserverpb {
     tonic::include_proto!("etcdserverpb");

@@ -355,7 +355,12 @@ impl ApplyTask {
             state.store.revision(),
             state.store.logical_bytes(),
         );
-        self.shared.set_importing(state.cluster.is_importing());
+        if self.shared.is_importing() || state.cluster.is_importing() {
+            let holds = state.cluster.holds_clients();
+            let replace = |old: &mut bool| std::mem::replace(old, holds) != holds;
+            self.shared.holds_clients().send_if_modified(replace);
+            self.shared.set_importing(state.cluster.is_importing());
+        }
         if origin.ended_lineages != reported.ended_lineages {
             reported.ended_lineages.clone_from(&origin.ended_lineages);
             self.shared

@@ -138,9 +138,11 @@ fn auth_code(error: AuthError) -> Code {
 fn import_code(error: &ImportError) -> Code {
     match error {
         ImportError::Invalid(_) => Code::InvalidArgument,
-        ImportError::NotAwaited | ImportError::OtherSource(_) | ImportError::OldMember => {
-            Code::FailedPrecondition
-        }
+        ImportError::NotAwaited
+        | ImportError::OtherSource(_)
+        | ImportError::OtherMove(_)
+        | ImportError::TooOldToMove
+        | ImportError::OldMember => Code::FailedPrecondition,
         ImportError::OtherPosition => Code::Aborted,
         ImportError::TooLarge { .. } | ImportError::TooManyUsers => Code::OutOfRange,
         ImportError::AwaitsMembers => Code::Unavailable,

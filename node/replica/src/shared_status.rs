@@ -27,6 +27,8 @@ pub struct SharedStatus {
     last_index: AtomicU64,
     is_open: AtomicBool,
     is_importing: AtomicBool,
+    /// Whether clients' requests wait for the end of a move.
+    holds_clients: watch::Sender<bool>,
     /// The lineages that this one has replaced. Only the handshakes of peers read this.
     ended_lineages: Mutex<Vec<u64>>,
     revision: AtomicI64,
@@ -119,6 +121,10 @@ impl SharedStatus {
 
     pub(crate) fn is_importing(&self) -> bool {
         self.is_importing.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn holds_clients(&self) -> &watch::Sender<bool> {
+        &self.holds_clients
     }
 
     pub(crate) fn set_ended_lineages(&self, lineages: Vec<u64>) {

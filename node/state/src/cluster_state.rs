@@ -16,12 +16,13 @@ use raftery_raft::{
 use serde::{Deserialize, Serialize};
 
 use crate::alarms::Alarms;
-use crate::auth::Auth;
+use crate::auth::{Auth, TokenKey, UserTable};
 use crate::cluster_version::ClusterVersion;
 use crate::command::{self, Command, Outcome};
 use crate::error::{CommandError, MembershipError};
 use crate::import::{Import, ImportStep};
 use crate::leases::{LEASE_TTL_MAX_S, Leases};
+use crate::live_move::{Move, MovePhase};
 use crate::members::{MemberRecord, Members, peer_url_in_use};
 
 /// Settings that apply to the whole cluster.
@@ -82,6 +83,9 @@ const LAYOUT_WITH_ORIGIN: u8 = 9;
 /// The same for a state whose [`Origin`] and [`Auth`] follow. Only entries of [`ClusterVersion::USERS`] change
 /// the latter.
 const LAYOUT_WITH_USERS: u8 = 10;
+/// The same for a state whose [`Origin`], [`Auth`] and [`Move`] follow. Only entries of
+/// [`ClusterVersion::MOVES`] begin one.
+const LAYOUT_WITH_MOVE: u8 = 11;
 const ENDED_LINEAGES_MAX: usize = 64;
 
 /// A change of [`ClusterState`] by one log entry.
@@ -99,7 +103,10 @@ impl ClusterState {
     /// # Errors
     /// If a value can't be encoded, which can't happen for a `ClusterState`.
     pub fn encode(&self) -> Result<Bytes, CommandError> {
-        let bytes = if *self.auth != Auth::default() {
+        let bytes = if let Some(live_move) = self.live_move() {
+            let fields = (self, &self.origin, &self.auth, live_move);
+            postcard::to_extend(&fields, vec![LAYOUT_WITH_MOVE])
+        } else if *self.auth != Auth::default() {
             postcard::to_extend(&(self, &self.origin, &self.auth), vec![LAYOUT_WITH_USERS])
         } else if self.origin != Origin::default() {
             postcard::to_extend(&(self, &self.origin), vec![LAYOUT_WITH_ORIGIN])
@@ -130,6 +137,16 @@ impl ClusterState {
                     ..state
                 })
             }
+            Some((&LAYOUT_WITH_MOVE, fields)) => {
+                let (state, mut origin, auth, live_move): (Self, Origin, _, _) =
+                    postcard::from_bytes(fields).map_err(CommandError::Command)?;
+                origin.import.get_or_insert_default().live_move = Some(live_move);
+                Ok(Self {
+                    origin,
+                    auth,
+                    ..state
+                })
+            }
             other => Err(CommandError::StateLayout(other.map(|(layout, _)| *layout))),
         }
     }
@@ -138,6 +155,21 @@ impl ClusterState {
     #[must_use]
     pub fn is_importing(&self) -> bool {
         self.origin.import.is_some() && !self.settings.is_open
+    }
+
+    /// Returns the move that the cluster has begun or finished.
+    #[must_use]
+    pub fn live_move(&self) -> Option<&Move> {
+        self.origin.import.as_ref()?.live_move.as_ref()
+    }
+
+    /// Returns true if clients' requests wait for the end of a move.
+    #[must_use]
+    pub fn holds_clients(&self) -> bool {
+        self.is_importing()
+            && self
+                .live_move()
+                .is_some_and(|it| it.phase != MovePhase::Copying)
     }
 
     /// Applies the change of the log entry `at`.
@@ -264,33 +296,43 @@ impl ClusterState {
             ImportStep::Await | ImportStep::Writes { .. } => {}
             ImportStep::Begin(source) => import.source = Some(source),
             ImportStep::Leases { leases, .. } => import.leases.extend(leases),
-            ImportStep::Finish { missing_leases, .. } => {
-                let missing = missing_leases.into_iter().map(|id| (id, LEASE_TTL_MAX_S));
-                for (id, ttl_s) in std::mem::take(&mut import.leases)
-                    .into_iter()
-                    .chain(missing)
-                {
-                    // The IDs differ, and their number was checked.
-                    let _ = self.leases.grant(id, ttl_s);
-                }
-                self.settings.is_open = true;
-            }
+            ImportStep::Finish { missing_leases, .. } => self.finish_import(missing_leases, None),
             ImportStep::FinishWithUsers {
-                source,
                 missing_leases,
                 users,
                 key,
-            } => {
-                // The size was checked. Without its users, the cluster must stay closed.
-                if let Ok(auth) = self.auth.import(users, key) {
-                    self.auth = Arc::new(auth);
-                    self.apply_import(ImportStep::Finish {
-                        source,
+                ..
+            } => self.finish_import(missing_leases, Some((users, key))),
+            ImportStep::Move { source_id, step } => {
+                if let Some((
+                    MovePhase::Sealed {
                         missing_leases,
-                    });
+                        users,
+                    },
+                    key,
+                )) = import.apply_move(source_id, step)
+                {
+                    self.finish_import(missing_leases, Some((users, key)));
                 }
             }
         }
+    }
+
+    fn finish_import(&mut self, missing_leases: Vec<i64>, users: Option<(UserTable, TokenKey)>) {
+        if let Some((users, key)) = users {
+            // The size was checked. Without its users, the cluster must stay closed.
+            let Ok(auth) = self.auth.import(users, key) else {
+                return;
+            };
+            self.auth = Arc::new(auth);
+        }
+        let collected = std::mem::take(&mut self.origin.import.get_or_insert_default().leases);
+        let missing = missing_leases.into_iter().map(|id| (id, LEASE_TTL_MAX_S));
+        for (id, ttl_s) in collected.into_iter().chain(missing) {
+            // The IDs differ, and their number was checked.
+            let _ = self.leases.grant(id, ttl_s);
+        }
+        self.settings.is_open = true;
     }
 
     fn apply_conf_change(

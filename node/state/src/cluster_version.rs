@@ -7,6 +7,7 @@
 //! | 2 | [`crate::command::Command::RestartLeases`] |
 //! | 3 | [`crate::command::Command::Import`], [`crate::command::Command::EndLineage`] |
 //! | 4 | [`crate::command::Command::Auth`], commands with a login, users in imports |
+//! | 5 | [`crate::ImportStep::Move`] |
 //!
 //! Each member reports the highest version that it supports in its handshakes. The leader proposes a
 //! higher cluster version once all members that have ever started are connected and support it.
@@ -34,8 +35,10 @@ impl ClusterVersion {
     pub const IMPORTS: Self = Self(3);
     /// From this version on, there can be users and roles.
     pub const USERS: Self = Self(4);
+    /// From this version on, a running cluster can be moved into a new one.
+    pub const MOVES: Self = Self(5);
     /// The highest version that this build supports.
-    pub const HIGHEST: Self = Self(4);
+    pub const HIGHEST: Self = Self(5);
 }
 
 impl Default for ClusterVersion {

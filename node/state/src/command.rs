@@ -26,6 +26,7 @@ use crate::cluster_version::ClusterVersion;
 use crate::error::{CommandError, LeaseError, MembershipError};
 use crate::import::{ImportError, ImportStep};
 use crate::leases::{LEASE_TTL_MAX_S, LeaseRenewal};
+use crate::live_move::MoveStep;
 use crate::members::is_peer_url;
 
 const LAYOUT_VERSION: u8 = 1;
@@ -236,9 +237,14 @@ impl Command {
         match self {
             Self::GrantLease { .. }
             | Self::RenewLeases { .. }
-            | Self::Import(ImportStep::Finish { .. } | ImportStep::FinishWithUsers { .. }) => {
-                ClockUse::Reads
-            }
+            | Self::Import(
+                ImportStep::Finish { .. }
+                | ImportStep::FinishWithUsers { .. }
+                | ImportStep::Move {
+                    step: MoveStep::Finish { .. },
+                    ..
+                },
+            ) => ClockUse::Reads,
             Self::AdvanceLeaseClock { .. } | Self::RestartLeases { .. } => ClockUse::Advances,
             Self::Write { .. }
             | Self::OpenCluster
@@ -506,6 +512,15 @@ pub fn clock_use(data: &[u8]) -> ClockUse {
 pub fn adds_data(data: &[u8]) -> bool {
     match decode(data) {
         Ok(Command::Write { op, .. }) => op.adds(),
+        Ok(Command::Import(ImportStep::Move { step, .. })) => match step {
+            MoveStep::Writes { writes, .. } => !writes.is_empty(),
+            MoveStep::Leases { .. } => true,
+            MoveStep::Begin
+            | MoveStep::Hold
+            | MoveStep::Seal { .. }
+            | MoveStep::Finish { .. }
+            | MoveStep::Cancel => false,
+        },
         Ok(Command::Import(step)) => {
             matches!(step, ImportStep::Writes { .. } | ImportStep::Leases { .. })
         }

@@ -9,7 +9,7 @@
 //! ```
 //!
 //! Each step is checked against the state when it is applied. So steps can be repeated, and several
-//! importers of the same source do no harm.
+//! importers of the same source do no harm. [`crate::live_move`] has the steps for a source that still changes.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,8 @@ use raftery_store::{IMPORTED_REVISION_MAX, ImportedWrite, Store, WritePosition, 
 use serde::{Deserialize, Serialize};
 
 use crate::auth::{Auth, TokenKey, UserTable};
-use crate::leases::{LEASE_TTL_MAX_S, LEASES_MAX};
+use crate::leases::{self, LEASES_MAX};
+use crate::live_move::{Move, MovePhase, MoveStep};
 
 /// The largest number by which a revision is raised at once.
 pub const BUMP_MAX: u64 = 1 << 50;
@@ -68,6 +69,13 @@ pub enum ImportStep {
         /// The key for tokens, if the import turns authentication on.
         key: TokenKey,
     },
+    /// Takes a step of a move. Needs [`crate::ClusterVersion::MOVES`].
+    Move {
+        /// The cluster ID of the source.
+        source_id: u64,
+        /// The step.
+        step: MoveStep,
+    },
 }
 
 /// Describes all that is imported.
@@ -98,6 +106,9 @@ pub struct Import {
     pub source: Option<ImportSource>,
     /// The times to live of the leases that the last step grants.
     pub(crate) leases: BTreeMap<i64, u64>,
+    /// Set in place of `source` by a move. [`crate::ClusterState::encode`] writes it.
+    #[serde(skip)]
+    pub live_move: Option<Move>,
 }
 
 /// Why a step was refused.
@@ -118,6 +129,15 @@ pub enum ImportError {
          the same options, or use a new cluster", .0.revision, .0.hash, .0.bump
     )]
     OtherSource(ImportSource),
+    /// The cluster has begun or finished a move from another source.
+    #[error(
+        "this cluster has already taken the data of the running cluster {0:x}. Repeat that move, or use a \
+         new cluster"
+    )]
+    OtherMove(u64),
+    /// The cluster version is too low for a move.
+    #[error("a move needs all members to be connected, and to run Raftery 0.7.0 or later")]
+    TooOldToMove,
     /// The step doesn't follow from the previous ones.
     #[error("the import is at another position")]
     OtherPosition,
@@ -205,10 +225,9 @@ impl ImportStep {
                 require(writes.iter().all(fits), "it has an impossible write")
             }
             Self::Leases { leases, .. } => {
-                let fits =
-                    |(id, ttl_s): &(i64, u64)| *id != 0 && (1..=LEASE_TTL_MAX_S).contains(ttl_s);
-                require(leases.iter().all(fits), "it has an impossible lease")
+                require(leases::are_possible(leases), "it has an impossible lease")
             }
+            Self::Move { step, .. } => step.defect().map_or(Ok(()), |what| require(false, what)),
             Self::Finish { missing_leases, .. } | Self::FinishWithUsers { missing_leases, .. } => {
                 require(!missing_leases.contains(&0), "it has an impossible lease")
             }
@@ -219,7 +238,7 @@ impl ImportStep {
     #[must_use]
     pub fn source(&self) -> Option<&ImportSource> {
         match self {
-            Self::Await => None,
+            Self::Await | Self::Move { .. } => None,
             Self::Begin(source)
             | Self::Writes { source, .. }
             | Self::Leases { source, .. }
@@ -260,17 +279,25 @@ impl Import {
         step: &ImportStep,
     ) -> Result<bool, ImportError> {
         let (Some(import), Some(source)) = (import, step.source()) else {
-            return match step {
-                ImportStep::Await => Ok(import.is_none() && !is_open),
+            return match (import, step) {
+                (_, ImportStep::Await) => Ok(import.is_none() && !is_open),
+                (Some(import), ImportStep::Move { source_id, step }) => {
+                    import.check_move(is_open, store, *source_id, step)
+                }
                 _ => Err(ImportError::NotAwaited),
             };
         };
+        if let Some(other) = &import.live_move {
+            return Err(ImportError::OtherMove(other.source_id));
+        }
         if let Some(other) = import.source.filter(|begun| begun != source) {
             return Err(ImportError::OtherSource(other));
         }
         let fits = match step {
             _ if is_open => return Ok(false),
-            ImportStep::Await | ImportStep::Begin(_) => return Ok(import.source.is_none()),
+            ImportStep::Await | ImportStep::Begin(_) | ImportStep::Move { .. } => {
+                return Ok(import.source.is_none());
+            }
             _ if import.source.is_none() => false,
             ImportStep::Writes { after, .. } if *after != store.newest_write() => false,
             ImportStep::Writes { writes, .. } => {
@@ -283,10 +310,7 @@ impl Import {
                 true
             }
             ImportStep::Leases { leases, .. } => {
-                let added = leases
-                    .iter()
-                    .filter(|(id, _)| !import.leases.contains_key(id));
-                if import.leases.len() + added.count() > source.leases as usize {
+                if import.lease_count_with(leases) > source.leases as usize {
                     return Err(ImportError::Invalid(
                         "it has more leases than it has announced",
                     ));
@@ -295,17 +319,119 @@ impl Import {
             }
             ImportStep::Finish { missing_leases, .. }
             | ImportStep::FinishWithUsers { missing_leases, .. } => {
-                if import.leases.len() + missing_leases.len() > LEASES_MAX {
-                    return Err(ImportError::Invalid("its keys name too many leases"));
-                }
-                store.logical_bytes() == source.logical_bytes()
-                    && import.leases.len() == source.leases as usize
-                    && import
-                        .missing_leases(store)
-                        .eq(missing_leases.iter().copied())
+                import.has_all_leases(store, source.leases, missing_leases)?
+                    && store.logical_bytes() == source.logical_bytes()
             }
         };
         fits.then_some(true).ok_or(ImportError::OtherPosition)
+    }
+
+    fn check_move<F: Fs>(
+        &self,
+        is_open: bool,
+        store: &Store<F>,
+        source_id: u64,
+        step: &MoveStep,
+    ) -> Result<bool, ImportError> {
+        if let Some(other) = self.source {
+            return Err(ImportError::OtherSource(other));
+        }
+        let fits = match (&self.live_move, step) {
+            (Some(begun), _) if begun.source_id != source_id => {
+                return Err(ImportError::OtherMove(begun.source_id));
+            }
+            _ if is_open => return Ok(false),
+            (begun, MoveStep::Begin) => return Ok(begun.is_none()),
+            (None, _) => false,
+            (Some(begun), _) if !begun.admits(step, store) => false,
+            (_, MoveStep::Leases { leases, .. }) if self.lease_count_with(leases) > LEASES_MAX => {
+                return Err(ImportError::Invalid("it has too many leases"));
+            }
+            (
+                _,
+                MoveStep::Seal {
+                    leases,
+                    missing_leases,
+                    ..
+                },
+            ) => self.has_all_leases(store, *leases, missing_leases)?,
+            _ => true,
+        };
+        fits.then_some(true).ok_or(ImportError::OtherPosition)
+    }
+
+    fn lease_count_with(&self, leases: &[(i64, u64)]) -> usize {
+        let added = leases
+            .iter()
+            .filter(|(id, _)| !self.leases.contains_key(id));
+        self.leases.len() + added.count()
+    }
+
+    fn has_all_leases<F: Fs>(
+        &self,
+        store: &Store<F>,
+        count: u32,
+        missing: &[i64],
+    ) -> Result<bool, ImportError> {
+        if self.leases.len() + missing.len() > LEASES_MAX {
+            return Err(ImportError::Invalid("its keys name too many leases"));
+        }
+        Ok(self.leases.len() == count as usize
+            && self.missing_leases(store).eq(missing.iter().copied()))
+    }
+
+    /// Returns the users that a step brings, or lets take effect.
+    #[must_use]
+    pub fn users_of<'a>(&'a self, step: &'a ImportStep) -> Option<&'a UserTable> {
+        let phase = self.live_move.as_ref().map(|begun| &begun.phase);
+        match (step, phase) {
+            (ImportStep::FinishWithUsers { users, .. }, _) => Some(users),
+            (ImportStep::Move { step, .. }, phase) => match (step, phase) {
+                (MoveStep::Seal { users, .. }, _)
+                | (MoveStep::Finish { .. }, Some(MovePhase::Sealed { users, .. })) => Some(users),
+                _ => None,
+            },
+            _ => None,
+        }
+    }
+
+    /// Applies a step of a move that [`Import::check`] has accepted. Returns the phase that a Finish ends.
+    pub(crate) fn apply_move(
+        &mut self,
+        source_id: u64,
+        step: MoveStep,
+    ) -> Option<(MovePhase, TokenKey)> {
+        let begun = self.live_move.get_or_insert(Move {
+            source_id,
+            attempt: 0,
+            phase: MovePhase::Copying,
+        });
+        match step {
+            MoveStep::Begin | MoveStep::Writes { .. } => {}
+            MoveStep::Hold | MoveStep::Cancel => {
+                self.leases.clear();
+                begun.attempt += 1;
+                begun.phase = match step {
+                    MoveStep::Hold => MovePhase::Holding,
+                    _ => MovePhase::Copying,
+                };
+            }
+            MoveStep::Leases { leases, .. } => self.leases.extend(leases),
+            MoveStep::Seal {
+                missing_leases,
+                users,
+                ..
+            } => {
+                begun.phase = MovePhase::Sealed {
+                    missing_leases,
+                    users,
+                };
+            }
+            MoveStep::Finish { key, .. } => {
+                return Some((std::mem::replace(&mut begun.phase, MovePhase::Copying), key));
+            }
+        }
+        None
     }
 
     /// Checks that a cluster with `auth` can take these users and roles.

@@ -206,6 +206,12 @@ impl Leases {
     }
 }
 
+/// Returns true if each pair of an ID and a time to live could be granted.
+pub(crate) fn are_possible(leases: &[(i64, u64)]) -> bool {
+    let fits = |(id, ttl_s): &(i64, u64)| *id != 0 && (1..=LEASE_TTL_MAX_S).contains(ttl_s);
+    leases.iter().all(fits)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

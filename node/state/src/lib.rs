@@ -22,6 +22,7 @@ mod import;
 pub mod lease_clock;
 mod lease_expiry;
 mod leases;
+pub mod live_move;
 mod log_retention;
 mod maintenance;
 mod members;

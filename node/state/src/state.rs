@@ -20,6 +20,7 @@ use crate::cluster_version::ClusterVersion;
 use crate::command::{self, Command, Outcome};
 use crate::error::CommandError;
 use crate::import::{Import, ImportError, ImportStep, bump_write};
+use crate::live_move::MoveStep;
 
 /// The state can't be read or written. The process must exit, except when the disk is full.
 #[derive(Debug, thiserror::Error)]
@@ -251,18 +252,28 @@ impl<F: Fs + Clone> State<F> {
             ImportStep::Writes { writes, .. } => {
                 Store::import(StoreLock(state), at, &writes, None, None)?;
             }
+            ImportStep::Move {
+                step: MoveStep::Writes {
+                    writes, compact, ..
+                },
+                ..
+            } => Store::import(StoreLock(state), at, &writes, compact, None)?,
             ImportStep::Finish { source, .. } | ImportStep::FinishWithUsers { source, .. } => {
                 let raise = (source.revision, source.bump, Some(source.compact_revision));
                 Self::apply_with_bump(state, entry, Command::Import(step), raise)?;
                 state.set_store_leases();
             }
-            ImportStep::Await | ImportStep::Begin(_) | ImportStep::Leases { .. } => {
+            ImportStep::Await
+            | ImportStep::Begin(_)
+            | ImportStep::Leases { .. }
+            | ImportStep::Move { .. } => {
                 state
                     .store
                     .record_applied(at, Change::encode(entry).as_deref(), None)?;
                 state
                     .cluster
                     .apply(entry.id, Change::Command(Command::Import(step)))?;
+                state.set_store_leases();
             }
         }
         Ok(Outcome::Import(Ok(())))
@@ -280,7 +291,7 @@ impl<F: Fs + Clone> State<F> {
             ..
         } = &self.cluster;
         let is_new = Import::check(origin.import.as_ref(), settings.is_open, &self.store, step)?;
-        if is_new && let ImportStep::FinishWithUsers { users, .. } = step {
+        if is_new && let Some(users) = origin.import.as_ref().and_then(|it| it.users_of(step)) {
             Import::check_users(auth, users)?;
         }
         Ok(is_new)

@@ -17,15 +17,15 @@ use crate::import::ImportSource;
 use crate::leases::LEASE_TTL_MAX_S;
 
 const SEEDS: u64 = 150;
-const LEASES: [(i64, u64); 3] = [(-5, 60), (1, 7), (9, 600)];
+pub(super) const LEASES: [(i64, u64); 3] = [(-5, 60), (1, 7), (9, 600)];
 
-struct Member {
-    fs: MemFs,
-    state: State<MemFs>,
+pub(super) struct Member {
+    pub(super) fs: MemFs,
+    pub(super) state: State<MemFs>,
 }
 
 impl Member {
-    fn open(fs: MemFs) -> Self {
+    pub(super) fn open(fs: MemFs) -> Self {
         let options = StoreOptions {
             segment_bytes: 6 << 10,
             ..StoreOptions::default()
@@ -42,16 +42,16 @@ impl Member {
         }
     }
 
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self::open(MemFs::new(1))
     }
 
-    fn run(&mut self, command: &Command) -> Outcome {
+    pub(super) fn run(&mut self, command: &Command) -> Outcome {
         let next = entry(self.state.applied().index.0 + 1, command);
         self.state.apply(&next, FULL_OPTIONS).unwrap().unwrap()
     }
 
-    fn step(&mut self, step: ImportStep) -> Result<(), ImportError> {
+    pub(super) fn step(&mut self, step: ImportStep) -> Result<(), ImportError> {
         match self.run(&Command::Import(step)) {
             Outcome::Import(result) => result,
             other => panic!("{other:?}"),
@@ -59,7 +59,7 @@ impl Member {
     }
 
     /// Applies the rest of the log, with faults in between.
-    fn follow(mut self, log: &[Command], rng: &mut Rng) -> Self {
+    pub(super) fn follow(mut self, log: &[Command], rng: &mut Rng) -> Self {
         while let Some(command) = log.get(self.state.applied().index.0 as usize) {
             self.run(command);
             let state = &mut self.state;
@@ -97,7 +97,7 @@ impl Member {
         self
     }
 
-    fn hash(&self) -> KvHash {
+    pub(super) fn hash(&self) -> KvHash {
         let store = &self.state.store;
         let mut hasher = store
             .visit_keys(&mut store.hash_kv(0).unwrap())
@@ -109,7 +109,7 @@ impl Member {
             .unwrap()
     }
 
-    fn leases(&self) -> Vec<(i64, u64, Vec<Vec<u8>>)> {
+    pub(super) fn leases(&self) -> Vec<(i64, u64, Vec<Vec<u8>>)> {
         let keys = |id| {
             self.state
                 .store
@@ -124,7 +124,7 @@ impl Member {
     }
 }
 
-fn random_op(rng: &mut Rng) -> TxnRequestOp {
+pub(super) fn random_op(rng: &mut Rng) -> TxnRequestOp {
     let key = Bytes::from(vec![rng.u8(b'a'..b'k')]);
     if rng.u8(..4) == 0 {
         let range = KeyRange::from_etcd(key.clone(), vec![key[0] + 2].into());
@@ -142,7 +142,7 @@ fn random_op(rng: &mut Rng) -> TxnRequestOp {
 }
 
 /// Returns a cluster with a random history, and all writes of that history.
-fn original(rng: &mut Rng) -> (Member, ImportSource, Vec<ImportedWrite>) {
+pub(super) fn original(rng: &mut Rng) -> (Member, ImportSource, Vec<ImportedWrite>) {
     let mut member = Member::new();
     for (lease, ttl_s) in LEASES {
         member.run(&Command::GrantLease { lease, ttl_s });
@@ -223,7 +223,7 @@ fn finish(source: ImportSource, missing_leases: &[i64]) -> ImportStep {
 }
 
 /// Returns users of whom the only one has a hash of this size.
-fn users(hash_bytes: usize) -> UserTable {
+pub(super) fn users(hash_bytes: usize) -> UserTable {
     let root = TableUser {
         password: Some(PasswordHash(vec![7; hash_bytes])),
         roles: ["root".to_owned()].into(),

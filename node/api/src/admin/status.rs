@@ -33,7 +33,7 @@ pub(super) async fn status_response(handle: &Handle) -> pb::StatusResponse {
         .import_progress()
         .await
         .map(|progress| pb::ImportStatus {
-            revision: progress.source.map_or(0, |source| source.revision),
+            revision: progress.revision,
             done_bytes: progress.done_bytes,
             total_bytes: progress.total_bytes,
         });

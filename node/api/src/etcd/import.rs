@@ -1,5 +1,7 @@
 //! The service through which data enters a new cluster.
 
+mod moving;
+
 use raftery_proto::imports::import_server::Import;
 use raftery_proto::imports::step_request::Step;
 use raftery_proto::imports::{self as pb, Position};
@@ -20,6 +22,15 @@ impl Import for ImportService {
         request: Request<pb::StepRequest>,
     ) -> Result<Response<pb::Progress>, Status> {
         import_step(self.0.clone(), request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn r#move(
+        &self,
+        request: Request<pb::MoveRequest>,
+    ) -> Result<Response<pb::MoveState>, Status> {
+        moving::step(&self.0, request.into_inner())
             .await
             .map(Response::new)
     }
@@ -52,7 +63,6 @@ pub async fn import_step(handle: Handle, request: pb::StepRequest) -> Result<pb:
                 .await
         }
         Step::Leases(pb::Leases { leases }) => {
-            let lease = |lease: pb::Lease| (lease.id, lease.ttl_seconds.min(LEASE_TTL_MAX_S));
             let leases = leases.into_iter().map(lease).collect();
             handle.import(ImportStep::Leases { source, leases }).await
         }
@@ -110,4 +120,8 @@ fn write(record: pb::Record) -> ImportedWrite {
             value: record.value,
         }),
     }
+}
+
+fn lease(lease: pb::Lease) -> (i64, u64) {
+    (lease.id, lease.ttl_seconds.min(LEASE_TTL_MAX_S))
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use futures::stream::{self, BoxStream, StreamExt};
 use raftery_config::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
+use raftery_proto::SNAPSHOT_WITHOUT_KEYS;
 use raftery_proto::etcdserverpb as pb;
 use raftery_proto::etcdserverpb::alarm_request::AlarmAction;
 use raftery_proto::etcdserverpb::maintenance_server::Maintenance;
@@ -177,7 +178,8 @@ impl Maintenance for MaintenanceService {
         &self,
         request: Request<pb::SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
-        let (header, snapshot) = client_of(&request)?.snapshot().await?;
+        let has_keys = !request.metadata().contains_key(SNAPSHOT_WITHOUT_KEYS);
+        let (header, snapshot) = client_of(&request)?.snapshot(has_keys).await?;
         let responses = stream::unfold(snapshot, move |mut snapshot| async move {
             let response = snapshot.next().await?.map(|chunk| pb::SnapshotResponse {
                 header: Some(convert::header(&header, header.revision)),

@@ -98,6 +98,7 @@ pub(super) fn all(peer_url: &str) -> Vec<Case> {
         case("Maintenance/HashKV",   Backup, ()),
         case("Maintenance/Snapshot", Backup, ()),
         case("Import/Step",          Backup, ()),
+        case("Import/Move",          Backup, ()),
 
         case("KV/Compact",             Root, pb::CompactionRequest { revision: 2, physical: false }),
         case("Maintenance/Alarm",      Root, alarm(AlarmAction::Activate)),

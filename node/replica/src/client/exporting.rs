@@ -56,11 +56,11 @@ struct Output {
 
 impl Client {
     /// Begins a snapshot of what this member has applied. It needs no quorum. Waits until earlier snapshots
-    /// have ended.
+    /// have ended. Without `has_keys`, it has only leases and users.
     ///
     /// # Errors
     /// If the cluster isn't open, or the client lacks the right.
-    pub async fn snapshot(&self) -> Result<(Header, SnapshotStream), RequestError> {
+    pub async fn snapshot(&self, has_keys: bool) -> Result<(Header, SnapshotStream), RequestError> {
         let running = Arc::clone(self.handle().running_and_open()?);
         self.authorize(Need::Backup).await?;
         let turn = Arc::clone(&self.shared.exporting).lock_owned().await;
@@ -75,7 +75,7 @@ impl Client {
         let export = move || {
             let _turn = turn;
             // Ignore a client that has left.
-            let _ = result.send(export(&running, &mut output));
+            let _ = result.send(export(&running, has_keys, &mut output));
         };
         // The thread is one of its own, because it lowers its priority.
         let spawned = std::thread::Builder::new()
@@ -104,16 +104,21 @@ impl SnapshotStream {
     }
 }
 
-fn export(running: &RunningMember, output: &mut Output) -> Result<(), RequestError> {
-    let (revision, contents, mut writes) = find_writes(running);
+fn export(
+    running: &RunningMember,
+    has_keys: bool,
+    output: &mut Output,
+) -> Result<(), RequestError> {
+    let (revision, contents, mut writes) = find_writes(running, has_keys);
     // The state isn't locked from here on, so nobody waits for this thread. A failure costs only latency.
     let _ = rustix::process::nice(10);
     let mut pass = |mut writer: SnapshotWriter, output: &mut Output| {
         let unreadable =
             |error: raftery_store::StoreIoError| RequestError::Unreadable(error.to_string());
-        while writes
-            .step(|key, value| writer.push(key, value))
-            .map_err(unreadable)?
+        while let Some(writes) = &mut writes
+            && writes
+                .step(|key, value| writer.push(key, value))
+                .map_err(unreadable)?
         {
             output.send(writer.take())?;
         }
@@ -125,18 +130,29 @@ fn export(running: &RunningMember, output: &mut Output) -> Result<(), RequestErr
     assert_eq!(written, layout, "both passes read the same frames");
     output.send(rest)?;
     output.send(checksum.to_vec())?;
-    info!(revision, bytes, "sent a snapshot to a client");
+    info!(revision, bytes, has_keys, "sent a snapshot to a client");
     Ok(())
 }
 
 /// Returns the revision, the leases, the users and the writes of one moment.
-fn find_writes(running: &RunningMember) -> (i64, Contents, EtcdWrites<RealFs>) {
+fn find_writes(
+    running: &RunningMember,
+    has_keys: bool,
+) -> (i64, Contents, Option<EtcdWrites<RealFs>>) {
     let lock = || running.state.read_between_entries();
     let mut restarts = 0;
     loop {
         let mut state = lock();
         let (revision, contents) = (state.store.revision(), contents(&state));
         let auth = Arc::clone(&state.cluster.auth);
+        let finish = |writes| {
+            let users = user_table::to_etcd(auth.export());
+            (revision, Contents { users, ..contents }, writes)
+        };
+        if !has_keys {
+            drop(state);
+            return finish(None);
+        }
         let mut scope = state.store.export();
         loop {
             match state.store.visit_for_export(scope) {
@@ -144,8 +160,7 @@ fn find_writes(running: &RunningMember) -> (i64, Contents, EtcdWrites<RealFs>) {
                 ExportVisit::Outdated => break,
                 ExportVisit::Done(writes) => {
                     drop(state);
-                    let users = user_table::to_etcd(auth.export());
-                    return (revision, Contents { users, ..contents }, writes);
+                    return finish(Some(writes));
                 }
             }
             if restarts < RESTARTS_MAX {

@@ -1,13 +1,12 @@
 //! Replicates the steps of an import; see [`raftery_state::ImportStep`].
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use raftery_state::auth::{TokenKey, UserTable};
 use raftery_state::command::{Command, Outcome};
+use raftery_state::live_move::MoveStep;
 use raftery_state::{ClusterVersion, Import, ImportError, ImportSource, ImportStep};
 use raftery_store::WritePosition;
-use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use super::Handle;
@@ -15,15 +14,13 @@ use crate::error::RequestError;
 use crate::running::RunningMember;
 use crate::state_lock::State;
 
-/// The leader of a new cluster raises the cluster version within this time, if all members are there.
-const VERSION_WAIT_MAX: Duration = Duration::from_secs(3);
-const VERSION_CHECK_PERIOD: Duration = Duration::from_millis(20);
-
 /// How far an import has come, as this member has applied it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ImportProgress {
     /// `None` until the import has begun.
     pub source: Option<ImportSource>,
+    /// The revision of the source; in a move, the one that has been reached. 0 until the import has begun.
+    pub revision: i64,
     /// The newest imported write; `None` before the first one, and at the end.
     pub newest: Option<WritePosition>,
     /// The size of the imported writes, as the quota counts it.
@@ -37,10 +34,15 @@ pub struct ImportProgress {
 impl ImportProgress {
     fn of(state: &State) -> Option<Self> {
         let source = state.cluster.origin.import.as_ref()?.source;
-        let total_bytes = source.map_or(0, |source| source.logical_bytes());
+        let (revision, total_bytes) = match (source, state.cluster.live_move()) {
+            (Some(source), _) => (source.revision, source.logical_bytes()),
+            (None, Some(_)) => (state.store.revision(), state.store.logical_bytes()),
+            (None, None) => (0, 0),
+        };
         let is_finished = !state.cluster.is_importing();
         Some(Self {
             source,
+            revision,
             newest: state.store.newest_write().filter(|_| !is_finished),
             done_bytes: if is_finished {
                 total_bytes
@@ -93,7 +95,11 @@ impl Handle {
             return Err(RequestError::NotOpen);
         }
         if let ImportStep::Finish { missing_leases, .. }
-        | ImportStep::FinishWithUsers { missing_leases, .. } = &mut step
+        | ImportStep::FinishWithUsers { missing_leases, .. }
+        | ImportStep::Move {
+            step: MoveStep::Seal { missing_leases, .. },
+            ..
+        } = &mut step
         {
             *missing_leases = find_missing_leases(running).await?;
         }
@@ -156,29 +162,6 @@ impl Handle {
         self.wait_for_version_with_users().await
     }
 
-    /// A new cluster reaches [`ClusterVersion::USERS`] only a moment after its start. Fails at once if a
-    /// member is known to be too old.
-    pub(crate) async fn wait_for_version_with_users(&self) -> Result<(), RequestError> {
-        let (members, give_up_at) = (
-            self.running()?.shared.members(),
-            Instant::now() + VERSION_WAIT_MAX,
-        );
-        while self.cluster_version() < ClusterVersion::USERS {
-            let is_old = |id: &_| {
-                self.cluster_version_of(*id)
-                    .is_some_and(|highest| highest < ClusterVersion::USERS)
-            };
-            if members.borrow().keys().any(is_old) {
-                return Err(ImportError::OldMember.into());
-            }
-            if Instant::now() >= give_up_at {
-                return Err(ImportError::AwaitsMembers.into());
-            }
-            sleep(VERSION_CHECK_PERIOD).await;
-        }
-        Ok(())
-    }
-
     /// Checks what depends on this member's settings, or takes too long to be checked when it is applied.
     async fn check_step(&self, step: &ImportStep) -> Result<(), RequestError> {
         match step {
@@ -210,6 +193,7 @@ impl Handle {
                     );
                 }
             }
+            ImportStep::Move { source_id, step } => self.check_move(*source_id, step).await?,
             ImportStep::Await | ImportStep::Writes { .. } | ImportStep::Leases { .. } => {}
         }
         Ok(())

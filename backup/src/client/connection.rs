@@ -6,7 +6,6 @@ use std::io;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
-use hyper::Uri;
 use hyper_util::rt::TokioIo;
 use raftery_proto::etcdserverpb::auth_client::AuthClient;
 use raftery_proto::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -17,10 +16,10 @@ use raftery_tls::{Http, Tls};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tonic::service::interceptor::InterceptedService;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::{Channel, Endpoint, Uri};
 use tonic::{Code, Status};
 
-use crate::login::{Token, User, is_denial, with_advice};
+use super::login::{Token, User, is_denial, with_advice};
 
 /// The time limit for the handshakes and the first answer.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
@@ -30,30 +29,33 @@ const PING_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// What a connection is for.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub enum Purpose {
+    /// Raftery's service for imports.
     Import,
+    /// Snapshots, and all other calls of etcd.
     Snapshot,
 }
 
 /// A channel whose calls carry the token of the connection's login.
-pub(crate) type Authorized = InterceptedService<Channel, Token>;
+pub type Authorized = InterceptedService<Channel, Token>;
 
 /// A server that has answered.
-pub(crate) struct Connection {
+#[derive(Clone)]
+pub struct Connection {
     /// It never connects again.
     channel: Channel,
     token: Token,
     /// Whether the server has the service for the purpose.
-    pub(crate) has_service: bool,
+    pub has_service: bool,
     /// The member's revision, if it says that it has no leader.
-    pub(crate) leaderless_revision: Option<i64>,
+    pub leaderless_revision: Option<i64>,
     /// Set if the server has refused the greeting because of who made it.
-    pub(crate) denial: Option<Status>,
+    pub denial: Option<Status>,
 }
 
 impl Connection {
     /// With `tls`, the server's certificate must be valid for the host of `url`.
-    pub(crate) async fn open(
+    pub async fn open(
         stream: TcpStream,
         url: &Uri,
         tls: Option<&Tls>,
@@ -79,11 +81,7 @@ impl Connection {
     }
 
     /// Repeats a denied greeting as `user`.
-    pub(crate) async fn log_in_if_denied(
-        self,
-        purpose: Purpose,
-        user: Option<&User>,
-    ) -> Result<Self> {
+    pub async fn log_in_if_denied(self, purpose: Purpose, user: Option<&User>) -> Result<Self> {
         match self.denial.is_some() && user.is_some() {
             true => within_greeting_timeout(self.greet(purpose, user)).await,
             false => Ok(self),
@@ -124,7 +122,7 @@ impl Connection {
 
     /// Makes a call. If it is denied, logs in as `user` and repeats it. That also replaces an expired token,
     /// and no cluster gets a password that it doesn't need.
-    pub(crate) async fn call<T>(
+    pub async fn call<T>(
         &mut self,
         user: Option<&User>,
         call: impl AsyncFn(Authorized) -> Result<T, Status>,
@@ -140,7 +138,7 @@ impl Connection {
     }
 
     /// Returns true if the member serves clients. It answers this call only then, but needs no login for it.
-    pub(crate) async fn serves_clients(&self) -> bool {
+    pub async fn serves_clients(&self) -> bool {
         let mut client = AuthClient::new(self.channel.clone());
         let answer = client.auth_status(AuthStatusRequest {});
         matches!(
@@ -149,7 +147,7 @@ impl Connection {
         )
     }
 
-    fn authorized(&self) -> Authorized {
+    pub(crate) fn authorized(&self) -> Authorized {
         InterceptedService::new(self.channel.clone(), self.token.clone())
     }
 }
@@ -160,7 +158,7 @@ async fn within_greeting_timeout<T>(work: impl Future<Output = Result<T>>) -> Re
 }
 
 /// Returns the server's message, or what has happened to the connection.
-pub(crate) fn describe(status: &Status) -> String {
+pub fn describe(status: &Status) -> String {
     match std::iter::successors(status.source(), |&error| error.source()).last() {
         // The HTTP/2 library also says this when it has given up on a ping.
         Some(cause) if cause.to_string().contains("broken pipe") => {

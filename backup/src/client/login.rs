@@ -1,0 +1,91 @@
+//! Logs in with a password, and recognises the refusals of a cluster with authentication.
+//!
+//! No message names the user: after a mistake, the name may contain the password.
+
+use std::error::Error;
+
+use raftery_proto::etcdserverpb::AuthenticateRequest;
+use raftery_proto::etcdserverpb::auth_client::AuthClient;
+use tonic::metadata::AsciiMetadataValue;
+use tonic::service::Interceptor;
+use tonic::transport::Channel;
+use tonic::{Code, Request, Status};
+
+/// The refusals whose codes don't show that a login is needed. etcd sends some with the code Unknown.
+const DENIALS: [&str; 7] = [
+    "user name is empty",
+    "user name not found",
+    "user not found",
+    "permission denied",
+    "invalid auth token",
+    "revision of auth store is old",
+    "revision in header is old",
+];
+
+/// A name with its password.
+#[derive(Clone)]
+pub struct User(AuthenticateRequest);
+
+/// Adds the token of a login to each call, once there is one.
+#[derive(Clone, Default)]
+pub struct Token(Option<AsciiMetadataValue>);
+
+impl User {
+    /// Keeps both for later logins.
+    #[must_use]
+    pub fn new(name: String, password: String) -> Self {
+        Self(AuthenticateRequest { name, password })
+    }
+
+    /// A wrong name or password results in the code Unauthenticated.
+    pub(crate) async fn log_in(&self, channel: Channel) -> Result<Token, Status> {
+        let answer = AuthClient::new(channel).authenticate(self.0.clone()).await;
+        let answer = answer.map_err(|status| match status.code() {
+            Code::InvalidArgument | Code::FailedPrecondition | Code::Unknown
+                if status.source().is_none() =>
+            {
+                Status::unauthenticated(format!(
+                    "cannot log in: {}. Check --user and --password, and $ETCDCTL_USER and \
+                     $ETCDCTL_PASSWORD",
+                    status.message()
+                ))
+            }
+            _ => status,
+        })?;
+        let token = AsciiMetadataValue::try_from(answer.into_inner().token);
+        let mut token = token.map_err(|_| Status::unauthenticated("its token is no text"))?;
+        token.set_sensitive(true);
+        Ok(Token(Some(token)))
+    }
+}
+
+impl Interceptor for Token {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        if let Some(token) = &self.0 {
+            request.metadata_mut().insert("token", token.clone());
+        }
+        Ok(request)
+    }
+}
+
+/// Returns true if the server has refused a call because of who made it.
+pub fn is_denial(status: &Status) -> bool {
+    let has_code = matches!(
+        status.code(),
+        Code::PermissionDenied | Code::Unauthenticated
+    );
+    let has_text = DENIALS.iter().any(|text| status.message().ends_with(text));
+    status.source().is_none() && (has_code || has_text)
+}
+
+/// Adds advice to a denial.
+pub(crate) fn with_advice(status: Status) -> Status {
+    match is_denial(&status) {
+        true => Status::permission_denied(format!(
+            "{}. This needs a user with the role root: name one with --user, or present its \
+             certificate with --cert and --key",
+            status.message()
+        )),
+        false => status,
+    }
+}

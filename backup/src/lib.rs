@@ -1,0 +1,28 @@
+//! Follows an etcd-compatible cluster as a plain client: continuous backups, restores, and the live move.
+//!
+//! ```text
+//! cluster ──> client::Follower ──┬──> run ──> Bucket ──> Catalog ──> replay ──┬──> restore: file or cluster
+//!                                │                                            └──> verify
+//!                                └──> moving ──> a cluster that imports
+//! ```
+//!
+//! [`name`] and `format` describe the objects. The futures of this crate stay on one thread; work that blocks
+//! gets a thread of its own.
+
+mod bucket;
+pub mod catalog;
+pub mod client;
+mod fault;
+mod format;
+mod keys;
+pub mod moving;
+pub mod name;
+mod replay;
+pub mod restore;
+pub mod run;
+pub mod verify;
+mod workplace;
+
+pub use self::bucket::{Bucket, IfAbsent};
+pub use self::keys::Keys;
+pub use self::workplace::{Reporter, Unit, Workplace};

@@ -1,0 +1,197 @@
+//! Copies etcd, fences it, and seals the target.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use raftery_etcd_file::Lease;
+use raftery_proto::imports::{MoveState, Users};
+use tokio::time::{Instant, timeout};
+
+use super::Plan;
+use super::copier::{Copier, watchable_after};
+use super::fence::Fence;
+use super::silence::Silence;
+use super::spool::Spool;
+use super::target::Target;
+use crate::client::{Cursor, Follower, Session};
+use crate::name::AuthStamp;
+use crate::workplace::Workplace;
+
+/// The fence is taken back if the target isn't sealed within this time.
+const FENCED_MAX: Duration = Duration::from_secs(20);
+const ATTEMPTS_MAX: usize = 3;
+/// Of more leases, only new ones are read behind the fence. The time to live of an ID changes only if a client
+/// revokes it and grants it again.
+const LEASES_READ_AGAIN_MAX: usize = 256;
+
+struct Sealing<'a> {
+    place: &'a Workplace,
+    source: &'a Session,
+    target: &'a Target,
+    copier: Copier<'a>,
+}
+
+/// Returns the state of the sealed target, the watch for silence, and the time of the fence.
+pub(super) async fn copy_and_seal(
+    plan: &Plan,
+    place: &Workplace,
+    source: &Session,
+    target: &Target,
+    confirm: impl Future<Output = Result<()>>,
+) -> Result<(MoveState, Silence, Instant)> {
+    let (revision, compact) = (
+        source.revision().await?.revision,
+        source.compact_revision(-1).await?,
+    );
+    let position = target.position().0;
+    ensure!(
+        position <= revision,
+        "etcd has gone back from revision {position} to {revision} since the move began; use a new target"
+    );
+    let resumed = watchable_after(position, target.state().compact_revision, revision, compact);
+    let (first, spool) = (
+        Cursor {
+            revision: resumed.unwrap_or(revision),
+            digest: None,
+        },
+        Spool::new(place)?,
+    );
+    let follower = Follower::new(source.separate(), target.source_id(), first);
+    let sealing = Sealing {
+        place,
+        source,
+        target,
+        copier: Copier::new(place, source, target, &spool, first.revision),
+    };
+    tokio::select! {
+        Err(error) = spool.fill(place, follower) => Err(error),
+        sealed = sealing.run(plan, resumed, confirm) => sealed,
+    }
+}
+
+impl Sealing<'_> {
+    async fn run(
+        &self,
+        plan: &Plan,
+        resumed: Option<i64>,
+        confirm: impl Future<Output = Result<()>>,
+    ) -> Result<(MoveState, Silence, Instant)> {
+        let Self {
+            place,
+            source,
+            target,
+            copier,
+        } = self;
+        let mut users = None;
+        if let Some(revision) = resumed {
+            place.note(&format!(
+                "Step 2 of 6: the target has a copy up to revision {revision}"
+            ));
+        } else {
+            place.note("Step 2 of 6: copying a snapshot");
+            let snapshot = source.separate().snapshot(place, true).await?;
+            ensure!(
+                snapshot.cluster_id == target.source_id(),
+                "--from leads to several clusters"
+            );
+            copier.send_base(&snapshot.file).await?;
+            users = Some(snapshot.file.users()?);
+        }
+        place.note("Step 3 of 6: following etcd, and comparing the hashes");
+        copier.compare().await?;
+        copier.meanwhile(confirm).await?;
+        let fence = Fence::new(source, target);
+        for _ in 0..ATTEMPTS_MAX {
+            let prepare = async {
+                let users = self.current_users(users.take()).await?;
+                Ok((
+                    users,
+                    source.leases(source.lease_ids().await?).await?,
+                    Silence::watch(&plan.source).await,
+                ))
+            };
+            let (current, leases, silence) = copier.meanwhile(prepare).await?;
+            copier.close_in().await?;
+            place.note("Step 4 of 6: fencing etcd, and sealing the target");
+            let attempt = target.hold().await?;
+            let fenced_at = Instant::now();
+            let sealed = timeout(FENCED_MAX, self.seal(&fence, attempt, leases, current)).await;
+            if sealed
+                .ok()
+                .with_context(|| format!("the target wasn't sealed within {FENCED_MAX:?}"))??
+            {
+                return Ok((target.state(), silence, fenced_at));
+            }
+            fence.take_back().await?;
+            place.note(
+                "The users of etcd have just changed. etcd takes writes again while they are read",
+            );
+        }
+        bail!("the users or roles of etcd keep changing; pause whatever changes them")
+    }
+
+    /// Returns false if etcd has other users by now.
+    async fn seal(
+        &self,
+        fence: &Fence<'_>,
+        attempt: u64,
+        known: Vec<Lease>,
+        users: Users,
+    ) -> Result<bool> {
+        fence.raise().await?;
+        let (revision, leases, stamp) = tokio::try_join!(
+            self.copier.catch_up(),
+            self.final_leases(known),
+            self.source.auth_stamp()
+        )?;
+        if !are_current(&users, stamp) {
+            return Ok(false);
+        }
+        // With the alarm still there, nothing has changed since the reads above, or the revision shows it.
+        ensure!(
+            self.target.position().0 == revision && fence.is_raised().await?,
+            "something has disarmed the alarm that fences etcd; pause whatever manages etcd"
+        );
+        self.target.seal(attempt, &leases, users).await?;
+        Ok(true)
+    }
+
+    async fn final_leases(&self, known: Vec<Lease>) -> Result<Vec<Lease>> {
+        let ids = self.source.lease_ids().await?;
+        let is_trusted = |lease: &Lease| lease.ttl_seconds > 0 && ids.len() > LEASES_READ_AGAIN_MAX;
+        let known = HashMap::<_, _>::from_iter(
+            known
+                .into_iter()
+                .filter(is_trusted)
+                .map(|lease| (lease.id, lease)),
+        );
+        let mut leases = self
+            .source
+            .leases(ids.iter().copied().filter(|id| !known.contains_key(id)))
+            .await?;
+        leases.retain(|lease| lease.ttl_seconds > 0);
+        leases.extend(ids.iter().filter_map(|id| known.get(id)));
+        Ok(leases)
+    }
+
+    /// Only a snapshot has the hashes of passwords.
+    async fn current_users(&self, known: Option<Users>) -> Result<Users> {
+        let stamp = self.source.auth_stamp().await?;
+        match known.or_else(|| stamp.map(|_| Users::default())) {
+            Some(users) if are_current(&users, stamp) => Ok(users),
+            Some(_) | None => Ok(self
+                .source
+                .separate()
+                .snapshot(self.place, false)
+                .await?
+                .file
+                .users()?),
+        }
+    }
+}
+
+/// etcd 3.4 has no stamp.
+fn are_current(users: &Users, stamp: Option<AuthStamp>) -> bool {
+    stamp.is_none_or(|stamp| stamp.describes(users))
+}

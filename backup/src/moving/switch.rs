@@ -1,0 +1,104 @@
+//! Runs the user's command and waits for silence, while the fence is guarded.
+
+use std::convert::Infallible;
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use raftery_proto::imports::MoveState;
+use tokio::process::Command;
+use tokio::time::{Instant, sleep};
+
+use super::fence::Fence;
+use super::silence::Silence;
+use crate::workplace::Workplace;
+
+const SHELL: &str = "/bin/sh";
+const SILENCE_WAIT_MAX: Duration = Duration::from_secs(60);
+const SILENCE_PERIOD: Duration = Duration::from_millis(10);
+const GUARD_PERIOD: Duration = Duration::from_millis(50);
+const REPORT_AFTER: Duration = Duration::from_secs(2);
+
+/// Returns when etcd is silent, with the time that the command has taken.
+pub(super) async fn run(
+    place: &Workplace,
+    command: &str,
+    fence: &Fence<'_>,
+    seal: &MoveState,
+    silence: Silence,
+) -> Result<Duration> {
+    let switch = async {
+        let began = Instant::now();
+        // Standard output is kept for the result of the move.
+        let status = shell(&["-c", command])
+            .stdout(std::io::stderr())
+            .status()
+            .await;
+        let status =
+            status.with_context(|| format!("cannot start {SHELL} for the switch command"))?;
+        ensure!(
+            status.success(),
+            "the switch command has failed with {status}"
+        );
+        let taken = began.elapsed();
+        await_silence(place, silence).await.map(|()| taken)
+    };
+    let breach = tokio::select! {
+        result = switch => return result,
+        Err(breach) = guard(fence, seal) => breach,
+    };
+    // The target may lack writes, so it must not stay sealed even if etcd stops now.
+    let cancelled = fence.cancel().await;
+    cancelled.with_context(|| format!("{breach}. Do not use --finish"))?;
+    bail!(breach)
+}
+
+/// Fails if the shell can't parse the command. Nothing of it runs.
+pub(super) async fn check_syntax(command: &str) -> Result<()> {
+    ensure!(!command.trim().is_empty(), "the switch command is empty");
+    let output = shell(&["-n", "-c", command])
+        .stdin(Stdio::null())
+        .output()
+        .await;
+    let output = output.with_context(|| format!("cannot start {SHELL} for the switch command"))?;
+    ensure!(
+        output.status.success(),
+        "the switch command is invalid: {}",
+        String::from_utf8_lossy(&output.stderr).trim()
+    );
+    Ok(())
+}
+
+fn shell(arguments: &[&str]) -> Command {
+    let mut shell = Command::new(SHELL);
+    shell.args(arguments).kill_on_drop(true);
+    shell
+}
+
+async fn await_silence(place: &Workplace, mut silence: Silence) -> Result<()> {
+    let (began, mut has_reported) = (Instant::now(), false);
+    loop {
+        let answering = silence.answering().await.join(", ");
+        if answering.is_empty() {
+            return Ok(());
+        }
+        ensure!(
+            began.elapsed() < SILENCE_WAIT_MAX,
+            "{answering} still answers {SILENCE_WAIT_MAX:?} after the switch command, which must stop each member of etcd"
+        );
+        if began.elapsed() > REPORT_AFTER && !std::mem::replace(&mut has_reported, true) {
+            place.note(&format!("Waiting for {answering} to stop. Clients can't write meanwhile; Ctrl-C takes the fence back"));
+        }
+        sleep(SILENCE_PERIOD).await;
+    }
+}
+
+async fn guard(fence: &Fence<'_>, seal: &MoveState) -> Result<Infallible, &'static str> {
+    loop {
+        // An etcd that stops gives errors, and takes no write either.
+        if let Ok(Some(breach)) = fence.breach(seal).await {
+            return Err(breach);
+        }
+        sleep(GUARD_PERIOD).await;
+    }
+}

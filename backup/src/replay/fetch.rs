@@ -1,0 +1,219 @@
+//! Reads the objects that lead from a base to a moment into temporary files.
+
+use std::collections::{BTreeSet, HashMap};
+use std::fs::File;
+use std::io::{BufWriter, Write};
+
+use anyhow::{Context, Result, ensure};
+use futures::{StreamExt, TryStreamExt, stream};
+use jiff::Timestamp;
+use raftery_etcd_file::EtcdFile;
+use raftery_proto::imports::Users;
+
+use crate::bucket::Bucket;
+use crate::catalog::{History, Moment, Object};
+use crate::fault::Fault;
+use crate::format::{self, Header, Revision};
+use crate::name::{AuthStamp, Kind, Name, time_of};
+use crate::workplace::{Unit, Workplace};
+
+/// Objects that are requested ahead take at most so much memory, unless one is larger.
+const AHEAD_BYTES_MAX: u64 = 32 << 20;
+const AHEAD_OBJECTS_MAX: u64 = 32;
+
+/// All that a restore needs.
+pub(crate) struct Fetched {
+    pub(super) base: EtcdFile,
+    pub(super) base_revision: i64,
+    /// The frames of the revisions after the base.
+    pub(super) changes: File,
+    /// The leases that these revisions name. 0 is unknown.
+    pub(super) lease_ttls: HashMap<i64, i64>,
+    pub(crate) base_stamp: AuthStamp,
+    pub(crate) users: Users,
+    pub(crate) revision: i64,
+    /// When that revision arrived, or the base began to.
+    pub(crate) time: Timestamp,
+    /// The cluster's compact revision at the moment, as far as it is known.
+    pub(crate) compact_revision: i64,
+    /// The next revision arrived after the moment, but may have been written before it.
+    pub(crate) is_next_late: bool,
+}
+
+/// Collects the revisions up to a moment.
+struct Collector {
+    moment: Moment,
+    file: BufWriter<File>,
+    base_revision: i64,
+    /// One for each collected revision.
+    digests: Vec<u32>,
+    time: Timestamp,
+    /// The arrival of the first revision after the moment, and whether it was late.
+    next: Option<(Timestamp, bool)>,
+    lease_ttls: HashMap<i64, i64>,
+    users_names: BTreeSet<Name>,
+    compact_revision: i64,
+}
+
+/// `base` must reach the moment.
+pub(crate) async fn fetch(
+    bucket: &Bucket,
+    place: &Workplace,
+    history: &History,
+    base: Object,
+    moment: Moment,
+) -> Result<Fetched> {
+    let base_revision = base.name.kind.revision().unwrap_or_default();
+    let file = bucket.get_base(place, base).await?;
+    let mut collector = Collector {
+        moment,
+        file: BufWriter::new(place.file()?),
+        base_revision,
+        digests: Vec::new(),
+        time: base.name.time,
+        next: None,
+        lease_ttls: HashMap::new(),
+        users_names: history.users().collect(),
+        compact_revision: file.compact_revision()?,
+    };
+    let changes = history.changes_after(base_revision, moment);
+    let sizes = || changes.iter().map(|object| object.bytes);
+    let ahead = (AHEAD_BYTES_MAX / sizes().max().unwrap_or(0).max(1)).clamp(1, AHEAD_OBJECTS_MAX);
+    let read =
+        |&object: &Object| async move { anyhow::Ok((object, bucket.get(object.name).await?)) };
+    let mut objects = stream::iter(&changes).map(read).buffered(ahead as usize);
+    let (mut done, total) = (0, sizes().sum());
+    while let Some((Object { name, bytes }, sealed)) = objects.try_next().await? {
+        let keys = bucket.keys.clone();
+        let add = move |place: &Workplace| {
+            let before = collector.revision();
+            let header = format::read_object(name, keys.open(name, &sealed[..])?, |it| {
+                collector.add(place, name, &it)
+            })?;
+            collector.add_header(&header, collector.revision() > before);
+            Ok(collector)
+        };
+        collector = place.blocking(add).await?;
+        done += bytes;
+        place.report("Reading the changes", Unit::Bytes, done, total);
+    }
+    let revision = collector.revision();
+    ensure!(
+        !matches!(moment, Moment::Revision(wanted) if wanted != revision),
+        "the changes end at revision {revision}"
+    );
+    if let Some((_, point)) = history
+        .points()
+        .filter(|(at, _)| *at == revision && collector.next.is_none())
+        .last()
+    {
+        collector.add_header(&bucket.header(place, point).await?, false);
+    }
+    // Users have no revisions. Those of a revision are the last ones before the next revision.
+    let users_time = match (moment, collector.next) {
+        (Moment::Time(time), _) | (_, Some((time, _))) => time,
+        _ if revision == history.highest_revision() => Timestamp::MAX,
+        _ => collector.time,
+    };
+    let newest = collector
+        .users_names
+        .iter()
+        .rfind(|name| name.time <= users_time);
+    let of_base = file.users()?;
+    let base_stamp = AuthStamp::of(&of_base);
+    let users = users(bucket, place, history, of_base, newest.copied()).await?;
+    collector
+        .file
+        .flush()
+        .with_context(|| place.cannot_write())?;
+    Ok(Fetched {
+        base: file,
+        base_revision,
+        changes: collector.file.into_inner()?,
+        lease_ttls: collector.lease_ttls,
+        base_stamp,
+        users,
+        revision,
+        time: collector.time,
+        compact_revision: collector.compact_revision.min(revision),
+        is_next_late: matches!(moment, Moment::Time(_))
+            && collector.next.is_some_and(|(_, is_late)| is_late),
+    })
+}
+
+/// Returns the users of `newest`, unless those of the base are as new.
+async fn users(
+    bucket: &Bucket,
+    place: &Workplace,
+    history: &History,
+    of_base: Users,
+    newest: Option<Name>,
+) -> Result<Users> {
+    let Some(name) = newest.filter(|name| name.kind > Kind::Users(AuthStamp::of(&of_base))) else {
+        return Ok(of_base);
+    };
+    let copy = history.users().find(|other| other.kind == name.kind);
+    let header = bucket
+        .header(place, copy.ok_or(Fault::Missing(name))?)
+        .await?;
+    Ok(header.users.unwrap_or_default())
+}
+
+impl Collector {
+    fn revision(&self) -> i64 {
+        self.base_revision + self.digests.len() as i64
+    }
+
+    fn add(&mut self, place: &Workplace, name: Name, revision: &Revision) -> Result<()> {
+        let arrived = time_of(revision.arrived_unix_ms);
+        let Ok(at) = usize::try_from(revision.number - self.base_revision - 1) else {
+            return Ok(());
+        };
+        if let Some(known) = self.digests.get(at) {
+            let differs = || {
+                Fault::Mismatch(format!(
+                    "{name} and another object differ in revision {}",
+                    revision.number
+                ))
+            };
+            return Ok((*known == revision.digest())
+                .then_some(())
+                .ok_or_else(differs)?);
+        }
+        let is_beyond = match self.moment {
+            Moment::Latest => false,
+            Moment::Revision(wanted) => revision.number > wanted,
+            Moment::Time(wanted) => arrived > wanted,
+        };
+        if is_beyond || self.next.is_some() {
+            self.next.get_or_insert((arrived, revision.is_late));
+            return Ok(());
+        }
+        let mut frame = Vec::new();
+        format::append_frame(revision, &mut frame);
+        self.file
+            .write_all(&frame)
+            .with_context(|| place.cannot_write())?;
+        self.digests.push(revision.digest());
+        self.time = self.time.max(arrived);
+        Ok(())
+    }
+
+    fn add_header(&mut self, header: &Header, has_added_revisions: bool) {
+        self.users_names.extend(
+            header
+                .users_names
+                .iter()
+                .filter_map(|name| Name::parse(name)),
+        );
+        if self.next.is_none() {
+            self.compact_revision = self.compact_revision.max(header.compact_revision);
+        }
+        for lease in header.leases.iter().filter(|_| has_added_revisions) {
+            let known = self.lease_ttls.entry(lease.id).or_default();
+            if lease.ttl_seconds > 0 {
+                *known = lease.ttl_seconds;
+            }
+        }
+    }
+}

@@ -1,0 +1,201 @@
+//! Keeps a backup current.
+//!
+//! ```text
+//! start ──> follow ──> Queue ──> Uploader ──> changes, users, points
+//!           Keeper ──> bases, verifications, retention
+//! ```
+//!
+//! These tasks share one [`Recording`]. When the cluster can't continue its history, a new one begins.
+
+mod keeper;
+mod monitor;
+mod queue;
+mod recording;
+mod start;
+mod uploader;
+
+use std::convert::Infallible;
+use std::pin::{Pin, pin};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use tokio::time::{sleep, timeout};
+
+use self::keeper::Keeper;
+pub use self::monitor::Monitor;
+use self::monitor::{Phase, Task};
+use self::recording::{Job, Recording};
+use self::uploader::Uploader;
+use crate::bucket::Bucket;
+use crate::client::{FollowError, Follower, Session};
+use crate::restore::{self, Choice, Outcome};
+use crate::workplace::Workplace;
+
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+const WATCH_RETRY_AFTER: Duration = Duration::from_millis(200);
+/// A restore that fails is repeated at growing distances, since it may read all data.
+const RESTORE_RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+/// A lease is asked for so soon after its first key, because it may not live until the upload.
+const LEASE_PERIOD: Duration = Duration::from_millis(200);
+
+/// The user's choices.
+#[derive(Clone, Copy, Debug)]
+pub struct Settings {
+    /// The time between two uploads.
+    pub interval: Duration,
+    /// Each moment of this age or less stays restorable.
+    pub retention: Duration,
+    /// A new base follows after this time.
+    pub base_interval: Duration,
+    /// A new base also follows when the changes outweigh both the base and this size.
+    pub base_bytes: u64,
+    /// Otherwise an error before the first upload ends the work, since it is probably a mistake.
+    pub keeps_trying: bool,
+}
+
+/// Backs a cluster up until `stop`, and then stores the last changes.
+pub async fn run(
+    bucket: &Bucket,
+    place: &Workplace,
+    cluster: &Session,
+    settings: Settings,
+    monitor: &Monitor,
+    stop: impl Future<Output = ()>,
+) -> Result<()> {
+    let job = Job::new(bucket, place, cluster, settings, monitor);
+    let (mut stop, mut broken) = (pin!(stop), None);
+    loop {
+        let start = async {
+            loop {
+                let found = start::find(&job, broken).await;
+                match job.outcome(Task::Start, found)? {
+                    Some(recording) => return anyhow::Ok(recording),
+                    None => sleep(RETRY_AFTER).await,
+                }
+            }
+        };
+        let recording = tokio::select! {
+            recording = start => recording?,
+            () = &mut stop => return Ok(()),
+        };
+        monitor.set_phase(Phase::Following);
+        let Some(cause) = record(&recording, stop.as_mut()).await? else {
+            return Ok(());
+        };
+        place.note(&format!(
+            "Warning: the history {} ends at revision {}: {cause}",
+            recording.id,
+            recording.stored().revision
+        ));
+        broken = Some((recording.id, recording.stored().revision));
+        sleep(WATCH_RETRY_AFTER).await;
+    }
+}
+
+/// Repeats a restore into a cluster until it has succeeded, and shows its errors in the monitor.
+pub async fn restore_until_done(
+    bucket: &Bucket,
+    place: &Workplace,
+    choice: Choice,
+    cluster: &Session,
+    may_start_empty: bool,
+    monitor: &Monitor,
+) -> Outcome {
+    monitor.set_phase(Phase::Restoring);
+    let mut pause = RETRY_AFTER;
+    loop {
+        let result = restore::into_cluster(bucket, place, choice, cluster, may_start_empty).await;
+        monitor.set_error(place, Task::Restore, result.as_ref().err());
+        if let Ok(outcome) = result {
+            monitor.set_restored(outcome);
+            return outcome;
+        }
+        sleep(pause).await;
+        pause = (pause + RETRY_AFTER).min(RESTORE_RETRY_AFTER_MAX);
+    }
+}
+
+/// Adds to one history. Returns why it has ended, or `None` after `stop`.
+async fn record(
+    recording: &Recording<'_>,
+    mut stop: Pin<&mut impl Future<Output = ()>>,
+) -> Result<Option<String>> {
+    let mut uploading = pin!(Uploader::new(recording).run());
+    let mut following = pin!(follow(recording));
+    let cause = tokio::select! {
+        cause = &mut following => Some(cause?),
+        () = &mut stop => None,
+        ended = &mut uploading => return ended.map(|()| None),
+        Err(error) = Keeper::new(recording).run() => return Err(error),
+        never = learn_leases(recording) => match never {},
+    };
+    recording.close();
+    if cause.is_some() {
+        tokio::select! {
+            ended = &mut uploading => return ended.map(|()| cause),
+            () = stop => {}
+        }
+    }
+    let last_upload = async {
+        tokio::select! {
+            ended = &mut uploading => return ended,
+            _ = following, if cause.is_none() => {}
+        }
+        uploading.await
+    };
+    match timeout(STOP_TIMEOUT, last_upload).await {
+        Err(_) if recording.queue.borrow().is_empty() => Ok(None),
+        ended => {
+            let lost = || {
+                format!(
+                    "the revisions after {} aren't stored; the next run continues there",
+                    recording.stored().revision
+                )
+            };
+            ended.ok().with_context(lost)?.map(|()| None)
+        }
+    }
+}
+
+/// Fills the queue. Returns why the cluster can't continue the history.
+async fn follow(recording: &Recording<'_>) -> Result<String> {
+    let job = recording.job;
+    let mut follower = Follower::new(
+        job.cluster.separate(),
+        recording.id.cluster_id,
+        recording.stored(),
+    );
+    loop {
+        if recording.queue.borrow().is_full() {
+            // The cluster keeps the revisions until it compacts them.
+            follower.pause();
+            recording
+                .until(|| !recording.queue.borrow().is_full())
+                .await;
+        }
+        let received = match follower.next().await {
+            Err(FollowError::Broken(cause)) => {
+                recording.is_confirmed.set(false);
+                return Ok(cause);
+            }
+            received => job.outcome(Task::Watch, received.map_err(Into::into))?,
+        };
+        recording.is_confirmed.set(follower.is_confirmed());
+        match received {
+            Some(revisions) => recording.enqueue(&revisions, follower.last()),
+            None => sleep(WATCH_RETRY_AFTER).await,
+        }
+    }
+}
+
+async fn learn_leases(recording: &Recording<'_>) -> Infallible {
+    loop {
+        sleep(LEASE_PERIOD).await;
+        let ids = recording.queue.borrow().unknown_leases();
+        // After a failure they are asked for again.
+        if let Ok(leases) = recording.job.cluster.leases(ids).await {
+            recording.queue.borrow_mut().learn(&leases);
+        }
+    }
+}

@@ -1,0 +1,263 @@
+//! Stores bases, verifies chains by a restore, and deletes what has expired.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use bytes::Bytes;
+use jiff::Timestamp;
+use tokio::time::{Instant, sleep};
+
+use super::RETRY_AFTER;
+use super::monitor::Task;
+use super::recording::Recording;
+use crate::catalog::{self, History, Object};
+use crate::client::{Hash, Session};
+use crate::fault::Fault;
+use crate::format::Header;
+use crate::name::{Kind, Name, now_rounded_up};
+use crate::verify::compare;
+use crate::workplace::Workplace;
+
+const CHECK_PERIOD_MAX: Duration = Duration::from_secs(10);
+/// The bucket is listed and the retention is applied at least so often.
+const TIDY_PERIOD_MAX: Duration = Duration::from_secs(3_600);
+/// Failed work may have read all of the cluster's data, so it is repeated at growing distances.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(600);
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Work {
+    Base,
+    Verify(Object),
+}
+
+pub(super) struct Keeper<'a> {
+    recording: &'a Recording<'a>,
+    cluster: Session,
+    place: Workplace,
+    /// The bases from which a restore has failed, with the reasons.
+    condemned: BTreeMap<Name, String>,
+    /// Counts the new bases in a row that were condemned.
+    bad_bases: u32,
+    /// The newest base, and the value of [`Recording::raw_bytes`] at which the changes outweigh it.
+    outweighed_at: Option<(Name, u64)>,
+    /// Nothing but a hash can show that the cluster continues the stored revisions.
+    doubts_head: bool,
+    tidy_at: Instant,
+}
+
+impl<'a> Keeper<'a> {
+    pub(super) fn new(recording: &'a Recording<'a>) -> Self {
+        Self {
+            recording,
+            cluster: recording.job.cluster.separate(),
+            place: recording.job.place.with_low_priority(),
+            condemned: BTreeMap::new(),
+            bad_bases: 0,
+            outweighed_at: None,
+            doubts_head: recording.stored().digest.is_none(),
+            tidy_at: Instant::now(),
+        }
+    }
+
+    pub(super) async fn run(mut self) -> Result<Infallible> {
+        let (recording, job) = (self.recording, self.recording.job);
+        let mut retry_after = RETRY_AFTER;
+        loop {
+            recording.until(|| recording.is_confirmed.get()).await;
+            // A bucket that takes no changes takes no base either, so the cluster is spared the snapshot.
+            if !job.monitor.is_failing(Task::Upload)
+                && (self.due().is_some() || Instant::now() >= self.tidy_at)
+            {
+                if job.outcome(Task::Keep, self.work().await)?.is_none() {
+                    sleep(retry_after).await;
+                    retry_after = (retry_after * 2).min(RETRY_AFTER_MAX);
+                    continue;
+                }
+                retry_after = RETRY_AFTER;
+            }
+            let after_bad_bases =
+                RETRY_AFTER.saturating_mul(8_u32.saturating_pow(self.bad_bases) - 1);
+            sleep(
+                job.settings
+                    .interval
+                    .min(CHECK_PERIOD_MAX)
+                    .max(after_bad_bases.min(job.settings.base_interval)),
+            )
+            .await;
+        }
+    }
+
+    async fn work(&mut self) -> Result<()> {
+        let (recording, job) = (self.recording, self.recording.job);
+        let mut catalog = recording.refresh().await?;
+        let unverified = match self.due() {
+            Some(Work::Base) => Some(self.store_base().await?),
+            Some(Work::Verify(base)) => Some(base),
+            None => None,
+        };
+        if let Some(base) = unverified {
+            self.verify(base).await?;
+            catalog = recording.refresh().await?;
+        }
+        self.condemned
+            .retain(|base, _| recording.history().contains(*base));
+        job.monitor
+            .show_damage(self.condemned.values().cloned().collect());
+        let expired = catalog::expired(
+            &catalog.histories,
+            recording.id.cluster_id,
+            Timestamp::now(),
+            job.settings.retention,
+        );
+        self.tidy_at = Instant::now() + (job.settings.retention / 4).min(TIDY_PERIOD_MAX);
+        if !expired.is_empty() {
+            // A bucket that refuses deletions must not delay the next base.
+            let deleted = job.bucket.delete(&self.place, &expired).await;
+            job.monitor
+                .set_error(job.place, Task::Delete, deleted.as_ref().err());
+            recording.refresh().await?;
+        }
+        Ok(())
+    }
+
+    fn due(&mut self) -> Option<Work> {
+        let (recording, job) = (self.recording, self.recording.job);
+        let history = recording.history();
+        let reaching = history
+            .chains()
+            .into_iter()
+            .rfind(|(_, chain)| chain.last_revision >= recording.stored().revision);
+        let Some((base, chain)) =
+            reaching.filter(|(base, _)| !self.condemned.contains_key(&base.name))
+        else {
+            return Some(Work::Base);
+        };
+        let limit = base.bytes.max(job.settings.base_bytes);
+        let known = self.outweighed_at.filter(|(name, _)| *name == base.name);
+        let (_, raw_limit) = *self
+            .outweighed_at
+            .insert(known.unwrap_or((base.name, recording.raw_bytes.get().saturating_add(limit))));
+        // After a restart only the stored sizes are known.
+        let later = history
+            .changes()
+            .filter(|(first, ..)| *first > chain.first_revision);
+        let is_outweighed = recording.raw_bytes.get() > raw_limit
+            || later.map(|(.., it)| it.bytes).sum::<u64>() > limit;
+        let age =
+            Duration::try_from(Timestamp::now().duration_since(base.name.time)).unwrap_or_default();
+        if is_outweighed
+            || age >= job.settings.base_interval
+            || base.name.is_encrypted != job.bucket.keys.encrypts()
+        {
+            return Some(Work::Base);
+        }
+        let is_verified = history
+            .verifications()
+            .any(|(of, _, name)| of == chain.first_revision && name.time >= base.name.time);
+        (self.doubts_head || !is_verified).then_some(Work::Verify(base))
+    }
+
+    async fn store_base(&mut self) -> Result<Object> {
+        let (recording, job) = (self.recording, self.recording.job);
+        let (before, raw_bytes) = (recording.stored().revision, recording.raw_bytes.get());
+        let snapshot = self.cluster.snapshot(&self.place, true).await?;
+        let revision = snapshot.file.revision()?;
+        self.await_changes(snapshot.cluster_id, before, revision)
+            .await?;
+        let name = job
+            .bucket
+            .name(recording.id, Kind::Base { revision }, snapshot.time);
+        let base = Object {
+            name,
+            bytes: job
+                .bucket
+                .put_base(&self.place, name, snapshot.bytes)
+                .await?,
+        };
+        recording.add(base);
+        self.outweighed_at = Some((
+            name,
+            raw_bytes.saturating_add(snapshot.file.file_bytes().max(job.settings.base_bytes)),
+        ));
+        job.place.note(&format!(
+            "Stored a base of revision {revision}, {} bytes",
+            base.bytes
+        ));
+        Ok(base)
+    }
+
+    /// One hash of the cluster checks the new base, and the previous one with all its changes.
+    async fn verify(&mut self, base: Object) -> Result<()> {
+        let recording = self.recording;
+        let before = recording.stored().revision;
+        let (cluster_id, hash) = self.cluster.hash().await?;
+        self.await_changes(cluster_id, before, hash.revision)
+            .await?;
+        let history = recording.history().clone();
+        let previous = history
+            .chains()
+            .into_iter()
+            .rfind(|(it, _)| it.name.kind < base.name.kind);
+        let previous = previous.filter(|(it, chain)| {
+            chain.last_revision >= hash.revision && !self.condemned.contains_key(&it.name)
+        });
+        // The previous chain comes first: after a restart in between, the new base still asks for both.
+        for base in previous.map(|(it, _)| it).into_iter().chain([base]) {
+            self.verify_chain(&history, base, hash).await?;
+        }
+        self.doubts_head = false;
+        self.bad_bases = if self.condemned.contains_key(&base.name) {
+            self.bad_bases + 1
+        } else {
+            0
+        };
+        Ok(())
+    }
+
+    async fn verify_chain(&mut self, history: &History, object: Object, hash: Hash) -> Result<()> {
+        let (recording, job) = (self.recording, self.recording.job);
+        let (base, revision) = (
+            object.name.kind.revision().unwrap_or_default(),
+            hash.revision,
+        );
+        let result = compare(job.bucket, &self.place, history, object, hash).await;
+        let kind = match result.as_ref().map_err(anyhow::Error::downcast_ref) {
+            Ok(()) => Some(Kind::Verified { base, revision }),
+            Err(Some(Fault::Mismatch(_))) => Some(Kind::Mismatch { base, revision }),
+            Err(Some(_)) => None,
+            Err(None) => return result,
+        };
+        if let Some(kind) = kind {
+            let header = Header {
+                compact_revision: hash.compact_revision,
+                hash: hash.hash,
+                ..Header::default()
+            };
+            recording
+                .put(kind, now_rounded_up(), header, Bytes::new())
+                .await?;
+        }
+        match result {
+            Ok(()) => job.place.note(&format!("Verified: a restore from the base of revision {base} to revision {revision} has the cluster's hash")),
+            Err(fault) => {
+                job.place.note(&format!("Warning: {fault}"));
+                self.condemned.insert(object.name, fault.to_string());
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until the changes reach a revision that the cluster has named. `before` was stored when it was asked.
+    async fn await_changes(&self, cluster_id: u64, before: i64, revision: i64) -> Result<()> {
+        let recording = self.recording;
+        let is_same = cluster_id == recording.id.cluster_id && revision >= before;
+        ensure!(
+            is_same,
+            "the endpoints lead to the cluster {cluster_id:x} at revision {revision}, which doesn't continue the backup"
+        );
+        recording.await_stored(revision).await;
+        Ok(())
+    }
+}

@@ -1,0 +1,241 @@
+//! Stores changes, users and recovery points.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use bytes::Bytes;
+use raftery_etcd_file::Lease;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use super::RETRY_AFTER;
+use super::monitor::Task;
+use super::queue::Batch;
+use super::recording::Recording;
+use crate::client::Seen;
+use crate::format::Header;
+use crate::name::{AuthStamp, Kind, Name, time_of};
+
+/// A round waits so long for the watch to deliver the revision that it has read.
+const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(1);
+const PENDING_READS_MAX: usize = 64;
+
+pub(super) struct Uploader<'a> {
+    recording: &'a Recording<'a>,
+    /// The reads whose revisions aren't stored yet, oldest first. Each can become a recovery point.
+    pending: VecDeque<Seen>,
+    compact_revision: i64,
+    /// The users that were current since the previous `changes`. The last one still is.
+    users_names: Vec<Name>,
+    /// Leases of earlier changes about which the cluster hasn't answered yet.
+    unknown_leases: BTreeSet<i64>,
+}
+
+impl<'a> Uploader<'a> {
+    pub(super) fn new(recording: &'a Recording<'a>) -> Self {
+        Self {
+            recording,
+            pending: VecDeque::new(),
+            compact_revision: -1,
+            users_names: Vec::new(),
+            unknown_leases: BTreeSet::new(),
+        }
+    }
+
+    /// Ends when the recording is closed and all is stored.
+    pub(super) async fn run(mut self) -> Result<()> {
+        let (recording, job) = (self.recording, self.recording.job);
+        let has_base = || recording.history().bases().next().is_some();
+        recording
+            .until(|| recording.is_confirmed.get() || recording.is_closed())
+            .await;
+        loop {
+            let (is_last, had_base) = (recording.is_closed(), has_base());
+            let next_round = Instant::now() + job.settings.interval;
+            if is_last {
+                // A cluster that is gone must not use up the time that remains.
+                job.outcome(Task::Upload, self.store_changes(false).await)?;
+            }
+            let was_seen = job.outcome(Task::Read, self.observe().await)?.is_some();
+            let stored = async {
+                self.store_changes(was_seen).await?;
+                self.store_point().await
+            };
+            if job.outcome(Task::Upload, stored.await)?.is_none() {
+                sleep(RETRY_AFTER).await;
+            } else if is_last {
+                return Ok(());
+            } else {
+                let is_due = || {
+                    recording.is_closed()
+                        || recording.queue.borrow().has_closed_batch()
+                        || (!had_base && has_base())
+                };
+                // Both results begin the next round.
+                let _ = timeout_at(next_round, recording.until(is_due)).await;
+            }
+        }
+    }
+
+    /// Reads how far the cluster is, and stores its users if they have changed.
+    async fn observe(&mut self) -> Result<()> {
+        let (recording, cluster) = (self.recording, self.recording.job.cluster);
+        let arrived = recording.queue.borrow().last();
+        let seen = cluster.revision().await?;
+        let is_same = seen.cluster_id == recording.id.cluster_id && seen.revision >= arrived;
+        ensure!(
+            is_same,
+            "the endpoints lead to the cluster {:x} at revision {}, which doesn't continue the backup",
+            seen.cluster_id,
+            seen.revision
+        );
+        if let Some(stamp) = cluster
+            .auth_stamp()
+            .await?
+            .filter(|stamp| !stamp.is_blank())
+        {
+            let name = self.store_users(stamp).await?;
+            if self.users_names.last() != Some(&name) {
+                self.users_names.push(name);
+            }
+        }
+        self.compact_revision = cluster.compact_revision(self.compact_revision).await?;
+        if self.pending.len() == PENDING_READS_MAX {
+            self.pending.pop_back();
+        }
+        self.pending.push_back(seen);
+        // A later round uses this read if the watch lags.
+        let _ = timeout(
+            ARRIVAL_TIMEOUT,
+            recording.until(|| recording.queue.borrow().last() >= seen.revision),
+        )
+        .await;
+        Ok(())
+    }
+
+    /// Returns the name of an object with these users or newer ones.
+    async fn store_users(&self, stamp: AuthStamp) -> Result<Name> {
+        let (recording, job) = (self.recording, self.recording.job);
+        let stored = recording
+            .history()
+            .users()
+            .find(|name| name.kind == Kind::Users(stamp));
+        if let Some(name) = stored {
+            return Ok(name);
+        }
+        let snapshot = job.cluster.separate().snapshot(job.place, false).await?;
+        ensure!(
+            snapshot.cluster_id == recording.id.cluster_id,
+            "the endpoints lead to several clusters"
+        );
+        let users = snapshot.file.users()?;
+        let kind = Kind::Users(AuthStamp::of(&users));
+        recording
+            .put(
+                kind,
+                snapshot.time,
+                Header {
+                    users: Some(users),
+                    ..Header::default()
+                },
+                Bytes::new(),
+            )
+            .await
+    }
+
+    async fn store_changes(&mut self, may_ask_cluster: bool) -> Result<()> {
+        let recording = self.recording;
+        recording.queue.borrow_mut().close_batch();
+        // Later batches wait for the next round, so that points are written under any load.
+        let end = recording.queue.borrow().last();
+        let next = || {
+            recording
+                .queue
+                .borrow()
+                .front()
+                .filter(|batch| batch.first <= end)
+        };
+        while let Some(batch) = next() {
+            let (leases, unknown) = self.leases(&batch, may_ask_cluster).await;
+            let header = Header {
+                digest: batch.last.digest,
+                leases,
+                ..self.header()
+            };
+            let (kind, bytes) = (
+                Kind::Changes {
+                    first: batch.first,
+                    last: batch.last.revision,
+                },
+                batch.frames.len(),
+            );
+            recording
+                .put(kind, time_of(batch.arrived_unix_ms), header, batch.frames)
+                .await?;
+            recording.dequeue(batch.last, bytes);
+            self.unknown_leases = unknown;
+            self.users_names = Vec::from_iter(self.users_names.pop());
+        }
+        Ok(())
+    }
+
+    /// Returns the leases for a header, and those of them about which the cluster hasn't answered.
+    async fn leases(&self, batch: &Batch, may_ask_cluster: bool) -> (Vec<Lease>, BTreeSet<i64>) {
+        let (mut leases, mut unknown) = (Vec::new(), self.unknown_leases.clone());
+        for (&id, ttl) in &batch.leases {
+            match *ttl {
+                Some(ttl_seconds) => leases.push(Lease { id, ttl_seconds }),
+                None => drop(unknown.insert(id)),
+            }
+        }
+        if may_ask_cluster
+            && let Ok(answers) = self
+                .recording
+                .job
+                .cluster
+                .leases(unknown.iter().copied())
+                .await
+        {
+            leases.extend(answers);
+            unknown.clear();
+        }
+        leases.extend(unknown.iter().map(|&id| Lease { id, ttl_seconds: 0 }));
+        (leases, unknown)
+    }
+
+    async fn store_point(&mut self) -> Result<()> {
+        let (recording, stored) = (self.recording, self.recording.stored());
+        let reached = self
+            .pending
+            .partition_point(|seen| seen.revision <= stored.revision);
+        let is_useful =
+            recording.is_confirmed.get() && recording.history().bases().next().is_some();
+        if let Some(newest) = reached.checked_sub(1).filter(|_| is_useful) {
+            let header = Header {
+                digest: stored.digest,
+                ..self.header()
+            };
+            recording
+                .put(
+                    Kind::Point {
+                        revision: stored.revision,
+                    },
+                    self.pending[newest].time,
+                    header,
+                    Bytes::new(),
+                )
+                .await?;
+            self.pending.drain(..reached);
+        }
+        Ok(())
+    }
+
+    fn header(&self) -> Header {
+        let users_names = self.users_names.iter().map(Name::to_string).collect();
+        Header {
+            compact_revision: self.compact_revision,
+            users_names,
+            ..Header::default()
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! Checks a backup without its cluster: reads each object, and restores each base.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+use futures::{StreamExt, stream};
+use serde::Serialize;
+
+use crate::bucket::Bucket;
+use crate::catalog::{History, Moment, Object};
+use crate::client::Hash;
+use crate::fault::Fault;
+use crate::name::{AuthStamp, HistoryId, Kind, Name};
+use crate::replay::fetch;
+use crate::workplace::{Unit, Workplace};
+
+const OBJECTS_AT_ONCE: usize = 4;
+
+/// The result for one history.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Verdict {
+    /// The history.
+    pub history: HistoryId,
+    /// The number of its objects.
+    pub objects: usize,
+    /// The number of restores that had the hash that the cluster had reported.
+    pub equal_hashes: usize,
+    /// Each names an object, or the revisions that it would have. The history is sound if there are none.
+    pub problems: BTreeSet<String>,
+}
+
+/// Fails only if the bucket or the temporary files do, or if the history is encrypted and there is no key.
+pub async fn verify(bucket: &Bucket, place: &Workplace, history: &History) -> Result<Verdict> {
+    let mut verdict = Verdict {
+        history: history.id,
+        objects: history.objects.len(),
+        equal_hashes: 0,
+        problems: history.flaws().iter().map(ToString::to_string).collect(),
+    };
+    let small = Vec::from_iter(
+        history
+            .objects
+            .iter()
+            .map(|it| it.name)
+            .filter(|name| !matches!(name.kind, Kind::Base { .. })),
+    );
+    let read = |&name: &Name| async move { (name, bucket.header(place, name).await) };
+    let mut headers = stream::iter(&small)
+        .map(read)
+        .buffered(OBJECTS_AT_ONCE)
+        .enumerate();
+    let (mut users_names, mut hashes) = (BTreeSet::new(), Vec::new());
+    while let Some((done, (name, header))) = headers.next().await {
+        place.report(
+            "Reading all objects",
+            Unit::Steps,
+            done as u64,
+            small.len() as u64,
+        );
+        let is_expired_point = |error: &anyhow::Error| {
+            matches!(
+                (name.kind, error.downcast_ref()),
+                (Kind::Point { .. }, Some(Fault::Missing(_)))
+            )
+        };
+        if header.as_ref().is_err_and(is_expired_point) {
+            continue;
+        }
+        let Some(header) = verdict.note(header)? else {
+            continue;
+        };
+        users_names.extend(
+            header
+                .users_names
+                .iter()
+                .filter_map(|name| Name::parse(name)),
+        );
+        if let Kind::Verified { base, revision } = name.kind {
+            hashes.push((
+                base,
+                Hash {
+                    revision,
+                    compact_revision: header.compact_revision,
+                    hash: header.hash,
+                },
+            ));
+        }
+    }
+    let (chains, mut oldest_users) = (history.chains(), None);
+    for (at, &(base, chain)) in chains.iter().enumerate() {
+        let fits = |(of, hash): &&(i64, Hash)| {
+            *of == chain.first_revision && hash.revision <= chain.last_revision
+        };
+        let hash = hashes.iter().rfind(fits).map(|(_, hash)| *hash);
+        if let Some(hash) = hash {
+            let compared = verdict.note(compare(bucket, place, history, base, hash).await)?;
+            verdict.equal_hashes += usize::from(compared.is_some());
+        }
+        let next = chains
+            .get(at + 1)
+            .map_or(i64::MAX, |(_, next)| next.first_revision);
+        let end = chain.last_revision.min(next);
+        if at == 0 || hash.is_none_or(|hash| hash.revision < end) {
+            let stamp = verdict.note(restore(bucket, place, history, base, end).await)?;
+            oldest_users = oldest_users.or(stamp);
+        }
+    }
+    let stored = BTreeSet::from_iter(history.users().map(|name| name.kind));
+    let is_needed = |name: &Name| oldest_users.is_some_and(|stamp| name.kind > Kind::Users(stamp));
+    let missing = users_names
+        .into_iter()
+        .filter(|name| is_needed(name) && !stored.contains(&name.kind));
+    verdict
+        .problems
+        .extend(missing.map(|name| Fault::Missing(name).to_string()));
+    Ok(verdict)
+}
+
+/// Restores from the bucket alone, and compares the result with a hash of the cluster.
+pub(crate) async fn compare(
+    bucket: &Bucket,
+    place: &Workplace,
+    history: &History,
+    base: Object,
+    hash: Hash,
+) -> Result<()> {
+    let fetched = fetch(
+        bucket,
+        place,
+        history,
+        base,
+        Moment::Revision(hash.revision),
+    )
+    .await?;
+    place
+        .blocking(move |place| fetched.compare(place, hash))
+        .await
+}
+
+/// Restores a revision for which there is no hash, and discards it. Returns the stamp of the base's users.
+async fn restore(
+    bucket: &Bucket,
+    place: &Workplace,
+    history: &History,
+    base: Object,
+    revision: i64,
+) -> Result<AuthStamp> {
+    let fetched = fetch(bucket, place, history, base, Moment::Revision(revision)).await?;
+    let discard = move |place: &Workplace| {
+        fetched.write(place, revision, None, &mut |_| Ok(()))?;
+        Ok(fetched.base_stamp)
+    };
+    place.blocking(discard).await
+}
+
+impl Verdict {
+    /// Turns a fault of the backup into a problem.
+    fn note<T>(&mut self, result: Result<T>) -> Result<Option<T>> {
+        match result {
+            Ok(value) => Ok(Some(value)),
+            Err(error) if matches!(error.downcast_ref(), None | Some(Fault::NeedsKey(_))) => {
+                Err(error)
+            }
+            Err(fault) => {
+                self.problems.insert(fault.to_string());
+                Ok(None)
+            }
+        }
+    }
+}

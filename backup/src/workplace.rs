@@ -1,0 +1,100 @@
+//! The surroundings of long work: its temporary files, its threads, and whoever is told about it.
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Context, Result};
+use tokio::sync::oneshot;
+
+/// Shows what is going on.
+pub trait Reporter: Send + Sync {
+    /// Shows how far a task has come. A `total` of 0 is unknown.
+    fn report(&self, label: &'static str, unit: Unit, done: u64, total: u64);
+    /// Shows a line that stays.
+    fn note(&self, text: &str);
+}
+
+/// The unit of a task's numbers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Unit {
+    /// Sizes and rates can be shown.
+    Bytes,
+    /// Only the ratio means something to the user.
+    Steps,
+}
+
+/// Provides temporary files and threads, and passes reports on.
+#[derive(Clone)]
+pub struct Workplace {
+    dir: PathBuf,
+    reporter: Arc<dyn Reporter>,
+    has_low_priority: bool,
+}
+
+impl Workplace {
+    /// Fails unless `dir` takes temporary files.
+    pub fn new(dir: PathBuf, reporter: Arc<dyn Reporter>) -> Result<Self> {
+        let place = Self {
+            dir,
+            reporter,
+            has_low_priority: false,
+        };
+        place.file()?;
+        Ok(place)
+    }
+
+    /// Returns a workplace whose threads yield to other work.
+    pub(crate) fn with_low_priority(&self) -> Self {
+        Self {
+            has_low_priority: true,
+            ..self.clone()
+        }
+    }
+
+    /// Returns a file without a name, so that no crash leaves the cluster's data behind.
+    pub(crate) fn file(&self) -> Result<File> {
+        tempfile::tempfile_in(&self.dir).with_context(|| self.cannot_write())
+    }
+
+    pub(crate) fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    pub(crate) fn cannot_write(&self) -> String {
+        format!(
+            "cannot write a temporary file in {}; free space there, or choose another --scratch-dir",
+            self.dir.display()
+        )
+    }
+
+    /// Runs work that blocks. Its thread is no pooled one, because a thread can't raise its priority again.
+    pub(crate) async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Self) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let (place, (result, ended)) = (self.clone(), oneshot::channel());
+        let thread = std::thread::Builder::new().spawn(move || {
+            if place.has_low_priority {
+                // A failure costs only the latency of others.
+                let _ = rustix::process::nice(10);
+            }
+            // Ignore a caller that has left.
+            let _ = result.send(work(&place));
+        });
+        thread.context("cannot start a thread")?;
+        ended.await.context("a thread has panicked")?
+    }
+
+    pub(crate) fn report(&self, label: &'static str, unit: Unit, done: u64, total: u64) {
+        self.reporter.report(label, unit, done, total);
+    }
+
+    pub(crate) fn wait(&self, label: &'static str) {
+        self.report(label, Unit::Steps, 0, 0);
+    }
+
+    pub(crate) fn note(&self, text: &str) {
+        self.reporter.note(text);
+    }
+}
