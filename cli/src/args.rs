@@ -1,8 +1,12 @@
 //! The command-line arguments, with the texts of `--help`.
 
+mod amounts;
+mod backup;
 mod cluster;
 mod login;
+mod moving;
 mod node;
+mod time;
 mod transfer;
 mod values;
 
@@ -12,8 +16,13 @@ use std::path::{Path, PathBuf};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 
+pub(crate) use self::backup::{
+    BackupArgs, BackupCommand, DeleteArgs, FileArgs, ListArgs, RestoreArgs, RunArgs, VerifyArgs,
+    WaitArgs,
+};
 pub(crate) use self::cluster::{ClusterCommand, EnvArgs, KubeArgs, RecoverArgs, ReportArgs};
 pub(crate) use self::login::LoginArgs;
+pub(crate) use self::moving::MoveArgs;
 pub(crate) use self::node::NodeArgs;
 pub(crate) use self::transfer::{ImportArgs, SnapshotCommand, SnapshotStatusArgs, TargetArgs};
 pub(crate) use self::values::Output;
@@ -25,6 +34,8 @@ Examples:
   raftery plan demo -n shop       what the operator does or waits for
   raftery replace demo-1          gives up the disk of demo-1 and adds a new member
   raftery snapshot save demo db   saves all data to the file db, in etcd's format
+  raftery backup list s3://b/demo
+                                  from when to when a backup can be restored
   raftery env demo                the address and the certificates for etcdctl
   raftery ledger why demo-2       the verdicts behind the score of demo-2
 
@@ -124,6 +135,8 @@ Examples:
   raftery snapshot status backup.db"
     )]
     Snapshot(SnapshotCommand),
+    Backup(BackupArgs),
+    Move(Box<MoveArgs>),
     /// Saves the files that clients of a RaftCluster need, and prints the variables for etcdctl.
     ///
     /// Copies ca.crt, tls.crt and tls.key from the Secret CLUSTER-client into files that only you
@@ -293,8 +306,9 @@ mod tests {
     fn every_example_is_a_valid_command() {
         Cli::command().debug_assert();
         let root = Cli::command();
-        let snapshot = root.find_subcommand("snapshot").unwrap().get_subcommands();
-        let commands = root.get_subcommands().chain(snapshot).chain([&root]);
+        let below = |name| root.find_subcommand(name).unwrap().get_subcommands();
+        let nested = below("snapshot").chain(below("backup"));
+        let commands = root.get_subcommands().chain(nested).chain([&root]);
         let helps: Vec<_> = commands
             .map(|command| command.get_after_help().unwrap().to_string())
             .collect();
@@ -302,12 +316,12 @@ mod tests {
             let Some(rest) = line.trim().strip_prefix("raftery ") else {
                 continue;
             };
-            let words = rest
-                .split("  ")
-                .next()
-                .into_iter()
-                .flat_map(str::split_whitespace)
-                .take_while(|word| *word != ">");
+            let parts = (0..).zip(rest.split("  ").next().unwrap().split('\''));
+            let words = parts.flat_map(|(at, part)| match at % 2 {
+                0 => part.split_whitespace().collect(),
+                _ => vec![part],
+            });
+            let words = words.take_while(|word| *word != ">");
             Cli::try_parse_from(std::iter::once("raftery").chain(words)).expect(line);
         }
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
-use raftery_backup::client::{Authorized, Connection, Purpose, User, describe, is_denial};
+use raftery_backup::client::{Authorized, Connection, Members, Purpose, User, describe, is_denial};
 use raftery_import::{Options, Prepared, SendError};
 use raftery_proto::imports::import_client::ImportClient;
 use raftery_proto::imports::{self as pb, StepRequest};

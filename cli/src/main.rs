@@ -1,11 +1,11 @@
 //! `raftery`, also `kubectl raftery`: shows RaftClusters and their ledgers, passes requests to the
-//! operator, and imports and saves snapshots.
+//! operator, imports and saves snapshots, backs up and restores clusters, and moves a running etcd.
 //!
 //! ```text
 //! Kubernetes API <──> cluster::{report, request, recover, env}
 //!
 //! gRPC: endpoints ──────────────────┐
-//!                                   ├── target <──> import, snapshot
+//!                                   ├── target <──> import, snapshot, backup
 //! gRPC: cluster::pods, forwarded ───┘
 //!
 //! HTTP: /ledger of a node ──> node ──┐
@@ -14,15 +14,19 @@
 //! ```
 
 mod args;
+mod backup;
 mod cluster;
 mod http;
 mod import;
 mod ledger;
 mod login;
+mod moving;
 mod node;
 mod output;
+mod part_file;
 mod progress;
 mod renamed;
+mod signals;
 mod snapshot;
 mod target;
 
@@ -30,10 +34,11 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use anyhow::Context;
+use tokio::task::LocalSet;
 
 use args::{Cli, Command};
 
-/// Exit code if the command failed, or if `verify` found a difference. Clap uses 2 for a wrong
+/// Exit code if the command failed, or if a check found a problem. Clap uses 2 for a wrong
 /// command line.
 const EXIT_FAILURE: u8 = 1;
 
@@ -44,7 +49,7 @@ fn main() -> ExitCode {
         .enable_all()
         .build()
         .context("cannot start the async runtime")
-        .and_then(|runtime| runtime.block_on(run(command, program)));
+        .and_then(|runtime| LocalSet::new().block_on(&runtime, run(command, program)));
     match result {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::from(EXIT_FAILURE),
@@ -64,6 +69,8 @@ async fn run(command: Command, program: &'static str) -> anyhow::Result<bool> {
         Command::Recover(args) => cluster::recover::run(&args, program).await.map(|()| true),
         Command::Import(args) => import::run(args, program).await.map(|()| true),
         Command::Snapshot(command) => snapshot::run(command, program).await.map(|()| true),
+        Command::Backup(args) => backup::run(args, program).await,
+        Command::Move(args) => moving::run(&args).await,
         Command::Env(args) => cluster::env::run(args).await.map(|()| true),
         Command::Ledger(args) => ledger::run(args).await,
         Command::Completion { shell } => {

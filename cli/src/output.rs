@@ -21,6 +21,19 @@ pub(crate) fn print<T: Serialize>(
     Ok(())
 }
 
+/// Like [`print`], for a command with the option `--json`.
+pub(crate) fn print_result<T: Serialize>(
+    is_json: bool,
+    value: &T,
+    text: impl FnOnce(&T) -> String,
+) -> Result<()> {
+    print(
+        if is_json { Output::Json } else { Output::Table },
+        value,
+        text,
+    )
+}
+
 /// Like [`print`], but returns the text.
 pub(crate) fn format<T: Serialize>(
     output: Output,

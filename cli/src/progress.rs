@@ -1,14 +1,24 @@
 //! Shows long work on standard error: a bar on a terminal, and otherwise a line every few seconds.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::io::{self, IsTerminal, Write};
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use jiff::Timestamp;
+pub(crate) use raftery_backup::Unit;
+use raftery_backup::{Reporter, Workplace};
 
 use crate::output::{format_bytes, printable};
 
 const BAR_INTERVAL: Duration = Duration::from_millis(200);
 const LINE_INTERVAL: Duration = Duration::from_secs(3);
+/// A log shows progress, and repeats a note, at most this often.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+/// After so many different notes, the older ones are forgotten.
+const NOTES_MAX: usize = 1_024;
 const BAR_COLUMNS: usize = 20;
 /// A line that wraps cannot be drawn over.
 const COLUMNS_MAX: usize = 79;
@@ -21,8 +31,12 @@ pub(crate) struct Progress(Arc<Mutex<State>>);
 #[derive(Default)]
 struct State {
     is_terminal: bool,
+    is_log: bool,
     task: Option<(Task, Instant)>,
-    notes: HashSet<String>,
+    /// When the task was last reported.
+    reported_at: Option<Instant>,
+    /// When each text was last printed.
+    notes: HashMap<String, Instant>,
 }
 
 struct Task {
@@ -34,28 +48,31 @@ struct Task {
     total: u64,
 }
 
-/// What the numbers of a task count.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Unit {
-    Bytes,
-    /// Only the ratio means something to the user.
-    Steps,
-}
-
 impl Progress {
     /// Runs `work`, and leaves the cursor on an empty line.
     pub(crate) async fn during<T>(work: impl AsyncFnOnce(&Self) -> T) -> T {
+        Self::run(false, work).await
+    }
+
+    /// Like [`Progress::during`], for work without an end. Lines begin with the time, and only long tasks
+    /// that advance are shown.
+    pub(crate) async fn logging<T>(work: impl AsyncFnOnce(&Self) -> T) -> T {
+        Self::run(true, work).await
+    }
+
+    async fn run<T>(is_log: bool, work: impl AsyncFnOnce(&Self) -> T) -> T {
         let is_dumb = std::env::var_os("TERM").is_some_and(|name| name == "dumb");
         let is_terminal = io::stderr().is_terminal() && !is_dumb;
         let progress = Self(Arc::new(Mutex::new(State {
             is_terminal,
+            is_log,
             ..State::default()
         })));
         let state = Arc::downgrade(&progress.0);
-        let interval = if is_terminal {
-            BAR_INTERVAL
-        } else {
-            LINE_INTERVAL
+        let interval = match (is_terminal, is_log) {
+            (true, _) => BAR_INTERVAL,
+            (false, true) => LOG_INTERVAL,
+            (false, false) => LINE_INTERVAL,
         };
         std::thread::spawn(move || {
             loop {
@@ -65,10 +82,21 @@ impl Progress {
             }
         });
         let result = work(&progress).await;
-        let mut state = progress.lock();
+        progress.finish();
+        result
+    }
+
+    /// Ends the task, and removes its bar.
+    pub(crate) fn finish(&self) {
+        let mut state = self.lock();
         state.task = None;
         state.write("");
-        result
+    }
+
+    /// Returns a workplace that reports here. Its files are in `dir`, or else in the system's directory.
+    pub(crate) fn workplace(&self, dir: Option<&Path>) -> Result<Workplace> {
+        let dir = dir.map_or_else(std::env::temp_dir, Path::to_owned);
+        Workplace::new(dir, Arc::new(self.clone()))
     }
 
     /// Shows a task whose length is unknown.
@@ -78,7 +106,9 @@ impl Progress {
 
     /// Another label, or a step back, begins a new task.
     pub(crate) fn report(&self, label: &'static str, unit: Unit, done: u64, total: u64) {
-        match &mut self.lock().task {
+        let mut state = self.lock();
+        state.reported_at = Some(Instant::now());
+        match &mut state.task {
             Some((task, _)) if task.label == label && task.done <= done => {
                 (task.done, task.total) = (done, total);
             }
@@ -95,16 +125,35 @@ impl Progress {
         }
     }
 
-    /// Prints a line that stays. Each text is printed once, so that retries do not fill the screen.
+    /// Prints a line that stays. Retries must not fill the screen, so each text is printed once. A log
+    /// must end with the present state, so it drops only direct repetitions.
     pub(crate) fn note(&self, text: &str) {
         let mut state = self.lock();
-        if state.notes.insert(text.to_owned()) {
-            state.write(&format!("{}\n", printable(text)));
+        let is_recent = |at: &Instant| !state.is_log || at.elapsed() < LOG_INTERVAL;
+        if state.notes.get(text).is_some_and(is_recent) {
+            return;
         }
+        if state.is_log || state.notes.len() >= NOTES_MAX {
+            state.notes.clear();
+        }
+        state.notes.insert(text.to_owned(), Instant::now());
+        state.write_line(&printable(text));
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Reporter for Progress {
+    fn report(&self, label: &'static str, unit: Unit, done: u64, total: u64) {
+        Progress::report(self, label, unit, done, total);
+    }
+
+    /// Also ends the task, so that no stale bar is drawn over the output of a switch command.
+    fn note(&self, text: &str) {
+        self.finish();
+        Progress::note(self, text);
     }
 }
 
@@ -113,11 +162,27 @@ impl State {
         let Some((task, since)) = &self.task else {
             return;
         };
+        // In work without an end, the last task stays here after it has ended.
+        let is_advancing = self
+            .reported_at
+            .is_some_and(|at| at.elapsed() < LINE_INTERVAL);
+        if self.is_log
+            && !(is_advancing && task.done < task.total && since.elapsed() >= LINE_INTERVAL)
+        {
+            return self.write("");
+        }
         let line = task.describe(since.elapsed(), self.is_terminal);
         if self.is_terminal {
             self.write(&String::from_iter(line.chars().take(COLUMNS_MAX)));
         } else {
-            self.write(&format!("{line}\n"));
+            self.write_line(&line);
+        }
+    }
+
+    fn write_line(&self, line: &str) {
+        match self.is_log {
+            true => self.write(&format!("{:.3} {line}\n", Timestamp::now())),
+            false => self.write(&format!("{line}\n")),
         }
     }
 

@@ -1,6 +1,5 @@
 //! `raftery snapshot`. Each subcommand has its own file.
 
-mod part_file;
 mod save;
 mod status;
 

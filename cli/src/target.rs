@@ -1,29 +1,25 @@
-//! The members that an import or a snapshot can use: endpoints, or the pods of a RaftCluster.
-
-use std::time::Duration;
+//! The members that an import, a snapshot or a backup can use: endpoints, or the pods of a RaftCluster.
 
 use anyhow::{Context, Result, anyhow, ensure};
+use futures::FutureExt;
+use futures::future::LocalBoxFuture;
 use hyper::Uri;
-use raftery_backup::client::{Connection, Purpose, User};
-use raftery_tls::Tls;
-use tokio::net::TcpStream;
+use raftery_backup::client::{Connection, Endpoint, Members, Purpose, User};
 
 use crate::args::{NodeArgs, TargetArgs};
 use crate::cluster::pods::Pods;
-use crate::http::{CLIENT_PORT, Endpoint, with_scheme};
+use crate::http::{self, CLIENT_PORT, with_scheme};
 use crate::progress::Progress;
-
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Members are addressed by their position. The preferred one comes first, and there is at least one.
 pub(crate) struct Target {
-    members: Members,
+    members: Addresses,
     purpose: Purpose,
     pub(crate) user: Option<User>,
 }
 
-enum Members {
-    Endpoints(Vec<(Uri, Endpoint)>),
+enum Addresses {
+    Endpoints(Vec<Endpoint>),
     Pods(Box<Pods>),
 }
 
@@ -38,13 +34,13 @@ impl Target {
         let members = match args.cluster()? {
             Some(name) => {
                 let pods = Pods::find(&name, args, purpose, program, progress).await?;
-                Members::Pods(Box::new(pods))
+                Addresses::Pods(Box::new(pods))
             }
             None => {
                 let variable = std::env::var("ETCDCTL_ENDPOINTS").ok();
                 let urls = urls(&args.node, variable.as_deref()).into_iter();
-                let load = |url: String| Ok((parse(&url)?, Endpoint::new(url, &args.node)?));
-                Members::Endpoints(urls.map(load).collect::<Result<_>>()?)
+                let load = |url| endpoint(url, &args.node);
+                Addresses::Endpoints(urls.map(load).collect::<Result<_>>()?)
             }
         };
         Ok(Self {
@@ -54,28 +50,11 @@ impl Target {
         })
     }
 
-    pub(crate) fn count(&self) -> usize {
-        match &self.members {
-            Members::Endpoints(endpoints) => endpoints.len(),
-            Members::Pods(pods) => pods.names.len(),
-        }
-    }
-
-    pub(crate) fn name(&self, member: usize) -> String {
-        match &self.members {
-            Members::Endpoints(endpoints) => endpoints[member].1.url.clone(),
-            Members::Pods(pods) => format!("pod {}", pods.names[member]),
-        }
-    }
-
     /// Returns a connection to a member that has the service. The error names the member.
-    pub(crate) async fn connect(&self, member: usize) -> Result<Connection, String> {
+    async fn open(&self, member: usize) -> Result<Connection, String> {
         let opened = match &self.members {
-            Members::Endpoints(endpoints) => {
-                let (url, endpoint) = &endpoints[member];
-                dial(url, endpoint.tls.as_ref(), self.purpose).await
-            }
-            Members::Pods(pods) => pods.connect(&pods.names[member], self.purpose).await,
+            Addresses::Endpoints(endpoints) => dial(&endpoints[member], self.purpose).await,
+            Addresses::Pods(pods) => pods.connect(&pods.names[member], self.purpose).await,
         };
         let opened = async {
             opened?
@@ -96,6 +75,42 @@ impl Target {
             )),
         }
     }
+}
+
+impl Members for Target {
+    fn count(&self) -> usize {
+        match &self.members {
+            Addresses::Endpoints(endpoints) => endpoints.len(),
+            Addresses::Pods(pods) => pods.names.len(),
+        }
+    }
+
+    fn name(&self, member: usize) -> String {
+        match &self.members {
+            Addresses::Endpoints(endpoints) => name_of(&endpoints[member]),
+            Addresses::Pods(pods) => format!("pod {}", pods.names[member]),
+        }
+    }
+
+    fn user(&self) -> Option<&User> {
+        self.user.as_ref()
+    }
+
+    fn connect(&self, member: usize) -> LocalBoxFuture<'_, Result<Connection, String>> {
+        self.open(member).boxed_local()
+    }
+}
+
+/// Checks a URL that has a scheme, and loads the certificates for it.
+pub(crate) fn endpoint(url: String, files: &NodeArgs) -> Result<Endpoint> {
+    Ok(Endpoint {
+        url: parse(&url)?,
+        tls: http::Endpoint::new(url, files)?.tls,
+    })
+}
+
+pub(crate) fn name_of(endpoint: &Endpoint) -> String {
+    endpoint.url.to_string().trim_end_matches('/').to_owned()
 }
 
 /// `variable` is `ETCDCTL_ENDPOINTS`.
@@ -123,15 +138,16 @@ fn parse(url: &str) -> Result<Uri> {
     Ok(uri)
 }
 
-async fn dial(url: &Uri, tls: Option<&Tls>, purpose: Purpose) -> Result<Connection> {
-    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
-    let stream = TcpStream::connect((host, url.port_u16().unwrap_or(CLIENT_PORT)));
-    let stream = tokio::time::timeout(CONNECT_TIMEOUT, stream).await;
-    let stream = stream.unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into()));
-    let stream = stream.map_err(|error| {
+/// Reads the certificates again first, since they may have been renewed.
+async fn dial(endpoint: &Endpoint, purpose: Purpose) -> Result<Connection> {
+    let (url, tls) = (&endpoint.url, endpoint.tls.as_ref());
+    if let Some(tls) = tls {
+        tls.reload();
+    }
+    let stream = endpoint.dial().await.map_err(|error| {
         anyhow!(
             "{error}; check that --endpoint or $ETCDCTL_ENDPOINTS is the client URL of a running \
-             member. For a RaftCluster, put its name before the file"
+             member. For a RaftCluster, give its name as the first argument"
         )
     })?;
     let advice = match tls {

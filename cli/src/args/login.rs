@@ -15,7 +15,7 @@ pub(crate) struct LoginArgs {
         hide_env_values = true
     )]
     pub(crate) user: Option<String>,
-    /// Password of the user. With it, a colon in --user is part of the name. Other users of this
+    /// Password of the user. With it, a colon is part of the name. Other users of this
     /// machine can see options, but not variables.
     #[arg(
         long,

@@ -73,7 +73,7 @@ pub(crate) struct SnapshotStatusArgs {
     pub(crate) output: Output,
 }
 
-/// A file, and either a RaftCluster or endpoints.
+/// A file or a backup, and either a RaftCluster or endpoints.
 #[derive(Debug, Args)]
 #[command(mut_arg("endpoint", describe_endpoints))]
 pub(crate) struct TargetArgs {
@@ -110,7 +110,7 @@ impl TargetArgs {
                 return Ok(None);
             }
             bail!(
-                "-n, --context and --kubeconfig need two arguments: the RaftCluster's NAME, and FILE"
+                "-n, --context and --kubeconfig need two arguments, of which the first is the RaftCluster's NAME"
             );
         }
         ensure!(

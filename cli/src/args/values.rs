@@ -45,6 +45,14 @@ pub(super) fn revision_count(text: &str) -> Result<u64, &'static str> {
     count.ok_or("expected a whole number from 0 to 1e15, such as 1000000000, 1_000_000_000 or 1e9")
 }
 
+/// Accepts a revision in the same forms.
+pub(super) fn revision(text: &str) -> Result<i64, &'static str> {
+    let revision = parse_count(text.trim()).and_then(|count| i64::try_from(count).ok());
+    revision
+        .filter(|revision| *revision > 0)
+        .ok_or("expected a revision, which is a whole number from 1 on")
+}
+
 fn parse_count(text: &str) -> Option<u64> {
     let (number, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));

@@ -7,19 +7,18 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, bail};
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use hyper::body::Bytes;
-use raftery_backup::client::{Authorized, Connection, Purpose, User, describe};
+use raftery_backup::client::{Authorized, Connection, Members, Purpose, User, describe};
 use raftery_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use raftery_proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 use sha2::{Digest, Sha256};
-use tokio::signal::unix::{SignalKind, signal};
 use tonic::{Code, Status};
 
-use super::part_file::PartFile;
 use crate::args::TargetArgs;
-use crate::login;
 use crate::output::{format_bytes, printable};
+use crate::part_file::PartFile;
 use crate::progress::{Progress, Unit};
 use crate::target::Target;
+use crate::{login, signals};
 
 /// A member first finishes earlier snapshots, and measures this one. Pings find a dead member sooner.
 const START_TIMEOUT: Duration = Duration::from_secs(600);
@@ -44,15 +43,8 @@ struct Received {
 pub(super) async fn run(args: &TargetArgs, program: &'static str) -> Result<()> {
     args.cluster()?;
     let user = login::user(&args.login)?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut terminate = signal(SignalKind::terminate())?;
-    // A signal drops the work, which removes the incomplete file.
     let summary = Progress::during(async |progress| {
-        tokio::select! {
-            summary = save(args, user, program, progress) => summary,
-            _ = interrupt.recv() => bail!("interrupted"),
-            _ = terminate.recv() => bail!("terminated"),
-        }
+        signals::cancelling(save(args, user, program, progress)).await
     });
     let summary = summary
         .await

@@ -8,14 +8,20 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 
 /// `FILE.part`. It is locked while this value lives, and removed unless it is committed.
-pub(super) struct PartFile {
+pub(crate) struct PartFile {
     file: File,
     part: PathBuf,
     path: PathBuf,
 }
 
+/// Writes to a [`PartFile`] from another thread. The file's removal doesn't wait for that thread.
+pub(crate) struct Appender {
+    file: File,
+    cannot_write: String,
+}
+
 impl PartFile {
-    pub(super) fn create(path: &Path) -> Result<Self> {
+    pub(crate) fn create(path: &Path) -> Result<Self> {
         // A rename would replace a device or a link, such as /dev/stdout.
         let is_other = path.symlink_metadata().is_ok_and(|found| !found.is_file());
         let name = path.as_os_str();
@@ -39,18 +45,25 @@ impl PartFile {
         Ok(Self { file, part, path })
     }
 
-    pub(super) fn clear(&mut self) -> Result<()> {
+    pub(crate) fn clear(&mut self) -> Result<()> {
         let cleared = self.file.set_len(0).and_then(|()| self.file.rewind());
         cleared.with_context(|| self.cannot_write())
     }
 
-    pub(super) fn append(&mut self, bytes: &[u8]) -> Result<()> {
+    pub(crate) fn append(&mut self, bytes: &[u8]) -> Result<()> {
         self.file
             .write_all(bytes)
             .with_context(|| self.cannot_write())
     }
 
-    pub(super) fn commit(self) -> Result<()> {
+    pub(crate) fn appender(&self) -> Result<Appender> {
+        Ok(Appender {
+            file: self.file.try_clone().with_context(|| self.cannot_write())?,
+            cannot_write: self.cannot_write(),
+        })
+    }
+
+    pub(crate) fn commit(self) -> Result<()> {
         self.file.sync_all().with_context(|| self.cannot_write())?;
         let part = self.part.display();
         ensure!(
@@ -74,6 +87,13 @@ impl PartFile {
 
     fn cannot_write(&self) -> String {
         format!("cannot write {}", self.part.display())
+    }
+}
+
+impl Appender {
+    pub(crate) fn append(&mut self, bytes: &[u8]) -> Result<()> {
+        let written = self.file.write_all(bytes);
+        written.with_context(|| self.cannot_write.clone())
     }
 }
 

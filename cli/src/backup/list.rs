@@ -1,0 +1,194 @@
+//! `raftery backup list`.
+
+use anyhow::Result;
+use jiff::Timestamp;
+use raftery_backup::catalog::{Catalog, History, Span};
+use raftery_backup::name::HistoryId;
+use serde::Serialize;
+
+use super::shared;
+use crate::args::ListArgs;
+use crate::output::{self, count, escape_key, format_bytes, format_table};
+
+/// The table names so many objects that belong to no backup. JSON and YAML have all.
+const OTHERS_SHOWN_MAX: usize = 5;
+
+#[derive(Serialize)]
+struct Listing {
+    histories: Vec<Summary>,
+    gaps: Vec<Gap>,
+    others: Vec<String>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Summary {
+    id: HistoryId,
+    spans: Vec<Span>,
+    flaws: Vec<String>,
+    recovery_point: Option<Timestamp>,
+    verified_at: Option<Timestamp>,
+    bytes: u64,
+    /// Whether any of its objects needs a key.
+    is_encrypted: bool,
+}
+
+/// No history can restore a time between these two.
+#[derive(Serialize)]
+struct Gap {
+    from: Timestamp,
+    until: Timestamp,
+}
+
+pub(super) async fn run(args: &ListArgs) -> Result<()> {
+    let catalog = shared::catalog(&shared::open_for_names(&args.url)?).await?;
+    output::print(args.output, &Listing::of(&catalog), |listing| {
+        listing.describe(Timestamp::now())
+    })
+}
+
+impl Listing {
+    fn of(catalog: &Catalog) -> Self {
+        let summary = |history: &History| Summary {
+            id: history.id,
+            spans: history.spans(),
+            flaws: (history.flaws().iter().map(ToString::to_string))
+                .chain(shared::conflict(catalog, history.id))
+                .collect(),
+            recovery_point: history.recovery_point(),
+            verified_at: history.verified_at(),
+            bytes: history.objects.iter().map(|object| object.bytes).sum(),
+            is_encrypted: history
+                .objects
+                .iter()
+                .any(|object| object.name.is_encrypted),
+        };
+        let histories = Vec::from_iter(catalog.histories.iter().map(summary));
+        let gaps = gaps(histories.iter().flat_map(|it| it.spans.clone()).collect());
+        Self {
+            histories,
+            gaps,
+            others: catalog.others.clone(),
+        }
+    }
+
+    fn describe(&self, now: Timestamp) -> String {
+        let mut lines = Vec::new();
+        match self.histories.is_empty() {
+            true => lines.push("There is no backup at this URL.".to_owned()),
+            false => lines.extend([self.table(now), String::new()]),
+        }
+        if let Some(point) = self
+            .histories
+            .iter()
+            .filter_map(|it| it.recovery_point)
+            .max()
+        {
+            lines.push(format!(
+                "Recovery point: {point:.3} ({})",
+                format_age(point, now)
+            ));
+        }
+        for history in &self.histories {
+            lines.extend(
+                history
+                    .flaws
+                    .iter()
+                    .map(|flaw| format!("Flaw in {}: {flaw}", history.id)),
+            );
+        }
+        if !self.others.is_empty() {
+            lines.push(format!(
+                "Not part of a backup: {}",
+                count(self.others.len() as u64, "object")
+            ));
+            let shown = self.others.iter().take(OTHERS_SHOWN_MAX);
+            lines.extend(shown.map(|name| format!("  {}", escape_key(name.as_bytes()))));
+            lines.extend((self.others.len() > OTHERS_SHOWN_MAX).then(|| "  …".to_owned()));
+        }
+        lines.join("\n")
+    }
+
+    /// Has a row for each span and each gap, in the order of time.
+    fn table(&self, now: Timestamp) -> String {
+        let mut rows = Vec::new();
+        for history in &self.histories {
+            let mut totals = vec![
+                format_bytes(history.bytes as i64),
+                if history.is_encrypted { "yes" } else { "no" }.to_owned(),
+                history
+                    .verified_at
+                    .map_or("never".to_owned(), |time| format_age(time, now)),
+            ];
+            let spans = history.spans.iter().map(|it| {
+                let revisions = format!("{}-{}", it.first_revision, it.last_revision);
+                (
+                    it.from,
+                    [
+                        format!("{:.3}", it.from),
+                        format!("{:.3}", it.until),
+                        revisions,
+                    ],
+                )
+            });
+            let nothing = history
+                .spans
+                .is_empty()
+                .then(|| (Timestamp::MAX, ["-"; 3].map(String::from)));
+            for (time, cells) in spans.chain(nothing) {
+                let id = vec![history.id.to_string()];
+                rows.push((
+                    time,
+                    [id, cells.into(), std::mem::take(&mut totals)].concat(),
+                ));
+            }
+        }
+        // The sort is stable, so a gap follows a span of one moment.
+        let gap = |it: &Gap| {
+            (
+                it.from,
+                vec![
+                    "(gap)".to_owned(),
+                    format!("{:.3}", it.from),
+                    format!("{:.3}", it.until),
+                ],
+            )
+        };
+        rows.extend(self.gaps.iter().map(gap));
+        rows.sort_by_key(|(time, _)| *time);
+        let headings = [
+            "HISTORY",
+            "FROM",
+            "UNTIL",
+            "REVISIONS",
+            "SIZE",
+            "ENCRYPTED",
+            "VERIFIED",
+        ];
+        format_table(&headings, rows.into_iter().map(|(_, row)| row))
+    }
+}
+
+fn gaps(mut spans: Vec<Span>) -> Vec<Gap> {
+    spans.sort_by_key(|span| span.from);
+    let (mut gaps, mut reached) = (Vec::new(), None);
+    for span in spans {
+        let from = reached.filter(|reached| *reached < span.from);
+        gaps.extend(from.map(|from| Gap {
+            from,
+            until: span.from,
+        }));
+        reached = reached.max(Some(span.until));
+    }
+    gaps
+}
+
+fn format_age(time: Timestamp, now: Timestamp) -> String {
+    match now.duration_since(time).as_secs() {
+        ..0 => "ahead of this machine's clock".to_owned(),
+        seconds @ ..120 => format!("{seconds}s ago"),
+        seconds @ ..7_200 => format!("{}m ago", seconds / 60),
+        seconds @ ..172_800 => format!("{}h ago", seconds / 3_600),
+        seconds => format!("{}d ago", seconds / 86_400),
+    }
+}

@@ -1,0 +1,97 @@
+//! The steps that several subcommands have in common.
+
+use anyhow::{Context, Result, ensure};
+use raftery_backup::catalog::{Catalog, History, Moment};
+use raftery_backup::name::HistoryId;
+use raftery_backup::run::Monitor;
+use raftery_backup::{Bucket, IfAbsent, Keys};
+use tokio::net::TcpListener;
+
+use crate::args::{FileArgs, TargetArgs};
+use crate::progress::Progress;
+
+/// Opens a backup with its keys.
+pub(super) fn open(url: &str, files: &FileArgs, if_absent: IfAbsent) -> Result<Bucket> {
+    let keys = files.key_file.as_deref().map(Keys::load).transpose()?;
+    Bucket::open(url, keys.unwrap_or_default(), if_absent)
+}
+
+/// Opens a backup whose contents are not read.
+pub(super) fn open_for_names(url: &str) -> Result<Bucket> {
+    Bucket::open(url, Keys::default(), IfAbsent::Fail)
+}
+
+/// Returns the last positional argument, and checks how the cluster is named.
+pub(super) fn url(target: &TargetArgs) -> Result<&str> {
+    ensure!(
+        !target
+            .cluster()?
+            .is_some_and(|name| name.contains(':') || name.starts_with(['/', '.'])),
+        "the backup's URL must be the last argument. The name of a RaftCluster comes before it, and a \
+         snapshot file needs -o"
+    );
+    target
+        .file()
+        .to_str()
+        .context("the backup's URL is no UTF-8")
+}
+
+pub(super) async fn catalog(bucket: &Bucket) -> Result<Catalog> {
+    Progress::during(async |progress| {
+        progress.wait("Listing the backup");
+        bucket.catalog().await
+    })
+    .await
+}
+
+/// Returns the named history, or else all. Fails if that is none.
+pub(super) fn histories(catalog: &Catalog, named: Option<HistoryId>) -> Result<Vec<&History>> {
+    match named.is_none() && !catalog.histories.is_empty() {
+        true => Ok(catalog.histories.iter().collect()),
+        false => Ok(vec![catalog.choose(named, Moment::Latest)?]),
+    }
+}
+
+/// Returns the flaw of a history whose cluster doesn't belong into this backup.
+pub(super) fn conflict(catalog: &Catalog, id: HistoryId) -> Option<String> {
+    let (earlier, _) = catalog.conflict().filter(|(_, later)| later.id == id)?;
+    Some(format!(
+        "it is of another cluster than {}, and doesn't continue that history. A restore needs --history \
+         until one of them is deleted",
+        earlier.id
+    ))
+}
+
+/// Runs `work`, and meanwhile serves the monitor's pages if there is an address.
+pub(super) async fn serving<T>(
+    address: Option<&str>,
+    monitor: &Monitor,
+    progress: &Progress,
+    work: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    let Some(address) = address else {
+        return work.await;
+    };
+    let listener = bind(address.trim()).await.with_context(|| {
+        format!("cannot listen on {address:?}; give --listen a free port, as HOST:PORT or :PORT")
+    })?;
+    progress.note(&format!(
+        "Serving /status and /metrics on http://{}",
+        listener.local_addr()?
+    ));
+    tokio::select! {
+        result = work => result,
+        Err(error) = monitor.clone().serve(listener) => Err(error),
+    }
+}
+
+async fn bind(address: &str) -> std::io::Result<TcpListener> {
+    if !address.starts_with(':') {
+        return TcpListener::bind(address).await;
+    }
+    // A socket for IPv6 takes IPv4 too, but not every machine has IPv6.
+    match TcpListener::bind(format!("[::]{address}")).await {
+        Ok(listener) => Ok(listener),
+        Err(_) => TcpListener::bind(format!("0.0.0.0{address}")).await,
+    }
+}

@@ -1,0 +1,181 @@
+//! `raftery move`.
+
+use std::io::{self, IsTerminal};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use raftery_backup::Workplace;
+use raftery_backup::client::{Endpoint, Endpoints};
+use raftery_backup::moving::{self, Findings, Moved, Plan};
+use serde_json::json;
+use tokio::sync::oneshot;
+
+use crate::args::{MoveArgs, NodeArgs};
+use crate::http::with_scheme;
+use crate::output::{print_result, printable};
+use crate::progress::Progress;
+use crate::{login, signals, target};
+
+const UNFINISHED: &str =
+    "etcd may still be fenced. Continue with the same command, or take the move back with --abort";
+
+/// Returns false if `--check` has found an obstacle.
+pub(crate) async fn run(args: &MoveArgs) -> Result<bool> {
+    ensure!(
+        !args.confirm || args.check || io::stdin().is_terminal(),
+        "--confirm needs a terminal to ask on; nothing was changed"
+    );
+    let plan = plan(args)?;
+    if args.check {
+        let findings =
+            at_work(args, async |place, _| Ok(moving::check(&plan, place).await)).await?;
+        let printed = print_result(args.json, &findings, describe_findings);
+        return if findings.obstacles.is_empty() {
+            printed.map(|()| true)
+        } else {
+            Ok(false)
+        };
+    }
+    if args.abort {
+        at_work(args, async |place, _| moving::abort(&plan, place).await).await?;
+        let text = |_: &_| "The move is taken back, and etcd takes writes.".to_owned();
+        return print_result(args.json, &json!({ "aborted": true }), text).map(|()| true);
+    }
+    let moved = at_work(args, async |place, progress| {
+        if args.finish {
+            return moving::finish(&plan, place).await;
+        }
+        let confirmation = args.confirm.then(|| confirmation(progress));
+        let confirm = async {
+            match confirmation {
+                Some(confirmation) => confirmation.await,
+                None => Ok(()),
+            }
+        };
+        signals::stopping(UNFINISHED, async |stop| {
+            moving::run(&plan, place, confirm, stop).await
+        })
+        .await
+    });
+    print_result(args.json, &moved.await?, describe_moved).map(|()| true)
+}
+
+async fn at_work<T>(
+    args: &MoveArgs,
+    work: impl AsyncFnOnce(&Workplace, &Progress) -> Result<T>,
+) -> Result<T> {
+    let result = Progress::during(async |progress| {
+        work(&progress.workplace(args.scratch_dir.as_deref())?, progress).await
+    });
+    // As text, even a closed pipe is a failure.
+    result.await.map_err(|error| anyhow!("{error:#}"))
+}
+
+fn plan(args: &MoveArgs) -> Result<Plan> {
+    let from = NodeArgs {
+        endpoint: None,
+        cacert: args.from_cacert.clone(),
+        cert: args.from_cert.clone(),
+        key: args.from_key.clone(),
+    };
+    let to = NodeArgs {
+        endpoint: None,
+        cacert: args.to_cacert.clone().or(from.cacert.clone()),
+        cert: args.to_cert.clone().or(from.cert.clone()),
+        key: args.to_key.clone().or(from.key.clone()),
+    };
+    let source = endpoints(&args.from, &from).context("cannot use --from")?;
+    let target = endpoints(&args.to, &to).context("cannot use --to")?;
+    if let Some(shared) = target
+        .iter()
+        .find(|to| source.iter().any(|from| from.url == to.url))
+    {
+        bail!(
+            "{} is in both --from and --to; name the members themselves, not the address of the clients",
+            target::name_of(shared)
+        );
+    }
+    Ok(Plan {
+        source: Endpoints {
+            all: source,
+            user: login::user(&args.login)?,
+        },
+        target_urls: if args.skip_certificate_check {
+            Vec::new()
+        } else {
+            target.clone()
+        },
+        target: Rc::new(Endpoints {
+            all: target,
+            user: None,
+        }),
+        switch: args.switch.clone(),
+    })
+}
+
+fn endpoints(urls: &[String], files: &NodeArgs) -> Result<Vec<Endpoint>> {
+    let named = urls
+        .iter()
+        .map(|url| url.trim())
+        .filter(|url| !url.is_empty());
+    let all: Vec<_> = named
+        .map(|url| target::endpoint(with_scheme(url, files), files))
+        .collect::<Result<_>>()?;
+    ensure!(!all.is_empty(), "it names no URL");
+    Ok(all)
+}
+
+/// Reads the terminal from now on, so that an Enter during the copy is no answer. Asks at the first poll.
+fn confirmation(progress: &Progress) -> impl Future<Output = Result<()>> {
+    let (has_asked, (sender, answer)) = (Arc::new(AtomicBool::new(false)), oneshot::channel());
+    let is_answer = Arc::clone(&has_asked);
+    // The runtime would wait for one of its own threads before the process exits.
+    std::thread::spawn(move || {
+        let mut lines = io::stdin().lines().map_while(Result::ok);
+        // Ignore a move that has ended.
+        let _ = sender.send(lines.find(|_| is_answer.load(Ordering::Relaxed)));
+    });
+    async move {
+        has_asked.store(true, Ordering::Relaxed);
+        progress.note("Press Enter to fence etcd and run the switch command, or Ctrl-C to stop.");
+        let answer = answer.await?.map(|line| line.trim().to_lowercase());
+        ensure!(
+            matches!(answer.as_deref(), Some("" | "y" | "yes")),
+            "the move was not confirmed, and etcd serves as before; the same command continues it"
+        );
+        Ok(())
+    }
+}
+
+fn describe_findings(findings: &Findings) -> String {
+    let groups = [
+        ("", &findings.facts),
+        ("Warning: ", &findings.warnings),
+        ("Obstacle: ", &findings.obstacles),
+    ];
+    let lines = groups.iter().flat_map(|(label, lines)| {
+        lines
+            .iter()
+            .map(move |line| format!("{label}{}\n", printable(line)))
+    });
+    let verdict = match findings.obstacles.is_empty() {
+        true => "Found no obstacle to the move. Nothing was changed.",
+        false => "The move can't begin like this. Nothing was changed.",
+    };
+    String::from_iter(lines) + verdict
+}
+
+fn describe_moved(moved: &Moved) -> String {
+    let mut text = match moved.revision {
+        0 => "Raftery serves clients already.".to_owned(),
+        revision => format!("Moved: Raftery serves clients from revision {revision} on."),
+    };
+    if let Some((pause, switch)) = moved.pause_ms.zip(moved.switch_ms) {
+        text += &format!(
+            " Writes paused for {pause} ms, of which the switch command took {switch} ms."
+        );
+    }
+    text + " Never start this etcd again where clients can reach it."
+}
