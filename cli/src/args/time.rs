@@ -27,7 +27,11 @@ const MONTHS: &str =
 
 /// Returns a time that isn't in the future.
 pub(super) fn past_time(text: &str) -> Result<Timestamp, String> {
-    parse(text, Timestamp::now(), &TimeZone::system())
+    // Backups have whole milliseconds, and messages repeat the time.
+    let now = Timestamp::now()
+        .round(jiff::Unit::Millisecond)
+        .map_err(|error| error.to_string())?;
+    parse(text, now, &TimeZone::system())
 }
 
 fn parse(text: &str, now: Timestamp, local: &TimeZone) -> Result<Timestamp, String> {

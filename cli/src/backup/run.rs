@@ -18,7 +18,7 @@ use crate::target::Target;
 use crate::{login, signals};
 
 /// Each look at a RaftCluster takes several requests to the API server, so they are spaced out.
-const LOOK_AGAIN_AFTER: Duration = Duration::from_secs(10);
+const LOOK_AGAIN_AFTER: Duration = Duration::from_secs(3);
 
 /// Looks at a RaftCluster again before it connects: over weeks, its pods and its certificates change.
 struct CurrentPods {

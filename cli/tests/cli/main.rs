@@ -1,6 +1,7 @@
 //! Runs the program `raftery`.
 
 mod api_server;
+mod backup;
 mod client_access;
 mod first_release;
 mod member;

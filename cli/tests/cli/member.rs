@@ -17,7 +17,7 @@ use raftery_proto::etcdserverpb::{
     AuthStatusResponse, ResponseHeader, SnapshotResponse, StatusResponse,
 };
 use raftery_proto::imports::step_request::Step;
-use raftery_proto::imports::{Position, Progress, StepRequest, Users};
+use raftery_proto::imports::{MoveState, Position, Progress, StepRequest, Users};
 use tonic::Code;
 
 /// Returns a snapshot with one lease. The writes begin at revision 2, and a size of 0 is a delete.
@@ -111,6 +111,12 @@ pub(crate) fn sending(file: &[u8], revision: i64, has_leader: bool) -> Router {
         )
 }
 
+/// Returns a member that answers, but denies each read.
+pub(crate) fn refusing_reads() -> Router {
+    let deny = async || answer::<Progress>(&[], Code::PermissionDenied);
+    sending(&snapshot(&[]), 2, true).route("/etcdserverpb.KV/Range", post(deny))
+}
+
 /// The imported data of one cluster, and whether authentication is on.
 #[derive(Clone, Default)]
 pub(crate) struct Imported(Arc<Mutex<(Progress, Vec<Bytes>)>>, Arc<AtomicBool>);
@@ -144,6 +150,10 @@ impl Imported {
         };
         Router::new()
             .route("/raftery.imports.v1.Import/Step", post(step))
+            .route(
+                "/raftery.imports.v1.Import/Move",
+                post(async || answer(&[MoveState::default()], Code::Ok)),
+            )
             .route("/etcdserverpb.Auth/AuthStatus", post(auth_status))
     }
 

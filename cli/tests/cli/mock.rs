@@ -8,6 +8,7 @@ use axum::http::StatusCode;
 use axum::{Json, Router};
 use raftery_tls::{Authority, Issued, Profile, Tls, Usage, valid_for};
 use serde_json::{Value, json};
+use tempfile::NamedTempFile;
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::process::Command;
@@ -69,7 +70,13 @@ pub(crate) async fn raftery_with(
     variables: &[(&str, &str)],
     args: &[&str],
 ) -> Result<Output> {
-    let file = tempfile::NamedTempFile::new()?;
+    let (mut command, _kubeconfig) = with_kubeconfig(cluster, args)?;
+    Ok(command.envs(variables.iter().copied()).output().await?)
+}
+
+/// Returns a command without variables, and the file that it needs.
+pub(crate) fn with_kubeconfig(cluster: &Value, args: &[&str]) -> Result<(Command, NamedTempFile)> {
+    let file = NamedTempFile::new()?;
     let context = json!({"cluster": "c", "user": "u", "namespace": "shop"});
     let kubeconfig = json!({
         "clusters": [{"name": "c", "cluster": cluster}],
@@ -77,16 +84,14 @@ pub(crate) async fn raftery_with(
         "contexts": [{"name": "test", "context": context}],
     });
     std::fs::write(&file, kubeconfig.to_string())?;
-    let output = Command::new(env!("CARGO_BIN_EXE_raftery"))
+    let mut command = Command::new(env!("CARGO_BIN_EXE_raftery"));
+    command
         .stdin(Stdio::null())
         .env_clear()
-        .envs(variables.iter().copied())
         .args(args)
         .args(["--context", "test", "--kubeconfig"])
-        .arg(file.path())
-        .output()
-        .await?;
-    Ok(output)
+        .arg(file.path());
+    Ok((command, file))
 }
 
 /// Returns the output of a command that must succeed.

@@ -1,6 +1,9 @@
-//! Runs `raftery import` and `raftery snapshot save` through a stand-in for the API server and kubelet.
+//! Runs `raftery import`, `snapshot save` and `backup` through a stand-in for the API server and kubelet.
 
 use std::fs;
+use std::process::Stdio;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::Result;
 use axum::extract::{Path, Request};
@@ -18,11 +21,13 @@ use tokio::net::TcpStream;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::Role;
+use tower::ServiceExt;
 
-use crate::member::{Imported, large_snapshot, sending, snapshot};
+use crate::backup::await_note;
+use crate::member::{Imported, large_snapshot, refusing_reads, sending, snapshot};
 use crate::mock::{
     CLUSTERS, certificates_for, complaint, failure, printed, raftery, raftery_with, serve,
-    serve_tls,
+    serve_tls, with_kubeconfig,
 };
 
 const SERVICE: &str = "demo-client.shop.svc";
@@ -154,6 +159,48 @@ async fn transfers_survive_the_death_of_a_pod() -> Result<()> {
     }
     assert!(fs::read(&path)? == file);
     assert_eq!(cluster.keys(), ["a", "b", "c"]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_restore_finds_a_pod_that_works() -> Result<()> {
+    let (dir, own) = (tempfile::tempdir()?, certificates_for(SERVICE)?);
+    let port = serve_member(Imported::default().member(9), &own, true).await?;
+    let api = serve(api_server(
+        &json!({}),
+        json!({"demo-client": secret(&own)}),
+        port,
+    ))
+    .await?;
+    let url = format!("file://{}", dir.path().display());
+    let error = complaint(raftery(&api, &["backup", "restore", "demo", &url]).await?)?;
+    assert!(error.contains("it has no backup"), "{error}");
+    let output = raftery(&api, &["backup", "restore", "demo", &url, "--start-empty"]).await?;
+    assert!(printed(output)?.ends_with("serves clients without data.\n"));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_running_backup_reads_the_renewed_secret() -> Result<()> {
+    let (old, new) = (certificates_for(SERVICE)?, certificates_for(SERVICE)?);
+    let port = serve_member(refusing_reads(), &new, true).await?;
+    let apis =
+        [old, new].map(|it| api_server(&json!({}), json!({"demo-client": secret(&it)}), port));
+    let is_renewed = Arc::new(AtomicBool::new(false));
+    let choice = Arc::clone(&is_renewed);
+    let answer = async move |request: Request| {
+        let api = apis[usize::from(choice.load(Ordering::SeqCst))].clone();
+        api.oneshot(request).await
+    };
+    let server = json!({"server": serve(Router::new().fallback(answer)).await?});
+    let dir = tempfile::tempdir()?;
+    let url = dir.path().display().to_string();
+    let (mut command, _kubeconfig) =
+        with_kubeconfig(&server, &["backup", "run", "demo", &url, "--keep-trying"])?;
+    let mut backup = command.stderr(Stdio::piped()).kill_on_drop(true).spawn()?;
+    await_note(&mut backup, "cannot use pod").await?;
+    is_renewed.store(true, Ordering::SeqCst);
+    await_note(&mut backup, "role root").await?;
     Ok(())
 }
 
