@@ -17,6 +17,7 @@ def surface(release: Release) -> set[str]:
         *options.program(release, "raftery", "cli"),
         *serving.node(release),
         *serving.operator(release),
+        *serving.backup(release),
         *kubernetes.cluster(release),
         *kubernetes.chart(release),
     }

@@ -1,4 +1,4 @@
-"""Lists routes, gRPC methods and metrics. It starts a node and an operator on loopback ports, and asks them."""
+"""Lists routes, gRPC methods and metrics. It starts a node, an operator and a backup on loopback ports, and asks them."""
 
 import json
 import re
@@ -60,6 +60,21 @@ def operator(release: Release) -> Iterator[str]:
         with running(release, name, arguments, variables, (metrics_port, "metrics")):
             yield from routes(name, ports, code)
             yield from metrics(name, metrics_port, code)
+
+
+def backup(release: Release) -> Iterator[str]:
+    code = release.code("backup/src/**/*.rs")
+    # Releases before 0.7.0 have no backups.
+    if not code:
+        return
+    ports = free_ports(["--listen"])
+    # The backup waits for this cluster, which never answers.
+    with socket.create_server((HOST, 0)) as silent:
+        arguments = ["backup", "run", "./backup", "--keep-trying", f"--listen={HOST}:{ports['--listen']}"]
+        arguments.append(f"--endpoint={HOST}:{silent.getsockname()[1]}")
+        with running(release, "raftery", arguments, {}, (ports["--listen"], "livez")):
+            yield from routes("raftery backup", ports, code)
+            yield from metrics("raftery backup", ports["--listen"], code)
 
 
 def routes(name: str, ports: dict[str, int], code: list[str]) -> Iterator[str]:
