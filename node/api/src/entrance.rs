@@ -338,6 +338,7 @@ impl ClientPort {
 
     fn check_can_serve(&self, method: &Method) -> Result<(), RequestError> {
         match method.served_by {
+            ServedBy::Voter if method.kind == Kind::TwoWay => self.handle.check_can_stream(),
             ServedBy::Voter => self.handle.check_can_serve(),
             ServedBy::AnyMember => Ok(()),
         }

@@ -149,6 +149,18 @@ impl Handle {
         Ok(running)
     }
 
+    /// Like [`Handle::running_and_serving`], for a stream that clients resume. They give it up for good after
+    /// `Learner`, so a member that is leaving, or that the operator will promote, sends them elsewhere.
+    pub(crate) fn running_for_stream(&self) -> Result<&Arc<RunningMember>, RequestError> {
+        match self.running_and_serving() {
+            Err(RequestError::Learner) if self.running()?.shared.has_been_voter() => {
+                Err(RequestError::Stopped)
+            }
+            Err(RequestError::Learner) if self.is_managed() => Err(RequestError::Behind),
+            result => result,
+        }
+    }
+
     pub(crate) fn running_and_open(&self) -> Result<&Arc<RunningMember>, RequestError> {
         let running = self.running()?;
         if running.shared.is_open() {
@@ -329,6 +341,14 @@ impl Handle {
     /// `NotOpen` or `Learner`.
     pub fn check_can_serve(&self) -> Result<(), RequestError> {
         self.running_and_serving().map(|_| ())
+    }
+
+    /// Like [`Handle::check_can_serve`], for a stream that clients resume.
+    ///
+    /// # Errors
+    /// `Stopped` or `Behind` take the place of `Learner` if another attempt may succeed.
+    pub fn check_can_stream(&self) -> Result<(), RequestError> {
+        self.running_for_stream().map(|_| ())
     }
 
     /// Returns true if an operator manages this node's membership.

@@ -19,6 +19,7 @@ const NOT_POISONED: &str = "no holder of the lock panics";
 #[derive(Debug, Default)]
 pub struct SharedStatus {
     is_learner: AtomicBool,
+    has_been_voter: AtomicBool,
     is_established_leader: AtomicBool,
     /// The ID of the leader; 0 if none is known.
     leader: AtomicU64,
@@ -27,6 +28,8 @@ pub struct SharedStatus {
     last_index: AtomicU64,
     is_open: AtomicBool,
     is_importing: AtomicBool,
+    /// Whether an attempt to finish a move was cancelled, and no other has begun.
+    is_taken_back: AtomicBool,
     /// Whether clients' requests wait for the end of a move.
     holds_clients: watch::Sender<bool>,
     /// The lineages that this one has replaced. Only the handshakes of peers read this.
@@ -70,8 +73,9 @@ impl SharedStatus {
         let is_established = status.role == RoleKind::Leader && status.has_committed_in_term;
         self.is_established_leader
             .store(is_established, Ordering::Relaxed);
-        self.is_learner
-            .store(status.role == RoleKind::Learner, Ordering::Relaxed);
+        let is_learner = status.role == RoleKind::Learner;
+        self.is_learner.store(is_learner, Ordering::Relaxed);
+        self.has_been_voter.fetch_or(!is_learner, Ordering::Relaxed);
         self.leader
             .store(status.leader.map_or(0, |id| id.0), Ordering::Relaxed);
         self.term.store(status.term.0, Ordering::Relaxed);
@@ -121,6 +125,14 @@ impl SharedStatus {
 
     pub(crate) fn is_importing(&self) -> bool {
         self.is_importing.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_taken_back(&self, is_taken_back: bool) {
+        self.is_taken_back.store(is_taken_back, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_taken_back(&self) -> bool {
+        self.is_taken_back.load(Ordering::Relaxed)
     }
 
     pub(crate) fn holds_clients(&self) -> &watch::Sender<bool> {
@@ -304,6 +316,12 @@ impl SharedStatus {
     pub fn has_watched_until(&self, revision: i64) -> bool {
         let from = self.watched_from.load(Ordering::Relaxed);
         from == 0 || from > revision
+    }
+
+    /// Returns true if this member has been a voter since the process started.
+    #[must_use]
+    pub fn has_been_voter(&self) -> bool {
+        self.has_been_voter.load(Ordering::Relaxed)
     }
 
     /// Returns true if this member is a learner.

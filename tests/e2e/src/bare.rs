@@ -16,7 +16,7 @@ use crate::etcd::Etcdctl;
 use crate::pki::Pki;
 use crate::proxy::NodeAddress;
 use crate::wait;
-pub use managed::{add_voter, found};
+pub use managed::{add_learner, add_voter, found};
 pub use node::{FlagStyle, LOOPBACK, Node, Program};
 
 /// Time limit for a new cluster of three to elect a leader and answer reads.

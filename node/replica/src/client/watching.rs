@@ -42,9 +42,9 @@ impl Client {
     /// Opens a stream of watchers.
     ///
     /// # Errors
-    /// `NotOpen` or `Learner`.
+    /// If the cluster isn't open, or this member is no voter.
     pub fn watch(&self) -> Result<(WatchSender, WatchReceiver), RequestError> {
-        let running = self.handle().running_and_serving()?;
+        let running = self.handle().running_for_stream()?;
         let (requests, responses) = running.watch.open();
         let sender = WatchSender {
             client: self.clone(),

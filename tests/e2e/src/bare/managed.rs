@@ -39,8 +39,8 @@ pub async fn found(nodes: &[Node]) -> Result<()> {
     Ok(())
 }
 
-/// Makes a managed node with a blank disk the voter `id` in the cluster of `leader`.
-pub async fn add_voter(leader: &Node, node: &Node, id: u64) -> Result<()> {
+/// Makes a managed node with a blank disk the learner `id` in the cluster of `leader`.
+pub async fn add_learner(leader: &Node, node: &Node, id: u64) -> Result<()> {
     let cluster = leader.wait_for_status(STEP_TIMEOUT).await?;
     let mut leader = leader.admin()?.client();
     let incarnation = node.wait_for_status(STEP_TIMEOUT).await?.incarnation;
@@ -62,6 +62,13 @@ pub async fn add_voter(leader: &Node, node: &Node, id: u64) -> Result<()> {
         creates_cluster: false,
     };
     node.admin()?.client().assign(identity).await?;
+    Ok(())
+}
+
+/// Makes a managed node with a blank disk the voter `id` in the cluster of `leader`.
+pub async fn add_voter(leader: &Node, node: &Node, id: u64) -> Result<()> {
+    add_learner(leader, node, id).await?;
+    let mut leader = leader.admin()?.client();
     let voter = PromoteRequest {
         id,
         expected_config_index: 0,
