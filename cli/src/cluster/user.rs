@@ -1,6 +1,6 @@
 //! Finds a user of `spec.auth`, and its password.
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use super::api::ClusterApi;
 use super::resource::{RaftCluster, User};
@@ -38,6 +38,11 @@ impl User {
             format!("the Secret {name} is missing or has no text under the key {key}; put the password of user {user} there")
         })?;
         let line = text.trim_start_matches('\u{feff}');
-        Ok(line.trim_end_matches(['\r', '\n']).to_owned())
+        let line = line.trim_end_matches(['\r', '\n']);
+        ensure!(
+            !line.is_empty() && !line.contains(['\r', '\n']),
+            "the Secret {name} must have one line under the key {key}: the password of user {user}"
+        );
+        Ok(line.to_owned())
     }
 }

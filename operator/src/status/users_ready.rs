@@ -39,6 +39,9 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
     Some(match inputs.users.plan {
         Plan::Unmanaged => return None,
         Plan::NoLeader => ConditionValue::unknown("NoLeader", "no leader reports the users"),
+        Plan::OldMembers if inputs.desired.spec.image.is_some() => pending(
+            "waiting until all members run version 0.6.0 or later; check that spec.image has such a version",
+        ),
         Plan::OldMembers => pending("waiting until all members run version 0.6.0 or later"),
         Plan::AwaitMutualTls => pending("waiting until all pods ask clients for certificates"),
         Plan::ReadOnly => pending("the users do not change while the cluster is paused or blocked"),
@@ -61,6 +64,10 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
 pub(super) fn problem(inputs: &StatusInputs<'_>) -> Option<Problem> {
     let (name, namespace) = (inputs.desired.name(), inputs.desired.namespace());
     let users = inputs.users;
+    let fields = match inputs.desired.spec.image {
+        Some(_) => "spec.image and spec.version",
+        None => "spec.version",
+    };
     let (reason, summary, advice) = if users.needs_upgrade() {
         (
             "OldMembers",
@@ -69,7 +76,7 @@ pub(super) fn problem(inputs: &StatusInputs<'_>) -> Option<Problem> {
                 users.version
             ),
             format!(
-                "Set spec.version to 0.6.0 or later with `kubectl edit raftcluster {name} -n {namespace}`."
+                "Set {fields} to 0.6.0 or later with `kubectl edit raftcluster {name} -n {namespace}`."
             ),
         )
     } else if !users.passwords.unusable.is_empty() {
@@ -121,7 +128,16 @@ fn describe_users(inputs: &StatusInputs<'_>) -> String {
     let without_password = users.filter(|user| user.password_secret_ref.is_none());
     let names: Vec<&str> = without_password.map(|user| &*user.name).collect();
     let message = "authentication is on, and the users match the spec";
-    if names.is_empty() || inputs.desired.client_access() == ClientAccess::MutualTls {
+    if inputs.desired.client_access() == ClientAccess::MutualTls {
+        return message.to_owned();
+    }
+    if inputs.desired.users().is_empty() {
+        return format!(
+            "{message}. No declared user can log in: add one with a passwordSecretRef to spec.auth.users, \
+             or set spec.clientAccess: MutualTLS"
+        );
+    }
+    if names.is_empty() {
         return message.to_owned();
     }
     format!(
