@@ -8,11 +8,12 @@ FROM docker.io/library/rust:1.95.0@sha256:f49565f188ee00bc2a18dd418183f2c5f23ef7
 WORKDIR /src
 COPY . .
 # .cargo/config.toml selects a static target, so the binaries are in target/TRIPLE/release.
-RUN cargo build --release --locked -p raftery-node -p raftery-operator \
+RUN cargo build --release --locked -p raftery-node -p raftery-operator -p raftery-cli \
  && mkdir -p /out/data \
  && cp LICENSE /out/ \
  && hack/licenses.sh /out/licenses \
- && for b in raftery-node raftery-operator; do strip -o /out/$b target/*/release/$b; done
+ && hack/public-cas.sh /out/ca-certificates.crt \
+ && for b in raftery-node raftery-operator raftery; do strip -o /out/$b target/*/release/$b; done
 
 FROM scratch AS operator
 ARG VERSION=unknown
@@ -39,6 +40,9 @@ LABEL org.opencontainers.image.title="raftery-node" \
 COPY --from=build /out/LICENSE /LICENSE
 COPY --from=build /out/licenses /licenses
 COPY --from=build --chmod=0755 /out/raftery-node /raftery-node
+# The pod of a backup runs this program, and trusts these CAs.
+COPY --from=build --chmod=0755 /out/raftery /raftery
+COPY --from=build --chmod=0644 /out/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 COPY --from=build --chown=65532:65532 /out/data /var/lib/raftery
 USER 65532:65532
 # The ports that the operator configures: clients, peers, probes, administration and metrics.

@@ -22,6 +22,16 @@ spec:
   options:
     # Watches can resume from a revision of the last hour.
     autoCompaction: 1h
+  backup:
+    url: s3://example-backups/production
+    env:
+    - {name: AWS_REGION, value: eu-central-1}
+    # Create both Secrets first, and keep a copy of the key outside Kubernetes. See docs/guides/backup-in-kubernetes.md.
+    credentialsSecretRef: {name: production-s3}
+    keySecretRef: {name: production-backup-key}
+  bootstrap:
+    # This manifest creates the cluster while the URL is empty, and restores it after a disaster.
+    backup: {ifMissing: StartEmpty}
   inheritedMetadata:
     labels: {team: shop}
   resources:

@@ -71,6 +71,7 @@ strip_programs
 say "collecting licences"
 cp "$ROOT/LICENSE" "$out/"
 "$ROOT/hack/licenses.sh" "$out/licenses"
+"$ROOT/hack/public-cas.sh" "$out/ca-certificates.crt"
 say "packing the archive"
 archive
 say "writing the images $registry/raftery-{node,operator}:$VERSION"

@@ -52,13 +52,13 @@ pause() {
 
 require_binaries() {
   local name
-  for name in raftery-node raftery-operator; do
+  for name in raftery-node raftery-operator raftery; do
     [ -x "$RAFTERY_BIN_DIR/$name" ] || die "$RAFTERY_BIN_DIR/$name is missing; run hack/build.sh first"
   done
 }
 
-# package TARGET TAG VERSION BINARY: builds a target of the Dockerfile, with BINARY in place of what
-# the stage "build" would produce.
+# package TARGET TAG VERSION BINARY [CLI]: builds a target of the Dockerfile, with BINARY in place of
+# what the stage "build" would produce. A node also gets CLI, by default the program `raftery`.
 package() {
   local target=$1 tag=$2 version=$3 binary=$4 name=raftery-$1-$2 revision inputs
   name=${name%-dev}
@@ -67,7 +67,12 @@ package() {
   mkdir -p "$work/$name/out"/{data,licenses} "$work/context"
   cp "$ROOT/LICENSE" "$work/$name/out/"
   strip -o "$work/$name/out/raftery-$target" "$binary"
-  inputs=$(hash_of "$work/$name/out/raftery-$target" "$ROOT/Dockerfile" "$0" <(echo "$version $revision"))
+  if [ "$target" = node ]; then
+    strip -o "$work/$name/out/raftery" "${5:-$RAFTERY_BIN_DIR/raftery}"
+    [ -e "$work/public-cas" ] || "$ROOT/hack/public-cas.sh" "$work/public-cas"
+    cp "$work/public-cas" "$work/$name/out/ca-certificates.crt"
+  fi
+  inputs=$(hash_of <(find "$work/$name/out" -type f | sort | xargs -d '\n' cat) "$ROOT/Dockerfile" "$0" <(echo "$version $revision"))
   if unchanged "$name" "$inputs"; then return; fi
   build "$name" "localhost/raftery-$target:$tag" "$inputs" --file "$ROOT/Dockerfile" --target "$target" \
     --build-context "build=$work/$name" --build-arg "VERSION=$version" --build-arg "REVISION=$revision" "$work/context"
@@ -83,7 +88,7 @@ product() {
 
 failing_node() { # tag exit-code message
   gcc -static -Os -DEXIT_CODE="$2" -DMESSAGE="\"$3\"" -o "$work/fail" "$ROOT/hack/devcluster/fail.c"
-  package node "$1" "$1" "$work/fail"
+  package node "$1" "$1" "$work/fail" "$work/fail"
 }
 
 variants() {

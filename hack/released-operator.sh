@@ -25,6 +25,8 @@ git -C "$ROOT" archive "$1" charts examples | tar --extract --directory="$releas
 version=$(git -C "$ROOT" show "$1:Cargo.toml" | sed -n 's/^version = "\(.*\)"/\1/p')
 mkdir -p "$work"/files/out/{data,licenses}
 cp "$ROOT/LICENSE" "$work/files/out"
+# The Dockerfile asks for the files of a backup, which the tests with a release don't run.
+touch "$work"/files/out/{raftery,ca-certificates.crt}
 for stage in node operator; do
   found=$("$programs/raftery-$stage" --version)
   [[ $found == *"$version"* ]] || die "$programs/raftery-$stage is not of version $version: $found"

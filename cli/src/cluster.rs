@@ -3,6 +3,7 @@
 
 mod advice;
 mod api;
+mod backup;
 mod credentials;
 mod document;
 pub(crate) mod env;

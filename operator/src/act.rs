@@ -4,6 +4,7 @@
 //! configuration that it changes. The next observation shows whether it worked.
 
 mod apply;
+mod backup;
 mod certificates;
 mod claims;
 mod mongodb;

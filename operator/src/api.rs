@@ -5,6 +5,8 @@
 //! needs no further validation.
 
 mod auth;
+mod backup;
+mod backup_job;
 mod bootstrap;
 mod clients;
 mod cluster;
@@ -37,6 +39,8 @@ mod tls;
 mod version;
 
 pub(crate) use auth::{AuthStatus, PasswordSecretRef, UserSpec};
+pub(crate) use backup::BackupStatus;
+pub(crate) use backup_job::{BACKUP_ROOT, BackupJob, BackupTask};
 pub(crate) use bootstrap::{ImportPhase, ImportStatus};
 pub(crate) use clients::ClientAccess;
 pub(crate) use cluster::RaftCluster;
@@ -56,4 +60,6 @@ pub(crate) use recovery::{RecoveryStatus, SurvivorStatus};
 pub(crate) use size::{Size, parse_bytes, parse_millis, with_unit};
 pub(crate) use status::{Handled, RaftClusterStatus};
 pub(crate) use storage::{QUOTA_BYTES_DEFAULT, WhenDeleted, fitting_quota};
-pub(crate) use version::{OPERATOR_VERSION, V0_2, V0_3, V0_4, V0_5, V0_6, is_at_least, minor};
+pub(crate) use version::{
+    OPERATOR_VERSION, V0_2, V0_3, V0_4, V0_5, V0_6, V0_7, is_at_least, minor,
+};

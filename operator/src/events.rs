@@ -7,7 +7,7 @@ use raftery_plan::certificates::{ClientSecret, Holder};
 use raftery_plan::{ClusterView, Step};
 use tracing::warn;
 
-use crate::api::{DesiredCluster, RaftClusterStatus};
+use crate::api::{BackupJob, DesiredCluster, ImportPhase, RaftClusterStatus};
 use crate::kubernetes::WatchedCluster;
 use crate::observe::{Passwords, Snapshot};
 
@@ -63,6 +63,7 @@ pub(crate) fn of_status(previous: &RaftClusterStatus, next: &RaftClusterStatus) 
         ("Stalled", "True"),
         ("QuorumHealthy", "False"),
         ("LedgerExported", "False"),
+        ("BackupCurrent", "False"),
         ("CertificatesReady", "False"),
         ("PeersIdentified", "False"),
         ("ClientsAuthenticated", "False"),
@@ -81,6 +82,7 @@ pub(crate) fn of_status(previous: &RaftClusterStatus, next: &RaftClusterStatus) 
         }
     }
     events.extend(newly("Ready", "True").map(|ready| normal("Ready", &ready.message)));
+    events.extend(newly("BackupCurrent", "True").map(|it| normal("BackupCurrent", &it.message)));
     let writable = previous.condition("Writable");
     let was_refused =
         |known: &Condition| matches!(&*known.reason, "QuotaExceeded" | "DiskFull" | "Corrupt");
@@ -106,6 +108,30 @@ pub(crate) fn of_status(previous: &RaftClusterStatus, next: &RaftClusterStatus) 
         events.push(warning("DeprecatedFields", note));
     }
     events
+}
+
+/// Reports the end of the restore of `spec.bootstrap.backup`.
+pub(crate) fn of_restore(
+    desired: &DesiredCluster,
+    previous: &RaftClusterStatus,
+    next: &RaftClusterStatus,
+) -> Option<Event> {
+    let (before, import) = (previous.import.as_ref()?, next.import.as_ref()?);
+    if before.phase == ImportPhase::Finished || import.phase != ImportPhase::Finished {
+        return None;
+    }
+    let url = BackupJob::restore(&desired.spec)?.ok()?.url;
+    // The first write to a cluster has revision 2.
+    Some(match import.revision {
+        ..2 => normal(
+            "StartedEmpty",
+            &format!("{url} has no data, so the cluster starts empty"),
+        ),
+        revision => normal(
+            "Restored",
+            &format!("restored revision {revision} from {url}"),
+        ),
+    })
 }
 
 /// Reports the members that became slow or recovered between two statuses.
@@ -163,6 +189,14 @@ pub(crate) fn of_requests(
 /// `spec.bootstrap` is read once. Describes a later change from which a user may expect more.
 fn of_bootstrap(desired: &DesiredCluster, view: &ClusterView<'_>) -> Option<&'static str> {
     let own = view.leader?.identity;
+    // Without a chosen state, the field only prepares for a disaster.
+    if let Some(restore) = desired.spec.restore() {
+        return (own.open && restore.names_a_state()).then_some(
+            "time, revision and history of spec.bootstrap.backup have no effect on a cluster that \
+             serves clients: only a new one restores. Remove them, or this manifest goes back to that \
+             state after a disaster",
+        );
+    }
     if desired.goal.awaits_import {
         return (own.open && own.import.is_none()).then_some(
             "spec.bootstrap.manual has no effect: this cluster was founded without it, and only a \
@@ -170,7 +204,7 @@ fn of_bootstrap(desired: &DesiredCluster, view: &ClusterView<'_>) -> Option<&'st
         );
     }
     own.is_importing().then_some(
-        "the cluster keeps waiting for its import although spec.bootstrap.manual was removed. To \
+        "the cluster keeps waiting for its import although spec.bootstrap was removed. To \
          start empty, delete the RaftCluster and its volume claims, and create it again",
     )
 }

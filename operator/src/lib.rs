@@ -18,6 +18,7 @@ mod act;
 mod api;
 mod args;
 mod authorities;
+mod backup;
 mod controller;
 mod error;
 mod events;

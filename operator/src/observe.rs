@@ -1,6 +1,8 @@
 //! Reads the state of a cluster: its Kubernetes objects, mostly from the cache, and what each node
 //! reports about itself. The planner draws the conclusions.
 
+mod backup;
+mod backup_report;
 mod blocking_object;
 mod certificates;
 mod children;
@@ -20,7 +22,11 @@ mod secrets;
 mod server_cas;
 mod snapshot;
 
-pub(crate) use blocking_object::BlockingObject;
+#[cfg(test)]
+pub(crate) use backup::BackupPod;
+pub(crate) use backup::{BackupPodState, BackupSilence, ObservedBackup};
+pub(crate) use backup_report::BackupReport;
+pub(crate) use blocking_object::{BlockingObject, Owner};
 pub(crate) use claims::{claim_capacity, grown_bytes, requested_bytes};
 pub(crate) use credentials::{Credentials, DerivedSecret};
 pub(crate) use limit_ranges::read_limit_ranges;

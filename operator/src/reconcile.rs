@@ -1,5 +1,6 @@
 //! One reconciliation: observe the cluster, plan the next step, write the status, and act.
 
+mod backup;
 mod certificates;
 mod execute;
 mod installation;
@@ -12,6 +13,8 @@ mod users;
 
 #[cfg(test)]
 mod access_test;
+#[cfg(test)]
+mod backup_test;
 #[cfg(test)]
 mod certificates_test;
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //!
 //! The functions set only the fields that the operator controls. Fields that others set stay.
 
+mod backup;
 mod certificates;
 mod config_map;
 mod container;
@@ -23,8 +24,11 @@ mod platform_test;
 #[cfg(test)]
 mod resources_test;
 
+pub(crate) use backup::{
+    BACKUP_CONTAINER, BackupSecret, BackupWorkload, backup_deployment, backup_secrets,
+};
 pub(crate) use certificates::{
-    admin_host, admin_profile, certificate_secret, client_endpoint, client_profile,
+    admin_host, admin_profile, certificate_secret, client_endpoint, client_profile, endpoint_for,
     limited_profile, node_profile, operator_profile,
 };
 pub(crate) use config_map::{config_map, stored_template};
@@ -35,15 +39,18 @@ pub(crate) use mongodb::{
 };
 pub(crate) use mongodb_tls::{is_mongodb_tls_current, mongodb_tls_secret};
 pub(crate) use names::{
-    ADMIN_PORT, CA_KEY, CERTIFICATE_KEY, CLIENT_CA_KEY, COMPONENT_MONGODB, COMPONENT_NODE,
-    LABEL_CLUSTER, LABEL_HAS_DATA, LABEL_REPLACES_LINEAGE, MEMBER_ID_ANNOTATION,
-    MONGODB_IMAGE_ANNOTATION, OLD_RELEASE, PEER_CA_KEY, PRIVATE_KEY_KEY, TAKEN_OVER_ANNOTATION,
-    TEMPLATE_HASH_ANNOTATION, VERSION_ANNOTATION, admin_secret_name, ca_secret_name,
-    client_secret_name, client_service_name, client_url, config_map_name, managed_mongodb_name,
+    ADMIN_PORT, BACKUP_PORT, BACKUP_URL_ANNOTATION, CA_KEY, CERTIFICATE_KEY, CLIENT_CA_KEY,
+    COMPONENT_BACKUP, COMPONENT_MONGODB, COMPONENT_NODE, LABEL_CLUSTER, LABEL_HAS_DATA,
+    LABEL_REPLACES_LINEAGE, MEMBER_ID_ANNOTATION, MONGODB_IMAGE_ANNOTATION, OLD_RELEASE,
+    PEER_CA_KEY, PRIVATE_KEY_KEY, TAKEN_OVER_ANNOTATION, TEMPLATE_HASH_ANNOTATION,
+    VERSION_ANNOTATION, admin_secret_name, backup_name, ca_secret_name, client_secret_name,
+    client_service_name, client_url, config_map_name, managed_mongodb_name,
     mongodb_tls_secret_name, old_selector_labels, owner_reference, peer_url, peers_service_name,
     selector_labels, selector_text,
 };
-pub(crate) use network_policy::{mongodb_network_policy, needs_network_policy, network_policy};
+pub(crate) use network_policy::{
+    backup_network_policy, mongodb_network_policy, needs_network_policy, network_policy,
+};
 pub(crate) use pdb::pdb;
 pub(crate) use pod::{DATA_VOLUME, NODE_CONTAINER};
 pub(crate) use secret_metadata::with_spec_metadata;

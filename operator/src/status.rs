@@ -3,6 +3,7 @@
 //! Each condition has a pure function in its own file. The status is written whenever it changes in
 //! substance. Changes of scores and sizes alone are written less often.
 
+mod backup_current;
 mod certificates_ready;
 mod clients_authenticated;
 mod conditions;
@@ -35,7 +36,8 @@ use crate::api::{Handled, MemberRole, MemberStatus, OperatorNotes, RaftClusterSt
 use crate::resources::{COMPONENT_NODE, selector_text};
 use conditions::{ConditionValue, merge_conditions};
 
-pub(crate) use inputs::{StatusInputs, UsersInputs};
+pub(crate) use backup_current::{BACKUP_CURRENT, backup_status, restore_problem};
+pub(crate) use inputs::{BackupInputs, StatusInputs, UsersInputs};
 pub(crate) use problem::{Failure, Problem};
 pub(crate) use takeover::status_of_takeover;
 
@@ -79,6 +81,7 @@ pub(crate) fn compute_status(
             .or_else(|| Some(recovery.as_ref()?.lineage.clone()))
             .or_else(|| previous.lineage.clone()),
         import: import::import(view, previous.import.as_ref()),
+        backup: inputs.backup.status.clone(),
         recovery,
         observed_generation: Some(goal.generation),
         version: operator
@@ -151,6 +154,7 @@ pub(crate) fn status_without_plan(
         let why = "the operator does not observe the members";
         let unknown = |type_| (type_, ConditionValue::unknown(problem.reason, why));
         values.extend(["QuorumHealthy", "Writable"].map(unknown));
+        values.extend((previous.condition(BACKUP_CURRENT)).map(|_| unknown(BACKUP_CURRENT)));
     }
     let mut status = previous.clone();
     for condition in merge_conditions(&previous.conditions, values, generation, now) {
@@ -172,7 +176,7 @@ pub(crate) fn status_without_plan(
     status
 }
 
-/// Returns whether to write the status. If only scores and sizes have changed, at least
+/// Returns whether to write the status. If only scores, sizes and times have changed, at least
 /// `SCORES_WRITE_INTERVAL` must have passed since the last write.
 pub(crate) fn is_worth_writing(
     previous: &RaftClusterStatus,
@@ -181,6 +185,7 @@ pub(crate) fn is_worth_writing(
 ) -> bool {
     let without_numbers = |status: &RaftClusterStatus| {
         let mut status = status.clone();
+        backup_current::clear_numbers(&mut status);
         // The first lost window is worth a write, a higher number is not.
         status.ledger_windows_lost = status.ledger_windows_lost.map(|_| 0);
         if let Some(storage) = &mut status.storage {
@@ -228,6 +233,7 @@ fn condition_values(
     ];
     values.extend(users_ready::condition(inputs).map(|value| ("UsersReady", value)));
     values.extend(ledger_exported::condition(inputs).map(|value| ("LedgerExported", value)));
+    values.extend(backup_current::condition(inputs).map(|value| (BACKUP_CURRENT, value)));
     values.extend(members::node_lost(inputs).map(|value| ("NodeLost", value)));
     values
 }

@@ -16,7 +16,7 @@ registry=$host/team
 add_images() { # architecture
   local stage
   mkdir -p "$DIST" "$WORK"/files/out/{data,licenses}
-  touch "$WORK/files/out/LICENSE"
+  touch "$WORK"/files/out/{LICENSE,raftery,ca-certificates.crt}
   for stage in node operator; do
     say "$stage for $1" > "$WORK/files/out/raftery-$stage"
     "$ROOT/hack/scratch-image.sh" $stage "$WORK/files" "$registry/raftery-$stage:$VERSION" "$1" \

@@ -137,6 +137,259 @@ spec:
                     - name
                     x-kubernetes-list-type: map
                 type: object
+              backup:
+                description: |-
+                  If set, the Deployment `<name>-backup` stores every change outside the cluster. Needs version
+                  0.6 or later, and restarts no member. Removing this field keeps what is stored.
+                properties:
+                  caSecretRef:
+                    description: Secret with the CA of a private object store. The public CAs stay trusted.
+                    properties:
+                      key:
+                        default: ca.crt
+                        description: Key within the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: must be a key of letters, digits, '-', '_' and '.'
+                          rule: self.matches(r'^[-._a-zA-Z0-9]+$')
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: must be a name of lower-case letters, digits, '-' and '.' that begins and ends with a letter or digit
+                          rule: self.matches(r'^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')
+                    required:
+                    - name
+                    type: object
+                  clientSecretRef:
+                    description: |-
+                      Secret with tls.crt and tls.key, which the pod presents to the members. The common name
+                      should be raftery:backup. Required with spec.tls.clientCASecretRef, and unused without it.
+                    properties:
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: must be a name of lower-case letters, digits, '-' and '.' that begins and ends with a letter or digit
+                          rule: self.matches(r'^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')
+                    required:
+                    - name
+                    type: object
+                  credentialsSecretRef:
+                    description: |-
+                      Secret whose keys become variables of the pod, such as AWS_ACCESS_KEY_ID and
+                      AWS_SECRET_ACCESS_KEY. Without it, the pod uses its identity in the cloud.
+                    properties:
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: must be a name of lower-case letters, digits, '-' and '.' that begins and ends with a letter or digit
+                          rule: self.matches(r'^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')
+                    required:
+                    - name
+                    type: object
+                  env:
+                    description: Variables of the pod that are no secrets, such as AWS_REGION and AWS_ENDPOINT_URL.
+                    items:
+                      description: A variable of the pod.
+                      properties:
+                        name:
+                          description: Name of the variable.
+                          maxLength: 128
+                          minLength: 1
+                          type: string
+                          x-kubernetes-validations:
+                          - message: must be a name of letters, digits and '_', such as AWS_REGION
+                            rule: self.matches(r'^[_A-Za-z][_A-Za-z0-9]*$')
+                        value:
+                          description: Its value. $(NAME) is not expanded.
+                          maxLength: 2048
+                          type: string
+                      required:
+                      - name
+                      - value
+                      type: object
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                  interval:
+                    default: 10s
+                    description: Changes are stored this often, 1s to 1h. A disaster loses about this much time of writes.
+                    maxLength: 32
+                    type: string
+                    x-kubernetes-validations:
+                    - message: must be a duration with the units d, h, m, s or ms, such as 100ms, 1m30s, 1.5h or 7d
+                      rule: self.matches(r'^[0-9]+(\.[0-9]+)?(ms|s|m|h|d)([0-9]+(\.[0-9]+)?(ms|s|m|h))*$')
+                  keySecretRef:
+                    description: |-
+                      Secret with a file of `age-keygen`. Its first key encrypts the backup, and each may decrypt.
+                      Keep a copy outside Kubernetes. Without it, the backup is not encrypted.
+                    properties:
+                      key:
+                        default: key
+                        description: Key within the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: must be a key of letters, digits, '-', '_' and '.'
+                          rule: self.matches(r'^[-._a-zA-Z0-9]+$')
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: must be a name of lower-case letters, digits, '-' and '.' that begins and ends with a letter or digit
+                          rule: self.matches(r'^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')
+                    required:
+                    - name
+                    type: object
+                  podMetadata:
+                    description: Labels and annotations of the pod.
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          maxLength: 2048
+                          type: string
+                        description: Additional annotations.
+                        maxProperties: 64
+                        type: object
+                        x-kubernetes-validations:
+                        - message: 'keys must not begin with raftery.dev/: the operator sets these annotations'
+                          rule: self.all(k, !k.startsWith('raftery.dev/'))
+                        - message: keys must be names with an optional prefix, such as team or example.com/team
+                          rule: self.all(k, k.size() <= 253 && k.matches(r'^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-_.A-Za-z0-9]{0,61}[A-Za-z0-9])?$'))
+                      labels:
+                        additionalProperties:
+                          maxLength: 63
+                          type: string
+                          x-kubernetes-validations:
+                          - message: must be a label value of letters, digits, '-', '_' and '.' that begins and ends with a letter or digit
+                            rule: self.matches(r'^([A-Za-z0-9]([-_.A-Za-z0-9]*[A-Za-z0-9])?)?$')
+                        description: Additional labels.
+                        maxProperties: 64
+                        type: object
+                        x-kubernetes-validations:
+                        - message: 'keys must not begin with raftery.dev/, or be app.kubernetes.io/name, instance, component, part-of or managed-by: the operator sets these labels'
+                          rule: self.all(k, !k.startsWith('raftery.dev/') && !k.matches('^app[.]kubernetes[.]io/(name|instance|component|part-of|managed-by)$'))
+                        - message: keys must be names with an optional prefix, such as team or example.com/team
+                          rule: self.all(k, k.size() <= 253 && k.matches(r'^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-_.A-Za-z0-9]{0,61}[A-Za-z0-9])?$'))
+                    type: object
+                  resources:
+                    description: CPU, memory and ephemeral storage of the pod. Without them, it requests 50m and 128Mi.
+                    properties:
+                      claims:
+                        description: |-
+                          Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
+
+                          This field depends on the DynamicResourceAllocation feature gate.
+
+                          This field is immutable. It can only be set for containers.
+                        items:
+                          description: ResourceClaim references one entry in PodSpec.ResourceClaims.
+                          properties:
+                            name:
+                              description: Name must match the name of one entry in pod.spec.resourceClaims of the Pod where this field is used. It makes that resource available inside a container.
+                              type: string
+                            request:
+                              description: Request is the name chosen for a request in the referenced claim. If empty, everything from the claim is made available, otherwise only the result of this request.
+                              type: string
+                          required:
+                          - name
+                          type: object
+                        type: array
+                      limits:
+                        additionalProperties:
+                          description: A quantity such as 500m, 0.5 or 1Gi.
+                          maxItems: 0
+                          maxProperties: 0
+                          minItems: 1
+                          minProperties: 1
+                          not:
+                            enum:
+                            - true
+                            - false
+                          pattern: a quantity such as 500m, 2 or 1Gi ^|^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                          x-kubernetes-preserve-unknown-fields: true
+                        description: 'Limits describes the maximum amount of compute resources allowed. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
+                        maxProperties: 32
+                        type: object
+                      requests:
+                        additionalProperties:
+                          description: A quantity such as 500m, 0.5 or 1Gi.
+                          maxItems: 0
+                          maxProperties: 0
+                          minItems: 1
+                          minProperties: 1
+                          not:
+                            enum:
+                            - true
+                            - false
+                          pattern: a quantity such as 500m, 2 or 1Gi ^|^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                          x-kubernetes-preserve-unknown-fields: true
+                        description: 'Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
+                        maxProperties: 32
+                        type: object
+                    type: object
+                  retention:
+                    default: 168h
+                    description: How far back a restore can go, 1h to 87600h. The newest verified data is never deleted.
+                    maxLength: 32
+                    type: string
+                    x-kubernetes-validations:
+                    - message: must be a duration with the units d, h, m, s or ms, such as 100ms, 1m30s, 1.5h or 7d
+                      rule: self.matches(r'^[0-9]+(\.[0-9]+)?(ms|s|m|h|d)([0-9]+(\.[0-9]+)?(ms|s|m|h))*$')
+                  serviceAccountName:
+                    description: |-
+                      Service account of the pod, for its identity in the cloud. It must exist. Without it, the
+                      pod has that of the members.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - message: must be a name of lower-case letters, digits, '-' and '.' that begins and ends with a letter or digit
+                      rule: self.matches(r'^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')
+                  url:
+                    description: |-
+                      s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, or file:///backup/DIRECTORY
+                      with volumeClaimName. Each cluster needs a prefix of its own.
+                    maxLength: 1024
+                    type: string
+                    x-kubernetes-validations:
+                    - message: must be s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///backup/DIRECTORY, without credentials or spaces. The address of a server belongs in env, as AWS_ENDPOINT_URL
+                      rule: self.matches(r'^((s3|gs|az)://[-._A-Za-z0-9]+(/[^?#\s]*)?|file:///backup(/[_A-Za-z0-9][-._A-Za-z0-9]*)+/?)$')
+                  volumeClaimName:
+                    description: |-
+                      An existing PersistentVolumeClaim for a file:// URL, in which it is the directory /backup.
+                      The operator never changes or deletes it.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - message: must be a name of lower-case letters, digits, '-' and '.' that begins and ends with a letter or digit
+                      rule: self.matches(r'^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')
+                type: object
+                x-kubernetes-validations:
+                - message: spec.backup.url is required
+                  rule: has(self.url)
+                - message: 'spec.backup.volumeClaimName must be set for a file:// URL, and for no other: without a volume, the backup would end with its pod'
+                  rule: '!has(self.url) || self.url.startsWith(''file:'') == has(self.volumeClaimName)'
+                - message: spec.backup.interval must be between 1s and 1h
+                  rule: '!has(self.interval) || (((self.interval.indexOf(''d'') < 0 ? 0 : 24 * duration(self.interval.substring(0, self.interval.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.interval.substring(self.interval.indexOf(''d'') + 1)).getMilliseconds()) >= 1000 && ((self.interval.indexOf(''d'') < 0 ? 0 : 24 * duration(self.interval.substring(0, self.interval.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.interval.substring(self.interval.indexOf(''d'') + 1)).getMilliseconds()) <= 3600000)'
+                - message: spec.backup.retention must be between 1h and 87600h
+                  rule: '!has(self.retention) || (((self.retention.indexOf(''d'') < 0 ? 0 : 24 * duration(self.retention.substring(0, self.retention.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.retention.substring(self.retention.indexOf(''d'') + 1)).getMilliseconds()) >= 3600000 && ((self.retention.indexOf(''d'') < 0 ? 0 : 24 * duration(self.retention.substring(0, self.retention.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.retention.substring(self.retention.indexOf(''d'') + 1)).getMilliseconds()) <= 315360000000)'
               behaviour:
                 description: 'Deprecated: use spec.scoring, whose fields take precedence.'
                 properties:
@@ -277,12 +530,277 @@ spec:
                   Where the data of a new cluster comes from. It is read once, when all members have joined for
                   the first time; later changes have no effect. Default: the cluster starts empty.
                 properties:
+                  backup:
+                    description: |-
+                      If set, the new cluster serves no client until a backup is restored into it. A cluster that
+                      has data keeps it. Each setting that is left out is that of spec.backup. Needs version 0.7 or
+                      later.
+                    properties:
+                      caSecretRef:
+                        description: Secret with the CA of a private object store. The public CAs stay trusted.
+                        properties:
+                          key:
+                            default: ca.crt
+                            description: Key within the Secret.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                            x-kubernetes-validations:
+                            - message: must be a key of letters, digits, '-', '_' and '.'
+                              rule: self.matches(r'^[-._a-zA-Z0-9]+$')
+                          name:
+                            description: Name of the Secret.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                            x-kubernetes-validations:
+                            - message: must be a name of lower-case letters, digits, '-' and '.' that begins and ends with a letter or digit
+                              rule: self.matches(r'^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')
+                        required:
+                        - name
+                        type: object
+                      clientSecretRef:
+                        description: |-
+                          Secret with tls.crt and tls.key, which the pod presents to the members. The common name
+                          should be raftery:backup. Required with spec.tls.clientCASecretRef, and unused without it.
+                        properties:
+                          name:
+                            description: Name of the Secret.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                            x-kubernetes-validations:
+                            - message: must be a name of lower-case letters, digits, '-' and '.' that begins and ends with a letter or digit
+                              rule: self.matches(r'^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')
+                        required:
+                        - name
+                        type: object
+                      credentialsSecretRef:
+                        description: |-
+                          Secret whose keys become variables of the pod, such as AWS_ACCESS_KEY_ID and
+                          AWS_SECRET_ACCESS_KEY. Without it, the pod uses its identity in the cloud.
+                        properties:
+                          name:
+                            description: Name of the Secret.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                            x-kubernetes-validations:
+                            - message: must be a name of lower-case letters, digits, '-' and '.' that begins and ends with a letter or digit
+                              rule: self.matches(r'^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')
+                        required:
+                        - name
+                        type: object
+                      env:
+                        description: Variables of the pod that are no secrets, such as AWS_REGION and AWS_ENDPOINT_URL.
+                        items:
+                          description: A variable of the pod.
+                          properties:
+                            name:
+                              description: Name of the variable.
+                              maxLength: 128
+                              minLength: 1
+                              type: string
+                              x-kubernetes-validations:
+                              - message: must be a name of letters, digits and '_', such as AWS_REGION
+                                rule: self.matches(r'^[_A-Za-z][_A-Za-z0-9]*$')
+                            value:
+                              description: Its value. $(NAME) is not expanded.
+                              maxLength: 2048
+                              type: string
+                          required:
+                          - name
+                          - value
+                          type: object
+                        maxItems: 32
+                        type: array
+                        x-kubernetes-list-map-keys:
+                        - name
+                        x-kubernetes-list-type: map
+                      history:
+                        description: |-
+                          The history to restore from. Only needed if the backup has several that don't continue each
+                          other.
+                        maxLength: 32
+                        type: string
+                        x-kubernetes-validations:
+                        - message: must be a history as `raftery backup list` prints it, such as 0001-8e9e05c52164694d
+                          rule: self.matches(r'^[0-9]{4,9}-[0-9a-f]{16}$')
+                      ifMissing:
+                        default: Fail
+                        description: |-
+                          What happens if the URL can be listed and has no object. With Fail, the cluster keeps waiting.
+                          With StartEmpty, it starts without data, unless time, revision or history is set.
+                        enum:
+                        - Fail
+                        - StartEmpty
+                        type: string
+                      keySecretRef:
+                        description: |-
+                          Secret with a file of `age-keygen`. Its first key encrypts the backup, and each may decrypt.
+                          Keep a copy outside Kubernetes. Without it, the backup is not encrypted.
+                        properties:
+                          key:
+                            default: key
+                            description: Key within the Secret.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                            x-kubernetes-validations:
+                            - message: must be a key of letters, digits, '-', '_' and '.'
+                              rule: self.matches(r'^[-._a-zA-Z0-9]+$')
+                          name:
+                            description: Name of the Secret.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                            x-kubernetes-validations:
+                            - message: must be a name of lower-case letters, digits, '-' and '.' that begins and ends with a letter or digit
+                              rule: self.matches(r'^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')
+                        required:
+                        - name
+                        type: object
+                      podMetadata:
+                        description: Labels and annotations of the pod.
+                        properties:
+                          annotations:
+                            additionalProperties:
+                              maxLength: 2048
+                              type: string
+                            description: Additional annotations.
+                            maxProperties: 64
+                            type: object
+                            x-kubernetes-validations:
+                            - message: 'keys must not begin with raftery.dev/: the operator sets these annotations'
+                              rule: self.all(k, !k.startsWith('raftery.dev/'))
+                            - message: keys must be names with an optional prefix, such as team or example.com/team
+                              rule: self.all(k, k.size() <= 253 && k.matches(r'^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-_.A-Za-z0-9]{0,61}[A-Za-z0-9])?$'))
+                          labels:
+                            additionalProperties:
+                              maxLength: 63
+                              type: string
+                              x-kubernetes-validations:
+                              - message: must be a label value of letters, digits, '-', '_' and '.' that begins and ends with a letter or digit
+                                rule: self.matches(r'^([A-Za-z0-9]([-_.A-Za-z0-9]*[A-Za-z0-9])?)?$')
+                            description: Additional labels.
+                            maxProperties: 64
+                            type: object
+                            x-kubernetes-validations:
+                            - message: 'keys must not begin with raftery.dev/, or be app.kubernetes.io/name, instance, component, part-of or managed-by: the operator sets these labels'
+                              rule: self.all(k, !k.startsWith('raftery.dev/') && !k.matches('^app[.]kubernetes[.]io/(name|instance|component|part-of|managed-by)$'))
+                            - message: keys must be names with an optional prefix, such as team or example.com/team
+                              rule: self.all(k, k.size() <= 253 && k.matches(r'^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-_.A-Za-z0-9]{0,61}[A-Za-z0-9])?$'))
+                        type: object
+                      resources:
+                        description: CPU, memory and ephemeral storage of the pod. Without them, it requests 50m and 128Mi.
+                        properties:
+                          claims:
+                            description: |-
+                              Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
+
+                              This field depends on the DynamicResourceAllocation feature gate.
+
+                              This field is immutable. It can only be set for containers.
+                            items:
+                              description: ResourceClaim references one entry in PodSpec.ResourceClaims.
+                              properties:
+                                name:
+                                  description: Name must match the name of one entry in pod.spec.resourceClaims of the Pod where this field is used. It makes that resource available inside a container.
+                                  type: string
+                                request:
+                                  description: Request is the name chosen for a request in the referenced claim. If empty, everything from the claim is made available, otherwise only the result of this request.
+                                  type: string
+                              required:
+                              - name
+                              type: object
+                            type: array
+                          limits:
+                            additionalProperties:
+                              description: A quantity such as 500m, 0.5 or 1Gi.
+                              maxItems: 0
+                              maxProperties: 0
+                              minItems: 1
+                              minProperties: 1
+                              not:
+                                enum:
+                                - true
+                                - false
+                              pattern: a quantity such as 500m, 2 or 1Gi ^|^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                              x-kubernetes-preserve-unknown-fields: true
+                            description: 'Limits describes the maximum amount of compute resources allowed. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
+                            maxProperties: 32
+                            type: object
+                          requests:
+                            additionalProperties:
+                              description: A quantity such as 500m, 0.5 or 1Gi.
+                              maxItems: 0
+                              maxProperties: 0
+                              minItems: 1
+                              minProperties: 1
+                              not:
+                                enum:
+                                - true
+                                - false
+                              pattern: a quantity such as 500m, 2 or 1Gi ^|^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                              x-kubernetes-preserve-unknown-fields: true
+                            description: 'Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
+                            maxProperties: 32
+                            type: object
+                        type: object
+                      revision:
+                        description: 'Restores the data as it was at this revision. Default: the newest.'
+                        format: int64
+                        minimum: 1.0
+                        type: integer
+                      serviceAccountName:
+                        description: |-
+                          Service account of the pod, for its identity in the cloud. It must exist. Without it, the
+                          pod has that of the members.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: must be a name of lower-case letters, digits, '-' and '.' that begins and ends with a letter or digit
+                          rule: self.matches(r'^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')
+                      time:
+                        description: 'Restores the data as it was at this time, such as 2027-01-05T10:00:00Z. Default: the newest.'
+                        maxLength: 40
+                        type: string
+                        x-kubernetes-validations:
+                        - message: must be a time with its zone, such as 2027-01-05T10:00:00Z or 2027-01-05T11:00:00+01:00
+                          rule: self.matches(r'^[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9]{2}:[0-9]{2}(:[0-9]{2}(\.[0-9]{1,9})?)?(Z|[-+][0-9]{2}:[0-9]{2})$')
+                      url:
+                        description: |-
+                          s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, or file:///backup/DIRECTORY
+                          with volumeClaimName. Each cluster needs a prefix of its own.
+                        maxLength: 1024
+                        type: string
+                        x-kubernetes-validations:
+                        - message: must be s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///backup/DIRECTORY, without credentials or spaces. The address of a server belongs in env, as AWS_ENDPOINT_URL
+                          rule: self.matches(r'^((s3|gs|az)://[-._A-Za-z0-9]+(/[^?#\s]*)?|file:///backup(/[_A-Za-z0-9][-._A-Za-z0-9]*)+/?)$')
+                      volumeClaimName:
+                        description: |-
+                          An existing PersistentVolumeClaim for a file:// URL, in which it is the directory /backup.
+                          The operator never changes or deletes it.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: must be a name of lower-case letters, digits, '-' and '.' that begins and ends with a letter or digit
+                          rule: self.matches(r'^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')
+                    type: object
+                    x-kubernetes-validations:
+                    - message: spec.bootstrap.backup must not have both time and revision
+                      rule: '!has(self.time) || !has(self.revision)'
                   manual:
                     description: |-
                       If set, the new cluster serves no client until `kubectl raftery import` has loaded a snapshot.
                       Needs version 0.5 or later.
                     type: object
                 type: object
+                x-kubernetes-validations:
+                - message: spec.bootstrap must not have both manual and backup
+                  rule: '!has(self.manual) || !has(self.backup)'
               clientAccess:
                 description: What clients need to connect.
                 enum:
@@ -1806,7 +2324,8 @@ spec:
                     default: {}
                     description: |-
                       A subset of a pod's spec. A managed MongoDB also uses tolerations, nodeSelector,
-                      imagePullSecrets and securityContext.
+                      imagePullSecrets and securityContext. The pod of the backup uses all but affinity,
+                      topologySpreadConstraints and schedulerName.
                     properties:
                       affinity:
                         description: |-
@@ -3054,6 +3573,12 @@ spec:
             x-kubernetes-validations:
             - message: 'spec.tls.clientCASecretRef requires spec.clientAccess: MutualTLS, because TLS and Plaintext ask clients for no certificate'
               rule: '!has(self.clientAccess) || self.clientAccess == ''MutualTLS'' || !has(self.tls.clientCASecretRef)'
+            - message: 'with spec.tls.clientCASecretRef, spec.backup and spec.bootstrap.backup need a clientSecretRef: a certificate of that CA with the common name raftery:backup'
+              rule: '!has(self.tls.clientCASecretRef) || (has(self.backup) ? has(self.backup.clientSecretRef) : !has(self.bootstrap) || !has(self.bootstrap.backup) || has(self.bootstrap.backup.clientSecretRef))'
+            - message: spec.bootstrap.backup.url is required without spec.backup
+              rule: '!has(self.bootstrap) || !has(self.bootstrap.backup) || has(self.bootstrap.backup.url) || has(self.backup)'
+            - message: spec.bootstrap.backup.volumeClaimName must be set for a file:// URL
+              rule: '!has(self.bootstrap) || !has(self.bootstrap.backup) || !has(self.bootstrap.backup.url) || !self.bootstrap.backup.url.startsWith(''file:'') || has(self.bootstrap.backup.volumeClaimName) || (has(self.backup) && has(self.backup.volumeClaimName))'
           status:
             description: Observed state of the cluster, and what the operator does next.
             properties:
@@ -3092,6 +3617,35 @@ spec:
                       type: string
                     type: array
                 type: object
+              backup:
+                description: |-
+                  What spec.backup can restore. The figures are refreshed about every 30 seconds, and stay while
+                  the cluster or the pod of the backup is down.
+                properties:
+                  history:
+                    description: 'The history to which changes are added: an unbroken sequence of one cluster''s revisions.'
+                    type: string
+                  recoverableFrom:
+                    description: A restore can go to any time from this one to recoverableUntil.
+                    format: date-time
+                    type: string
+                  recoverableUntil:
+                    description: 'The recovery point: the backup has all writes before this time.'
+                    format: date-time
+                    type: string
+                  revision:
+                    description: The newest revision in the backup.
+                    format: int64
+                    type: integer
+                  url:
+                    default: ''
+                    description: The backup that the other fields describe.
+                    type: string
+                  verifiedAt:
+                    description: When a trial restore last had the same hash as the cluster.
+                    format: date-time
+                    type: string
+                type: object
               clientAccess:
                 description: What clients need to connect.
                 enum:
@@ -3107,7 +3661,8 @@ spec:
                 description: |-
                   Conditions: Ready, Writable, Reconciling, Stalled, QuorumHealthy, StorageFits, MembersSpread,
                   CertificatesReady, PeersIdentified and ClientsAuthenticated; LedgerExported if a MongoDB is configured;
-                  UsersReady with spec.auth; NodeLost while a pod cannot end because its Kubernetes node is not ready.
+                  UsersReady with spec.auth; BackupCurrent with spec.backup, and during a restore;
+                  NodeLost while a pod cannot end because its Kubernetes node is not ready.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -3172,7 +3727,7 @@ spec:
                 description: Image of that version.
                 type: string
               import:
-                description: Progress of the import. Only for a cluster that was created with spec.bootstrap.manual.
+                description: Progress of the import. Only for a cluster that was created with spec.bootstrap.
                 properties:
                   doneBytes:
                     default: 0
@@ -3475,6 +4030,10 @@ spec:
           rule: '!has(self.spec.ledger.mongodb) || !has(self.spec.ledger.mongodb.caSecretRef) || self.spec.ledger.mongodb.caSecretRef.name != self.metadata.name + ''-ca'''
         - message: 'spec.auth.users must not contain <name>-client: that is the user of the Secret <name>-client, which has all rights'
           rule: '!has(self.spec.auth) || !has(self.spec.auth.users) || !((self.metadata.name + ''-client'') in self.spec.auth.users.map(u, u.name))'
+        - message: 'spec.backup must not name the Secret <name>-ca: the operator keeps its CA keys there'
+          rule: '!(has(self.spec.backup)) || !((self.metadata.name + ''-ca'') in [has(self.spec.backup.credentialsSecretRef) ? self.spec.backup.credentialsSecretRef.name : '''', has(self.spec.backup.keySecretRef) ? self.spec.backup.keySecretRef.name : '''', has(self.spec.backup.caSecretRef) ? self.spec.backup.caSecretRef.name : '''', has(self.spec.backup.clientSecretRef) ? self.spec.backup.clientSecretRef.name : ''''])'
+        - message: 'spec.bootstrap.backup must not name the Secret <name>-ca: the operator keeps its CA keys there'
+          rule: '!(has(self.spec.bootstrap) && has(self.spec.bootstrap.backup)) || !((self.metadata.name + ''-ca'') in [has(self.spec.bootstrap.backup.credentialsSecretRef) ? self.spec.bootstrap.backup.credentialsSecretRef.name : '''', has(self.spec.bootstrap.backup.keySecretRef) ? self.spec.bootstrap.backup.keySecretRef.name : '''', has(self.spec.bootstrap.backup.caSecretRef) ? self.spec.bootstrap.backup.caSecretRef.name : '''', has(self.spec.bootstrap.backup.clientSecretRef) ? self.spec.bootstrap.backup.clientSecretRef.name : ''''])'
         - message: metadata.name must be at most 40 characters long
           rule: self.metadata.name.size() <= 40
         - message: 'metadata.name must be a DNS-1035 label: lower-case letters, digits and ''-'', starting with a letter, ending with a letter or digit'

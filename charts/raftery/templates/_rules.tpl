@@ -13,6 +13,10 @@
 - apiGroups: [apps]
   resources: [statefulsets]
   verbs: [get, list, watch, create, patch, delete]
+- apiGroups: [apps]
+  # Only for RaftClusters with a backup.
+  resources: [deployments]
+  verbs: [get, create, patch, delete]
 - apiGroups: [""]
   # Without a quorum, a label on the pods keeps the client Service away from members without data.
   resources: [pods]

@@ -28,6 +28,7 @@ pub(super) fn document(cluster: &RaftCluster, freshness: &Freshness<'_>, screen:
         "storage": status.storage,
         "alarms": status.alarms,
         "import": status.import,
+        "backup": status.backup,
         "recovery": status.recovery,
         "members": status.members,
         "conditions": status.conditions,

@@ -1,4 +1,4 @@
-//! The parts of the status that say where the data comes from: an import, or a survivor.
+//! The parts of the status that say where the data comes from: an import, a backup, or a survivor.
 
 use std::fmt;
 
@@ -11,6 +11,17 @@ pub(super) struct Import {
     pub(super) revision: i64,
     pub(super) done_bytes: i64,
     pub(super) total_bytes: i64,
+}
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct Backup {
+    pub(super) url: String,
+    history: Option<String>,
+    pub(super) revision: Option<i64>,
+    pub(super) recoverable_from: Option<String>,
+    pub(super) recoverable_until: Option<String>,
+    pub(super) verified_at: Option<String>,
 }
 
 #[derive(Debug, Default, Deserialize, Serialize)]

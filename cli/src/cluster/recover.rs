@@ -7,6 +7,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use tokio::time::{Instant, sleep};
 
 use super::api::ClusterApi;
+use super::backup;
 use super::freshness::Freshness;
 use super::look::look_at;
 use super::recovery::{Choice, Stage, stage};
@@ -43,12 +44,16 @@ async fn recover(args: &RecoverArgs, screen: impl Fn() -> Screen) -> Result<Stri
     let api = ClusterApi::connect(&args.kube, false)?;
     let (cluster, evidence) = look_at(&api, &args.cluster).await?;
     let freshness = Freshness::new(&cluster, &evidence);
-    let choice = Choice::new(&cluster, &freshness, args.member.as_deref())?;
     let mut explanation = screen();
+    if !freshness.is_stale() && backup::show_last_resort(&cluster, &mut explanation) {
+        writeln!(io::stdout(), "{}", explanation.text())?;
+        bail!("no member can continue, so nothing was requested");
+    }
+    let choice = Choice::new(&cluster, &freshness, args.member.as_deref())?;
     choice.explain(&freshness, &mut explanation);
     writeln!(io::stdout(), "{}", explanation.text())?;
     if !args.yes {
-        confirm(&args.cluster).await?;
+        confirm(&args.cluster, &choice).await?;
     }
     request(&api, args, &choice).await?;
     let recovered = Progress::during(async |progress| {
@@ -63,14 +68,15 @@ async fn recover(args: &RecoverArgs, screen: impl Fn() -> Screen) -> Result<Stri
     ))
 }
 
-async fn confirm(name: &str) -> Result<()> {
+async fn confirm(name: &str, choice: &Choice<'_>) -> Result<()> {
     ensure!(
         io::stdin().is_terminal(),
         "there is no terminal to ask on, so nothing was requested; to accept these losses, add --yes"
     );
     write!(
         io::stderr(),
-        "To accept these losses, type the name of the cluster ({name}): "
+        "To continue with {} and accept these losses, type the name of the cluster ({name}): ",
+        choice.survivor.pod
     )?;
     let answer = tokio::task::spawn_blocking(|| io::stdin().lines().next()).await?;
     let answer = answer.transpose()?.unwrap_or_default();

@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result, bail, ensure};
 
+use super::backup;
 use super::freshness::Freshness;
 use super::origin::{Recovery, Survivor};
 use super::report::show_survivors;
@@ -110,6 +111,10 @@ impl<'a> Choice<'a> {
         }
         screen.section();
         show_survivors(recovery, screen);
+        let stored = cluster.status.backup.as_ref();
+        if let Some(stored) = stored {
+            screen.paragraph("Backup:  ", &backup::describe(stored));
+        }
         screen.section();
         screen.paragraph(
             "",
@@ -134,6 +139,15 @@ impl<'a> Choice<'a> {
                 format!("{newer} has newer data than {survivor}, and that data will be lost.");
             screen.paragraph("Warning: ", &warning);
         }
+        let revision = stored.and_then(|it| it.revision);
+        if let Some(revision) = revision.filter(|it| *it > survivor.revision) {
+            let warning = format!(
+                "The backup has revision {revision}, but {survivor} has only applied revision {}. \
+                 Restoring the backup may lose less.",
+                survivor.revision
+            );
+            screen.paragraph("Warning: ", &warning);
+        }
         if !recovery.silent.is_empty() {
             let advice = "If enough silent members can come back, wait for them instead: then nothing is lost.";
             screen.paragraph("Note:    ", advice);
@@ -143,6 +157,10 @@ impl<'a> Choice<'a> {
             "Note:    ",
             &format!("To keep the history, first run {save}."),
         );
+        if let Some(stored) = stored {
+            screen.section();
+            backup::show_restore(cluster, stored, screen);
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use super::backup::show_last_resort;
 use super::cluster_test::{ago, agreeing, assert_contains, assert_says, demo, evidence, lease};
 use super::evidence::Evidence;
 use super::freshness::Freshness;
@@ -56,6 +57,36 @@ fn the_best_survivor_continues_unless_another_is_named() {
         );
         assert!(other.ends_with("a0@aa"), "{other}");
     }
+}
+
+#[test]
+fn the_backup_is_offered_beside_the_survivors_and_without_them() {
+    let mut cluster = lost();
+    for (revision, is_newer) in [(60, false), (61, true)] {
+        cluster["status"]["backup"] = json!({"url": "s3://b/a$b", "revision": revision,
+            "recoverableFrom": "2027-01-01T00:00:00Z", "recoverableUntil": "2027-01-02T00:00:00Z"});
+        let text = recover(&cluster, &agreeing(), None);
+        assert_eq!(text.contains("Warning: The backup has"), is_newer, "{text}");
+        assert_contains(&text, "`raftery backup verify 's3://b/a$b'`");
+    }
+    let line = "Backup: s3://b/a$b, revision 61, restores from 2027-01-01T00:00:00Z until \
+                2027-01-02T00:00:00Z, not verified yet";
+    assert_says("status", &[&cluster], line);
+
+    let last_resort = |cluster: &Value| {
+        let mut screen = Screen::new("raftery", &KubeArgs::default());
+        show_last_resort(&parse(cluster), &mut screen).then(|| screen.text())
+    };
+    cluster["status"]["recovery"] = Value::Null;
+    assert_eq!(last_resort(&cluster), None, "an election may be under way");
+    cluster["status"]["conditions"][1] =
+        json!({"type": "Stalled", "status": "True", "reason": "QuorumLost"});
+    let text = last_resort(&cluster).unwrap();
+    assert_contains(&text, line);
+    assert_contains(
+        &text,
+        "delete pvc -l raftery.dev/cluster=demo,raftery.dev/component=node -n shop",
+    );
 }
 
 #[test]

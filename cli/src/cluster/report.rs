@@ -1,6 +1,7 @@
 //! `raftery status`, `plan` and `members`.
 
 use super::advice::next_action;
+use super::backup;
 use super::freshness::Freshness;
 use super::origin::{Import, Recovery, Survivor};
 use super::resource::{Alarm, Condition, Member, RaftCluster, Status, Storage};
@@ -154,11 +155,17 @@ fn show_service(cluster: &RaftCluster, screen: &mut Screen) {
     if let Some(access) = describe_access(cluster) {
         screen.paragraph("Clients: ", &access);
     }
+    if let Some(stored) = &cluster.status.backup {
+        screen.paragraph("Backup:  ", &backup::describe(stored));
+    }
 }
 
 fn describe_import(cluster: &RaftCluster, import: &Import) -> String {
     let source = format!("a snapshot at revision {}", import.revision);
     match import.phase.as_str() {
+        "Waiting" if cluster.spec.bootstrap.backup.is_some() => {
+            "waiting for the restore of spec.bootstrap.backup".to_owned()
+        }
         "Waiting" => format!(
             "waiting for {}",
             cluster.kubectl("raftery import", &["FILE"])

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
-use super::origin::{Import, Recovery};
+use super::origin::{Backup, Import, Recovery};
 use super::screen::shell_quote;
 
 /// The default of `spec.replicas`.
@@ -73,6 +73,7 @@ pub(super) struct AuthStatus {
 #[serde(default)]
 pub(super) struct Bootstrap {
     pub(super) manual: Option<IgnoredAny>,
+    pub(super) backup: Option<IgnoredAny>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -110,6 +111,7 @@ pub(super) struct Status {
     pub(super) alarms: Vec<Alarm>,
     pub(super) lineage: Option<String>,
     pub(super) import: Option<Import>,
+    pub(super) backup: Option<Backup>,
     /// Present while the quorum is lost and a member with data responds.
     pub(super) recovery: Option<Recovery>,
     pub(super) handled: Handled,

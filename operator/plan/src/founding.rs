@@ -67,6 +67,11 @@ pub(crate) fn wait_for_import(view: &ClusterView<'_>) -> Option<Decision> {
     let own = view.leader?.identity;
     let import = own.import.filter(|_| own.is_importing())?;
     let name = &view.spec.name;
+    if view.spec.restores_backup {
+        let logs = view.spec.kubectl(&format!("logs deployment/{name}-backup"));
+        let advice = format!("The condition BackupCurrent describes the restore; see also {logs}.");
+        return Some(Decision::wait("restoring the backup").advise(advice));
+    }
     let command = view.spec.kubectl(&format!("raftery import {name} FILE"));
     Some(if import.revision == 0 {
         Decision::wait("waiting for an import").advise(format!("Load a snapshot with {command}."))

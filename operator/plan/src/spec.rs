@@ -25,8 +25,12 @@ pub struct Spec {
     pub storage_class: Option<String>,
     /// If true, the operator must not change anything.
     pub paused: bool,
-    /// `spec.bootstrap.manual`: the founding ends with a wait for an import.
+    /// `spec.bootstrap`: the founding ends with a wait for an import.
     pub awaits_import: bool,
+    /// `spec.bootstrap.backup`: the import needs no person. Only the texts of a plan depend on it.
+    pub restores_backup: bool,
+    /// The newest revision in `spec.backup`. Only the texts of a plan depend on it.
+    pub backup_revision: Option<i64>,
     /// The names in `spec.auth.users`. `None` if there is no `spec.auth`.
     pub users: Option<Vec<String>>,
     /// Hash of all settings whose change restarts the pods.

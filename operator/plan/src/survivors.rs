@@ -83,11 +83,19 @@ impl<'a> ClusterView<'a> {
                 let withdraw = self.spec.kubectl(&withdraw);
                 format!("First remove the earlier request with {withdraw}. ")
             });
+            let backup = self.spec.backup_revision.map(|revision| {
+                format!(
+                    "That member has applied revision {}, and the backup has revision {revision}; \
+                     the command also shows how to restore the backup instead. ",
+                    best.revision
+                )
+            });
             format!(
                 "If they cannot return, {} continues with the data of {}, and loses the writes \
-                 that only they have. {}{}",
+                 that only they have. {}{}{}",
                 self.spec.kubectl(&format!("raftery recover {name}")),
                 self.spec.pod_name(ordinal),
+                backup.unwrap_or_default(),
                 again.unwrap_or_default(),
                 upgrade.unwrap_or_default()
             )
@@ -95,11 +103,23 @@ impl<'a> ClusterView<'a> {
             "If they cannot return and the import has never finished, delete the RaftCluster and \
              its volume claims, create it again, and repeat the import."
                 .to_owned()
+        } else if let Some(revision) = self.spec.backup_revision.filter(|_| self.has_no_survivor())
+        {
+            format!(
+                "If none can return, {} shows how to restore the backup, which has revision {revision}.",
+                self.spec.kubectl(&format!("raftery recover {name}"))
+            )
         } else {
             return wait;
         };
         let advice = format!("{} {more}", wait.advice.as_deref().unwrap_or_default());
         wait.advise(advice.trim_end())
+    }
+
+    /// Returns whether no member with data has responded for longer than a restart takes.
+    fn has_no_survivor(&self) -> bool {
+        let waited = self.notes.leaderless_since.map(|at| self.time_since(at));
+        waited >= Some(QUORUM_LOST_AFTER) && !self.may_have_quorum() && self.survivors().is_empty()
     }
 
     pub(crate) fn advise_upgrade(&self) -> String {

@@ -1,22 +1,79 @@
 //! Where the data of a new cluster comes from, and how far its import is.
 
+use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::backup::BackupSettings;
+use super::patterns::{BACKUP_HISTORY, TIME};
+
 /// Where the data of a new cluster comes from.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[x_kube(
+    validation = Rule::new("!has(self.manual) || !has(self.backup)")
+        .message("spec.bootstrap must not have both manual and backup")
+)]
 pub(crate) struct BootstrapSpec {
     /// If set, the new cluster serves no client until `kubectl raftery import` has loaded a snapshot.
     /// Needs version 0.5 or later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) manual: Option<ManualBootstrap>,
+    /// If set, the new cluster serves no client until a backup is restored into it. A cluster that
+    /// has data keeps it. Each setting that is left out is that of spec.backup. Needs version 0.7 or
+    /// later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) backup: Option<RestoreSpec>,
+}
+
+/// The backup that a new cluster restores.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[x_kube(
+    validation = Rule::new("!has(self.time) || !has(self.revision)")
+        .message("spec.bootstrap.backup must not have both time and revision")
+)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct RestoreSpec {
+    #[serde(flatten)]
+    pub(super) settings: BackupSettings,
+    /// Restores the data as it was at this time, such as 2027-01-05T10:00:00Z. Default: the newest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 40), regex(pattern = TIME))]
+    pub(super) time: Option<String>,
+    /// Restores the data as it was at this revision. Default: the newest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1))]
+    pub(super) revision: Option<i64>,
+    /// The history to restore from. Only needed if the backup has several that don't continue each
+    /// other.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 32), regex(pattern = BACKUP_HISTORY))]
+    pub(super) history: Option<String>,
+    /// What happens if the URL can be listed and has no object. With Fail, the cluster keeps waiting.
+    /// With StartEmpty, it starts without data, unless time, revision or history is set.
+    #[serde(default)]
+    pub(super) if_missing: IfMissing,
+}
+
+/// What happens if there is no backup.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub(super) enum IfMissing {
+    #[default]
+    Fail,
+    StartEmpty,
+}
+
+impl RestoreSpec {
+    /// Returns whether it asks for something else than the newest data.
+    pub(crate) fn names_a_state(&self) -> bool {
+        self.time.is_some() || self.revision.is_some() || self.history.is_some()
+    }
 }
 
 /// A person imports the data. There are no settings.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct ManualBootstrap {}
 
-/// The import of a cluster that was created with spec.bootstrap.manual.
+/// The import of a cluster that was created with spec.bootstrap.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct ImportStatus {

@@ -6,7 +6,8 @@ use kube::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
 
 use super::auth::AuthSpec;
-use super::bootstrap::BootstrapSpec;
+use super::backup::{BackupSettings, BackupSpec};
+use super::bootstrap::{BootstrapSpec, RestoreSpec};
 use super::clients::{ClientAccess, ClientService};
 use super::deprecated::{DeprecatedBehaviour, DeprecatedPod, DeprecatedRaft};
 use super::healing::HealingSpec;
@@ -100,6 +101,8 @@ use super::tls::TlsSpec;
         .message("spec.ledger.mongodb.caSecretRef must not name the Secret <name>-ca: the operator keeps its CA keys there"),
     validation = Rule::new("!has(self.spec.auth) || !has(self.spec.auth.users) || !((self.metadata.name + '-client') in self.spec.auth.users.map(u, u.name))")
         .message("spec.auth.users must not contain <name>-client: that is the user of the Secret <name>-client, which has all rights"),
+    validation = BackupSettings::ca_rule("spec.backup", "has(self.spec.backup)"),
+    validation = BackupSettings::ca_rule("spec.bootstrap.backup", "has(self.spec.bootstrap) && has(self.spec.bootstrap.backup)"),
     validation = Rule::new("self.metadata.name.size() <= 40")
         .message("metadata.name must be at most 40 characters long"),
     validation = Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")
@@ -107,7 +110,13 @@ use super::tls::TlsSpec;
 )]
 #[x_kube(
     validation = Rule::new("!has(self.clientAccess) || self.clientAccess == 'MutualTLS' || !has(self.tls.clientCASecretRef)")
-        .message("spec.tls.clientCASecretRef requires spec.clientAccess: MutualTLS, because TLS and Plaintext ask clients for no certificate")
+        .message("spec.tls.clientCASecretRef requires spec.clientAccess: MutualTLS, because TLS and Plaintext ask clients for no certificate"),
+    validation = Rule::new("!has(self.tls.clientCASecretRef) || (has(self.backup) ? has(self.backup.clientSecretRef) : !has(self.bootstrap) || !has(self.bootstrap.backup) || has(self.bootstrap.backup.clientSecretRef))")
+        .message("with spec.tls.clientCASecretRef, spec.backup and spec.bootstrap.backup need a clientSecretRef: a certificate of that CA with the common name raftery:backup"),
+    validation = Rule::new("!has(self.bootstrap) || !has(self.bootstrap.backup) || has(self.bootstrap.backup.url) || has(self.backup)")
+        .message("spec.bootstrap.backup.url is required without spec.backup"),
+    validation = Rule::new("!has(self.bootstrap) || !has(self.bootstrap.backup) || !has(self.bootstrap.backup.url) || !self.bootstrap.backup.url.startsWith('file:') || has(self.bootstrap.backup.volumeClaimName) || (has(self.backup) && has(self.backup.volumeClaimName))")
+        .message("spec.bootstrap.backup.volumeClaimName must be set for a file:// URL")
 )]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct RaftClusterSpec {
@@ -135,6 +144,10 @@ pub(crate) struct RaftClusterSpec {
     /// the first time; later changes have no effect. Default: the cluster starts empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) bootstrap: Option<BootstrapSpec>,
+    /// If set, the Deployment `<name>-backup` stores every change outside the cluster. Needs version
+    /// 0.6 or later, and restarts no member. Removing this field keeps what is stored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) backup: Option<BackupSpec>,
     /// The volume of each member.
     #[serde(default)]
     pub(crate) storage: StorageSpec,
@@ -206,6 +219,13 @@ pub(crate) struct RaftClusterSpec {
     /// Deprecated: use spec.resources and spec.podTemplate, whose fields take precedence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) pod: Option<DeprecatedPod>,
+}
+
+impl RaftClusterSpec {
+    /// Returns `spec.bootstrap.backup`.
+    pub(crate) fn restore(&self) -> Option<&RestoreSpec> {
+        self.bootstrap.as_ref()?.backup.as_ref()
+    }
 }
 
 fn default_replicas() -> i32 {

@@ -156,8 +156,8 @@ mod tests {
         let yaml = crd_yaml().expect("prints");
         assert_eq!(
             yaml.matches("[numkMGTPE]").count(),
-            6,
-            "requests and limits of the nodes, in both spellings, and of MongoDB"
+            10,
+            "requests and limits of the nodes, in both spellings, of MongoDB, of backup and of restore"
         );
     }
 

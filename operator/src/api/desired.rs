@@ -65,7 +65,10 @@ impl DesiredCluster {
             replicas: check_range("spec.replicas", spec.replicas, 0..=9)?.unsigned_abs(),
             storage_class: spec.storage.storage_class_name.clone(),
             paused: spec.paused,
-            awaits_import: (spec.bootstrap.as_ref()).is_some_and(|it| it.manual.is_some()),
+            awaits_import: (spec.bootstrap.as_ref())
+                .is_some_and(|it| it.manual.is_some() || it.backup.is_some()),
+            restores_backup: spec.restore().is_some(),
+            backup_revision: None,
             users: users.transpose()?,
             template: String::new(),
             scoring: spec.scoring.parse()?,
@@ -125,6 +128,11 @@ impl DesiredCluster {
 
     pub(crate) fn users(&self) -> &[UserSpec] {
         self.spec.auth.as_ref().map_or(&[], |auth| &auth.users)
+    }
+
+    /// Returns whether the spec writes or restores a backup.
+    pub(crate) fn uses_backup(&self) -> bool {
+        self.spec.backup.is_some() || self.spec.restore().is_some()
     }
 
     pub(crate) fn has_plain_metrics(&self) -> bool {

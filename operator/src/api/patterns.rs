@@ -15,6 +15,11 @@ pub(super) const SECRET_KEY: &str = "^[-._a-zA-Z0-9]+$";
 pub(super) const USER_NAME: &str =
     r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$";
 pub(super) const KEY_PREFIX: &str = "(^|[^*])$";
+pub(super) const BACKUP_URL: &str =
+    r"^((s3|gs|az)://[-._A-Za-z0-9]+(/[^?#\s]*)?|file:///backup(/[_A-Za-z0-9][-._A-Za-z0-9]*)+/?)$";
+pub(super) const BACKUP_HISTORY: &str = "^[0-9]{4,9}-[0-9a-f]{16}$";
+pub(super) const TIME: &str = r"^[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9]{2}:[0-9]{2}(:[0-9]{2}(\.[0-9]{1,9})?)?(Z|[-+][0-9]{2}:[0-9]{2})$";
+pub(super) const VARIABLE_NAME: &str = "^[_A-Za-z][_A-Za-z0-9]*$";
 
 /// Returns what a text must be to match a pattern.
 pub(super) fn in_words(pattern: &str) -> Option<&'static str> {
@@ -41,6 +46,16 @@ pub(super) fn in_words(pattern: &str) -> Option<&'static str> {
              digits, joined by '-' or '.'"
         }
         KEY_PREFIX => "a prefix such as /shop/, without a final '*'; \"\" stands for all keys",
+        BACKUP_URL => {
+            "s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or \
+             file:///backup/DIRECTORY, without credentials or spaces. The address of a server \
+             belongs in env, as AWS_ENDPOINT_URL"
+        }
+        BACKUP_HISTORY => {
+            "a history as `raftery backup list` prints it, such as 0001-8e9e05c52164694d"
+        }
+        TIME => "a time with its zone, such as 2027-01-05T10:00:00Z or 2027-01-05T11:00:00+01:00",
+        VARIABLE_NAME => "a name of letters, digits and '_', such as AWS_REGION",
         _ => return None,
     })
 }

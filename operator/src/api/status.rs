@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::ClientAccess;
 use super::auth::AuthStatus;
+use super::backup::BackupStatus;
 use super::bootstrap::ImportStatus;
 use super::lenient;
 use super::member::{MemberStatus, SwapStatus};
@@ -31,9 +32,13 @@ pub(crate) struct RaftClusterStatus {
     /// alone: after a lost quorum, or as a copy in another namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) lineage: Option<String>,
-    /// Progress of the import. Only for a cluster that was created with spec.bootstrap.manual.
+    /// Progress of the import. Only for a cluster that was created with spec.bootstrap.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) import: Option<ImportStatus>,
+    /// What spec.backup can restore. The figures are refreshed about every 30 seconds, and stay while
+    /// the cluster or the pod of the backup is down.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) backup: Option<BackupStatus>,
     /// The members from which the cluster could continue. Only while the quorum is lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) recovery: Option<RecoveryStatus>,
@@ -112,7 +117,8 @@ pub(crate) struct RaftClusterStatus {
     pub(crate) operator: OperatorNotes,
     /// Conditions: Ready, Writable, Reconciling, Stalled, QuorumHealthy, StorageFits, MembersSpread,
     /// CertificatesReady, PeersIdentified and ClientsAuthenticated; LedgerExported if a MongoDB is configured;
-    /// UsersReady with spec.auth; NodeLost while a pod cannot end because its Kubernetes node is not ready.
+    /// UsersReady with spec.auth; BackupCurrent with spec.backup, and during a restore;
+    /// NodeLost while a pod cannot end because its Kubernetes node is not ready.
     #[serde(default, deserialize_with = "lenient::items")]
     #[schemars(extend(
         "x-kubernetes-list-type" = "map",

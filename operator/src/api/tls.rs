@@ -65,11 +65,11 @@ pub(crate) struct TlsSpec {
 
 /// A Secret in the namespace of the RaftCluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
-struct SecretRef {
+pub(crate) struct SecretRef {
     /// Name of the Secret.
     #[schemars(length(min = 1, max = 253))]
     #[schemars(regex(pattern = OBJECT_NAME))]
-    name: String,
+    pub(crate) name: String,
 }
 
 /// The validated `spec.tls`. The operator issues what no Secret is named for.
@@ -87,6 +87,10 @@ pub(crate) struct DesiredTls {
 }
 
 impl TlsSpec {
+    pub(super) fn has_client_ca(&self) -> bool {
+        self.client_ca_secret_ref.is_some()
+    }
+
     pub(super) fn parse(&self, rotate_ca: Option<String>) -> Result<DesiredTls, InvalidSpec> {
         let name = |secret: &Option<SecretRef>| Some(secret.as_ref()?.name.clone());
         let duration = |field, text: &DurationText, min| {

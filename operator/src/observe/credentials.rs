@@ -35,7 +35,7 @@ pub(crate) struct Credentials {
     pub(crate) authorities: Option<Authorities>,
     pub(crate) admin: DerivedSecret,
     pub(crate) client: DerivedSecret,
-    /// The Secrets of the users and of the monitoring, except those that the operator cannot write.
+    /// The Secrets of users, monitoring and backup, except those that the operator cannot write.
     pub(crate) limited: BTreeMap<Holder, DerivedSecret>,
     pub(crate) node_client: NodeClient,
     /// Replaces `node_client` for signing while the retired CA must not be trusted for that.

@@ -1,4 +1,4 @@
-//! Reads the Secrets of the users and of the monitoring.
+//! Reads the Secrets of the users, of the monitoring and of the backup.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +24,8 @@ pub(super) async fn read(
     let goal = &desired.goal;
     let issues = desired.tls.client_ca_secret.is_none();
     let users = goal.users.iter().flatten().cloned().map(Holder::User);
-    let wanted = users.chain([Holder::Monitoring]).filter(|_| issues);
+    let backup = desired.uses_backup().then_some(Holder::Backup);
+    let wanted = (users.chain([Holder::Monitoring]).chain(backup)).filter(|_| issues);
     // A paused cluster renews these Secrets instead of deleting them, which needs the operator's CA.
     let former = noted
         .iter()

@@ -14,12 +14,17 @@ use crate::resources::{NODE_CONTAINER, TEMPLATE_HASH_ANNOTATION};
 const FAILURE_MESSAGE_LEN_MAX: usize = 400;
 
 pub(super) fn observed_pod(pod: &Pod) -> raftery_plan::Pod {
+    observed_pod_with(pod, NODE_CONTAINER)
+}
+
+/// Describes a pod and its container of this name.
+pub(super) fn observed_pod_with(pod: &Pod, name: &str) -> raftery_plan::Pod {
     let mut containers = pod
         .status
         .iter()
         .flat_map(|status| &status.container_statuses)
         .flatten();
-    let container = containers.find(|container| container.name == NODE_CONTAINER);
+    let container = containers.find(|container| container.name == name);
     raftery_plan::Pod {
         version: version_of(pod),
         created: pod

@@ -167,6 +167,7 @@ impl Pass<'_> {
 /// Returns the part of the spec on which the Secrets depend. It is paused, so the Secrets of the noted
 /// users are renewed, and none is deleted.
 fn with_tls_only(cluster: &RaftCluster) -> Option<DesiredCluster> {
+    let (backup, bootstrap) = (cluster.spec.backup.clone(), cluster.spec.bootstrap.clone());
     let spec = json!({
         "paused": true,
         "tls": cluster.spec.tls,
@@ -174,10 +175,11 @@ fn with_tls_only(cluster: &RaftCluster) -> Option<DesiredCluster> {
         "clientSecret": cluster.spec.client_secret,
         "inheritedMetadata": cluster.spec.inherited_metadata,
     });
-    let cluster = RaftCluster {
+    let mut cluster = RaftCluster {
         metadata: cluster.metadata.clone(),
         spec: serde_json::from_value(spec).ok()?,
         status: None,
     };
+    (cluster.spec.backup, cluster.spec.bootstrap) = (backup, bootstrap);
     DesiredCluster::from_cluster(&cluster).ok()
 }

@@ -14,7 +14,7 @@ use crate::api::{ImportPhase, RaftClusterStatus};
 use crate::error::Error;
 use crate::events;
 use crate::resources::needs_network_policy;
-use crate::status::{Failure, StatusInputs, compute_status};
+use crate::status::{BACKUP_CURRENT, Failure, StatusInputs, compute_status, restore_problem};
 
 impl Pass<'_> {
     /// Returns when to reconcile again.
@@ -38,6 +38,7 @@ impl Pass<'_> {
             self.memory.upkeep_failure = None;
             self.store_plan(prepared, &view, false).await?;
             let is_taken = set.is_some() && self.certify(prepared).await;
+            self.back_up(prepared).await;
             return Ok(self.next_delay(prepared, is_taken));
         };
         let changes_pods = set.is_none_or(|set| {
@@ -63,6 +64,7 @@ impl Pass<'_> {
             is_taken |= self.certify(prepared).await;
             self.keep_up(prepared, workload, &view).await;
         }
+        self.back_up(prepared).await;
         self.update_status(self.next_status(prepared, &view))
             .await?;
         Ok(self.next_delay(prepared, is_taken))
@@ -77,12 +79,13 @@ impl Pass<'_> {
     ) -> Result<(), Error> {
         let next = self.next_status(prepared, view);
         let slowness = events::of_slowness(view, &self.status, &next);
+        let restore = events::of_restore(&prepared.desired, &self.status, &next);
         if is_fence {
             self.write_status(next).await?;
         } else {
             self.update_status(next).await?;
         }
-        self.events.extend(slowness);
+        self.events.extend(slowness.into_iter().chain(restore));
         let mut warnings = events::of_requests(&prepared.desired, view);
         warnings.extend(events::of_adoption(&prepared.snapshot));
         warnings.extend(events::of_secrets(
@@ -107,17 +110,24 @@ impl Pass<'_> {
     fn next_status(&self, prepared: &Prepared, view: &ClusterView<'_>) -> RaftClusterStatus {
         let problem = |failure: &Failure| failure.problem(self.objects.namespace);
         let failures = self.memory.write_failures().map(problem);
+        let (desired, backup) = (&prepared.desired, &prepared.backup);
+        let restore = restore_problem(desired, backup.stage, &self.status, prepared.now);
         let inputs = StatusInputs {
-            desired: &prepared.desired,
+            desired,
             snapshot: &prepared.snapshot,
             view,
             is_template_refused: prepared.is_template_refused,
             plan: &prepared.plan,
             certificates: &prepared.certificates,
             users: &prepared.users,
-            problems: failures.chain(prepared.problems.iter().cloned()).collect(),
+            problems: failures
+                .chain(prepared.problems.iter().cloned())
+                .chain(restore)
+                .collect(),
             mongodb: prepared.mongodb.as_ref(),
             mongodb_problem: self.memory.mongodb_failure.as_ref().map(problem),
+            backup,
+            backup_problem: self.memory.backup_failure.as_ref().map(problem),
         };
         compute_status(&inputs, prepared.notes.clone(), &self.status, prepared.now)
     }
@@ -173,6 +183,18 @@ impl Pass<'_> {
         .await
     }
 
+    async fn back_up(&mut self, prepared: &Prepared) {
+        let may_write = prepared.plan.workload.is_some();
+        let result = match &prepared.backup.planned {
+            Some((plan, seen)) if may_write => {
+                Box::pin(self.writer(prepared).apply_backup(seen, plan)).await
+            }
+            Some(_) => Ok(()),
+            None => return,
+        };
+        record(&mut self.memory.backup_failure, result);
+    }
+
     async fn keep_up(&mut self, prepared: &Prepared, workload: &Workload, view: &ClusterView<'_>) {
         if is_due(self.memory.upkeep_failure.as_ref()) {
             let version = prepared
@@ -218,8 +240,13 @@ impl Pass<'_> {
         // No object changes during an import, so only asking the nodes shows its progress.
         let is_importing = (self.status.import.as_ref())
             .is_some_and(|import| import.phase != ImportPhase::Finished);
+        // The same holds for the pod of the backup.
+        let awaits_backup = self.memory.backup_failure.is_some()
+            || (self.status.condition(BACKUP_CURRENT))
+                .is_some_and(|it| it.status != "True" && it.reason != "OldMembers");
         let is_steady = plan.state == PlanState::Steady
             && !is_importing
+            && !awaits_backup
             && plan.is_rolled_out
             && !has_failure
             && !prepared.users.is_pending()

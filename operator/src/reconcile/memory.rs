@@ -11,7 +11,7 @@ use tracing::warn;
 
 use crate::act::Applied;
 use crate::error::Error;
-use crate::observe::{Credentials, Secrets};
+use crate::observe::{BackupSilence, Credentials, Secrets};
 use crate::status::{Failure, Problem};
 
 /// The times between two reconciliations of a cluster, from the busiest to the calmest.
@@ -78,6 +78,8 @@ pub(super) struct Memory {
     pub(super) upkeep_failure: Option<Failure>,
     pub(super) users_failure: Option<Failure>,
     pub(super) mongodb_failure: Option<Failure>,
+    pub(super) backup_failure: Option<Failure>,
+    pub(super) backup_silence: BackupSilence,
     pub(super) certificate_failures: BTreeMap<certificates::Step, Option<Failure>>,
     /// What the operator waits for, and since when. `None` while the cluster is idle.
     waiting: Option<(String, Instant)>,
@@ -113,6 +115,7 @@ impl Memory {
             self.upkeep_failure = None;
             self.users_failure = None;
             self.mongodb_failure = None;
+            self.backup_failure = None;
         }
         let age = if self.waiting.is_some() {
             SECRET_AGE_MAX

@@ -10,11 +10,11 @@ use super::memory::{DryRun, record};
 use super::pass::Pass;
 use super::target::{has_members, latch, latch_images, running_template, wanted_template};
 use crate::act::apply;
-use crate::api::{DesiredCluster, OperatorNotes, V0_5, V0_6, is_at_least};
+use crate::api::{DesiredCluster, OperatorNotes, V0_5, V0_6, V0_7, is_at_least};
 use crate::error::Error;
 use crate::observe::{ObservedMongodb, Passwords, Snapshot, read_limit_ranges};
 use crate::resources::{needs_network_policy, statefulset, user_secrets};
-use crate::status::{Failure, Problem, UsersInputs};
+use crate::status::{BackupInputs, Failure, Problem, UsersInputs};
 use crate::template::{TEMPLATE_BYTES_MAX, Template};
 
 /// A refused template is checked again after this time, because a policy may have changed.
@@ -34,6 +34,7 @@ pub(super) struct Prepared {
     pub(super) plan: Plan,
     pub(super) certificates: certificates::Plan,
     pub(super) users: UsersInputs,
+    pub(super) backup: BackupInputs,
     pub(super) now: Timestamp,
 }
 
@@ -47,6 +48,7 @@ impl Pass<'_> {
         let known = self.status.notes();
         self.complete(&mut desired).await;
         let mongodb = self.read_mongodb(&desired).await;
+        let backup = self.read_backup(&desired).await;
         let passwords = Passwords::read(self.objects, &mut self.memory.secrets, &desired).await;
         let credentials = self.read_credentials(&desired).await?;
         let mut snapshot =
@@ -90,6 +92,9 @@ impl Pass<'_> {
         }
         let bad_secret = self.find_bad_secret(&template).await?;
         snapshot.observed.has_bad_secret = bad_secret.is_some();
+        let proven = notes.release.as_ref().unwrap_or(&release);
+        let backup = self.plan_backup(&desired, &snapshot, backup, proven, &template.inputs);
+        desired.goal.backup_revision = backup.status.as_ref().and_then(|it| it.revision);
         let (plan, taken) = self.plan(&desired, &mut snapshot, now).await?;
         debug!(%plan, "planned");
         let is_template_refused = refusal.is_some();
@@ -127,6 +132,7 @@ impl Pass<'_> {
             notes,
             problems,
             plan,
+            backup,
             now,
         }))
     }
@@ -164,6 +170,7 @@ impl Pass<'_> {
         let version = &template.inputs.version;
         let is_new = !self.status.founded && !desired.is_taken_over && !has_members(snapshot);
         for (field, is_set, first @ (major, minor)) in [
+            ("spec.bootstrap.backup", desired.goal.restores_backup, V0_7),
             ("spec.bootstrap.manual", desired.goal.awaits_import, V0_5),
             ("spec.auth", desired.spec.auth.is_some(), V0_6),
         ] {

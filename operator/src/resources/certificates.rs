@@ -14,13 +14,15 @@ use super::names::{
     client_service_name, metadata, owner_reference, pod_host,
 };
 use super::secret_metadata::with_spec_metadata;
-use crate::api::DesiredCluster;
+use crate::api::{ClientAccess, DesiredCluster};
 use crate::authorities::SecretData;
 
 /// Names in another domain belong in `spec.tls.extraNames`.
 const CLUSTER_DOMAIN: &str = "cluster.local";
 /// Members give this name no access to data, even while authentication is off.
 const MONITORING_COMMON_NAME: &str = "raftery:monitoring";
+/// Members let this name read all data and import, but write nothing.
+const BACKUP_COMMON_NAME: &str = "raftery:backup";
 
 /// Returns a Secret with this content, without its empty values. An existing one keeps its metadata.
 pub(crate) fn certificate_secret(
@@ -52,10 +54,15 @@ pub(crate) fn certificate_secret(
 
 /// Returns the URL of the Service for clients.
 pub(crate) fn client_endpoint(desired: &DesiredCluster) -> String {
+    endpoint_for(desired, desired.client_access())
+}
+
+/// Returns the URL of the Service for clients of members with this way of access.
+pub(crate) fn endpoint_for(desired: &DesiredCluster, access: ClientAccess) -> String {
     let service = client_service_name(desired.name());
     format!(
         "{}://{service}.{}.svc:{CLIENT_PORT}",
-        desired.client_access().scheme(),
+        access.scheme(),
         desired.namespace()
     )
 }
@@ -109,6 +116,7 @@ pub(crate) fn limited_profile(desired: &DesiredCluster, holder: &Holder) -> Prof
     Profile {
         common_name: match holder {
             Holder::Monitoring => MONITORING_COMMON_NAME.to_owned(),
+            Holder::Backup => BACKUP_COMMON_NAME.to_owned(),
             Holder::User(name) => name.clone(),
         },
         ..client_profile(desired)

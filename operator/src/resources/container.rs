@@ -1,4 +1,4 @@
-//! Settings that the containers of the nodes and of MongoDB share.
+//! Settings that the containers of the nodes, of MongoDB and of the backup share.
 
 use std::collections::BTreeMap;
 

@@ -24,12 +24,18 @@ const LABEL_MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 pub(crate) const COMPONENT_NODE: &str = "node";
 /// Value of the component label for a managed MongoDB.
 pub(crate) const COMPONENT_MONGODB: &str = "mongodb";
+/// Value of the component label for the pod that writes or restores a backup.
+pub(crate) const COMPONENT_BACKUP: &str = "backup";
 
 /// Annotation with the hash of the pod template. Pods with another hash are outdated and must be
 /// restarted.
 pub(crate) const TEMPLATE_HASH_ANNOTATION: &str = "raftery.dev/template-hash";
 /// Annotation with the fingerprint of a pod template or of network rules, as the operator wrote them.
 pub(super) const RENDERED_ANNOTATION: &str = "raftery.dev/rendered";
+/// Annotation of a pod with the URL of the backup that it writes.
+pub(crate) const BACKUP_URL_ANNOTATION: &str = "raftery.dev/backup-url";
+/// Without it, the cluster autoscaler keeps every Kubernetes node that has a pod with an emptyDir.
+pub(super) const SAFE_TO_EVICT_ANNOTATION: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 /// Argo CD's options for an object, separated by commas.
 const SYNC_OPTIONS_ANNOTATION: &str = "argocd.argoproj.io/sync-options";
 
@@ -48,6 +54,8 @@ pub(super) const PEER_PORT: u16 = 2380;
 pub(super) const PROBES_PORT: u16 = 2381;
 pub(crate) const ADMIN_PORT: u16 = 2382;
 pub(super) const METRICS_PORT: u16 = 2383;
+/// The pod of the backup serves its status, its metrics and its probe here, without TLS.
+pub(crate) const BACKUP_PORT: u16 = PROBES_PORT;
 pub(super) const MONGODB_PORT: u16 = 27017;
 
 // The keys of a Secret of the type `kubernetes.io/tls`.
@@ -131,6 +139,11 @@ pub(crate) fn admin_secret_name(cluster: &str) -> String {
 /// Returns the name that the objects of a managed MongoDB share.
 pub(crate) fn managed_mongodb_name(cluster: &str) -> String {
     format!("{cluster}-mongodb")
+}
+
+/// Returns the name of the backup's Deployment and NetworkPolicy.
+pub(crate) fn backup_name(cluster: &str) -> String {
+    format!("{cluster}-backup")
 }
 
 pub(crate) fn config_map_name(cluster: &str, hash: &str) -> String {

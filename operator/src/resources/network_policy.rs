@@ -1,4 +1,4 @@
-//! NetworkPolicies `<name>` and `<name>-mongodb`: who may connect to which port.
+//! NetworkPolicies `<name>`, `<name>-mongodb` and `<name>-backup`: who may connect to which port.
 
 use k8s_openapi::api::networking::v1::{
     NetworkPolicy, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort,
@@ -8,9 +8,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::names::{
-    ADMIN_PORT, CLIENT_PORT, COMPONENT_MONGODB, COMPONENT_NODE, LABEL_NAME, METRICS_PORT,
-    MONGODB_PORT, PEER_PORT, PROBES_PORT, RENDERED_ANNOTATION, managed_mongodb_name, metadata,
-    pod_selector,
+    ADMIN_PORT, BACKUP_PORT, CLIENT_PORT, COMPONENT_BACKUP, COMPONENT_MONGODB, COMPONENT_NODE,
+    LABEL_NAME, METRICS_PORT, MONGODB_PORT, PEER_PORT, PROBES_PORT, RENDERED_ANNOTATION,
+    backup_name, managed_mongodb_name, metadata, pod_selector,
 };
 use crate::api::DesiredCluster;
 use crate::template::fingerprint;
@@ -22,23 +22,11 @@ pub(crate) fn needs_network_policy(desired: &DesiredCluster) -> bool {
     !desired.is_taken_over || network.clients.is_some() || network.monitoring.is_some()
 }
 
-/// Returns the policy of the members. It recognises the operator's pods by their namespace, and by
-/// a label that the chart sets.
+/// Returns the policy of the members.
 pub(crate) fn network_policy(desired: &DesiredCluster, operator_namespace: &str) -> NetworkPolicy {
-    let operator = NetworkPolicyPeer {
-        namespace_selector: Some(labelled("kubernetes.io/metadata.name", operator_namespace)),
-        ..pods(labelled(LABEL_NAME, "raftery-operator"))
-    };
     let network = &desired.spec.network;
-    let admit = |port, peers: &Option<Vec<NetworkPolicyPeer>>| {
-        if desired.is_taken_over && peers.is_none() {
-            return Some(rule(port, None));
-        }
-        let whole_namespace = || vec![pods(LabelSelector::default())];
-        let peers = peers.clone().unwrap_or_else(whole_namespace);
-        // A rule with an empty list would admit everybody.
-        (!peers.is_empty()).then(|| rule(port, Some(peers)))
-    };
+    let admit = |port, peers: &Option<Vec<_>>| admit(desired, port, peers.as_deref());
+    let backup = pods(pod_selector(desired.name(), COMPONENT_BACKUP));
     // The kubelet's probes still arrive: Kubernetes always admits a pod's own node.
     let probes = if desired.has_plain_metrics() {
         admit(PROBES_PORT, &network.monitoring)
@@ -48,9 +36,10 @@ pub(crate) fn network_policy(desired: &DesiredCluster, operator_namespace: &str)
     let rules = [
         Some(rule(PEER_PORT, Some(vec![members(desired)]))),
         probes,
-        Some(rule(ADMIN_PORT, Some(vec![operator]))),
+        Some(rule(ADMIN_PORT, Some(vec![operator(operator_namespace)]))),
         admit(CLIENT_PORT, &network.clients),
         admit(METRICS_PORT, &network.monitoring),
+        (desired.uses_backup()).then(|| rule(CLIENT_PORT, Some(vec![backup]))),
     ];
     let rules = rules.into_iter().flatten().collect();
     policy(desired, desired.name().to_owned(), COMPONENT_NODE, rules)
@@ -60,6 +49,38 @@ pub(crate) fn mongodb_network_policy(desired: &DesiredCluster) -> NetworkPolicy 
     let rules = vec![rule(MONGODB_PORT, Some(vec![members(desired)]))];
     let name = managed_mongodb_name(desired.name());
     policy(desired, name, COMPONENT_MONGODB, rules)
+}
+
+pub(crate) fn backup_network_policy(
+    desired: &DesiredCluster,
+    operator_namespace: &str,
+) -> NetworkPolicy {
+    let mut rules = vec![rule(BACKUP_PORT, Some(vec![operator(operator_namespace)]))];
+    rules.extend(admit(
+        desired,
+        BACKUP_PORT,
+        desired.spec.network.monitoring.as_deref(),
+    ));
+    policy(
+        desired,
+        backup_name(desired.name()),
+        COMPONENT_BACKUP,
+        rules,
+    )
+}
+
+/// Returns the rule for a field of `spec.network`.
+fn admit(
+    desired: &DesiredCluster,
+    port: u16,
+    peers: Option<&[NetworkPolicyPeer]>,
+) -> Option<NetworkPolicyIngressRule> {
+    if desired.is_taken_over && peers.is_none() {
+        return Some(rule(port, None));
+    }
+    let peers = peers.map_or_else(|| vec![pods(LabelSelector::default())], <[_]>::to_vec);
+    // A rule with an empty list would admit everybody.
+    (!peers.is_empty()).then(|| rule(port, Some(peers)))
 }
 
 fn policy(
@@ -93,6 +114,14 @@ fn rule(port: u16, from: Option<Vec<NetworkPolicyPeer>>) -> NetworkPolicyIngress
             protocol: Some("TCP".to_owned()),
             end_port: None,
         }]),
+    }
+}
+
+/// The operator's pods are recognised by their namespace, and by a label that the chart sets.
+fn operator(namespace: &str) -> NetworkPolicyPeer {
+    NetworkPolicyPeer {
+        namespace_selector: Some(labelled("kubernetes.io/metadata.name", namespace)),
+        ..pods(labelled(LABEL_NAME, "raftery-operator"))
     }
 }
 

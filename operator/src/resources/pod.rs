@@ -23,7 +23,7 @@ pub(crate) const DATA_VOLUME: &str = "data";
 pub(super) const DATA_MOUNT_PATH: &str = "/var/lib/raftery";
 
 /// The user in the node's image.
-const NODE_USER_ID: i64 = 65532;
+pub(super) const NODE_USER_ID: i64 = 65532;
 /// Enough time to hand over leadership and to finish the last fsync on a slow disk.
 const TERMINATION_GRACE_SECONDS: i64 = 30;
 
@@ -143,7 +143,7 @@ fn field_variable(name: &str, path: &str) -> EnvVar {
 
 /// The defaults fill what `custom` leaves out. A shorter list of dropped capabilities would add
 /// privileges, so that list is never taken.
-fn node_security(custom: Option<SecurityContext>) -> SecurityContext {
+pub(super) fn node_security(custom: Option<SecurityContext>) -> SecurityContext {
     let mut context = SecurityContext {
         read_only_root_filesystem: Some(true),
         ..container_security()
@@ -181,7 +181,7 @@ fn default_anti_affinity(desired: &DesiredCluster) -> PodAntiAffinity {
     }
 }
 
-fn http_probe(path: &str, period: i32, timeout: i32, failures: i32) -> Probe {
+pub(super) fn http_probe(path: &str, period: i32, timeout: i32, failures: i32) -> Probe {
     Probe {
         http_get: Some(HTTPGetAction {
             path: Some(path.to_owned()),
@@ -196,7 +196,7 @@ fn http_probe(path: &str, period: i32, timeout: i32, failures: i32) -> Probe {
     }
 }
 
-fn port(name: &str, number: u16) -> ContainerPort {
+pub(super) fn port(name: &str, number: u16) -> ContainerPort {
     ContainerPort {
         name: Some(name.to_owned()),
         container_port: i32::from(number),

@@ -3,8 +3,9 @@
 use raftery_plan::{ClusterView, Plan, PlanState, certificates, users};
 
 use super::problem::Problem;
-use crate::api::{DesiredCluster, V0_6, is_at_least};
-use crate::observe::{ObservedMongodb, Passwords, Snapshot};
+use crate::api::{BackupStatus, DesiredCluster, V0_6, is_at_least};
+use crate::backup::{BackupPlan, Stage};
+use crate::observe::{ObservedBackup, ObservedMongodb, Passwords, Snapshot};
 
 pub(crate) struct StatusInputs<'a> {
     pub(crate) desired: &'a DesiredCluster,
@@ -20,6 +21,17 @@ pub(crate) struct StatusInputs<'a> {
     /// `None` if it could not be read.
     pub(crate) mongodb: Option<&'a ObservedMongodb>,
     pub(crate) mongodb_problem: Option<Problem>,
+    pub(crate) backup: &'a BackupInputs,
+    pub(crate) backup_problem: Option<Problem>,
+}
+
+/// The plan for the backup, and what it is based on.
+#[derive(Default)]
+pub(crate) struct BackupInputs {
+    pub(crate) stage: Stage,
+    pub(crate) status: Option<BackupStatus>,
+    /// `None` if the cluster has no backup, or if its objects could not be read.
+    pub(crate) planned: Option<(BackupPlan, ObservedBackup)>,
 }
 
 /// The plan for the users, and what it is based on.

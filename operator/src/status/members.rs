@@ -208,6 +208,8 @@ mod tests {
             problems: Vec::new(),
             mongodb: None,
             mongodb_problem: None,
+            backup: &crate::status::inputs::BackupInputs::default(),
+            backup_problem: None,
         };
         compute_status(&inputs, previous.operator.clone(), previous, model.now)
     }

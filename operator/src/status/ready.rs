@@ -1,6 +1,6 @@
 //! `Ready`: the cluster has the desired number of voters, their pods are ready and up to date, one
 //! of them leads, no alarm refuses writes, and authentication is on if the spec says so.
-//! The state of MongoDB does not matter.
+//! The states of MongoDB and of the backup do not matter.
 
 use super::conditions::ConditionValue;
 use super::import;

@@ -7,7 +7,9 @@ use raftery_plan::{Alarm, ClusterId, ClusterView, Identity, Observed, plan};
 use raftery_walks::Model;
 use serde_json::json;
 
-use super::{StatusInputs, UsersInputs, compute_status, is_worth_writing, members_spread};
+use super::{
+    BackupInputs, StatusInputs, UsersInputs, compute_status, is_worth_writing, members_spread,
+};
 use crate::api::{DesiredCluster, MemberPhase, MemberRole, RaftClusterStatus};
 use crate::events;
 use crate::observe::{ObservedMongodb, Snapshot};
@@ -63,6 +65,8 @@ fn status_for(
         problems: Vec::new(),
         mongodb: Some(&mongodb),
         mongodb_problem: None,
+        backup: &BackupInputs::default(),
+        backup_problem: None,
     };
     compute_status(&inputs, previous.operator.clone(), previous, model.now)
 }

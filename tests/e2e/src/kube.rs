@@ -188,7 +188,7 @@ impl Sandbox {
             ),
             (
                 namespace,
-                "logs --prefix --tail 15 --ignore-errors --selector raftery.dev/component=node",
+                "logs --prefix --tail 15 --ignore-errors --selector raftery.dev/component,raftery.dev/component!=mongodb",
             ),
             (
                 OPERATOR_NAMESPACE,

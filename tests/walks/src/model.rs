@@ -142,6 +142,8 @@ impl Model {
             storage_class: None,
             paused: false,
             awaits_import: false,
+            restores_backup: false,
+            backup_revision: None,
             users: None,
             template: "t1".to_owned(),
             scoring: Scoring::default(),

@@ -1,4 +1,4 @@
-//! The Secrets of users and of the monitoring.
+//! The Secrets of users, of the monitoring and of the backup.
 //!
 //! Members give all rights to a certificate whose limits they do not know. So the first certificate
 //! of a Secret waits until the leader reports those limits.
@@ -30,7 +30,7 @@ pub(super) fn find_outdated(view: &View<'_>) -> Option<String> {
 fn step(view: &View<'_>, holder: &Holder, secret: &Secret) -> Option<Step> {
     let (auth, own) = (view.observed.auth.as_ref(), view.authorities);
     let is_limited = match holder {
-        Holder::Monitoring => auth.is_some(),
+        Holder::Monitoring | Holder::Backup => auth.is_some(),
         Holder::User(name) if !view.spec.has_user(name) && !view.spec.paused => {
             let user = name.clone();
             return Some(Step::DeleteUserSecret { user });

@@ -33,7 +33,7 @@ pub struct Observed {
     pub admin: Secret,
     /// Secret `<name>-client`.
     pub client: ClientSecret,
-    /// The Secrets of the monitoring and of the users in the spec, and those that remain of other users.
+    /// The Secrets of monitoring, backup and the users in the spec, and those that remain of other users.
     pub limited: BTreeMap<Holder, ClientSecret>,
     /// What the leader reports. `None` without a leader, or if the cluster version has no users.
     pub auth: Option<AuthReport>,
@@ -97,6 +97,8 @@ pub struct Secret {
 pub enum Holder {
     /// Reads metrics and health, but no data.
     Monitoring,
+    /// Reads all data and imports, but writes nothing.
+    Backup,
     /// A user of `spec.auth`.
     User(String),
 }
@@ -106,6 +108,7 @@ impl Holder {
     pub fn secret_name(&self, cluster: &str) -> String {
         match self {
             Self::Monitoring => format!("{cluster}-monitoring"),
+            Self::Backup => format!("{cluster}-backup-tls"),
             Self::User(name) => format!("{cluster}-user-{name}"),
         }
     }

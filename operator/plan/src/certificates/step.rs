@@ -18,7 +18,7 @@ pub enum Step {
         /// Also replaces its certificate.
         reissues: bool,
     },
-    /// Writes the Secret of a user or of the monitoring.
+    /// Writes the Secret of a user, of the monitoring or of the backup.
     PublishLimited {
         /// Whose Secret it is.
         holder: Holder,

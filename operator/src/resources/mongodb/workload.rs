@@ -15,8 +15,8 @@ use crate::resources::container::{container_security, mount, pod_security, with_
 use crate::resources::etc_volume::item;
 use crate::resources::mongodb_tls::certificate;
 use crate::resources::names::{
-    CA_KEY, COMPONENT_MONGODB, MONGODB_PORT, MONGODB_SERVER_KEY, managed_mongodb_name, metadata,
-    mongodb_tls_secret_name, pod_metadata, pod_selector,
+    CA_KEY, COMPONENT_MONGODB, MONGODB_PORT, MONGODB_SERVER_KEY, SAFE_TO_EVICT_ANNOTATION,
+    managed_mongodb_name, metadata, mongodb_tls_secret_name, pod_metadata, pod_selector,
 };
 use crate::resources::statefulset::with_template_hash;
 use crate::template::{canonical_json, short_hash};
@@ -27,8 +27,6 @@ const DATA_PATH: &str = "/data/db";
 const SCRIPTS_PATH: &str = "/docker-entrypoint-initdb.d";
 const TLS_MOUNT_PATH: &str = "/etc/mongodb-tls";
 const SETUP_SCRIPT: &str = include_str!("setup.sh");
-/// Without it, the cluster autoscaler keeps every Kubernetes node that has a pod with an emptyDir.
-const SAFE_TO_EVICT_ANNOTATION: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 
 /// A StatefulSet guarantees that no two pods use the volume at the same time.
 ///

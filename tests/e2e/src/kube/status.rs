@@ -18,6 +18,7 @@ pub struct Status {
     pub cluster_id: String,
     pub lineage: String,
     pub import: serde_json::Value,
+    pub backup: serde_json::Value,
     pub recovery: serde_json::Value,
     pub advice: String,
     /// Pod of the leader.

@@ -5,6 +5,7 @@
 //! others run side by side, as `.config/nextest.toml` says.
 
 mod alone;
+mod backup;
 mod certificates;
 mod clusters;
 mod fail_slow;

@@ -36,6 +36,8 @@ const REFUSED_CHANGES: &str = "
     tls.serverSecretRef            | { name: custom-ca }           | must not name
     tls.clientCASecretRef          | { name: custom-ca }           | must not name
     ledger.mongodb.uriSecretRef    | { name: custom-ca }           | must not name
+    backup           | { url: 's3://b', credentialsSecretRef: { name: custom-ca } } | must not name
+    bootstrap.backup | { url: 's3://b', keySecretRef: { name: custom-ca } }         | must not name
 ";
 
 /// Changes of a running cluster that the API server accepts, but the operator does not. The last

@@ -51,6 +51,32 @@ fn the_operator_only_offers_a_recovery() {
 }
 
 #[test]
+fn the_backup_is_offered_with_and_without_survivors() {
+    let mut model = lost();
+    model.spec.backup_revision = Some(77);
+    assert_stalled(
+        &model,
+        Obstacle::QuorumLost,
+        "demo-0",
+        "the backup has revision 77",
+    );
+
+    let mut model = Model::founded(3);
+    model.spec.backup_revision = Some(77);
+    let before = disks(&model);
+    (0..3).for_each(|ordinal| model.empty_disk(ordinal));
+    assert!(!model.turn().advice.unwrap().contains("backup"));
+    assert_eq!(steps(&mut model, 3600), "");
+    assert_eq!(disks(&model), before);
+    assert_stalled(
+        &model,
+        Obstacle::QuorumLost,
+        "demo-0",
+        "how to restore the backup",
+    );
+}
+
+#[test]
 fn survivors_are_ordered_by_term_and_then_by_index() {
     let mut model = Model::founded(7);
     (3..7).for_each(|ordinal| model.freeze(ordinal));

@@ -1,0 +1,73 @@
+//! Describes the backup of a RaftCluster, and how to restore it after a lost quorum.
+
+use super::origin::Backup;
+use super::resource::RaftCluster;
+use super::screen::{Screen, shell_quote};
+
+pub(super) fn describe(backup: &Backup) -> String {
+    let mut parts = vec![backup.url.clone()];
+    parts.extend(backup.revision.map(|it| format!("revision {it}")));
+    if let (Some(from), Some(until)) = (&backup.recoverable_from, &backup.recoverable_until) {
+        parts.push(format!("restores from {from} until {until}"));
+    }
+    parts.push(match &backup.verified_at {
+        Some(at) => format!("verified at {at}"),
+        None => "not verified yet".to_owned(),
+    });
+    parts.join(", ")
+}
+
+/// Adds the steps of a restore. They delete volumes, so they are left to the user.
+pub(super) fn show_restore(cluster: &RaftCluster, backup: &Backup, screen: &mut Screen) {
+    let (name, namespace) = (&cluster.metadata.name, &cluster.metadata.namespace);
+    screen.paragraph(
+        "",
+        "To restore the backup instead, create the cluster again. That loses all writes after the \
+         backup's revision, and the members' volumes:",
+    );
+    let claims = format!(
+        "`kubectl delete pvc -l raftery.dev/cluster={},raftery.dev/component=node -n {}`",
+        shell_quote(name),
+        shell_quote(namespace)
+    );
+    let steps = [
+        format!(
+            "Check the backup with `raftery backup verify {}`, with its credentials and its key.",
+            shell_quote(&backup.url)
+        ),
+        "Make sure that the old members are stopped, and that your manifest has \
+         spec.bootstrap.backup without a time or a revision."
+            .to_owned(),
+        format!(
+            "Run {} and {claims}.",
+            cluster.kubectl("delete raftcluster", &[])
+        ),
+        "Apply the manifest.".to_owned(),
+    ];
+    for (number, step) in (1..).zip(steps) {
+        screen.paragraph(&format!("{number}. "), &step);
+    }
+}
+
+/// Explains the only way back for a cluster that has lost its quorum and lists no survivor.
+/// Returns false if this is no such cluster, or if it has no backup.
+pub(super) fn show_last_resort(cluster: &RaftCluster, screen: &mut Screen) -> bool {
+    let stalled = cluster.condition("Stalled", "True");
+    let is_lost = stalled.is_some_and(|it| it.reason == "QuorumLost");
+    let status = &cluster.status;
+    let Some(backup) = (status.backup.as_ref()).filter(|_| is_lost && status.recovery.is_none())
+    else {
+        return false;
+    };
+    screen.paragraph(
+        "",
+        &format!(
+            "{cluster} has lost its quorum, and its status lists no survivor. If members can still \
+             start with their data, wait for them: then nothing is lost."
+        ),
+    );
+    screen.paragraph("Backup:  ", &describe(backup));
+    screen.section();
+    show_restore(cluster, backup, screen);
+    true
+}

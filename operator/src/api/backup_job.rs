@@ -1,0 +1,117 @@
+//! The validated work of the pod `<name>-backup`.
+//!
+//! A mistake here only stops that pod, so it doesn't make the whole spec invalid.
+
+use std::time::Duration;
+
+use k8s_openapi::jiff::Timestamp;
+use serde::Serialize;
+
+use super::backup::BackupSettings;
+use super::bootstrap::IfMissing;
+use super::cluster::RaftClusterSpec;
+use super::invalid::{InvalidSpec, require};
+
+/// In `file://` URLs, this directory is the root of the volume.
+pub(crate) const BACKUP_ROOT: &str = "/backup";
+
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct BackupJob {
+    pub(crate) url: String,
+    pub(crate) task: BackupTask,
+    /// It has a claim exactly if the URL is a directory, and a client certificate exactly if the
+    /// operator issues none.
+    pub(crate) settings: BackupSettings,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub(crate) enum BackupTask {
+    Run {
+        interval: Duration,
+        retention: Duration,
+    },
+    Restore {
+        time: Option<Timestamp>,
+        revision: Option<i64>,
+        history: Option<String>,
+        may_start_empty: bool,
+    },
+}
+
+impl BackupJob {
+    /// Returns the job of `spec.backup`.
+    pub(crate) fn run(spec: &RaftClusterSpec) -> Option<Result<Self, InvalidSpec>> {
+        let backup = spec.backup.as_ref()?;
+        let parse = || {
+            let task = BackupTask::Run {
+                interval: backup.interval.parse_field("spec.backup.interval")?,
+                retention: backup.retention.parse_field("spec.backup.retention")?,
+            };
+            Self::new(spec, task, backup.settings.clone())
+        };
+        Some(parse())
+    }
+
+    /// Returns the job of `spec.bootstrap.backup`.
+    pub(crate) fn restore(spec: &RaftClusterSpec) -> Option<Result<Self, InvalidSpec>> {
+        let restore = spec.restore()?;
+        let defaults = spec.backup.as_ref().map(|backup| backup.settings.clone());
+        let parse = || {
+            let time = restore.time.as_deref().map(str::parse).transpose();
+            let task = BackupTask::Restore {
+                time: time.map_err(|_| {
+                    let rule = "must be a time that exists, such as 2027-01-05T10:00:00Z";
+                    InvalidSpec::new("spec.bootstrap.backup.time", rule)
+                })?,
+                revision: restore.revision,
+                history: restore.history.clone(),
+                may_start_empty: restore.if_missing == IfMissing::StartEmpty
+                    && !restore.names_a_state(),
+            };
+            let settings = restore.settings.clone().or(defaults.unwrap_or_default());
+            Self::new(spec, task, settings)
+        };
+        Some(parse())
+    }
+
+    pub(crate) fn is_restore(&self) -> bool {
+        matches!(self.task, BackupTask::Restore { .. })
+    }
+
+    /// Returns the path of a `file://` URL within its volume.
+    pub(crate) fn directory(&self) -> Option<&str> {
+        let path = self.url.strip_prefix("file://")?;
+        Some(path.strip_prefix(BACKUP_ROOT)?.trim_matches('/'))
+    }
+
+    fn new(
+        spec: &RaftClusterSpec,
+        task: BackupTask,
+        mut settings: BackupSettings,
+    ) -> Result<Self, InvalidSpec> {
+        let field = match task {
+            BackupTask::Run { .. } => "spec.backup",
+            BackupTask::Restore { .. } => "spec.bootstrap.backup",
+        };
+        let url = settings.url.take();
+        let url = url.ok_or_else(|| InvalidSpec::new(field, "must have a url"))?;
+        let (is_file, has_client_ca) = (url.starts_with("file:"), spec.tls.has_client_ca());
+        settings.volume_claim_name.take_if(|_| !is_file);
+        settings.client_secret_ref.take_if(|_| !has_client_ca);
+        require(
+            settings.volume_claim_name.is_some() == is_file,
+            field,
+            "must have a volumeClaimName for its file:// URL",
+        )?;
+        require(
+            settings.client_secret_ref.is_some() == has_client_ca,
+            field,
+            "must have a clientSecretRef, because spec.tls.clientCASecretRef is set",
+        )?;
+        Ok(Self {
+            url,
+            task,
+            settings,
+        })
+    }
+}

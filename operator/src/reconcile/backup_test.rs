@@ -1,0 +1,341 @@
+//! Tests the Deployment, the status and the condition of backups and restores.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::Method;
+use k8s_openapi::ByteString;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use raftery_walks::Model;
+use serde_json::{Value, from_value, json};
+
+use super::pass::Pass;
+use super::world_test::{APPS, CORE, DEMO, NETWORKING, POD, World};
+use crate::api::Release;
+use crate::observe::{BackupPod, BackupPodState};
+use crate::resources::{BACKUP_URL_ANNOTATION, TEMPLATE_HASH_ANNOTATION};
+use crate::status::is_worth_writing;
+
+const URL: &str = "s3://b/demo";
+
+fn deployment_path() -> String {
+    format!("{APPS}/deployments/demo-backup")
+}
+
+fn importing() -> Model {
+    let mut model = Model::new(3);
+    model.spec.awaits_import = true;
+    model.run(60);
+    model
+}
+
+fn put_secret(world: &World, name: &str, key: &str) {
+    let secret = json!({"metadata": {"name": name}, "data": {key: ByteString("a".into())}});
+    world.api.put(&format!("{CORE}/secrets/{name}"), secret);
+}
+
+/// Reconciles as if the members were those of the model, and the backup's pod gave this report.
+async fn run(world: &mut World, model: &Model, report: Option<Value>) {
+    for _ in 0..4 {
+        world.sync().await;
+        let (context, cache) = (&world.operator.context, &world.operator.cache);
+        let mut memory = world.operator.memories.take("u1");
+        memory.secrets.forget_all();
+        if let Some(failure) = &mut memory.backup_failure {
+            failure.last_tried -= Duration::from_secs(10);
+        }
+        let cluster = Arc::clone(&cache.clusters.state()[0]);
+        let mut pass = Pass::new(context, cache, "default", cluster, memory);
+        pass.load().await.unwrap();
+        let mut it = pass.prepare(pass.parse().unwrap()).await.unwrap().unwrap();
+        it.snapshot.observed.ordinals = model.observe().ordinals;
+        for seen in it.snapshot.observed.ordinals.values_mut() {
+            let own = seen.node.as_mut().and_then(|node| node.identity.as_mut());
+            own.unwrap().auth.get_or_insert_default();
+        }
+        it.certificates = pass.plan_certificates(&it.desired, &it.snapshot);
+        let mut seen = it.backup.planned.map(|(_, seen)| seen);
+        if let (Some(seen), Some(report)) = (&mut seen, &report) {
+            seen.pod = world.api.get(&deployment_path()).map(|deployment| {
+                let annotations = &deployment["spec"]["template"]["metadata"]["annotations"];
+                BackupPod {
+                    name: "demo-backup-1".to_owned(),
+                    template: from_value(annotations[TEMPLATE_HASH_ANNOTATION].clone()).unwrap(),
+                    url: from_value(annotations[BACKUP_URL_ANNOTATION].clone()).unwrap(),
+                    state: BackupPodState::Reports(from_value(report.clone()).unwrap()),
+                }
+            });
+        }
+        let inputs = &it.template.inputs;
+        let release = Release {
+            version: inputs.version.clone(),
+            image: inputs.image.clone(),
+            is_custom: false,
+        };
+        it.backup = pass.plan_backup(&it.desired, &it.snapshot, seen, &release, inputs);
+        pass.execute(&it).await.unwrap();
+        pass.publish_events().await;
+        world.operator.memories.put("u1".to_owned(), pass.memory);
+    }
+}
+
+fn container(world: &World) -> Value {
+    world.object(&deployment_path())["spec"]["template"]["spec"]["containers"][0].clone()
+}
+
+fn command(world: &World) -> String {
+    let words: Vec<String> = from_value(container(world)["args"].clone()).unwrap();
+    (words.join(" ")).replace(" --listen=:2381 --scratch-dir=/scratch", "")
+}
+
+#[track_caller]
+fn assert_condition(world: &World, reason: &str, words: &str) {
+    let found = world.condition("demo", "BackupCurrent");
+    assert!(found.0 == reason && found.1.contains(words), "{found:?}");
+}
+
+fn following(lag: u32, errors: &[&str]) -> Value {
+    json!({
+        "phase": "Following", "history": "0001-a", "revision": 7, "lagSeconds": lag, "errors": errors,
+        "recoverableFrom": "2027-01-05T09:00:00.5Z", "recoverableUntil": "2027-01-05T10:00:00.5Z",
+    })
+}
+
+#[tokio::test]
+async fn one_deployment_restores_and_then_backs_up() {
+    let restore = json!({"url": "s3://old/$(SECRET)", "ifMissing": "StartEmpty"});
+    let backup = json!({"url": URL, "credentialsSecretRef": {"name": "s3"}, "retention": "1d"});
+    let spec = json!({"backup": backup, "bootstrap": {"backup": restore}});
+    let mut world = World::with_demo(&spec).await;
+    put_secret(&world, "s3", "AWS_ACCESS_KEY_ID");
+    world.reconcile("demo").await;
+    assert_eq!(world.api.get(&deployment_path()), None);
+
+    run(&mut world, &importing(), None).await;
+    assert_eq!(
+        command(&world),
+        "backup restore s3://old/$$(SECRET) --start-empty"
+    );
+    assert_eq!(container(&world)["envFrom"][0]["secretRef"]["name"], "s3");
+    let time = json!({"bootstrap": {"backup": {"url": null, "time": "2027-01-05 11:00+01:00"}}});
+    world.api.patch(DEMO, &json!({"spec": time}));
+    run(&mut world, &importing(), None).await;
+    assert_eq!(
+        command(&world),
+        "backup restore s3://b/demo --time=2027-01-05T10:00:00Z"
+    );
+
+    let mut model = importing();
+    (0..2).for_each(|_| model.import_half());
+    run(&mut world, &model, None).await;
+    let expected = "backup run s3://b/demo --interval=10s --retention=86400s --keep-trying";
+    assert_eq!(command(&world), expected);
+    assert_eq!(world.api.count_events("Restored"), 1);
+    assert_eq!(world.api.count_events("BootstrapIgnored"), 1);
+
+    // Members that don't answer change nothing.
+    world.reconcile("demo").await;
+    assert_eq!(command(&world), expected);
+}
+
+#[tokio::test]
+async fn a_backup_comes_and_goes_without_touching_the_members() {
+    let (mut world, model) = (World::with_demo(&json!({})).await, Model::founded(3));
+    run(&mut world, &model, None).await;
+    let (template, paths) = (world.hash(), world.api.paths());
+    assert!(!world.api.take_requests().concat().contains("demo-backup"));
+
+    let spec = json!({"backup": {"url": URL}, "network": {"clients": []}});
+    world.api.patch(DEMO, &json!({"spec": spec}));
+    run(&mut world, &model, None).await;
+    let labels = &world.object(&deployment_path())["spec"]["template"]["metadata"]["labels"];
+    assert_eq!(labels["raftery.dev/component"], "backup");
+    let policy = world.object(&format!("{NETWORKING}/networkpolicies/demo"));
+    let rule = policy["spec"]["ingress"]
+        .as_array()
+        .unwrap()
+        .last()
+        .unwrap();
+    assert_eq!(rule["ports"][0]["port"], 2379);
+    assert!(rule["from"].to_string().contains("backup"));
+
+    world.api.patch(DEMO, &json!({"spec": {"replicas": 0}}));
+    run(&mut world, &model, None).await;
+    assert_eq!(world.object(&deployment_path())["spec"]["replicas"], 0);
+
+    world
+        .api
+        .patch(DEMO, &json!({"spec": {"replicas": 3, "backup": null}}));
+    run(&mut world, &model, None).await;
+    assert_eq!((world.hash(), world.api.paths()), (template, paths));
+    assert!(!world.object(DEMO).to_string().contains("BackupCurrent"));
+}
+
+#[tokio::test]
+async fn the_condition_follows_the_pod_and_the_figures_outlast_it() {
+    let mut world = World::with_demo(&json!({"backup": {"url": URL}})).await;
+    let model = Model::founded(3);
+    for (report, reason, words) in [
+        (json!({"phase": "Starting"}), "Starting", URL),
+        (following(80, &[]), "Current", URL),
+        (following(81, &[]), "Lagging", "more than 80 s"),
+        (
+            following(1, &["no key in --key-file"]),
+            "BackupFailing",
+            "no key in keySecretRef",
+        ),
+    ] {
+        run(&mut world, &model, Some(report)).await;
+        assert_condition(&world, reason, words);
+        assert_eq!(world.stalled("demo").0, "NotStalled");
+    }
+    assert_eq!(world.api.count_events("BackupFailing"), 1);
+    world.reconcile("demo").await;
+    run(&mut world, &model, Some(json!({"errors": ["no leader"]}))).await;
+    let expected = json!({"url": URL, "history": "0001-a", "revision": 7,
+        "recoverableFrom": "2027-01-05T09:00:01Z", "recoverableUntil": "2027-01-05T10:00:00Z"});
+    assert_eq!(world.object(DEMO)["status"]["backup"], expected);
+
+    world
+        .edit(DEMO, json!({"spec": {"backup": {"url": "s3://b/other"}}}))
+        .await;
+    assert_eq!(world.object(DEMO)["status"]["backup"], Value::Null);
+}
+
+#[tokio::test]
+async fn new_figures_alone_are_written_rarely() {
+    let mut world = World::with_demo(&json!({"backup": {"url": URL}})).await;
+    run(
+        &mut world,
+        &Model::founded(3),
+        Some(following(1, &["no answer in 41 ms"])),
+    )
+    .await;
+    let before = world.object(DEMO)["status"].to_string();
+    let is_written = |from: &str, to: &str, seconds| {
+        let [before, after] =
+            [&before, &before.replace(from, to)].map(|it| serde_json::from_str(it).unwrap());
+        is_worth_writing(&before, &after, Duration::from_secs(seconds))
+    };
+    for (from, to) in [("2027-01-05T10", "2027-01-05T11"), ("41 ms", "5 ms")] {
+        assert!(
+            !is_written(from, to, 29) && is_written(from, to, 30),
+            "{from}"
+        );
+    }
+    assert!(is_written("no answer", "denied", 0));
+}
+
+#[tokio::test]
+async fn a_restore_that_keeps_failing_stalls() {
+    let mut world = World::with_demo(&json!({"bootstrap": {"backup": {"url": URL}}})).await;
+    let report = json!({"phase": "Restoring", "errors": ["it has no backup"]});
+    run(&mut world, &importing(), Some(report.clone())).await;
+    assert_condition(&world, "RestoreFailing", "it has no backup");
+    assert_eq!(world.stalled("demo").0, "NotStalled");
+
+    let mut conditions = world.object(DEMO)["status"]["conditions"].clone();
+    for condition in conditions.as_array_mut().unwrap() {
+        condition["lastTransitionTime"] = json!(Timestamp::now() - SignedDuration::from_secs(31));
+    }
+    world
+        .api
+        .patch(DEMO, &json!({"status": {"conditions": conditions}}));
+    run(&mut world, &importing(), Some(report)).await;
+    let (reason, message) = world.stalled("demo");
+    assert!(
+        reason == "RestoreFailing" && message.contains("it has no backup"),
+        "{message}"
+    );
+
+    run(&mut world, &Model::founded(3), None).await;
+    assert_eq!(world.api.get(&deployment_path()), None);
+    assert_eq!(world.stalled("demo").0, "NotStalled");
+}
+
+#[tokio::test]
+async fn secrets_are_checked_and_their_changes_restart_the_pod() {
+    let backup = json!({"url": URL, "credentialsSecretRef": {"name": "s3"}, "keySecretRef": {"name": "age"}});
+    let (mut world, model) = (
+        World::with_demo(&json!({"backup": backup})).await,
+        Model::founded(3),
+    );
+    for (words, name, key) in [
+        (
+            "Secret s3 of credentialsSecretRef does not exist",
+            "s3",
+            "accessKey",
+        ),
+        (
+            "has no key such as AWS_ACCESS_KEY_ID",
+            "s3",
+            "AWS_ACCESS_KEY_ID",
+        ),
+        (
+            "Secret age of keySecretRef does not exist",
+            "age",
+            "key.txt",
+        ),
+        ("has no key key", "age", "key"),
+    ] {
+        run(&mut world, &model, None).await;
+        assert_condition(&world, "SecretMissing", words);
+        assert_eq!(world.api.get(&deployment_path()), None);
+        put_secret(&world, name, key);
+    }
+    run(&mut world, &model, None).await;
+    let before = world.object(&deployment_path());
+    run(&mut world, &model, None).await;
+    assert_eq!(world.object(&deployment_path()), before);
+    put_secret(&world, "s3", "AWS_ACCESS_KEY_ID");
+    run(&mut world, &model, None).await;
+    assert_ne!(world.object(&deployment_path())["spec"], before["spec"]);
+}
+
+#[tokio::test]
+async fn missing_rights_and_taken_names_stop_only_the_backup() {
+    let mut world = World::with_demo(&json!({"backup": {"url": URL}})).await;
+    world.api.fail(Method::GET, "deployments", 403);
+    world.create_pods();
+    world.outdate_pod();
+    world.reconcile("demo").await;
+    assert_eq!(world.api.get(POD), None);
+    assert_condition(&world, "Refused", "cannot read Deployment demo-backup");
+    assert_eq!(world.stalled("demo").0, "NotStalled");
+
+    world.api.recover();
+    world.api.put(
+        &deployment_path(),
+        json!({"metadata": {"name": "demo-backup"}}),
+    );
+    let foreign = world.object(&deployment_path());
+    run(&mut world, &Model::founded(3), None).await;
+    assert_condition(&world, "NameTaken", "Deployment demo-backup");
+    world.api.patch(DEMO, &json!({"spec": {"backup": null}}));
+    run(&mut world, &Model::founded(3), None).await;
+    assert_eq!(world.object(&deployment_path()), foreign);
+}
+
+#[tokio::test]
+async fn older_members_get_the_operators_image_or_advice() {
+    let model = Model::founded(3);
+    let spec = |version| json!({"version": version, "backup": {"url": URL}});
+    let mut world = World::with_demo(&spec("0.5.0")).await;
+    run(&mut world, &model, None).await;
+    assert_condition(&world, "OldMembers", "spec.version to 0.6.0");
+
+    let mut world = World::with_demo(&spec("0.6.0")).await;
+    run(&mut world, &model, None).await;
+    assert_eq!(container(&world)["image"], "node:1");
+    world.operator.context.images.node_image = "node:2".to_owned();
+    run(&mut world, &model, Some(following(1, &[]))).await;
+    assert_eq!(
+        container(&world)["image"],
+        "node:1",
+        "an upgrade restarts no pod that works"
+    );
+
+    let restore = json!({"version": "0.6.0", "bootstrap": {"backup": {"url": URL}}});
+    let world = World::with_demo(&restore).await;
+    assert!(world.stalled("demo").1.contains("spec.version to 0.7.0"));
+}

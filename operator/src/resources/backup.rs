@@ -1,0 +1,258 @@
+//! Deployment `<name>-backup`: restores a backup into a new cluster, and then backs the cluster up.
+
+mod files;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use k8s_openapi::api::apps::v1::{
+    Deployment, DeploymentSpec, DeploymentStrategy, RollingUpdateDeployment,
+};
+use k8s_openapi::api::core::v1::{
+    Container, EnvFromSource, EnvVar, PodSpec, PodTemplateSpec, SecretEnvSource, Toleration,
+};
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kube::ResourceExt;
+use serde::Serialize;
+use serde_json::json;
+
+use super::container::{pod_security, with_default_requests};
+use super::names::{
+    BACKUP_PORT, BACKUP_URL_ANNOTATION, COMPONENT_BACKUP, RENDERED_ANNOTATION,
+    SAFE_TO_EVICT_ANNOTATION, TEMPLATE_HASH_ANNOTATION, backup_name, metadata, pod_metadata,
+    pod_selector,
+};
+use super::pod::{NODE_USER_ID, http_probe, node_security, port};
+use crate::api::{Annotations, BackupJob, BackupTask, DesiredCluster, Labels};
+use crate::template::{canonical_json, fingerprint, short_hash};
+use files::{Files, SCRATCH_PATH};
+
+pub(crate) use files::{BackupSecret, backup_secrets};
+
+pub(crate) const BACKUP_CONTAINER: &str = "backup";
+/// Kubernetes would wait five minutes before it moves the pod off a lost machine. Two pods at the
+/// same time do no harm.
+const LOST_MACHINE_SECONDS: i64 = 30;
+
+/// Everything besides `spec.podTemplate` and `spec.inheritedMetadata` whose change restarts the pod.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct BackupWorkload {
+    pub(crate) job: BackupJob,
+    /// The URL of the client Service, which only leads to the present lineage.
+    pub(crate) endpoint: String,
+    /// Whether a Secret has the CA of the members' certificates. Otherwise a public CA signs them.
+    pub(crate) has_server_ca: bool,
+    /// The resource versions of the Secrets that the program only reads at its start.
+    pub(crate) secret_versions: Vec<String>,
+    pub(crate) member_image: String,
+    /// The operator's image, if that of the members lacks the program. An upgrade of the operator
+    /// changes it, and must restart nothing.
+    #[serde(skip)]
+    pub(crate) other_image: Option<String>,
+}
+
+impl BackupWorkload {
+    pub(crate) fn hash(&self, desired: &DesiredCluster) -> String {
+        short_hash(&canonical_json(json!({
+            "workload": self,
+            "pod": desired.spec.pod_template.spec,
+            "inheritedMetadata": desired.spec.inherited_metadata,
+            "serverSecret": desired.tls.server_secret,
+        })))
+    }
+}
+
+/// `working` is the live Deployment if its pod works. Its template then stays, even if this operator
+/// would render the same inputs differently.
+pub(crate) fn backup_deployment(
+    desired: &DesiredCluster,
+    workload: &BackupWorkload,
+    working: Option<&Deployment>,
+) -> Deployment {
+    let hash = workload.hash(desired);
+    let mut template = pod_template(desired, workload, &hash);
+    let mut rendered = fingerprint(&template);
+    if let Some(live) = working
+        && live.annotations().get(TEMPLATE_HASH_ANNOTATION) == Some(&hash)
+        && let Some(known) = live.annotations().get(RENDERED_ANNOTATION)
+        && *known != rendered
+    {
+        (template, rendered) = (live.spec.template.clone(), known.clone());
+    }
+    let mut deployment = Deployment {
+        metadata: metadata(desired, backup_name(desired.name()), COMPONENT_BACKUP),
+        spec: DeploymentSpec {
+            replicas: Some(i32::from(desired.spec.replicas != 0)),
+            selector: pod_selector(desired.name(), COMPONENT_BACKUP),
+            revision_history_limit: Some(0),
+            // `Recreate` would wait for ever for a pod on a lost machine. The default would keep
+            // the old pod, and with it a volume that only one machine can mount.
+            strategy: Some(DeploymentStrategy {
+                type_: Some("RollingUpdate".to_owned()),
+                rolling_update: Some(RollingUpdateDeployment {
+                    max_surge: Some(IntOrString::Int(0)),
+                    max_unavailable: Some(IntOrString::Int(1)),
+                }),
+            }),
+            template,
+            ..DeploymentSpec::default()
+        },
+        ..Deployment::default()
+    };
+    deployment.annotations_mut().extend([
+        (TEMPLATE_HASH_ANNOTATION.to_owned(), hash),
+        (RENDERED_ANNOTATION.to_owned(), rendered),
+    ]);
+    deployment
+}
+
+fn pod_template(
+    desired: &DesiredCluster,
+    workload: &BackupWorkload,
+    hash: &str,
+) -> PodTemplateSpec {
+    let (job, pod) = (&workload.job, &desired.spec.pod_template.spec);
+    let own = job.settings.pod_metadata.clone().unwrap_or_default();
+    let mut metadata = pod_metadata(desired, COMPONENT_BACKUP);
+    (metadata.labels.get_or_insert_default()).extend(Labels::of(&own.labels));
+    let annotations = metadata.annotations.get_or_insert_default();
+    annotations.extend(Annotations::of(&own.annotations));
+    annotations
+        .entry(SAFE_TO_EVICT_ANNOTATION.to_owned())
+        .or_insert_with(|| "true".to_owned());
+    annotations.insert(TEMPLATE_HASH_ANNOTATION.to_owned(), hash.to_owned());
+    if !job.is_restore() {
+        annotations.insert(BACKUP_URL_ANNOTATION.to_owned(), job.url.clone());
+    }
+    let security = pod_security(NODE_USER_ID, pod.security_context.clone());
+    let has_fs_group = security.fs_group.is_some();
+    let files = Files::new(desired, job, workload.has_server_ca, has_fs_group);
+    let account = job.settings.service_account_name.as_ref();
+    PodTemplateSpec {
+        metadata: Some(metadata),
+        spec: Some(PodSpec {
+            containers: vec![container(desired, workload, &files)],
+            volumes: Some(files.volumes),
+            security_context: Some(security),
+            service_account_name: account.or(pod.service_account_name.as_ref()).cloned(),
+            // The webhooks of the clouds add tokens of their own.
+            automount_service_account_token: Some(false),
+            enable_service_links: Some(false),
+            tolerations: Some(tolerations(pod.tolerations.clone().unwrap_or_default())),
+            node_selector: pod.node_selector.clone(),
+            priority_class_name: pod.priority_class_name.clone(),
+            runtime_class_name: pod.runtime_class_name.clone(),
+            image_pull_secrets: desired.pull_secrets(pod.image_pull_secrets.as_ref()),
+            ..PodSpec::default()
+        }),
+    }
+}
+
+fn container(desired: &DesiredCluster, workload: &BackupWorkload, files: &Files) -> Container {
+    let (settings, pod) = (&workload.job.settings, &desired.spec.pod_template.spec);
+    let mut variables = BTreeMap::from_iter(files.variables.clone());
+    variables.insert("ETCDCTL_ENDPOINTS", workload.endpoint.clone());
+    variables.extend((settings.env.iter().flatten()).map(|it| (&*it.name, it.value.clone())));
+    let variables = variables.into_iter().map(|(name, value)| EnvVar {
+        name: name.to_owned(),
+        value: Some(literal(&value)).filter(|value| !value.is_empty()),
+        ..EnvVar::default()
+    });
+    let credentials = settings.credentials_secret_ref.as_ref();
+    let image = workload.other_image.as_ref();
+    let pull_policy = pod.image_pull_policy.as_deref().unwrap_or("IfNotPresent");
+    Container {
+        name: BACKUP_CONTAINER.to_owned(),
+        image: Some(image.unwrap_or(&workload.member_image).clone()),
+        image_pull_policy: Some(pull_policy.to_owned()),
+        command: Some(vec!["/raftery".to_owned()]),
+        args: Some((arguments(&workload.job).iter().map(|it| literal(it))).collect()),
+        env: Some(variables.collect()),
+        env_from: credentials.map(|secret| {
+            vec![EnvFromSource {
+                secret_ref: Some(SecretEnvSource {
+                    name: secret.name.clone(),
+                    optional: None,
+                }),
+                ..EnvFromSource::default()
+            }]
+        }),
+        ports: Some(vec![port("metrics", BACKUP_PORT)]),
+        resources: Some(with_default_requests(
+            settings.resources.clone(),
+            "128Mi",
+            &desired.limit_ranges,
+        )),
+        termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
+        security_context: Some(node_security(pod.container_security_context.clone())),
+        volume_mounts: Some(files.mounts.clone()),
+        liveness_probe: Some(http_probe("/livez", 10, 5, 6)),
+        ..Container::default()
+    }
+}
+
+fn arguments(job: &BackupJob) -> Vec<String> {
+    let (command, options) = match &job.task {
+        BackupTask::Run {
+            interval,
+            retention,
+        } => (
+            "run",
+            vec![
+                Some(format!("--interval={}", duration(*interval))),
+                Some(format!("--retention={}", duration(*retention))),
+                Some("--keep-trying".to_owned()),
+            ],
+        ),
+        BackupTask::Restore {
+            time,
+            revision,
+            history,
+            may_start_empty,
+        } => (
+            "restore",
+            vec![
+                time.map(|time| format!("--time={time}")),
+                revision.map(|revision| format!("--revision={revision}")),
+                (history.as_ref()).map(|history| format!("--history={history}")),
+                may_start_empty.then(|| "--start-empty".to_owned()),
+            ],
+        ),
+    };
+    let mut arguments = vec![
+        "backup".to_owned(),
+        command.to_owned(),
+        job.url.clone(),
+        format!("--listen=:{BACKUP_PORT}"),
+        format!("--scratch-dir={SCRATCH_PATH}"),
+    ];
+    arguments.extend(options.into_iter().flatten());
+    arguments
+}
+
+fn duration(duration: Duration) -> String {
+    match duration.subsec_millis() {
+        0 => format!("{}s", duration.as_secs()),
+        _ => format!("{}ms", duration.as_millis()),
+    }
+}
+
+/// Kubernetes would replace `$(NAME)` with a variable, which may be a secret.
+fn literal(text: &str) -> String {
+    text.replace('$', "$$")
+}
+
+fn tolerations(mut all: Vec<Toleration>) -> Vec<Toleration> {
+    for state in ["not-ready", "unreachable"] {
+        let key = Some(format!("node.kubernetes.io/{state}"));
+        all.retain(|known| known.key != key);
+        all.push(Toleration {
+            key,
+            operator: Some("Exists".to_owned()),
+            effect: Some("NoExecute".to_owned()),
+            toleration_seconds: Some(LOST_MACHINE_SECONDS),
+            value: None,
+        });
+    }
+    all
+}

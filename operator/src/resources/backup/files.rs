@@ -1,0 +1,159 @@
+//! The volumes of the pod `<name>-backup`, and the variables that name their files.
+
+use k8s_openapi::api::core::v1::{
+    EmptyDirVolumeSource, PersistentVolumeClaimVolumeSource, ProjectedVolumeSource,
+    SecretProjection, Volume, VolumeMount, VolumeProjection,
+};
+use raftery_plan::certificates::Holder;
+
+use crate::api::{BACKUP_ROOT, BackupJob, DesiredCluster};
+use crate::resources::container::mount;
+use crate::resources::etc_volume::{ETC_MOUNT_PATH, ETC_VOLUME, item};
+use crate::resources::names::{
+    CA_KEY, CERTIFICATE_KEY, CLIENT_CA_KEY, PRIVATE_KEY_KEY, admin_secret_name,
+};
+
+pub(super) const SCRATCH_PATH: &str = "/scratch";
+/// The image has the public CAs here.
+const PUBLIC_CA_DIR: &str = "/etc/ssl/certs";
+const STORE_CA_DIR: &str = "store-ca";
+
+/// A Secret that the settings of a backup name.
+pub(crate) struct BackupSecret<'a> {
+    pub(crate) field: &'static str,
+    pub(crate) name: &'a str,
+    /// The keys that it must have. None for the credentials, whose keys depend on the cloud.
+    pub(crate) keys: Vec<&'a str>,
+    /// Whether the program notices a change without a restart.
+    pub(crate) is_reloaded: bool,
+}
+
+pub(crate) fn backup_secrets(job: &BackupJob) -> Vec<BackupSecret<'_>> {
+    let own = &job.settings;
+    let secret = |field, name, keys| BackupSecret {
+        field,
+        name,
+        keys,
+        is_reloaded: false,
+    };
+    let all = [
+        (own.credentials_secret_ref.as_ref())
+            .map(|it| secret("credentialsSecretRef", &*it.name, Vec::new())),
+        (own.key_secret_ref.as_ref()).map(|it| secret("keySecretRef", &*it.name, vec![&*it.key])),
+        (own.ca_secret_ref.as_ref()).map(|it| secret("caSecretRef", &*it.name, vec![&*it.key])),
+        own.client_secret_ref.as_ref().map(|it| BackupSecret {
+            is_reloaded: true,
+            ..secret(
+                "clientSecretRef",
+                &*it.name,
+                vec![CERTIFICATE_KEY, PRIVATE_KEY_KEY],
+            )
+        }),
+    ];
+    all.into_iter().flatten().collect()
+}
+
+#[derive(Default)]
+pub(super) struct Files {
+    pub(super) volumes: Vec<Volume>,
+    pub(super) mounts: Vec<VolumeMount>,
+    pub(super) variables: Vec<(&'static str, String)>,
+}
+
+impl Files {
+    /// Unless the pod `has_fs_group`, the files may belong to root's group.
+    pub(super) fn new(
+        desired: &DesiredCluster,
+        job: &BackupJob,
+        has_server_ca: bool,
+        has_fs_group: bool,
+    ) -> Self {
+        let mut files = Self::default();
+        let secrets = ProjectedVolumeSource {
+            default_mode: Some(if has_fs_group { 0o440 } else { 0o444 }),
+            sources: Some(files.project_secrets(desired, job, has_server_ca)),
+            ..ProjectedVolumeSource::default()
+        };
+        files.add(mount(ETC_VOLUME, ETC_MOUNT_PATH, true)).projected = Some(secrets);
+        files.add(mount("scratch", SCRATCH_PATH, false)).empty_dir =
+            Some(EmptyDirVolumeSource::default());
+        if let Some((claim, directory)) =
+            job.settings.volume_claim_name.clone().zip(job.directory())
+        {
+            // The kubelet creates a missing subdirectory. A restore would refuse one that is absent.
+            let place = VolumeMount {
+                sub_path: Some(directory.to_owned()),
+                ..mount(
+                    "backup",
+                    &format!("{BACKUP_ROOT}/{directory}"),
+                    job.is_restore(),
+                )
+            };
+            files.add(place).persistent_volume_claim = Some(PersistentVolumeClaimVolumeSource {
+                claim_name: claim,
+                read_only: None,
+            });
+        }
+        files
+    }
+
+    fn project_secrets(
+        &mut self,
+        desired: &DesiredCluster,
+        job: &BackupJob,
+        has_server_ca: bool,
+    ) -> Vec<VolumeProjection> {
+        let (own, mut sources) = (&job.settings, Vec::new());
+        let mut project = |secret: &str, key: &str, path: &str| {
+            sources.push(VolumeProjection {
+                secret: Some(SecretProjection {
+                    name: secret.to_owned(),
+                    items: Some(vec![item(key, path)]),
+                    optional: Some(false),
+                }),
+                ..VolumeProjection::default()
+            });
+            format!("{ETC_MOUNT_PATH}/{path}")
+        };
+        let issued = Holder::Backup.secret_name(desired.name());
+        let admin = admin_secret_name(desired.name());
+        let (client, server_ca, key) = match (&own.client_secret_ref, &desired.tls.server_secret) {
+            (None, _) => (&issued, &issued, CA_KEY),
+            (Some(client), Some(server)) => (&client.name, server, CA_KEY),
+            (Some(client), None) => (&client.name, &admin, CLIENT_CA_KEY),
+        };
+        for (variable, key) in [
+            ("ETCDCTL_CERT", CERTIFICATE_KEY),
+            ("ETCDCTL_KEY", PRIVATE_KEY_KEY),
+        ] {
+            self.variables.push((variable, project(client, key, key)));
+        }
+        if has_server_ca {
+            (self.variables).push(("ETCDCTL_CACERT", project(server_ca, key, CA_KEY)));
+        }
+        if let Some(secret) = &own.key_secret_ref {
+            let file = project(&secret.name, &secret.key, "backup.key");
+            self.variables.push(("RAFTERY_BACKUP_KEY_FILE", file));
+        }
+        if let Some(secret) = &own.ca_secret_ref {
+            project(
+                &secret.name,
+                &secret.key,
+                &format!("{STORE_CA_DIR}/{CA_KEY}"),
+            );
+            let directories = format!("{PUBLIC_CA_DIR}:{ETC_MOUNT_PATH}/{STORE_CA_DIR}");
+            self.variables.push(("SSL_CERT_DIR", directories));
+        }
+        sources
+    }
+
+    /// Returns the volume of a new mount, which has no source yet.
+    fn add(&mut self, mount: VolumeMount) -> &mut Volume {
+        let name = mount.name.clone();
+        self.mounts.push(mount);
+        self.volumes.push_mut(Volume {
+            name,
+            ..Volume::default()
+        })
+    }
+}

@@ -1,0 +1,257 @@
+//! `status.backup`, and the condition `BackupCurrent`: the backup follows the cluster closely. The
+//! condition also describes a restore. It is absent if there is neither.
+
+use std::time::Duration;
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+
+use super::conditions::ConditionValue;
+use super::inputs::StatusInputs;
+use super::problem::Problem;
+use crate::api::{
+    BackupJob, BackupStatus, BackupTask, ClientAccess, DesiredCluster, RaftClusterStatus,
+};
+use crate::backup::{BackupPlan, Stage};
+use crate::observe::{BackupPodState, BackupReport, ObservedBackup};
+use crate::resources::{BACKUP_PORT, BackupWorkload, backup_name};
+
+pub(crate) const BACKUP_CURRENT: &str = "BackupCurrent";
+
+/// The recovery point may be two intervals and this much old.
+const LAG_TOLERANCE: Duration = Duration::from_secs(60);
+/// GitOps tools give up on a stalled object, so a short failure of a restore must not count.
+const RESTORE_STALLS_AFTER: SignedDuration = SignedDuration::from_secs(30);
+const ERRORS_MAX: usize = 3;
+const ERROR_CHARS_MAX: usize = 2000;
+
+/// The options in the program's errors, and the fields that set them.
+const FIELDS: [(&str, &str); 5] = [
+    ("--key-file", "keySecretRef"),
+    ("--history", "spec.bootstrap.backup.history"),
+    ("--revision", "spec.bootstrap.backup.revision"),
+    ("--time", "spec.bootstrap.backup.time"),
+    (
+        "--start-empty",
+        "spec.bootstrap.backup.ifMissing: StartEmpty",
+    ),
+];
+
+/// The last figures stay while the pod is away or knows none, because they matter most in an outage.
+pub(crate) fn backup_status(
+    desired: &DesiredCluster,
+    seen: Option<&ObservedBackup>,
+    previous: Option<&BackupStatus>,
+) -> Option<BackupStatus> {
+    let url = desired.spec.backup.as_ref()?.url()?;
+    let reported = seen.and_then(|seen| {
+        let is_ours = seen.pod.as_ref()?.url.as_deref() == Some(url);
+        seen.report()
+            .filter(|it| is_ours && it.recoverable_until.is_some())
+    });
+    let Some(report) = reported else {
+        return previous.filter(|known| known.url == url).cloned();
+    };
+    // Kubernetes stores whole seconds. Rounding inwards keeps both ends restorable.
+    let time = |at: Timestamp, added| {
+        Timestamp::from_second(at.as_second() + added)
+            .ok()
+            .map(Time)
+    };
+    let until = report.recoverable_until.and_then(|at| time(at, 0));
+    let from =
+        (report.recoverable_from).and_then(|at| time(at, (at.subsec_nanosecond() > 0).into()));
+    Some(BackupStatus {
+        url: url.to_owned(),
+        history: report.history.clone(),
+        revision: report.revision,
+        recoverable_from: from.filter(|from| Some(from) <= until.as_ref()),
+        recoverable_until: until,
+        verified_at: report.verified_at.and_then(|at| time(at, 0)),
+    })
+}
+
+pub(super) fn condition(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
+    if let Some(problem) = &inputs.backup_problem {
+        let message = format!("{}. {}", problem.summary, problem.advice);
+        return Some(ConditionValue::no(problem.reason, message));
+    }
+    let (plan, seen) = inputs.backup.planned.as_ref()?;
+    let desired = inputs.desired;
+    let starting = |message: &str| ConditionValue::unknown("Starting", message);
+    Some(match plan {
+        BackupPlan::Remove => {
+            let name = seen.deployment.as_ref()?.metadata.name.as_ref()?;
+            let message =
+                format!("Deployment {name} is no longer needed. The backup's objects stay");
+            ConditionValue::unknown("Stopping", message)
+        }
+        BackupPlan::Hold { reason, message } => ConditionValue::no(reason, message),
+        _ if desired.spec.replicas == 0 && !desired.spec.paused => {
+            ConditionValue::unknown("Stopped", "spec.replicas is 0")
+        }
+        BackupPlan::Wait(message) => starting(message),
+        BackupPlan::Run(workload) => of_pod(inputs, seen, workload),
+    })
+}
+
+/// Returns the fault of a restore once it has lasted. A backup's faults never stall the cluster.
+pub(crate) fn restore_problem(
+    desired: &DesiredCluster,
+    stage: Stage,
+    previous: &RaftClusterStatus,
+    now: Timestamp,
+) -> Option<Problem> {
+    desired
+        .spec
+        .restore()
+        .filter(|_| stage == Stage::Importing)?;
+    let known = previous.condition(BACKUP_CURRENT)?;
+    let has_lasted = now.duration_since(known.last_transition_time.0) >= RESTORE_STALLS_AFTER;
+    let is_current = known.observed_generation == Some(desired.goal.generation);
+    (known.status == "False" && has_lasted && is_current).then(|| Problem {
+        reason: "RestoreFailing",
+        summary: known.message.clone(),
+        advice: format!(
+            "The restore continues once the cause is gone; follow it with `kubectl raftery status {} -n {}`.",
+            desired.name(),
+            desired.namespace()
+        ),
+        stalls: true,
+    })
+}
+
+/// Removes what changes all the time: the figures, and the numbers in the pod's errors.
+pub(super) fn clear_numbers(status: &mut RaftClusterStatus) {
+    if let Some(backup) = &mut status.backup {
+        (
+            backup.revision,
+            backup.recoverable_from,
+            backup.recoverable_until,
+        ) = (None, None, None);
+        backup.verified_at = (backup.verified_at.as_ref()).map(|_| Time(Timestamp::UNIX_EPOCH));
+    }
+    if (status.condition(BACKUP_CURRENT)).is_some_and(|known| known.status == "False") {
+        for condition in &mut status.conditions {
+            if matches!(
+                &*condition.type_,
+                BACKUP_CURRENT | "Stalled" | "Reconciling"
+            ) {
+                condition.message.retain(|c| !c.is_ascii_digit());
+            }
+        }
+    }
+}
+
+fn of_pod(
+    inputs: &StatusInputs<'_>,
+    seen: &ObservedBackup,
+    workload: &BackupWorkload,
+) -> ConditionValue {
+    let (desired, hash) = (inputs.desired, workload.hash(inputs.desired));
+    let (deployment, namespace) = (backup_name(desired.name()), desired.namespace());
+    let Some(pod) = seen.pod.as_ref().filter(|pod| pod.template == hash) else {
+        return match seen.creation_failure() {
+            _ if inputs.plan.workload.is_none() => ConditionValue::unknown(
+                "Paused",
+                format!(
+                    "Deployment {deployment} doesn't follow the spec while the cluster is paused or blocked"
+                ),
+            ),
+            Some(why) => ConditionValue::no(
+                "PodFailing",
+                format!(
+                    "the pod cannot be created: {why}. See `kubectl describe deployment {deployment} -n {namespace}`."
+                ),
+            ),
+            None => ConditionValue::unknown(
+                "Starting",
+                format!("Deployment {deployment} creates its pod"),
+            ),
+        };
+    };
+    let name = &pod.name;
+    match &pod.state {
+        BackupPodState::Starting => {
+            ConditionValue::unknown("Starting", format!("pod {name} is starting"))
+        }
+        BackupPodState::Failing(why) => ConditionValue::no(
+            "PodFailing",
+            format!(
+                "pod {name} does not run: {}. See `kubectl describe pod {name} -n {namespace}`.",
+                with_fields(why)
+            ),
+        ),
+        BackupPodState::Silent(why) => ConditionValue::unknown(
+            "NoContact",
+            format!(
+                "pod {name} gives no status: {why}. Check that port {BACKUP_PORT} admits the operator \
+                 with `kubectl describe networkpolicies -n {namespace}`."
+            ),
+        ),
+        BackupPodState::Reports(report) => of_report(inputs, &workload.job, report),
+    }
+}
+
+fn of_report(inputs: &StatusInputs<'_>, job: &BackupJob, report: &BackupReport) -> ConditionValue {
+    let (desired, url) = (inputs.desired, &job.url);
+    let logs = format!(
+        "`kubectl logs deployment/{} -n {}`",
+        backup_name(desired.name()),
+        desired.namespace()
+    );
+    if !report.errors.is_empty() {
+        let errors = Vec::from_iter(
+            report
+                .errors
+                .iter()
+                .take(ERRORS_MAX)
+                .map(|it| with_fields(it)),
+        );
+        let needs_password = desired.client_access() != ClientAccess::MutualTls
+            && inputs.view.auth().is_some_and(|auth| auth.is_enabled)
+            && errors.iter().any(|error| error.contains("--user"));
+        let login = match needs_password {
+            true => {
+                " Certificates don't count with this spec.clientAccess: add the keys ETCDCTL_USER and \
+                     ETCDCTL_PASSWORD to the Secret of credentialsSecretRef."
+            }
+            false => "",
+        };
+        let reason = if job.is_restore() {
+            "RestoreFailing"
+        } else {
+            "BackupFailing"
+        };
+        let message = format!(
+            "{}.{login} The pod keeps trying; see {logs}.",
+            errors.join("; ")
+        );
+        return ConditionValue::no(reason, message);
+    }
+    let BackupTask::Run { interval, .. } = job.task else {
+        return ConditionValue::unknown("Restoring", format!("restoring {url}"));
+    };
+    let limit = (interval * 2 + LAG_TOLERANCE).as_secs_f64();
+    match report.lag_seconds {
+        Some(lag) if lag > limit => ConditionValue::no(
+            "Lagging",
+            format!(
+                "{url} is more than {limit} s behind; status.backup.recoverableUntil says how far. Check \
+                 that the cluster has a leader, and that the pod has enough CPU and bandwidth; see {logs}."
+            ),
+        ),
+        Some(_) if report.phase == "Following" => {
+            ConditionValue::yes("Current", format!("{url} follows the cluster"))
+        }
+        Some(_) | None => {
+            ConditionValue::unknown("Starting", format!("catching up with the cluster in {url}"))
+        }
+    }
+}
+
+fn with_fields(error: &str) -> String {
+    let words = Vec::from_iter(error.trim_end_matches('.').split_whitespace());
+    let text = String::from_iter(words.join(" ").chars().take(ERROR_CHARS_MAX));
+    (FIELDS.iter()).fold(text, |text, (option, field)| text.replace(option, field))
+}
