@@ -1,6 +1,7 @@
 //! Lists, reads, writes and deletes the objects of one backup.
 
 mod location;
+mod pages;
 
 use std::fs::File;
 use std::io::{BufReader, BufWriter, Read, Seek, Write};

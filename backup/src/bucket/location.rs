@@ -15,6 +15,8 @@ use object_store::path::Path;
 use object_store::{ObjectStore, RetryConfig};
 use url::Url;
 
+use super::pages::CheckingConnector;
+
 const FORMS: &str =
     "write s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///DIRECTORY";
 /// The default of the variables `AWS_TIMEOUT`, `GOOGLE_TIMEOUT` and `AZURE_TIMEOUT`.
@@ -52,6 +54,7 @@ macro_rules! build {
         builder
             .with_url($url)
             .with_retry(retry)
+            .with_http_connector(CheckingConnector)
             .build()
             .map(|store| Arc::new(store) as Arc<dyn ObjectStore>)
     }};
