@@ -177,6 +177,7 @@ async fn follow(recording: &Recording<'_>) -> Result<String> {
         let received = match follower.next().await {
             Err(FollowError::Broken(cause)) => {
                 recording.is_confirmed.set(false);
+                recording.is_broken.set(true);
                 return Ok(cause);
             }
             received => job.outcome(Task::Watch, received.map_err(Into::into))?,

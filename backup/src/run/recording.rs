@@ -34,6 +34,8 @@ pub(super) struct Recording<'a> {
     pub(super) queue: RefCell<Queue>,
     /// Whether the cluster is known to continue the revisions that have arrived.
     pub(super) is_confirmed: Cell<bool>,
+    /// Whether it is known not to continue them.
+    pub(super) is_broken: Cell<bool>,
     /// The size of all changes that this process has stored, before compression.
     pub(super) raw_bytes: Cell<u64>,
     /// The last listing, with the objects that this process has written since.
@@ -80,6 +82,7 @@ impl<'a> Recording<'a> {
             id: history.id,
             queue: RefCell::new(Queue::after(stored.revision)),
             is_confirmed: Cell::new(false),
+            is_broken: Cell::new(false),
             raw_bytes: Cell::new(0),
             history: RefCell::new(history),
             stored: Cell::new(stored),

@@ -18,6 +18,7 @@ use crate::name::{AuthStamp, Kind, Name, time_of};
 
 /// A round waits so long for the watch to deliver the revision that it has read.
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(1);
+const LAST_READ_TIMEOUT: Duration = Duration::from_secs(4);
 const PENDING_READS_MAX: usize = 64;
 
 pub(super) struct Uploader<'a> {
@@ -52,11 +53,10 @@ impl<'a> Uploader<'a> {
         loop {
             let (is_last, had_base) = (recording.is_closed(), has_base());
             let next_round = Instant::now() + job.settings.interval;
-            if is_last {
-                // A cluster that is gone must not use up the time that remains.
-                job.outcome(Task::Upload, self.store_changes(false).await)?;
-            }
-            let was_seen = job.outcome(Task::Read, self.observe().await)?.is_some();
+            let was_seen = match is_last {
+                true => self.observe_at_end().await,
+                false => job.outcome(Task::Read, self.observe().await)?.is_some(),
+            };
             let stored = async {
                 self.store_changes(was_seen).await?;
                 self.store_point().await
@@ -111,6 +111,21 @@ impl<'a> Uploader<'a> {
         )
         .await;
         Ok(())
+    }
+
+    /// Returns true if the cluster has answered. One that is gone must not use up the time that remains, and one
+    /// that can't continue the history has nothing to add to it.
+    async fn observe_at_end(&mut self) -> bool {
+        let recording = self.recording;
+        let confirmed = || recording.until(|| recording.is_confirmed.get());
+        // The watch may be opened again right now, for example after a change of users.
+        let observed = async {
+            confirmed().await;
+            let was_seen = self.observe().await.is_ok();
+            confirmed().await;
+            was_seen
+        };
+        !recording.is_broken.get() && timeout(LAST_READ_TIMEOUT, observed).await == Ok(true)
     }
 
     /// Returns the name of an object with these users or newer ones.
