@@ -178,7 +178,15 @@ impl History {
                 },
             )
         };
-        self.bases().map(chain).collect()
+        let mut chains = Vec::from_iter(self.bases().map(chain));
+        // A chain that has the revision of the next base also has all times before that base.
+        for at in 1..chains.len() {
+            let (next, chain) = (chains[at].1, &mut chains[at - 1].1);
+            if next.first_revision <= chain.last_revision {
+                chain.until = chain.until.max(next.from);
+            }
+        }
+        chains
     }
 
     /// Returns the newest base from which a moment can be reached.
@@ -292,6 +300,13 @@ impl History {
                 Kind::Verified { base, revision } => Some((base, revision, object.name)),
                 _ => None,
             })
+    }
+
+    /// Returns true if a restore from this base had the cluster's hash. An older one may have the same revision.
+    pub(crate) fn is_verified(&self, base: Name) -> bool {
+        let mut verifications = self.verifications();
+        verifications
+            .any(|(of, _, name)| base.kind == Kind::Base { revision: of } && name.time >= base.time)
     }
 
     /// Returns the ranges that the changes cover without a gap.

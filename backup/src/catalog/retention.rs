@@ -26,11 +26,10 @@ pub(crate) fn expired(
         .rev()
         .filter(|it| it.id.cluster_id == cluster_id)
     {
-        let verified = Vec::from_iter(history.verifications().map(|(base, ..)| base));
         let bases = Vec::from_iter(
             history
                 .bases()
-                .filter(|(revision, _)| verified.binary_search(revision).is_ok()),
+                .filter(|(_, base)| history.is_verified(base.name)),
         );
         if is_replaced && history.times().1 < cutoff {
             names.extend(history.names_to_delete());

@@ -153,9 +153,7 @@ impl<'a> Keeper<'a> {
         {
             return Some(Work::Base);
         }
-        let is_verified = history
-            .verifications()
-            .any(|(of, _, name)| of == chain.first_revision && name.time >= base.name.time);
+        let is_verified = history.is_verified(base.name);
         (self.doubts_head || !is_verified).then_some(Work::Verify(base))
     }
 
