@@ -5,6 +5,7 @@
 #   hack/bench.sh --help
 #   hack/bench.sh steady --minutes 10
 #   hack/bench.sh login-cost --baseline "$(hack/released-node.sh 7ee7e3b)"
+#   hack/bench.sh backup
 #   hack/bench.sh faults --case leader-killed --times 3
 #   hack/bench.sh compare --only put --rounds 5 --update-docs docs/reference   # renews one workload on the page
 #   hack/bench.sh report                                                       # the pages, from the stored results
@@ -30,7 +31,7 @@ fi
 step "checking this machine" hack/preflight.sh
 step "building Go programs" hack/tools/build.sh
 step "building etcd" etcd_alone
-step "building Raftery and the load generator" hack/build.sh raftery-node raftery-bench slowfs
+step "building Raftery and the load generator" hack/build.sh raftery-node raftery raftery-bench slowfs
 trap - EXIT
 # Use a directory on the disk. If the directory for temporary files is in memory, a sync costs
 # nothing.

@@ -42,6 +42,11 @@ Example:
     Steady(SteadyArgs),
     /// Measure the CPU time of puts and gets without authentication, with a certificate and with a token
     LoginCost(LoginCostArgs),
+    /// Measure the recovery point and the memory of a backup into a directory, and its cost in throughput
+    #[command(after_help = "\
+The load runs with --keys and with ten times as many. Values are random, so compression saves
+nothing. Set RAFTERY_BACKUP_KEY_FILE to measure an encrypted backup.")]
+    Backup(BackupArgs),
     /// Inject faults into members of Raftery and etcd clusters under constant load
     #[command(after_help = "\
 Examples:
@@ -188,6 +193,26 @@ pub(crate) struct LoginCostArgs {
     pub(crate) seconds: Duration,
     /// Number of rounds; each case starts a new cluster of three in each
     #[arg(long, value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=100))]
+    pub(crate) rounds: u32,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct BackupArgs {
+    #[command(flatten)]
+    pub(crate) paths: ProgramPaths,
+    /// Path of raftery [default: $RAFTERY_BIN_DIR/raftery]
+    #[arg(long, value_name = "PATH")]
+    pub(crate) raftery: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) size: LoadSize,
+    /// Puts per second while the recovery point and the memory are measured
+    #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    pub(crate) rate: u32,
+    /// Least duration of that load, in seconds; a second base is due after half of it
+    #[arg(long, default_value = "60", value_parser = parse_seconds)]
+    pub(crate) seconds: Duration,
+    /// Number of rounds at full load; each starts one cluster with a backup and one without
+    #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=100))]
     pub(crate) rounds: u32,
 }
 

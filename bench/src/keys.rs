@@ -13,6 +13,9 @@ const KEY_BYTES: usize = 14;
 /// pool has this many bytes, plus the length of one value.
 const VALUE_POOL_BYTES: usize = 64 * 1024;
 
+/// A pool of this size is far larger than the window in which zstd finds repeated bytes.
+const LARGE_POOL_BYTES: usize = 64 << 20;
+
 /// Keys and a pool of random values, created once, so that a request allocates neither key nor
 /// value.
 ///
@@ -30,13 +33,22 @@ pub(crate) struct Keys {
 impl Keys {
     /// Creates `count` keys (at most 100 million) with values of `value_bytes`.
     pub(crate) fn new(count: usize, value_bytes: usize) -> Self {
+        Self::with_pool(count, value_bytes, VALUE_POOL_BYTES)
+    }
+
+    /// Like `new`, with values that a backup can't compress.
+    pub(crate) fn incompressible(count: usize, value_bytes: usize) -> Self {
+        Self::with_pool(count, value_bytes, LARGE_POOL_BYTES)
+    }
+
+    fn with_pool(count: usize, value_bytes: usize, pool_bytes: usize) -> Self {
         let mut names = Vec::with_capacity(count * KEY_BYTES);
         for number in 0..count {
             names.extend_from_slice(KEY_PREFIX);
             names.extend_from_slice(format!("{number:08}").as_bytes());
         }
         // The fixed seed gives every run the same values.
-        let mut pool = vec![0; VALUE_POOL_BYTES + value_bytes];
+        let mut pool = vec![0; pool_bytes + value_bytes];
         Rng::with_seed(1).fill(&mut pool);
         Self {
             names: names.into(),
@@ -65,7 +77,7 @@ impl Keys {
 
     /// Returns a slice of the pool as a random value.
     pub(crate) fn value(&self, random: &mut Rng) -> Bytes {
-        let start = random.usize(0..VALUE_POOL_BYTES);
+        let start = random.usize(0..self.pool.len() - self.value_bytes);
         self.pool.slice(start..start + self.value_bytes)
     }
 }

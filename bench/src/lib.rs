@@ -5,6 +5,7 @@
 //! plain HTTP/2 connections ([`wire`]). Load and orchestration share one thread, because they
 //! compete with the measured servers for the cores.
 
+mod backup;
 mod certificates;
 mod cli;
 mod cluster;
@@ -45,6 +46,7 @@ pub async fn run(cli: Cli) -> Result<ExitCode> {
         Command::Load(args) => run_load(args).await,
         Command::Steady(args) => steady::steady(args).await,
         Command::LoginCost(args) => login_cost::login_cost(args).await,
+        Command::Backup(args) => backup::backup(args).await,
         Command::Faults(args) => faults::faults(args).await,
         Command::Report { directory } => report::rewrite(&directory).map(|()| ExitCode::SUCCESS),
     }

@@ -56,6 +56,10 @@ impl Programs {
         locate_program(explicit.as_deref(), variable, file, option)
     }
 
+    pub(crate) fn raftery(&self, explicit: Option<&Path>) -> Result<PathBuf> {
+        locate_program(explicit, "RAFTERY_BIN_DIR", "raftery", "--raftery")
+    }
+
     pub(crate) fn slowfs(&self, explicit: Option<&Path>) -> Result<PathBuf> {
         locate_program(explicit, "RAFTERY_BIN_DIR", "slowfs", "--slowfs")
     }

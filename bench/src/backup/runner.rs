@@ -1,0 +1,78 @@
+//! Runs `raftery backup run` with a new directory as its destination.
+
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use raftery_rig::ports::free_port;
+use raftery_rig::process::Process;
+use raftery_rig::{http, wait};
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::cli::BackupArgs;
+use crate::cluster::Cluster;
+use crate::programs::Programs;
+
+const START_TIMEOUT: Duration = Duration::from_secs(300);
+
+pub(super) struct BackupProcess {
+    pub(super) process: Process,
+    status_url: String,
+    _directory: TempDir,
+}
+
+impl BackupProcess {
+    pub(super) fn start(
+        args: &BackupArgs,
+        programs: &Programs,
+        cluster: &Cluster,
+        flags: &[&str],
+    ) -> Result<Self> {
+        let directory = tempfile::tempdir_in(programs.directory())?;
+        let address = format!("127.0.0.1:{}", free_port());
+        let mut command = Command::new(programs.raftery(args.raftery.as_deref())?);
+        for (name, _) in std::env::vars_os() {
+            if name.to_string_lossy().starts_with("ETCDCTL_") {
+                command.env_remove(name);
+            }
+        }
+        command
+            .args(["backup", "run"])
+            .arg(std::path::absolute(directory.path().join("backup"))?);
+        command
+            .args(["--interval=10s", "--listen", &address])
+            .args(flags);
+        command.arg("--scratch-dir").arg(directory.path());
+        command.env("ETCDCTL_ENDPOINTS", cluster.endpoints().join(","));
+        Ok(Self {
+            process: Process::start("the backup", &command, &directory.path().join("log"))?,
+            status_url: format!("http://{address}/status"),
+            _directory: directory,
+        })
+    }
+
+    /// Fails if the backup reports an error.
+    pub(super) async fn status(&self) -> Result<Value> {
+        let page = http::get(&self.status_url).await;
+        let (_, page) = page.with_context(|| self.process.last_log_lines())?;
+        let status: Value = serde_json::from_str(&page)?;
+        ensure!(
+            status["errors"][0].is_null(),
+            "the backup fails: {}",
+            status["errors"]
+        );
+        Ok(status)
+    }
+
+    /// Waits until a field of the status has a value.
+    pub(super) async fn wait_for(&self, field: &str) -> Result<()> {
+        let has_value = async || {
+            let status = self.status().await?;
+            ensure!(!status[field].is_null(), "the status is {status}");
+            Ok(())
+        };
+        let what = format!("the backup's status has {field}");
+        wait::until(&what, START_TIMEOUT, has_value).await.map(drop)
+    }
+}
