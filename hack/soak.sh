@@ -32,6 +32,11 @@ snapshots  snapshots::round_trips::             figure:                 1,000 hi
 etcd-data  snapshots::directories::             figure:                 the data directories of etcd 3.4 to 3.7 are imported
 etcd-users snapshots::users::                   figure:                 users and roles go from etcd 3.4 to 3.7 to Raftery, and back
 snapshot-speed snapshots::speed::               figure:                 2,000 MB, or MEGABYTES, and a tenth go in and out, beside etcd
+move       live_move::kubernetes::              figure:                 kube-apiserver and 1,000 MB, or MEGABYTES, move from a running etcd under 1,000 writes a second
+move-faults live_move::interruptions::          test.result.*ok..[1-9]  moves between clusters of three are interrupted at each step
+move-etcds live_move::contents::                figure:                 history, leases and users move from a running etcd 3.4 to 3.7
+restores   backups::kills::                     figure:                 1,000 restores while backup processes, members and the S3 server are killed
+backup-etcds backups::etcd::                    figure:                 backups of etcd 3.4 to 3.7 are restored into etcd and into Raftery
 patroni    patroni_fails_over                   figure:                 Patroni and two PostgreSQL servers: our leader is killed ten times, then the primary
 logins     logins::                             promised|figure:        5,000 logins at once, a flood of wrong passwords, 200 declared users
 etcdctl    etcdctl_prints                       1.passed                        etcdctl, with its own test of performance
@@ -186,6 +191,12 @@ operator-upgrade() { tests_with_release "${RELEASE:-c1f489c}" 'test(/^released::
 # Upgrades the chart of e2a9e84, and takes its running example over.
 takeover() { tests_with_release e2a9e84 'test(/^takeover::/)'; }
 
+# A namespace with 1,000 MB is deleted, and its manifest is applied again.
+disaster() {
+  step "installing MinIO" hack/tools/conda.sh minio
+  RAFTERY_SOAK=1 some_kubernetes_tests 'test(backup::the_same_manifest)'
+}
+
 mongodb-volume() {
   RAFTERY_SOAK=1 step "MongoDB's volume is fed three times its size" "${cargo_tests[@]}" --test mongodb -- --ignored --show-output volume::
   grep '^figure: ' "$STEP_LOG" || die "mongodb-volume: the test didn't run"
@@ -194,7 +205,7 @@ mongodb-volume() {
 cargo-install() { step "cargo install --git" tests/release/cargo-install.sh; }
 
 others="simulator fuzz fuzz-files fuzz-json walks founders fleet kubernetes kubernetes-etcd store store-kills cargo-install"
-others+=" mongodb-volume ipv6 dual-stack dns-cache operator-upgrade takeover store-move"
+others+=" mongodb-volume ipv6 dual-stack dns-cache operator-upgrade takeover disaster store-move"
 names="$(awk 'NF { print $1 }' <<< "$cases") $others"
 chosen=${CASE:-$names}
 for name in $chosen; do
@@ -214,8 +225,8 @@ step "building the tests" "${processes[@]}" --no-run
 for name in $chosen; do
   case $name in
     simulator | fuzz* | walks | founders | fleet | kubernetes* | store* | cargo-install) "$name" ;;
-    mongodb-volume | ipv6 | dual-stack | dns-cache | operator-upgrade | takeover) "$name" ;;
-    snapshots | etcd-data | etcd-users)
+    mongodb-volume | ipv6 | dual-stack | dns-cache | operator-upgrade | takeover | disaster) "$name" ;;
+    snapshots | backup-etcds | etcd-data | etcd-users | move-etcds)
       step "providing etcd 3.4, 3.5 and 3.6" hack/tools/older-etcds.sh
       long_form "$name"
       ;;

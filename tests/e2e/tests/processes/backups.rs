@@ -1,0 +1,84 @@
+//! Continuous backups, with the program `raftery` and real servers.
+//!
+//! [`program`] runs the commands, [`state`] reads what they restore, [`model`] writes random data, and [`story`]
+//! records a small backup. The other modules are tests.
+
+mod damage;
+mod etcd;
+mod histories;
+mod kills;
+mod listings;
+mod model;
+mod outages;
+mod program;
+mod running;
+mod samples;
+mod state;
+mod story;
+
+use std::net::Ipv4Addr;
+use std::ops::Range;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use raftery_e2e::bare::Cluster;
+use raftery_e2e::ports::free_port;
+use raftery_e2e::s3::S3Server;
+use tempfile::TempDir;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+const BUMP: i64 = 1_000_000_000;
+/// The interval of most tests.
+const QUICK: &str = "--interval=200ms";
+
+/// Creates members that elect a leader soon and hash passwords quickly.
+fn quick_cluster(size: usize) -> Result<Cluster> {
+    let mut cluster = Cluster::new(size)?;
+    cluster.set("heartbeat-interval", "50");
+    cluster.set("election-timeout", "500");
+    cluster.set("bcrypt-cost", "4");
+    Ok(cluster)
+}
+
+async fn single() -> Result<Cluster> {
+    let mut cluster = quick_cluster(1)?;
+    cluster.start().await?;
+    Ok(cluster)
+}
+
+/// Returns one member that waits for an import.
+async fn waiting() -> Result<Cluster> {
+    let mut cluster = quick_cluster(1)?;
+    crate::snapshots::start_waiting(&mut cluster).await?;
+    Ok(cluster)
+}
+
+/// The server must be dropped before its directory, as it is when both are bound by one `let`.
+async fn s3() -> Result<(TempDir, S3Server)> {
+    let directory = tempfile::tempdir()?;
+    let address = (Ipv4Addr::LOCALHOST, free_port()).into();
+    let server = S3Server::start(address, directory.path()).await?;
+    Ok((directory, server))
+}
+
+/// Puts one key for each number, and returns the last revision.
+async fn put(cluster: &Cluster, numbers: Range<u32>) -> Result<i64> {
+    let (mut client, mut revision) = (cluster.nodes[0].client().await?, 0);
+    for number in numbers {
+        let answer = client
+            .put(format!("key/{number}"), number.to_string(), None)
+            .await?;
+        revision = answer.header().context("no header")?.revision();
+    }
+    Ok(revision)
+}
+
+/// Fails unless a command has failed with all these texts in its message.
+#[track_caller]
+fn assert_refused<T: std::fmt::Debug>(result: Result<T>, texts: &[&str]) {
+    let error = format!("{:#}", result.expect_err("the command has succeeded"));
+    assert!(
+        texts.iter().all(|text| error.contains(text)),
+        "expected {texts:?} in: {error}"
+    );
+}
