@@ -21,6 +21,7 @@ use std::pin::pin;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use raftery_proto::etcdserverpb::AlarmType;
 use raftery_proto::imports::MoveState;
 use raftery_proto::imports::move_state::Phase;
 use serde::Serialize;
@@ -131,6 +132,14 @@ pub async fn abort(plan: &Plan, place: &Workplace) -> Result<()> {
         .context("the target serves clients, so the move can't be taken back. Keep etcd stopped")?;
     target.expect_source(source_id)?;
     Fence::new(&source, &target).take_back().await?;
+    let alarms = fence::alarms(&source).await?.alarms;
+    if let Some(other) = alarms.iter().find(|it| it.alarm() == AlarmType::Corrupt) {
+        bail!(
+            "this move is taken back, but etcd has another alarm CORRUPT, for {:x}. If a move to that cluster has \
+             fenced it, abort that move",
+            other.member_id
+        );
+    }
     place.note("etcd takes writes. If the switch command has run, point the clients at etcd again");
     Ok(())
 }

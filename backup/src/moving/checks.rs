@@ -13,7 +13,7 @@ use raftery_proto::etcdserverpb::{
 };
 use raftery_proto::imports::MoveState;
 use raftery_proto::imports::move_state::Phase;
-use raftery_tls::Http;
+use raftery_tls::{Http, Remote};
 use serde::Serialize;
 use tokio::time::timeout;
 
@@ -55,15 +55,9 @@ pub async fn check(plan: &Plan, place: &Workplace) -> Findings {
             .await;
         findings.unless_failed(checked);
     }
-    for url in plan.target_urls.iter().filter(|_| target.is_some()) {
-        let checked = findings.check_certificate(plan, url).await;
-        findings.unless_failed(checked.map_err(|error| {
-            anyhow!(
-                "{error:#}. If the clients will get other settings, add --skip-certificate-check"
-            )
-        }));
+    if target.is_some() {
+        findings.check_target_members(plan).await;
     }
-    findings.warnings.dedup();
     findings
 }
 
@@ -228,43 +222,59 @@ impl Findings {
         }
     }
 
-    /// The settings for etcd stand in for those of its clients.
-    async fn check_certificate(&mut self, plan: &Plan, url: &Endpoint) -> Result<()> {
-        let (source, name) = (&plan.source.all[0], url.name());
-        let tls = match (&source.tls, &url.tls) {
-            (None, None) => return Ok(()),
-            (Some(tls), Some(_)) => tls,
-            (None, Some(_)) => bail!("{name} has TLS, but the clients of etcd use none"),
-            (Some(_), None) => bail!("{name} has no TLS, but the clients of etcd use it"),
-        };
-        let failed =
-            || format!("a client with the CA and the certificate for etcd can't use {name}");
-        let as_client = Endpoint {
-            tls: Some(tls.clone()),
-            ..url.clone()
-        };
-        as_client
-            .connect(Purpose::Import)
-            .await
-            .with_context(failed)?;
-        let handshake = tls.connect(
-            url.dial().await.with_context(failed)?,
-            url.url.host().unwrap_or_default(),
-            Http::V2,
-        );
-        let (_, server) = timeout(CALL_TIMEOUT, handshake)
-            .await
-            .with_context(failed)?
-            .with_context(failed)?;
-        let hosts = BTreeSet::from_iter(plan.source.all.iter().filter_map(|it| it.url.host()));
-        let missing = Vec::from_iter(
-            hosts
-                .into_iter()
-                .filter(|host| !server.certificate().names_host(host)),
-        );
-        if !missing.is_empty() {
-            self.warnings.push(format!("the target's certificates aren't valid for {}; clients that use such a name will fail", missing.join(", ")));
+    /// After the switch, clients may reach any member of the target.
+    async fn check_target_members(&mut self, plan: &Plan) {
+        let members = (0..plan.target.count()).map(|member| plan.target.connect(member));
+        let failures = join_all(members).await.into_iter().filter_map(Result::err);
+        let failures = Vec::from_iter(failures);
+        if !failures.is_empty() {
+            return self.obstacles.extend(failures);
         }
-        Ok(())
+        let mut servers = Vec::new();
+        for url in &plan.target_urls {
+            let server = server_as_clients_see_it(plan, url).await.map_err(|error| {
+                anyhow!("{error:#}. If the clients will get other settings, add --skip-certificate-check")
+            });
+            servers.extend(self.unless_failed(server).flatten());
+        }
+        let hosts = BTreeSet::from_iter(plan.source.all.iter().filter_map(|it| it.url.host()));
+        let is_named = |host: &str| servers.iter().any(|it| it.certificate().names_host(host));
+        let missing = Vec::from_iter(hosts.into_iter().filter(|host| !is_named(host)));
+        if !servers.is_empty() && !missing.is_empty() {
+            self.warnings.push(format!(
+                "the target's certificates aren't valid for {}; clients that use such a name will fail",
+                missing.join(", ")
+            ));
+        }
     }
+}
+
+/// The settings for etcd stand in for those of its clients. Returns `None` without TLS.
+async fn server_as_clients_see_it(plan: &Plan, url: &Endpoint) -> Result<Option<Remote>> {
+    let (source, name) = (&plan.source.all[0], url.name());
+    let tls = match (&source.tls, &url.tls) {
+        (None, None) => return Ok(None),
+        (Some(tls), Some(_)) => tls,
+        (None, Some(_)) => bail!("{name} has TLS, but the clients of etcd use none"),
+        (Some(_), None) => bail!("{name} has no TLS, but the clients of etcd use it"),
+    };
+    let failed = || format!("a client with the CA and the certificate for etcd can't use {name}");
+    let as_client = Endpoint {
+        tls: Some(tls.clone()),
+        ..url.clone()
+    };
+    as_client
+        .connect(Purpose::Import)
+        .await
+        .with_context(failed)?;
+    let handshake = tls.connect(
+        url.dial().await.with_context(failed)?,
+        url.url.host().unwrap_or_default(),
+        Http::V2,
+    );
+    let (_, server) = timeout(CALL_TIMEOUT, handshake)
+        .await
+        .with_context(failed)?
+        .with_context(failed)?;
+    Ok(Some(server))
 }

@@ -78,7 +78,7 @@ impl<'a> Copier<'a> {
                 .report("Sending the snapshot", Unit::Bytes, done.min(total), total);
         };
         self.send(records, file.compact_revision()?, report).await?;
-        self.reached.set(file.revision()?);
+        self.reached.set(self.target.position().0);
         Ok(())
     }
 

@@ -34,7 +34,11 @@ impl<'a> Fence<'a> {
 
     /// Makes sure that the target can't open, and then lifts the fence.
     pub(super) async fn take_back(&self) -> Result<()> {
-        self.target.cancel().await?;
+        let cancelled = self.target.cancel().await;
+        // Without a seal it can't open anyway, so a target that has failed doesn't keep etcd fenced.
+        if !self.target.is_unsealed() {
+            cancelled?;
+        }
         self.set("lift the fence", AlarmAction::Deactivate).await
     }
 
@@ -95,10 +99,11 @@ impl<'a> Fence<'a> {
         }
     }
 
-    /// The switch command may point the addresses of etcd at the target.
+    /// The switch command may point the addresses of etcd at the target. etcd 3.4 names no cluster in its
+    /// answers about alarms.
     fn expect_source(&self, cluster_id: u64) -> Result<()> {
         ensure!(
-            [0, cluster_id].contains(&self.target.source_id()),
+            cluster_id == 0 || [0, cluster_id].contains(&self.target.source_id()),
             "--from now leads to another cluster, {cluster_id:x}"
         );
         Ok(())

@@ -27,6 +27,10 @@ pub(super) async fn run(
     seal: &MoveState,
     silence: Silence,
 ) -> Result<Duration> {
+    // The seal may have taken long, and a quick command would outrun the guard.
+    if let Some(breach) = fence.breach(seal).await? {
+        return cancel(fence, breach).await;
+    }
     let switch = async {
         let began = Instant::now();
         // Standard output is kept for the result of the move.
@@ -43,11 +47,14 @@ pub(super) async fn run(
         let taken = began.elapsed();
         await_silence(place, silence).await.map(|()| taken)
     };
-    let breach = tokio::select! {
-        result = switch => return result,
-        Err(breach) = guard(fence, seal) => breach,
-    };
-    // The target may lack writes, so it must not stay sealed even if etcd stops now.
+    tokio::select! {
+        result = switch => result,
+        Err(breach) = guard(fence, seal) => cancel(fence, breach).await,
+    }
+}
+
+/// After a breach the target may lack writes, so it must not stay sealed even if etcd stops now.
+async fn cancel<T>(fence: &Fence<'_>, breach: &'static str) -> Result<T> {
     let cancelled = fence.cancel().await;
     cancelled.with_context(|| format!("{breach}. Do not use --finish"))?;
     bail!(breach)

@@ -27,6 +27,8 @@ pub(super) struct Target {
     state: RefCell<MoveState>,
     /// Set before a Hold is sent, so that a failure afterwards takes the fence back.
     has_held: Cell<bool>,
+    /// Set while this process has begun an attempt, and has sent no Seal for it.
+    is_unsealed: Cell<bool>,
 }
 
 impl Target {
@@ -37,6 +39,7 @@ impl Target {
             session,
             source_id: Cell::new(state.source_id),
             has_held: Cell::new(matches!(state.phase(), Phase::Holding | Phase::Sealed)),
+            is_unsealed: Cell::new(false),
             state: RefCell::new(state),
         }))
     }
@@ -58,6 +61,10 @@ impl Target {
 
     pub(super) fn has_held(&self) -> bool {
         self.has_held.get()
+    }
+
+    pub(super) fn is_unsealed(&self) -> bool {
+        self.is_unsealed.get()
     }
 
     /// Fails if the target has begun a move from another cluster.
@@ -113,6 +120,7 @@ impl Target {
     pub(super) async fn hold(&self) -> Result<u64> {
         self.has_held.set(true);
         self.step(0, Step::Hold(pb::Hold {}), |_| false).await?;
+        self.is_unsealed.set(true);
         Ok(self.state.borrow().attempt)
     }
 
@@ -129,6 +137,7 @@ impl Target {
             self.step(attempt, Step::Leases(pb::Leases { leases }), |_| false)
                 .await?;
         }
+        self.is_unsealed.set(false);
         let seal = pb::Seal {
             after,
             leases: leases.len() as u32,

@@ -37,6 +37,9 @@ pub trait Services: Clone + Send + Sync + 'static {
     /// Returns the node if this is the client port.
     fn client_handle(&self) -> Option<&Handle>;
 
+    /// Returns true if the client of a request should connect again, since its address may lead elsewhere by now.
+    fn sends_away(&self, path: &str) -> bool;
+
     /// Answers a request.
     fn call(
         &self,

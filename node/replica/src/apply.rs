@@ -357,6 +357,8 @@ impl ApplyTask {
         );
         if self.shared.is_importing() || state.cluster.is_importing() {
             let holds = state.cluster.holds_clients();
+            let is_taken_back = state.cluster.is_move_taken_back();
+            self.shared.set_taken_back(is_taken_back);
             let replace = |old: &mut bool| std::mem::replace(old, holds) != holds;
             self.shared.holds_clients().send_if_modified(replace);
             self.shared.set_importing(state.cluster.is_importing());

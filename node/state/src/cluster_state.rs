@@ -172,6 +172,15 @@ impl ClusterState {
                 .is_some_and(|it| it.phase != MovePhase::Copying)
     }
 
+    /// Returns true if an attempt to finish a move was cancelled, and no other has begun.
+    #[must_use]
+    pub fn is_move_taken_back(&self) -> bool {
+        self.is_importing()
+            && self
+                .live_move()
+                .is_some_and(|it| it.phase == MovePhase::Copying && it.attempt > 0)
+    }
+
     /// Applies the change of the log entry `at`.
     ///
     /// # Errors

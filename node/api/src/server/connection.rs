@@ -4,7 +4,7 @@ use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use axum::http::Request;
@@ -30,8 +30,10 @@ use crate::server::request_body::REQUEST_HEAD_BYTES_MAX;
 
 /// Time in which open connections may finish their requests when the node shuts down.
 const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_secs(1);
-/// Time in which a client may finish its requests when its certificate is no longer trusted.
+/// Time in which a client may finish its requests when it is no longer trusted, or is sent away.
 const DISTRUST_GRACE_PERIOD: Duration = Duration::from_secs(5);
+/// No younger connection is sent away, so that a client that comes back causes few handshakes.
+const SEND_AWAY_AFTER: Duration = Duration::from_secs(1);
 /// Time in which a client must complete its TLS handshake and show which version of HTTP it speaks.
 const OPENING_TIME_MAX: Duration = Duration::from_secs(10);
 /// With HTTP/1.1, time from one answer to the end of the next request's head.
@@ -162,7 +164,11 @@ impl<S: Services> Server<S> {
         let link = (connection.first != HTTP2_PREFACE[..])
             .then(|| Http1Link::new(self.handshakes.is_some(), close.clone()));
         connection.http1.clone_from(&link);
+        let (opened_at, send_away) = (Instant::now(), close.clone());
         let service = service_fn(move |mut request: Request<Incoming>| {
+            if services.sends_away(request.uri().path()) && opened_at.elapsed() > SEND_AWAY_AFTER {
+                send_away.cancel();
+            }
             if let Some(link) = &link {
                 request.extensions_mut().insert(link.clone());
             }

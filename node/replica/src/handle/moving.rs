@@ -65,6 +65,13 @@ impl Handle {
         running.is_some_and(|it| it.shared.is_importing() && *it.shared.holds_clients().borrow())
     }
 
+    /// Returns true if an attempt to finish a move was cancelled, and no other has begun.
+    #[must_use]
+    pub fn is_move_taken_back(&self) -> bool {
+        let running = self.running_cell().get();
+        running.is_some_and(|it| it.shared.is_taken_back())
+    }
+
     /// Waits until the attempt to finish a move has ended.
     ///
     /// # Errors
