@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::http::Method;
 use k8s_openapi::ByteString;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use raftery_plan::ClusterId;
 use raftery_walks::Model;
 use serde_json::{Value, from_value, json};
 
@@ -53,6 +54,7 @@ async fn run(world: &mut World, model: &Model, report: Option<Value>) {
             let own = seen.node.as_mut().and_then(|node| node.identity.as_mut());
             own.unwrap().auth.get_or_insert_default();
         }
+        it.plan.notes.cluster_id = Some(ClusterId(0xa));
         it.certificates = pass.plan_certificates(&it.desired, &it.snapshot);
         let mut seen = it.backup.planned.map(|(_, seen)| seen);
         if let (Some(seen), Some(report)) = (&mut seen, &report) {
@@ -175,8 +177,11 @@ async fn a_backup_comes_and_goes_without_touching_the_members() {
 async fn the_condition_follows_the_pod_and_the_figures_outlast_it() {
     let mut world = World::with_demo(&json!({"backup": {"url": URL}})).await;
     let model = Model::founded(3);
+    let mut of_predecessor = following(1, &[]);
+    of_predecessor["history"] = json!("0001-000000000000000b");
     for (report, reason, words) in [
         (json!({"phase": "Starting"}), "Starting", URL),
+        (of_predecessor, "Starting", URL),
         (following(80, &[]), "Current", URL),
         (following(81, &[]), "Lagging", "more than 80 s"),
         (
