@@ -546,5 +546,8 @@ mod state_import_test;
 #[path = "state_leases_test.rs"]
 mod state_leases_test;
 #[cfg(test)]
+#[path = "state_move_test.rs"]
+mod state_move_test;
+#[cfg(test)]
 #[path = "state_test.rs"]
 mod state_test;

@@ -8,7 +8,7 @@ use super::state_test::write;
 use super::*;
 use crate::auth::{AUTH_BYTES_MAX, Auth, TokenKey, UserTable};
 use crate::leases::LEASE_TTL_MAX_S;
-use crate::live_move::{MovePhase, position};
+use crate::live_move::position;
 
 const SEEDS: u64 = 150;
 const SOURCE_ID: u64 = 0xe7cd;
@@ -167,7 +167,10 @@ fn moves_with_crashes_compactions_and_cancellations_equal_their_source() {
         let member = Member::new().follow(&log, rng);
         member.state.store.check_invariants();
         assert!(member.state.cluster.settings.is_open, "seed {seed}");
-        assert_eq!(member.hash(), original.hash(), "seed {seed}");
+        // A compaction at revision 0 removes nothing, and a move doesn't copy it.
+        let hashes = [&member, &original].map(Member::hash);
+        let hashes = hashes.map(|it| (it.hash, it.revision, it.compact_revision.max(0)));
+        assert_eq!(hashes[0], hashes[1], "seed {seed}");
         assert_eq!(member.leases(), original.leases(), "seed {seed}");
         let auth = Auth::default().import(users(60), KEY).unwrap();
         assert_eq!(*member.state.cluster.auth, auth, "seed {seed}");
@@ -317,11 +320,11 @@ fn users_take_effect_only_when_the_cluster_opens() {
     assert_eq!(*member.state.cluster.auth, Auth::default());
 
     member.take(MoveStep::Cancel).unwrap();
-    let phase = &member.state.cluster.live_move().unwrap().phase;
-    assert_eq!(*phase, MovePhase::Copying);
+    assert!(member.state.cluster.is_move_taken_back());
     for step in [MoveStep::Hold, seal(3, START, 0), finish(3)] {
         member.take(step).unwrap();
     }
+    assert!(!member.state.cluster.is_move_taken_back());
     assert_eq!(member.state.cluster.auth.user_names().count(), 0);
 }
 

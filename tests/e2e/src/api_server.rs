@@ -5,8 +5,11 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Result;
+use kube::config::KubeConfigOptions;
+use serde_json::json;
 
 use crate::environment::tool;
+use crate::pki::Credentials;
 use crate::ports::free_port;
 use crate::process::{Process, run};
 use crate::wait;
@@ -24,6 +27,15 @@ pub struct ApiServer {
 impl ApiServer {
     /// Starts a server that keeps its objects at these etcd URLs, and its files in `directory`.
     pub async fn start(directory: &Path, store_urls: &[String]) -> Result<Self> {
+        Self::start_with(directory, store_urls, None).await
+    }
+
+    /// Like `start`. `https` URLs need credentials.
+    pub async fn start_with(
+        directory: &Path,
+        store_urls: &[String],
+        credentials: Option<&Credentials>,
+    ) -> Result<Self> {
         std::fs::create_dir_all(directory)?;
         let (port, token) = (free_port(), format!("{:x}", fastrand::u128(..)));
         let user = format!("{token},admin,admin,system:masters\n");
@@ -49,6 +61,10 @@ impl ApiServer {
             "--endpoint-reconciler-type=none",
             "--service-account-issuer=https://kubernetes.default.svc",
         ]);
+        if let Some(Credentials { ca, cert, key }) = credentials {
+            let files = [("ca", ca), ("cert", cert), ("key", key)];
+            command.args(files.map(|(flag, at)| format!("--etcd-{flag}file={}", at.display())));
+        }
         let process = Process::start("kube-apiserver", &command, &directory.join("log"))?;
         let directory = directory.to_owned();
         let server = Self {
@@ -62,6 +78,24 @@ impl ApiServer {
         })
         .await?;
         Ok(server)
+    }
+
+    /// Returns a client for this server.
+    pub async fn client(&self) -> Result<kube::Client> {
+        let cluster = json!({
+            "server": format!("https://127.0.0.1:{}", self.port),
+            "certificate-authority": self.directory.join("certificates/apiserver.crt"),
+        });
+        let file = serde_json::from_value(json!({
+            "clusters": [{ "name": "own", "cluster": cluster }],
+            "users": [{ "name": "own", "user": { "token": self.token } }],
+            "contexts": [{ "name": "own", "context": { "cluster": "own", "user": "own" } }],
+            "current-context": "own",
+        }))?;
+        let options = KubeConfigOptions::default();
+        let mut config = kube::Config::from_custom_kubeconfig(file, &options).await?;
+        config.proxy_url = None;
+        Ok(config.try_into()?)
     }
 
     /// Returns a kubectl command for this server.

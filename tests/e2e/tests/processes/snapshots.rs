@@ -5,15 +5,15 @@
 
 mod directories;
 mod dropped_users;
-mod etcds;
-mod history;
+pub(crate) mod etcds;
+pub(crate) mod history;
 mod interruptions;
 mod recovery;
 mod refusals;
 mod round_trips;
 mod speed;
 mod users;
-mod view;
+pub(crate) mod view;
 
 use std::path::Path;
 use std::process::Command;
@@ -35,7 +35,7 @@ async fn start(cluster: &mut Cluster) -> Result<()> {
 }
 
 /// Starts all nodes with `--wait-for-import`, and waits until they do so.
-async fn start_waiting(cluster: &mut Cluster) -> Result<()> {
+pub(crate) async fn start_waiting(cluster: &mut Cluster) -> Result<()> {
     cluster.set("wait-for-import", "true");
     cluster.nodes.iter_mut().try_for_each(Node::start)?;
     for node in &cluster.nodes {
@@ -63,7 +63,7 @@ async fn import(node: &Node, path: &Path, flags: &[&str]) -> Result<String> {
 }
 
 /// Returns a command that ignores the caller's settings for other clusters.
-fn isolated(program: &Path) -> Command {
+pub(crate) fn isolated(program: &Path) -> Command {
     let mut command = Command::new(program);
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("ETCDCTL_") {
@@ -78,7 +78,7 @@ async fn run(command: Command) -> Result<String> {
 }
 
 /// Returns a channel for the generated clients, whose answers can be compared.
-fn channel(node: &Node) -> Result<Channel> {
+pub(crate) fn channel(node: &Node) -> Result<Channel> {
     let endpoint = Endpoint::from_shared(node.client_url())?;
     Ok(endpoint.timeout(TIMEOUT).connect_lazy())
 }

@@ -11,13 +11,13 @@ use serde_json::Value;
 use super::{TIMEOUT, isolated, run, start};
 
 /// One version of etcd's programs.
-pub(super) struct Etcd {
-    pub(super) version: &'static str,
+pub(crate) struct Etcd {
+    pub(crate) version: &'static str,
     directory: PathBuf,
 }
 
 impl Etcd {
-    pub(super) fn pinned() -> Result<Self> {
+    pub(crate) fn pinned() -> Result<Self> {
         let program = environment::tool("etcdutl")?;
         Ok(Self {
             version: "3.7",
@@ -26,7 +26,7 @@ impl Etcd {
     }
 
     /// Returns the pinned version, after the earlier ones in a soak.
-    pub(super) async fn all() -> Result<Vec<Self>> {
+    pub(crate) async fn all() -> Result<Vec<Self>> {
         let mut all = Vec::new();
         if environment::is_soak() {
             let script = environment::checkout("hack/tools/older-etcds.sh");
@@ -41,12 +41,12 @@ impl Etcd {
     }
 
     /// Whether a compaction keeps the deletes of its own revision, as Raftery does. Debian's 3.4 drops them.
-    pub(super) fn compacts_like_raftery(&self) -> bool {
+    pub(crate) fn compacts_like_raftery(&self) -> bool {
         self.version != "3.4"
     }
 
     /// Creates members without starting them.
-    pub(super) fn cluster(&self, size: usize) -> Result<Cluster> {
+    pub(crate) fn cluster(&self, size: usize) -> Result<Cluster> {
         let mut cluster = Cluster::running(Program::Etcd, size)?;
         for node in &mut cluster.nodes {
             node.executable = Some(self.directory.join("etcd"));
@@ -55,7 +55,7 @@ impl Etcd {
     }
 
     /// Starts one member that is quick and not durable, empty or with the data of a snapshot.
-    pub(super) async fn single(&self, snapshot: Option<&Path>) -> Result<Cluster> {
+    pub(crate) async fn single(&self, snapshot: Option<&Path>) -> Result<Cluster> {
         let mut cluster = self.cluster(1)?;
         cluster.set("heartbeat-interval", "5");
         cluster.set("election-timeout", "50");
@@ -70,7 +70,7 @@ impl Etcd {
     }
 
     /// Runs `etcdctl snapshot save`.
-    pub(super) async fn save(&self, node: &Node, file: &Path) -> Result<()> {
+    pub(crate) async fn save(&self, node: &Node, file: &Path) -> Result<()> {
         let mut command = isolated(&self.directory.join("etcdctl"));
         command.args(["--endpoints", &node.client_url(), "snapshot", "save"]);
         command.arg(file);
@@ -78,7 +78,7 @@ impl Etcd {
     }
 
     /// Runs `etcdutl snapshot status`, which checks all pages of the file.
-    pub(super) async fn status(&self, file: &Path) -> Result<Value> {
+    pub(crate) async fn status(&self, file: &Path) -> Result<Value> {
         let mut command = isolated(&self.directory.join("etcdutl"));
         command.args(["snapshot", "status", "--write-out=json"]);
         command.arg(file);
@@ -86,7 +86,7 @@ impl Etcd {
     }
 
     /// Writes the data directories of all nodes with `etcdutl snapshot restore`.
-    pub(super) async fn restore(
+    pub(crate) async fn restore(
         &self,
         file: &Path,
         cluster: &Cluster,
@@ -112,7 +112,7 @@ impl Etcd {
 
 /// Stops the members with SIGTERM, once each has applied all writes. The leader is the last one, because it would
 /// wait for a successor.
-pub(super) async fn stop(nodes: &mut [Node]) -> Result<()> {
+pub(crate) async fn stop(nodes: &mut [Node]) -> Result<()> {
     let mut order = Vec::new();
     for node in nodes {
         node.serves(TIMEOUT).await?;

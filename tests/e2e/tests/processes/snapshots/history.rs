@@ -13,7 +13,7 @@ const KEYS: u8 = 24;
 const TTL_MIN_S: i64 = 3_600;
 
 /// Sends puts, deletes, transactions, compactions, and grants and revokes leases.
-pub(super) async fn write_random(node: &Node, seed: u64) -> Result<()> {
+pub(crate) async fn write_random(node: &Node, seed: u64) -> Result<()> {
     let mut client = node.client().await?;
     let listed = client.leases().await?;
     let mut leases: Vec<i64> = listed.leases().iter().map(|lease| lease.id()).collect();
@@ -31,7 +31,7 @@ pub(super) async fn write_random(node: &Node, seed: u64) -> Result<()> {
 }
 
 /// Puts `count` keys with this prefix and random values of half a MiB. Returns the last revision.
-pub(super) async fn write_large(node: &Node, prefix: &str, count: usize) -> Result<i64> {
+pub(crate) async fn write_large(node: &Node, prefix: &str, count: usize) -> Result<i64> {
     let (mut client, mut value) = (node.client().await?, vec![0; 512 << 10]);
     let mut last = 0;
     for number in 0..count {
@@ -45,12 +45,12 @@ pub(super) async fn write_large(node: &Node, prefix: &str, count: usize) -> Resu
     Ok(last)
 }
 
-pub(super) fn revision_of(put: &PutResponse) -> Result<i64> {
+pub(crate) fn revision_of(put: &PutResponse) -> Result<i64> {
     Ok(put.header().context("no header")?.revision())
 }
 
 /// Compacts, and waits until etcd has removed the history from its file.
-pub(super) async fn compact(client: &mut Client, revision: i64) -> Result<()> {
+pub(crate) async fn compact(client: &mut Client, revision: i64) -> Result<()> {
     let physically = CompactionOptions::new().with_physical();
     client.compact(revision, Some(physically)).await?;
     Ok(())

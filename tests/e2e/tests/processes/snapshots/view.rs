@@ -30,14 +30,14 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A short description of all keys and their history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Digest {
-    pub(super) revision: i64,
-    pub(super) compact_revision: i64,
+pub(crate) struct Digest {
+    pub(crate) revision: i64,
+    pub(crate) compact_revision: i64,
     hash: u32,
 }
 
 impl Digest {
-    pub(super) async fn of(node: &Node) -> Result<Self> {
+    pub(crate) async fn of(node: &Node) -> Result<Self> {
         // After a linearizable read, the member has applied all writes.
         node.client().await?.get("any", None).await?;
         // With the number of the newest revision, etcd may answer with the hash from before a compaction.
@@ -54,7 +54,7 @@ impl Digest {
     }
 
     /// Fails unless all these members have this digest.
-    pub(super) async fn check(self, nodes: &[Node]) -> Result<()> {
+    pub(crate) async fn check(self, nodes: &[Node]) -> Result<()> {
         for node in nodes {
             let found = Self::of(node).await?;
             ensure!(
@@ -68,18 +68,18 @@ impl Digest {
 }
 
 /// The answers to reads, watches and questions about leases.
-pub(super) struct View {
-    pub(super) digest: Digest,
+pub(crate) struct View {
+    pub(crate) digest: Digest,
     /// All keys at some revisions.
     ranges: BTreeMap<i64, Vec<KeyValue>>,
     /// All events from the compact revision on.
-    pub(super) events: Vec<Event>,
+    pub(crate) events: Vec<Event>,
     /// The granted time to live and the keys of each lease.
-    pub(super) leases: BTreeMap<i64, (i64, Vec<Bytes>)>,
+    pub(crate) leases: BTreeMap<i64, (i64, Vec<Bytes>)>,
 }
 
 impl View {
-    pub(super) async fn of(node: &Node) -> Result<Self> {
+    pub(crate) async fn of(node: &Node) -> Result<Self> {
         let (digest, channel) = (Digest::of(node).await?, channel(node)?);
         let (oldest, newest) = (digest.compact_revision.max(1), digest.revision);
         let mut ranges = BTreeMap::new();
@@ -109,12 +109,12 @@ impl View {
     }
 
     /// The keys at the newest revision.
-    pub(super) fn keys(&self) -> &[KeyValue] {
+    pub(crate) fn keys(&self) -> &[KeyValue] {
         &self.ranges[&self.digest.revision]
     }
 
     /// Fails unless all these members give the same answers.
-    pub(super) async fn check(&self, nodes: &[Node]) -> Result<()> {
+    pub(crate) async fn check(&self, nodes: &[Node]) -> Result<()> {
         for node in nodes {
             let (found, name) = (Self::of(node).await?, &node.name);
             let (has, expected) = (found.digest, self.digest);
@@ -166,7 +166,7 @@ async fn range(channel: &Channel, revision: i64) -> tonic::Result<Vec<KeyValue>>
 }
 
 /// Watches all keys from a revision on. `asks_for_progress` makes the server report when it has sent all events.
-pub(super) async fn watch(
+pub(crate) async fn watch(
     channel: &Channel,
     start_revision: i64,
     asks_for_progress: bool,
