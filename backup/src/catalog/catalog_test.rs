@@ -24,19 +24,32 @@ fn at(second: i64) -> Timestamp {
 fn objects(history: HistoryId, list: &str) -> Vec<Object> {
     let object = |text: &str| {
         let (word, numbers) = text.trim().split_once(' ').unwrap();
-        let numbers = numbers.split(' ').map(|it| it.trim_start_matches('@').parse().unwrap());
+        let numbers = numbers
+            .split(' ')
+            .map(|it| it.trim_start_matches('@').parse().unwrap());
         let numbers: Vec<i64> = numbers.collect();
         let kind = match (word, &numbers[..]) {
             ("base", &[revision, _]) => Kind::Base { revision },
             ("changes", &[first, last, _]) => Kind::Changes { first, last },
             ("point", &[revision, _]) => Kind::Point { revision },
-            ("users", &[revision, _]) => Kind::Users(AuthStamp { revision: revision.unsigned_abs(), is_enabled: false }),
+            ("users", &[revision, _]) => Kind::Users(AuthStamp {
+                revision: revision.unsigned_abs(),
+                is_enabled: false,
+            }),
             ("verified", &[base, revision, _]) => Kind::Verified { base, revision },
             ("mismatch", &[base, revision, _]) => Kind::Mismatch { base, revision },
             _ => panic!("{text} is no object"),
         };
         let time = at(numbers[numbers.len() - 1]);
-        Object { name: Name { history, kind, time, is_encrypted: false }, bytes: 1 }
+        Object {
+            name: Name {
+                history,
+                kind,
+                time,
+                is_encrypted: false,
+            },
+            bytes: 1,
+        }
     };
     list.split_terminator(',').map(object).collect()
 }
@@ -51,16 +64,29 @@ fn history(list: &str) -> History {
 }
 
 fn span([first_revision, last_revision]: [i64; 2], [from, until]: [i64; 2]) -> Span {
-    Span { first_revision, last_revision, from: at(from), until: at(until) }
+    Span {
+        first_revision,
+        last_revision,
+        from: at(from),
+        until: at(until),
+    }
 }
 
 fn names(history: HistoryId, list: &str) -> Vec<Name> {
-    objects(history, list).iter().map(|object| object.name).collect()
+    objects(history, list)
+        .iter()
+        .map(|object| object.name)
+        .collect()
 }
 
 /// Returns what has expired at second 10,000 with a retention that reaches back to `cutoff`.
 fn expired_before(catalog: &Catalog, cutoff: u64) -> Vec<Name> {
-    expired(&catalog.histories, CLUSTER, at(10_000), Duration::from_secs(10_000 - cutoff))
+    expired(
+        &catalog.histories,
+        CLUSTER,
+        at(10_000),
+        Duration::from_secs(10_000 - cutoff),
+    )
 }
 
 fn refusal(catalog: &Catalog, moment: Moment) -> String {
@@ -69,19 +95,37 @@ fn refusal(catalog: &Catalog, moment: Moment) -> String {
 
 #[test]
 fn overlapping_changes_of_two_writers_form_one_span() {
-    let history = history("base 5 @10, changes 6 9 @20, changes 6 7 @15, changes 8 12 @30, point 12 @40");
+    let history =
+        history("base 5 @10, changes 6 9 @20, changes 6 7 @15, changes 8 12 @30, point 12 @40");
     assert_eq!(history.spans(), [span([5, 12], [10, 40])]);
     assert_eq!(history.flaws(), []);
     assert_eq!(history.recovery_point(), Some(at(40)));
-    assert_eq!(history.changes_after(5, Moment::Latest), objects(FIRST, "changes 6 9 @20, changes 8 12 @30"));
+    assert_eq!(
+        history.changes_after(5, Moment::Latest),
+        objects(FIRST, "changes 6 9 @20, changes 8 12 @30")
+    );
 }
 
 #[test]
 fn a_gap_ends_the_span_until_the_next_base() {
-    let history = history("base 5 @10, changes 6 9 @20, changes 12 15 @40, base 14 @38, point 15 @50");
-    assert_eq!(history.spans(), [span([5, 9], [10, 20]), span([14, 15], [38, 50])]);
-    assert_eq!(history.flaws(), [Flaw::MissingChanges { first: 10, last: 11 }]);
-    for moment in [Moment::Revision(12), Moment::Time(at(30)), Moment::Time(at(51))] {
+    let history =
+        history("base 5 @10, changes 6 9 @20, changes 12 15 @40, base 14 @38, point 15 @50");
+    assert_eq!(
+        history.spans(),
+        [span([5, 9], [10, 20]), span([14, 15], [38, 50])]
+    );
+    assert_eq!(
+        history.flaws(),
+        [Flaw::MissingChanges {
+            first: 10,
+            last: 11
+        }]
+    );
+    for moment in [
+        Moment::Revision(12),
+        Moment::Time(at(30)),
+        Moment::Time(at(51)),
+    ] {
         assert_eq!(history.base_for(moment), None, "{moment}");
     }
 }
@@ -89,7 +133,13 @@ fn a_gap_ends_the_span_until_the_next_base() {
 #[test]
 fn a_point_exposes_missing_changes_at_the_end() {
     let history = history("base 5 @10, changes 6 9 @20, point 9 @21, point 12 @40");
-    assert_eq!(history.flaws(), [Flaw::MissingChanges { first: 10, last: 12 }]);
+    assert_eq!(
+        history.flaws(),
+        [Flaw::MissingChanges {
+            first: 10,
+            last: 12
+        }]
+    );
     assert_eq!(history.recovery_point(), Some(at(21)));
     assert_eq!(history.base_for(Moment::Latest), None);
 }
@@ -105,27 +155,45 @@ fn missing_bases_are_flaws() {
 fn a_mismatch_ends_the_span_at_the_last_verification() {
     let history = history("base 5 @10, changes 6 20 @40, verified 5 8 @20, mismatch 5 20 @41");
     assert_eq!(history.spans(), [span([5, 8], [10, 10])]);
-    assert_eq!(history.flaws(), [Flaw::Mismatch { base: 5, revision: 20 }]);
+    assert_eq!(
+        history.flaws(),
+        [Flaw::Mismatch {
+            base: 5,
+            revision: 20
+        }]
+    );
 }
 
 #[test]
 fn the_time_between_two_bases_of_one_revision_can_be_restored() {
     let history = history("base 5 @10, base 5 @90");
     assert_eq!(history.spans(), [span([5, 5], [10, 90])]);
-    assert_eq!(history.base_for(Moment::Time(at(50))), Some(history.objects[0]));
+    assert_eq!(
+        history.base_for(Moment::Time(at(50))),
+        Some(history.objects[0])
+    );
 }
 
 #[test]
 fn a_second_listing_adds_only_what_the_first_has_missed() {
     let first = catalog(&[(FIRST, "base 1 @1, base 5 @10, point 9 @21")]);
-    let later = catalog(&[(FIRST, "base 5 @10, changes 6 9 @20, point 9 @21, point 12 @31")]);
-    assert_eq!(first.completed_by(later).histories[0].objects, objects(FIRST, "base 5 @10, changes 6 9 @20, point 9 @21"));
+    let later = catalog(&[(
+        FIRST,
+        "base 5 @10, changes 6 9 @20, point 9 @21, point 12 @31",
+    )]);
+    assert_eq!(
+        first.completed_by(later).histories[0].objects,
+        objects(FIRST, "base 5 @10, changes 6 9 @20, point 9 @21")
+    );
 }
 
 #[test]
 fn a_moment_selects_the_history_that_has_it() {
     let second = id(2, CLUSTER);
-    let catalog = catalog(&[(FIRST, "base 5 @10, changes 6 9 @20"), (second, "base 30 @50, point 30 @60")]);
+    let catalog = catalog(&[
+        (FIRST, "base 5 @10, changes 6 9 @20"),
+        (second, "base 30 @50, point 30 @60"),
+    ]);
     for (moment, expected) in [
         (Moment::Latest, second),
         (Moment::Revision(9), FIRST),
@@ -133,10 +201,21 @@ fn a_moment_selects_the_history_that_has_it() {
         (Moment::Time(at(10)), FIRST),
         (Moment::Time(at(60)), second),
     ] {
-        assert_eq!(catalog.choose(None, moment).unwrap().id, expected, "{moment}");
+        assert_eq!(
+            catalog.choose(None, moment).unwrap().id,
+            expected,
+            "{moment}"
+        );
     }
-    for moment in [Moment::Revision(10), Moment::Time(at(9)), Moment::Time(at(30))] {
-        assert!(refusal(&catalog, moment).contains("revisions 5 to 9"), "{moment}");
+    for moment in [
+        Moment::Revision(10),
+        Moment::Time(at(9)),
+        Moment::Time(at(30)),
+    ] {
+        assert!(
+            refusal(&catalog, moment).contains("revisions 5 to 9"),
+            "{moment}"
+        );
     }
 }
 
@@ -145,7 +224,11 @@ fn a_moment_selects_the_history_that_has_it() {
 fn the_newest_history_is_chosen_even_if_it_is_broken() {
     for broken in ["changes 31 40 @60", "base 30 @50, point 40 @60"] {
         let catalog = catalog(&[(FIRST, "base 5 @10, point 5 @20"), (id(2, CLUSTER), broken)]);
-        assert_eq!(catalog.choose(None, Moment::Latest).unwrap().id.number, 2, "{broken}");
+        assert_eq!(
+            catalog.choose(None, Moment::Latest).unwrap().id.number,
+            2,
+            "{broken}"
+        );
     }
 }
 
@@ -157,13 +240,19 @@ fn only_a_restored_cluster_continues_another_one() {
     for unrelated in ["base 7 @30".to_owned(), format!("base {} @15", 5 + BUMP)] {
         let catalog = catalog(&[old, (other, &unrelated)]);
         assert!(refusal(&catalog, Moment::Latest).contains("different clusters"));
-        assert_eq!(catalog.choose(Some(FIRST), Moment::Latest).unwrap().id, FIRST);
+        assert_eq!(
+            catalog.choose(Some(FIRST), Moment::Latest).unwrap().id,
+            FIRST
+        );
     }
 }
 
 #[test]
 fn a_revision_that_was_used_twice_needs_a_history() {
-    let catalog = catalog(&[(FIRST, "base 5 @10, changes 6 9 @20"), (id(2, CLUSTER), "base 7 @50")]);
+    let catalog = catalog(&[
+        (FIRST, "base 5 @10, changes 6 9 @20"),
+        (id(2, CLUSTER), "base 7 @50"),
+    ]);
     assert!(refusal(&catalog, Moment::Revision(7)).contains("several histories"));
     assert_eq!(catalog.choose(None, Moment::Latest).unwrap().id.number, 2);
 }
@@ -182,16 +271,30 @@ fn retention_keeps_the_last_verified_base_before_its_start() {
 }
 
 #[test]
+fn users_that_never_change_expire_too() {
+    let list = "users 1 @12, base 5 @700, verified 5 5 @701";
+    let catalog = catalog(&[(FIRST, list)]);
+    assert_eq!(expired_before(&catalog, 699), []);
+    assert_eq!(expired_before(&catalog, 700), names(FIRST, "users 1 @12"));
+}
+
+#[test]
 fn a_base_is_not_verified_by_an_older_one_of_its_revision() {
     let idle = "base 5 @10, verified 5 5 @11, base 5 @50";
     assert_eq!(expired_before(&catalog(&[(FIRST, idle)]), 100), []);
     let verified = catalog(&[(FIRST, idle), (FIRST, "verified 5 5 @51")]);
-    assert_eq!(expired_before(&verified, 100), names(FIRST, "verified 5 5 @11, base 5 @10"));
+    assert_eq!(
+        expired_before(&verified, 100),
+        names(FIRST, "verified 5 5 @11, base 5 @10")
+    );
 }
 
 #[test]
 fn a_history_expires_only_behind_a_verified_one_of_its_cluster() {
-    let (old, verified) = ("base 5 @10, changes 6 9 @20", "base 30 @50, verified 30 30 @51");
+    let (old, verified) = (
+        "base 5 @10, changes 6 9 @20",
+        "base 30 @50, verified 30 30 @51",
+    );
     let before = |cutoff, newer| expired_before(&catalog(&[(FIRST, old), newer]), cutoff);
     assert_eq!(before(21, (id(2, CLUSTER), verified)), names(FIRST, old));
     assert_eq!(before(20, (id(2, CLUSTER), verified)), []);

@@ -2,13 +2,16 @@
 
 use std::time::Duration;
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 
 use super::history::History;
 use crate::name::{Kind, Name};
 
 /// Only the newest point matters. Older ones stay so long for readers that have just listed them.
 const POINTS_STAY: Duration = Duration::from_secs(600);
+/// A base has all users that were stored so long before it. Current users that go are stored again, with the
+/// present key.
+const USERS_OVERLAP: SignedDuration = SignedDuration::from_mins(10);
 
 /// Returns the objects of one cluster that no restore to a time within the retention needs, in the order for
 /// their deletion. Data goes only if a verified base replaces it.
@@ -45,7 +48,9 @@ pub(crate) fn expired(
             (_, None) => false,
             (Kind::Base { .. }, Some((_, kept))) => *name < kept.name,
             (Kind::Changes { last, .. }, Some((revision, _))) => last <= *revision,
-            (Kind::Users(_), Some(_)) => Some(*name) < users_then,
+            (Kind::Users(_), Some((_, kept))) => {
+                Some(*name) < users_then || kept.name.time.duration_since(name.time) > USERS_OVERLAP
+            }
             (Kind::Verified { base, .. } | Kind::Mismatch { base, .. }, Some((revision, kept))) => {
                 base < *revision || name.time < kept.name.time
             }
