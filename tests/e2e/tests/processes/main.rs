@@ -5,6 +5,7 @@
 //! more of the machine.
 
 mod alarms;
+mod backups;
 mod behaviour;
 mod blackbox;
 mod clients;
@@ -27,10 +28,12 @@ mod lease_outages;
 mod leases;
 mod ledger;
 mod ledger_verified;
+mod live_move;
 mod logins;
 mod membership;
 mod metrics;
 mod moved;
+mod non_voters;
 mod peers;
 mod quota;
 mod range_stream;
