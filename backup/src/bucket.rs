@@ -150,6 +150,7 @@ impl Bucket {
         });
         let sealed = sealed.await?;
         let bytes = sealed.len() as u64;
+        location::recreate_directory(&self.url);
         let written = self.store.put(&self.path(name), sealed.into()).await;
         written.map_err(|error| self.cannot("write", name, &error))?;
         Ok(bytes)
@@ -175,6 +176,7 @@ impl Bucket {
         let sealed = sealed.await?;
         let total = sealed.metadata()?.len();
         let failed = |error| self.cannot("write", name, &error);
+        location::recreate_directory(&self.url);
         let mut upload = self
             .store
             .put_multipart(&self.path(name))
@@ -200,6 +202,12 @@ impl Bucket {
             let _ = upload.abort().await;
         }
         result.map(|()| total)
+    }
+
+    /// Returns true if the store says that an object doesn't exist.
+    pub(crate) async fn lacks(&self, name: Name) -> bool {
+        let found = self.store.head(&self.path(name)).await;
+        matches!(found, Err(object_store::Error::NotFound { .. }))
     }
 
     /// Returns any object but a base, as it is stored.

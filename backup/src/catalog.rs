@@ -10,11 +10,17 @@ mod catalog_test;
 use std::fmt;
 
 use anyhow::{Result, bail, ensure};
+use jiff::Timestamp;
 
 pub use self::history::{BUMP, Flaw, History, Object, Span};
 pub use self::moment::Moment;
 pub(crate) use self::retention::expired;
 use crate::name::{HistoryId, Kind};
+
+/// No cluster makes more revisions for long.
+const REVISIONS_PER_SECOND: i64 = 100_000;
+/// A century. With it, a wrong clock still gives a bump that an import takes.
+const AGE_SECONDS_MAX: i64 = 100 * 365 * 86_400;
 
 /// All objects below the URL of a backup.
 #[derive(Clone, Debug)]
@@ -75,6 +81,15 @@ impl Catalog {
             .map(History::highest_revision)
             .max()
             .unwrap_or(0)
+    }
+
+    /// Returns the revision of a cluster that is restored now. It grows with the age of the backup, so that it is
+    /// also above the revisions of an earlier restore that was lost before its own backup began.
+    #[must_use]
+    pub fn raised_revision(&self, now: Timestamp) -> i64 {
+        let newest = self.histories.iter().map(|it| it.times().1).max();
+        let age = newest.map_or(0, |time| now.duration_since(time).as_secs());
+        self.highest_revision() + BUMP + age.clamp(0, AGE_SECONDS_MAX) * REVISIONS_PER_SECOND
     }
 
     /// Returns two histories of different clusters, unless each cluster was restored from those before it.

@@ -231,12 +231,12 @@ async fn prepare(
 /// Takes a failed attempt back as far as that is safe. Returns what the user finds, and can do.
 async fn retreat(place: &Workplace, fence: &Fence<'_>, target: &Target) -> String {
     if !target.has_held() {
-        return "etcd takes writes as before. Repeat the command to go on".to_owned();
+        return "etcd takes writes as before, and the target keeps its copy".to_owned();
     }
     place.note("Taking the fence back");
     let was_sealed = target.state().phase() == Phase::Sealed;
     if was_sealed && !fence.source_answers().await {
-        return format!("etcd doesn't answer at --from. {SEALED_ADVICE}");
+        return format!("etcd has no quorum at --from. {SEALED_ADVICE}");
     }
     match fence.take_back().await {
         Ok(()) => "etcd takes writes again. If the switch command has changed the clients' address, change it back. \

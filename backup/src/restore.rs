@@ -12,7 +12,7 @@ use raftery_proto::imports::{Source, Users};
 use serde::Serialize;
 
 use crate::bucket::Bucket;
-use crate::catalog::{BUMP, Catalog, Moment};
+use crate::catalog::{Catalog, Moment};
 use crate::client::Session;
 use crate::fault::Fault;
 use crate::name::{HistoryId, Kind};
@@ -188,7 +188,7 @@ async fn fetch_choice(
             .saturating_add_unsigned(source.bump)
             .max(fetched.revision),
         None if choice.keeps_revision => fetched.revision,
-        None => catalog.highest_revision() + BUMP,
+        None => catalog.raised_revision(Timestamp::now()),
     };
     let users = fetched.users.users.len() as u64;
     let restored = Restored {

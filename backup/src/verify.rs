@@ -15,6 +15,7 @@ use crate::replay::fetch;
 use crate::workplace::{Unit, Workplace};
 
 const OBJECTS_AT_ONCE: usize = 4;
+const REPEATS_MAX: usize = 3;
 
 /// The result for one history.
 #[derive(Debug, Serialize)]
@@ -32,6 +33,28 @@ pub struct Verdict {
 
 /// Fails only if the bucket or the temporary files do, or if the history is encrypted and there is no key.
 pub async fn verify(bucket: &Bucket, place: &Workplace, history: &History) -> Result<Verdict> {
+    let oldest = |history: &History| history.bases().next().map(|(_, base)| base.name);
+    let mut history = history.clone();
+    let mut verdict = verify_listed(bucket, place, &history).await?;
+    for _ in 0..REPEATS_MAX {
+        if verdict.problems.is_empty() {
+            break;
+        }
+        // The retention may have deleted the oldest objects since they were listed.
+        let catalog = bucket.catalog().await?;
+        let Some(newer) = catalog
+            .history(history.id)
+            .filter(|it| oldest(it) > oldest(&history))
+        else {
+            break;
+        };
+        history = newer.clone();
+        verdict = verify_listed(bucket, place, &history).await?;
+    }
+    Ok(verdict)
+}
+
+async fn verify_listed(bucket: &Bucket, place: &Workplace, history: &History) -> Result<Verdict> {
     let mut verdict = Verdict {
         history: history.id,
         objects: history.objects.len(),

@@ -1,4 +1,4 @@
-//! Ends long work at Ctrl-C or SIGTERM.
+//! Ends long work at Ctrl-C, SIGTERM, or the loss of the terminal.
 
 use std::time::Duration;
 
@@ -14,12 +14,24 @@ const ECHO_WITHIN: Duration = Duration::from_secs(1);
 pub(crate) fn next() -> Result<impl Future<Output = &'static str>> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
+    let mut hangup = (!ignores_hangups())
+        .then(|| signal(SignalKind::hangup()))
+        .transpose()?;
     Ok(async move {
         tokio::select! {
+            Some(()) = async { hangup.as_mut()?.recv().await } => "hung up",
             _ = interrupt.recv() => "interrupted",
             _ = terminate.recv() => "terminated",
         }
     })
+}
+
+/// Returns true under `nohup`, which a handler would undo.
+fn ignores_hangups() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
+    mask.is_none_or(|mask| mask & 1 == 1)
 }
 
 /// Drops `work` at a signal, which removes its incomplete files.

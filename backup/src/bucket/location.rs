@@ -17,8 +17,7 @@ use url::Url;
 
 use super::pages::CheckingConnector;
 
-const FORMS: &str =
-    "write s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///DIRECTORY";
+const FORMS: &str = "write s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, file:///DIRECTORY or ./DIRECTORY";
 /// The default of the variables `AWS_TIMEOUT`, `GOOGLE_TIMEOUT` and `AZURE_TIMEOUT`.
 const REQUEST_TIMEOUT: &str = "60s";
 /// Mistakes show within seconds. `run` repeats failed work by itself.
@@ -103,14 +102,29 @@ fn variables(prefix: &str) -> impl Iterator<Item = (String, String)> {
     })
 }
 
+/// Creates a directory again that was removed under a running backup. The store would let everybody read it.
+pub(super) fn recreate_directory(text: &str) {
+    let path = match text.starts_with(['/', '.']) {
+        true => Some(text.into()),
+        false => Url::parse(text)
+            .ok()
+            .filter(|url| url.scheme() == "file")
+            .and_then(|url| url.to_file_path().ok()),
+    };
+    if let Some(path) = path {
+        // The write that follows reports a failure.
+        let _ = create_private(&path);
+    }
+}
+
+fn create_private(path: &std::path::Path) -> std::io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(path)
+}
+
 fn directory(path: &std::path::Path, if_absent: IfAbsent) -> Result<(Arc<dyn ObjectStore>, Path)> {
     let failed = || format!("cannot use the directory {}", path.display());
     if if_absent == IfAbsent::Create {
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(path)
-            .with_context(failed)?;
+        create_private(path).with_context(failed)?;
     }
     path.read_dir().with_context(failed)?;
     let store = LocalFileSystem::new_with_prefix(path).with_context(failed)?;

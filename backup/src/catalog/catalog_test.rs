@@ -271,6 +271,15 @@ fn retention_keeps_the_last_verified_base_before_its_start() {
 }
 
 #[test]
+fn a_later_restore_of_the_same_backup_is_above_the_writes_after_an_earlier_one() {
+    let catalog = catalog(&[(FIRST, "base 5 @10, point 5 @20")]);
+    let raised = |second| catalog.raised_revision(at(second));
+    assert_eq!((raised(0), raised(20)), (5 + BUMP, 5 + BUMP));
+    assert_eq!(raised(90) - raised(60), 30 * 100_000);
+    assert!(catalog.raised_revision(Timestamp::MAX) < 1 << 50);
+}
+
+#[test]
 fn users_that_never_change_expire_too() {
     let list = "users 1 @12, base 5 @700, verified 5 5 @701";
     let catalog = catalog(&[(FIRST, list)]);

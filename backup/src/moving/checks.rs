@@ -197,7 +197,7 @@ impl Findings {
             .min()
             .unwrap_or(0);
         self.facts.push(format!(
-            "etcd {}, cluster {:x}: {} members, revision {revision}, {} MiB in use, {leases} leases",
+            "etcd {}, cluster {:x}: members {}, revision {revision}, {} MiB in use, leases {leases}",
             oldest.version.escape_debug(), headers[0].cluster_id, members.len(), bytes.div_ceil(1 << 20)
         ));
         if let Some(target) = target {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use raftery_proto::imports::MoveState;
+use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 
@@ -31,25 +32,40 @@ pub(super) async fn run(
     if let Some(breach) = fence.breach(seal).await? {
         return cancel(fence, breach).await;
     }
+    let began = Instant::now();
+    // Standard output is kept for the result of the move.
+    let child = shell(&["-c", command]).stdout(std::io::stderr()).spawn();
+    let mut child =
+        child.with_context(|| format!("cannot start {SHELL} for the switch command"))?;
+    let mut group = Group(child.id().and_then(|id| Pid::from_raw(id.cast_signed())));
     let switch = async {
-        let began = Instant::now();
-        // Standard output is kept for the result of the move.
-        let status = shell(&["-c", command])
-            .stdout(std::io::stderr())
-            .status()
-            .await;
-        let status =
-            status.with_context(|| format!("cannot start {SHELL} for the switch command"))?;
+        let status = child.wait().await?;
         ensure!(
             status.success(),
             "the switch command has failed with {status}"
         );
         let taken = began.elapsed();
-        await_silence(place, silence).await.map(|()| taken)
+        await_silence(place, silence).await?;
+        group.0 = None;
+        Ok(taken)
     };
-    tokio::select! {
-        result = switch => result,
-        Err(breach) = guard(fence, seal) => cancel(fence, breach).await,
+    let breach = tokio::select! {
+        result = switch => return result,
+        Err(breach) = guard(fence, seal) => breach,
+    };
+    drop(group);
+    cancel(fence, breach).await
+}
+
+/// Kills the processes of the command when it is dropped. Otherwise one could stop etcd after the fence is taken back.
+struct Group(Option<Pid>);
+
+impl Drop for Group {
+    fn drop(&mut self) {
+        if let Some(leader) = self.0 {
+            // It fails if all have ended.
+            let _ = kill_process_group(leader, Signal::KILL);
+        }
     }
 }
 
@@ -63,10 +79,7 @@ async fn cancel<T>(fence: &Fence<'_>, breach: &'static str) -> Result<T> {
 /// Fails if the shell can't parse the command. Nothing of it runs.
 pub(super) async fn check_syntax(command: &str) -> Result<()> {
     ensure!(!command.trim().is_empty(), "the switch command is empty");
-    let output = shell(&["-n", "-c", command])
-        .stdin(Stdio::null())
-        .output()
-        .await;
+    let output = shell(&["-n", "-c", command]).output().await;
     let output = output.with_context(|| format!("cannot start {SHELL} for the switch command"))?;
     ensure!(
         output.status.success(),
@@ -78,7 +91,7 @@ pub(super) async fn check_syntax(command: &str) -> Result<()> {
 
 fn shell(arguments: &[&str]) -> Command {
     let mut shell = Command::new(SHELL);
-    shell.args(arguments).kill_on_drop(true);
+    shell.args(arguments).stdin(Stdio::null()).process_group(0);
     shell
 }
 

@@ -68,7 +68,9 @@ impl<'a> Keeper<'a> {
             recording.until(|| recording.is_confirmed.get()).await;
             // A bucket that takes no changes takes no base either, so the cluster is spared the snapshot.
             if !job.monitor.is_failing(Task::Upload)
-                && (self.due().is_some() || Instant::now() >= self.tidy_at)
+                && (self.due().is_some()
+                    || Instant::now() >= self.tidy_at
+                    || self.has_lost_base().await)
             {
                 if job.outcome(Task::Keep, self.work().await)?.is_none() {
                     sleep(retry_after).await;
@@ -87,6 +89,20 @@ impl<'a> Keeper<'a> {
             )
             .await;
         }
+    }
+
+    /// One request notices an emptied bucket long before the next listing.
+    async fn has_lost_base(&self) -> bool {
+        let job = self.recording.job;
+        let Some((_, base)) = self.recording.history().bases().last() else {
+            return false;
+        };
+        let is_lost = job.bucket.lacks(base.name).await;
+        if is_lost {
+            job.place
+                .note(&format!("Warning: {}", Fault::Missing(base.name)));
+        }
+        is_lost
     }
 
     async fn work(&mut self) -> Result<()> {

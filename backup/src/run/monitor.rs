@@ -164,6 +164,16 @@ impl Monitor {
         status.verified_at = history.verified_at();
     }
 
+    /// The history of another cluster says nothing about this one's writes.
+    pub(super) fn show_no_history(&self) {
+        let mut facts = self.facts();
+        facts.flaws.clear();
+        facts.status = Status {
+            phase: facts.status.phase,
+            ..Status::default()
+        };
+    }
+
     pub(super) fn show_damage(&self, damage: Vec<String>) {
         self.facts().damage = damage;
     }

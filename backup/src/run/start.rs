@@ -23,16 +23,18 @@ pub(super) async fn find<'a>(
 ) -> Result<Recording<'a>> {
     let catalog = job.bucket.catalog().await?;
     job.monitor.show_catalog(&catalog);
-    // Whoever recovers a cluster that is down needs to know how far its backup reaches.
-    if let Ok(newest) = catalog.choose(None, Moment::Latest) {
-        job.monitor.show_history(newest);
+    let seen = job.cluster.revision().await;
+    let newest = match &seen {
+        Ok(seen) => (catalog.histories.iter()).rfind(|it| it.id.cluster_id == seen.cluster_id),
+        // Whoever recovers a cluster that is down needs to know how far its backup reaches.
+        Err(_) => catalog.choose(None, Moment::Latest).ok(),
+    };
+    match newest {
+        Some(history) => job.monitor.show_history(history),
+        None => job.monitor.show_no_history(),
     }
-    let seen = job.cluster.revision().await?;
-    match catalog
-        .histories
-        .iter()
-        .rfind(|it| it.id.cluster_id == seen.cluster_id)
-    {
+    let seen = seen?;
+    match newest {
         None => check_predecessors(job, &catalog, seen).await?,
         Some(own) => {
             let head = head(job, own).await?;
@@ -130,8 +132,8 @@ async fn check_predecessors(job: &Job<'_>, catalog: &Catalog, seen: Seen) -> Res
         .find(|it| !it.may_precede(seen.revision))
     {
         bail!(
-            "{url} has the history {} of another cluster, and the cluster {:x} wasn't restored from it. Use another URL, \
-             or remove that history with `raftery backup delete`",
+            "{url} has the history {} of another cluster, which the cluster {:x} can't continue: only a restore with a raised \
+             revision does. Give this cluster a URL of its own",
             other.id,
             seen.cluster_id
         );

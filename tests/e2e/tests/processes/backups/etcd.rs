@@ -78,6 +78,6 @@ async fn back_up_and_restore(etcd: &Etcd, rng: &mut Rng, compacts: bool) -> Resu
     backup.restore_into_file(&file, &[]).await?;
     let raised = etcd.single(Some(&file)).await?;
     assert_eq!(State::of_cluster(&raised).await?, expected);
-    assert_eq!(put(&raised, 0..1).await?, revision + BUMP + 1);
+    assert!(put(&raised, 0..1).await? > revision + BUMP);
     Ok(())
 }

@@ -27,6 +27,11 @@ async fn another_cluster_in_the_prefix_is_named() -> Outcome {
         backup.run("run", Some(&other), &[]).await,
         &[&first, "another cluster"],
     );
+    let runner = backup.start(&other, &["--keep-trying"])?;
+    let is_refused = |status: &serde_json::Value| status["errors"][0].is_string();
+    let status = runner.until("it is refused", is_refused).await?;
+    assert!(status["recoverableUntil"].is_null(), "{status}");
+    runner.stop().await?;
     assert_eq!(backup.objects("")?, objects);
 
     back_up(&others, &other, 5..20).await?;
@@ -55,15 +60,14 @@ async fn a_restored_cluster_continues_the_backup_above_all_revisions() -> Outcom
     let (lost, backup) = (single().await?, Backup::in_directory()?);
     let highest = back_up(&backup, &lost, 0..10).await?;
     let restored = waiting().await?;
-    backup.restore_into(&restored, &["--revision=4"]).await?;
+    let first = backup.restore_into(&restored, &["--revision=4"]).await?;
+    assert!(first.new_revision >= highest + BUMP, "{first:?}");
     let revision = back_up(&backup, &restored, 20..23).await?;
-    assert_eq!(revision, highest + BUMP + 3);
+    assert_eq!(revision, first.new_revision + 3);
 
     let (again, state) = backup.restore(&[]).await?;
-    assert_eq!(
-        (again.revision, again.new_revision),
-        (revision, revision + BUMP)
-    );
+    assert_eq!(again.revision, revision);
+    assert!(again.new_revision >= revision + BUMP, "{again:?}");
     assert_eq!(state, State::of_cluster(&restored).await?);
     let (_, state) = backup.restore(&[&format!("--revision={highest}")]).await?;
     assert_eq!(state, State::of_cluster(&lost).await?);

@@ -1,6 +1,7 @@
 //! A backup that runs: its status, its end, its retention, and the form of its bases.
 
 use std::collections::BTreeSet;
+use std::os::unix::fs::PermissionsExt;
 
 use anyhow::{Context, ensure};
 use jiff::Timestamp;
@@ -105,6 +106,23 @@ async fn sigterm_stores_the_rest_and_zstd_opens_a_base() -> Outcome {
     crate::snapshots::etcds::Etcd::pinned()?
         .status(&file)
         .await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_directory_gets_a_new_base() -> Outcome {
+    let (cluster, backup) = (single().await?, Backup::in_directory()?);
+    put(&cluster, 0..5).await?;
+    let runner = backup.follow(&cluster, &[QUICK]).await?;
+    let (directory, since) = (backup.objects_directory(), Timestamp::now());
+    std::fs::rename(&directory, backup.path("removed"))?;
+    runner.until_later("verifiedAt", since).await?;
+    runner.stop().await?;
+    assert_eq!(
+        backup.restore(&[]).await?.1,
+        State::of_cluster(&cluster).await?
+    );
+    assert_eq!(directory.metadata()?.permissions().mode() & 0o077, 0);
     Ok(())
 }
 

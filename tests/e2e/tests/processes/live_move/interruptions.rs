@@ -227,6 +227,25 @@ async fn ctrl_c_takes_the_fence_back() -> Outcome {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_interruption_ends_the_jobs_of_the_switch_command() -> Outcome {
+    let trial = Trial::start(1).await?;
+    let file = trial.rig.etcd.directory().join("job");
+    let switch = format!(
+        "--switch=sleep 100 & echo $! > '{}'; kill -INT $PPID; wait",
+        file.display()
+    );
+    trial.rig.run(&[&switch], 1).await?;
+    trial.expect_taken_back().await?;
+    let command_line = format!("/proc/{}/cmdline", std::fs::read_to_string(file)?.trim());
+    let has_ended = async || {
+        ensure!(!std::fs::read(&command_line).is_ok_and(|it| it.starts_with(b"sleep")));
+        Ok(())
+    };
+    raftery_e2e::wait::until("the job has ended", TIMEOUT, has_ended).await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_fence_that_somebody_disarms_loses_no_write() -> Outcome {
     let mut trial = Trial::start(1).await?;
     let (mut mover, _) = trial.tap.hold(&mut trial.rig, Moment::Sealed).await?;
