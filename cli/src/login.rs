@@ -18,10 +18,12 @@ fn name_and_password(args: &LoginArgs) -> Result<Option<(String, String)>> {
     let Some(user) = user else {
         return Ok(None);
     };
-    Ok(Some(match password.map(|it| (user, it)).or(user.split_once(':')) {
-        Some((name, password)) => (name.to_owned(), password.to_owned()),
-        None => (user.to_owned(), ask_for_password()?),
-    }))
+    Ok(Some(
+        match password.map(|it| (user, it)).or(user.split_once(':')) {
+            Some((name, password)) => (name.to_owned(), password.to_owned()),
+            None => (user.to_owned(), ask_for_password()?),
+        },
+    ))
 }
 
 fn ask_for_password() -> Result<String> {
