@@ -38,7 +38,7 @@ copy_texts() {
   [ -z "$(ls "$2")" ] || return 0
   # Some crates only name their licence.
   case $3 in
-    Apache-2.0 | 'Apache-2.0 OR '* | *' OR Apache-2.0') cp LICENSE "$2/LICENSE" ;;
+    Apache-2.0 | 'Apache-2.0 OR '* | *' OR Apache-2.0' | Apache-2.0/* | */Apache-2.0) cp LICENSE "$2/LICENSE" ;;
     MIT) sed "s/<year> <copyright holders>/the authors of ${1##*/}/" packaging/licenses/MIT.txt > "$2/LICENSE" ;;
     *) die "$1 has no text of its licence \"$3\"; add one to packaging/licenses and to hack/licenses.sh" ;;
   esac
