@@ -629,8 +629,8 @@ spec:
                       ifMissing:
                         default: Fail
                         description: |-
-                          What happens if the URL can be listed and has no object. With Fail, the cluster keeps waiting.
-                          With StartEmpty, it starts without data, unless time, revision or history is set.
+                          The policy for a URL that can be listed and has no object. With Fail, the cluster keeps
+                          waiting. With StartEmpty, it starts without data, unless time, revision or history is set.
                         enum:
                         - Fail
                         - StartEmpty
@@ -1229,6 +1229,48 @@ spec:
                 x-kubernetes-validations:
                 - message: spec.ledger.retention must be between 1h and 87600h
                   rule: '!has(self.retention) || (((self.retention.indexOf(''d'') < 0 ? 0 : 24 * duration(self.retention.substring(0, self.retention.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.retention.substring(self.retention.indexOf(''d'') + 1)).getMilliseconds()) >= 3600000 && ((self.retention.indexOf(''d'') < 0 ? 0 : 24 * duration(self.retention.substring(0, self.retention.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.retention.substring(self.retention.indexOf(''d'') + 1)).getMilliseconds()) <= 315360000000)'
+              monitoring:
+                description: The PodMonitor for the Prometheus Operator. A change restarts no pod.
+                properties:
+                  clientSecretRef:
+                    description: |-
+                      Secret with tls.crt and tls.key for Prometheus. Needed with tls.clientCASecretRef: a
+                      certificate of that CA with the common name raftery:monitoring. Default: `<name>-monitoring`.
+                    properties:
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: must be a name of lower-case letters, digits, '-' and '.' that begins and ends with a letter or digit
+                          rule: self.matches(r'^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')
+                    required:
+                    - name
+                    type: object
+                  enabled:
+                    description: |-
+                      Whether the operator writes the PodMonitor `<name>`. Default: monitoring.enabled of the
+                      operator's chart.
+                    type: boolean
+                  labels:
+                    additionalProperties:
+                      maxLength: 63
+                      type: string
+                      x-kubernetes-validations:
+                      - message: must be a label value of letters, digits, '-', '_' and '.' that begins and ends with a letter or digit
+                        rule: self.matches(r'^([A-Za-z0-9]([-_.A-Za-z0-9]*[A-Za-z0-9])?)?$')
+                    description: |-
+                      Labels of the PodMonitor, by which a Prometheus selects it. They add to monitoring.labels of
+                      the chart.
+                    maxProperties: 64
+                    type: object
+                    x-kubernetes-validations:
+                    - message: 'keys must not begin with raftery.dev/, or be app.kubernetes.io/name, instance, component, part-of or managed-by: the operator sets these labels'
+                      rule: self.all(k, !k.startsWith('raftery.dev/') && !k.matches('^app[.]kubernetes[.]io/(name|instance|component|part-of|managed-by)$'))
+                    - message: keys must be names with an optional prefix, such as team or example.com/team
+                      rule: self.all(k, k.size() <= 253 && k.matches(r'^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-_.A-Za-z0-9]{0,61}[A-Za-z0-9])?$'))
+                type: object
               network:
                 default: {}
                 description: |-
@@ -1328,7 +1370,8 @@ spec:
                   monitoring:
                     description: |-
                       Who may connect to the metrics port, 2383, and with spec.plainMetrics to port 2381. Default:
-                      all pods in the namespace of the RaftCluster. An empty list admits nobody.
+                      all pods in the namespace of the RaftCluster, and if it is monitored, those in
+                      monitoring.prometheusNamespace of the operator's chart. An empty list admits nobody.
                     items:
                       description: NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain combinations of fields are allowed
                       properties:

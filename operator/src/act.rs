@@ -8,6 +8,7 @@ mod backup;
 mod certificates;
 mod claims;
 mod mongodb;
+mod monitoring;
 mod step;
 mod takeover;
 mod upkeep;

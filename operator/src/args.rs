@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use clap::{ArgAction, Parser};
 
+use crate::api::MonitoringDefaults;
 use crate::images::Images;
 
 /// Kubernetes operator for RaftCluster resources.
@@ -13,6 +14,9 @@ use crate::images::Images;
 pub struct Args {
     #[command(flatten)]
     pub(crate) images: Images,
+
+    #[command(flatten)]
+    pub(crate) monitoring: MonitoringDefaults,
 
     /// Namespaces to watch, separated by commas. Default: all namespaces.
     #[arg(
@@ -96,6 +100,20 @@ mod tests {
             let args = Args::try_parse_from(["raftery-operator", "--node-image=node", flag]);
             assert_eq!(args.unwrap().metrics_on_probe_port, is_on, "{flag}");
         }
+    }
+
+    #[test]
+    fn labels_of_pod_monitors_are_a_json_object_of_texts() {
+        let parse = |labels: &str| {
+            let flag = format!("--pod-monitor-labels={labels}");
+            Args::try_parse_from(["raftery-operator", "--node-image=node", &flag])
+        };
+        let labels = parse(r#"{"a":"b,c=d"}"#)
+            .unwrap()
+            .monitoring
+            .pod_monitor_labels;
+        assert_eq!(labels.unwrap()["a"], "b,c=d");
+        assert_eq!(parse("a=b").unwrap_err().exit_code(), 2);
     }
 
     #[test]

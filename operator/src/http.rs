@@ -80,6 +80,18 @@ impl HttpEndpoints {
             .with_state(self.clone())
     }
 
+    /// The conditions come from the cache, so a deleted cluster and a replica that only waits have
+    /// none. The lock keeps two scrapes apart.
+    fn metrics_text(&self) -> String {
+        let activity = self.activity();
+        let clusters = Vec::from_iter(activity.clusters.iter().flat_map(Store::state));
+        let readable = clusters
+            .iter()
+            .filter_map(|cluster| cluster.0.as_ref().ok());
+        self.metrics.set_conditions(readable);
+        self.metrics.text()
+    }
+
     fn is_stuck(&self, now: Instant) -> bool {
         let mut activity = self.activity();
         if activity.clusters.iter().all(Store::is_empty) {
@@ -117,7 +129,7 @@ async fn metrics(State(endpoints): State<HttpEndpoints>) -> impl IntoResponse {
     let content_type = "application/openmetrics-text; version=1.0.0; charset=utf-8";
     (
         [(header::CONTENT_TYPE, content_type)],
-        endpoints.metrics.text(),
+        endpoints.metrics_text(),
     )
 }
 
@@ -143,6 +155,38 @@ mod tests {
             let request = Request::get(path).body(Body::empty()).unwrap();
             assert_eq!(router.oneshot(request).await.unwrap().status(), status);
         }
+    }
+
+    #[test]
+    fn only_the_leader_reports_conditions_of_existing_clusters() {
+        let endpoints = HttpEndpoints::default();
+        let (store, mut writer) = reflector::store();
+        endpoints.expect_reconciliations(store);
+        let cluster = |status: &str, reason: &str| -> WatchedCluster {
+            let condition = json!({"type": "Stalled", "status": status, "reason": reason,
+                "message": "", "lastTransitionTime": "2027-01-05T10:00:00Z"});
+            let cluster = json!({"metadata": {"name": "demo", "namespace": "shop"}, "spec": {},
+                "status": {"conditions": [condition]}});
+            serde_json::from_value(cluster).unwrap()
+        };
+        let series = || {
+            let text = endpoints.metrics_text();
+            let prefix = "raftery_operator_cluster_condition";
+            String::from_iter(text.lines().filter_map(|line| line.strip_prefix(prefix)))
+        };
+        let labels = r#"raftcluster_namespace="shop",raftcluster="demo",condition="Stalled""#;
+        for (status, reason, value) in [("True", "A", 1), ("False", "B", 0), ("Unknown", "C", -1)] {
+            writer.apply_watcher_event(&Event::Apply(cluster(status, reason)));
+            assert_eq!(
+                series(),
+                format!("{{{labels},reason=\"{reason}\"}} {value}")
+            );
+        }
+        writer.apply_watcher_event(&Event::Delete(cluster("True", "A")));
+        assert_eq!(series(), "");
+        writer.apply_watcher_event(&Event::Apply(cluster("True", "A")));
+        endpoints.set_is_leader(false);
+        assert_eq!(series(), "");
     }
 
     #[test]

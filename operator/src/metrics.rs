@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use kube::ResourceExt;
 use prometheus_client::encoding::{EncodeLabelSet, text};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -9,6 +10,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 
+use crate::api::RaftCluster;
 use crate::error::ErrorClass;
 
 /// Histogram buckets in seconds. Reconciliations without changes take milliseconds, a leadership
@@ -23,6 +25,16 @@ pub(crate) struct Metrics {
     steps: Family<StepLabels, Counter>,
     leading: Gauge,
     api_requests: Counter,
+    conditions: Family<ConditionLabels, Gauge>,
+}
+
+/// Prometheus gives `namespace` the namespace of the operator's pod, so that name is not free.
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+struct ConditionLabels {
+    raftcluster_namespace: String,
+    raftcluster: String,
+    condition: String,
+    reason: String,
 }
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
@@ -67,8 +79,15 @@ impl Default for Metrics {
             "Requests to the Kubernetes API server",
             api_requests.clone(),
         );
+        let conditions = Family::<ConditionLabels, Gauge>::default();
+        registry.register(
+            "cluster_condition",
+            "Conditions of the RaftClusters: 1 is True, 0 is False, -1 is Unknown",
+            conditions.clone(),
+        );
         Self {
             registry,
+            conditions,
             api_requests,
             reconciliations,
             seconds,
@@ -100,6 +119,27 @@ impl Metrics {
     /// Records whether this replica is the operator's leader.
     pub(crate) fn set_is_leader(&self, leads: bool) {
         self.leading.set(i64::from(leads));
+    }
+
+    /// Replaces all series of conditions with those of these clusters.
+    pub(crate) fn set_conditions<'a>(&self, clusters: impl Iterator<Item = &'a RaftCluster>) {
+        self.conditions.clear();
+        for cluster in clusters {
+            for condition in cluster.status.iter().flat_map(|status| &status.conditions) {
+                let labels = ConditionLabels {
+                    raftcluster_namespace: cluster.namespace().unwrap_or_default(),
+                    raftcluster: cluster.name_any(),
+                    condition: condition.type_.clone(),
+                    reason: condition.reason.clone(),
+                };
+                let value = match &*condition.status {
+                    "True" => 1,
+                    "False" => 0,
+                    _ => -1,
+                };
+                self.conditions.get_or_create(&labels).set(value);
+            }
+        }
     }
 
     /// Returns all metrics in the text format of OpenMetrics.

@@ -5,6 +5,7 @@ mod certificates;
 mod execute;
 mod installation;
 mod memory;
+mod monitoring;
 mod pass;
 mod prepare;
 mod takeover;
@@ -19,6 +20,8 @@ mod backup_test;
 mod certificates_test;
 #[cfg(test)]
 mod failures_test;
+#[cfg(test)]
+mod monitoring_test;
 #[cfg(test)]
 mod ownership_test;
 #[cfg(test)]

@@ -13,6 +13,7 @@ mod names;
 mod network_policy;
 mod pdb;
 mod pod;
+mod pod_monitor;
 mod secret_metadata;
 mod services;
 pub(crate) mod statefulset;
@@ -53,6 +54,7 @@ pub(crate) use network_policy::{
 };
 pub(crate) use pdb::pdb;
 pub(crate) use pod::{DATA_VOLUME, NODE_CONTAINER};
+pub(crate) use pod_monitor::{PodMonitor, Scrape, members_job, pod_monitor};
 pub(crate) use secret_metadata::with_spec_metadata;
 pub(crate) use services::{client_service, fence_of, peers_service};
 pub(crate) use statefulset::{statefulset, template_annotation};

@@ -129,6 +129,7 @@ async fn connect(args: &Args, endpoints: &HttpEndpoints) -> Result<(Election, Co
         client: kubernetes::fence(client, election.deadline.clone()),
         lease: election.deadline.clone(),
         images: args.images.clone(),
+        monitoring: args.monitoring.clone(),
         metrics,
     };
     Ok((election, context))

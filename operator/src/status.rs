@@ -34,12 +34,15 @@ use raftery_plan::PlanState;
 
 use crate::api::{Handled, MemberRole, MemberStatus, OperatorNotes, RaftClusterStatus};
 use crate::resources::{COMPONENT_NODE, selector_text};
-use conditions::{ConditionValue, merge_conditions};
+use conditions::merge_conditions;
 
 pub(crate) use backup_current::{BACKUP_CURRENT, backup_status, restore_problem};
+pub(crate) use conditions::ConditionValue;
 pub(crate) use inputs::{BackupInputs, StatusInputs, UsersInputs};
 pub(crate) use problem::{Failure, Problem};
 pub(crate) use takeover::status_of_takeover;
+
+pub(crate) const MONITORING_READY: &str = "MonitoringReady";
 
 /// Minimum time between two writes of the status if only scores have changed.
 const SCORES_WRITE_INTERVAL: Duration = Duration::from_secs(30);
@@ -234,6 +237,7 @@ fn condition_values(
     values.extend(users_ready::condition(inputs).map(|value| ("UsersReady", value)));
     values.extend(ledger_exported::condition(inputs).map(|value| ("LedgerExported", value)));
     values.extend(backup_current::condition(inputs).map(|value| (BACKUP_CURRENT, value)));
+    values.extend((inputs.monitoring.clone()).map(|value| (MONITORING_READY, value)));
     values.extend(members::node_lost(inputs).map(|value| ("NodeLost", value)));
     values
 }

@@ -48,13 +48,13 @@ pub(crate) struct RestoreSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 32), regex(pattern = BACKUP_HISTORY))]
     pub(super) history: Option<String>,
-    /// What happens if the URL can be listed and has no object. With Fail, the cluster keeps waiting.
-    /// With StartEmpty, it starts without data, unless time, revision or history is set.
+    /// The policy for a URL that can be listed and has no object. With Fail, the cluster keeps
+    /// waiting. With StartEmpty, it starts without data, unless time, revision or history is set.
     #[serde(default)]
     pub(super) if_missing: IfMissing,
 }
 
-/// What happens if there is no backup.
+/// The policy for a restore that finds no backup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub(super) enum IfMissing {
     #[default]

@@ -13,6 +13,7 @@ use super::deprecated::{DeprecatedBehaviour, DeprecatedPod, DeprecatedRaft};
 use super::healing::HealingSpec;
 use super::ledger::LedgerSpec;
 use super::metadata::Metadata;
+use super::monitoring::MonitoringSpec;
 use super::network::NetworkSpec;
 use super::options::OptionsSpec;
 use super::patterns::{IMAGE, VERSION};
@@ -191,6 +192,9 @@ pub(crate) struct RaftClusterSpec {
     /// the pods one at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) plain_metrics: Option<bool>,
+    /// The PodMonitor for the Prometheus Operator. A change restarts no pod.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) monitoring: Option<MonitoringSpec>,
     /// Labels and annotations of the Secret `<name>-client`, for example for a tool that copies it
     /// to other namespaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]

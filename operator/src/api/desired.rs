@@ -10,6 +10,7 @@ use super::cluster::{RaftCluster, RaftClusterSpec};
 use super::fold::fold;
 use super::invalid::{InvalidSpec, check_range};
 use super::levers::Levers;
+use super::monitoring::MonitoringDefaults;
 use super::tls::DesiredTls;
 
 const FAIL_SLOW_VETO_ANNOTATION: &str = "raftery.dev/veto-fail-slow";
@@ -38,6 +39,8 @@ pub(crate) struct DesiredCluster {
     pub(crate) limit_ranges: Vec<LimitRangeItem>,
     /// The operator's pull secrets, for pods whose spec names none. It is empty at first.
     pub(crate) default_pull_secrets: Vec<String>,
+    /// The operator's defaults for `spec.monitoring`. They are empty at first.
+    pub(crate) monitoring_defaults: MonitoringDefaults,
 }
 
 impl DesiredCluster {
@@ -97,6 +100,7 @@ impl DesiredCluster {
             is_taken_over: false,
             limit_ranges: Vec::new(),
             default_pull_secrets: Vec::new(),
+            monitoring_defaults: MonitoringDefaults::default(),
         })
     }
 
@@ -133,6 +137,11 @@ impl DesiredCluster {
     /// Returns whether the spec writes or restores a backup.
     pub(crate) fn uses_backup(&self) -> bool {
         self.spec.backup.is_some() || self.spec.restore().is_some()
+    }
+
+    pub(crate) fn is_monitored(&self) -> bool {
+        let own = self.spec.monitoring.as_ref().and_then(|it| it.enabled);
+        own.unwrap_or(self.monitoring_defaults.pod_monitors)
     }
 
     pub(crate) fn has_plain_metrics(&self) -> bool {

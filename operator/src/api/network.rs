@@ -13,7 +13,8 @@ pub(crate) struct NetworkSpec {
     #[schemars(length(max = 64))]
     pub(crate) clients: Option<Vec<NetworkPolicyPeer>>,
     /// Who may connect to the metrics port, 2383, and with spec.plainMetrics to port 2381. Default:
-    /// all pods in the namespace of the RaftCluster. An empty list admits nobody.
+    /// all pods in the namespace of the RaftCluster, and if it is monitored, those in
+    /// monitoring.prometheusNamespace of the operator's chart. An empty list admits nobody.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub(crate) monitoring: Option<Vec<NetworkPolicyPeer>>,

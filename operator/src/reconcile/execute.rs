@@ -39,6 +39,10 @@ impl Pass<'_> {
             self.store_plan(prepared, &view, false).await?;
             let is_taken = set.is_some() && self.certify(prepared).await;
             self.back_up(prepared).await;
+            if self.monitor(prepared).await {
+                self.update_status(self.next_status(prepared, &view))
+                    .await?;
+            }
             return Ok(self.next_delay(prepared, is_taken));
         };
         let changes_pods = set.is_none_or(|set| {
@@ -65,6 +69,7 @@ impl Pass<'_> {
             self.keep_up(prepared, workload, &view).await;
         }
         self.back_up(prepared).await;
+        self.monitor(prepared).await;
         self.update_status(self.next_status(prepared, &view))
             .await?;
         Ok(self.next_delay(prepared, is_taken))
@@ -128,6 +133,7 @@ impl Pass<'_> {
             mongodb_problem: self.memory.mongodb_failure.as_ref().map(problem),
             backup,
             backup_problem: self.memory.backup_failure.as_ref().map(problem),
+            monitoring: self.monitoring_condition(desired),
         };
         compute_status(&inputs, prepared.notes.clone(), &self.status, prepared.now)
     }

@@ -12,7 +12,7 @@ use tracing::warn;
 use crate::act::Applied;
 use crate::error::Error;
 use crate::observe::{BackupSilence, Credentials, Secrets};
-use crate::status::{Failure, Problem};
+use crate::status::{ConditionValue, Failure, Problem};
 
 /// The times between two reconciliations of a cluster, from the busiest to the calmest.
 pub(super) const STEP_INTERVAL: Duration = Duration::from_millis(100);
@@ -80,6 +80,7 @@ pub(super) struct Memory {
     pub(super) mongodb_failure: Option<Failure>,
     pub(super) backup_failure: Option<Failure>,
     pub(super) backup_silence: BackupSilence,
+    pub(super) monitor_check: Option<MonitorCheck>,
     pub(super) certificate_failures: BTreeMap<certificates::Step, Option<Failure>>,
     /// What the operator waits for, and since when. `None` while the cluster is idle.
     waiting: Option<(String, Instant)>,
@@ -95,6 +96,15 @@ pub(super) struct DryRun {
     /// The error behind the result, unless it is the fault of the spec.
     pub(super) failure: Option<Failure>,
     pub(super) at: Instant,
+}
+
+/// The last attempt to bring the PodMonitor up to date.
+pub(super) struct MonitorCheck {
+    /// The fingerprint of what was wanted.
+    pub(super) inputs: String,
+    pub(super) at: Instant,
+    /// `None` once the PodMonitor is removed.
+    pub(super) condition: Option<ConditionValue>,
 }
 
 impl Memory {

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::memory::Memory;
-use crate::api::{RaftCluster, RaftClusterStatus};
+use crate::api::{MonitoringDefaults, RaftCluster, RaftClusterStatus};
 use crate::error::Error;
 use crate::events;
 use crate::images::Images;
@@ -30,6 +30,7 @@ pub(crate) struct Context {
     /// Name of this replica.
     pub(crate) replica: String,
     pub(crate) images: Images,
+    pub(crate) monitoring: MonitoringDefaults,
     pub(crate) metrics: Arc<Metrics>,
 }
 

@@ -146,6 +146,7 @@ impl Pass<'_> {
         desired.limit_ranges.clone_from(&self.memory.limit_ranges);
         let pull_secrets = &self.context.images.image_pull_secrets;
         desired.default_pull_secrets.clone_from(pull_secrets);
+        (desired.monitoring_defaults).clone_from(&self.context.monitoring);
     }
 
     async fn read_mongodb(&mut self, desired: &DesiredCluster) -> Option<ObservedMongodb> {

@@ -58,7 +58,7 @@ async fn with_leader(world: &mut World, auth: Option<AuthReport>) -> DeclareUser
 }
 
 /// Reconciles with a leader that has accepted the present declaration.
-async fn declare(world: &mut World) -> DeclareUsersRequest {
+pub(super) async fn declare(world: &mut World) -> DeclareUsersRequest {
     let request = with_leader(world, None).await;
     let report = AuthReport {
         is_enabled: true,

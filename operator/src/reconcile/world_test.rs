@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::memory::Memory;
 use super::{Context, Reconciler};
+use crate::api::MonitoringDefaults;
 use crate::fake_api_test::FakeApi;
 use crate::images::Images;
 use crate::kubernetes::{Cache, LeaseDeadline, fence};
@@ -43,6 +44,7 @@ impl World {
             installation: installation.to_owned(),
             replica: "replica".to_owned(),
             images: Images::example(),
+            monitoring: MonitoringDefaults::default(),
             metrics: Arc::default(),
         };
         let operator = Reconciler::new(context, Cache::watch(&api.client(), None).0);

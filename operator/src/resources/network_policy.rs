@@ -26,10 +26,11 @@ pub(crate) fn needs_network_policy(desired: &DesiredCluster) -> bool {
 pub(crate) fn network_policy(desired: &DesiredCluster, operator_namespace: &str) -> NetworkPolicy {
     let network = &desired.spec.network;
     let admit = |port, peers: &Option<Vec<_>>| admit(desired, port, peers.as_deref());
+    let monitoring = monitoring_peers(desired);
     let backup = pods(pod_selector(desired.name(), COMPONENT_BACKUP));
     // The kubelet's probes still arrive: Kubernetes always admits a pod's own node.
     let probes = if desired.has_plain_metrics() {
-        admit(PROBES_PORT, &network.monitoring)
+        admit(PROBES_PORT, &monitoring)
     } else {
         Some(rule(PROBES_PORT, None))
     };
@@ -38,7 +39,7 @@ pub(crate) fn network_policy(desired: &DesiredCluster, operator_namespace: &str)
         probes,
         Some(rule(ADMIN_PORT, Some(vec![operator(operator_namespace)]))),
         admit(CLIENT_PORT, &network.clients),
-        admit(METRICS_PORT, &network.monitoring),
+        admit(METRICS_PORT, &monitoring),
         (desired.uses_backup()).then(|| rule(CLIENT_PORT, Some(vec![backup]))),
     ];
     let rules = rules.into_iter().flatten().collect();
@@ -59,7 +60,7 @@ pub(crate) fn backup_network_policy(
     rules.extend(admit(
         desired,
         BACKUP_PORT,
-        desired.spec.network.monitoring.as_deref(),
+        monitoring_peers(desired).as_deref(),
     ));
     policy(
         desired,
@@ -67,6 +68,16 @@ pub(crate) fn backup_network_policy(
         COMPONENT_BACKUP,
         rules,
     )
+}
+
+/// Returns `spec.network.monitoring`, or the default of a monitored cluster. One that was taken over
+/// admits everybody by default.
+fn monitoring_peers(desired: &DesiredCluster) -> Option<Vec<NetworkPolicyPeer>> {
+    let namespace = desired.monitoring_defaults.prometheus_namespace.as_deref();
+    let namespace = namespace
+        .filter(|name| !name.is_empty() && desired.is_monitored() && !desired.is_taken_over);
+    let default = namespace.map(|name| vec![pods(LabelSelector::default()), pods_in(name)]);
+    desired.spec.network.monitoring.clone().or(default)
 }
 
 /// Returns the rule for a field of `spec.network`.
@@ -120,8 +131,15 @@ fn rule(port: u16, from: Option<Vec<NetworkPolicyPeer>>) -> NetworkPolicyIngress
 /// The operator's pods are recognised by their namespace, and by a label that the chart sets.
 fn operator(namespace: &str) -> NetworkPolicyPeer {
     NetworkPolicyPeer {
+        pod_selector: Some(labelled(LABEL_NAME, "raftery-operator")),
+        ..pods_in(namespace)
+    }
+}
+
+fn pods_in(namespace: &str) -> NetworkPolicyPeer {
+    NetworkPolicyPeer {
         namespace_selector: Some(labelled("kubernetes.io/metadata.name", namespace)),
-        ..pods(labelled(LABEL_NAME, "raftery-operator"))
+        ..NetworkPolicyPeer::default()
     }
 }
 

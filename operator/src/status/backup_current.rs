@@ -233,7 +233,7 @@ fn of_report(inputs: &StatusInputs<'_>, job: &BackupJob, report: &BackupReport) 
         return ConditionValue::unknown("Restoring", format!("restoring {url}"));
     };
     let limit = (interval * 2 + LAG_TOLERANCE).as_secs_f64();
-    // Until a restored cluster has its first base, the pod describes the history of its predecessor.
+    // While a restored cluster is unreachable, the pod describes the history of its predecessor.
     let owner = (report.history.as_ref()).and_then(|it| it.split_once('-')?.1.parse().ok());
     let is_own = owner == inputs.plan.notes.cluster_id;
     match report.lag_seconds.filter(|_| is_own) {

@@ -19,7 +19,16 @@ pub(crate) struct ConditionValue {
 }
 
 impl ConditionValue {
-    pub(super) fn yes(reason: &str, message: impl Into<String>) -> Self {
+    /// Returns the value of a condition that is in the status.
+    pub(crate) fn of(condition: &Condition) -> Self {
+        Self {
+            is_true: (condition.status != "Unknown").then(|| condition.status == "True"),
+            reason: condition.reason.clone(),
+            message: condition.message.clone(),
+        }
+    }
+
+    pub(crate) fn yes(reason: &str, message: impl Into<String>) -> Self {
         Self {
             is_true: Some(true),
             reason: reason.to_owned(),
@@ -27,7 +36,7 @@ impl ConditionValue {
         }
     }
 
-    pub(super) fn no(reason: &str, message: impl Into<String>) -> Self {
+    pub(crate) fn no(reason: &str, message: impl Into<String>) -> Self {
         Self {
             is_true: Some(false),
             reason: reason.to_owned(),
@@ -35,7 +44,7 @@ impl ConditionValue {
         }
     }
 
-    pub(super) fn unknown(reason: &str, message: impl Into<String>) -> Self {
+    pub(crate) fn unknown(reason: &str, message: impl Into<String>) -> Self {
         Self {
             is_true: None,
             reason: reason.to_owned(),

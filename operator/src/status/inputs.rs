@@ -2,6 +2,7 @@
 
 use raftery_plan::{ClusterView, Plan, PlanState, certificates, users};
 
+use super::conditions::ConditionValue;
 use super::problem::Problem;
 use crate::api::{BackupStatus, DesiredCluster, V0_6, is_at_least};
 use crate::backup::{BackupPlan, Stage};
@@ -23,6 +24,8 @@ pub(crate) struct StatusInputs<'a> {
     pub(crate) mongodb_problem: Option<Problem>,
     pub(crate) backup: &'a BackupInputs,
     pub(crate) backup_problem: Option<Problem>,
+    /// The condition `MonitoringReady`.
+    pub(crate) monitoring: Option<ConditionValue>,
 }
 
 /// The plan for the backup, and what it is based on.

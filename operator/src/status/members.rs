@@ -210,6 +210,7 @@ mod tests {
             mongodb_problem: None,
             backup: &crate::status::inputs::BackupInputs::default(),
             backup_problem: None,
+            monitoring: None,
         };
         compute_status(&inputs, previous.operator.clone(), previous, model.now)
     }

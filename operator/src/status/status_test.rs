@@ -67,6 +67,7 @@ fn status_for(
         mongodb_problem: None,
         backup: &BackupInputs::default(),
         backup_problem: None,
+        monitoring: None,
     };
     compute_status(&inputs, previous.operator.clone(), previous, model.now)
 }
