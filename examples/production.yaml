@@ -40,6 +40,8 @@ spec:
   auth:
     users:
     - {name: shop, read: [/shop/], write: [/shop/]}
+  # A PodMonitor for the Prometheus Operator. The chart's monitoring.enabled adds alerts and a dashboard.
+  monitoring: {enabled: true}
   network:
     # Both also need a certificate, from the Secrets production-user-shop and production-monitoring.
     clients:

@@ -25,7 +25,7 @@ for version in helm3 helm; do
   helm=$("$ROOT/hack/tools/conda.sh" $version)/helm
   "$helm" lint --strict "$chart" "${images[@]}"
   "$helm" lint --strict "$chart" "${images[@]}" --set 'watchNamespaces={a,b},example.enabled=true,crds.install=false,replicas=1' \
-    --set metrics.tlsSecretName=metrics
+    --set metrics.tlsSecretName=metrics,monitoring.enabled=true
   [[ $("$helm" template "$chart" --kube-version 1.30.0 2>&1) == *"image.repository is not set"* ]] ||
     die "without an image repository, the chart must fail and name the missing value"
   HELM=$helm KUBECTL=$kubectl python3 -B "$ROOT/hack/chart/test.py"

@@ -83,6 +83,21 @@ extraEnv: []
 volumes: []
 volumeMounts: []
 
+# Scraping, alerts and a dashboard, for the Prometheus Operator and Grafana.
+monitoring:
+  enabled: false
+  labels: {}
+  prometheusNamespace: monitoring
+  manualURL: ""
+  rules:
+    enabled: true
+    skip: []
+  dashboard:
+    enabled: true
+    namespace: ""
+    labels: {grafana_dashboard: "1"}
+    annotations: {}
+
 metrics:
   onProbePort: null
   tlsSecretName: ""

@@ -38,7 +38,9 @@ ALL_OBJECTS = """
 watchNamespaces: [2026]
 example: {enabled: true, mongodb: true}
 metrics: {tlsSecretName: tls, podMonitor: {enabled: true}}
+monitoring: {enabled: true}
 """
+HAS_PROMETHEUS = "--api-versions=monitoring.coreos.com/v1/PodMonitor,monitoring.coreos.com/v1/PrometheusRule"
 
 
 def render(values="", *flags, chart=CHART, **names):
@@ -206,7 +208,7 @@ commonAnnotations: {weight: 1.5, argocd.argoproj.io/sync-options: ServerSideAppl
 podLabels: {cost: 7}
 podAnnotations: {scrape: false}
 """
-    objects = render(values + ALL_OBJECTS, release="1", namespace="2")
+    objects = render(values + ALL_OBJECTS, HAS_PROMETHEUS, release="1", namespace="2")
     for each in metadata(objects):
         assert each["labels"]["cost"] == ("20261225" if "name" in each else "7")
         assert each["labels"]["audited"] == "true" and "dropped" not in each["labels"]
@@ -222,6 +224,75 @@ podAnnotations: {scrape: false}
     (endpoint,) = only(objects, "PodMonitor")["spec"]["podMetricsEndpoints"]
     assert endpoint["port"] in (port["name"] for port in container(objects)["ports"])
     assert endpoint["tlsConfig"]["serverName"] == only(objects, "Service")["metadata"]["name"] + ".2.svc"
+
+
+def alerts(objects):
+    return {rule["alert"]: rule for group in only(objects, "PrometheusRule")["spec"]["groups"] for rule in group["rules"]}
+
+
+def test_one_switch_gives_monitoring_after_every_release():
+    added = {f"PodMonitor/{LEASE}", f"PrometheusRule/{LEASE}", f"ConfigMap/{LEASE}-dashboard"}
+    flags = "--set=image.repository=r.example/team/raftery-operator,nodeImage.repository=r.example/team/raftery-node"
+    objects = render("monitoring: {enabled: true}", HAS_PROMETHEUS)
+    assert objects.keys() == DEFAULT.keys() | added
+    for values in {path.read_text() for path in RELEASES.glob("*/values.yaml")}:
+        repositories = [] if values == FIRST_VALUES else [flags]
+        reused = render("monitoring: {enabled: true}", HAS_PROMETHEUS, *repositories, chart=reusing(values))
+        assert all(reused[name] == objects[name] for name in added)
+    assert variables(objects).items() >= {
+        "RAFTERY_POD_MONITORS": "true", "RAFTERY_METRICS_ON_PROBE_PORT": "true", "RAFTERY_PROMETHEUS_NAMESPACE": "monitoring",
+    }.items()
+    (endpoint,) = only(objects, "PodMonitor")["spec"]["podMetricsEndpoints"]
+    assert [endpoint["port"]] == [port["name"] for port in container(objects)["ports"]]
+    assert endpoint["relabelings"] == [{"action": "replace", "targetLabel": "job", "replacement": "raftery-operator"}]
+    files, dashboard = CHART / "files/monitoring", only(objects, "ConfigMap")
+    assert dashboard["metadata"]["labels"]["grafana_dashboard"] == "1"
+    assert json.loads(dashboard["data"]["raftery.json"]) == json.loads((files / "dashboard.json").read_text())
+    assert len(alerts(objects)) == sum(path.read_text().count("- alert: ") for path in files.glob("*.yaml"))
+    assert render("", HAS_PROMETHEUS) == DEFAULT and "RAFTERY_POD_MONITORS" not in variables(DEFAULT)
+
+
+def test_monitoring_leaves_out_kinds_without_a_crd():
+    for flags, kinds in ([], set()), (["--api-versions=monitoring.coreos.com/v1/PodMonitor"], {f"PodMonitor/{LEASE}"}):
+        objects = render("monitoring: {enabled: true}", *flags)
+        assert objects.keys() - DEFAULT.keys() == {f"ConfigMap/{LEASE}-dashboard", *kinds}
+        assert variables(objects)["RAFTERY_POD_MONITORS"] == "true"
+
+
+def test_values_of_monitoring_reach_their_objects_as_text():
+    objects = render("""
+metrics: {tlsSecretName: tls, podMonitor: {labels: {tier: own}}}
+monitoring:
+  enabled: true
+  labels: {release: 20261225, tier: true, dropped: null}
+  prometheusNamespace: 2026
+  manualURL: https://git.example/a%20b/
+  rules: {skip: [RafteryMemberSlow, RafteryScoreLow]}
+  dashboard: {namespace: 7, labels: {grafana_dashboard: 2}, annotations: {folder: "a: b"}}
+""", HAS_PROMETHEUS)
+    labels = {"release": "20261225", "tier": "true"}
+    assert json.loads(variables(objects)["RAFTERY_POD_MONITOR_LABELS"]) == labels
+    assert only(objects, "PrometheusRule")["metadata"]["labels"].items() >= labels.items()
+    assert only(objects, "PodMonitor")["metadata"]["labels"].items() >= (labels | {"tier": "own"}).items()
+    assert only(objects, "PodMonitor")["spec"]["podMetricsEndpoints"][0]["scheme"] == "https"
+    assert variables(objects)["RAFTERY_PROMETHEUS_NAMESPACE"] == "2026"
+    assert "RAFTERY_METRICS_ON_PROBE_PORT" not in variables(objects)
+    url = alerts(objects)["RafteryNoLeader"]["annotations"]["runbook_url"]
+    assert url == "https://git.example/a%20b/docs/guides/troubleshoot.md#no-leader"
+    assert "RafteryScoreLow" not in alerts(objects)
+    assert all(group["rules"] for group in only(objects, "PrometheusRule")["spec"]["groups"])
+    dashboard = only(objects, "ConfigMap")["metadata"]
+    assert (dashboard["namespace"], dashboard["labels"]["grafana_dashboard"]) == ("7", "2")
+    assert dashboard["annotations"] == {"folder": "a: b"}
+    values = "monitoring: {enabled: true, prometheusNamespace: '', rules: {enabled: false}, dashboard: {enabled: false}}"
+    objects = render(values, HAS_PROMETHEUS)
+    assert objects.keys() - DEFAULT.keys() == {f"PodMonitor/{LEASE}"}
+    assert "RAFTERY_PROMETHEUS_NAMESPACE" not in variables(objects)
+
+
+def test_the_pod_monitor_of_earlier_releases_keeps_its_job():
+    objects = render("metrics: {tlsSecretName: tls, podMonitor: {enabled: true}}")
+    assert only(objects, "PodMonitor")["spec"]["podMetricsEndpoints"][0].keys() == {"port", "scheme", "tlsConfig"}
 
 
 def test_values_of_helm_create_reach_the_pod():
@@ -316,6 +387,10 @@ def test_mistakes_are_refused_by_name():
         ("serviceAccount: {create: false}", "serviceAccount.name must"),
         ("extraEnv: [{name: POD_NAMESPACE, value: a}]", "must not contain POD_NAMESPACE"),
         ("metrics: {podMonitor: {enabled: true}}", "needs metrics.tlsSecretName"),
+        ("{monitoring: {enabled: true}, metrics: {onProbePort: false}}", "needs metrics.tlsSecretName or"),
+        ("monitoring: {enabled: true, rules: {skip: [RafterySlow]}}", "there is no alert RafterySlow"),
+        ("monitoring: {manualURL: 'https://a/{{ b }}'}", "manualURL"),
+        ("monitoring: {prometheusNamespace: 'a,b'}", "prometheusNamespace"),
         ("image: ''", "image"),
         ("watchNamespace: a", "watchNamespace"),
     ):

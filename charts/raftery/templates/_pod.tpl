@@ -23,8 +23,20 @@ apply by another manager reports a conflict.
 - name: RAFTERY_METRICS_ON_PROBE_PORT
   value: "true"
 {{- end }}
+{{- if .Values.monitoring.enabled }}
+- name: RAFTERY_POD_MONITORS
+  value: "true"
+{{- end }}
+{{- with include "raftery.texts" (list .Values.monitoring.labels) }}
+- name: RAFTERY_POD_MONITOR_LABELS
+  value: {{ fromYaml . | toJson | quote }}
+{{- end }}
+{{- with include "raftery.text" .Values.monitoring.prometheusNamespace }}
+- name: RAFTERY_PROMETHEUS_NAMESPACE
+  value: {{ . | quote }}
+{{- end }}
 {{- range .Values.extraEnv }}
-{{- if has .name (list "POD_NAME" "POD_NAMESPACE" "RAFTERY_NODE_IMAGE" "RAFTERY_MONGODB_IMAGE" "RAFTERY_IMAGE_PULL_SECRETS" "RAFTERY_METRICS_ON_PROBE_PORT") }}
+{{- if has .name (list "POD_NAME" "POD_NAMESPACE" "RAFTERY_NODE_IMAGE" "RAFTERY_MONGODB_IMAGE" "RAFTERY_IMAGE_PULL_SECRETS" "RAFTERY_METRICS_ON_PROBE_PORT" "RAFTERY_POD_MONITORS" "RAFTERY_POD_MONITOR_LABELS" "RAFTERY_PROMETHEUS_NAMESPACE") }}
 {{- fail (printf "extraEnv must not contain %s, because the chart sets this variable" .name) }}
 {{- end }}
 {{- $variable := deepCopy . }}

@@ -10,6 +10,9 @@ among them, so that null removes them.
 {{- include "raftery.dropNulls" (omit .Values "affinity" "global") -}}
 {{- include "raftery.translateFirstRelease" . -}}
 {{- include "raftery.fill" (list .Values (include "raftery.defaults" . | fromYaml)) -}}
+{{- if and .Values.monitoring.enabled (not .Values.metrics.tlsSecretName) -}}
+{{- include "raftery.fill" (list .Values.metrics (dict "onProbePort" true)) -}}
+{{- end -}}
 {{- end -}}
 
 {{- define "raftery.defaults" -}}
@@ -32,6 +35,10 @@ affinity: {}
 livenessProbe: {httpGet: {path: /livez, port: probes}, periodSeconds: 10, failureThreshold: 6}
 readinessProbe: {httpGet: {path: /readyz, port: probes}, periodSeconds: 2}
 metrics: {podMonitor: {}}
+monitoring:
+  prometheusNamespace: monitoring
+  rules: {enabled: true}
+  dashboard: {enabled: true, labels: {grafana_dashboard: "1"}}
 example: {name: example, replicas: 3}
 {{- end -}}
 

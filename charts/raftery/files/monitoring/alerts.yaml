@@ -1,0 +1,187 @@
+# Prometheus rules for Raftery's members and backups. Each target needs the label `raftcluster` with the name of its
+# cluster. The job of members must contain "etcd", and that of backups must be "raftery-backup".
+# See docs/guides/monitor.md#without-the-prometheus-operator. Each runbook_url is relative to Raftery's repository.
+groups:
+- name: raftery-members
+  rules:
+  - alert: RafteryMemberDown
+    expr: up{raftcluster!="", job=~".*etcd.*"} == 0
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: Prometheus cannot scrape a member.
+      description: Member {{ $labels.instance }} of {{ $labels.raftcluster }} is down, or does not admit Prometheus.
+      runbook_url: docs/guides/monitor.md#a-target-is-down
+  - alert: RafteryNoLeader
+    # The term is 0 until a new cluster is founded.
+    expr: >-
+      max by (namespace, raftcluster) (etcd_server_has_leader{raftcluster!=""}) == 0
+      and max by (namespace, raftcluster) (raftery_term) > 0
+    for: 1m
+    labels: {severity: critical}
+    annotations:
+      summary: A cluster has no leader.
+      description: No member of {{ $labels.raftcluster }} knows a leader, so clients cannot write. Delete no volume.
+      runbook_url: docs/guides/troubleshoot.md#no-leader
+  - alert: RafteryMemberBehind
+    expr: raftery_caught_up == 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: A member does not keep up with its cluster.
+      description: Member {{ $labels.instance }} of {{ $labels.raftcluster }} lacks committed entries, and serves no clients.
+      runbook_url: docs/guides/troubleshoot.md#a-member-cannot-keep-up
+  - alert: RafteryDataCorrupt
+    expr: max by (namespace, raftcluster) (raftery_alarm{alarm="CORRUPT"}) == 1
+    labels: {severity: critical}
+    annotations:
+      summary: Members have different data.
+      description: The alarm CORRUPT is active in {{ $labels.raftcluster }}, which refuses writes.
+      runbook_url: docs/guides/troubleshoot.md#different-data
+
+- name: raftery-scores
+  rules:
+  - alert: RafteryMemberSlow
+    # With the median, a few good windows don't restart the wait.
+    expr: quantile_over_time(0.5, raftery_fast_score[5m]) >= 80
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: A member is much slower than the others.
+      description: >-
+        Member {{ $labels.instance }} of {{ $labels.raftcluster }} has a fast score of {{ $value | humanize }}.
+        `raftery ledger why` shows the measurements.
+      runbook_url: docs/guides/troubleshoot.md#the-cluster-is-slow
+  - alert: RafteryScoreLow
+    expr: raftery_score <= -500
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: A member keeps being penalised.
+      description: >-
+        Member {{ $labels.instance }} of {{ $labels.raftcluster }} has a slow score of {{ $value | humanize }}:
+        it has often been slow, away or restarted.
+      runbook_url: docs/healing.md#slow-members
+
+- name: raftery-space
+  rules:
+  - alert: RafteryQuotaNearlyFull
+    # With compaction at the quota, history fills 90 % of a healthy cluster. Live data above 80 % can stop writes.
+    expr: >-
+      max by (namespace, raftcluster) (raftery_store_live_bytes / etcd_server_quota_backend_bytes) > 0.75
+      or max by (namespace, raftcluster) (etcd_mvcc_db_total_size_in_bytes{raftcluster!=""} / etcd_server_quota_backend_bytes) > 0.95
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: The data nears the quota.
+      description: The data of {{ $labels.raftcluster }} takes {{ $value | humanizePercentage }} of the quota.
+      runbook_url: docs/guides/troubleshoot.md#no-space
+  - alert: RafteryVolumeNearlyFull
+    expr: raftery_volume_free_bytes / raftery_volume_size_bytes < 0.05
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: The volume of a member is nearly full.
+      description: >-
+        Member {{ $labels.instance }} of {{ $labels.raftcluster }} has {{ $value | humanizePercentage }} of its volume left.
+      runbook_url: docs/guides/troubleshoot.md#no-space
+  - alert: RafteryNoSpace
+    expr: max by (namespace, raftcluster) (raftery_alarm{alarm="NOSPACE"}) == 1
+    for: 1m
+    labels: {severity: critical}
+    annotations:
+      summary: A cluster is out of space.
+      description: The alarm NOSPACE is active in {{ $labels.raftcluster }}, which accepts only deletes and compactions.
+      runbook_url: docs/guides/troubleshoot.md#no-space
+
+- name: raftery-certificates
+  rules:
+  - alert: RafteryCertificateExpiring
+    # The operator and cert-manager renew a certificate when a third of its lifetime is left.
+    expr: >-
+      min without (port) (
+        raftery_tls_certificate_days_left
+        and raftery_tls_certificate_days_left / raftery_tls_certificate_lifetime_days < 0.2
+      )
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: A certificate was not renewed in time.
+      description: >-
+        A certificate of member {{ $labels.instance }} of {{ $labels.raftcluster }} has {{ $value | printf "%.1f" }} days left.
+      runbook_url: docs/guides/certificates.md#renewal
+  - alert: RafteryCertificateUnusable
+    expr: max without (port) (raftery_tls_reload_failing) == 1
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: A member cannot load its TLS files.
+      description: >-
+        Member {{ $labels.instance }} of {{ $labels.raftcluster }} still uses their previous content, and could not restart.
+      runbook_url: docs/guides/troubleshoot.md#tls-fails
+
+- name: raftery-ledger
+  rules:
+  - alert: RafteryLedgerExportFailing
+    expr: max by (namespace, raftcluster) (raftery_ledger_export_failing) == 1
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: The export of the ledger fails.
+      description: MongoDB gets no verdicts from {{ $labels.raftcluster }}. Clients are not affected.
+      runbook_url: docs/guides/troubleshoot.md#mongodb-gets-no-verdicts
+  - alert: RafteryLedgerBacklog
+    # Members keep 43,200 batches.
+    expr: min by (namespace, raftcluster) (raftery_ledger_pending and raftery_ledger_export_configured == 1) > 21600
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: Verdicts will be dropped before their export.
+      description: '{{ $value | printf "%.0f" }} batches of {{ $labels.raftcluster }} wait for MongoDB. Members keep 43200.'
+      runbook_url: docs/guides/troubleshoot.md#mongodb-gets-no-verdicts
+  - alert: RafteryLedgerLost
+    # The gauge never falls, so the alert ends an hour after the last loss.
+    expr: >-
+      max by (namespace, raftcluster) (raftery_ledger_lost)
+      - max by (namespace, raftcluster) (max_over_time(raftery_ledger_lost[1h] offset 1h)) > 0
+    labels: {severity: warning}
+    annotations:
+      summary: Verdicts were dropped before their export.
+      description: '{{ $value | printf "%.0f" }} batches of {{ $labels.raftcluster }} were lost in the last hour.'
+      runbook_url: docs/guides/mongodb.md#verify-the-export
+
+- name: raftery-backup
+  rules:
+  - alert: RafteryBackupDown
+    expr: up{raftcluster!="", job="raftery-backup"} == 0
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: Prometheus cannot scrape a backup.
+      description: The backup of {{ $labels.raftcluster }} does not run, or does not admit Prometheus.
+      runbook_url: docs/guides/monitor.md#a-target-is-down
+  - alert: RafteryBackupFailing
+    expr: max by (namespace, raftcluster) (raftery_backup_errors) > 0
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: A backup reports errors.
+      description: The backup of {{ $labels.raftcluster }} fails or has a flaw. Its log and its /status have the reason.
+      runbook_url: docs/guides/backup.md#monitor-the-backup
+  - alert: RafteryBackupBehind
+    # A backup may store its changes only once an hour.
+    expr: time() - max by (namespace, raftcluster) (raftery_backup_recovery_point_timestamp_seconds) > 300
+    for: 1h
+    labels: {severity: critical}
+    annotations:
+      summary: Recent writes cannot be restored.
+      description: The backup of {{ $labels.raftcluster }} lacks the writes of more than an hour.
+      runbook_url: docs/guides/troubleshoot.md#the-backup-is-not-current
+  - alert: RafteryBackupUnverified
+    expr: time() - max by (namespace, raftcluster) (raftery_backup_verified_timestamp_seconds) > 2 * 86400
+    for: 1h
+    labels: {severity: warning}
+    annotations:
+      summary: A backup is not verified.
+      description: No restore has confirmed the backup of {{ $labels.raftcluster }} in the last two days.
+      runbook_url: docs/guides/backup.md#verification

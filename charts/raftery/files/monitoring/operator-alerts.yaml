@@ -1,0 +1,80 @@
+# Prometheus rules for Raftery's operator and the conditions of its RaftClusters: 1 is True, 0 is False, -1 is Unknown.
+# Each runbook_url is relative to Raftery's repository.
+groups:
+- name: raftery-operator
+  rules:
+  - alert: RafteryOperatorDown
+    expr: absent(raftery_operator_leading == 1)
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: No replica of the Raftery operator is active.
+      description: >-
+        The operator is down, or Prometheus cannot scrape it. Clusters keep serving, but without an operator no member is
+        replaced, no certificate is renewed, and no alert on a condition fires.
+      runbook_url: docs/guides/troubleshoot.md#the-status-is-stale
+  - alert: RafteryStalled
+    expr: >-
+      max by (raftcluster_namespace, raftcluster) (
+        raftery_operator_cluster_condition{condition="Stalled"} == 1
+      )
+    for: 5m
+    labels: {severity: warning, namespace: "{{ $labels.raftcluster_namespace }}"}
+    annotations:
+      summary: The operator needs a person.
+      description: >-
+        The operator cannot continue by itself. The status names the cause and the next command.
+        Run `kubectl raftery status {{ $labels.raftcluster }} -n {{ $labels.raftcluster_namespace }}`.
+      runbook_url: docs/guides/troubleshoot.md#the-operator-needs-you
+  - alert: RafteryNotWritable
+    expr: >-
+      max by (raftcluster_namespace, raftcluster) (
+        raftery_operator_cluster_condition{condition="Writable", reason!~"Stopped|Bootstrapping|WaitingForImport|Importing"} == 0
+      )
+    for: 2m
+    labels: {severity: critical, namespace: "{{ $labels.raftcluster_namespace }}"}
+    annotations:
+      summary: Clients cannot write.
+      description: >-
+        The cluster has no leader, no space, or members with different data.
+        Run `kubectl raftery status {{ $labels.raftcluster }} -n {{ $labels.raftcluster_namespace }}`.
+      runbook_url: docs/guides/troubleshoot.md#the-operator-needs-you
+  - alert: RafteryBackupNotCurrent
+    expr: >-
+      max by (raftcluster_namespace, raftcluster) (
+        raftery_operator_cluster_condition{condition="BackupCurrent", reason!~"Stopped|Stopping|Paused|Restoring"} < 1
+      )
+    for: 15m
+    labels: {severity: warning, namespace: "{{ $labels.raftcluster_namespace }}"}
+    annotations:
+      summary: A backup is not current.
+      description: >-
+        The backup does not run, fails or lags.
+        Run `kubectl raftery status {{ $labels.raftcluster }} -n {{ $labels.raftcluster_namespace }}`.
+      runbook_url: docs/guides/troubleshoot.md#the-backup-is-not-current
+  - alert: RafteryLedgerNotExported
+    expr: >-
+      max by (raftcluster_namespace, raftcluster) (
+        raftery_operator_cluster_condition{condition="LedgerExported", reason!~"ExportFailing|Stopped"} == 0
+      )
+    for: 30m
+    labels: {severity: warning, namespace: "{{ $labels.raftcluster_namespace }}"}
+    annotations:
+      summary: The export of the ledger cannot start.
+      description: >-
+        MongoDB does not run, or the members lack its Secret. Clients are not affected.
+        Run `kubectl raftery status {{ $labels.raftcluster }} -n {{ $labels.raftcluster_namespace }}`.
+      runbook_url: docs/guides/troubleshoot.md#mongodb-gets-no-verdicts
+  - alert: RafteryNotMonitored
+    expr: >-
+      max by (raftcluster_namespace, raftcluster) (
+        raftery_operator_cluster_condition{condition="MonitoringReady"} == 0
+      )
+    for: 15m
+    labels: {severity: warning, namespace: "{{ $labels.raftcluster_namespace }}"}
+    annotations:
+      summary: The members of a cluster are not scraped.
+      description: >-
+        The operator cannot write a PodMonitor for the members, so their alerts cannot fire.
+        Run `kubectl raftery status {{ $labels.raftcluster }} -n {{ $labels.raftcluster_namespace }}`.
+      runbook_url: docs/guides/monitor.md#the-condition-monitoringready
