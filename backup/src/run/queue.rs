@@ -87,7 +87,10 @@ impl Queue {
                     revision: revision.number,
                     digest: Some(revision.digest()),
                 };
+                let bytes = self.open.len();
                 self.close_batch();
+                // The next batch will probably be full, too. Growing step by step would copy it.
+                self.open.reserve(bytes + bytes / 64);
             }
         }
     }

@@ -11,7 +11,7 @@ use crate::answer::visits_for;
 use crate::error::{StoreError, StoreIoError};
 use crate::history::RecordRef;
 use crate::key::Key;
-use crate::log::RecordReader;
+use crate::log::{RecordReader, share_reads};
 use crate::record::Revision;
 use crate::result::KeyValue;
 use crate::store::Store;
@@ -109,7 +109,7 @@ impl<F: Fs> Store<F> {
             }
             if visits_left == 0 {
                 let next = HistoryPosition(revision);
-                return Ok(LocatedEvents { events, next });
+                return Ok(LocatedEvents::new(events, next));
             }
             visits_left -= 1;
             if is_wanted(key)
@@ -120,10 +120,7 @@ impl<F: Fs> Store<F> {
             }
         }
         let next = HistoryPosition::start_of(self.revision() + 1);
-        Ok(LocatedEvents {
-            events,
-            next: next.max(from),
-        })
+        Ok(LocatedEvents::new(events, next.max(from)))
     }
 
     /// Returns `None` if a later write of the same revision has replaced this one, and the revision is
@@ -145,6 +142,17 @@ impl<F: Fs> Store<F> {
             put: (!write.is_tombstone()).then(|| locate(write)),
             previous: previous.map(|previous| locate(previous.write)),
         })
+    }
+}
+
+impl<F: Fs> LocatedEvents<F> {
+    fn new(mut events: Vec<LocatedEvent<F>>, next: HistoryPosition) -> Self {
+        share_reads(events.iter_mut().filter_map(|event| {
+            let LocatedRecord { write, reader } = event.put.as_mut()?;
+            let start = write.location.offset();
+            Some((reader, start..start + write.record_bytes(&event.key)))
+        }));
+        Self { events, next }
     }
 }
 

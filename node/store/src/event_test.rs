@@ -130,3 +130,25 @@ fn located_events_outlive_compaction_rewrites_and_snapshots() {
     store.reinstall();
     assert_eq!(read(&events), expected);
 }
+
+#[test]
+fn flushed_neighbours_are_read_across_gaps_and_segments() {
+    let (mut store, mut expected) = (TestStore::new(), Vec::new());
+    for number in 0..300 {
+        let (key, value) = (
+            format!("{}-{number}", number % 3),
+            "v".repeat(number * 7 % 1_500),
+        );
+        store.apply(&put(&key, &value)).unwrap();
+        if number % 3 > 0 {
+            expected.push(format!("{} {key}={value} (-)", store.revision()));
+        }
+        // The last ones stay in the buffer.
+        if number < 295 {
+            store.sync();
+        }
+    }
+    let is_wanted = |key: &[u8]| !key.starts_with(b"0");
+    let located = store.locate_events(HistoryPosition::start_of(0), usize::MAX, is_wanted);
+    assert_eq!(read(&located.unwrap().events), expected);
+}

@@ -2,6 +2,7 @@
 //! the newest segment, and reads of single records.
 
 mod many;
+mod neighbours;
 
 use std::num::NonZeroU32;
 use std::path::PathBuf;
@@ -11,6 +12,8 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use raftery_fs::Fs;
 
+use self::neighbours::Stretch;
+pub(crate) use self::neighbours::share_reads;
 use crate::applied::AppliedId;
 use crate::error::StoreIoError;
 use crate::frame::{FrameInfo, FrameKind, FrameWriter};
@@ -158,6 +161,7 @@ pub(crate) struct RecordReader<F: Fs> {
     segment: Arc<Segment<F>>,
     /// A copy of the record if it hadn't been flushed yet.
     in_buffer: Option<Vec<u8>>,
+    stretch: Option<Arc<Stretch>>,
     damage: DamageReport,
 }
 
@@ -168,7 +172,8 @@ impl<F: Fs> RecordReader<F> {
         key: &[u8],
         write: &RecordRef,
     ) -> Result<DecodedRecord, StoreIoError> {
-        let in_buffer = self.in_buffer.clone();
+        let shared = || self.stretch.as_ref()?.record(&self.segment, key, write);
+        let in_buffer = self.in_buffer.clone().or_else(shared);
         DecodedRecord::read(&self.segment, in_buffer, key, write, &self.damage)
     }
 }
@@ -418,6 +423,7 @@ impl<F: Fs> Log<F> {
         RecordReader {
             segment: Arc::clone(&self.table.get(write.location.slot).segment),
             in_buffer: self.in_buffer(key, write).map(<[u8]>::to_vec),
+            stretch: None,
             damage: self.damage.clone(),
         }
     }
