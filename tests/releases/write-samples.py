@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """write-samples.py NODE ETCDCTL DIRECTORY SAMPLE...: lets a released raftery-node write samples of its data.
 
-The samples are cluster, tombstones, imported, recovered and users. imported and recovered need version 0.5.0 or later,
-and etcd beside ETCDCTL. users needs 0.6.0 or later. cluster takes about six minutes, which the ledger needs to fill its
-first block. See README.md.
+The samples are cluster, tombstones, imported, recovered, users and moved. imported and recovered need version 0.5.0 or
+later, and etcd beside ETCDCTL. users needs 0.6.0 or later. moved needs 0.7.0 or later, etcd, and raftery beside NODE.
+cluster takes about six minutes, which the ledger needs to fill its first block. See README.md.
 """
 import json
 import shutil
@@ -13,6 +13,8 @@ import tarfile
 import tempfile
 import time
 import urllib.request
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 NODE, ETCDCTL, OUTPUT = sys.argv[1], sys.argv[2], Path(sys.argv[3])
@@ -172,8 +174,9 @@ def tombstones(root, members):
     pack("tombstones", root, members, [["get", "", "--from-key"], ["endpoint", "hashkv", f"--rev={last}"]])
 
 
-def save_etcds_snapshot(directory: Path) -> list[str]:
-    """Writes etcd.db, which has a compaction, history and leases. Returns the leases."""
+@contextmanager
+def filled_etcd(directory: Path) -> Iterator[tuple[Member, list[str]]]:
+    """Runs an etcd that has a compaction, history and leases. Yields it with the leases."""
     etcd = Member(directory, "etcd", "127.0.48.8")
     flags = [f"--data-dir={etcd.data}", f"--listen-peer-urls={etcd.peer_url}", f"--listen-metrics-urls={etcd.metrics_url}"]
     flags += [f"--listen-client-urls={etcd.url}", f"--advertise-client-urls={etcd.url}"]
@@ -186,8 +189,7 @@ def save_etcds_snapshot(directory: Path) -> list[str]:
         etcd.compact()
         etcd.put([("lasting/0", "changed"), (r"binary/\x00\xfe", r"\x00\xff")])
         etcd.delete("lasting/1")
-        etcd.ctl("snapshot", "save", str(directory / "etcd.db"))
-        return leases
+        yield etcd, leases
     finally:
         etcd.kill()
 
@@ -195,7 +197,8 @@ def save_etcds_snapshot(directory: Path) -> list[str]:
 def import_and_write(members: list[Member]) -> list[str]:
     """Founds a cluster with a snapshot of etcd, and writes to it. Returns the leases."""
     with tempfile.TemporaryDirectory() as directory:
-        leases = save_etcds_snapshot(Path(directory))
+        with filled_etcd(Path(directory)) as (etcd, leases):
+            etcd.ctl("snapshot", "save", f"{directory}/etcd.db")
         start(members, f"--import-file={directory}/etcd.db")
     leases.append(members[0].grant(3))
     members[0].put([("leased/new", "after the import")], lease=leases[-1])
@@ -240,6 +243,25 @@ def recovered(root: Path, members: list[Member]) -> None:
     commands = questions(survivor, leases)
     survivor.ctl("snapshot", "save", str(root / "saved.db"))
     pack("recovered", root, [survivor], commands)
+
+
+def moved(root: Path, members: list[Member]) -> None:
+    """The checkpoint has a move that is under way. The end of the move follows it."""
+    with tempfile.TemporaryDirectory() as directory, filled_etcd(Path(directory)) as (etcd, leases):
+        # A full segment causes a checkpoint.
+        for step in range(3):
+            etcd.put([(f"filler/{step}/{key}", "x" * 8192) for key in range(50)])
+        etcd.delete("filler/")
+        for member in members:
+            member.start(members, "--wait-for-import")
+        time.sleep(8)
+        assert etcd.process
+        ends = [f"--from={etcd.url}", f"--to={','.join(it.url for it in members)}"]
+        switch = f"--switch=sleep 3; kill -KILL {etcd.process.pid}"
+        subprocess.run([Path(NODE).with_name("raftery"), "move", *ends, switch], check=True, stdin=subprocess.DEVNULL)
+    leases.append(members[0].grant(3))
+    members[0].put([("leased/new", "after the move")], lease=leases[-1])
+    pack("moved", root, members, [*questions(members[0], leases), ["member", "list"]])
 
 
 def users(root: Path, members: list[Member]) -> None:
@@ -385,6 +407,7 @@ SAMPLES = {
     "imported": (imported, (11, 12, 13)),
     "recovered": (recovered, (14, 15, 16)),
     "users": (users, (17, 18, 19)),
+    "moved": (moved, (20, 21, 22)),
 }
 if not sys.argv[4:] or not set(sys.argv[4:]) <= SAMPLES.keys():
     sys.exit(__doc__)

@@ -117,6 +117,11 @@ async fn a_snapshot_of_8ce56de_keeps_passwords_and_rights() -> Outcome {
     Ok(check_snapshot(&Sample::unpack("8ce56de/users", 3).await?).await?)
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_into_which_c7dbcb5_has_moved_etcd_opens_whole() -> Outcome {
+    Ok(check_opens_whole(&mut Sample::unpack("c7dbcb5/moved", 3).await?).await?)
+}
+
 /// Checks the sample of a member that has continued alone twice after an import.
 async fn check_recovered(name: &str) -> Result<()> {
     let mut sample = Sample::unpack(name, 1).await?;
