@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
-use etcd_client::{Client, GetOptions, Txn, TxnOp};
+use anyhow::{Context, Result, bail, ensure};
+use etcd_client::{Client, CompactionOptions, GetOptions, Txn, TxnOp};
 use futures::{StreamExt, TryStreamExt, stream};
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::Api;
@@ -30,6 +30,7 @@ const WRITE_INTERVAL: Duration = Duration::from_millis(50);
 /// An idle watch resumes at its last progress report, which must be newer than the compactions.
 const PROGRESS_INTERVAL: &str = "200ms";
 
+#[derive(Clone)]
 struct Load {
     megabytes: usize,
     /// These write to the store directly. Two more create objects through the API server.
@@ -37,6 +38,9 @@ struct Load {
     compaction_interval: Duration,
     /// Each compaction keeps the history of so many intervals.
     kept_intervals: usize,
+    /// etcd reads all its data for each compaction. With 1 GB on two cores that takes half a minute, and its members
+    /// lag by seconds. Kubernetes compacts every five minutes, so the long form compacts only before the move.
+    keeps_compacting: bool,
 }
 
 impl Load {
@@ -46,13 +50,15 @@ impl Load {
                 megabytes: std::env::var("MEGABYTES").map_or(Ok(1_000), |it| it.parse())?,
                 writers: 48,
                 compaction_interval: Duration::from_secs(10),
-                kept_intervals: 3,
+                kept_intervals: 1,
+                keeps_compacting: false,
             },
             false => Self {
                 megabytes: 5,
                 writers: 4,
                 compaction_interval: Duration::from_millis(500),
                 kept_intervals: 10,
+                keeps_compacting: true,
             },
         })
     }
@@ -78,13 +84,22 @@ impl Acknowledged {
         Ok(())
     }
 
-    /// Returns the writes a second, and the longest time without one.
-    fn since(&self, start: Instant) -> (f64, Duration) {
+    /// Describes the writes from `start` on: their rate, and the longest time without one before and after `fence`.
+    fn describe(&self, start: Instant, fence: Instant) -> String {
         let all = self.0.lock().expect(NOT_POISONED);
         let later = &all[all.partition_point(|(at, _)| *at < start)..];
-        let pauses = later.windows(2).map(|pair| pair[1].0 - pair[0].0);
-        let rate = later.len() as f64 / start.elapsed().as_secs_f64();
-        (rate, pauses.max().unwrap_or_default())
+        let longest = |is_after: bool| {
+            let pairs = later.windows(2).filter(|it| (it[1].0 > fence) == is_after);
+            let pauses = pairs.map(|pair| (pair[1].0 - pair[0].0, pair[0].0 - start));
+            let (pause, at) = pauses.max().unwrap_or_default();
+            format!("{pause:.3?} at second {:.1}", at.as_secs_f64())
+        };
+        format!(
+            "{:.0} writes a second, longest pause {} before the fence and {} from then on",
+            later.len() as f64 / start.elapsed().as_secs_f64(),
+            longest(false),
+            longest(true)
+        )
     }
 }
 
@@ -99,11 +114,7 @@ async fn kube_apiserver_moves_without_listing_again() -> Outcome {
     let member = rig.etcd.nodes[0].client().await?;
     fill(&member, load.megabytes).await?;
     let mut tasks = JoinSet::new();
-    tasks.spawn(compact(
-        member.clone(),
-        load.compaction_interval,
-        load.kept_intervals,
-    ));
+    let compacting = tasks.spawn(compact(member.clone(), load.clone()));
 
     let directory = rig.etcd.directory().join("api-server");
     let server =
@@ -134,6 +145,11 @@ async fn kube_apiserver_moves_without_listing_again() -> Outcome {
         Ok(())
     })
     .await?;
+    let has_settled = async || match load.keeps_compacting || compacting.is_finished() {
+        true => Ok(()),
+        false => bail!("it still compacts"),
+    };
+    wait::until("etcd is ready for the move", TIMEOUT, has_settled).await?;
     let (lists_before, watchers_before) = (lists(&server).await?, watchers(&rig.etcd).await?);
 
     let (switch, began) = (rig.switch()?, Instant::now());
@@ -141,7 +157,10 @@ async fn kube_apiserver_moves_without_listing_again() -> Outcome {
     let took = began.elapsed();
     created.wait_for_more().await?;
     put.wait_for_more().await?;
-    let [(direct_rate, direct_pause), (rate, pause)] = [&put, &created].map(|it| it.since(began));
+    // The fence stood before the switch command ran, for less than the whole pause.
+    let pause = Duration::from_millis(moved["pauseMs"].as_u64().context("no pause")?);
+    let fence = Instant::now() - rig.since_switch()? - pause;
+    let [direct, through_server] = [&put, &created].map(|it| it.describe(began, fence));
     // A watch that had to list again would have done so by then.
     wait::until("all watches have resumed", TIMEOUT, async || {
         let count = watchers(&rig.target).await?;
@@ -154,11 +173,11 @@ async fn kube_apiserver_moves_without_listing_again() -> Outcome {
     assert_eq!(lists(&server).await?, lists_before);
     assert_eq!(moved["revision"], rig.compare_with_fenced_etcd().await?);
     println!(
-        "figure: {} MB moved in {took:.1?} under {:.0} writes a second; {watchers_before} watches resumed. Longest \
-         pause of writes: {direct_pause:.3?} in the store, {pause:.3?} through kube-apiserver. The fence stood for {} ms, \
-         of which the switch command took {} ms",
+        "figure: {} MB moved in {took:.1?}; {watchers_before} watches resumed. In the store: {direct}. Through \
+         kube-apiserver: {through_server}. The fence stood at second {:.1} for {} ms, of which the switch command took \
+         {} ms",
         load.megabytes,
-        direct_rate + rate,
+        (fence - began).as_secs_f64(),
         moved["pauseMs"],
         moved["switchMs"]
     );
@@ -180,18 +199,23 @@ async fn fill(member: &Client, megabytes: usize) -> Result<()> {
 }
 
 /// Compacts etcd, and never the target.
-async fn compact(mut member: Client, every: Duration, kept_intervals: usize) {
+async fn compact(mut member: Client, load: Load) {
     let mut revisions = VecDeque::new();
     loop {
         if let Ok(answer) = member.get("any", None).await {
             revisions.extend(answer.header().map(|header| header.revision()));
         }
-        if revisions.len() > kept_intervals
+        if revisions.len() > load.kept_intervals
             && let Some(revision) = revisions.pop_front()
         {
-            drop(member.compact(revision, None).await);
+            let until_done =
+                (!load.keeps_compacting).then(|| CompactionOptions::new().with_physical());
+            drop(member.compact(revision, until_done).await);
+            if !load.keeps_compacting {
+                return;
+            }
         }
-        tokio::time::sleep(every).await;
+        tokio::time::sleep(load.compaction_interval).await;
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use etcd_client::{AlarmAction, AlarmType, Client, ConnectOptions, HashKvResponse};
@@ -87,6 +88,11 @@ impl Rig {
     /// Returns the shell command that leads new connections to the target.
     pub(super) fn redirect(&self) -> String {
         format!(": > '{}'", switch_file(&self.etcd).display())
+    }
+
+    /// Returns the time since the switch command has redirected the clients.
+    pub(super) fn since_switch(&self) -> Result<Duration> {
+        Ok(switch_file(&self.etcd).metadata()?.modified()?.elapsed()?)
     }
 
     /// Leads new connections to etcd again.
