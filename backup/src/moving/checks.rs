@@ -24,6 +24,9 @@ use crate::workplace::Workplace;
 
 const LEASES_MAX: usize = 1_000_000;
 
+/// From this size on, clients may notice that a member of etcd computes its hash.
+const SLOW_HASH_BYTES: u64 = 256 << 20;
+
 /// The result of [`check`]. Each text is one sentence or a few.
 #[derive(Debug, Default, Serialize)]
 pub struct Findings {
@@ -200,6 +203,13 @@ impl Findings {
             "etcd {}, cluster {:x}: members {}, revision {revision}, {} MiB in use, leases {leases}",
             oldest.version.escape_debug(), headers[0].cluster_id, members.len(), bytes.div_ceil(1 << 20)
         ));
+        if bytes >= SLOW_HASH_BYTES {
+            self.warnings.push(
+                "in step 3 one member of etcd hashes all its data, and holds the writes of its clients meanwhile. \
+                 `time etcdctl endpoint hashkv` has the same effect, and shows for how long"
+                    .to_owned(),
+            );
+        }
         if let Some(target) = target {
             self.check_quota(bytes, target);
         }
