@@ -89,9 +89,10 @@ def metrics(name: str, port: int, code: list[str]) -> Iterator[str]:
     with request(port, "GET", "metrics") as answer:
         yield from (f"{name} series {series}" for series in find(r"^(\w+)", [answer.read().decode()]))
     for text in code:
+        # The help text follows the name.
+        yield from (f"{name} metric {metric}" for metric in find(r'\(\s*"((?:raftery|etcd|grpc|process)_\w+)",\s*"[A-Z0-9]', [text]))
         if "Registry" in text:
             prefix = "".join(f"{prefix}_" for prefix in find(r'with_prefix\("(\w+)"', [text]))
-            # The help text follows the name.
             yield from (f"{name} metric {prefix}{metric}" for metric in find(r'\(\s*"([a-z]\w+)",\s*"[A-Z0-9]', [text]))
 
 

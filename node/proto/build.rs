@@ -7,6 +7,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "proto/lock.proto",
         "proto/election.proto",
         "proto/imports.proto",
+        "proto/insight.proto",
         "proto/peer.proto",
         "proto/admin.proto",
     ];

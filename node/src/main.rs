@@ -22,6 +22,7 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use raftery_config::{Invocation, NodeConfig};
+use rustix::process::{Signal, set_parent_process_death_signal};
 use tokio::runtime::Builder;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
@@ -64,6 +65,11 @@ fn main() -> ExitCode {
     }
     if let Err(error) = fitted {
         tracing::warn!(%error, "cannot start again with MIMALLOC_PURGE_DELAY=0; set it to stay within the memory limit");
+    }
+    if config.playground_file.is_some()
+        && let Err(error) = set_parent_process_death_signal(Some(Signal::KILL))
+    {
+        tracing::warn!(%error, "this node will keep running if the playground is killed");
     }
     use_small_pages();
     open_files::raise_limit();

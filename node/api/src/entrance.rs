@@ -1,6 +1,6 @@
 //! The only way in for clients. A call passes these steps in order:
 //!
-//! 1. its row in [`crate::methods`] is looked up; it gets a timer, a deadline, and a place among the calls
+//! 1. its row in [`crate::methods`] is looked up; it gets a meter, a deadline, and a place among the calls
 //! 2. it waits while a move ends, and while the member catches up
 //! 3. its login is established, and becomes a [`Client`]
 //! 4. its message arrives, within the limits
@@ -8,6 +8,7 @@
 
 mod admission;
 mod login;
+mod meter;
 mod slow;
 mod small_call;
 
@@ -23,6 +24,7 @@ use futures::future::Either;
 use futures::{FutureExt, TryFutureExt};
 use http_body_util::BodyExt;
 use raftery_login::{JwtKeys, Logins};
+use raftery_replica::accounts::Account;
 use raftery_replica::caller::Caller;
 use raftery_replica::client::{Client, Clients};
 use raftery_replica::error::RequestError;
@@ -37,7 +39,7 @@ use tonic::Status;
 use tower::Service as _;
 
 use self::admission::{Admission, unless_behind};
-use self::slow::{SlowRequests, Timed};
+use self::meter::{ConnectionMeters, Meters};
 pub(crate) use self::small_call::Call;
 use crate::etcd::EtcdServices;
 use crate::etcd::kv::check_encoded_request;
@@ -59,6 +61,7 @@ pub(crate) struct Entrance {
     places: StreamPlaces,
     /// The login of the connection's certificate.
     certificate: Login,
+    meters: Arc<ConnectionMeters>,
 }
 
 /// The services and the pools that all connections share.
@@ -69,7 +72,7 @@ struct ClientPort {
     services: EtcdServices,
     /// Answers the requests that are no gRPC calls.
     http: Router,
-    slow: SlowRequests,
+    meters: Arc<Meters>,
     reception: Reception,
     streams: Arc<Pool>,
     /// Only with a limit on memory. Even a small call takes some, and each connection may have thousands.
@@ -77,11 +80,12 @@ struct ClientPort {
     hashes: Arc<Pool>,
 }
 
-/// The row of a call, and its deadline.
+/// The row of a call, its deadline, and the account of its client.
 #[derive(Clone, Copy)]
-struct Terms {
+struct Terms<'a> {
     method: &'static Method,
     deadline: Option<Instant>,
+    account: &'a Arc<Account>,
 }
 
 impl Entrance {
@@ -97,7 +101,7 @@ impl Entrance {
             clients,
             logins,
             http,
-            slow: SlowRequests::new(handle.config().warning_unary_request_duration),
+            meters: Arc::new(Meters::new(&handle)),
             reception: Reception::new(plan.requests, metrics),
             streams: Arc::new(Pool::shared("streams", streams, metrics)),
             calls: (plan.calls_max()).map(|calls| Arc::new(Pool::shared("calls", calls, metrics))),
@@ -106,19 +110,21 @@ impl Entrance {
         };
         Self {
             places: StreamPlaces::new(port.handle.config()),
+            meters: Arc::new(ConnectionMeters::new(&port.meters, "")),
             port: Arc::new(port),
             caller: Caller::default(),
             certificate: Login::Anonymous,
         }
     }
 
-    /// Returns the entrance for a new connection with this verified certificate.
-    pub(crate) fn for_connection(self, client: Option<&Remote>) -> Self {
+    /// Returns the entrance for a new connection from `address`, with this verified certificate.
+    pub(crate) fn for_connection(self, client: Option<&Remote>, address: &str) -> Self {
         let name = client.map_or("", |client| &client.certificate().common_name);
         Self {
             caller: Caller::unique(),
             places: StreamPlaces::new(self.port.handle.config()),
             certificate: Login::of_certificate(name),
+            meters: Arc::new(ConnectionMeters::new(&self.port.meters, address)),
             port: self.port,
         }
     }
@@ -136,58 +142,82 @@ impl Entrance {
         Arc::clone(&self.port.reception.memory)
     }
 
+    /// Answers a request that is no gRPC call.
+    pub(crate) async fn call_http(&self, request: Request<Body>) -> Response<Body> {
+        // No HTTP endpoint reads a body.
+        let call = self.port.http.clone().call(request.map(|_| Body::empty()));
+        let Ok(answer) = self.caller.scope(call).await;
+        answer
+    }
+
     /// Passes a request to its service, measures it, and ends it at its deadline.
     pub(crate) fn call(
         &self,
+        method: &'static Method,
         request: Request<Body>,
     ) -> impl Future<Output = Result<Response<Body>, Infallible>> + use<> {
-        let timer = self.port.slow.start(&request);
-        let deadline = deadline::of(request.headers());
-        let call = match Method::find(request.uri().path()) {
-            Some(method) => self.hold_place(request, Terms { method, deadline }),
-            // No HTTP endpoint reads a body.
-            None => {
-                Ok(Box::pin(self.port.http.clone().call(request.map(|_| Body::empty()))) as Call)
-            }
+        let (logins, headers) = (&self.port.logins, request.headers());
+        let login = login::establish_now(logins, &self.certificate, method, headers);
+        let meter = (self.meters).start(method, login.as_ref().unwrap_or(&self.certificate));
+        let deadline = deadline::of(headers);
+        let terms = Terms {
+            method,
+            deadline,
+            account: meter.account(),
         };
+        let call = self.hold_place(request, terms, login);
         let call = call.unwrap_or_else(|status| Box::pin(ready(Ok(status.into_http()))));
-        let call = Timed::new(call, timer);
         // This future becomes part of the call's task, so neither deadline nor caller needs an allocation.
-        self.caller.scope(match deadline {
+        let call = match deadline {
             None => Either::Left(call),
             Some(deadline) => Either::Right(
                 tokio::time::timeout_at(deadline, call)
                     .map(|answer| answer.unwrap_or_else(|_| Ok(deadline::exceeded().into_http()))),
             ),
-        })
+        };
+        (self.caller).scope(call.map(|Ok(answer)| Ok(meter.follow(answer))))
     }
 
     /// With a limit on memory, a call holds a place until it is answered.
-    fn hold_place(&self, request: Request<Body>, terms: Terms) -> Result<Call, Status> {
+    fn hold_place(
+        &self,
+        request: Request<Body>,
+        terms: Terms<'_>,
+        login: Option<Login>,
+    ) -> Result<Call, Status> {
         let Some(calls) = self.port.calls.as_ref().filter(|_| !terms.method.is_long()) else {
-            return self.admit(request, terms);
+            return self.admit(request, terms, login);
         };
         let place = match self.places.take_free_call() {
             Some(free) => Either::Left(free),
             None => Either::Right(calls.take_now(self.caller, 1)?),
         };
-        let call = self.admit(request, terms)?;
+        let call = self.admit(request, terms, login)?;
         Ok(Box::pin(call.map_ok(|answer| holding(Some(place), answer))))
     }
 
     /// Routes a request once the member may serve it, and its login is established.
-    fn admit(&self, request: Request<Body>, terms: Terms) -> Result<Call, Status> {
+    fn admit(
+        &self,
+        request: Request<Body>,
+        terms: Terms<'_>,
+        login: Option<Login>,
+    ) -> Result<Call, Status> {
         let admission = Admission::of(self.handle(), terms.method);
-        let (logins, headers) = (&self.port.logins, request.headers());
         if admission.is_none()
             && !self.handle().holds_clients()
-            && let Some(login) =
-                login::establish_now(logins, &self.certificate, terms.method, headers)
+            && let Some(login) = login
         {
             return self.route(request, terms, login);
         }
-        let entrance = self.clone();
+        let (entrance, account) = (self.clone(), Arc::clone(terms.account));
+        let (method, deadline) = (terms.method, terms.deadline);
         Ok(Box::pin(async move {
+            let terms = Terms {
+                method,
+                deadline,
+                account: &account,
+            };
             match entrance.wait_and_route(admission, request, terms).await {
                 Ok(call) => call.await,
                 Err(status) => Ok(status.into_http()),
@@ -199,7 +229,7 @@ impl Entrance {
         &self,
         admission: Option<Admission>,
         request: Request<Body>,
-        terms: Terms,
+        terms: Terms<'_>,
     ) -> Result<Call, Status> {
         if self.handle().holds_clients() && terms.method.waits_for_move() {
             self.handle().hold_ended().await?;
@@ -216,17 +246,27 @@ impl Entrance {
     fn route(
         &self,
         mut request: Request<Body>,
-        terms: Terms,
+        terms: Terms<'_>,
         login: Login,
     ) -> Result<Call, Status> {
-        let (port, Terms { method, deadline }) = (&self.port, terms);
+        let (
+            port,
+            Terms {
+                method,
+                deadline,
+                account,
+            },
+        ) = (&self.port, terms);
         if method.is_etcds() {
             port.check_metadata(&request)?;
         }
         let mut client = port.clients.with(login);
         if method.right == Right::Content && port.check_can_serve(method).is_ok() {
             client = match small_call::start(&port.services.kv, client, &mut request) {
-                Ok(call) => return Ok(call),
+                Ok((call, bytes)) => {
+                    account.count_received(bytes);
+                    return Ok(call);
+                }
                 Err(client) => client,
             };
         }
@@ -234,7 +274,11 @@ impl Entrance {
         let place = method.is_long().then(|| self.take_place(&mut request));
         let place = place.transpose()?;
         let bytes_max = port.bytes_max(method);
+        if method.is_long() {
+            client = client.for_stream().with_account(Arc::clone(account));
+        }
         let request = request.map(|body| {
+            let body = counting(Arc::clone(account), body);
             port.reception
                 .messages(self.caller, body, bytes_max, is_gzip)
         });
@@ -291,12 +335,9 @@ impl ClientPort {
     async fn serve(
         self: Arc<Self>,
         method: &'static Method,
-        mut client: Client,
+        client: Client,
         request: Request<Messages>,
     ) -> Result<Response<Body>, Status> {
-        if method.is_long() {
-            client = client.for_stream();
-        }
         if method.kind == Kind::TwoWay {
             self.check(method, &client).await?;
             let request = request.map(Messages::into_stream);
@@ -316,7 +357,7 @@ impl ClientPort {
         };
         let mut request = Request::from_parts(head, Body::from(message.frame));
         let Ok(answer) = match small_call::start(&self.services.kv, client, &mut request) {
-            Ok(call) => call.await,
+            Ok((call, _)) => call.await,
             Err(client) => Ok(self.services.call(method, client, request).await),
         };
         drop(message.memory);
@@ -349,6 +390,14 @@ impl ClientPort {
         let timeout = running.map_or(Duration::ZERO, |running| running.request_timeout);
         self.hashes.take_within(Caller::current(), 1, timeout).await
     }
+}
+
+/// Counts the bytes of a request as they arrive.
+fn counting(account: Arc<Account>, request: Body) -> Body {
+    Body::new(request.map_frame(move |frame| {
+        account.count_received(frame.data_ref().map_or(0, |data| data.len()));
+        frame
+    }))
 }
 
 /// Keeps a place until the answer has ended.

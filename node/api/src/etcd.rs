@@ -10,6 +10,7 @@ mod downgrade;
 mod election;
 mod health;
 pub(crate) mod import;
+mod insight;
 pub(crate) mod kv;
 pub(crate) mod large;
 mod lease;
@@ -38,6 +39,7 @@ use raftery_proto::etcdserverpb::kv_server::KvServer;
 use raftery_proto::etcdserverpb::lease_server::LeaseServer;
 use raftery_proto::etcdserverpb::maintenance_server::MaintenanceServer;
 use raftery_proto::imports::import_server::ImportServer;
+use raftery_proto::insight::insight_server::InsightServer;
 use raftery_proto::v3electionpb::election_server::ElectionServer;
 use raftery_proto::v3lockpb::lock_server::LockServer;
 use raftery_replica::client::Client;
@@ -81,6 +83,8 @@ impl EtcdServices {
         let contests = contest::Contests::new(member.clone());
         let locks = LockServer::new(lock::LockService(contests.clone()))
             .max_decoding_message_size(message_bytes_max);
+        let insight = InsightServer::new(insight::InsightService(unread.clone()))
+            .max_decoding_message_size(message_bytes_max);
         let elections = ElectionServer::new(election::ElectionService(contests, unread))
             .max_decoding_message_size(message_bytes_max);
         let maintenance = maintenance::MaintenanceService::new(handle.clone());
@@ -90,6 +94,7 @@ impl EtcdServices {
             .add_service(lease)
             .add_service(MaintenanceServer::new(maintenance))
             .add_service(import)
+            .add_service(insight)
             .add_service(locks)
             .add_service(elections)
             .add_service(HealthServer::new(health::HealthService::new(

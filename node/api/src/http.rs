@@ -19,10 +19,11 @@
 //! status of a GET, so that they notice an unhealthy member.
 
 mod checks;
+mod metrics;
 pub(crate) mod peer;
 mod serving;
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use axum::extract::{Query, State};
@@ -33,13 +34,12 @@ use axum::{Extension, Json, Router};
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt, Shared};
 use raftery_config::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
-use raftery_raft::{LogId, MemberId, RoleKind};
-use raftery_replica::availability::Availability;
+use raftery_raft::MemberId;
 use raftery_replica::handle::{Handle, LedgerPart};
-use raftery_replica::metrics::MetricsSnapshot;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
+use self::metrics::metrics_page;
 pub(crate) use self::serving::{CannotServe, can_serve};
 use self::serving::{linearizable_read, no_member};
 use crate::server::tls::NodeTls;
@@ -62,6 +62,7 @@ pub(crate) fn client_routes(handle: Handle, tls: NodeTls) -> Router {
 
 /// Builds the metrics port. Must be called in a Tokio runtime.
 pub fn metrics_router(handle: Handle, tls: NodeTls) -> Router {
+    LazyLock::force(&metrics::STARTED_UNIX_S);
     let unread = UnreadAnswers::for_ledger(&handle);
     Router::new()
         .route("/", options(health).fallback(unknown_path))
@@ -228,55 +229,9 @@ async fn metrics(State(handle): State<Handle>, Extension(tls): Extension<NodeTls
     metrics_response(metrics_page(handle, tls).await)
 }
 
-async fn metrics_page(handle: Handle, tls: NodeTls) -> Bytes {
-    for port in tls.ports() {
-        port.update_metrics(handle.metrics());
-    }
-    handle
-        .metrics()
-        .set_mirrored(&metrics_snapshot(&handle).await);
-    handle.metrics().encode().into()
-}
-
 fn metrics_response(page: Bytes) -> Response {
     let content_type = "text/plain; version=0.0.4; charset=utf-8";
     ([(header::CONTENT_TYPE, content_type)], page).into_response()
-}
-
-/// Collects the values of gauges, which are updated only when the metrics are read.
-async fn metrics_snapshot(handle: &Handle) -> MetricsSnapshot {
-    let Some(raft) = handle.status() else {
-        return MetricsSnapshot::default();
-    };
-    let ledger = handle.ledger_status().await;
-    let scores = &ledger.scores;
-    let score = scores.get(&raft.id.0).map(|(score, _)| score);
-    MetricsSnapshot {
-        has_leader: raft.leader.is_some(),
-        is_leader: raft.role == RoleKind::Leader,
-        is_learner: raft.role == RoleKind::Learner,
-        term: raft.term.0,
-        last_entry: LogId {
-            term: raft.last_term,
-            index: raft.last_index,
-        },
-        commit_index: raft.commit.0,
-        applied_index: raft.applied.0,
-        db_bytes: handle.db_bytes(),
-        store_file_bytes: handle.store_file_bytes(),
-        is_caught_up: handle.availability() == Availability::Serving,
-        quota_bytes: handle.quota_bytes(),
-        leases: handle.lease_count(),
-        cluster_version: handle.cluster_version().0,
-        auth_revision: handle.with_auth(|auth| auth.revision()),
-        score: score.map_or(0, |score| score.slow().into()),
-        fast_score: score.map_or(0, |score| score.fast().into()),
-        ledger_last_index: ledger.last_index,
-        ledger_exported_index: ledger.exported_index,
-        ledger_pending: ledger.pending,
-        ledger_is_failing: ledger.error.is_some(),
-        ledger_lost: ledger.lost,
-    }
 }
 
 #[derive(Deserialize)]

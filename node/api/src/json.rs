@@ -91,8 +91,7 @@ impl Gateway {
         {
             self.route(entrance, path, request).await
         } else {
-            let Ok(response) = entrance.call(request).await;
-            response
+            entrance.call_http(request).await
         };
         response.headers_mut().extend(cors);
         response
@@ -143,7 +142,7 @@ impl Gateway {
             Kind::TwoWay => requests.into_stream(),
             _ => requests.into_only(),
         };
-        let Ok(answer) = entrance.call(Request::from_parts(head, body)).await;
+        let Ok(answer) = entrance.call(method, Request::from_parts(head, body)).await;
         answers::respond(answer, signature.answer, form, closing).await
     }
 }

@@ -6,7 +6,9 @@ use raftery_replica::memory::MESSAGE_OVERHEAD_BYTES_MAX;
 use self::Kind::{AnswerStream, Following, Hash, TwoWay, Unary, Waiting};
 use self::Right::{AnyName, Anyone, Backup, Content, LatestRoot, Nothing, Root};
 use self::ServedBy::{AnyMember, Voter};
-use self::Service::{Auth, Cluster, Election, Health, Import, Kv, Lease, Lock, Maintenance, Watch};
+use self::Service::{
+    Auth, Cluster, Election, Health, Import, Insight, Kv, Lease, Lock, Maintenance, Watch,
+};
 
 /// Size limit for requests of the Lease service, which contain only numbers.
 pub(crate) const LEASE_MESSAGE_BYTES_MAX: usize = 4 << 10;
@@ -34,6 +36,7 @@ pub(crate) enum Service {
     Lock,
     Election,
     Import,
+    Insight,
     Health,
 }
 
@@ -78,7 +81,7 @@ pub(crate) enum Right {
 
 /// The most frequent methods come first.
 #[rustfmt::skip]
-pub(crate) static METHODS: [Method; 54] = [
+pub(crate) static METHODS: [Method; 61] = [
     row(Kv,          "/etcdserverpb.KV/Range",                    Unary,        AnyMember, Content,    &["kv/range"]),
     row(Kv,          "/etcdserverpb.KV/RangeStream",              AnswerStream, Voter,     Content,    &[]),
     row(Kv,          "/etcdserverpb.KV/Put",                      Unary,        Voter,     Content,    &["kv/put"]),
@@ -130,6 +133,13 @@ pub(crate) static METHODS: [Method; 54] = [
     row(Election,    "/v3electionpb.Election/Resign",             Unary,        Voter,     Content,    &["election/resign"]),
     row(Import,      "/raftery.imports.v1.Import/Step",           Unary,        AnyMember, Backup,     &[]),
     row(Import,      "/raftery.imports.v1.Import/Move",           Unary,        AnyMember, Backup,     &[]),
+    row(Insight,     "/raftery.insight.v1.Insight/Member",        Unary,        AnyMember, AnyName,    &[]),
+    row(Insight,     "/raftery.insight.v1.Insight/Windows",       Unary,        AnyMember, AnyName,    &[]),
+    row(Insight,     "/raftery.insight.v1.Insight/Batch",         Unary,        AnyMember, AnyName,    &[]),
+    row(Insight,     "/raftery.insight.v1.Insight/Usage",         Unary,        AnyMember, Content,    &[]),
+    row(Insight,     "/raftery.insight.v1.Insight/Versions",      Unary,        AnyMember, Content,    &[]),
+    row(Insight,     "/raftery.insight.v1.Insight/Locks",         Unary,        AnyMember, Content,    &[]),
+    row(Insight,     "/raftery.insight.v1.Insight/Clients",       Unary,        AnyMember, Root,       &[]),
     row(Health,      "/grpc.health.v1.Health/Check",              Unary,        AnyMember, Nothing,    &[]),
     row(Health,      "/grpc.health.v1.Health/List",               Unary,        AnyMember, Nothing,    &[]),
     row(Health,      "/grpc.health.v1.Health/Watch",              AnswerStream, AnyMember, Nothing,    &[]),
@@ -159,6 +169,12 @@ impl Method {
         METHODS.iter().find(|method| method.path == path)
     }
 
+    /// Returns its position in [`METHODS`].
+    pub(crate) fn position(&self) -> usize {
+        let position = METHODS.element_offset(self);
+        position.expect("each method is a row of the table")
+    }
+
     /// Returns true if a call may be idle for days.
     pub(crate) fn is_long(&self) -> bool {
         matches!(self.kind, Waiting | Following | TwoWay)
@@ -176,7 +192,7 @@ impl Method {
 
     /// Returns true if etcd has this service, so that the metadata of etcd's clients counts.
     pub(crate) fn is_etcds(&self) -> bool {
-        !matches!(self.service, Import | Health)
+        !matches!(self.service, Import | Insight | Health)
     }
 }
 

@@ -3,6 +3,7 @@
 mod caller;
 mod cases;
 mod every_method;
+mod insight;
 mod mistakes;
 mod streams;
 

@@ -76,10 +76,10 @@ impl ServiceRouter {
 }
 
 impl Services for ServiceRouter {
-    fn for_connection(self, client: Option<Remote>) -> Self {
+    fn for_connection(self, client: Option<Remote>, address: &str) -> Self {
         Self(match self.0 {
             Target::Clients(clients) => Target::Clients(ClientServices {
-                entrance: clients.entrance.for_connection(client.as_ref()),
+                entrance: clients.entrance.for_connection(client.as_ref(), address),
                 ..clients
             }),
             Target::Other(router, _) => Target::Other(router, client),
@@ -120,12 +120,15 @@ impl ClientServices {
         &self,
         request: Request<Body>,
     ) -> Either<impl Future<Output = Result<Response<Body>, Infallible>> + Send + use<>, Call> {
-        let is_grpc = Method::find(request.uri().path()).is_some();
+        let method = Method::find(request.uri().path());
         let config = self.entrance.handle().config();
-        if is_grpc && self.protocols != Protocols::Http && may_call_grpc(config, &request) {
-            return Either::Left(self.entrance.call(request));
+        if let Some(method) = method
+            && self.protocols != Protocols::Http
+            && may_call_grpc(config, &request)
+        {
+            return Either::Left(self.entrance.call(method, request));
         }
-        if is_grpc || self.protocols == Protocols::Grpc {
+        if method.is_some() || self.protocols == Protocols::Grpc {
             return Either::Right(Box::pin(unknown_path(request.headers().clone()).map(Ok)));
         }
         let Self {

@@ -13,6 +13,7 @@ pub(crate) mod long_stream;
 pub(crate) mod messages;
 mod pings;
 mod places;
+mod port_metrics;
 pub(crate) mod request_body;
 mod standby;
 pub(crate) mod tls;
@@ -30,9 +31,9 @@ use raftery_tls::Remote;
 
 /// Answers the requests of a port.
 pub trait Services: Clone + Send + Sync + 'static {
-    /// Returns the services for one connection. `client` is its verified certificate.
+    /// Returns the services for one connection. `client` is its verified certificate, and `address` its origin.
     #[must_use]
-    fn for_connection(self, client: Option<Remote>) -> Self;
+    fn for_connection(self, client: Option<Remote>, address: &str) -> Self;
 
     /// Returns the node if this is the client port.
     fn client_handle(&self) -> Option<&Handle>;

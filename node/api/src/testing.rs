@@ -85,7 +85,9 @@ impl TestMember {
 
     /// Returns a connection to the client port with this verified certificate.
     pub(crate) fn connect(&self, certificate: Option<raftery_tls::Remote>) -> ServiceRouter {
-        self.gateway.clone().for_connection(certificate)
+        self.gateway
+            .clone()
+            .for_connection(certificate, "127.0.0.1")
     }
 }
 

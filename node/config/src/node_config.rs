@@ -157,6 +157,8 @@ pub struct NodeConfig {
     /// The highest cluster version that the node claims to support, in tests. `None`: the highest one
     /// that it does support.
     pub cluster_version_max: Option<u32>,
+    /// In a playground, the file with the delay of each sync.
+    pub playground_file: Option<PathBuf>,
     /// Messages about settings that are overridden, or that aren't used as they were given.
     pub warnings: Vec<String>,
     /// Variables that undo a protection of the configuration file, or leave its data behind.
@@ -221,6 +223,7 @@ impl Default for NodeConfig {
             ledger_drop_oldest: false,
             probe_metrics: false,
             cluster_version_max: None,
+            playground_file: None,
             warnings: Vec::new(),
             harmful_overrides: Vec::new(),
         }
@@ -315,6 +318,7 @@ impl NodeConfig {
             options.auto_compaction_retention,
         )?;
         config.cluster_version_max = options.test_cluster_version_max;
+        config.playground_file = options.test_playground_file;
         if options.admin_token_file.is_some() {
             config.confine_admin_urls();
         }

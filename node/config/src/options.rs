@@ -333,6 +333,10 @@ options! {
         /// as at the latest one that it knows. Refused unless RAFTERY_ALLOW_TEST_FLAGS=1.
         #[arg(hide = true)]
         test_cluster_version_max: u32 = "VERSION",
+        /// Only for `raftery playground`: the node ends with its parent process, and each sync of its log takes longer
+        /// by the milliseconds in this file. Refused unless RAFTERY_ALLOW_TEST_FLAGS=1.
+        #[arg(hide = true)]
+        test_playground_file: PathBuf = "FILE",
     }
 }
 

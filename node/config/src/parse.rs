@@ -165,11 +165,21 @@ pub fn parse(
         advertise_listen_urls(&mut settings.options, &mut warnings);
         file = Some((path, options));
     }
-    if settings.options.test_cluster_version_max.is_some() && !allows_test_flags {
-        return Err(UsageError::TestFlag {
-            flag: "test-cluster-version-max",
-            variable: TEST_FLAGS_VARIABLE,
-        });
+    let options = &settings.options;
+    for (flag, is_set) in [
+        (
+            "test-cluster-version-max",
+            options.test_cluster_version_max.is_some(),
+        ),
+        (
+            "test-playground-file",
+            options.test_playground_file.is_some(),
+        ),
+    ] {
+        if is_set && !allows_test_flags {
+            let variable = TEST_FLAGS_VARIABLE;
+            return Err(UsageError::TestFlag { flag, variable });
+        }
     }
     let mut ignored = settings.others.check()?;
     let features = settings.options.feature_gates.iter();

@@ -4,11 +4,14 @@ use std::future::IntoFuture;
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use mongodb::bson::{Bson, Document, doc};
+use mongodb::bson::{Bson, DateTime, Document, doc};
 use mongodb::error::{Error as DriverError, ErrorKind};
 use mongodb::options::{Acknowledgment, ClientOptions, ReadConcern, WriteConcern};
-use mongodb::{Client, Collection, Database};
+use mongodb::{Client, Collection, Cursor, Database};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
+use crate::document::{Id, REWARDS_COLLECTION};
 use crate::error::{ExportError, is_full};
 use crate::tls::MongodbTls;
 use crate::uri::parse_uri;
@@ -38,6 +41,23 @@ pub struct Archive {
     lineage: String,
     servers: String,
     is_exclusive: bool,
+}
+
+/// The fields of a stored verdict from which scores follow.
+#[derive(Debug, Clone, Deserialize)]
+#[expect(
+    missing_docs,
+    reason = "the fields are documented in docs/reference/ledger.md"
+)]
+pub struct BriefVerdict {
+    #[serde(rename = "_id")]
+    pub id: Id,
+    pub term: i64,
+    pub at: DateTime,
+    pub window_ms: i64,
+    pub member: String,
+    pub points: i32,
+    pub reason: String,
 }
 
 /// An index of a collection.
@@ -121,15 +141,29 @@ impl Archive {
             .find(id_range(&self.lineage, first_index, last_index))
             .sort(doc! { "_id": 1 })
             .read_concern(ReadConcern::majority());
-        let read = async {
-            let mut cursor = find.await?;
-            let mut found = Vec::new();
-            while cursor.advance().await? {
-                found.push(cursor.deserialize_current()?);
-            }
-            Ok::<_, DriverError>(found)
-        };
-        self.run(read).await
+        self.run(async { read_all(find.await?).await }).await
+    }
+
+    /// Returns the verdicts from one time up to another, in no order.
+    ///
+    /// # Errors
+    /// If MongoDB does not respond or returns an error.
+    pub async fn verdicts_between(
+        &self,
+        from_unix_ms: i64,
+        to_unix_ms: i64,
+    ) -> Result<Vec<BriefVerdict>, ExportError> {
+        let target = self.collection(REWARDS_COLLECTION).clone_with_type();
+        let (from, to) = (
+            DateTime::from_millis(from_unix_ms),
+            DateTime::from_millis(to_unix_ms),
+        );
+        let find = target
+            .find(doc! { "at": { "$gte": from, "$lt": to }, "_id.lineage": &self.lineage })
+            .projection(
+                doc! { "term": 1, "at": 1, "window_ms": 1, "member": 1, "points": 1, "reason": 1 },
+            );
+        self.run(async { read_all(find.await?).await }).await
     }
 
     /// Counts the documents with a Raft index from `first_index` to `last_index` (inclusive).
@@ -233,6 +267,14 @@ impl Archive {
     pub(crate) fn convert_error(&self, error: DriverError) -> ExportError {
         ExportError::from_driver(error, &self.servers)
     }
+}
+
+async fn read_all<T: DeserializeOwned>(mut cursor: Cursor<T>) -> Result<Vec<T>, DriverError> {
+    let mut found = Vec::new();
+    while cursor.advance().await? {
+        found.push(cursor.deserialize_current()?);
+    }
+    Ok(found)
 }
 
 fn is_missing_namespace(error: &DriverError) -> bool {

@@ -29,7 +29,7 @@ mod tls;
 mod upkeep;
 mod uri;
 
-pub use archive::Archive;
+pub use archive::{Archive, BriefVerdict};
 pub use document::{
     COLLECTIONS, Documents, Header, INTERVALS_COLLECTION, Id, Interval, REWARDS_COLLECTION, Reward,
     SCHEMA_VERSION, SCORINGS_COLLECTION, as_schema_2, documents, has_valid_hash,

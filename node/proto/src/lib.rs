@@ -3,6 +3,7 @@
 //! - [`etcdserverpb`], [`mvccpb`], [`v3lockpb`] and [`v3electionpb`]: the part of etcd's v3 API that is
 //!   served (port 2379).
 //! - [`imports`]: for data that enters a new cluster (port 2379).
+//! - [`insight`]: for the console (port 2379).
 //! - [`peer`]: between members (port 2380).
 //! - [`admin`]: for the operator (port 2382).
 //!
@@ -57,6 +58,11 @@ mod raftery {
             tonic::include_proto!("raftery.imports.v1");
         }
     }
+}
+
+/// The state of a member, for people.
+pub mod insight {
+    tonic::include_proto!("raftery.insight.v1");
 }
 
 /// The peer protocol.

@@ -13,6 +13,7 @@ use tokio::sync::{mpsc, watch};
 use tracing::{info, warn};
 
 use crate::events::EventSender;
+use crate::metrics::{Counter, Metrics};
 use crate::requests::ProposalReply;
 use crate::shared_status::SharedStatus;
 use crate::state_lock::{self, LOCK_TIME_MAX, State, StateLock};
@@ -84,6 +85,15 @@ pub(crate) struct ApplyTask {
     pub applied: watch::Sender<LogIndex>,
     /// A warning is logged if applying some entries takes longer.
     pub warning_duration: Duration,
+    /// Counts these warnings.
+    pub slow_applies: Counter,
+}
+
+pub(crate) fn slow_applies(metrics: &Metrics) -> Counter {
+    metrics.get(
+        "etcd_server_slow_apply",
+        "Number of times that applying entries took longer than --warning-apply-duration",
+    )
 }
 
 impl ApplyTask {
@@ -271,6 +281,7 @@ impl ApplyTask {
         let (took, entries) = (started.elapsed(), waiting_before - waiting.len());
         if took > self.warning_duration && entries > 0 {
             let last = state.applied().index;
+            self.slow_applies.inc();
             warn!(%last, entries, ?took, "applying entries took longer than --warning-apply-duration");
         }
         Ok(AppliedChunk {

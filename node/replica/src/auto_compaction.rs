@@ -14,7 +14,7 @@ use tokio::time::MissedTickBehavior;
 use tracing::{info, warn};
 
 use crate::error::RequestError;
-use crate::metrics::Metrics;
+use crate::metrics::{Counter, Metrics};
 use crate::quota::Quota;
 use crate::running::RunningMember;
 
@@ -36,7 +36,7 @@ pub(crate) async fn run(
     running: Arc<RunningMember>,
     settings: AutoCompaction,
     quota: Quota,
-    metrics: Arc<Metrics>,
+    compactions: Counter,
 ) {
     // An import needs all its history until it is finished.
     let mut applied = running.applied.clone();
@@ -50,13 +50,20 @@ pub(crate) async fn run(
     let retention = match settings {
         AutoCompaction::Periodic(period) => Retention::Periodic(period),
         AutoCompaction::Revision(kept) => Retention::Revision(kept),
-        AutoCompaction::Quota => return compact_for_quota(&running, quota, &metrics).await,
+        AutoCompaction::Quota => return compact_for_quota(&running, quota, &compactions).await,
     };
     compact_regularly(&running, Compactor::new(retention)).await;
 }
 
 /// Compares the store with the quota after entries were applied. A new leader applies one, too.
-async fn compact_for_quota(running: &RunningMember, quota: Quota, metrics: &Metrics) {
+pub(crate) fn quota_compactions(metrics: &Metrics) -> Counter {
+    metrics.get(
+        "raftery_quota_compactions",
+        "Number of times that this member, as leader, compacted to stay below the quota",
+    )
+}
+
+async fn compact_for_quota(running: &RunningMember, quota: Quota, compactions: &Counter) {
     let mut applied = running.applied.clone();
     loop {
         applied.mark_unchanged();
@@ -70,7 +77,7 @@ async fn compact_for_quota(running: &RunningMember, quota: Quota, metrics: &Metr
                 continue;
             }
             running.shared.set_compacted_for_quota(revision);
-            metrics.count_quota_compaction();
+            compactions.inc();
             info!(
                 revision,
                 bytes, "compacted the oldest history to stay below the quota"

@@ -4,6 +4,7 @@
 //! again when they are applied.
 
 mod exporting;
+mod inspecting;
 mod leases;
 mod long_txns;
 mod quota;
@@ -19,10 +20,12 @@ use raftery_store::{KvHash, RangeOp, RangeResult, TxnOp, TxnResult};
 use tokio::sync::{Mutex, Semaphore};
 
 pub use self::exporting::{SnapshotChunk, SnapshotStream};
+pub use self::inspecting::{InspectedKey, LeaseTimes};
 pub use self::leases::GrantedLease;
 use self::long_txns::LongTxns;
 pub use self::reading::{EncodePair, LargeRange, LargeTxn, LeaseStatus, RangeStream, ReadAnswer};
 pub use self::watching::{WatchReceiver, WatchSender};
+use crate::accounts::Account;
 use crate::error::RequestError;
 use crate::handle::{Handle, Header};
 use crate::running::RunningMember;
@@ -35,6 +38,8 @@ const KEEPING_WRITES_MAX: usize = 4;
 pub struct Client {
     shared: Arc<Shared>,
     login: Login,
+    /// Only the clients of streams have it.
+    account: Option<Arc<Account>>,
 }
 
 /// Makes the clients of a node. Only the entrance has one, so no service can choose its login.
@@ -68,7 +73,11 @@ impl Clients {
     #[must_use]
     pub fn with(&self, login: Login) -> Client {
         let shared = Arc::clone(&self.0);
-        Client { shared, login }
+        Client {
+            shared,
+            login,
+            account: None,
+        }
     }
 }
 
@@ -77,6 +86,13 @@ impl Client {
     #[must_use]
     pub fn handle(&self) -> &Handle {
         &self.shared.handle
+    }
+
+    /// Returns the client with an account, which names its watchers and notes its leases.
+    #[must_use]
+    pub fn with_account(self, account: Arc<Account>) -> Self {
+        let account = Some(account);
+        Self { account, ..self }
     }
 
     /// Reads keys. The read is linearizable unless `serializable` is set. `encode` is called for each pair
@@ -125,6 +141,7 @@ impl Client {
     }
 
     async fn prepare_read(&self, serializable: bool) -> Result<&Arc<RunningMember>, RequestError> {
+        self.handle().reads().inc();
         if serializable {
             return self.handle().running_and_open();
         }

@@ -13,6 +13,7 @@ mod disk_space;
 mod effects;
 mod group_commit;
 mod inputs;
+mod metrics;
 mod old_entries;
 mod pace;
 mod peers;
@@ -42,6 +43,7 @@ use self::effects::Effects;
 use self::group_commit::GroupCommit;
 pub use self::inputs::ExitReason;
 pub(crate) use self::inputs::{DriverHandle, Inbox, Input};
+pub(crate) use self::metrics::DriverMetrics;
 use self::old_entries::OldEntriesRead;
 pub(crate) use self::old_entries::OldEntryReader;
 use self::read_waiters::ReadWaiters;
@@ -52,7 +54,6 @@ use crate::availability::Pace;
 use crate::clock;
 use crate::error::RequestError;
 use crate::maintenance::MaintenanceEvent;
-use crate::metrics::Metrics;
 use crate::requests::ClientRequest;
 use crate::reserve::{Reserve, ReserveEvent};
 use crate::shared_status::SharedStatus;
@@ -122,8 +123,7 @@ pub(crate) struct DriverParts {
     pub apply: mpsc::UnboundedSender<ApplyWork>,
     /// Sends snapshots to other members.
     pub snapshots: SnapshotSender,
-    /// The node's metrics.
-    pub metrics: Arc<Metrics>,
+    pub metrics: DriverMetrics,
     /// The status that every request reads.
     pub shared: Arc<SharedStatus>,
     /// The last entry that is applied already.
@@ -344,7 +344,7 @@ impl Driver {
     fn on_wal_event(&mut self, now: Instant, event: WalEvent) -> Option<ExitReason> {
         match event {
             WalEvent::Durable { seq, sync_time, .. } => {
-                self.effects.metrics.observe_wal_sync(sync_time);
+                (self.effects.metrics.wal_sync_seconds).observe(sync_time.as_secs_f64());
                 self.effects.behaviour.on_durable(seq, sync_time);
                 self.raft.on_persisted(now, seq);
             }

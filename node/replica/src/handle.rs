@@ -33,11 +33,12 @@ pub use self::importing::ImportProgress;
 pub use self::membership::MembershipChange;
 pub use self::moving::MoveState;
 pub use self::overview::Overview;
-pub use self::views::{LedgerPart, LedgerRows, LedgerStatus, MemberProgress};
+pub use self::views::{LedgerPart, LedgerRows, LedgerStatus, MemberProgress, StoreStatus};
+use crate::accounts::Accounts;
 use crate::driver::Input;
 use crate::error::RequestError;
 use crate::identity::{AssignError, Assignment};
-use crate::metrics::Metrics;
+use crate::metrics::{Counter, Metrics};
 use crate::moved::MovedMember;
 use crate::requests::ClientRequest;
 use crate::running::RunningMember;
@@ -70,6 +71,8 @@ struct Shared {
     config: NodeConfig,
     incarnation: u64,
     metrics: Arc<Metrics>,
+    accounts: Accounts,
+    reads: Counter,
     /// Set once the node has its identity and runs as a member.
     running: OnceLock<Arc<RunningMember>>,
     /// Set instead of `running` if the node's data is a copy from other addresses.
@@ -113,6 +116,8 @@ impl Handle {
                 config,
                 incarnation,
                 metrics,
+                accounts: Accounts::new(std::time::Instant::now()),
+                reads: Counter::default(),
                 running,
                 moved: OnceLock::new(),
                 recording_recovery: Mutex::default(),
@@ -399,6 +404,18 @@ impl Handle {
     #[must_use]
     pub fn metrics(&self) -> &Arc<Metrics> {
         &self.shared.metrics
+    }
+
+    /// Returns the accounts of the node's clients.
+    #[must_use]
+    pub fn accounts(&self) -> &Accounts {
+        &self.shared.accounts
+    }
+
+    /// Returns the counter of the ranges and the read-only transactions of clients.
+    #[must_use]
+    pub fn reads(&self) -> &Counter {
+        &self.shared.reads
     }
 
     /// Returns the scoring settings of the cluster.

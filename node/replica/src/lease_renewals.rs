@@ -175,6 +175,7 @@ mod tests {
             shared: Arc::default(),
             request_timeout: 6 * TIMEOUT,
             next_number: 0.into(),
+            metrics: Default::default(),
         };
         let (renewer, waiting) = LeaseRenewer::new();
         tokio::spawn(renew_leases(Arc::new(proposer), waiting));

@@ -12,6 +12,7 @@
 //!                                               └────> watch ─> watchers
 //! ```
 
+pub mod accounts;
 pub mod answers;
 mod apply;
 mod auto_compaction;
@@ -39,6 +40,7 @@ pub mod moved;
 mod new_lineage;
 mod peer_versions;
 mod pieces;
+mod playground;
 pub mod pool;
 mod proposer;
 mod quota;
@@ -52,6 +54,7 @@ pub mod start;
 mod state_lock;
 pub mod transport;
 pub mod user_table;
+mod verdict_metrics;
 pub mod volume;
 pub mod watch;
 

@@ -25,6 +25,7 @@ use raftery_store::{Rewrite, RewriteNeeds};
 use tracing::debug;
 
 use crate::events::EventSender;
+use crate::metrics::{Histogram, Metrics};
 use crate::shared_status::SharedStatus;
 use crate::state_lock::StateLock;
 
@@ -64,7 +65,12 @@ impl StoreMaintenance {
         log_dir: PathBuf,
         driver: EventSender<MaintenanceEvent>,
         shared: Arc<SharedStatus>,
+        metrics: &Metrics,
     ) -> std::io::Result<Self> {
+        let sync_seconds = metrics.disk_seconds(
+            "etcd_disk_backend_commit_duration_seconds",
+            "Duration of the syncs of the store",
+        );
         let (stop, stopped) = mpsc::channel();
         let thread = thread::Builder::new()
             .name("store-maint".to_owned())
@@ -72,7 +78,7 @@ impl StoreMaintenance {
                 let mut wait = SYNC_PERIOD;
                 while stopped.recv_timeout(wait) == Err(RecvTimeoutError::Timeout) {
                     wait = SYNC_PERIOD;
-                    match run_once(&state, &log_dir, &driver, &shared) {
+                    match run_once(&state, &log_dir, &driver, &shared, &sync_seconds) {
                         Ok(true) => {}
                         Ok(false) => wait = Duration::ZERO,
                         Err(error) if error.is_out_of_space() => {
@@ -110,10 +116,13 @@ fn run_once(
     log_dir: &Path,
     driver: &EventSender<MaintenanceEvent>,
     shared: &SharedStatus,
+    sync_seconds: &Histogram,
 ) -> Result<bool, StateError> {
     let sync_point = state.write().next_sync()?;
     if let Some(sync_point) = sync_point {
+        let began = Instant::now();
         let synced = sync_point.run()?;
+        sync_seconds.observe(began.elapsed().as_secs_f64());
         let last = {
             let mut state = state.write();
             state.store.on_synced(synced);

@@ -3,6 +3,7 @@
 //! [`shares`] decides who gets how much and when. This module adds the waiting, the metrics, and the rule
 //! that a client loses what it holds without progress.
 
+mod metrics;
 mod shares;
 mod transfer;
 
@@ -13,12 +14,13 @@ use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 use tracing::warn;
 
+use self::metrics::PoolMetrics;
 use self::shares::{Grant, Shares, Ticket};
 pub use self::transfer::{InTransit, Transfer};
 use crate::caller::Caller;
 use crate::error::RequestError;
 use crate::log_limit::LogLimit;
-use crate::metrics::{Metrics, PoolMetrics};
+use crate::metrics::Metrics;
 
 /// Time without progress after which a transfer gives way to another client.
 const STALL_BESIDE_OTHERS_MAX: Duration = Duration::from_secs(3);
@@ -75,7 +77,7 @@ impl Pool {
             name,
             counted_max: shares.amount_max(),
             is_impatient: false,
-            metrics: metrics.pool(name, shares.size()),
+            metrics: PoolMetrics::new(name, shares.size(), metrics),
             logged: LogLimit::default(),
             checking: Once::new(),
             state: Mutex::new(State {

@@ -11,6 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
 use crate::error::RequestError;
+use crate::metrics::{Counter, Gauge, Metrics};
 use crate::requests::ClientRequest;
 use crate::shared_status::SharedStatus;
 
@@ -29,6 +30,42 @@ pub struct Proposer {
     /// The number of the next proposal. The first number is random, so that an entry from an earlier run
     /// of this process never answers a client of this run.
     pub(crate) next_number: AtomicU64,
+    pub(crate) metrics: ProposalMetrics,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct ProposalMetrics {
+    pending: Gauge,
+    failed: Counter,
+}
+
+/// Counts a proposal as pending until it is dropped, since its client may leave at any time.
+struct Pending<'a>(&'a Gauge);
+
+impl ProposalMetrics {
+    pub(crate) fn new(metrics: &Metrics) -> Self {
+        Self {
+            pending: metrics.get(
+                "etcd_server_proposals_pending",
+                "Number of proposals that wait to be applied",
+            ),
+            failed: metrics.get(
+                "etcd_server_proposals_failed",
+                "Number of proposals that ran out of time",
+            ),
+        }
+    }
+
+    fn count_pending(&self) -> Pending<'_> {
+        self.pending.inc();
+        Pending(&self.pending)
+    }
+}
+
+impl Drop for Pending<'_> {
+    fn drop(&mut self) {
+        self.0.dec();
+    }
 }
 
 impl Proposer {
@@ -95,6 +132,7 @@ impl Proposer {
             request,
             reply,
         };
+        let _pending = self.metrics.count_pending();
         let stopped = |_| RequestError::Stopped;
         self.clients.send(propose).await.map_err(stopped)?;
         timeout_at(deadline, answer)
@@ -117,12 +155,14 @@ impl Proposer {
         if self.shared.leader().is_some() {
             self.slow_error(first_term)
         } else {
+            self.metrics.failed.inc();
             RequestError::NoLeader
         }
     }
 
     /// Returns the error for a request that a leader hasn't answered in time.
     fn slow_error(&self, first_term: u64) -> RequestError {
+        self.metrics.failed.inc();
         if self.shared.term() == first_term {
             RequestError::TimedOut
         } else {

@@ -21,6 +21,7 @@ use crate::answers::AnswerBudget;
 use crate::apply::ApplyTask;
 use crate::boot_id_key::BootIdKey;
 use crate::boots::{Boot, PeerBoots};
+use crate::driver::DriverMetrics;
 use crate::driver::{
     Driver, DriverConfig, DriverHandle, DriverParts, ExitReason, Inbox, OldEntryReader,
 };
@@ -36,17 +37,20 @@ use crate::metrics::Metrics;
 use crate::moved::MovedMember;
 use crate::new_lineage::begin_lineage_if_forced;
 use crate::peer_versions::PeerVersions;
-use crate::proposer::Proposer;
+use crate::playground;
+use crate::proposer::{ProposalMetrics, Proposer};
 use crate::quota::Quota;
 use crate::recovery::{apply_committed, recover_if_requested};
 use crate::reserve::{self, Reserve};
 use crate::running::RunningMember;
 use crate::shared_status::SharedStatus;
 use crate::state_lock::{State, StateLock};
+use crate::transport::{Links, refused_snapshots};
 use crate::transport::{
     PeerConnector, PeerGate, PeerStreams, SnapshotReceiveLock, SnapshotReceivers, SnapshotSender,
     Transport,
 };
+use crate::verdict_metrics::VerdictMetrics;
 pub use crate::volume::wal_dir;
 use crate::watch::WatchTask;
 use crate::{auto_compaction, background, boots, clock, export, volume};
@@ -202,6 +206,7 @@ pub fn start(
         applied: applied_out,
         shared: Arc::clone(&shared),
         warning_duration: config.warning_apply_duration,
+        slow_applies: crate::apply::slow_applies(metrics),
     };
     let apply_task = tokio::spawn(apply.run(committed_in));
     let maintenance = StoreMaintenance::spawn(
@@ -209,18 +214,20 @@ pub fn start(
         wal_dir(config),
         EventSender::new(&driver_handle.inputs),
         Arc::clone(&shared),
+        metrics,
     )?;
+    let links = Arc::new(Links::new(me.id, metrics));
     let transport = Transport::new(
         Arc::clone(&me),
         driver_handle.peers.clone(),
-        Arc::clone(metrics),
+        Arc::clone(&links),
         Arc::clone(&shared),
         Arc::clone(&peer_versions),
         Arc::clone(&boots),
         connector.clone(),
     );
     shared.set_last_index(raft.last_index());
-    let writer = WalWriter::spawn(wal, {
+    let writer = WalWriter::spawn_slowed(wal, playground::sync_delay(config), {
         let events: EventSender<WalEvent> = EventSender::new(&driver_handle.inputs);
         move |event| {
             // Ignore an error: the driver has ended, and the process exits.
@@ -242,7 +249,7 @@ pub fn start(
         )?,
         transport,
         apply: committed,
-        metrics: Arc::clone(metrics),
+        metrics: DriverMetrics::new(metrics),
         shared: Arc::clone(&shared),
         snapshots: SnapshotSender {
             connector: connector.clone(),
@@ -279,6 +286,7 @@ pub fn start(
         // The same timeout for requests as in etcd: 5 s, and time for two elections.
         request_timeout: Duration::from_secs(5) + config.election_timeout * 2,
         next_number: AtomicU64::new(random_id()?),
+        metrics: ProposalMetrics::new(metrics),
     });
     let export = start_export(
         config,
@@ -293,7 +301,7 @@ pub fn start(
     let (watch, watch_task) = WatchTask::new(
         Arc::clone(&state),
         Arc::clone(&shared),
-        Arc::clone(metrics),
+        metrics,
         Arc::clone(&answers),
         watched_in,
         config.watch_progress_notify_interval,
@@ -309,7 +317,8 @@ pub fn start(
         status: driver_handle.status.clone(),
         shared: Arc::clone(&shared),
         boots,
-        metrics: Arc::clone(metrics),
+        links,
+        verdicts: VerdictMetrics::new(metrics),
         next_stream: AtomicU64::new(1),
     });
     let snapshots = SnapshotReceivers {
@@ -317,7 +326,7 @@ pub fn start(
         events: EventSender::new(&driver_handle.inputs),
         status: driver_handle.status.clone(),
         shared: Arc::clone(&shared),
-        metrics: Arc::clone(metrics),
+        refused: refused_snapshots(metrics),
         reserve_bytes: reserve::reserve_bytes(config.segment_bytes),
         receiving: SnapshotReceiveLock::default(),
     };
@@ -350,9 +359,10 @@ pub fn start(
     let check_urls =
         background::warn_of_changed_urls(Arc::clone(&running.shared), running.me.id, urls);
     let revoke_leases = revoke_expired_leases(Arc::clone(&running));
+    let compactions = auto_compaction::quota_compactions(metrics);
     let compaction = config.auto_compaction.map(|settings| {
-        let (running, metrics) = (Arc::clone(&running), Arc::clone(metrics));
-        tokio::spawn(auto_compaction::run(running, settings, quota, metrics))
+        let running = Arc::clone(&running);
+        tokio::spawn(auto_compaction::run(running, settings, quota, compactions))
     });
     let others = export_task
         .into_iter()

@@ -8,6 +8,7 @@ mod connector;
 mod event;
 mod gate;
 mod incoming;
+mod links;
 pub mod membership_codec;
 mod peer;
 mod refusals;
@@ -32,14 +33,15 @@ pub use self::connector::{PeerConnector, failure_reason};
 pub use self::event::PeerEvent;
 pub use self::gate::{Caller, PeerGate};
 pub use self::incoming::{PeerStreams, next_frame};
+pub(crate) use self::links::Links;
 use self::peer::PeerTask;
 pub use self::refusals::RefusedCalls;
+pub(crate) use self::snapshot::refused_snapshots;
 pub use self::snapshot::{ReceivedState, SnapshotEvent, SnapshotReceiveLock, SnapshotReceivers};
 pub use self::snapshot_sender::SnapshotSender;
 use crate::boots::PeerBoots;
 use crate::error::RequestError;
 use crate::identity::LocalMember;
-use crate::metrics::Metrics;
 use crate::peer_versions::PeerVersions;
 use crate::reports::{FollowerReport, VerdictNotice};
 use crate::shared_status::SharedStatus;
@@ -106,7 +108,7 @@ impl From<Refusal> for RequestError {
 pub struct Transport {
     me: Arc<LocalMember>,
     events: mpsc::Sender<PeerEvent>,
-    metrics: Arc<Metrics>,
+    links: Arc<Links>,
     shared: Arc<SharedStatus>,
     peer_versions: Arc<PeerVersions>,
     boots: Arc<PeerBoots>,
@@ -132,7 +134,7 @@ impl Transport {
     pub(crate) fn new(
         me: Arc<LocalMember>,
         events: mpsc::Sender<PeerEvent>,
-        metrics: Arc<Metrics>,
+        links: Arc<Links>,
         shared: Arc<SharedStatus>,
         peer_versions: Arc<PeerVersions>,
         boots: Arc<PeerBoots>,
@@ -143,7 +145,7 @@ impl Transport {
             shared,
             peer_versions,
             events,
-            metrics,
+            links,
             boots,
             connector,
             peers: BTreeMap::new(),
@@ -188,7 +190,7 @@ impl Transport {
             }
         };
         if !queued {
-            self.metrics.count_dropped_message();
+            self.links.dropped_messages.inc();
         }
         queued
     }
@@ -238,6 +240,7 @@ impl Transport {
         for id in removed.difference(&self.removed) {
             // Dropping the queue makes the task send what is queued, and end.
             self.peers.remove(id);
+            self.links.remove(*id);
         }
         self.removed.clone_from(removed);
     }
@@ -257,6 +260,7 @@ impl Transport {
             peer_versions: Arc::clone(&self.peer_versions),
             boots: Arc::clone(&self.boots),
             connector: self.connector.clone(),
+            link: self.links.add(id),
         };
         let task = tokio::spawn(peer.run(receiver));
         self.peers.insert(

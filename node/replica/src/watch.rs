@@ -12,6 +12,7 @@
 
 mod disk_pace;
 mod history;
+mod metrics;
 mod queue;
 
 use std::collections::HashMap;
@@ -22,15 +23,18 @@ use std::time::{Duration, Instant};
 use raftery_raft::LogIndex;
 use raftery_store::{HistoryPosition, LocatedEvent, LocatedEvents, StoreIoError};
 use raftery_watch::{
-    CatchUp, NO_WATCH_ID, StreamId, WatchContent, WatchError, WatchRequest, WatchResponse, Watchers,
+    CatchUp, Laggard, NO_WATCH_ID, StreamId, WatchContent, WatchError, WatchRequest, WatchResponse,
+    Watchers,
 };
-use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot, watch};
 use tracing::error;
 
 use self::disk_pace::DiskPace;
 use self::history::{HistoryReader, ReadPart};
+use self::metrics::WatchMetrics;
 use self::queue::{Claim, StreamQueue};
 pub use self::queue::{WatchRequests, WatchResponses};
+use crate::accounts::Account;
 use crate::answers::AnswerBudget;
 use crate::caller::Caller;
 use crate::metrics::Metrics;
@@ -50,6 +54,9 @@ const TURN_TIME: Duration = Duration::from_millis(2);
 /// the rest that idle watchers need.
 const UNWATCHED_PAUSE: Duration = Duration::from_millis(1);
 
+/// A stream that lags, with the account of its client.
+pub type LaggingStream = (Laggard, Option<Arc<Account>>);
+
 /// Inputs of the watch task.
 #[derive(Debug)]
 enum WatchInput {
@@ -57,6 +64,8 @@ enum WatchInput {
     /// A request of a stream. The permit is released with the response.
     Request(StreamId, StreamRequest, OwnedSemaphorePermit),
     Close(StreamId),
+    /// Asks for so many of the streams that are furthest behind.
+    Laggards(usize, oneshot::Sender<Vec<LaggingStream>>),
     /// A part of the history was read for lagging watchers.
     History(CatchUp, Result<ReadPart, StoreIoError>),
 }
@@ -81,13 +90,22 @@ pub(crate) struct WatchOpener {
 
 impl WatchOpener {
     /// Opens a stream for the current caller. It is closed when the responses are dropped.
-    pub(crate) fn open(&self) -> (WatchRequests, WatchResponses) {
+    pub(crate) fn open(&self, account: Option<Arc<Account>>) -> (WatchRequests, WatchResponses) {
         let id = StreamId(self.next_stream.fetch_add(1, Ordering::Relaxed));
-        let (queue, requests, responses) =
+        let (mut queue, requests, responses) =
             queue::new_stream(id, Caller::current(), &self.events, &self.inputs);
+        queue.account = account;
         // An error means that the node is stopping. The responses end at once then.
         let _ = self.inputs.send(WatchInput::Open(id, queue));
         (requests, responses)
+    }
+
+    /// Returns up to `limit` of the streams that are furthest behind.
+    pub(crate) async fn laggards(&self, limit: usize) -> Vec<LaggingStream> {
+        let (reply, answer) = oneshot::channel();
+        // An error means that the node is stopping, and has no streams.
+        let _ = self.inputs.send(WatchInput::Laggards(limit, reply));
+        answer.await.unwrap_or_default()
     }
 }
 
@@ -96,7 +114,7 @@ impl WatchOpener {
 pub(crate) struct WatchTask {
     state: Arc<StateLock>,
     shared: Arc<SharedStatus>,
-    metrics: Arc<Metrics>,
+    metrics: WatchMetrics,
     applied: watch::Receiver<LogIndex>,
     inputs: mpsc::UnboundedReceiver<WatchInput>,
     /// Sends parts of the history to this task.
@@ -115,15 +133,15 @@ impl WatchTask {
     pub(crate) fn new(
         state: Arc<StateLock>,
         shared: Arc<SharedStatus>,
-        metrics: Arc<Metrics>,
+        metrics: &Metrics,
         answers: Arc<AnswerBudget>,
         applied: watch::Receiver<LogIndex>,
         notify_interval: Duration,
     ) -> (WatchOpener, Self) {
         let (inputs_out, inputs) = mpsc::unbounded_channel();
         let pace = Arc::new(DiskPace::default());
-        let watcher_memory = Arc::new(Pool::shared("watchers", answers.plan.watchers, &metrics));
-        let history = HistoryReader::new(Arc::clone(&state), answers, Arc::clone(&pace), &metrics);
+        let watcher_memory = Arc::new(Pool::shared("watchers", answers.plan.watchers, metrics));
+        let history = HistoryReader::new(Arc::clone(&state), answers, Arc::clone(&pace), metrics);
         let opener = WatchOpener {
             inputs: inputs_out.clone(),
             next_stream: AtomicU64::new(0),
@@ -135,7 +153,7 @@ impl WatchTask {
             watcher_memory,
             state,
             shared,
-            metrics,
+            metrics: WatchMetrics::new(metrics),
             applied,
             inputs,
             history_out: inputs_out,
@@ -168,7 +186,7 @@ impl WatchTask {
             }
             self.read_history();
             self.shared.set_watched_from(self.watchers.next_revision());
-            self.metrics.set_watchers(self.watchers.counts());
+            self.metrics.set(self.watchers.counts());
             if is_watched {
                 // Let the streams send what they have got.
                 tokio::task::yield_now().await;
@@ -222,6 +240,15 @@ impl WatchTask {
                 }
             }
             WatchInput::Close(stream) => self.close(stream),
+            WatchInput::Laggards(limit, reply) => {
+                let with_account = |laggard: Laggard| {
+                    let queue = self.queues.get(&laggard.stream);
+                    (laggard, queue.and_then(|queue| queue.account.clone()))
+                };
+                let laggards = self.watchers.laggards(limit).into_iter();
+                // Ignore a client that has left.
+                let _ = reply.send(laggards.map(with_account).collect());
+            }
             WatchInput::History(catch_up, Ok(read)) => {
                 let Some(queue) = self.queues.get(&catch_up.stream()) else {
                     return;

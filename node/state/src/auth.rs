@@ -8,6 +8,7 @@ mod check;
 mod declaration;
 mod error;
 mod login;
+mod readable;
 mod rights;
 mod role;
 mod secret;

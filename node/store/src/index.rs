@@ -29,6 +29,7 @@ pub(crate) const NEVER_COMPACTED: i64 = -1;
 /// - `complete_from <= compact_revision`; they are equal unless a compaction hasn't been swept yet
 /// - `logical_bytes` is the total size of all readable writes
 /// - `live_bytes` is the total size of the newest writes of all keys that exist
+/// - `live_keys` is their number
 /// - `leases` contains every key whose newest write has a lease, and no others
 #[derive(Debug)]
 pub(crate) struct Index {
@@ -46,6 +47,7 @@ pub(crate) struct Index {
     swept: usize,
     pub(crate) logical_bytes: u64,
     pub(crate) live_bytes: u64,
+    pub(crate) live_keys: u64,
     pub(crate) leases: LeaseKeys,
 }
 
@@ -118,6 +120,7 @@ impl Index {
             swept: 0,
             logical_bytes: 0,
             live_bytes: 0,
+            live_keys: 0,
             leases: LeaseKeys::default(),
         }
     }
@@ -229,6 +232,8 @@ impl Index {
         self.leases.move_key(&key, before.lease, attributes.lease);
         self.logical_bytes += write.logical_bytes(&key);
         let superseded = previous.filter(|previous| !previous.is_tombstone());
+        self.live_keys =
+            self.live_keys + u64::from(!write.is_tombstone()) - u64::from(superseded.is_some());
         let superseded = superseded.map_or(0, |previous| previous.logical_bytes(&key));
         let own = if write.is_tombstone() {
             write.logical_bytes(&key)
@@ -253,7 +258,10 @@ impl Index {
             None => self.keys.remove(key)?.writes()[0],
         };
         self.logical_bytes -= popped.logical_bytes(key);
-        let restored = live_bytes(key, self.history(key).and_then(|all| all.writes().last()));
+        let restored = self.history(key).and_then(|all| all.writes().last());
+        let exists = restored.is_some_and(|write| !write.is_tombstone());
+        let restored = live_bytes(key, restored);
+        self.live_keys = self.live_keys + u64::from(exists) - u64::from(!popped.is_tombstone());
         self.live_bytes = self.live_bytes + restored - live_bytes(key, Some(&popped));
         self.changed.pop_back();
         Some(popped)
@@ -462,6 +470,12 @@ impl Index {
         let live = |(key, all): (&Key, &KeyHistory)| live_bytes(key, all.writes().last());
         let live: u64 = self.iter().map(live).sum();
         assert_eq!(live, self.live_bytes, "live_bytes is wrong");
+        let existing = self.iter().filter(|(_, all)| all.at(i64::MAX).is_some());
+        assert_eq!(
+            existing.count() as u64,
+            self.live_keys,
+            "live_keys is wrong"
+        );
         let first = Revision {
             main: self.compact_revision + 1,
             sub: 0,

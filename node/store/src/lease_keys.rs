@@ -19,6 +19,11 @@ impl LeaseKeys {
         self.0.keys().copied()
     }
 
+    /// Returns the leases from `first` on, with their keys.
+    pub(crate) fn starting_at(&self, first: i64) -> impl Iterator<Item = (&i64, &BTreeSet<Key>)> {
+        self.0.range(first..)
+    }
+
     /// Returns the keys of a lease, in order. There are none if the lease doesn't exist.
     pub(crate) fn keys(&self, lease: i64) -> impl DoubleEndedIterator<Item = &Key> {
         self.0.get(&lease).into_iter().flatten()

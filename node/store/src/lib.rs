@@ -84,9 +84,11 @@ mod key_map;
 mod key_range;
 mod lease_keys;
 mod leases;
+mod locks;
 mod log;
 mod manifest;
 mod op;
+mod operation_counts;
 mod options;
 mod range;
 mod receive;
@@ -102,7 +104,9 @@ mod sort;
 mod store;
 mod sync;
 mod txn;
+mod usage;
 mod validate;
+mod versions;
 mod write;
 mod write_lock;
 
@@ -120,6 +124,8 @@ mod reclaim_test;
 mod store_test;
 #[cfg(test)]
 mod testing;
+#[cfg(test)]
+mod usage_test;
 
 pub use answer::AnswerOptions;
 pub use applied::AppliedId;
@@ -132,10 +138,12 @@ pub use export::{ExportScope, ExportVisit};
 pub use hash_kv::{KvHash, KvHashScope, KvHasher};
 pub use import::{ImportedPut, ImportedWrite, WritePosition, logical_bytes_of};
 pub use key_range::KeyRange;
+pub use locks::{Claim, Contest, LockScan};
 pub use op::{
     Compare, CompareResult, CompareTarget, DeleteRangeOp, PutOp, RangeOp, SortOrder, SortTarget,
     TxnOp, TxnRequestOp, WriteOp,
 };
+pub use operation_counts::OperationCounts;
 pub use options::StoreOptions;
 pub use range::{ChunkedRange, RangeChunk, RangeEnd, RangeRead};
 pub use receive::{ReceivedSnapshot, ReplacedFiles, SnapshotReceiver};
@@ -147,4 +155,6 @@ pub use rewrite::{Rewrite, RewriteNeeds};
 pub use snapshot::{Snapshot, SnapshotChunk};
 pub use store::{Opened, Store};
 pub use sync::{Checkpoint, Checkpointed, SyncPoint, Synced};
+pub use usage::{Child, Children, Usage, UsageScan};
+pub use versions::{KeyVersions, Version};
 pub use write_lock::WriteLock;

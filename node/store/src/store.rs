@@ -14,6 +14,7 @@ use crate::files;
 use crate::index::Index;
 use crate::log::Log;
 use crate::manifest::{Manifest, ManifestFile};
+use crate::operation_counts::OperationCounts;
 use crate::options::StoreOptions;
 use crate::recovery::{self, LoadedStore};
 use crate::rewrite::RewriteProgress;
@@ -40,6 +41,7 @@ pub struct Opened {
 pub struct Store<F: Fs> {
     pub(crate) options: StoreOptions,
     pub(crate) index: Index,
+    pub(crate) operations: OperationCounts,
     pub(crate) blobs: BlobIndex,
     pub(crate) log: Log<F>,
     pub(crate) manifest: Arc<ManifestFile<F>>,
@@ -119,6 +121,7 @@ impl<F: Fs> Store<F> {
         let store = Self {
             options,
             index,
+            operations: OperationCounts::default(),
             blobs,
             log,
             manifest,
@@ -160,6 +163,18 @@ impl<F: Fs> Store<F> {
             return self.index.logical_bytes;
         }
         self.index.live_bytes
+    }
+
+    /// Returns the number of keys that exist.
+    #[must_use]
+    pub fn live_keys(&self) -> u64 {
+        self.index.live_keys
+    }
+
+    /// Returns the operations of all writes since the store was opened.
+    #[must_use]
+    pub fn operations(&self) -> OperationCounts {
+        self.operations
     }
 
     /// Returns the oldest revision at which a compaction frees about `bytes` of [`Store::logical_bytes`],

@@ -8,6 +8,7 @@ use crate::error::{ReadError, StoreError};
 use crate::index::IndexedWrite;
 use crate::key::Key;
 use crate::op::{DeleteRangeOp, PutOp, RangeOp};
+use crate::operation_counts::OperationCounts;
 use crate::record::{Namespace, Put, Record, Revision};
 use crate::result::{DeleteRangeResult, KeyValue, PutResult, RangeResult};
 use crate::store::Store;
@@ -32,6 +33,7 @@ pub(crate) struct RunningWrite<'a, L> {
     /// Whether these two numbers have limits.
     is_limited: bool,
     answer: AnswerSize,
+    operations: OperationCounts,
 }
 
 impl<'a, F: Fs, L: WriteLock<Target = Store<F>>> RunningWrite<'a, L> {
@@ -46,6 +48,7 @@ impl<'a, F: Fs, L: WriteLock<Target = Store<F>>> RunningWrite<'a, L> {
             kept_bytes: 0,
             is_limited: answering.bytes_max != AnswerOptions::BEFORE_LIMITS,
             answer: AnswerSize::new(answering),
+            operations: OperationCounts::default(),
         }
     }
 
@@ -58,6 +61,7 @@ impl<'a, F: Fs, L: WriteLock<Target = Store<F>>> RunningWrite<'a, L> {
     /// Reads a range. If no client waits for the answer, this reads nothing: the range was already
     /// checked.
     pub(crate) fn range(&mut self, op: &RangeOp) -> Result<RangeResult, ReadError> {
+        self.operations.ranges += 1;
         self.store.share_if(|store| store.reads_long(op));
         let revision = self.revision();
         self.answer
@@ -74,6 +78,7 @@ impl<'a, F: Fs, L: WriteLock<Target = Store<F>>> RunningWrite<'a, L> {
     }
 
     pub(crate) fn put(&mut self, op: &PutOp) -> Result<PutResult, ReadError> {
+        self.operations.puts += 1;
         self.store.check_put(op)?;
         let revision = self.previous_revision + 1;
         let seen = self.store.index.at(&op.key, self.revision());
@@ -117,6 +122,7 @@ impl<'a, F: Fs, L: WriteLock<Target = Store<F>>> RunningWrite<'a, L> {
         &mut self,
         op: &DeleteRangeOp,
     ) -> Result<DeleteRangeResult, ReadError> {
+        self.operations.deletes += 1;
         let revision = self.revision();
         let ranges = self.deleted.insert(&op.range);
         let is_long = |store: &Store<F>| store.scans_long(&ranges, op.prev_kv);
@@ -179,6 +185,7 @@ impl<'a, F: Fs, L: WriteLock<Target = Store<F>>> RunningWrite<'a, L> {
     /// Makes all changes visible.
     pub(crate) fn commit(self) {
         self.store.index.revision = self.revision();
+        self.store.operations.add_write(self.operations);
     }
 
     pub(crate) fn roll_back(self) {

@@ -76,10 +76,26 @@ impl WalWriter {
         F: Fs + Send + 'static,
         F::File: Send,
     {
+        Self::spawn_slowed(wal, || Duration::ZERO, on_event)
+    }
+
+    /// Like [`WalWriter::spawn`]. Each sync of batches takes longer by the time that `delay` returns.
+    ///
+    /// # Panics
+    /// If the operating system can't create a thread.
+    pub fn spawn_slowed<F>(
+        wal: Wal<F>,
+        delay: impl Fn() -> Duration + Send + 'static,
+        on_event: impl FnMut(WalEvent) + Send + 'static,
+    ) -> Self
+    where
+        F: Fs + Send + 'static,
+        F::File: Send,
+    {
         let (queue, commands) = mpsc::channel();
         let thread = thread::Builder::new()
             .name("wal".to_owned())
-            .spawn(move || run(wal, &commands, on_event))
+            .spawn(move || run(wal, &commands, &delay, on_event))
             .expect("the operating system can't create a thread");
         Self {
             queue: Some(queue),
@@ -125,10 +141,16 @@ impl Drop for WalWriter {
     }
 }
 
-fn run<F: Fs>(wal: Wal<F>, queue: &Receiver<WalCommand>, on_event: impl FnMut(WalEvent)) {
+fn run<F: Fs>(
+    wal: Wal<F>,
+    queue: &Receiver<WalCommand>,
+    delay: &dyn Fn() -> Duration,
+    on_event: impl FnMut(WalEvent),
+) {
     let mut writer = WriterLoop {
         wal,
         queue,
+        delay,
         waiting: VecDeque::new(),
         write_at: None,
         listener: EventListener(on_event),
@@ -160,6 +182,7 @@ impl<E: FnMut(WalEvent)> EventListener<E> {
 struct WriterLoop<'a, F: Fs, E: FnMut(WalEvent)> {
     wal: Wal<F>,
     queue: &'a Receiver<WalCommand>,
+    delay: &'a dyn Fn() -> Duration,
     /// Batches that are not written yet. Raft limits the number of batches in flight.
     waiting: VecDeque<PersistBatch>,
     /// When to try again to write the waiting batches, if the disk was too full.
@@ -256,6 +279,7 @@ impl<F: Fs, E: FnMut(WalEvent)> WriterLoop<'_, F, E> {
             batches += 1;
         }
         let begun = Instant::now();
+        thread::sleep((self.delay)());
         let durable = self.wal.sync()?;
         let sync_time = begun.elapsed();
         if let (1.., Some(seq)) = (batches, durable) {

@@ -31,4 +31,4 @@ pub use events::{EventList, event_bytes};
 pub use request::{WatchError, WatchOptions, WatchRequest};
 pub use response::{NO_WATCH_ID, WatchContent, WatchResponse};
 pub use stream::StreamId;
-pub use watchers::{CatchUp, HistoryPart, SortedEvents, WatcherCounts, Watchers};
+pub use watchers::{CatchUp, HistoryPart, Laggard, SortedEvents, WatcherCounts, Watchers};

@@ -2,12 +2,14 @@
 
 mod catch_up;
 mod delivery;
+mod laggards;
 mod progress;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 
 pub use self::catch_up::{CatchUp, HistoryPart, SortedEvents};
+pub use self::laggards::Laggard;
 use crate::index::WatcherIndex;
 use crate::range::WatchedRange;
 use crate::request::{WatchError, WatchRequest};

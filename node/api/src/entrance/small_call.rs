@@ -21,17 +21,18 @@ use tonic::codegen::BoxFuture;
 use crate::etcd::kv::KvService;
 use crate::etcd::large::unary_body;
 use crate::server::framing::grpc_frame_head;
+use crate::server::messages::HEAD_BYTES;
 
 /// The future of a call's response.
 pub(crate) type Call = BoxFuture<Response<Body>, Infallible>;
 
-/// Starts a call of Range, Put or Txn. Returns the client for other methods and for incomplete or compressed
+/// Starts a call of Range, Put or Txn, and returns it with the bytes of its request. Returns the client for other methods and for incomplete or compressed
 /// requests, whose content is unchanged then.
 pub(crate) fn start(
     kv: &Arc<KvService>,
     client: Client,
     request: &mut Request<Body>,
-) -> Result<Call, Client> {
+) -> Result<(Call, usize), Client> {
     type Start = fn(Arc<KvService>, Client, Bytes) -> Call;
     let start: Start = match request.uri().path() {
         "/etcdserverpb.KV/Range" => {
@@ -46,7 +47,10 @@ pub(crate) fn start(
         _ => return Err(client),
     };
     match take_message(request) {
-        Some(data) => Ok(start(Arc::clone(kv), client, data)),
+        Some(data) => {
+            let bytes = HEAD_BYTES + data.len();
+            Ok((start(Arc::clone(kv), client, data), bytes))
+        }
         None => Err(client),
     }
 }

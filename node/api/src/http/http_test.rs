@@ -134,3 +134,33 @@ async fn load_balancers_get_the_real_status_with_every_method() {
         assert_eq!(ask(&clients, "POST", "/health").await.0, 405);
     }
 }
+
+#[tokio::test]
+async fn a_parser_of_the_classic_text_format_reads_every_line() {
+    let member = TestMember::start().await;
+    let page = metrics_page(member.handle.clone(), NodeTls::default()).await;
+    let (page, mut names) = (std::str::from_utf8(&page).expect("UTF-8"), Vec::new());
+    for line in page.lines() {
+        if let Some(rest) = line.strip_prefix("# TYPE ") {
+            let (name, kind) = rest.split_once(' ').expect("a name and a type");
+            assert!(["counter", "gauge", "histogram"].contains(&kind), "{line}");
+            assert!(!names.contains(&name), "{name} comes twice");
+            names.push(name);
+        } else if !line.starts_with("# HELP ") {
+            let (name, typed) = (line.split(['{', ' ']).next(), names[names.len() - 1]);
+            let parts = ["", "_bucket", "_sum", "_count"];
+            let is_typed = parts
+                .iter()
+                .any(|part| name == Some(&format!("{typed}{part}")));
+            assert!(is_typed, "the type before it is of {typed}: {line}");
+        }
+    }
+    for line in [
+        "etcd_server_version{server_version=\"3.7.3\"} 1",
+        "etcd_cluster_version{cluster_version=\"3.7\"} 1",
+        "etcd_server_has_leader 1",
+        "# TYPE raftery_build_info gauge",
+    ] {
+        assert!(page.lines().any(|it| it == line), "{line} in\n{page}");
+    }
+}

@@ -5,7 +5,7 @@ use raftery_proto::authpb::Permission;
 use raftery_proto::etcdserverpb as pb;
 use raftery_proto::etcdserverpb::alarm_request::AlarmAction;
 use raftery_proto::etcdserverpb::request_op::Request as Op;
-use raftery_proto::{v3electionpb as election, v3lockpb as lock};
+use raftery_proto::{insight, v3electionpb as election, v3lockpb as lock};
 
 use self::Needs::{Backup, Name, Nothing, Read, Root, User, ValidToken, Write};
 use super::caller::method;
@@ -69,6 +69,9 @@ pub(super) fn all(peer_url: &str) -> Vec<Case> {
         case("Maintenance/Status",  Name,       ()),
         case("Maintenance/Alarm",   Name,       alarm(AlarmAction::Get)),
         case("Lease/LeaseTimeToLive", Name,     pb::LeaseTimeToLiveRequest { id: LEASE, keys: false }),
+        case("Insight/Member",      Name,       ()),
+        case("Insight/Windows",     Name,       ()),
+        case("Insight/Batch",       Name,       ()),
         case("Lease/LeaseGrant",    User,       pb::LeaseGrantRequest { id: 0, ttl: 600 }),
 
         case("KV/Range",            Read, range(KEY, "")),
@@ -80,6 +83,9 @@ pub(super) fn all(peer_url: &str) -> Vec<Case> {
         case("Lease/LeaseLeases",   Read, ()),
         case("Election/Leader",     Read, election::LeaderRequest { name: "a/leader".into() }),
         case("Election/Observe",    Read, election::LeaderRequest { name: "a/leader".into() }),
+        case("Insight/Usage",       Read, insight::UsageRequest { prefix: "a/".into() }),
+        case("Insight/Versions",    Read, insight::VersionsRequest { key: KEY.into() }),
+        case("Insight/Locks",       Read, insight::LocksRequest { prefix: "a/".into() }),
         case("Auth/UserGet",        Read, pb::AuthUserGetRequest { name: alice() }),
         case("Auth/RoleGet",        Read, pb::AuthRoleGetRequest { role: alice() }),
 
@@ -100,6 +106,7 @@ pub(super) fn all(peer_url: &str) -> Vec<Case> {
         case("Import/Step",          Backup, ()),
         case("Import/Move",          Backup, ()),
 
+        case("Insight/Clients",        Root, ()),
         case("KV/Compact",             Root, pb::CompactionRequest { revision: 2, physical: false }),
         case("Maintenance/Alarm",      Root, alarm(AlarmAction::Activate)),
         case("Maintenance/Alarm",      Root, alarm(AlarmAction::Deactivate)),

@@ -160,7 +160,10 @@ impl<S: Services> Server<S> {
         let verified = self.handshakes.as_ref().zip(client.clone());
         let _watching =
             verified.map(|(tls, client)| tls.watch_trust(client, address, close.clone()));
-        let services = self.services.clone().for_connection(client);
+        let services = self
+            .services
+            .clone()
+            .for_connection(client, &address.to_string());
         let link = (connection.first != HTTP2_PREFACE[..])
             .then(|| Http1Link::new(self.handshakes.is_some(), close.clone()));
         connection.http1.clone_from(&link);

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use raftery_replica::log_limit::LogLimit;
-use raftery_replica::metrics::PortMetrics;
 use raftery_tls::{HandshakeError, Remote, Tls, TlsStream};
 use tokio::runtime::{self, Runtime};
 use tokio_util::sync::CancellationToken;
@@ -20,6 +19,7 @@ use tracing::warn;
 use crate::server::caller_address::CallerAddress;
 use crate::server::listener::Accepted;
 use crate::server::places::{Place, Turns};
+use crate::server::port_metrics::PortMetrics;
 
 pub(crate) struct Handshakes {
     port: &'static str,

@@ -24,6 +24,7 @@ use crate::server::connection::{Server, http_server};
 use crate::server::handshakes::Handshakes;
 use crate::server::listener::Listener;
 use crate::server::places::Places;
+use crate::server::port_metrics::PortMetrics;
 use crate::server::standby::Standby;
 use crate::server::tls::PortTls;
 
@@ -72,7 +73,11 @@ impl<S: Services> Port<'_, S> {
     ) -> Result<Vec<SocketFile>, ListenError> {
         let purpose = self.purpose;
         let has_tls = self.urls.iter().any(ListenUrl::is_https);
-        let places = Places::new(metrics.port(purpose), self.connections_max, has_tls);
+        let places = Places::new(
+            PortMetrics::new(purpose, metrics),
+            self.connections_max,
+            has_tls,
+        );
         let (mut standby, mut files) = (None, Vec::new());
         for url in self.urls {
             let failed = |source| ListenError {
@@ -113,7 +118,11 @@ impl<S: Services> Port<'_, S> {
             let port = self
                 .tls
                 .ok_or_else(|| io::Error::other("TLS is not configured"))?;
-            Handshakes::start(self.purpose, port.tls.clone(), metrics.port(self.purpose))
+            Handshakes::start(
+                self.purpose,
+                port.tls.clone(),
+                PortMetrics::new(self.purpose, metrics),
+            )
         };
         let config = self
             .services

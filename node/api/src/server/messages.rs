@@ -22,7 +22,7 @@ use crate::server::gzip::Unpacker;
 use crate::server::request_body::{REQUEST_STALL_MAX, late};
 
 /// Size of the head of a gRPC message: a byte for the compression, and the length.
-const HEAD_BYTES: usize = 5;
+pub(crate) const HEAD_BYTES: usize = 5;
 /// Messages up to this size take nothing from the pool, so that they succeed whatever others send.
 const SMALL_BYTES_MAX: usize = 8 << 10;
 

@@ -7,10 +7,10 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use raftery_replica::metrics::PortMetrics;
 use tokio_util::sync::CancellationToken;
 
 use crate::server::caller_address::CallerAddress;
+use crate::server::port_metrics::PortMetrics;
 
 /// Limit on opening connections for each free place. Places must be left for new connections, since a
 /// displaced one takes a moment to close.
@@ -200,7 +200,7 @@ mod tests {
 
     #[test]
     fn one_address_leaves_places_for_others() {
-        let port = Metrics::new().port("metrics");
+        let port = PortMetrics::new("metrics", &Metrics::new());
         let places = Places::new(port.clone(), 8, false);
         let [flood, mapped, probe, other]: [CallerAddress; 4] =
             ["10.0.0.1", "::ffff:10.0.0.1", "10.0.0.2", "fd00::1"]
@@ -227,7 +227,7 @@ mod tests {
     #[test]
     fn a_flood_displaces_only_its_own_opening_connections() {
         for addresses in [1, 4] {
-            let places = Places::new(Metrics::new().port("client"), 40, false);
+            let places = Places::new(PortMetrics::new("client", &Metrics::new()), 40, false);
             let connect = |host: u8| {
                 let address = CallerAddress::Ip([10, 0, 0, host].into());
                 places.make_room(address);
@@ -254,7 +254,7 @@ mod tests {
     #[test]
     fn handshakes_are_limited_although_places_are_free() {
         for (has_tls, opening) in [(true, TLS_OPENING_MAX), (false, 2_000)] {
-            let places = Places::new(Metrics::new().port("client"), 10_000, has_tls);
+            let places = Places::new(PortMetrics::new("client", &Metrics::new()), 10_000, has_tls);
             let address = CallerAddress::User(1_000);
             let mut flood = Vec::new();
             for _ in 0..2_000 {

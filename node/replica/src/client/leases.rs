@@ -73,6 +73,9 @@ impl Client {
     pub async fn renew_leases(&self, leases: Vec<i64>) -> Result<Vec<u64>, RequestError> {
         let running = self.handle().running_and_serving()?;
         self.authorize(Need::UseLeases(&leases)).await?;
+        if let Some(account) = &self.account {
+            account.note_renewals(&leases);
+        }
         running.lease_renewer.renew(leases).await
     }
 

@@ -231,6 +231,21 @@ pub(super) async fn answer_bytes(
     Ok(bytes)
 }
 
+/// Calls `step` with the state and a number of keys to visit, on a separate thread, until it returns a result.
+pub(super) async fn scan<T: Send + 'static>(
+    running: &Arc<RunningMember>,
+    step: impl FnMut(&State, usize) -> Option<T> + Send + 'static,
+) -> Result<T, RequestError> {
+    let step = Mutex::new(step);
+    let scan = move |running: &RunningMember, reservation: &mut Reservation<'_>| {
+        let mut step = step.lock().expect("no holder of the lock panics");
+        run_in_steps(running, reservation, |_| {
+            Ok(step(&running.state.read_between_entries(), STEP_VISITS))
+        })
+    };
+    Ok(run_blocking(running, scan).await?.0)
+}
+
 /// The state of a lease.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LeaseStatus {

@@ -67,6 +67,7 @@ impl Client {
         Self {
             shared: Arc::clone(&self.shared),
             login: self.login.clone().for_stream(revision),
+            account: self.account.clone(),
         }
     }
 
@@ -80,7 +81,7 @@ impl Client {
     }
 
     /// Waits for rights that another member has just granted. Without a quorum, the known rights decide.
-    async fn catch_up(&self) {
+    pub(super) async fn catch_up(&self) {
         if !self.login.has_fixed_rights() && self.handle().has_leader() {
             let _ = self.handle().linearizable_barrier().await;
         }

@@ -45,7 +45,7 @@ impl Client {
     /// If the cluster isn't open, or this member is no voter.
     pub fn watch(&self) -> Result<(WatchSender, WatchReceiver), RequestError> {
         let running = self.handle().running_for_stream()?;
-        let (requests, responses) = running.watch.open();
+        let (requests, responses) = running.watch.open(self.account.clone());
         let sender = WatchSender {
             client: self.clone(),
             requests,

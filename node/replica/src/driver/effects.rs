@@ -14,12 +14,12 @@ use tokio::sync::mpsc;
 use tracing::{error, info};
 
 use super::behaviour::BehaviourTracker;
+use super::metrics::DriverMetrics;
 use super::old_entries::OldEntryReader;
 use super::read_waiters::ReadWaiters;
 use crate::apply::{ApplyWork, CommittedEntry};
 use crate::availability::Pace;
 use crate::error::RequestError;
-use crate::metrics::Metrics;
 use crate::requests::ProposalReply;
 use crate::shared_status::SharedStatus;
 use crate::transport::{ReceivedState, SnapshotSender, Transport};
@@ -36,7 +36,7 @@ pub(super) struct Effects {
     pub(super) readers: ReadWaiters,
     pub(super) pace: Pace,
     pub(super) behaviour: BehaviourTracker,
-    pub(super) metrics: Arc<Metrics>,
+    pub(super) metrics: DriverMetrics,
     pub(super) leader: Option<MemberId>,
     pub(super) applied: LogIndex,
     /// Whether the previous leader was lost in this turn of the driver's loop.
@@ -135,7 +135,7 @@ impl ReadyHandler for Effects {
             info!(role = ?status.role, term = %status.term, leader = ?status.leader, "leader changed");
             self.lost_leader |= self.leader.is_some();
             if status.leader.is_some() {
-                self.metrics.count_leader_change();
+                self.metrics.leader_changes.inc();
                 self.lease_clock.on_leader_known(status.term);
             }
             self.leader = status.leader;

@@ -116,7 +116,7 @@ impl Driver {
                 debug!(%error, "message refused");
             }
             Err(error @ StepError::Malformed { .. }) => {
-                self.effects.metrics.count_malformed_message();
+                self.effects.metrics.malformed_messages.inc();
                 warn!(%error, "malformed message refused");
             }
         }

@@ -20,7 +20,7 @@ impl Driver {
         if let Some((stalled_for, successor)) =
             behaviour.step_down_if_disk_stalled(now, &mut self.raft)
         {
-            self.effects.metrics.count_disk_step_down();
+            self.effects.metrics.disk_step_downs.inc();
             warn!(
                 ?successor,
                 ?stalled_for,
@@ -56,7 +56,7 @@ impl Driver {
             Ok(_) => {
                 let scoring = self.settings.scoring;
                 if let Some(own) = self.effects.behaviour.on_batch_proposed(scoring, verdicts) {
-                    self.effects.metrics.set_verdict(own.verdict.points);
+                    self.effects.metrics.verdicts.record(own.verdict.points);
                 }
             }
             Err(error) => {

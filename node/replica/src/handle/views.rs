@@ -8,6 +8,7 @@ use raftery_fs::RealFs;
 use raftery_ledger::{LedgerPage, LedgerRow, MemberJson, RowJson, StandingJson};
 use raftery_raft::{MemberId, Membership, PeerProgress, PeerState};
 use raftery_state::{ClusterVersion, LocatedRows, Members, StateError};
+use raftery_store::OperationCounts;
 
 use super::Handle;
 use crate::clock;
@@ -57,6 +58,21 @@ pub struct LedgerStatus {
     /// The time since the end of the last judged window, by the wall clocks of the leader and this
     /// member.
     pub judged_ago_ms: Option<u64>,
+}
+
+/// The state of the store.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct StoreStatus {
+    /// The number of keys that exist.
+    pub keys: u64,
+    /// The bytes that no compaction can free.
+    pub live_bytes: u64,
+    /// The newest revision.
+    pub revision: i64,
+    /// -1 before the first compaction.
+    pub compact_revision: i64,
+    /// The operations of all writes since the store was opened.
+    pub operations: OperationCounts,
 }
 
 /// Rows of the ledger.
@@ -145,6 +161,32 @@ impl Handle {
             error: running.export.as_ref().and_then(ExportHandle::error),
             warning: running.export.as_ref().and_then(ExportHandle::warning),
         }
+    }
+
+    /// Returns the state of the store.
+    #[must_use]
+    pub async fn store_status(&self) -> StoreStatus {
+        let Some(running) = self.running_cell().get() else {
+            return StoreStatus::default();
+        };
+        let store = &running.read_state().await.store;
+        StoreStatus {
+            keys: store.live_keys(),
+            live_bytes: store.live_bytes(),
+            revision: store.revision(),
+            compact_revision: store.compact_revision(),
+            operations: store.operations(),
+        }
+    }
+
+    /// Returns the median of the last round trips to another member; `None` if it doesn't answer.
+    #[must_use]
+    pub fn round_trip(&self, member: MemberId) -> Option<Duration> {
+        self.running_cell()
+            .get()?
+            .peer_streams
+            .links
+            .round_trip(member)
     }
 
     /// Returns the present cluster version.

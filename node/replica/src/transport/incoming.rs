@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use prost::Message;
 use raftery_proto::peer::{self as proto, peer_notice};
 use raftery_raft::{MemberId, PeerMessage, Status as RaftStatus, Term};
 use raftery_state::{ClusterVersion, command};
@@ -15,6 +16,7 @@ use tonic::{Code, Status, Streaming};
 use tracing::{debug, info};
 
 use super::gate::{Caller, PeerGate};
+use super::links::Links;
 use super::membership_codec::CodecError;
 use super::refusals::old_release_reason;
 use super::{
@@ -22,9 +24,9 @@ use super::{
 };
 use crate::boots::{Boot, PeerBoots};
 use crate::identity::LocalMember;
-use crate::metrics::Metrics;
 use crate::requests::{ClientRequest, StreamId};
 use crate::shared_status::SharedStatus;
+use crate::verdict_metrics::VerdictMetrics;
 
 /// The longest time between two frames of a peer. Peers send several pings a second. Without this limit,
 /// a stream would stay open for ever if the peer's machine loses power.
@@ -45,7 +47,8 @@ pub struct PeerStreams {
     pub(crate) status: watch::Receiver<RaftStatus>,
     pub(crate) shared: Arc<SharedStatus>,
     pub(crate) boots: Arc<PeerBoots>,
-    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) links: Arc<Links>,
+    pub(crate) verdicts: VerdictMetrics,
     /// The number of the next stream.
     pub(crate) next_stream: AtomicU64,
 }
@@ -123,7 +126,7 @@ impl PeerStreams {
         if hello.protocol_min > *PROTOCOL_VERSIONS.end()
             || hello.protocol_max < *PROTOCOL_VERSIONS.start()
         {
-            self.metrics.count_refused_peer();
+            self.gate.refused.count();
             return Err(Status::failed_precondition(format!(
                 "the caller supports peer protocol {} to {}, this member {} to {}",
                 hello.protocol_min,
@@ -143,7 +146,7 @@ impl PeerStreams {
         if highest >= applied {
             return Ok(());
         }
-        self.metrics.count_refused_peer();
+        self.gate.refused.count();
         Err(Status::failed_precondition(format!(
             "the cluster version is {applied}, but the caller supports only up to {highest}; upgrade \
              the caller"
@@ -210,7 +213,7 @@ impl PeerStreams {
 
     /// Records and logs the leader's verdict on this member.
     fn on_verdict(&self, from: MemberId, verdict: &proto::Verdict) {
-        self.metrics.set_verdict(verdict.points);
+        self.verdicts.record(verdict.points);
         let proto::Verdict {
             term,
             window,
@@ -283,6 +286,7 @@ struct IncomingStream {
 
 impl IncomingStream {
     async fn run(mut self, mut frames: Streaming<proto::PeerFrame>) {
+        let mut link = None;
         loop {
             let next = tokio::select! {
                 next = next_frame(&mut frames) => next,
@@ -301,6 +305,10 @@ impl IncomingStream {
                     if let Err(denied) = self.streams.gate.check_caller(&mut self.caller) {
                         let _ = self.notices.try_send(Err(denied));
                         return;
+                    }
+                    link = link.or_else(|| self.streams.links.get(self.caller.id));
+                    if let Some(link) = &link {
+                        link.received_bytes.inc_by(frame.encoded_len() as u64);
                     }
                     if let Err(error) = self.handle_frame(frame).await {
                         return self.refuse(error).await;

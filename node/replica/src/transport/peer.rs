@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use prost::Message;
 use raftery_proto::peer::{self as proto, peer_notice};
 use raftery_raft::{DiskRollback, Instant, LogIndex, MemberId, Term};
 use raftery_state::{ClusterVersion, command};
@@ -14,6 +15,7 @@ use tracing::{debug, info};
 
 use super::connector::{CONNECT_TIMEOUT, PeerConnector, failure_reason};
 use super::incoming::decode_message;
+use super::links::Link;
 use super::refusals::old_release_reason;
 use super::{FRAME_MESSAGES_MAX, Outgoing, PROTOCOL_VERSIONS, PeerEvent, Refusal, codec};
 use crate::boots::{Boot, PeerBoots};
@@ -51,6 +53,7 @@ pub(super) struct PeerTask {
     pub(super) peer_versions: Arc<PeerVersions>,
     pub(super) boots: Arc<PeerBoots>,
     pub(super) connector: PeerConnector,
+    pub(super) link: Arc<Link>,
 }
 
 /// Measures the round-trip time of the last ping.
@@ -97,6 +100,8 @@ impl PeerTask {
                 StreamEnd::QueueClosed => return,
                 StreamEnd::Broken(reason) => {
                     self.peer_versions.on_disconnected(self.id);
+                    self.link.is_active.set(0);
+                    self.link.failures.inc();
                     if std::mem::take(&mut was_connected) {
                         info!(peer = %self.id, url, reason, "connection to peer lost");
                         if clock::now().since(began) >= HEALTHY_STREAM_MIN {
@@ -209,6 +214,7 @@ impl PeerTask {
                 if !std::mem::replace(was_connected, true) {
                     info!(peer = %self.id, url, "connected to peer");
                 }
+                self.link.is_active.set(1);
                 self.send_queue(first, queue, frames, &mut notices).await
             }
             Err(reason) => StreamEnd::Broken(reason),
@@ -233,6 +239,7 @@ impl PeerTask {
         notices: &mut Streaming<proto::PeerNotice>,
     ) -> StreamEnd {
         for frame in pack_into_frames(first.into_iter()) {
+            self.link.sent_bytes.inc_by(frame.encoded_len() as u64);
             if frames.send(frame).await.is_err() {
                 return StreamEnd::Broken("stream closed".to_owned());
             }
@@ -256,6 +263,7 @@ impl PeerTask {
                 notice = notices.message() => match notice {
                     Ok(Some(notice)) => {
                         if let Some(took) = ping.take_round_trip_time(notice.ping) {
+                            self.link.on_round_trip(took);
                             let id = self.id;
                             // If the driver's queue is full, drop the event: it would measure the queue
                             // and not the network.
@@ -281,6 +289,7 @@ impl PeerTask {
                         return StreamEnd::QueueClosed;
                     }
                     for frame in pack_into_frames(waiting.drain(..)) {
+                        self.link.sent_bytes.inc_by(frame.encoded_len() as u64);
                         if frames.send(frame).await.is_err() {
                             return StreamEnd::Broken("stream closed".to_owned());
                         }

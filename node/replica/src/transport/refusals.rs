@@ -1,27 +1,28 @@
 //! Refuses callers of the peer port without telling them anything about the cluster.
 
-use std::sync::Arc;
-
 use raftery_raft::MemberId;
 use tonic::Status;
 use tracing::warn;
 
 use crate::log_limit::LogLimit;
-use crate::metrics::Metrics;
+use crate::metrics::{Counter, Metrics};
 
 /// Counts and logs refused calls.
 #[derive(Debug)]
 pub struct RefusedCalls {
-    metrics: Arc<Metrics>,
+    refused: Counter,
     limit: LogLimit,
 }
 
 impl RefusedCalls {
     /// Each value has its own limit of log messages.
     #[must_use]
-    pub fn new(metrics: &Arc<Metrics>) -> Self {
+    pub fn new(metrics: &Metrics) -> Self {
         Self {
-            metrics: Arc::clone(metrics),
+            refused: metrics.get(
+                "raftery_peers_refused",
+                "Number of refused peer connections: from another cluster, for another member, or malformed",
+            ),
             limit: LogLimit::default(),
         }
     }
@@ -32,11 +33,16 @@ impl RefusedCalls {
         Status::permission_denied("not authorised; the log of the called member has the reason")
     }
 
+    /// Records a refusal that only the caller logs.
+    pub(super) fn count(&self) {
+        self.refused.inc();
+    }
+
     pub(super) fn record(&self, reason: &str) {
         /// A reason may quote megabytes of a caller's text.
         const REASON_BYTES_MAX: usize = 1_024;
         let reason = &reason[..reason.floor_char_boundary(REASON_BYTES_MAX)];
-        self.metrics.count_refused_peer();
+        self.count();
         if self.limit.allows(reason) {
             warn!(reason, "call of a peer refused");
         }

@@ -27,7 +27,7 @@ use tracing::warn;
 
 use super::{codec, membership_codec};
 use crate::events::EventSender;
-use crate::metrics::Metrics;
+use crate::metrics::{Counter, Metrics};
 use crate::shared_status::SharedStatus;
 use crate::state_lock::StateLock;
 
@@ -121,6 +121,13 @@ impl std::fmt::Debug for ReceivedState {
     }
 }
 
+pub(crate) fn refused_snapshots(metrics: &Metrics) -> Counter {
+    metrics.get(
+        "raftery_snapshots_refused",
+        "Number of snapshots not received: interrupted, truncated, or with a wrong checksum",
+    )
+}
+
 /// Receives snapshots from leaders.
 #[derive(Debug)]
 pub struct SnapshotReceivers {
@@ -128,7 +135,7 @@ pub struct SnapshotReceivers {
     pub(crate) events: EventSender<SnapshotEvent>,
     pub(crate) status: watch::Receiver<RaftStatus>,
     pub(crate) shared: Arc<SharedStatus>,
-    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) refused: Counter,
     /// The size of the disk space reserve.
     pub(crate) reserve_bytes: u64,
     pub(crate) receiving: SnapshotReceiveLock,
@@ -151,7 +158,7 @@ impl SnapshotReceivers {
         let incoming = IncomingSnapshot {
             state: Arc::clone(&self.state),
             events: self.events.clone(),
-            metrics: Arc::clone(&self.metrics),
+            refused: self.refused.clone(),
             // A member with a full disk has released its reserve already.
             releasable: if self.shared.is_full() {
                 0
@@ -186,7 +193,7 @@ fn check_leader(status: &RaftStatus, hello: &proto::SnapshotHello) -> Result<(),
 struct IncomingSnapshot {
     state: Arc<StateLock>,
     events: EventSender<SnapshotEvent>,
-    metrics: Arc<Metrics>,
+    refused: Counter,
     /// Disk space that the driver can release for the snapshot (see [`SnapshotEvent::LacksSpace`]).
     releasable: u64,
     hello: proto::SnapshotHello,
@@ -203,7 +210,7 @@ impl<S: Stream<Item = Result<proto::SnapshotFrame, Status>> + Send + Unpin> Snap
 impl IncomingSnapshot {
     async fn run(self, frames: impl SnapshotFrames) {
         let progress = self.progress.clone();
-        let metrics = Arc::clone(&self.metrics);
+        let refused = self.refused.clone();
         let from = MemberId(self.hello.from);
         let answer = match self.receive(frames).await {
             Ok(received) => Ok(proto::SnapshotProgress {
@@ -211,7 +218,7 @@ impl IncomingSnapshot {
                 is_whole: true,
             }),
             Err(status) => {
-                metrics.count_refused_snapshot();
+                refused.inc();
                 warn!(peer = %from, reason = status.message(), "cannot receive the snapshot");
                 Err(status)
             }

@@ -79,7 +79,7 @@ impl Member {
         let incoming = IncomingSnapshot {
             state: Arc::clone(&self.state),
             events: EventSender::new(&self.events),
-            metrics: Arc::new(Metrics::new()),
+            refused: Counter::default(),
             releasable: 0,
             hello: proto::SnapshotHello {
                 from: term,

@@ -10,6 +10,7 @@ use raftery_watch::{StreamId, WatchContent, WatchRequest, WatchResponse};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 
 use super::{StreamRequest, WatchInput};
+use crate::accounts::Account;
 use crate::caller::Caller;
 use crate::error::RequestError;
 use crate::pool::{Held, Pool, Transfer};
@@ -105,6 +106,7 @@ pub(super) struct StreamQueue {
     uncounted_bytes: AtomicUsize,
     /// The memory of the stream's watchers.
     watchers: Option<Held>,
+    pub(super) account: Option<Arc<Account>>,
 }
 
 impl StreamQueue {
@@ -283,6 +285,7 @@ pub(super) fn new_stream(
         events: Arc::clone(events),
         uncounted_bytes: AtomicUsize::new(0),
         watchers: None,
+        account: None,
     };
     let requests = WatchRequests {
         stream,

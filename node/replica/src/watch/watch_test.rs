@@ -46,7 +46,7 @@ impl Member {
         let (opener, task) = WatchTask::new(
             Arc::clone(&state),
             Arc::clone(&shared),
-            Arc::new(Metrics::new()),
+            &Metrics::new(),
             Arc::new(AnswerBudget::new(config, &Metrics::new())),
             applied_in,
             Duration::from_millis(100),
@@ -84,7 +84,7 @@ impl Member {
     }
 
     async fn watch(&self, start_revision: i64, options: WatchOptions) -> Client {
-        let (requests, responses) = self.opener.open();
+        let (requests, responses) = self.opener.open(None);
         let all = KeyRange::From(Bytes::from_static(b"a"));
         let request = WatchRequest {
             options,

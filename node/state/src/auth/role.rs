@@ -1,6 +1,7 @@
 //! A role and the keys that it grants.
 
 use bytes::Bytes;
+use raftery_store::KeyRange;
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::ITEM_BYTES;
@@ -114,7 +115,7 @@ impl Serialize for Role {
 
 impl Spans {
     /// Old versions of etcd have stored empty ranges, which grant nothing.
-    fn of<'a>(sorted: impl Iterator<Item = &'a Permission>) -> Self {
+    pub(super) fn of<'a>(sorted: impl Iterator<Item = &'a Permission>) -> Self {
         let mut spans: Vec<(Bytes, End)> = Vec::new();
         for permission in sorted.filter(|it| it.end().is_after(&it.key)) {
             match spans.last_mut() {
@@ -125,6 +126,18 @@ impl Spans {
             }
         }
         Self(spans)
+    }
+
+    /// Returns the parts of the ranges that lie within the range of a permission.
+    pub(super) fn within(&self, outer: &Permission) -> Vec<KeyRange> {
+        let parts = self.0.iter().filter_map(|(start, end)| {
+            let start = start.max(&outer.key).clone();
+            match outer.end().min(end.clone()) {
+                End::Open => Some(KeyRange::From(start)),
+                End::Before(end) => (start < end).then_some(KeyRange::Span { start, end }),
+            }
+        });
+        parts.collect()
     }
 
     /// Returns the end of the range that contains `key`.

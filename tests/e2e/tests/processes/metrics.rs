@@ -34,8 +34,14 @@ fn assert_same(documented: &[String], actual: &[String]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_manual_lists_exactly_the_metrics_of_a_node() -> Outcome {
     // The metrics of certificates appear only with TLS. Those of the export need no MongoDB.
-    let mut cluster = Cluster::with_tls(1)?;
+    // Others need a peer, or a client.
+    let mut cluster = Cluster::with_tls(2)?;
     cluster.start().await?;
+    cluster.nodes[0]
+        .client()
+        .await?
+        .put("key", "", None)
+        .await?;
     let url = format!("{}/metrics", cluster.nodes[0].metrics_url());
     let tls = cluster.pki().user().tls()?;
     let (status, page) = http::get_with(&url, Some((&tls, LOOPBACK))).await?;

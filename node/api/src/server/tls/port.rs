@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
 use raftery_config::{CertificateFiles, CertificateSource, NodeConfig, PortTlsConfig};
-use raftery_replica::metrics::Metrics;
+use raftery_replica::metrics::{FloatGauge, Gauge, Metrics};
 use raftery_replica::transport::names_url;
 use raftery_tls::{Error, Identity, Protocol, Settings, Source, Tls, Trust};
 use tracing::{info, warn};
@@ -148,8 +148,28 @@ impl PortTls {
 
     pub(crate) fn update_metrics(&self, metrics: &Metrics) {
         let status = self.tls.status();
-        let days_left = status.certificate.map(|own| days_until(own.not_after));
-        metrics.set_tls(self.name, days_left, status.error.is_some());
+        let labels = &[("port", self.name)];
+        if let Some(own) = status.certificate {
+            let left: FloatGauge = metrics.labelled(
+                "raftery_tls_certificate_days_left",
+                "Days until the certificate in use expires, by port; negative after that",
+                labels,
+            );
+            left.set(days_until(own.not_after));
+            let lifetime: FloatGauge = metrics.labelled(
+                "raftery_tls_certificate_lifetime_days",
+                "Days for which the certificate in use was issued, by port",
+                labels,
+            );
+            let issued_for = own.not_after.duration_since(own.not_before);
+            lifetime.set(issued_for.unwrap_or_default().as_secs_f64() / SECONDS_PER_DAY);
+        }
+        let is_failing: Gauge = metrics.labelled(
+            "raftery_tls_reload_failing",
+            "1 while a TLS file can't be used and its previous content stays in use, by port",
+            labels,
+        );
+        is_failing.set(status.error.is_some().into());
     }
 }
 

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::side_by_side::{SideBySide, System};
-use raftery_e2e::{environment, http};
+use raftery_e2e::{environment, http, wait};
 use raftery_proto::codec::LeanCodec;
 use raftery_proto::etcdserverpb::StatusRequest;
 use tonic::codegen::http::uri::PathAndQuery;
@@ -51,7 +51,7 @@ fn the_documentation_lists_exactly_the_known_differences() -> Outcome {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_calls_answer_and_shared_metrics_are_as_documented() -> Outcome {
+async fn all_calls_answer() -> Outcome {
     let both = SideBySide::start(1).await?;
     for call in CALLS {
         let (etcd, raftery) = (
@@ -61,29 +61,58 @@ async fn all_calls_answer_and_shared_metrics_are_as_documented() -> Outcome {
         assert_ne!(etcd, Code::Unimplemented, "{call}");
         assert_ne!(raftery, Code::Unimplemented, "{call}");
     }
-
-    let [theirs, ours] = [metrics(&both.etcd).await?, metrics(&both.raftery).await?];
-    let shared: Vec<&String> = theirs.intersection(&ours).collect();
-    let documented = section("### Metrics")?;
-    let documented = documented.iter().filter_map(|line| line.strip_prefix("- "));
-    let documented: Vec<&str> = documented.map(|name| name.trim_matches('`')).collect();
-    assert_eq!(shared, documented);
     Ok(())
 }
 
-/// Returns the names of all metrics.
+#[tokio::test(flavor = "multi_thread")]
+async fn metrics_of_etcd_have_its_labels_and_buckets() -> Outcome {
+    let both = SideBySide::start(3).await?;
+    // etcd has no series for a peer before its first use, and measures calls only with --metrics=extensive.
+    let is_etcds = |shape: &&String| {
+        let own = [
+            "raftery_",
+            "grpc_server_handling_seconds",
+            "etcd_network_peer_sent_failures",
+        ];
+        !own.iter().any(|prefix| shape.starts_with(prefix))
+    };
+    let are_the_same = async || {
+        let [theirs, ours] = [metrics(&both.etcd).await?, metrics(&both.raftery).await?];
+        let unknown = Vec::from_iter(ours.difference(&theirs).filter(is_etcds));
+        ensure!(unknown.is_empty(), "etcd lacks {unknown:?}");
+        ensure!(ours.contains("etcd_network_peer_round_trip_time_seconds_bucket To le=3.2768"));
+        Ok(())
+    };
+    wait::until(
+        "the metrics are etcd's",
+        Duration::from_secs(90),
+        are_the_same,
+    )
+    .await?;
+    Ok(())
+}
+
+/// Returns each series as its name, the names of its labels, and its bucket.
 async fn metrics(system: &System) -> Result<BTreeSet<String>> {
     let url = format!("{}/metrics", system.cluster.nodes[0].client_url());
     let (_, page) = http::get(&url).await?;
-    let samples = page.lines().filter(|line| !line.starts_with('#'));
-    let names = samples.filter_map(|line| line.split(['{', ' ']).next());
-    // A histogram consists of several.
-    let name = |name: &str| {
-        let parts = ["_bucket", "_sum", "_count"];
-        let whole = parts.iter().find_map(|part| name.strip_suffix(part));
-        whole.unwrap_or(name).to_owned()
+    let shape = |line: &str| {
+        let (series, _) = line.rsplit_once(' ').unwrap_or_default();
+        let (name, labels) = series.split_once('{').unwrap_or((series, ""));
+        let labels = labels.split(',').filter_map(|label| label.split_once('='));
+        let labels = labels.map(|(label, value)| {
+            match (label, value.trim_matches(['"', '}']).parse::<f64>()) {
+                ("le", Ok(bound)) => format!(" le={bound}"),
+                _ => format!(" {label}"),
+            }
+        });
+        name.to_owned() + &String::from_iter(BTreeSet::from_iter(labels))
     };
-    Ok(names.map(name).collect())
+    Ok(page
+        .lines()
+        .filter(|line| !line.starts_with('#'))
+        .map(shape)
+        .collect())
 }
 
 /// How long to wait for the answer to an empty request.

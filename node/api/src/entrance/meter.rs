@@ -1,0 +1,240 @@
+//! Counts each call when it begins and when it ends, however it ends: by method with etcd's metrics, and by client.
+
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, ready};
+use std::time::Instant;
+
+use axum::body::{Body, HttpBody};
+use axum::http::{HeaderMap, Response};
+use bytes::Bytes;
+use hyper::body::{Frame, SizeHint};
+use raftery_replica::accounts::{Account, ClientName};
+use raftery_replica::handle::Handle;
+use raftery_replica::metrics::{Counter, Family, Histogram, Metrics, to_labels};
+use raftery_state::auth::{BACKUP_NAME, Login, MONITORING_NAME};
+use tonic::{Code, Status};
+
+use super::slow::SlowRequests;
+use crate::methods::{Kind, METHODS, Method, Service};
+
+/// gRPC's codes by their numbers, as Go spells them.
+#[rustfmt::skip]
+const CODES: [&str; 17] = [
+    "OK", "Canceled", "Unknown", "InvalidArgument", "DeadlineExceeded", "NotFound", "AlreadyExists", "PermissionDenied",
+    "ResourceExhausted", "FailedPrecondition", "Aborted", "OutOfRange", "Unimplemented", "Internal", "Unavailable",
+    "DataLoss", "Unauthenticated",
+];
+const SECONDS_BUCKETS: [f64; 11] = [
+    0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0,
+];
+
+/// The meters of all calls of a node.
+pub(super) struct Meters {
+    handle: Handle,
+    /// In the order of [`METHODS`].
+    methods: Vec<MethodMetrics>,
+    slow: SlowRequests,
+}
+
+/// All series exist from the start. Otherwise `rate` would miss the first failures.
+struct MethodMetrics {
+    started: Counter,
+    handled: [Counter; CODES.len()],
+    seconds: Option<Histogram>,
+}
+
+/// The meters, as one connection uses them.
+pub(super) struct ConnectionMeters {
+    meters: Arc<Meters>,
+    address: Arc<str>,
+    /// The user of the last call. It saves most calls a search in the table of all accounts.
+    last: Mutex<Option<Arc<Payer>>>,
+}
+
+/// The account that calls are charged to. One reference reaches all that a call counts.
+struct Payer {
+    meters: Arc<Meters>,
+    account: Arc<Account>,
+}
+
+/// Measures one call. If it is dropped before the call has a status, the client has left.
+pub(super) struct Meter {
+    payer: Arc<Payer>,
+    method: &'static Method,
+    began: Instant,
+    code: Code,
+}
+
+impl Meters {
+    pub(super) fn new(handle: &Handle) -> Self {
+        let of_method = |method| MethodMetrics::new(method, handle.metrics());
+        Self {
+            handle: handle.clone(),
+            methods: METHODS.iter().map(of_method).collect(),
+            slow: SlowRequests::new(handle.config().warning_unary_request_duration),
+        }
+    }
+}
+
+impl MethodMetrics {
+    fn new(method: &Method, metrics: &Metrics) -> Self {
+        let (service, name) = method.path[1..].split_once('/').unwrap_or_default();
+        let kind = match method.kind {
+            Kind::Unary | Kind::Hash | Kind::Waiting => "unary",
+            Kind::AnswerStream | Kind::Following => "server_stream",
+            Kind::TwoWay => "bidi_stream",
+        };
+        let labels = [
+            ("grpc_method", name),
+            ("grpc_service", service),
+            ("grpc_type", kind),
+        ];
+        let handled = |code| {
+            let labels = [&[("grpc_code", code)], &labels[..]].concat();
+            metrics.labelled(
+                "grpc_server_handled",
+                "Number of calls that have ended",
+                &labels,
+            )
+        };
+        let buckets: fn() -> Histogram = || Histogram::new(SECONDS_BUCKETS);
+        let seconds: Family<Histogram> = metrics.get_or(
+            "grpc_server_handling_seconds",
+            "Duration of unary calls",
+            || Family::new_with_constructor(buckets),
+        );
+        // etcd's alert for slow requests covers all unary methods, so those that are slow on purpose have no series.
+        let is_timed = method.is_etcds() && method.kind == Kind::Unary;
+        Self {
+            started: metrics.labelled(
+                "grpc_server_started",
+                "Number of calls that have begun",
+                &labels,
+            ),
+            handled: CODES.map(handled),
+            seconds: is_timed.then(|| seconds.get_or_create_owned(&to_labels(&labels))),
+        }
+    }
+}
+
+impl ConnectionMeters {
+    pub(super) fn new(meters: &Arc<Meters>, address: &str) -> Self {
+        Self {
+            meters: Arc::clone(meters),
+            address: address.into(),
+            last: Mutex::default(),
+        }
+    }
+
+    /// Counts a call that begins now.
+    pub(super) fn start(&self, method: &'static Method, login: &Login) -> Meter {
+        let payer = self.payer(method, login);
+        self.meters.methods[method.position()].started.inc();
+        payer.account.count_request();
+        Meter {
+            payer,
+            method,
+            began: Instant::now(),
+            code: Code::Cancelled,
+        }
+    }
+
+    fn payer(&self, method: &Method, login: &Login) -> Arc<Payer> {
+        let user = match login {
+            Login::User { name, .. } => name,
+            Login::Monitoring => MONITORING_NAME,
+            Login::Backup => BACKUP_NAME,
+            Login::Anonymous | Login::InvalidToken | Login::Member => "",
+        };
+        let name = || ClientName {
+            user: user.into(),
+            address: Arc::clone(&self.address),
+        };
+        let payer = |account| {
+            let meters = Arc::clone(&self.meters);
+            Arc::new(Payer { meters, account })
+        };
+        // An open console would otherwise be among the clients that it shows.
+        if method.service == Service::Insight {
+            return payer(Arc::new(Account::new(name())));
+        }
+        let mut last = self.last.lock().expect("no holder of the lock panics");
+        last.take_if(|last| *last.account.name.user != *user);
+        let open = || payer(self.meters.handle.accounts().open(name()));
+        Arc::clone(last.get_or_insert_with(open))
+    }
+}
+
+impl Meter {
+    pub(super) fn account(&self) -> &Arc<Account> {
+        &self.payer.account
+    }
+
+    /// Measures until the answer has ended.
+    pub(super) fn follow(mut self, answer: Response<Body>) -> Response<Body> {
+        if answer.body().is_end_stream() {
+            self.code = code_of(answer.headers());
+            return answer;
+        }
+        answer.map(|body| {
+            let meter = Some(self);
+            Body::new(MeteredBody { body, meter })
+        })
+    }
+}
+
+impl Drop for Meter {
+    fn drop(&mut self) {
+        let Payer { meters, account } = &*self.payer;
+        let metrics = &meters.methods[self.method.position()];
+        metrics.handled[self.code as usize].inc();
+        if matches!(self.method.kind, Kind::Unary | Kind::Hash) {
+            let took = self.began.elapsed();
+            account.count_time(took);
+            meters.slow.check(self.method.path, took);
+            if let Some(seconds) = &metrics.seconds {
+                seconds.observe(took.as_secs_f64());
+            }
+        }
+    }
+}
+
+fn code_of(headers: &HeaderMap) -> Code {
+    let code = headers.get(Status::GRPC_STATUS);
+    code.map_or(Code::Unknown, |code| Code::from_bytes(code.as_bytes()))
+}
+
+struct MeteredBody {
+    body: Body,
+    /// `None` after the status.
+    meter: Option<Meter>,
+}
+
+impl HttpBody for MeteredBody {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+        let next = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        let frame = next.as_ref().and_then(|frame| frame.as_ref().ok());
+        if let (Some(meter), Some(data)) = (&self.meter, frame.and_then(Frame::data_ref)) {
+            meter.account().count_sent(data.len());
+        } else if let Some(mut meter) = self.meter.take() {
+            // A body breaks off if its client holds memory without reading.
+            meter.code = (frame.and_then(Frame::trailers_ref)).map_or(Code::Cancelled, code_of);
+        }
+        Poll::Ready(next)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}

@@ -1,0 +1,198 @@
+//! Raftery's service for the console.
+
+mod ledger;
+mod member;
+
+use std::time::Instant;
+
+use bytes::Bytes;
+use raftery_proto::insight as pb;
+use raftery_proto::insight::insight_server::Insight;
+use raftery_replica::accounts::{ClientName, Statement};
+use raftery_replica::client::LeaseTimes;
+use raftery_store::Usage;
+use tonic::{Request, Response, Status};
+
+use super::large::respond;
+use super::{client_of, open};
+use crate::server::unread::UnreadAnswers;
+
+/// The most children, versions, locks or lagging streams in an answer.
+const ITEMS_MAX: usize = 200;
+/// A list of keys ends before it exceeds this size, unless it has only one.
+const KEY_BYTES_MAX: usize = 2 << 20;
+/// The keys of watchers are cut to this length.
+const WATCHED_KEY_BYTES_MAX: usize = 256;
+const CLIENTS_MAX: usize = 50;
+const RENEWERS_MAX: usize = 1_000;
+
+pub(super) struct InsightService(pub(super) UnreadAnswers);
+
+#[tonic::async_trait]
+impl Insight for InsightService {
+    async fn member(
+        &self,
+        request: Request<pb::MemberRequest>,
+    ) -> Result<Response<pb::MemberResponse>, Status> {
+        let member = member::describe(client_of(&request)?.handle()).await?;
+        respond(&self.0, None, move || member).await
+    }
+
+    async fn windows(
+        &self,
+        request: Request<pb::WindowsRequest>,
+    ) -> Result<Response<pb::WindowsResponse>, Status> {
+        let (client, request) = open(request)?;
+        let windows = ledger::windows(client.handle(), request.from_index).await?;
+        respond(&self.0, None, move || windows).await
+    }
+
+    async fn batch(
+        &self,
+        request: Request<pb::BatchRequest>,
+    ) -> Result<Response<pb::BatchResponse>, Status> {
+        let (client, request) = open(request)?;
+        let json = ledger::batch_json(client.handle(), request.index).await?;
+        respond(&self.0, None, move || pb::BatchResponse { json }).await
+    }
+
+    async fn usage(
+        &self,
+        request: Request<pb::UsageRequest>,
+    ) -> Result<Response<pb::UsageResponse>, Status> {
+        let (client, request) = open(request)?;
+        let found = client.usage(&request.prefix, ITEMS_MAX).await?;
+        let mut fits = key_budget();
+        let children = (found.largest.iter()).take_while(|child| fits(child.name()));
+        let children = children.map(|child| pb::Child {
+            name: Bytes::copy_from_slice(child.name()),
+            is_prefix: child.is_prefix,
+            size: Some(size(child.usage)),
+        });
+        let response = pb::UsageResponse {
+            children: children.collect(),
+            count: found.count,
+            total: Some(size(found.total)),
+        };
+        respond(&self.0, None, move || response).await
+    }
+
+    async fn versions(
+        &self,
+        request: Request<pb::VersionsRequest>,
+    ) -> Result<Response<pb::VersionsResponse>, Status> {
+        let (client, request) = open(request)?;
+        let key = client.versions(request.key, ITEMS_MAX).await?;
+        let versions = key.versions.newest.iter().map(|version| pb::Version {
+            revision: version.revision,
+            value_bytes: version.value_bytes,
+        });
+        Ok(Response::new(pb::VersionsResponse {
+            versions: versions.collect(),
+            count: key.versions.count as u64,
+            create_revision: key.versions.create_revision,
+            compact_revision: key.compact_revision,
+            lease: key.lease.map(lease),
+        }))
+    }
+
+    async fn locks(
+        &self,
+        request: Request<pb::LocksRequest>,
+    ) -> Result<Response<pb::LocksResponse>, Status> {
+        let (client, request) = open(request)?;
+        let (found, is_complete) = client.locks(&request.prefix, ITEMS_MAX).await?;
+        let mut fits = key_budget();
+        let locks = (found.iter()).take_while(|(contest, _)| fits(contest.holder.key()));
+        let locks = Vec::from_iter(locks.map(|(contest, times)| pb::Lock {
+            key: Bytes::copy_from_slice(contest.holder.key()),
+            lease: Some(lease(*times)),
+            create_revision: contest.holder.create_revision,
+            waiting: contest.waiting,
+        }));
+        let is_complete = is_complete && locks.len() == found.len();
+        respond(&self.0, None, move || pb::LocksResponse {
+            locks,
+            is_complete,
+        })
+        .await
+    }
+
+    async fn clients(
+        &self,
+        request: Request<pb::ClientsRequest>,
+    ) -> Result<Response<pb::ClientsResponse>, Status> {
+        let client = client_of(&request)?;
+        let streams = client.lagging_streams(ITEMS_MAX).await?;
+        let (accounts, revision) = (
+            client.handle().accounts(),
+            client.handle().header().revision,
+        );
+        let cut = |key: &[u8]| Bytes::copy_from_slice(&key[..key.len().min(WATCHED_KEY_BYTES_MAX)]);
+        let lagging = streams.iter().map(|(laggard, account)| pb::LaggingStream {
+            client: account.as_ref().map(|account| name(&account.name)),
+            watchers: laggard.watchers as u64,
+            revisions_behind: revision + 1 - laggard.next_revision,
+            key: cut(&laggard.key),
+            range_end: cut(&laggard.range_end),
+        });
+        let renewers = accounts.renewers(RENEWERS_MAX).into_iter();
+        let renewers = renewers.map(|(client, leases)| pb::Renewer {
+            client: Some(name(&client)),
+            leases,
+        });
+        let busiest = accounts.busiest(Instant::now(), CLIENTS_MAX);
+        let response = pb::ClientsResponse {
+            busiest: busiest.iter().map(traffic).collect(),
+            lagging: lagging.collect(),
+            renewers: renewers.collect(),
+        };
+        respond(&self.0, None, move || response).await
+    }
+}
+
+/// Returns a function that says whether another key fits into an answer.
+fn key_budget() -> impl FnMut(&[u8]) -> bool {
+    let mut used = 0;
+    move |key| {
+        used += key.len();
+        used == key.len() || used <= KEY_BYTES_MAX
+    }
+}
+
+fn size(usage: Usage) -> pb::Size {
+    pb::Size {
+        keys: usage.keys,
+        versions: usage.versions,
+        live_bytes: usage.live_bytes,
+        total_bytes: usage.total_bytes,
+    }
+}
+
+fn lease(times: LeaseTimes) -> pb::Lease {
+    pb::Lease {
+        id: times.id,
+        ttl_seconds: times.ttl_s,
+        remaining_seconds: times.remaining_s,
+    }
+}
+
+fn name(name: &ClientName) -> pb::ClientName {
+    pb::ClientName {
+        user: name.user.to_string(),
+        address: name.address.to_string(),
+    }
+}
+
+fn traffic(statement: &Statement) -> pb::Traffic {
+    let per_second = |count: u64| count as f64 / statement.period.as_secs_f64();
+    let recent = statement.recent;
+    pb::Traffic {
+        client: Some(name(&statement.name)),
+        requests_per_second: per_second(recent.requests),
+        received_bytes_per_second: per_second(recent.received_bytes),
+        sent_bytes_per_second: per_second(recent.sent_bytes),
+        request_seconds_per_second: per_second(recent.request_micros) / 1e6,
+        requests: statement.total.requests,
+    }
+}

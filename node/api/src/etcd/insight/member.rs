@@ -1,0 +1,74 @@
+//! Describes a member, and how it sees the others.
+
+use std::time::Duration;
+
+use raftery_config::VERSION;
+use raftery_proto::insight as pb;
+use raftery_replica::availability::Availability;
+use raftery_replica::error::RequestError;
+use raftery_replica::handle::Handle;
+
+/// A member answers after this time even if no majority has confirmed its leader.
+const QUORUM_WAIT: Duration = Duration::from_secs(1);
+
+pub(super) async fn describe(handle: &Handle) -> Result<pb::MemberResponse, RequestError> {
+    let confirmed = tokio::time::timeout(QUORUM_WAIT, handle.linearizable_barrier());
+    let has_quorum = handle.has_leader() && matches!(confirmed.await, Ok(Ok(())));
+    let raft = handle.status().ok_or_else(|| handle.not_running())?;
+    let (overview, progress) = (handle.local_overview()?, handle.progress());
+    let (store, ledger) = (handle.store_status().await, handle.ledger_status().await);
+    let members = overview.members.into_iter().map(|(id, record)| pb::Peer {
+        id: id.0,
+        name: record.name,
+        client_urls: record.client_urls,
+        is_learner: overview.learners.contains(&id),
+        standing: ledger
+            .scores
+            .get(&id.0)
+            .map(|(score, verdict)| pb::Standing {
+                slow: score.slow(),
+                fast: score.fast(),
+                last_verdict: verdict.as_ref().map(|verdict| pb::Verdict {
+                    member: id.0,
+                    points: verdict.points,
+                    reason: verdict.reason.name().to_owned(),
+                }),
+            }),
+        round_trip_micros: handle.round_trip(id).map(|took| took.as_micros() as u64),
+        progress: (progress.iter().find(|it| it.id == id && id != raft.id)).map(|it| {
+            pb::Progress {
+                lag_entries: raft.last_index.0.saturating_sub(it.matched),
+                is_active: it.active,
+            }
+        }),
+    });
+    let alarms = overview.alarms.affecting(raft.id);
+    Ok(pb::MemberResponse {
+        cluster_id: handle.header().cluster_id,
+        lineage: handle.lineage(),
+        id: raft.id.0,
+        version: VERSION.to_owned(),
+        leader: raft.leader.map_or(0, |leader| leader.0),
+        term: raft.term.0,
+        has_quorum,
+        is_open: handle.is_open(),
+        is_serving: handle.availability() == Availability::Serving,
+        commit_index: raft.commit.0,
+        revision: store.revision,
+        compact_revision: store.compact_revision,
+        keys: store.keys,
+        total_bytes: handle.db_bytes(),
+        live_bytes: store.live_bytes,
+        quota_bytes: handle.quota_bytes(),
+        volume_bytes: handle.volume().map_or(0, |volume| volume.total_bytes),
+        volume_free_bytes: handle.volume().map_or(0, |volume| volume.free_bytes),
+        alarms: alarms.iter().map(|alarm| alarm.kind.to_string()).collect(),
+        export: ledger.mongodb.then(|| pb::Export {
+            pending: ledger.pending,
+            lost: ledger.lost,
+            error: ledger.error.clone().unwrap_or_default(),
+        }),
+        members: members.collect(),
+        window_ms: handle.scoring().await.window_ms,
+    })
+}

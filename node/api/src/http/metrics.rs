@@ -1,0 +1,127 @@
+//! The page of metrics: those that components count, and those that are read from the node's state for each page.
+
+mod process;
+
+use std::time::Instant;
+
+use bytes::Bytes;
+use raftery_config::{ETCD_CLUSTER_VERSION, ETCD_VERSION, VERSION};
+use raftery_raft::{MemberId, RoleKind};
+use raftery_replica::availability::Availability;
+use raftery_replica::handle::Handle;
+use raftery_replica::metrics::{Counter, FloatCounter, Gauge, Info, Metrics};
+use raftery_state::AlarmKind;
+
+pub(super) use self::process::STARTED_UNIX_S;
+use crate::server::tls::NodeTls;
+
+/// So many clients have series of their own.
+const CLIENTS_MAX: usize = 20;
+
+pub(super) async fn metrics_page(handle: Handle, tls: NodeTls) -> Bytes {
+    let page = Metrics::new();
+    for port in tls.ports() {
+        port.update_metrics(&page);
+    }
+    process::read(&page);
+    read_versions(&page, &handle);
+    read_raft(&page, &handle);
+    read_store(&page, &handle).await;
+    read_ledger(&page, &handle).await;
+    read_clients(&page, &handle);
+    (handle.metrics().encode() + &page.encode()).into()
+}
+
+#[rustfmt::skip]
+fn read_versions(page: &Metrics, handle: &Handle) {
+    page.register("raftery_build", "The version of this program", Info::new(vec![("version", VERSION)]));
+    let (minor, _) = ETCD_CLUSTER_VERSION.rsplit_once('.').unwrap_or_default();
+    let id = format!("{:x}", handle.header().member_id);
+    for (name, help, label) in [
+        ("etcd_server_version", "The version of the etcd API that this program serves", ("server_version", ETCD_VERSION)),
+        ("etcd_cluster_version", "The minor version of the etcd API that this program serves", ("cluster_version", minor)),
+        ("etcd_server_id", "The ID of this member", ("server_id", &id)),
+    ] {
+        page.labelled::<Gauge>(name, help, &[label]).set(1);
+    }
+    let version = if handle.status().is_some() { handle.cluster_version().0 } else { 0 };
+    page.set("raftery_cluster_version", "The cluster version: which kinds of log entries and scoring rules are in use", version);
+}
+
+#[rustfmt::skip]
+fn read_raft(page: &Metrics, handle: &Handle) {
+    let status = handle.status();
+    let raft = status.as_ref();
+    let has_role = |role| raft.is_some_and(|raft| raft.role == role);
+    page.set("etcd_server_has_leader", "1 if a leader is known", raft.is_some_and(|raft| raft.leader.is_some()));
+    page.set("etcd_server_is_leader", "1 if this member leads", has_role(RoleKind::Leader));
+    page.set("etcd_server_is_learner", "1 if this member is a learner", has_role(RoleKind::Learner));
+    page.add("etcd_server_proposals_committed", "The commit index", raft.map_or(0, |raft| raft.commit.0));
+    page.add("etcd_server_proposals_applied", "The applied index", raft.map_or(0, |raft| raft.applied.0));
+    page.set("raftery_term", "The term", raft.map_or(0, |raft| raft.term.0));
+    page.set("raftery_log_last_term", "The term of the last entry in the log", raft.map_or(0, |raft| raft.last_term.0));
+    page.set("raftery_log_last_index", "The index of the last entry in the log", raft.map_or(0, |raft| raft.last_index.0));
+    let is_caught_up = raft.is_some() && handle.availability() == Availability::Serving;
+    page.set("raftery_caught_up", "1 if this member has caught up with its cluster and keeps up, else 0", is_caught_up);
+    let alarms = handle.alarms().affecting(MemberId(handle.header().member_id));
+    for kind in [AlarmKind::NoSpace, AlarmKind::Corrupt] {
+        let is_raised: Gauge = page.labelled("raftery_alarm", "1 while an alarm affects this member", &[("alarm", &kind.to_string())]);
+        is_raised.set(alarms.iter().any(|alarm| alarm.kind == kind).into());
+    }
+}
+
+#[rustfmt::skip]
+async fn read_store(page: &Metrics, handle: &Handle) {
+    let store = handle.store_status().await;
+    page.set("etcd_mvcc_db_total_size_in_bytes", "Bytes of keys and values with their history", handle.db_bytes());
+    page.set("etcd_mvcc_db_total_size_in_use_in_bytes", "The same: no space waits for a defragmentation", handle.db_bytes());
+    page.set("etcd_server_quota_backend_bytes", "Bytes of keys and values at which puts are refused", handle.quota_bytes());
+    page.set("raftery_store_live_bytes", "Bytes of keys and values that no compaction can free", store.live_bytes);
+    page.set("raftery_store_file_bytes", "Size of the store's files, including records that wait to be reclaimed", handle.store_file_bytes());
+    page.set("etcd_debugging_mvcc_keys_total", "Number of keys that exist", store.keys);
+    page.set("etcd_debugging_mvcc_current_revision", "The newest revision", store.revision);
+    page.set("etcd_debugging_mvcc_compact_revision", "The revision of the last compaction", store.compact_revision);
+    page.add("etcd_mvcc_put", "Number of puts that this member has applied", store.operations.puts);
+    page.add("etcd_mvcc_delete", "Number of deletes that this member has applied", store.operations.deletes);
+    page.add("etcd_mvcc_txn", "Number of applied writes with more than one operation", store.operations.txns);
+    page.add("etcd_mvcc_range", "Number of reads that this member has executed", store.operations.ranges + handle.reads().get());
+    page.set("raftery_leases", "The leases that exist; a cluster may have 1,000,000", handle.lease_count());
+    page.set("etcd_debugging_auth_revision", "The revision of users and roles", handle.with_auth(|auth| auth.revision()));
+    if let Some(volume) = handle.volume() {
+        page.set("raftery_volume_size_bytes", "Size of the file system with the data directory", volume.total_bytes);
+        page.set("raftery_volume_free_bytes", "Free space in the file system with the data directory", volume.free_bytes);
+    }
+}
+
+#[rustfmt::skip]
+async fn read_ledger(page: &Metrics, handle: &Handle) {
+    let ledger = handle.ledger_status().await;
+    let score = ledger.scores.get(&handle.header().member_id).map(|(score, _)| score);
+    page.set("raftery_score", "This member's slow score, -1000 to 1000: its behaviour over a long time", score.map_or(0, |score| score.slow()));
+    page.set("raftery_fast_score", "This member's fast score, 1 to 100: how slow it is at present", score.map_or(0, |score| score.fast()));
+    page.set("raftery_ledger_last_index", "Raft index of the newest batch of the ledger", ledger.last_index);
+    page.set("raftery_ledger_exported_index", "Raft index of the newest batch that is known to be exported", ledger.exported_index);
+    page.set("raftery_ledger_pending", "Number of ledger batches that wait for export", ledger.pending);
+    page.set("raftery_ledger_export_configured", "1 if this member has a MongoDB", ledger.mongodb);
+    page.set("raftery_ledger_export_failing", "1 while exporting the ledger fails", ledger.error.is_some());
+    page.set("raftery_ledger_lost", "Number of ledger batches that were dropped before their export", ledger.lost);
+}
+
+#[rustfmt::skip]
+fn read_clients(page: &Metrics, handle: &Handle) {
+    let all = handle.accounts().total();
+    page.add("etcd_network_client_grpc_received_bytes", "Bytes of the requests of clients", all.received_bytes);
+    page.add("etcd_network_client_grpc_sent_bytes", "Bytes of the answers to clients", all.sent_bytes);
+    for client in handle.accounts().busiest(Instant::now(), CLIENTS_MAX) {
+        let (labels, total) = ([("user", &*client.name.user), ("address", &*client.name.address)], client.total);
+        for (name, help, value) in [
+            ("raftery_client_requests", "Number of calls of one of the busiest clients", total.requests),
+            ("raftery_client_received_bytes", "Bytes of the requests of one of the busiest clients", total.received_bytes),
+            ("raftery_client_sent_bytes", "Bytes of the answers to one of the busiest clients", total.sent_bytes),
+        ] {
+            page.labelled::<Counter>(name, help, &labels).inc_by(value);
+        }
+        let seconds: FloatCounter = page.labelled("raftery_client_request_seconds", "Duration of the unary calls of one of the busiest clients", &labels);
+        seconds.inc_by(total.request_micros as f64 / 1e6);
+    }
+}

@@ -1,0 +1,117 @@
+//! Describes keys without their values: sizes, versions and locks. The answers come from this member, without a
+//! quorum, and count only the keys that the client may read.
+
+use bytes::Bytes;
+use raftery_state::auth::{Auth, Need};
+use raftery_store::{Children, Contest, KeyRange, KeyVersions, LockScan, UsageScan};
+
+use super::{Client, reading};
+use crate::error::RequestError;
+use crate::state_lock::State;
+use crate::watch::LaggingStream;
+
+/// A lease, with its times in seconds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LeaseTimes {
+    /// The lease.
+    pub id: i64,
+    /// The time to live after each renewal.
+    pub ttl_s: u64,
+    /// The time until it expires.
+    pub remaining_s: u64,
+}
+
+/// The history of a key.
+#[derive(Clone, Debug)]
+pub struct InspectedKey {
+    /// Its writes.
+    pub versions: KeyVersions,
+    /// Its present lease.
+    pub lease: Option<LeaseTimes>,
+    /// A write from before this revision must be read at this revision.
+    pub compact_revision: i64,
+}
+
+impl Client {
+    /// Returns the sizes of the keys below `prefix`, with up to `limit` children.
+    ///
+    /// # Errors
+    /// If the client may read no such key, or the cluster isn't open.
+    pub async fn usage(&self, prefix: &[u8], limit: usize) -> Result<Children, RequestError> {
+        let running = self.handle().running_and_open()?;
+        let mut scan = UsageScan::new(prefix, self.readable_below(prefix).await?, limit);
+        reading::scan(running, move |state, visits| {
+            scan.step(&state.store, visits)
+        })
+        .await
+    }
+
+    /// Returns up to `limit` versions of a key.
+    ///
+    /// # Errors
+    /// If the client may not read it, or the cluster isn't open.
+    pub async fn versions(&self, key: Bytes, limit: usize) -> Result<InspectedKey, RequestError> {
+        let running = self.handle().running_and_open()?;
+        let range = KeyRange::Key(key);
+        self.authorize_keys(Need::Read(&range)).await?;
+        let state = running.read_state_between_entries().await;
+        let versions = state.store.key_versions(range.start(), limit);
+        Ok(InspectedKey {
+            lease: LeaseTimes::read(&state, versions.lease),
+            compact_revision: state.store.compact_revision(),
+            versions,
+        })
+    }
+
+    /// Returns up to `limit` locks and elections below `prefix`, each with the lease of its holder, and whether
+    /// these are all.
+    ///
+    /// # Errors
+    /// As [`Client::usage`].
+    pub async fn locks(
+        &self,
+        prefix: &[u8],
+        limit: usize,
+    ) -> Result<(Vec<(Contest, LeaseTimes)>, bool), RequestError> {
+        let running = self.handle().running_and_open()?;
+        let mut scan = LockScan::new(self.readable_below(prefix).await?);
+        let step = move |state: &State, visits| scan.step(&state.store, visits);
+        let (contests, is_complete) = reading::scan(running, step).await?;
+        let is_complete = is_complete && contests.len() <= limit;
+        let state = running.read_state().await;
+        let with_lease = contests.into_iter().take(limit).filter_map(|contest| {
+            let lease = LeaseTimes::read(&state, contest.holder.lease)?;
+            Some((contest, lease))
+        });
+        Ok((with_lease.collect(), is_complete))
+    }
+
+    /// Returns up to `limit` of the watch streams that are furthest behind.
+    ///
+    /// # Errors
+    /// If the client isn't root, or the node has no identity.
+    pub async fn lagging_streams(&self, limit: usize) -> Result<Vec<LaggingStream>, RequestError> {
+        self.authorize_keys(Need::Root).await?;
+        Ok(self.handle().running()?.watch.laggards(limit).await)
+    }
+
+    async fn readable_below(&self, prefix: &[u8]) -> Result<Vec<KeyRange>, RequestError> {
+        let readable = |auth: &Auth| auth.readable_below(&self.login, prefix);
+        if let Ok(ranges) = self.handle().with_auth(readable) {
+            return Ok(ranges);
+        }
+        self.catch_up().await;
+        Ok(self.handle().with_auth(readable)?)
+    }
+}
+
+impl LeaseTimes {
+    fn read(state: &State, id: i64) -> Option<Self> {
+        let leases = &state.cluster.leases;
+        leases.get(id).map(|lease| Self {
+            id,
+            ttl_s: lease.ttl_s,
+            remaining_s: leases.remaining_s(lease),
+        })
+    }
+}

@@ -1,0 +1,37 @@
+//! The metrics of a pool.
+
+use crate::metrics::{Counter, Gauge, Metrics};
+
+#[derive(Debug)]
+pub(super) struct PoolMetrics {
+    pub(super) used: Gauge,
+    pub(super) waiting: Gauge,
+    pub(super) refused: Counter,
+    pub(super) dropped: Counter,
+}
+
+impl PoolMetrics {
+    pub(super) fn new(pool: &'static str, size: u64, metrics: &Metrics) -> Self {
+        let labels = &[("pool", pool)];
+        let size_gauge: Gauge = metrics.labelled(
+            "raftery_pool_size",
+            "Size of a pool that clients share: bytes, or a number of streams, threads or turns",
+            labels,
+        );
+        size_gauge.set(i64::try_from(size).unwrap_or(i64::MAX));
+        Self {
+            used: metrics.labelled("raftery_pool_used", "How much of a pool clients hold", labels),
+            waiting: metrics.labelled("raftery_pool_waiting", "Number of requests that wait for a pool", labels),
+            refused: metrics.labelled(
+                "raftery_pool_refused",
+                "Number of requests that a pool refused, or that ended while they waited for it",
+                labels,
+            ),
+            dropped: metrics.labelled(
+                "raftery_pool_dropped",
+                "Number of calls that were ended because their clients held a part of a pool without progress",
+                labels,
+            ),
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! Measures the connections to other members.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+use raftery_raft::MemberId;
+
+use crate::metrics::{Counter, Family, Gauge, Histogram, Labels, Metrics, exponential_buckets};
+
+/// Round trips count as present for so long. A member sends four pings a second.
+const ROUND_TRIP_AGE_MAX: Duration = Duration::from_secs(2);
+
+/// The measurements of all connections of a member.
+#[derive(Debug)]
+pub(crate) struct Links {
+    me: MemberId,
+    pub(super) dropped_messages: Counter,
+    round_trip_seconds: Family<Histogram>,
+    sent_bytes: Family<Counter>,
+    received_bytes: Family<Counter>,
+    failures: Family<Counter>,
+    active: Family<Gauge>,
+    by_peer: Mutex<BTreeMap<MemberId, Arc<Link>>>,
+}
+
+/// The measurements of the connections to one member.
+#[derive(Debug)]
+pub(super) struct Link {
+    pub(super) sent_bytes: Counter,
+    pub(super) received_bytes: Counter,
+    pub(super) failures: Counter,
+    pub(super) is_active: Gauge,
+    round_trip_seconds: Histogram,
+    round_trips: Mutex<VecDeque<(Instant, Duration)>>,
+}
+
+impl Links {
+    pub(crate) fn new(me: MemberId, metrics: &Metrics) -> Self {
+        let buckets: fn() -> Histogram = || Histogram::new(exponential_buckets(0.0001, 2.0, 16));
+        Self {
+            me,
+            dropped_messages: metrics.get(
+                "raftery_peer_messages_dropped",
+                "Number of messages between members that were dropped because a queue was full",
+            ),
+            round_trip_seconds: metrics.get_or(
+                "etcd_network_peer_round_trip_time_seconds",
+                "Round trips of the pings to another member",
+                || Family::new_with_constructor(buckets),
+            ),
+            sent_bytes: metrics.get(
+                "etcd_network_peer_sent_bytes",
+                "Bytes of the messages to another member",
+            ),
+            received_bytes: metrics.get(
+                "etcd_network_peer_received_bytes",
+                "Bytes of the messages from another member",
+            ),
+            failures: metrics.get(
+                "etcd_network_peer_sent_failures",
+                "Number of connections to another member that broke or could not be opened",
+            ),
+            active: metrics.get(
+                "etcd_network_active_peers",
+                "1 while the connection to another member is open",
+            ),
+            by_peer: Mutex::default(),
+        }
+    }
+
+    /// Begins to measure a member, unless it is measured already.
+    pub(super) fn add(&self, peer: MemberId) -> Arc<Link> {
+        let [to, from, ends] = self.labels(peer);
+        let create = || Link {
+            sent_bytes: self.sent_bytes.get_or_create_owned(&to),
+            received_bytes: self.received_bytes.get_or_create_owned(&from),
+            failures: self.failures.get_or_create_owned(&to),
+            is_active: self.active.get_or_create_owned(&ends),
+            round_trip_seconds: self.round_trip_seconds.get_or_create_owned(&to),
+            round_trips: Mutex::default(),
+        };
+        Arc::clone(
+            lock(&self.by_peer)
+                .entry(peer)
+                .or_insert_with(|| Arc::new(create())),
+        )
+    }
+
+    /// Returns `None` for a stranger, so that strangers can't add series.
+    pub(super) fn get(&self, peer: MemberId) -> Option<Arc<Link>> {
+        lock(&self.by_peer).get(&peer).cloned()
+    }
+
+    /// Drops the series of a member that was removed.
+    pub(super) fn remove(&self, peer: MemberId) {
+        let [to, from, ends] = self.labels(peer);
+        lock(&self.by_peer).remove(&peer);
+        self.sent_bytes.remove(&to);
+        self.received_bytes.remove(&from);
+        self.failures.remove(&to);
+        self.active.remove(&ends);
+        self.round_trip_seconds.remove(&to);
+    }
+
+    /// Returns the median of the present round trips to a member.
+    pub(crate) fn round_trip(&self, peer: MemberId) -> Option<Duration> {
+        let link = self.get(peer)?;
+        let mut times = Vec::from_iter(link.present_round_trips().iter().map(|(_, took)| *took));
+        times.sort_unstable();
+        times.get(times.len() / 2).copied()
+    }
+
+    /// etcd writes IDs without leading zeros.
+    fn labels(&self, peer: MemberId) -> [Labels; 3] {
+        let label = |name, id: MemberId| (name, format!("{:x}", id.0));
+        [
+            vec![label("To", peer)],
+            vec![label("From", peer)],
+            vec![label("Local", self.me), label("Remote", peer)],
+        ]
+    }
+}
+
+impl Link {
+    pub(super) fn on_round_trip(&self, took: Duration) {
+        self.round_trip_seconds.observe(took.as_secs_f64());
+        self.present_round_trips().push_back((Instant::now(), took));
+    }
+
+    fn present_round_trips(&self) -> MutexGuard<'_, VecDeque<(Instant, Duration)>> {
+        let mut round_trips = lock(&self.round_trips);
+        round_trips.retain(|(at, _)| at.elapsed() < ROUND_TRIP_AGE_MAX);
+        round_trips
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("no holder of the lock panics")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_removed_member_leaves_no_series() {
+        let metrics = Metrics::new();
+        let (links, peer) = (Links::new(MemberId(1), &metrics), MemberId(0xab));
+        for millis in [9, 1, 2] {
+            links.add(peer).on_round_trip(Duration::from_millis(millis));
+        }
+        assert!(metrics.encode().contains("_seconds_count{To=\"ab\"} 3\n"));
+        assert!(metrics.encode().contains("{Local=\"1\",Remote=\"ab\"} 0\n"));
+        links.remove(peer);
+        assert!(!metrics.encode().contains("\"ab\""));
+        assert_eq!(links.round_trip(peer), None);
+    }
+}

@@ -1,0 +1,151 @@
+//! Tests of the descriptions of keys: sizes, versions and locks.
+
+use bytes::Bytes;
+
+use crate::testing::TestStore;
+use crate::*;
+
+fn bytes(text: &str) -> Bytes {
+    Bytes::copy_from_slice(text.as_bytes())
+}
+
+fn put(store: &mut TestStore, key: &str, value_bytes: usize, lease: i64) {
+    let op = PutOp {
+        key: bytes(key),
+        value: vec![0; value_bytes].into(),
+        lease,
+        ..PutOp::default()
+    };
+    store.apply(&WriteOp::Put(op)).unwrap();
+}
+
+fn delete(store: &mut TestStore, key: &str) {
+    let op = DeleteRangeOp {
+        range: KeyRange::Key(bytes(key)),
+        prev_kv: false,
+    };
+    store.apply(&WriteOp::DeleteRange(op)).unwrap();
+}
+
+fn everything() -> Vec<KeyRange> {
+    vec![KeyRange::From(bytes("\0"))]
+}
+
+/// Takes as many steps as there are keys.
+fn children(store: &TestStore, prefix: &str, ranges: Vec<KeyRange>, limit: usize) -> Children {
+    let mut scan = UsageScan::new(prefix.as_bytes(), ranges, limit);
+    std::iter::repeat_with(|| scan.step(store, 1))
+        .flatten()
+        .next()
+        .unwrap()
+}
+
+fn describe(children: &Children) -> Vec<String> {
+    let describe = |child: &Child| {
+        let kind = if child.is_prefix { "prefix" } else { "key" };
+        let Usage { keys, versions, .. } = child.usage;
+        format!("{kind} {} {keys} {versions}", child.name().escape_ascii())
+    };
+    children.largest.iter().map(describe).collect()
+}
+
+#[test]
+fn children_are_ordered_by_size_and_add_up_to_the_store() {
+    let mut store = TestStore::new();
+    for (key, size) in [
+        ("a", 400),
+        ("a/", 1),
+        ("a/b/c", 900),
+        ("a/b/c", 1),
+        ("a0", 200),
+        ("gone/x", 1),
+    ] {
+        put(&mut store, key, size, 0);
+    }
+    delete(&mut store, "gone/x");
+    let top = children(&store, "", everything(), 9);
+    assert_eq!(
+        describe(&top),
+        [
+            "prefix a/ 2 3",
+            "key a 1 1",
+            "key a0 1 1",
+            "prefix gone/ 0 2"
+        ]
+    );
+    let sums = (top.total.total_bytes, top.total.live_bytes, top.total.keys);
+    assert_eq!(
+        sums,
+        (store.logical_bytes(), store.live_bytes(), store.live_keys())
+    );
+    let below = vec![KeyRange::from_etcd(bytes("a/"), bytes("a0"))];
+    assert_eq!(
+        describe(&children(&store, "a/", below, 9)),
+        ["prefix a/b/ 1 2", "key a/ 1 1"]
+    );
+
+    put(&mut store, "a0", 1, 0);
+    let revision = store.revision();
+    store.apply(&WriteOp::Compact { revision }).unwrap();
+    let top = children(&store, "", everything(), 2);
+    assert_eq!(describe(&top), ["key a 1 1", "prefix a/ 2 2"]);
+    assert_eq!(
+        (top.count, top.total.total_bytes),
+        (3, store.logical_bytes())
+    );
+}
+
+#[test]
+fn versions_come_newest_first_and_operations_are_counted() {
+    let mut store = TestStore::new();
+    store.grant(7);
+    put(&mut store, "a", 1, 0);
+    delete(&mut store, "a");
+    put(&mut store, "a", 3, 7);
+    let found = store.key_versions(b"a", 2);
+    let newest = Vec::from_iter(found.newest.iter().map(|it| (it.revision, it.value_bytes)));
+    assert_eq!(newest, [(4, Some(3)), (3, None)]);
+    assert_eq!((found.count, found.create_revision, found.lease), (3, 4, 7));
+    let OperationCounts {
+        puts,
+        deletes,
+        txns,
+        ..
+    } = store.operations();
+    assert_eq!((puts, deletes, txns), (2, 1, 0));
+}
+
+#[test]
+fn the_oldest_claim_holds_a_lock() {
+    let mut store = TestStore::new();
+    for lease in [0xa, 0xb, -0xc] {
+        store.grant(lease);
+    }
+    for (key, lease) in [
+        ("x/b", 0xb),
+        ("x/a", 0xa),
+        ("x/b", 0xb),
+        ("w/-c", -0xc),
+        ("z/b", 0xa),
+    ] {
+        put(&mut store, key, 0, lease);
+    }
+    let locks = |ranges| {
+        let mut scan = LockScan::new(ranges);
+        let (found, is_complete) = std::iter::repeat_with(|| scan.step(&store, 1))
+            .flatten()
+            .next()
+            .unwrap();
+        assert!(is_complete);
+        Vec::from_iter(
+            found
+                .iter()
+                .map(|it| format!("{} {}", it.holder.key().escape_ascii(), it.waiting)),
+        )
+    };
+    assert_eq!(locks(everything()), ["x/b 1", "w/-c 0"]);
+    assert_eq!(
+        locks(vec![KeyRange::from_etcd(bytes("w"), bytes("x"))]),
+        ["w/-c 0"]
+    );
+}
