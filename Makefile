@@ -55,6 +55,7 @@ advisories: ## check the Rust dependencies for known vulnerabilities; needs acce
 
 fix: crds ## fix formatting and regenerate files that verify checks
 	@. hack/lib.sh && cargo fmt --all && gofmt -w hack/tools hack/devcluster hack/cycles
+	@cd console && "$$(../hack/tools/conda.sh web-linters)/biome" check --write
 
 crds: ## generate the CRD in crds/ and in the chart from the Rust types
 	@hack/crds.sh

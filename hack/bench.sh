@@ -6,6 +6,7 @@
 #   hack/bench.sh steady --minutes 10
 #   hack/bench.sh login-cost --baseline "$(hack/released-node.sh 7ee7e3b)"
 #   hack/bench.sh backup
+#   hack/bench.sh console                                                      # the times of its pages, in Chromium
 #   hack/bench.sh faults --case leader-killed --times 3
 #   hack/bench.sh compare --only put --rounds 5 --update-docs docs/reference   # renews one workload on the page
 #   hack/bench.sh report                                                       # the pages, from the stored results
@@ -41,6 +42,7 @@ bench=$RAFTERY_BIN_DIR/raftery-bench
 commit=$(git describe --always --dirty --exclude '*' 2> /dev/null || true)
 case $* in
   '') exec "$bench" compare --growth --write-docs docs/reference ${commit:+--commit "$commit"} ;;
+  console) exec tests/console/run.sh bench ;;
   faults* | compare*--update-docs*) exec "$bench" "$@" ${commit:+--commit "$commit"} ;;
   *) exec "$bench" "$@" ;;
 esac

@@ -58,7 +58,7 @@ if [ "${RAFTERY_USE_KUBECONFIG:-}" = 1 ]; then
   values=image.repository=$images/raftery-operator,image.tag=$tag
   values+=,nodeImage.repository=$images/raftery-node,nodeImage.tag=$tag
   export RAFTERY_CHART_VALUES=${RAFTERY_CHART_VALUES:-$values}
-  run=() enter= raftery=$RAFTERY_BIN_DIR/raftery
+  run=() enter= raftery=$RAFTERY_BIN_DIR/raftery console="$RAFTERY_BIN_DIR/raftery console"
   remove="kubectl --namespace default delete raftcluster demo; helm uninstall raftery --namespace raftery-system"
 else
   say "Raftery demo. The first run builds everything, which takes about a quarter of an hour on two"
@@ -71,6 +71,7 @@ else
   step "starting the development cluster with three nodes" \
     hack/devcluster/up "$IMAGES_DIR"/{raftery-node,raftery-operator,mongodb}.tar
   run=(hack/devcluster/run) enter="hack/devcluster/run " raftery="kubectl raftery" remove="make demo-down"
+  console=hack/devcluster/console
 fi
 
 say
@@ -92,4 +93,5 @@ if [ -n "$enter" ]; then
   say "  eval \"\$($enter$raftery env demo -n default)\"; ${enter}etcdctl get greeting"
 fi
 say "Remove everything: $remove"
+say "See it in a browser: $console demo -n default"
 exit $status

@@ -1,6 +1,6 @@
 #!/bin/bash
 # Lints shell scripts, Python and workflows, apart from the files that hack/unlinted.txt lists. Checks the types of
-# all Python that isn't a test.
+# all Python that isn't a test. Lints the files of the console, and checks the types of its JavaScript.
 set -euo pipefail
 # shellcheck source=hack/lib.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
@@ -24,4 +24,7 @@ status=0
 mapfile -t typed < <(printf '%s\n' "${python[@]}" | grep -vE '^(tests|hack/chart)/')
 "$linters/python3" -m mypy --strict --cache-dir="$CHECKOUT_CACHE/mypy" "${typed[@]}" || status=1
 "$linters/actionlint" -shellcheck "$linters/shellcheck" || status=1
+web=$(hack/tools/conda.sh web-linters)
+(cd console && "$web/biome" ci) || status=1
+"$web/node" "$web/../lib/node_modules/typescript/bin/tsc" --project console || status=1
 exit $status

@@ -52,7 +52,7 @@ test_groups() {
 failed=0
 check() { step "$@" || failed=1; }
 check "shell scripts" syntax
-check "shellcheck, ruff, mypy and actionlint" hack/lint.sh
+check "shellcheck, ruff, mypy, actionlint, biome and tsc" hack/lint.sh
 check "patches with deliberate defects apply" defects
 check "the patch for operator-next applies" git apply --check tests/e2e/operator-next.patch
 check "the tests that nextest.toml names exist" test_groups

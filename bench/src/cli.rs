@@ -47,6 +47,12 @@ Example:
 The load runs with --keys and with ten times as many. Values are random, so compression saves
 nothing. Set RAFTERY_BACKUP_KEY_FILE to measure an encrypted backup.")]
     Backup(BackupArgs),
+    /// Append twelve hours of made-up verdicts to the logs of a new cluster that is stopped; `hack/bench.sh console` uses this
+    FillLedger {
+        /// The data directories of all members
+        #[arg(value_name = "DIR", required = true)]
+        data_dirs: Vec<PathBuf>,
+    },
     /// Inject faults into members of Raftery and etcd clusters under constant load
     #[command(after_help = "\
 Examples:

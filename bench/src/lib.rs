@@ -15,6 +15,7 @@ mod fault_case;
 mod fault_results;
 mod faults;
 mod figures;
+mod fill_ledger;
 mod growth;
 mod keys;
 mod load;
@@ -47,6 +48,7 @@ pub async fn run(cli: Cli) -> Result<ExitCode> {
         Command::Steady(args) => steady::steady(args).await,
         Command::LoginCost(args) => login_cost::login_cost(args).await,
         Command::Backup(args) => backup::backup(args).await,
+        Command::FillLedger { data_dirs } => fill_ledger::fill_ledger(&data_dirs),
         Command::Faults(args) => faults::faults(args).await,
         Command::Report { directory } => report::rewrite(&directory).map(|()| ExitCode::SUCCESS),
     }

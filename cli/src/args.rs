@@ -3,6 +3,7 @@
 mod amounts;
 mod backup;
 mod cluster;
+mod console;
 mod login;
 mod moving;
 mod node;
@@ -21,6 +22,7 @@ pub(crate) use self::backup::{
     WaitArgs,
 };
 pub(crate) use self::cluster::{ClusterCommand, EnvArgs, KubeArgs, RecoverArgs, ReportArgs};
+pub(crate) use self::console::{ConsoleArgs, PlaygroundArgs, SubjectArgs, UsageArgs};
 pub(crate) use self::login::LoginArgs;
 pub(crate) use self::moving::MoveArgs;
 pub(crate) use self::node::NodeArgs;
@@ -29,6 +31,8 @@ pub(crate) use self::values::Output;
 
 const HELP_EXAMPLES: &str = "\
 Examples:
+  raftery playground              three members on this machine, and faults to try
+  raftery console demo            a page with members, verdicts, data and clients
   raftery status                  members, conditions and what to do next
   raftery status -A               all RaftClusters, one line each
   raftery plan demo -n shop       what the operator does or waits for
@@ -135,6 +139,9 @@ Examples:
   raftery snapshot status backup.db"
     )]
     Snapshot(SnapshotCommand),
+    Console(Box<ConsoleArgs>),
+    Playground(PlaygroundArgs),
+    Usage(Box<UsageArgs>),
     Backup(BackupArgs),
     Move(Box<MoveArgs>),
     /// Saves the files that clients of a RaftCluster need, and prints the variables for etcdctl.

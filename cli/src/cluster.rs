@@ -23,6 +23,7 @@ mod report;
 mod request;
 mod resource;
 mod screen;
+pub(crate) mod supervised;
 mod user;
 
 use std::io::{self, Write};

@@ -60,7 +60,7 @@ impl Endpoint {
         })
     }
 
-    async fn connect_and_get(&self, url: &str) -> Result<Bytes> {
+    pub(crate) async fn connect_and_get(&self, url: &str) -> Result<Bytes> {
         let uri: Uri = url.parse().context("invalid URL")?;
         let authority = uri.authority().context("the URL contains no host")?;
         let request = Request::get(uri.path_and_query().map_or("/", |path| path.as_str()))

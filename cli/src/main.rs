@@ -1,11 +1,12 @@
 //! `raftery`, also `kubectl raftery`: shows RaftClusters and their ledgers, passes requests to the
-//! operator, imports and saves snapshots, backs up and restores clusters, and moves a running etcd.
+//! operator, imports and saves snapshots, backs up and restores clusters, moves a running etcd, and runs the
+//! console and a playground.
 //!
 //! ```text
 //! Kubernetes API <──> cluster::{report, request, recover, env}
 //!
 //! gRPC: endpoints ──────────────────┐
-//!                                   ├── target <──> import, snapshot, backup
+//!                                   ├── target <──> import, snapshot, backup; console, usage
 //! gRPC: cluster::pods, forwarded ───┘
 //!
 //! HTTP: /ledger of a node ──> node ──┐
@@ -16,6 +17,7 @@
 mod args;
 mod backup;
 mod cluster;
+mod console;
 mod http;
 mod import;
 mod ledger;
@@ -24,11 +26,13 @@ mod moving;
 mod node;
 mod output;
 mod part_file;
+mod playground;
 mod progress;
 mod renamed;
 mod signals;
 mod snapshot;
 mod target;
+mod usage;
 
 use std::io::{self, Write};
 use std::process::ExitCode;
@@ -72,6 +76,9 @@ async fn run(command: Command, program: &'static str) -> anyhow::Result<bool> {
         Command::Backup(args) => backup::run(args, program).await,
         Command::Move(args) => moving::run(&args).await,
         Command::Env(args) => cluster::env::run(args).await.map(|()| true),
+        Command::Console(args) => console::run(*args, program).await.map(|()| true),
+        Command::Playground(args) => playground::run(&args).await.map(|()| true),
+        Command::Usage(args) => usage::run(&args, program).await.map(|()| true),
         Command::Ledger(args) => ledger::run(args).await,
         Command::Completion { shell } => {
             io::stdout().write_all(&Cli::completion(shell))?;

@@ -4,6 +4,8 @@ use std::io::{self, Write};
 
 use anyhow::Result;
 use comfy_table::presets::NOTHING;
+pub(crate) use raftery_console::text::escape_key;
+use raftery_console::text::is_control;
 use raftery_ledger::VerdictJson;
 use serde::Serialize;
 use serde_json::Value;
@@ -55,28 +57,6 @@ pub(crate) fn printable(text: &str) -> String {
 /// Like [`printable`], but keeps line breaks.
 pub(crate) fn printable_lines(text: &str) -> String {
     text.replace(|c| c != '\n' && is_control(c), " ")
-}
-
-/// Returns a key as text. Control characters, and bytes that are no UTF-8, become `\xNN`.
-pub(crate) fn escape_key(key: &[u8]) -> String {
-    let hex = |bytes: &[u8]| String::from_iter(bytes.iter().map(|byte| format!("\\x{byte:02x}")));
-    let mut text = String::new();
-    for chunk in key.utf8_chunks() {
-        for c in chunk.valid().chars() {
-            match c {
-                '\\' => text += r"\\",
-                _ if is_control(c) => text += &hex(c.to_string().as_bytes()),
-                _ => text.push(c),
-            }
-        }
-        text += &hex(chunk.invalid());
-    }
-    text
-}
-
-/// Includes the characters that make a terminal reorder text.
-fn is_control(c: char) -> bool {
-    c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// serde_json escapes only the control characters below the space.

@@ -114,7 +114,7 @@ pub(crate) fn name_of(endpoint: &Endpoint) -> String {
 }
 
 /// `variable` is `ETCDCTL_ENDPOINTS`.
-fn urls(args: &NodeArgs, variable: Option<&str>) -> Vec<String> {
+pub(crate) fn urls(args: &NodeArgs, variable: Option<&str>) -> Vec<String> {
     let list = args.endpoint.as_deref().or(variable).unwrap_or_default();
     let named = list.split(',').map(str::trim).filter(|url| !url.is_empty());
     let mut urls = Vec::from_iter(named.map(|url| with_scheme(url, args)));

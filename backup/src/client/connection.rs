@@ -127,14 +127,22 @@ impl Connection {
         user: Option<&User>,
         call: impl AsyncFn(Authorized) -> Result<T, Status>,
     ) -> Result<T, Status> {
-        let answer = match (call(self.authorized()).await, user) {
+        self.call_as_any_user(user, call).await.map_err(with_advice)
+    }
+
+    /// Like [`Connection::call`], but a denial doesn't advise the role root.
+    pub async fn call_as_any_user<T>(
+        &mut self,
+        user: Option<&User>,
+        call: impl AsyncFn(Authorized) -> Result<T, Status>,
+    ) -> Result<T, Status> {
+        match (call(self.authorized()).await, user) {
             (Err(status), Some(user)) if is_denial(&status) => {
                 self.token = user.log_in(self.channel.clone()).await?;
                 call(self.authorized()).await
             }
             (answer, _) => answer,
-        };
-        answer.map_err(with_advice)
+        }
     }
 
     /// Returns true if the member serves clients. It answers this call only then, but needs no login for it.

@@ -44,7 +44,7 @@ impl Endpoint {
     }
 
     /// Reads the certificates again first, since they may have been renewed.
-    pub(crate) async fn connect(&self, purpose: Purpose) -> Result<Connection> {
+    pub async fn connect(&self, purpose: Purpose) -> Result<Connection> {
         let stream = self.dial().await.map_err(|error| {
             anyhow!("{error}; check that it is the client URL of a running member")
         })?;

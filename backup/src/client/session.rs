@@ -106,7 +106,7 @@ impl Session {
     }
 
     /// Tries each member once, and goes on for `patience`.
-    pub(crate) async fn call<T>(
+    pub async fn call<T>(
         &self,
         limit: Duration,
         patience: Duration,

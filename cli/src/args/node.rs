@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-#[derive(Debug, Default, Args)]
+#[derive(Clone, Debug, Default, Args)]
 pub(crate) struct NodeArgs {
     /// Client URL or metrics URL of any node [default: the first of $ETCDCTL_ENDPOINTS, or
     /// 127.0.0.1:2379, then http://127.0.0.1:2381].

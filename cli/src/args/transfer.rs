@@ -122,7 +122,7 @@ impl TargetArgs {
     }
 }
 
-fn describe_endpoints(arg: Arg) -> Arg {
+pub(super) fn describe_endpoints(arg: Arg) -> Arg {
     arg.alias("endpoints").long_help(None).help(
         "Client URLs of members, separated by commas. Without a scheme, TLS is used if --cacert or \
          --cert is set [default: $ETCDCTL_ENDPOINTS, or 127.0.0.1:2379]",

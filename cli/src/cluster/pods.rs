@@ -54,35 +54,43 @@ impl Pods {
     }
 
     pub(crate) async fn connect(&self, pod: &str, purpose: Purpose) -> Result<Connection> {
-        let Credentials { tls, hosts } = &self.credentials;
-        let scheme = if tls.is_some() { "https" } else { "http" };
-        let mut first_error = None;
-        for host in hosts {
-            let url = format!("{scheme}://{host}:{CLIENT_PORT}").parse()?;
-            let socket = self
-                .api
-                .port_forward(pod, CLIENT_PORT, forward::PROTOCOL)
-                .await?;
-            let (stream, task) = forward::open(socket).await?;
-            let error = match Connection::open(stream, &url, tls.as_ref(), purpose).await {
-                Ok(connection) => return Ok(connection),
-                Err(error) => error,
-            };
-            if task.is_finished()
-                && let Ok(Some(cause)) = task.await
-            {
-                bail!("{cause}; check that its container runs");
-            }
-            // Only a refused certificate can be cured by another name.
-            let is_refusal = error.downcast_ref().is_some_and(HandshakeError::is_refusal);
-            first_error.get_or_insert(error);
-            if !is_refusal {
-                break;
-            }
-        }
-        let error = first_error.context("the RaftCluster has no host name")?;
-        bail!("{error:#}; check the status of the RaftCluster, and any certificates of your own")
+        connect(&self.api, &self.credentials, pod, purpose).await
     }
+}
+
+pub(super) async fn connect(
+    api: &ClusterApi,
+    credentials: &Credentials,
+    pod: &str,
+    purpose: Purpose,
+) -> Result<Connection> {
+    let Credentials { tls, hosts } = credentials;
+    let scheme = if tls.is_some() { "https" } else { "http" };
+    let mut first_error = None;
+    for host in hosts {
+        let url = format!("{scheme}://{host}:{CLIENT_PORT}").parse()?;
+        let socket = api
+            .port_forward(pod, CLIENT_PORT, forward::PROTOCOL)
+            .await?;
+        let (stream, task) = forward::open(socket).await?;
+        let error = match Connection::open(stream, &url, tls.as_ref(), purpose).await {
+            Ok(connection) => return Ok(connection),
+            Err(error) => error,
+        };
+        if task.is_finished()
+            && let Ok(Some(cause)) = task.await
+        {
+            bail!("{cause}; check that its container runs");
+        }
+        // Only a refused certificate can be cured by another name.
+        let is_refusal = error.downcast_ref().is_some_and(HandshakeError::is_refusal);
+        first_error.get_or_insert(error);
+        if !is_refusal {
+            break;
+        }
+    }
+    let error = first_error.context("the RaftCluster has no host name")?;
+    bail!("{error:#}; check the status of the RaftCluster, and any certificates of your own")
 }
 
 /// Waits until a new cluster takes an import, so that the command may follow `kubectl apply`.

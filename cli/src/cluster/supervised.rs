@@ -1,0 +1,187 @@
+//! A RaftCluster for the console: its pods through port-forwards, and the operator's view from its status.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow};
+use futures::FutureExt;
+use futures::future::LocalBoxFuture;
+use raftery_backup::client::{Connection, Purpose, User};
+use raftery_console::{Cluster, Finding, Level, Supervision};
+
+use super::advice::{NOTHING_TO_DO, next_action};
+use super::api::ClusterApi;
+use super::credentials::Credentials;
+use super::freshness::Freshness;
+use super::look::look_at;
+use super::resource::{Condition, RaftCluster};
+use super::screen::Screen;
+use super::{backup, pods};
+use crate::args::{NodeArgs, SubjectArgs};
+
+const STATUS_TIMEOUT: Duration = Duration::from_secs(20);
+const BACKUP_CURRENT: &str = "BackupCurrent";
+
+pub(crate) struct SupervisedCluster {
+    api: ClusterApi,
+    screen: Screen,
+    name: String,
+    title: String,
+    files: NodeArgs,
+    user: Option<User>,
+    /// The last state that could be read.
+    resource: RefCell<Rc<RaftCluster>>,
+}
+
+impl SupervisedCluster {
+    pub(crate) async fn find(
+        args: &SubjectArgs,
+        user: Option<User>,
+        program: &'static str,
+    ) -> Result<Self> {
+        let (api, screen) = (
+            ClusterApi::connect(&args.kube, false)?,
+            Screen::new(program, &args.kube),
+        );
+        let (namespace, _) = api.list().await?;
+        let name = namespace
+            .cluster(args.name.as_deref())?
+            .metadata
+            .name
+            .clone();
+        let resource = namespace.into_cluster(&name)?;
+        let loaded = Credentials::load(&api, &resource, &args.node).await;
+        loaded.map_err(|error| anyhow!(screen.adapt_commands(&format!("{error:#}"))))?;
+        Ok(Self {
+            title: format!("{}/{name}", resource.metadata.namespace),
+            resource: RefCell::new(resource.into()),
+            files: args.node.clone(),
+            api,
+            screen,
+            name,
+            user,
+        })
+    }
+
+    async fn read(&self) -> Result<Supervision> {
+        let look = tokio::time::timeout(STATUS_TIMEOUT, look_at(&self.api, &self.name));
+        let (cluster, evidence) = look.await.context("the API server does not answer")??;
+        let finding = |level, title: String, text: &str| {
+            Finding::new(level, title, self.screen.adapt_commands(text))
+        };
+        let conditions = cluster.status.conditions.iter();
+        let unusual = conditions.filter(|it| !it.is_normal() && it.kind != BACKUP_CURRENT);
+        let mut findings = Vec::from_iter(unusual.map(|it| {
+            finding(
+                level(it),
+                format!("{}: {}", it.kind, it.reason),
+                &it.message,
+            )
+        }));
+        let advice = next_action(&cluster, &Freshness::new(&cluster, &evidence));
+        if advice != NOTHING_TO_DO
+            && !cluster
+                .status
+                .conditions
+                .iter()
+                .any(|it| it.message == advice)
+        {
+            let worst = findings.iter().map(|finding| finding.level).max();
+            findings.insert(
+                0,
+                finding(
+                    worst.unwrap_or(Level::Warning),
+                    "Next step".to_owned(),
+                    &advice,
+                ),
+            );
+        }
+        let current = cluster
+            .status
+            .conditions
+            .iter()
+            .find(|it| it.kind == BACKUP_CURRENT);
+        let backup = match (
+            current.filter(|it| it.status != "True"),
+            &cluster.status.backup,
+        ) {
+            (Some(problem), _) => finding(
+                Level::Warning,
+                format!("Not current: {}", problem.reason),
+                &problem.message,
+            ),
+            (None, Some(state)) => {
+                finding(Level::Good, "Current".to_owned(), &backup::describe(state))
+            }
+            (None, None) => finding(
+                Level::Plain,
+                "None".to_owned(),
+                "Set `spec.backup` to restore the cluster to any second.",
+            ),
+        };
+        self.resource.replace(cluster.into());
+        Ok(Supervision {
+            has_operator: true,
+            findings,
+            backup: Some(backup),
+        })
+    }
+}
+
+fn level(condition: &Condition) -> Level {
+    match (&*condition.kind, &*condition.status) {
+        ("Stalled", "True") | ("Writable", "False") => Level::Bad,
+        ("Reconciling", _) => Level::Plain,
+        _ if condition.is_open_access() || condition.reason == "TooFewMembers" => Level::Plain,
+        _ => Level::Warning,
+    }
+}
+
+impl Cluster for SupervisedCluster {
+    fn title(&self) -> String {
+        self.title.clone()
+    }
+
+    fn addresses(&self, _advertised: Vec<String>) -> Vec<String> {
+        let resource = self.resource.borrow();
+        let mut pods = Vec::from_iter(
+            resource
+                .status
+                .members
+                .iter()
+                .map(|member| member.name.clone()),
+        );
+        pods.sort();
+        pods.dedup();
+        pods
+    }
+
+    fn user(&self) -> Option<&User> {
+        self.user.as_ref()
+    }
+
+    /// Reads the Secrets again, since certificates are renewed while a console stays open.
+    fn connect<'a>(&'a self, pod: &'a str) -> LocalBoxFuture<'a, Result<Connection>> {
+        Box::pin(async move {
+            let resource = self.resource.borrow().clone();
+            let credentials = Credentials::load(&self.api, &resource, &self.files).await?;
+            pods::connect(&self.api, &credentials, pod, Purpose::Snapshot).await
+        })
+    }
+
+    fn supervise(&self) -> LocalBoxFuture<'_, Supervision> {
+        let failed = |error: anyhow::Error| Supervision {
+            has_operator: true,
+            findings: vec![Finding::new(
+                Level::Warning,
+                "Cannot read the RaftCluster",
+                format!("{error:#}."),
+            )],
+            backup: Some(Finding::new(Level::Plain, "Unknown", "")),
+        };
+        self.read()
+            .map(move |read| read.unwrap_or_else(failed))
+            .boxed_local()
+    }
+}

@@ -1,0 +1,80 @@
+//! `raftery console`, and the way to the cluster that its options name.
+
+pub(crate) mod endpoints;
+
+use std::rc::Rc;
+
+use anyhow::{Result, ensure};
+use raftery_console::{Cluster, Console, Mongodb};
+use raftery_export::MongodbTls;
+
+use self::endpoints::EndpointCluster;
+use crate::args::{ConsoleArgs, SubjectArgs};
+use crate::cluster::supervised::SupervisedCluster;
+use crate::progress::Progress;
+use crate::{login, signals, target};
+
+pub(crate) async fn run(args: ConsoleArgs, program: &'static str) -> Result<()> {
+    let cluster = find(&args.subject, args.backup_status.as_deref(), program).await?;
+    let tls = MongodbTls {
+        is_required: false,
+        ca_file: args.mongodb_ca_file,
+        cert_key_file: args.mongodb_cert_key_file,
+    };
+    let mongodb = args
+        .mongodb_uri_file
+        .map(|uri_file| Mongodb { uri_file, tls });
+    let started = Progress::during(async |progress| {
+        progress.wait("Reaching the members, and reading their ledger");
+        Console::start(cluster, args.port, mongodb).await
+    })
+    .await;
+    let (console, stop) = (started?, signals::next()?);
+    eprintln!(
+        "Open this address in a browser on this machine. Anyone who has it can read what you can. Ctrl-C ends the console."
+    );
+    println!("{}", console.url());
+    tokio::select! {
+        never = console.run() => match never {},
+        _ = stop => Ok(()),
+    }
+}
+
+/// May ask for a password.
+pub(crate) async fn find(
+    args: &SubjectArgs,
+    backup_status: Option<&str>,
+    program: &'static str,
+) -> Result<Rc<dyn Cluster>> {
+    let SubjectArgs {
+        name,
+        kube,
+        node,
+        login,
+    } = args;
+    let names_kubernetes = name.is_some()
+        || kube.namespace.is_some()
+        || kube.context.is_some()
+        || kube.kubeconfig.is_some();
+    let names_endpoint = node.without_variables().endpoint.is_some();
+    ensure!(
+        !(names_kubernetes && names_endpoint),
+        "name either a RaftCluster or --endpoint, not both"
+    );
+    let user = login::user(login)?;
+    if names_kubernetes || (program != "raftery" && !names_endpoint) {
+        ensure!(
+            backup_status.is_none(),
+            "--backup-status needs --endpoint; a RaftCluster names its own backup"
+        );
+        return Ok(Rc::new(SupervisedCluster::find(args, user, program).await?));
+    }
+    let urls = target::urls(node, std::env::var("ETCDCTL_ENDPOINTS").ok().as_deref());
+    Ok(Rc::new(EndpointCluster::new(
+        urls.join(", "),
+        urls,
+        node.clone(),
+        user,
+        backup_status,
+    )?))
+}

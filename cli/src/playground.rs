@@ -1,0 +1,187 @@
+//! `raftery playground`: three members on this machine, a light load, the console, and faults on request.
+
+mod commands;
+mod load;
+mod member;
+mod news;
+
+use std::io::{self, BufRead, IsTerminal, Write};
+use std::rc::Rc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use raftery_backup::client::Endpoints;
+use raftery_console::{Console, Level};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, interval, sleep};
+
+use self::commands::{Command, HELP};
+use self::member::{Fault, Member};
+use self::news::News;
+use crate::args::{NodeArgs, PlaygroundArgs};
+use crate::console::endpoints::EndpointCluster;
+use crate::{output, signals, target};
+
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_PERIOD: Duration = Duration::from_millis(100);
+
+pub(crate) async fn run(args: &PlaygroundArgs) -> Result<()> {
+    let stop = signals::next()?;
+    let program = member::find_program(args.node_program.as_deref())?;
+    let directory = tempfile::Builder::new()
+        .prefix("raftery-playground-")
+        .tempdir();
+    let directory = directory
+        .context("cannot create a directory for the data; set $TMPDIR to one that you can write")?;
+    say(&format!(
+        "Starting three members in {}",
+        directory.path().display()
+    ))?;
+    let mut members = Member::plan_cluster(&program, directory.path())?;
+    let played = tokio::select! {
+        played = play(args, &mut members) => played,
+        _ = stop => Ok(()),
+    };
+    drop(members);
+    directory
+        .close()
+        .context("cannot delete the data of the members")?;
+    played?;
+    // After a hang-up there is no terminal.
+    let _ = say("\nThe members have ended, and their data is deleted.");
+    Ok(())
+}
+
+async fn play(args: &PlaygroundArgs, members: &mut [Member]) -> Result<()> {
+    members.iter_mut().try_for_each(Member::heal)?;
+    let urls = Vec::from_iter(members.iter().map(Member::client_url));
+    let all = urls
+        .iter()
+        .map(|url| target::endpoint(url.clone(), &NodeArgs::default()));
+    let endpoints = Rc::new(Endpoints {
+        all: all.collect::<Result<_>>()?,
+        user: None,
+    });
+    let deadline = Instant::now() + START_TIMEOUT;
+    while let Err(status) = load::read(&endpoints).await {
+        members.iter_mut().try_for_each(Member::check)?;
+        if Instant::now() > deadline {
+            bail!(
+                "the members have no leader after {} s: {}",
+                START_TIMEOUT.as_secs(),
+                status.message()
+            );
+        }
+        sleep(POLL_PERIOD).await;
+    }
+    let cluster = EndpointCluster::new(
+        "playground".to_owned(),
+        urls.clone(),
+        NodeArgs::default(),
+        None,
+        None,
+    )?;
+    let console = Console::start(Rc::new(cluster), args.port, None).await?;
+    say(&format!(
+        "\nConsole:  {}\nClients:  export ETCDCTL_ENDPOINTS={}\n\n{HELP}\n",
+        console.url(),
+        urls.join(",")
+    ))?;
+    tokio::select! {
+        never = console.run() => match never {},
+        never = load::run(&endpoints), if !args.no_load => match never {},
+        ended = converse(&console, members) => ended,
+    }
+}
+
+/// Obeys the typed commands, and tells what the cluster does. Without an input, it goes on until a signal.
+async fn converse(console: &Console, members: &mut [Member]) -> Result<()> {
+    let (mut lines, mut news, mut ticks) = (typed_lines(), News::default(), interval(POLL_PERIOD));
+    loop {
+        let line = tokio::select! {
+            Some(line) = lines.recv() => line,
+            _ = ticks.tick() => {
+                let ended = members.iter_mut().filter_map(|member| member.check().err());
+                ended.map(|error| format!("{error:#}")).chain(news.since_last(&console.overview())).try_for_each(|text| tell(&text))?;
+                continue;
+            }
+        };
+        match Command::parse(&line).and_then(|command| obey(command, console, members)) {
+            Ok(Some(answer)) if answer.is_empty() => {}
+            Ok(Some(answer)) => say(&answer)?,
+            Ok(None) => return Ok(()),
+            Err(error) => say(&format!("{error:#}"))?,
+        }
+    }
+}
+
+/// Returns the answer; `None` ends the playground.
+fn obey(command: Command, console: &Console, members: &mut [Member]) -> Result<Option<String>> {
+    let overview = console.overview();
+    Ok(Some(match command {
+        Command::Nothing => String::new(),
+        Command::Help => HELP.to_owned(),
+        Command::Quit => return Ok(None),
+        Command::Status => news::table(&overview),
+        Command::Harm(fault, position) => {
+            let leader = overview
+                .members
+                .iter()
+                .find(|row| row.role == "Leader" && overview.writes.level == Level::Good);
+            let leader =
+                leader.and_then(|row| members.iter().position(|member| member.name == row.name));
+            let member = &mut members[position
+                .or(leader)
+                .context("No member leads now. Name one, as in `kill 2`, or type `heal`.")?];
+            member.harm(fault)?;
+            let name = &member.name;
+            match fault {
+                Fault::Slow => format!(
+                    "Each sync of {name}'s disk now takes {} ms. A slow leader hands over after about ten seconds.",
+                    member::SYNC_DELAY_MS
+                ),
+                Fault::Frozen => format!("{name} is frozen."),
+                Fault::Killed => format!("{name} is killed. It keeps its data."),
+            }
+        }
+        Command::Heal(position) => {
+            let chosen = members
+                .iter_mut()
+                .enumerate()
+                .filter(|(at, _)| position.is_none_or(|it| it == *at));
+            chosen
+                .into_iter()
+                .try_for_each(|(_, member)| member.heal())?;
+            "Healed. Scores recover with time.".to_owned()
+        }
+    }))
+}
+
+/// A read from the terminal can't be cancelled, so it has a thread of its own.
+fn typed_lines() -> mpsc::Receiver<String> {
+    let (sender, lines) = mpsc::channel(1);
+    if is_background_job() {
+        return lines;
+    }
+    std::thread::spawn(move || {
+        let mut lines = io::stdin().lock().split(b'\n').map_while(Result::ok);
+        lines.try_for_each(|line| sender.blocking_send(String::from_utf8_lossy(&line).into_owned()))
+    });
+    lines
+}
+
+/// The terminal would stop a background job that reads from it.
+fn is_background_job() -> bool {
+    let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
+    let (_, after_name) = stat.rsplit_once(") ").unwrap_or_default();
+    let [own_group, foreground_group] = [2, 5].map(|field| after_name.split(' ').nth(field));
+    io::stdin().is_terminal() && own_group != foreground_group
+}
+
+fn tell(text: &str) -> io::Result<()> {
+    say(&format!("{}  {text}", jiff::Zoned::now().strftime("%T")))
+}
+
+fn say(text: &str) -> io::Result<()> {
+    writeln!(io::stdout(), "{}", output::printable_lines(text))
+}

@@ -1,0 +1,205 @@
+//! The process of one member, and its faults.
+
+use std::fs::{self, File};
+use std::net::{Ipv4Addr, TcpListener};
+use std::ops::Range;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+use anyhow::{Context, Result, bail, ensure};
+use rustix::process::{Pid, Signal, kill_process};
+
+pub(super) const MEMBERS: usize = 3;
+/// This is far slower than any disk, but below the time after which a leader steps down at once.
+pub(super) const SYNC_DELAY_MS: u64 = 150;
+const PROGRAM: &str = "raftery-node";
+/// The kernel takes no ports for outgoing connections from here, so a killed member finds its ports free.
+const PORTS: Range<u16> = 15_000..19_000;
+const LOG_LINES_SHOWN: usize = 5;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Fault {
+    Slow,
+    Frozen,
+    Killed,
+}
+
+/// Dropping it kills the process.
+pub(super) struct Member {
+    pub(super) name: String,
+    client_port: u16,
+    command: Command,
+    delay_file: PathBuf,
+    log_file: PathBuf,
+    process: Option<Child>,
+}
+
+/// Looks beside this program, and then on the PATH.
+pub(super) fn find_program(named: Option<&Path>) -> Result<PathBuf> {
+    if let Some(path) = named {
+        ensure!(
+            path.is_file(),
+            "--node-program {}: there is no such file",
+            path.display()
+        );
+        return Ok(std::path::absolute(path)?);
+    }
+    let beside = std::env::current_exe()
+        .ok()
+        .map(|own| own.with_file_name(PROGRAM));
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let on_path = std::env::split_paths(&path).map(|directory| directory.join(PROGRAM));
+    let found = beside
+        .into_iter()
+        .chain(on_path)
+        .find(|file| file.is_file());
+    found.with_context(|| {
+        format!(
+            "{PROGRAM} is neither beside this program nor on the PATH; name it with --node-program"
+        )
+    })
+}
+
+impl Member {
+    /// Returns the members of a new cluster. [`Member::heal`] starts each.
+    pub(super) fn plan_cluster(program: &Path, directory: &Path) -> Result<Vec<Self>> {
+        let ports = free_ports(2 * MEMBERS)?;
+        let (client_ports, peer_ports) = ports.split_at(MEMBERS);
+        let name = |at: usize| format!("node-{}", at + 1);
+        let peers =
+            Vec::from_iter((0..MEMBERS).map(|at| format!("{}={}", name(at), url(peer_ports[at]))));
+        let member = |at: usize| {
+            let (name, client_url, peer_url) =
+                (name(at), url(client_ports[at]), url(peer_ports[at]));
+            let delay_file = directory.join(format!("{name}.delay"));
+            let mut command = Command::new(program);
+            // The user's variables may be meant for a real member. Ctrl-C reaches only the playground.
+            command
+                .env_clear()
+                .env("RAFTERY_ALLOW_TEST_FLAGS", "1")
+                .process_group(0);
+            command.args(["--name", &name, "--initial-cluster", &peers.join(",")]);
+            command.args([
+                "--listen-client-urls",
+                &client_url,
+                "--advertise-client-urls",
+                &client_url,
+            ]);
+            command.args([
+                "--listen-peer-urls",
+                &peer_url,
+                "--initial-advertise-peer-urls",
+                &peer_url,
+            ]);
+            command.args(["--segment-bytes=4194304", "--auto-compaction-retention=10m"]);
+            command.arg("--data-dir").arg(directory.join(&name));
+            command.arg("--test-playground-file").arg(&delay_file);
+            let log_file = directory.join(format!("{name}.log"));
+            Self {
+                name,
+                client_port: client_ports[at],
+                command,
+                delay_file,
+                log_file,
+                process: None,
+            }
+        };
+        Ok((0..MEMBERS).map(member).collect())
+    }
+
+    pub(super) fn client_url(&self) -> String {
+        url(self.client_port)
+    }
+
+    pub(super) fn harm(&mut self, fault: Fault) -> Result<()> {
+        let name = &self.name;
+        let process = self
+            .process
+            .as_ref()
+            .with_context(|| format!("{name} does not run. Type `heal` to start it."))?;
+        match fault {
+            Fault::Slow => fs::write(&self.delay_file, SYNC_DELAY_MS.to_string())?,
+            Fault::Frozen => kill_process(Pid::from_child(process), Signal::STOP)?,
+            Fault::Killed => self.kill(),
+        }
+        Ok(())
+    }
+
+    /// Ends all faults. Starts the process unless it runs.
+    pub(super) fn heal(&mut self) -> Result<()> {
+        fs::write(&self.delay_file, "0")?;
+        if let Some(process) = &self.process {
+            return Ok(kill_process(Pid::from_child(process), Signal::CONT)?);
+        }
+        let log = File::options()
+            .create(true)
+            .append(true)
+            .open(&self.log_file)?;
+        let started = self
+            .command
+            .stdin(Stdio::null())
+            .stdout(log.try_clone()?)
+            .stderr(log)
+            .spawn();
+        self.process =
+            Some(started.with_context(|| {
+                format!("cannot start {}", self.command.get_program().display())
+            })?);
+        Ok(())
+    }
+
+    /// Fails once if the process has ended by itself.
+    pub(super) fn check(&mut self) -> Result<()> {
+        let Some(status) = self
+            .process
+            .as_mut()
+            .map(Child::try_wait)
+            .transpose()?
+            .flatten()
+        else {
+            return Ok(());
+        };
+        self.process = None;
+        let log = fs::read_to_string(&self.log_file).unwrap_or_default();
+        let lines = Vec::from_iter(log.lines());
+        let last = lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..].join("\n");
+        bail!(
+            "{} has ended with {status}. It must have the version of this program. Its log ends with:\n{last}",
+            self.name
+        )
+    }
+
+    fn kill(&mut self) {
+        if let Some(mut process) = self.process.take() {
+            // Both fail only if the process has ended already.
+            let _ = process.kill();
+            let _ = process.wait();
+        }
+    }
+}
+
+impl Drop for Member {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
+
+fn url(port: u16) -> String {
+    format!("http://127.0.0.1:{port}")
+}
+
+/// Begins at a random port, so that playgrounds that start together choose different ones.
+fn free_ports(count: usize) -> Result<Vec<u16>> {
+    let first = getrandom::u32().map_err(std::io::Error::other)? as usize % PORTS.len();
+    let candidates = PORTS.cycle().skip(first).take(PORTS.len());
+    let free = candidates.filter(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok());
+    let ports = Vec::from_iter(free.take(count));
+    ensure!(
+        ports.len() == count,
+        "127.0.0.1 has too few free ports from {} to {}",
+        PORTS.start,
+        PORTS.end
+    );
+    Ok(ports)
+}

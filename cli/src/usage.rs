@@ -1,0 +1,44 @@
+//! `raftery usage`: the keys and bytes below a prefix of a running cluster.
+
+use std::os::unix::ffi::OsStrExt;
+
+use anyhow::Result;
+use raftery_console::{Listing, Size};
+
+use crate::args::UsageArgs;
+use crate::progress::Progress;
+use crate::{console, output};
+
+pub(crate) async fn run(args: &UsageArgs, program: &'static str) -> Result<()> {
+    let cluster = console::find(&args.subject, None, program).await?;
+    let listing = Progress::during(async |progress| {
+        progress.wait("Adding up the keys");
+        raftery_console::usage(cluster, args.prefix.as_ref().map(|it| it.as_bytes())).await
+    })
+    .await;
+    output::print(args.output, &listing?, table)
+}
+
+fn table(listing: &Listing) -> String {
+    let row = |name: String, size: &Size| {
+        let [live, total] =
+            [size.live_bytes, size.total_bytes].map(|it| output::format_bytes(it.cast_signed()));
+        vec![
+            name,
+            size.keys.to_string(),
+            live,
+            size.versions.to_string(),
+            total,
+        ]
+    };
+    let children = listing.children.iter();
+    let rows = children.map(|child| row(format!("{}{}", listing.prefix, child.name), &child.size));
+    let total = match listing.count - listing.children.len() as u64 {
+        0 => "(total)".to_owned(),
+        omitted => format!("(total, with {omitted} smaller ones)"),
+    };
+    output::format_table(
+        &["PREFIX OR KEY", "KEYS", "SIZE", "VERSIONS", "WITH HISTORY"],
+        rows.chain([row(total, &listing.total)]),
+    )
+}

@@ -1,0 +1,189 @@
+// The page Data: prefixes as a tree with their sizes. The address names the open key in hexadecimal digits.
+
+import { bar, h, note, section, shown, table } from "./dom.js";
+import { bytes, count } from "./format.js";
+import { keyPanel } from "./key.js";
+import { read, redraw } from "./source.js";
+
+const CHILDREN_SHOWN = 15;
+const INDENT_MAX = 8;
+
+/** @type {Map<string, boolean>} Whether the user has opened or closed a prefix. */
+const toggled = new Map();
+/** @type {Set<string>} The prefixes that list all children that are known. */
+const unfolded = new Set();
+let root = { hex: "", text: "" };
+let shownKey = "";
+
+/**
+ * @param {Overview} _overview
+ * @param {string} hex
+ * @returns {Content}
+ */
+export function dataPage(_overview, hex) {
+  if (hex !== shownKey) {
+    shownKey = hex;
+    queueMicrotask(() => document.getElementById("key")?.focus());
+  }
+  const form = h(
+    "form",
+    { class: "controls", onsubmit: go },
+    h("input", {
+      type: "search",
+      name: "text",
+      "aria-label": "Key or prefix",
+      placeholder: "Key or prefix",
+      spellcheck: "false",
+      autocomplete: "off",
+    }),
+    h("button", { type: "submit", value: "prefix" }, "List prefix"),
+    h("button", { type: "submit", value: "key" }, "Open key"),
+  );
+  return h(
+    "div",
+    { key: "data", class: hex && "pair uneven with-key" },
+    section("Keys by prefix", form, shown(listing(root.hex), tree)),
+    hex && keyPanel(hex),
+  );
+}
+
+/**
+ * @param {string} hex
+ * @returns {Reading<Listing>}
+ */
+function listing(hex) {
+  return read("usage", { hex }, 3_000);
+}
+
+/** @param {Event} event */
+function go(event) {
+  event.preventDefault();
+  const text = String(new FormData(/** @type {HTMLFormElement} */ (event.target)).get("text"));
+  if (/** @type {SubmitEvent} */ (event).submitter?.getAttribute("value") === "key")
+    location.hash = `data/${toHex(text)}`;
+  else root = { hex: toHex(text), text };
+  redraw();
+}
+
+/**
+ * @param {string} text as the page shows keys: with `\xNN` for any byte, and a double backslash for one
+ * @returns {string}
+ */
+function toHex(text) {
+  /** @param {string} plain */
+  const encode = (plain) =>
+    Array.from(new TextEncoder().encode(plain), (byte) => byte.toString(16).padStart(2, "0")).join("");
+  const parts = text.split(/\\(x[0-9a-fA-F]{2}|\\)/);
+  return parts.map((part, at) => (at % 2 === 1 && part !== "\\" ? part.slice(1).toLowerCase() : encode(part))).join("");
+}
+
+/**
+ * @param {Listing} top
+ * @returns {Content}
+ */
+function tree(top) {
+  if (top.count === 0)
+    return note(
+      root.text ? "No key that you may read has this prefix." : "There are no keys, or none that you may read.",
+    );
+  const all = h(
+    "tr",
+    { key: "all", class: "total" },
+    h("th", { scope: "row" }, root.text ? h("span", { class: "key" }, root.text) : "All keys"),
+    sizes(top.total, top.total),
+  );
+  return [
+    h(
+      "div",
+      { class: "tree" },
+      table(
+        "Keys by prefix",
+        ["Prefix or key", ">Keys", ">Size", ">Versions", ">With history", "Share"],
+        [all, rows(root.hex, top, top.total, 0)],
+      ),
+    ),
+    note(
+      "Size counts the present keys and values. The quota also counts their history, which is the pale part of each bar. Only keys that you may read appear.",
+    ),
+  ];
+}
+
+/**
+ * @param {string} hex
+ * @param {Listing} own
+ * @param {Size} total
+ * @param {number} depth
+ * @returns {Content}
+ */
+function rows(hex, own, total, depth) {
+  const indent = `depth-${Math.min(depth, INDENT_MAX)}`;
+  const listed = unfolded.has(hex) ? own.children : own.children.slice(0, CHILDREN_SHOWN);
+  /** @param {Child} child */
+  const row = (child) => {
+    // A prefix without siblings opens by itself.
+    const isOpen = child.isPrefix && (toggled.get(child.hex) ?? (own.count === 1 && depth < INDENT_MAX));
+    const toggle = () => {
+      toggled.set(child.hex, !isOpen);
+      redraw();
+    };
+    const name = child.isPrefix
+      ? h(
+          "button",
+          { class: "key prefix", type: "button", "aria-expanded": String(isOpen), onclick: toggle },
+          child.name,
+        )
+      : h(
+          "a",
+          { class: "key leaf", href: `#data/${child.hex}`, "aria-current": child.hex === shownKey && "true" },
+          child.name || h("em", {}, "the prefix itself"),
+        );
+    const line = h(
+      "tr",
+      { key: `${child.isPrefix} ${child.hex}` },
+      h("td", { class: indent }, name, child.keys === 0 && h("em", {}, " deleted")),
+      sizes(child, total),
+    );
+    if (!isOpen) return line;
+    const below = listing(child.hex);
+    const message =
+      (below.problem || !below.answer) &&
+      h(
+        "tr",
+        { key: `wait ${child.hex}` },
+        h(
+          "td",
+          { colspan: 6, class: indent },
+          shown(below, () => null),
+        ),
+      );
+    return [line, message, below.answer && rows(child.hex, below.answer, total, depth + 1)];
+  };
+  if (listed.length === own.count) return listed.map(row);
+  const rest = { ...own.total };
+  for (const field of /** @type {const} */ (["keys", "versions", "liveBytes", "totalBytes"])) {
+    for (const child of listed) rest[field] -= child[field];
+  }
+  const unfold = () => {
+    unfolded.add(hex);
+    redraw();
+  };
+  const text = `${count(own.count - listed.length)} more`;
+  const more =
+    listed.length < own.children.length
+      ? h("button", { class: "more leaf", type: "button", onclick: unfold }, text)
+      : h("em", { class: "leaf" }, `${text}; list a longer prefix`);
+  return [listed.map(row), h("tr", { key: `rest ${hex}` }, h("td", { class: indent }, more), sizes(rest, total))];
+}
+
+/**
+ * @param {Size} size
+ * @param {Size} total
+ * @returns {Content}
+ */
+function sizes({ keys, liveBytes, versions, totalBytes }, total) {
+  const numbers = [count(keys), bytes(liveBytes), count(versions), bytes(totalBytes)];
+  return [
+    numbers.map((text) => h("td", { class: "number" }, text)),
+    h("td", {}, bar(["history", totalBytes / total.totalBytes], ["live", liveBytes / total.totalBytes])),
+  ];
+}

@@ -1,0 +1,176 @@
+// Describes elements, and brings the document in line with such a description. Strings become only text nodes and
+// attributes, so nothing from a cluster can be markup. Elements stay where they can, and with them focus and selection.
+
+const SVG = "http://www.w3.org/2000/svg";
+
+/** @type {WeakMap<Node, Tag>} */
+const described = new WeakMap();
+
+/**
+ * The attribute `key` identifies an element among its siblings. Attributes that begin with `on` take functions.
+ * @param {string} name
+ * @param {Attributes} attributes
+ * @param {Content[]} content
+ * @returns {Tag}
+ */
+export function h(name, attributes, ...content) {
+  return { name, attributes, children: flatten(content) };
+}
+
+/**
+ * @param {Content} content
+ * @returns {(Tag | string)[]}
+ */
+function flatten(content) {
+  if (Array.isArray(content)) return content.flatMap(flatten);
+  return content ? [content] : [];
+}
+
+/**
+ * @param {Element} parent
+ * @param {Content} content
+ */
+export function patch(parent, content) {
+  /** @param {Tag | string | undefined} tag */
+  const identity = (tag) =>
+    typeof tag === "object" ? `${tag.name} ${tag.attributes.key ?? tag.attributes.class}` : "";
+  /** @type {Map<string, ChildNode[]>} */
+  const unused = new Map();
+  for (const node of parent.childNodes) {
+    const key = identity(described.get(node));
+    const same = unused.get(key) ?? [];
+    same.push(node);
+    unused.set(key, same);
+  }
+  const nodes = flatten(content).map((child) => update(parent, unused.get(identity(child))?.shift(), child));
+  for (const node of [...unused.values()].flat()) node.remove();
+  const focused = document.activeElement;
+  let next = parent.firstChild;
+  for (const node of nodes) {
+    if (node === next) next = next.nextSibling;
+    else parent.insertBefore(node, next);
+  }
+  // An element that changes its place loses the focus.
+  if (focused instanceof HTMLElement && focused !== document.activeElement) focused.focus({ preventScroll: true });
+}
+
+/**
+ * @param {Element} parent
+ * @param {ChildNode | undefined} known
+ * @param {Tag | string} child
+ * @returns {ChildNode}
+ */
+function update(parent, known, child) {
+  if (typeof child === "string") {
+    if (known && known.nodeValue !== child) known.nodeValue = child;
+    return known ?? document.createTextNode(child);
+  }
+  const namespace = child.name === "svg" ? SVG : parent.namespaceURI;
+  const element = known instanceof Element ? known : document.createElementNS(namespace, child.name);
+  const before = described.get(element)?.attributes ?? {};
+  for (const name of Object.keys({ ...before, ...child.attributes })) {
+    const value = child.attributes[name];
+    if (name === "key" || value === before[name]) continue;
+    if (name.startsWith("on")) Reflect.set(element, name, value ?? null);
+    else if (value === undefined || value === false) element.removeAttribute(name);
+    else element.setAttribute(name, value === true ? "" : String(value));
+  }
+  described.set(element, child);
+  patch(element, child.children);
+  return element;
+}
+
+/**
+ * A table that scrolls by itself if the window is too narrow.
+ * @param {string} label
+ * @param {string[]} headings those that begin with `>` belong to columns of numbers
+ * @param {Content} rows
+ * @returns {Tag}
+ */
+export function table(label, headings, rows) {
+  /** @param {string} text */
+  const heading = (text) => h("th", { scope: "col", class: text.startsWith(">") && "number" }, text.replace(/^>/, ""));
+  const whole = h(
+    "table",
+    { "aria-label": label },
+    h("thead", {}, h("tr", {}, headings.map(heading))),
+    h("tbody", {}, rows),
+  );
+  return h("div", { class: "scrolls" }, whole);
+}
+
+/**
+ * @param {string} label shown beside the value where a narrow window has no room for columns
+ * @param {Content} content
+ * @returns {Tag}
+ */
+export function cell(label, content) {
+  return h("td", { "data-label": label.replace(/^>/, ""), class: label.startsWith(">") && "number" }, content);
+}
+
+/**
+ * A table whose rows become cards in a narrow window. The first cell of each row is its title.
+ * @param {string} label
+ * @param {string[]} headings
+ * @param {[string, Content[]][]} rows with their keys
+ * @returns {Tag}
+ */
+export function records(label, headings, rows) {
+  const body = rows.map(([key, cells]) =>
+    h(
+      "tr",
+      { key },
+      cells.map((content, at) => cell(headings[at] ?? "", content)),
+    ),
+  );
+  return h("div", { class: "records" }, table(label, headings, body));
+}
+
+/**
+ * @param {string} title
+ * @param {Content[]} content
+ * @returns {Tag}
+ */
+export function section(title, ...content) {
+  return h("section", { key: title }, h("h2", {}, title), content);
+}
+
+/**
+ * @param {Content} text
+ * @returns {Tag}
+ */
+export function note(text) {
+  return h("p", { class: "note" }, text);
+}
+
+/**
+ * @param {string | null | undefined} text
+ * @returns {Content}
+ */
+export function problem(text) {
+  return text && h("p", { class: "problem", role: "status" }, text.replace(/^no /, "No ").replace(/\.?$/, "."));
+}
+
+/**
+ * Shows an answer, and why it is missing or old.
+ * @template T
+ * @param {Reading<T>} reading
+ * @param {(answer: T) => Content} show
+ * @returns {Content}
+ */
+export function shown(reading, show) {
+  if (reading.answer === undefined) return problem(reading.problem) || h("p", { class: "note loading" }, "Loading…");
+  return [problem(reading.problem && `${reading.problem}. This is the last answer`), show(reading.answer)];
+}
+
+/**
+ * A horizontal bar whose parts lie on top of each other.
+ * @param {[string, number][]} parts each with its class and its share from 0 to 1
+ * @returns {Tag}
+ */
+export function bar(...parts) {
+  /** @param {[string, number]} part */
+  const rectangle = ([kind, share]) =>
+    h("rect", { class: kind, width: `${100 * Math.min(1, share || 0)}%`, height: "100%" });
+  return h("svg", { class: "bar", "aria-hidden": "true" }, parts.map(rectangle));
+}

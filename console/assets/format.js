@@ -1,0 +1,89 @@
+// Turns numbers into text for people.
+
+export const MISSING = "–";
+
+/**
+ * @param {number | null} value
+ * @returns {string}
+ */
+export function count(value) {
+  return value === null ? MISSING : value.toLocaleString("en").replace("-", "−");
+}
+
+/**
+ * @param {number} value
+ * @returns {string} with two or three significant digits
+ */
+export function rounded(value) {
+  return value.toLocaleString("en", { maximumFractionDigits: value >= 10 ? 0 : value >= 1 ? 1 : 2 });
+}
+
+/**
+ * @param {number} value
+ * @param {string} noun
+ * @returns {string}
+ */
+export function counted(value, noun) {
+  return `${count(value)} ${noun}${value === 1 ? "" : "s"}`;
+}
+
+/**
+ * @param {number} value
+ * @returns {string}
+ */
+export function signed(value) {
+  return `${value > 0 ? "+" : ""}${count(value)}`;
+}
+
+/**
+ * @param {number} value
+ * @returns {string}
+ */
+export function bytes(value) {
+  const power = Math.max(0, Math.min(5, Math.floor(Math.log2(value) / 10)));
+  return `${rounded(value / 1024 ** power)}\u00a0${["B", "KiB", "MiB", "GiB", "TiB", "PiB"][power]}`;
+}
+
+/**
+ * @param {number | null | undefined} micros
+ * @returns {string}
+ */
+export function duration(micros) {
+  if (micros === null || micros === undefined) return MISSING;
+  if (micros < 1e6) return `${rounded(micros / 1e3)}\u00a0ms`;
+  if (micros < 120e6) return `${rounded(micros / 1e6)}\u00a0s`;
+  return micros < 7200e6 ? `${rounded(micros / 60e6)}\u00a0min` : `${rounded(micros / 3600e6)}\u00a0h`;
+}
+
+/**
+ * @param {number} unixMs
+ * @param {boolean} hasSeconds
+ * @returns {string} in the browser's time zone
+ */
+export function clock(unixMs, hasSeconds = true) {
+  return new Date(unixMs).toLocaleTimeString("en-GB", { timeStyle: hasSeconds ? "medium" : "short" });
+}
+
+/**
+ * @param {number} unixMs
+ * @returns {string}
+ */
+export function day(unixMs) {
+  return new Date(unixMs).toLocaleDateString("en-GB", { day: "numeric", month: "short", year: "numeric" });
+}
+
+/**
+ * @param {string} reason
+ * @returns {string}
+ */
+export function words(reason) {
+  return reason.replaceAll("_", " ");
+}
+
+/**
+ * @param {Lease} lease
+ * @returns {string}
+ */
+export function expiry(lease) {
+  return `${duration(lease.remainingSeconds * 1e6)} of ${duration(lease.ttlSeconds * 1e6)} left`;
+}

@@ -1,0 +1,52 @@
+// The frame around the four pages. The part of the address after `#` names the page.
+
+import { behaviourPage } from "./behaviour.js";
+import { clientsPage } from "./clients.js";
+import { dataPage } from "./data.js";
+import { h, patch, shown } from "./dom.js";
+import { overviewPage, status } from "./overview.js";
+import { isServed, read, redraw, start } from "./source.js";
+
+/** @type {[string, (overview: Overview, detail: string) => Content][]} */
+const PAGES = [
+  ["Overview", overviewPage],
+  ["Behaviour", behaviourPage],
+  ["Data", dataPage],
+  ["Clients", clientsPage],
+];
+const GONE = {
+  level: /** @type {Level} */ ("bad"),
+  title: "The console has ended",
+  text: "Start it again, and open the new address that it prints. This page shows its last state.",
+};
+
+function draw() {
+  const [name, detail = ""] = location.hash.slice(1).split("/");
+  const [title, page] = PAGES.find(([title]) => title.toLowerCase() === name) ?? ["Overview", overviewPage];
+  const reading = read("overview", {}, 400);
+  const state = isServed() ? reading.answer?.writes : GONE;
+  const links = PAGES.map(([text]) =>
+    h("a", { href: `#${text.toLowerCase()}`, "aria-current": text === title && "page" }, text),
+  );
+  document.title = [title, reading.answer?.title, "Raftery"].filter(Boolean).join(" · ");
+  patch(/** @type {Element} */ (document.getElementById("app")), [
+    h(
+      "header",
+      {},
+      h("h1", {}, h("img", { src: "icon.svg", alt: "" }), "Raftery", h("span", {}, reading.answer?.title)),
+      h("nav", { "aria-label": "Pages" }, links),
+      h("div", { class: "state", role: "status" }, state && status(state)),
+    ),
+    h(
+      "main",
+      { key: title, class: !isServed() && "stale" },
+      !isServed() && h("p", { class: "problem" }, `${GONE.title}. ${GONE.text}`),
+      reading.answer ? page(reading.answer, detail) : shown(reading, () => null),
+    ),
+  ]);
+}
+
+addEventListener("hashchange", redraw);
+addEventListener("resize", redraw);
+document.addEventListener("visibilitychange", redraw);
+start(draw);

@@ -1,0 +1,169 @@
+// The answers of the console's server. Each type follows a Rust type in console/src.
+
+type Level = "good" | "plain" | "warning" | "bad";
+
+interface Finding {
+  level: Level;
+  title: string;
+  text: string;
+}
+
+interface MemberRow {
+  id: string;
+  name: string;
+  role: string;
+  state: Finding;
+  score: number | null;
+  fastScore: number | null;
+  verdict: [number, string] | null;
+  lagEntries: number | null;
+  disk: [number, number] | null;
+  version: string | null;
+  roundTrips: (number | null)[];
+}
+
+interface StorageSizes {
+  totalBytes: number;
+  liveBytes: number;
+  quotaBytes: number;
+  keys: number;
+  revision: number;
+}
+
+interface Overview {
+  title: string;
+  writes: Finding;
+  members: MemberRow[];
+  storage: StorageSizes | null;
+  backup: Finding | null;
+  findings: Finding[];
+}
+
+interface ScoreLine {
+  member: string;
+  name: string;
+  slow: (number | null)[];
+  fast: (number | null)[];
+  led: [number, number][];
+}
+
+interface Streak {
+  kind: "verdict";
+  reason: string;
+  untilMs: number;
+  windows: number;
+  points: number;
+  evidenceIndex: number;
+}
+
+type LedgerEvent = { member: string; name: string; atMs: number; index: number } & (
+  | Streak
+  | { kind: "leader"; previous: string; term: number; isHandedOver: boolean }
+  | { kind: "joined" | "left" }
+);
+
+interface Behaviour {
+  fromMs: number;
+  toMs: number;
+  lines: ScoreLine[];
+  events: LedgerEvent[];
+  omittedEvents: number;
+  hasEarlier: boolean;
+  isFromMongodb: boolean;
+  problem: string | null;
+}
+
+interface Evidence {
+  atMs: number;
+  points: number;
+  details: Record<string, number | null>;
+  measures: { name: string; isTime: boolean; isCause: boolean; own: number | null; othersMedian: number | null }[];
+}
+
+interface Size {
+  keys: number;
+  versions: number;
+  liveBytes: number;
+  totalBytes: number;
+}
+
+type Child = Size & { hex: string; name: string; isPrefix: boolean };
+
+interface Listing {
+  children: Child[];
+  count: number;
+  total: Size;
+}
+
+interface Lease {
+  id: string;
+  ttlSeconds: number;
+  remainingSeconds: number;
+}
+
+interface Version {
+  revision: string;
+  readAt: string;
+  valueBytes: number | null;
+}
+
+interface KeyHistory {
+  name: string;
+  versions: Version[];
+  count: number;
+  createRevision: string;
+  lease: Lease | null;
+}
+
+interface Value {
+  text: string;
+  isEscaped: boolean;
+}
+
+interface ClientName {
+  user: string;
+  address: string;
+}
+
+interface Clients {
+  busiest: {
+    client: ClientName;
+    requestsPerSecond: number;
+    receivedBytesPerSecond: number;
+    sentBytesPerSecond: number;
+    requestSecondsPerSecond: number;
+    requests: number;
+  }[];
+  lagging: { client: ClientName; member: string; watchers: number; revisionsBehind: number; keys: string }[];
+  isDenied: boolean;
+  locks: { name: string; keyHex: string; holder: ClientName | null; lease: Lease; waiting: number }[];
+  hasMoreLocks: boolean;
+  problems: string[];
+}
+
+interface Answers {
+  overview: Overview;
+  behaviour: Behaviour;
+  evidence: Evidence;
+  usage: Listing;
+  history: KeyHistory;
+  value: Value;
+  clients: Clients;
+}
+
+/** The last answer to a question, and why there is no newer one. Both are missing while the first is awaited. */
+interface Reading<T> {
+  answer?: T;
+  problem?: string;
+}
+
+type Attributes = Record<string, string | number | boolean | undefined | ((event: Event) => void)>;
+
+/** The description of an element. */
+interface Tag {
+  name: string;
+  attributes: Attributes;
+  children: (Tag | string)[];
+}
+
+type Content = Tag | string | null | undefined | false | Content[];

@@ -1,0 +1,63 @@
+//! The way to a cluster, and what others know about it.
+
+use futures::future::LocalBoxFuture;
+use raftery_backup::client::{Connection, User};
+use serde::Serialize;
+
+/// Reaches the members of a cluster. An address is a client URL, or the name of a pod.
+pub trait Cluster {
+    /// Returns its name for people.
+    fn title(&self) -> String;
+    /// Returns the addresses to ask. `advertised` has a client URL of each known member.
+    fn addresses(&self, advertised: Vec<String>) -> Vec<String>;
+    /// Returns the user who logs in when a call is denied.
+    fn user(&self) -> Option<&User>;
+    /// Connects to a member.
+    fn connect<'a>(&'a self, address: &'a str) -> LocalBoxFuture<'a, anyhow::Result<Connection>>;
+    /// Asks the operator, or a backup. A failure becomes a finding.
+    fn supervise(&self) -> LocalBoxFuture<'_, Supervision>;
+}
+
+/// The view of an operator, or of a backup.
+#[derive(Clone, Debug, Default)]
+pub struct Supervision {
+    /// An operator replaces members that fail. Its view is of use even if no member answers.
+    pub has_operator: bool,
+    /// Its problems and advice.
+    pub findings: Vec<Finding>,
+    /// `None` if no backup is known.
+    pub backup: Option<Finding>,
+}
+
+/// A fact for people.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Finding {
+    /// How bad it is.
+    pub level: Level,
+    /// The fact, in a few words.
+    pub title: String,
+    /// Its evidence, and what to do. Commands stand in backticks.
+    pub text: String,
+}
+
+/// How bad a fact is.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Level {
+    /// As it should be.
+    Good,
+    /// Neither good nor bad.
+    Plain,
+    /// It needs attention.
+    Warning,
+    /// Clients are affected, or data is at risk.
+    Bad,
+}
+
+impl Finding {
+    /// Creates a finding.
+    pub fn new(level: Level, title: impl Into<String>, text: impl Into<String>) -> Self {
+        let (title, text) = (title.into(), text.into());
+        Self { level, title, text }
+    }
+}

@@ -1,0 +1,172 @@
+//! Puts the measurements behind a verdict beside those of the other members.
+
+use anyhow::Result;
+use mongodb::bson::Document;
+use raftery_export::{Interval, Reward};
+use raftery_ledger::RowJson;
+use serde::Serialize;
+
+/// One window, in the form that MongoDB stores.
+pub(crate) struct Batch {
+    pub(crate) at_ms: u64,
+    pub(crate) rewards: Vec<(u64, Reward)>,
+    pub(crate) intervals: Vec<(u64, Interval)>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Evidence {
+    at_ms: u64,
+    points: i32,
+    /// The figures that decided it.
+    details: Document,
+    measures: Vec<Measure>,
+}
+
+#[derive(Debug, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Measure {
+    name: &'static str,
+    /// The values are microseconds, or else a count.
+    is_time: bool,
+    is_cause: bool,
+    own: Option<i64>,
+    others_median: Option<i64>,
+}
+
+type Reading = fn(&Interval) -> Option<i64>;
+
+/// The name, whether it is a time, the reason that rests on it, and the reading. Nobody measures a leader from outside.
+const MEASURES: [(&str, bool, &str, Reading); 7] = [
+    ("Disk sync", true, "slow_disk", |it| {
+        it.sync_p95_us
+            .max((it.oldest_write_us > 0).then_some(it.oldest_write_us))
+    }),
+    (
+        "Acknowledgement of entries",
+        true,
+        "slow_acknowledgements",
+        |it| it.append_p95_us,
+    ),
+    ("Round trip to the leader", true, "slow_links", |it| {
+        it.round_trip_p50_us
+    }),
+    ("Heartbeats missed", false, "heartbeats_missed", |it| {
+        (!it.is_leader).then_some(it.heartbeats_missed)
+    }),
+    ("Silent for", true, "unreachable", |it| {
+        it.last_heard_ms.map(|ms| ms.saturating_mul(1_000))
+    }),
+    ("Oldest entry that it lacks", true, "far_behind", |it| {
+        (!it.is_leader).then_some(it.lag_ms.saturating_mul(1_000))
+    }),
+    ("Entries that it lacks", false, "", |it| {
+        (!it.is_leader).then_some(it.lag_entries)
+    }),
+];
+
+impl Batch {
+    /// Reads a row of `GET /ledger`.
+    pub(crate) fn from_json(json: &str) -> Result<Self> {
+        let batch = serde_json::from_str::<RowJson>(json)?.row()?.batch;
+        Ok(Self {
+            at_ms: batch.at_unix_ms,
+            rewards: batch
+                .verdicts
+                .iter()
+                .map(|it| (it.member.0, it.into()))
+                .collect(),
+            intervals: batch
+                .intervals
+                .iter()
+                .map(|it| (it.member.0, it.into()))
+                .collect(),
+        })
+    }
+
+    /// Returns `None` if the batch has no such verdict.
+    pub(crate) fn evidence(self, member: u64, reason: &str) -> Option<Evidence> {
+        let mut rewards = self.rewards.into_iter();
+        let (_, reward) = rewards.find(|(of, reward)| *of == member && reward.reason == reason)?;
+        let measures = MEASURES.iter().filter_map(|&(name, is_time, cause, read)| {
+            let of = |is_own: bool| {
+                let intervals = self
+                    .intervals
+                    .iter()
+                    .filter(move |(of, _)| (*of == member) == is_own);
+                intervals.filter_map(move |(_, interval)| read(interval))
+            };
+            let (own, is_cause) = (of(true).next(), cause == reason);
+            (own.is_some() || is_cause).then(|| Measure {
+                name,
+                is_time,
+                is_cause,
+                own,
+                others_median: median(of(false).collect()),
+            })
+        });
+        Some(Evidence {
+            at_ms: self.at_ms,
+            points: reward.points,
+            measures: measures.collect(),
+            details: reward.details,
+        })
+    }
+}
+
+fn median(mut values: Vec<i64>) -> Option<i64> {
+    values.sort_unstable();
+    Some(
+        values
+            .get(values.len().checked_sub(1)? / 2)?
+            .midpoint(values[values.len() / 2]),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use raftery_behaviour::{MemberId, Observation, Reason, Verdict};
+
+    use super::*;
+
+    #[test]
+    fn a_measurement_stands_beside_the_median_of_the_others() {
+        let interval = |(id, sync_p95_us)| {
+            let blank = Interval::from(&Observation::blank(MemberId(id)));
+            (
+                id,
+                Interval {
+                    sync_p95_us,
+                    is_leader: id == 1,
+                    ..blank
+                },
+            )
+        };
+        let reason = Reason::SlowDisk {
+            sync_micros: 90_000,
+            median_micros: 400,
+        };
+        let batch = Batch {
+            at_ms: 0,
+            rewards: vec![(
+                1,
+                Reward::from(&Verdict {
+                    member: MemberId(1),
+                    points: -10,
+                    reason,
+                }),
+            )],
+            intervals: [(1, Some(90_000)), (2, Some(400)), (3, Some(200)), (4, None)]
+                .map(interval)
+                .into(),
+        };
+        let expected = Measure {
+            name: "Disk sync",
+            is_time: true,
+            is_cause: true,
+            own: Some(90_000),
+            others_median: Some(300),
+        };
+        assert_eq!(batch.evidence(1, "slow_disk").unwrap().measures, [expected]);
+    }
+}

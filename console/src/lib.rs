@@ -1,0 +1,112 @@
+//! The web console: a read-only page about one cluster. It is a client of that cluster, with its user's rights.
+//!
+//! ```text
+//! browser ──> server ──> pages ──┬──> overview ─────────> members ──> the service Insight of each member
+//!                                ├──> data, clients ────> members
+//!                                └──> ledger, evidence ─┬> members
+//!                                       └── timeline    └> archive ──> MongoDB
+//! ```
+//!
+//! `overview` and `timeline` decide, and never wait. The browser's files are in `assets/`, and need no build. The
+//! futures of this crate stay on one thread, in a `LocalSet`.
+
+mod archive;
+mod clients;
+mod cluster;
+mod data;
+mod evidence;
+mod ledger;
+mod members;
+mod overview;
+mod pages;
+mod server;
+pub mod text;
+mod timeline;
+
+use std::convert::Infallible;
+use std::net::Ipv4Addr;
+use std::rc::Rc;
+
+use anyhow::{Context, Result};
+use tokio::net::TcpListener;
+
+pub use self::archive::Mongodb;
+pub use self::cluster::{Cluster, Finding, Level, Supervision};
+pub use self::data::{Listing, Row, Size};
+use self::members::Members;
+pub use self::overview::{MemberRow, Overview};
+use self::pages::Pages;
+
+/// A console that has reached its cluster.
+pub struct Console {
+    listener: TcpListener,
+    port: u16,
+    token: String,
+    pages: Rc<Pages>,
+}
+
+impl Console {
+    /// Listens on a port of the loopback address, of which 0 means any, and reads the cluster's ledger.
+    ///
+    /// # Errors
+    /// If the port is taken, MongoDB's files are wrong, or the cluster can't be reached or refuses the user.
+    pub async fn start(
+        cluster: Rc<dyn Cluster>,
+        port: u16,
+        mongodb: Option<Mongodb>,
+    ) -> Result<Self> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await;
+        let listener = listener.with_context(|| {
+            format!("cannot listen on port {port}; choose another one with --port")
+        })?;
+        let mut token = [0; 16];
+        getrandom::fill(&mut token)
+            .map_err(std::io::Error::other)
+            .context("cannot draw a token")?;
+        if let Some(mongodb) = &mongodb {
+            mongodb.connect(0).await?;
+        }
+        let pages = Pages::start(Members::reach(cluster).await?, mongodb).await;
+        Ok(Self {
+            port: listener.local_addr()?.port(),
+            listener,
+            token: hex::encode(token),
+            pages: Rc::new(pages),
+        })
+    }
+
+    /// Returns the address for a browser. It contains the token.
+    #[must_use]
+    pub fn url(&self) -> String {
+        format!("http://127.0.0.1:{}/{}/", self.port, self.token)
+    }
+
+    /// Returns the content of the first page.
+    #[must_use]
+    pub fn overview(&self) -> Overview {
+        self.pages.overview()
+    }
+
+    /// Follows the cluster, and serves browsers.
+    pub async fn run(&self) -> Infallible {
+        tokio::select! {
+            never = self.pages.follow() => never,
+            never = server::serve(&self.listener, &self.token, &self.pages) => never,
+        }
+    }
+}
+
+/// Returns the sizes of the keys below a prefix, or else below the longest path that all keys share.
+///
+/// # Errors
+/// If the cluster can't be reached, or refuses the user.
+pub async fn usage(cluster: Rc<dyn Cluster>, prefix: Option<&[u8]>) -> Result<Listing> {
+    let members = Members::reach(cluster).await?;
+    let mut listing = data::usage(&members, prefix.unwrap_or_default().to_vec().into()).await?;
+    while let (None, 1, [only]) = (prefix, listing.count, &listing.children[..])
+        && only.is_prefix
+    {
+        listing = data::usage(&members, hex::decode(&only.hex)?.into()).await?;
+    }
+    Ok(listing)
+}

@@ -1,0 +1,299 @@
+//! Keeps a connection to each member, and the last thing that it has said about itself.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::error::Error;
+use std::rc::Rc;
+use std::time::Duration;
+
+use anyhow::{Result, anyhow, bail};
+use futures::future::join_all;
+use raftery_backup::client::{Authorized, Connection, describe, is_denial};
+use raftery_behaviour::MemberId;
+use raftery_proto::insight::insight_client::InsightClient;
+use raftery_proto::insight::{MemberRequest, MemberResponse};
+use tokio::time::{Instant, sleep, timeout};
+use tonic::{Code, Status};
+
+use crate::cluster::{Cluster, Supervision};
+use crate::overview::{Contact, Sightings};
+
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(3);
+/// A port-forward and a login take longer than a call.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
+const POLL_PERIOD: Duration = Duration::from_millis(500);
+const SUPERVISION_PERIOD: Duration = Duration::from_secs(5);
+/// A password that a member has refused is sent again only after this time.
+const REFUSED_PAUSE: Duration = Duration::from_secs(10);
+const ANSWER_BYTES_MAX: usize = 64 << 20;
+
+pub(crate) struct Members {
+    cluster: Rc<dyn Cluster>,
+    links: RefCell<Vec<Rc<Link>>>,
+    /// The newest answer of any member. It stays when all fall silent.
+    newest: RefCell<Option<Rc<MemberResponse>>>,
+    /// When its commit index last rose.
+    committed_at: Cell<Instant>,
+    /// Also the names of members that have left since the console started.
+    names: RefCell<BTreeMap<u64, String>>,
+    supervision: RefCell<Supervision>,
+}
+
+/// One address.
+struct Link {
+    connection: RefCell<Option<Connection>>,
+    contact: RefCell<Contact>,
+    is_polled: Cell<bool>,
+}
+
+/// Returns the client for Raftery's own calls.
+pub(crate) fn insight(channel: Authorized) -> InsightClient<Authorized> {
+    InsightClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
+}
+
+impl Members {
+    /// Asks all members once. Fails if none answers, unless an operator can explain why.
+    pub(crate) async fn reach(cluster: Rc<dyn Cluster>) -> Result<Rc<Self>> {
+        let members = Self {
+            supervision: RefCell::new(cluster.supervise().await),
+            cluster,
+            links: RefCell::default(),
+            newest: RefCell::default(),
+            committed_at: Cell::new(Instant::now()),
+            names: RefCell::default(),
+        };
+        let links = members.renew_links();
+        let answers = join_all(links.iter().map(|link| members.poll(link))).await;
+        let failures = Vec::from_iter(answers.iter().filter_map(|answer| answer.as_ref().err()));
+        let is_lasting = |status: &&Status| status.code() != Code::Unavailable;
+        if failures.len() == links.len()
+            && (failures.iter().any(is_lasting) || !members.supervision.borrow().has_operator)
+        {
+            let mut messages = Vec::from_iter(failures.iter().map(|status| status.message()));
+            messages.dedup();
+            bail!("{}", messages.join("\n"));
+        }
+        Ok(Rc::new(members))
+    }
+
+    /// Asks each member again and again. One that hangs delays no other.
+    pub(crate) async fn follow(self: &Rc<Self>) -> Infallible {
+        let supervise = async {
+            loop {
+                sleep(SUPERVISION_PERIOD).await;
+                self.supervision.replace(self.cluster.supervise().await);
+            }
+        };
+        let poll = async {
+            loop {
+                for link in self
+                    .renew_links()
+                    .into_iter()
+                    .filter(|link| !link.is_polled.replace(true))
+                {
+                    let members = Rc::clone(self);
+                    tokio::task::spawn_local(async move {
+                        if members
+                            .poll(&link)
+                            .await
+                            .is_err_and(|status| is_denial(&status))
+                        {
+                            sleep(REFUSED_PAUSE).await;
+                        }
+                        link.is_polled.set(false);
+                    });
+                }
+                sleep(POLL_PERIOD).await;
+            }
+        };
+        tokio::select! {
+            never = supervise => never,
+            never = poll => never,
+        }
+    }
+
+    pub(crate) fn sightings(&self) -> Sightings {
+        let links = self.links.borrow();
+        Sightings {
+            title: self.cluster.title(),
+            contacts: links
+                .iter()
+                .map(|link| link.contact.borrow().clone())
+                .collect(),
+            newest: self.newest.borrow().clone(),
+            since_commit: self.committed_at.get().elapsed(),
+            supervision: self.supervision.borrow().clone(),
+        }
+    }
+
+    /// Returns the name of a member, or else the start of its ID.
+    pub(crate) fn name(&self, id: u64) -> String {
+        let known = self.names.borrow().get(&id).cloned();
+        known.unwrap_or_else(|| format!("member {:.8}", MemberId(id).to_string()))
+    }
+
+    /// Makes a call to the first member that answers it.
+    pub(crate) async fn ask_any<T>(
+        &self,
+        limit: Duration,
+        call: impl AsyncFn(Authorized) -> Result<T, Status>,
+    ) -> Result<T> {
+        let mut failure = "no member answers".to_owned();
+        for (_, link) in self.answering() {
+            match self.call(&link, limit, &call).await {
+                Ok(answer) => return Ok(answer),
+                Err(status) if status.code() == Code::Unavailable => {
+                    failure = status.message().to_owned();
+                }
+                Err(status) => bail!("{}", status.message()),
+            }
+        }
+        Err(anyhow!(failure))
+    }
+
+    /// Makes a call to each member that answers. Returns the results with the members' IDs.
+    pub(crate) async fn ask_all<T>(
+        &self,
+        call: impl AsyncFn(Authorized) -> Result<T, Status>,
+    ) -> Vec<(u64, Result<T, Status>)> {
+        let links = BTreeMap::from_iter(
+            self.answering()
+                .into_iter()
+                .map(|(view, link)| (view.id, link)),
+        );
+        let ask =
+            async |(id, link): (u64, Rc<Link>)| (id, self.call(&link, CALL_TIMEOUT, &call).await);
+        join_all(links.into_iter().map(ask)).await
+    }
+
+    /// Current members come first. Of these the leader comes last, since it has the most work.
+    fn answering(&self) -> Vec<(Rc<MemberResponse>, Rc<Link>)> {
+        let links = self.links.borrow();
+        let with_view =
+            |link: &Rc<Link>| Some((link.contact.borrow().view.clone().ok()?, Rc::clone(link)));
+        let mut answering = Vec::from_iter(links.iter().filter_map(with_view));
+        answering
+            .sort_by_key(|(view, _)| (!view.is_serving, !view.has_quorum, view.id == view.leader));
+        answering
+    }
+
+    fn renew_links(&self) -> Vec<Rc<Link>> {
+        let newest = self.newest.borrow();
+        let peers = newest.iter().flat_map(|view| &view.members);
+        let advertised = peers.filter_map(|peer| peer.client_urls.first().cloned());
+        let mut links = self.links.borrow_mut();
+        let link = |address: String| match links
+            .iter()
+            .find(|it| it.contact.borrow().address == address)
+        {
+            Some(known) => Rc::clone(known),
+            None => Rc::new(Link {
+                connection: RefCell::default(),
+                contact: RefCell::new(Contact {
+                    address,
+                    id: None,
+                    view: Err(None),
+                }),
+                is_polled: Cell::new(false),
+            }),
+        };
+        *links = self
+            .cluster
+            .addresses(advertised.collect())
+            .into_iter()
+            .map(link)
+            .collect();
+        links.clone()
+    }
+
+    async fn poll(&self, link: &Link) -> Result<(), Status> {
+        let ask = async |channel| insight(channel).member(MemberRequest {}).await;
+        let answer = self.call(link, CALL_TIMEOUT, ask).await;
+        let view = answer.and_then(|answer| self.learn(answer.into_inner()));
+        let contact = &mut *link.contact.borrow_mut();
+        contact.id = view.as_ref().map(|view| view.id).ok().or(contact.id);
+        contact.view = view
+            .clone()
+            .map_err(|status| Some(status.message().to_owned()));
+        view.map(drop)
+    }
+
+    fn learn(&self, view: MemberResponse) -> Result<Rc<MemberResponse>, Status> {
+        let (view, known) = (Rc::new(view), self.newest.borrow().clone());
+        if let Some(known) = known.as_ref().filter(|known| known.lineage != view.lineage) {
+            // A cluster that was restored or recovered takes the place of the earlier one, once that is silent.
+            if self
+                .answering()
+                .iter()
+                .any(|(other, _)| other.lineage == known.lineage && other.id != view.id)
+            {
+                return Err(Status::failed_precondition(format!(
+                    "it belongs to another cluster, {:x}",
+                    view.cluster_id
+                )));
+            }
+        }
+        let known = known
+            .filter(|known| known.lineage == view.lineage)
+            .map(|known| known.commit_index);
+        if known < Some(view.commit_index) {
+            self.committed_at.set(Instant::now());
+        }
+        if known <= Some(view.commit_index) {
+            self.newest.replace(Some(Rc::clone(&view)));
+        }
+        let named = view.members.iter().filter(|peer| !peer.name.is_empty());
+        self.names
+            .borrow_mut()
+            .extend(named.map(|peer| (peer.id, peer.name.clone())));
+        Ok(view)
+    }
+
+    /// The code Unavailable means that another member may do better.
+    async fn call<T>(
+        &self,
+        link: &Link,
+        limit: Duration,
+        call: impl AsyncFn(Authorized) -> Result<T, Status>,
+    ) -> Result<T, Status> {
+        let (address, known) = (
+            link.contact.borrow().address.clone(),
+            link.connection.borrow().clone(),
+        );
+        let unavailable = |cause: &str| Status::unavailable(format!("{address}: {cause}"));
+        let silent =
+            |limit: Duration| unavailable(&format!("no answer within {} s", limit.as_secs()));
+        let (mut connection, limit) = match known {
+            Some(connection) => (connection, limit),
+            None => {
+                let opened = timeout(CONNECT_TIMEOUT, self.cluster.connect(&address)).await;
+                let opened = opened.map_err(|_| silent(CONNECT_TIMEOUT))?;
+                (
+                    opened.map_err(|error| unavailable(&format!("{error:#}")))?,
+                    limit.max(CONNECT_TIMEOUT),
+                )
+            }
+        };
+        let answer = timeout(
+            limit,
+            connection.call_as_any_user(self.cluster.user(), call),
+        )
+        .await;
+        let is_broken = answer.as_ref().map_or(true, |it| {
+            it.as_ref().is_err_and(|status| status.source().is_some())
+        });
+        link.connection.replace((!is_broken).then_some(connection));
+        answer.map_err(|_| silent(limit))?.map_err(|status| match status.code() {
+            _ if is_broken => unavailable(&describe(&status)),
+            Code::Unavailable => unavailable(status.message()),
+            Code::Unimplemented => Status::unimplemented(format!(
+                "{address} is etcd, a Raftery before 0.8.0, or no client port; this command needs Raftery 0.8.0 or later"
+            )),
+            _ if status.message().ends_with("user name is empty") => {
+                Status::unauthenticated("the cluster needs a login; name a user with --user, or present a certificate with --cert and --key")
+            }
+            _ => status,
+        })
+    }
+}

@@ -1,0 +1,402 @@
+//! Decides what the first page says: whether clients can write, how each member is, and what to do next.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use raftery_behaviour::{FAST_SLOW_MIN, MemberId};
+use raftery_proto::insight::{MemberResponse, Peer};
+use serde::Serialize;
+
+use crate::cluster::{Finding, Level, Supervision};
+
+/// A leader commits verdicts in each window. Without any commit for so long, and for three windows, writes hang.
+const COMMIT_PAUSE_MAX: Duration = Duration::from_secs(15);
+const QUOTA_WARNING_SHARE: f64 = 0.8;
+const DISK_FREE_WARNING_SHARE: f64 = 0.1;
+
+/// All that is known about a cluster.
+#[derive(Debug, Default)]
+pub(crate) struct Sightings {
+    pub(crate) title: String,
+    pub(crate) contacts: Vec<Contact>,
+    /// The answer with the highest commit index, however old it is.
+    pub(crate) newest: Option<Rc<MemberResponse>>,
+    pub(crate) since_commit: Duration,
+    pub(crate) supervision: Supervision,
+}
+
+/// The last attempt to ask one address.
+#[derive(Clone, Debug)]
+pub(crate) struct Contact {
+    pub(crate) address: String,
+    /// The member that answered there last.
+    pub(crate) id: Option<u64>,
+    /// The error is `None` during the first attempt.
+    pub(crate) view: Result<Rc<MemberResponse>, Option<String>>,
+}
+
+/// The first page.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Overview {
+    title: String,
+    /// Whether clients can write.
+    pub writes: Finding,
+    /// In the order of their names.
+    pub members: Vec<MemberRow>,
+    storage: Option<Storage>,
+    backup: Option<Finding>,
+    /// The worst first.
+    findings: Vec<Finding>,
+}
+
+/// One member.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct MemberRow {
+    id: MemberId,
+    /// Its name, or else its ID.
+    pub name: String,
+    /// `Leader`, `Follower` or `Learner`.
+    pub role: &'static str,
+    /// How it is. The text is the evidence.
+    pub state: Finding,
+    /// Its slow score.
+    pub score: Option<i32>,
+    /// Its fast score.
+    pub fast_score: Option<i32>,
+    /// The points and the reason of the last verdict on it.
+    pub verdict: Option<(i32, String)>,
+    lag_entries: Option<u64>,
+    /// The free bytes, and all bytes.
+    disk: Option<(u64, u64)>,
+    version: Option<String>,
+    /// In microseconds, to each member in the order of the rows.
+    round_trips: Vec<Option<u64>>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Storage {
+    total_bytes: u64,
+    live_bytes: u64,
+    quota_bytes: u64,
+    keys: u64,
+    revision: i64,
+}
+
+impl Sightings {
+    pub(crate) fn overview(&self) -> Overview {
+        let reference = self.leader().or(self.newest.as_deref());
+        let mut peers = Vec::from_iter(reference.iter().flat_map(|view| &view.members));
+        peers.sort_by_key(|peer| (peer.name.len(), &peer.name, peer.id));
+        let members = Vec::from_iter(peers.iter().map(|peer| self.row(peer, &peers)));
+        let mut findings = self.supervision.findings.clone();
+        findings.extend(members.iter().flat_map(|row| self.advise(row)));
+        findings.extend(self.strangers(&peers));
+        findings.extend(
+            self.views()
+                .next()
+                .and(reference)
+                .into_iter()
+                .flat_map(advise_on_data),
+        );
+        findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
+        Overview {
+            title: self.title.clone(),
+            writes: self.writes(),
+            members,
+            storage: reference.map(|view| Storage {
+                total_bytes: view.total_bytes,
+                live_bytes: view.live_bytes,
+                quota_bytes: view.quota_bytes,
+                keys: view.keys,
+                revision: view.revision,
+            }),
+            backup: self.supervision.backup.clone(),
+            findings,
+        }
+    }
+
+    fn views(&self) -> impl Iterator<Item = &MemberResponse> {
+        self.contacts
+            .iter()
+            .filter_map(|contact| contact.view.as_deref().ok())
+    }
+
+    fn view(&self, id: u64) -> Option<&MemberResponse> {
+        self.views().find(|view| view.id == id)
+    }
+
+    /// Returns the view that a majority has confirmed in the highest term.
+    fn confirmed(&self) -> Option<&MemberResponse> {
+        self.views()
+            .filter(|view| view.has_quorum)
+            .max_by_key(|view| (view.term, view.id == view.leader))
+    }
+
+    fn leader(&self) -> Option<&MemberResponse> {
+        self.confirmed().filter(|view| view.id == view.leader)
+    }
+
+    fn writes(&self) -> Finding {
+        let cannot = |text: &str| Finding::new(Level::Bad, "Clients cannot write", text);
+        let Some(view) = self.confirmed() else {
+            return match self.views().next() {
+                None => Finding::new(
+                    Level::Bad,
+                    "The cluster does not answer",
+                    "The console reaches no member. Any figures below are the last ones that it saw.",
+                ),
+                Some(_) => cannot(
+                    "No leader has a majority. If this lasts longer than an election, bring members back.",
+                ),
+            };
+        };
+        let has_alarm = |name: &str| view.alarms.iter().any(|alarm| alarm == name);
+        if !view.is_open {
+            cannot("The cluster is not open yet. It is being founded, or waits for an import.")
+        } else if has_alarm("CORRUPT") {
+            cannot(
+                "The alarm CORRUPT is raised: members have different data. Compare them with `etcdctl endpoint hashkv --cluster`.",
+            )
+        } else if has_alarm("NOSPACE") {
+            cannot(
+                "The alarm NOSPACE is raised: the quota is reached or disks are full. Deletes and compactions still work.",
+            )
+        } else if self.since_commit
+            > COMMIT_PAUSE_MAX.max(3 * Duration::from_millis(view.window_ms))
+        {
+            cannot(&format!(
+                "Nothing was committed for {} s. The disks of a majority hang or are full.",
+                self.since_commit.as_secs()
+            ))
+        } else {
+            let leader = view.members.iter().find(|peer| peer.id == view.leader);
+            let text = format!(
+                "{} leads in term {}, and a majority confirms it.",
+                leader.map_or_else(String::new, name),
+                view.term
+            );
+            Finding::new(Level::Good, "Clients can write", text)
+        }
+    }
+
+    fn row(&self, peer: &Peer, peers: &[&Peer]) -> MemberRow {
+        let own = self.view(peer.id);
+        let is_leader = self.confirmed().is_some_and(|view| view.leader == peer.id);
+        let round_trip = |to: &&Peer| {
+            own?.members
+                .iter()
+                .find(|it| it.id == to.id)?
+                .round_trip_micros
+        };
+        let standing = peer.standing.as_ref();
+        let verdict = standing.and_then(|standing| standing.last_verdict.as_ref());
+        MemberRow {
+            id: MemberId(peer.id),
+            name: name(peer),
+            role: match (is_leader, peer.is_learner) {
+                (true, _) => "Leader",
+                (false, true) => "Learner",
+                (false, false) => "Follower",
+            },
+            state: self.state(peer),
+            score: standing.map(|standing| standing.slow),
+            fast_score: standing.map(|standing| standing.fast),
+            verdict: verdict.map(|verdict| (verdict.points, verdict.reason.clone())),
+            lag_entries: self
+                .leader()
+                .and(peer.progress)
+                .map(|progress| progress.lag_entries),
+            disk: own
+                .filter(|view| view.volume_bytes > 0)
+                .map(|view| (view.volume_free_bytes, view.volume_bytes)),
+            version: own.map(|view| view.version.clone()),
+            round_trips: peers.iter().map(round_trip).collect(),
+        }
+    }
+
+    fn state(&self, peer: &Peer) -> Finding {
+        let is_heard = self
+            .leader()
+            .and(peer.progress)
+            .map(|progress| progress.is_active);
+        let Some(own) = self.view(peer.id) else {
+            let mut contacts = self
+                .contacts
+                .iter()
+                .filter(|contact| contact.leads_to(peer));
+            let cause = contacts.find_map(|contact| contact.view.clone().err()?);
+            // A follower with a quorum hears its leader.
+            let leads = self.confirmed().is_some_and(|view| view.leader == peer.id);
+            let is_pinged = self
+                .views()
+                .flat_map(|view| &view.members)
+                .any(|it| it.id == peer.id && it.round_trip_micros.is_some());
+            return match (is_heard.unwrap_or(leads || is_pinged), cause) {
+                (true, None) => Finding::new(
+                    Level::Plain,
+                    "Not asked",
+                    "The console has not reached it yet.",
+                ),
+                (true, Some(cause)) => Finding::new(
+                    Level::Plain,
+                    "Out of reach",
+                    format!("The other members hear it, but the console does not: {cause}."),
+                ),
+                (false, cause) => Finding::new(
+                    Level::Bad,
+                    "Does not answer",
+                    cause.map(|it| it + ".").unwrap_or_default(),
+                ),
+            };
+        };
+        let standing = peer.standing.clone().unwrap_or_default();
+        let last = standing.last_verdict.unwrap_or_default();
+        if is_heard == Some(false) {
+            Finding::new(
+                Level::Bad,
+                "Cut off",
+                "It answers the console, but not the leader.",
+            )
+        } else if self.confirmed().is_none() {
+            Finding::new(Level::Warning, "No quorum", "")
+        } else if !own.is_serving {
+            Finding::new(
+                Level::Warning,
+                "Catching up",
+                "It holds or refuses the calls of clients until it has caught up.",
+            )
+        } else if last.points < 0 || (standing.fast >= FAST_SLOW_MIN && last.points == 0) {
+            Finding::new(
+                Level::Warning,
+                "Penalised",
+                format!(
+                    "Its last verdict is {}. The page Behaviour has the evidence.",
+                    last.reason.replace('_', " ")
+                ),
+            )
+        } else if standing.fast >= FAST_SLOW_MIN {
+            Finding::new(
+                Level::Plain,
+                "Recovering",
+                "It was slow or away. It is well again, but should not lead yet.",
+            )
+        } else {
+            Finding::new(Level::Good, "Healthy", "")
+        }
+    }
+
+    fn advise(&self, row: &MemberRow) -> Vec<Finding> {
+        let (name, state) = (&row.name, &row.state);
+        let mut findings = Vec::new();
+        if !state.text.is_empty() || state.level == Level::Bad {
+            let advice = match (state.level, self.supervision.has_operator) {
+                (Level::Bad, true) => {
+                    " The operator replaces it if another disk or machine would help."
+                }
+                (Level::Bad, false) => {
+                    " Check its process and its network. If it is gone for good, remove it with `etcdctl member remove` and add a new member."
+                }
+                (Level::Good | Level::Plain | Level::Warning, _) => "",
+            };
+            let title = format!("{name}: {}", state.title.to_lowercase());
+            findings.push(Finding::new(
+                state.level,
+                title,
+                (state.text.clone() + advice).trim(),
+            ));
+        }
+        if let Some((free, all)) = row
+            .disk
+            .filter(|(free, all)| (*free as f64) < DISK_FREE_WARNING_SHARE * *all as f64)
+        {
+            let text = format!(
+                "Only {} % of its volume is free. Enlarge the volume, or free space on it.",
+                100 * free / all
+            );
+            findings.push(Finding::new(
+                Level::Warning,
+                format!("{name}: little disk space"),
+                text,
+            ));
+        }
+        findings
+    }
+
+    /// Reports the addresses that fail, and belong to no member.
+    fn strangers(&self, peers: &[&Peer]) -> impl Iterator<Item = Finding> {
+        let strangers = (self.contacts.iter())
+            .filter(|contact| !peers.iter().any(|peer| contact.leads_to(peer)));
+        strangers.filter_map(|contact| {
+            let cause = contact.view.clone().err()??;
+            Some(Finding::new(
+                Level::Warning,
+                format!("Cannot use {}", contact.address),
+                cause + ".",
+            ))
+        })
+    }
+}
+
+impl Contact {
+    fn leads_to(&self, peer: &Peer) -> bool {
+        self.id == Some(peer.id)
+            || self.address == peer.name
+            || peer.client_urls.contains(&self.address)
+    }
+}
+
+fn name(peer: &Peer) -> String {
+    match peer.name.as_str() {
+        "" => format!("member {}", MemberId(peer.id)),
+        name => name.to_owned(),
+    }
+}
+
+fn advise_on_data(view: &MemberResponse) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let share = |bytes: u64| bytes as f64 / view.quota_bytes.max(1) as f64;
+    if share(view.total_bytes) >= QUOTA_WARNING_SHARE {
+        let advice = match share(view.live_bytes) < QUOTA_WARNING_SHARE {
+            true => {
+                "A compaction frees the history. Run `etcdctl compaction REVISION`, or turn on automatic compaction."
+            }
+            false => {
+                "A compaction would free too little. Delete keys or raise the quota; the page Data shows what is largest."
+            }
+        };
+        let title = format!(
+            "The data takes {:.0} % of the quota",
+            100.0 * share(view.total_bytes)
+        );
+        findings.push(Finding::new(Level::Warning, title, advice));
+    }
+    if let Some(export) = view
+        .export
+        .as_ref()
+        .filter(|export| !export.error.is_empty())
+    {
+        let text = format!(
+            "{}. {} windows wait; the members keep twelve hours of them.",
+            export.error, export.pending
+        );
+        findings.push(Finding::new(
+            Level::Warning,
+            "MongoDB gets no verdicts",
+            text,
+        ));
+    }
+    if let Some(export) = view.export.as_ref().filter(|export| export.lost > 0) {
+        let text = format!(
+            "{} windows were dropped before their export. `raftery ledger verify` lists the gaps.",
+            export.lost
+        );
+        findings.push(Finding::new(Level::Plain, "MongoDB lacks verdicts", text));
+    }
+    findings
+}
+
+#[cfg(test)]
+mod overview_test;

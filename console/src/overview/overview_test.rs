@@ -1,0 +1,128 @@
+use raftery_proto::insight::Progress;
+
+use super::*;
+
+/// Three healthy members, of which the first leads. `change` edits the view of each, or makes it silent.
+fn overview(since_commit_s: u64, change: impl Fn(&mut MemberResponse) -> bool) -> Overview {
+    let contact = |id: u64| {
+        let peer = |peer: u64| Peer {
+            id: peer,
+            name: format!("m{peer}"),
+            progress: (id == 1 && peer != 1).then_some(Progress {
+                lag_entries: 0,
+                is_active: true,
+            }),
+            ..Peer::default()
+        };
+        let mut view = MemberResponse {
+            id,
+            leader: 1,
+            has_quorum: true,
+            is_open: true,
+            is_serving: true,
+            quota_bytes: 100,
+            members: [1, 2, 3].map(peer).into(),
+            ..MemberResponse::default()
+        };
+        let answers = change(&mut view);
+        let view = Rc::new(view);
+        let result = answers
+            .then(|| Rc::clone(&view))
+            .ok_or(Some("refused".to_owned()));
+        (
+            view,
+            Contact {
+                address: format!("m{id}"),
+                id: None,
+                view: result,
+            },
+        )
+    };
+    let sightings = Sightings {
+        contacts: [1, 2, 3].map(|id| contact(id).1).into(),
+        newest: Some(contact(1).0),
+        since_commit: Duration::from_secs(since_commit_s),
+        ..Sightings::default()
+    };
+    sightings.overview()
+}
+
+#[track_caller]
+fn assert_says(overview: &Overview, writes: &str, states: [&str; 3]) {
+    let said = format!("{}: {}", overview.writes.title, overview.writes.text);
+    assert!(said.starts_with(writes), "{said}");
+    assert_eq!(
+        Vec::from_iter(overview.members.iter().map(|row| &row.state.title)),
+        states
+    );
+}
+
+#[test]
+fn a_healthy_cluster_has_no_findings() {
+    let overview = overview(1, |_| true);
+    assert_says(&overview, "Clients can write: m1 leads", ["Healthy"; 3]);
+    assert_eq!(overview.findings, []);
+}
+
+#[test]
+fn a_member_that_only_the_console_misses_is_not_blamed() {
+    let states = ["Healthy", "Healthy", "Out of reach"];
+    assert_says(
+        &overview(1, |view| view.id != 3),
+        "Clients can write",
+        states,
+    );
+    let states = ["Out of reach", "Healthy", "Healthy"];
+    assert_says(
+        &overview(1, |view| view.id != 1),
+        "Clients can write",
+        states,
+    );
+    let dead = overview(1, |view| {
+        view.members[2].progress = Some(Progress::default());
+        view.id != 3
+    });
+    assert_says(
+        &dead,
+        "Clients can write",
+        ["Healthy", "Healthy", "Does not answer"],
+    );
+    assert!(
+        dead.findings[0]
+            .text
+            .starts_with("refused. Check its process")
+    );
+}
+
+#[test]
+fn each_reason_against_writes_is_named() {
+    assert_says(
+        &overview(1, |_| false),
+        "The cluster does not answer",
+        ["Does not answer"; 3],
+    );
+    let alone = overview(1, |view| {
+        view.has_quorum = false;
+        view.id == 1
+    });
+    assert_says(
+        &alone,
+        "Clients cannot write: No leader",
+        ["No quorum", "Does not answer", "Does not answer"],
+    );
+    assert_says(
+        &overview(20, |_| true),
+        "Clients cannot write: Nothing was committed for 20 s",
+        ["Healthy"; 3],
+    );
+    let full = overview(1, |view| {
+        (view.alarms, view.total_bytes, view.live_bytes) = (vec!["NOSPACE".to_owned()], 100, 10);
+        true
+    });
+    assert_says(
+        &full,
+        "Clients cannot write: The alarm NOSPACE",
+        ["Healthy"; 3],
+    );
+    assert!(full.findings[0].text.starts_with("A compaction frees"));
+}

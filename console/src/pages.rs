@@ -1,0 +1,104 @@
+//! Answers the questions of the browser.
+
+use std::convert::Infallible;
+use std::rc::Rc;
+
+use anyhow::{Context, Result};
+use bytes::Bytes;
+use raftery_behaviour::MemberId;
+use serde::Deserialize;
+use serde_json::{Value, json, to_value};
+
+use crate::archive::Mongodb;
+use crate::ledger::Ledger;
+use crate::members::Members;
+use crate::overview::Overview;
+use crate::{clients, data};
+
+/// Keys are hexadecimal digits.
+#[derive(Debug, Deserialize)]
+#[serde(tag = "ask", rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub(crate) enum Question {
+    Overview,
+    Behaviour {
+        span_ms: u64,
+        end_ms: Option<u64>,
+    },
+    Evidence {
+        index: u64,
+        member: MemberId,
+        reason: String,
+    },
+    Usage {
+        hex: String,
+    },
+    History {
+        hex: String,
+    },
+    Value {
+        hex: String,
+        revision: String,
+    },
+    Clients,
+}
+
+pub(crate) struct Pages {
+    members: Rc<Members>,
+    ledger: Ledger,
+}
+
+impl Pages {
+    pub(crate) async fn start(members: Rc<Members>, mongodb: Option<Mongodb>) -> Self {
+        Self {
+            ledger: Ledger::read(Rc::clone(&members), mongodb).await,
+            members,
+        }
+    }
+
+    pub(crate) async fn follow(&self) -> Infallible {
+        tokio::select! {
+            never = self.members.follow() => never,
+            never = self.ledger.follow() => never,
+        }
+    }
+
+    pub(crate) fn overview(&self) -> Overview {
+        self.members.sightings().overview()
+    }
+
+    /// A failure of the cluster is an answer like any other, which the page shows.
+    pub(crate) async fn answer(&self, question: Question) -> Value {
+        match self.try_answer(question).await {
+            Ok(answer) => json!({ "answer": answer }),
+            Err(error) => json!({ "problem": format!("{error:#}") }),
+        }
+    }
+
+    async fn try_answer(&self, question: Question) -> Result<Value> {
+        let Self { members, ledger } = self;
+        Ok(match question {
+            Question::Overview => to_value(self.overview()),
+            Question::Behaviour { span_ms, end_ms } => {
+                to_value(ledger.behaviour(span_ms, end_ms).await?)
+            }
+            Question::Evidence {
+                index,
+                member,
+                reason,
+            } => to_value(ledger.evidence(index, member.0, &reason).await?),
+            Question::Usage { hex } => to_value(data::usage(members, key(&hex)?).await?),
+            Question::History { hex } => to_value(data::history(members, key(&hex)?).await?),
+            Question::Value { hex, revision } => {
+                let revision = revision.parse().context("the revision is no number")?;
+                to_value(data::value(members, key(&hex)?, revision).await?)
+            }
+            Question::Clients => to_value(clients::clients(members).await),
+        }?)
+    }
+}
+
+fn key(digits: &str) -> Result<Bytes> {
+    Ok(hex::decode(digits)
+        .context("the address names no key")?
+        .into())
+}

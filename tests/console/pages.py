@@ -1,0 +1,211 @@
+"""Uses the playground and the console as people do, in a real browser. run.sh starts this."""
+
+import contextlib
+import http.client
+import json
+import os
+import signal
+import socket
+import sys
+import time
+import traceback
+from urllib.parse import urlsplit
+
+import browser as chromium
+from machine import Machine, wait_for
+from programs import Cluster, Playground, ask, printed
+
+MARKUP = "<img src=x onerror=alert(1)><script>alert(2)</script>"
+
+
+def is_closed(url):
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", urlsplit(url).port)) != 0
+
+
+def test_a_slow_leader_is_penalised_and_replaced_on_the_open_page(machine, browser):
+    playground = Playground(machine)
+    browser.open(f"{playground.url}#behaviour")
+    browser.shows("Clients can write")
+    browser.script("window.isSamePage = true")
+    leader, began = playground.prints(r"(node-\d) leads"), time.monotonic()
+    playground.type("slow")
+    wait_for("a penalty", lambda: any(f"{leader} slow disk" in it and "−" in it for it in browser.text(".events").replace("\n−", " −").split("\n")))
+    browser.tab_to(f"{leader} slow disk")
+    browser.press(chromium.ENTER)
+    assert "Median of the others" in browser.shows("Its disk took", ".evidence")
+    assert browser.text(".cause").startswith("Disk sync")
+    browser.shows(f" {leader}, in term", ".events")
+    print(f"figure: penalty, evidence and new leader on the page {time.monotonic() - began:.1f} s after the fault")
+    assert playground.prints(r"(node-\d) leads") != leader
+    playground.prints(f"{leader} is penalised: -\\d+ slow_")
+    assert browser.script("return window.isSamePage && document.activeElement.matches('button.event')"), "the focus stays"
+
+    browser.click("nav a", "Clients")
+    wait_for("a lock with its holder", lambda: "/shop/locks/billing\t127.0.0.1" in browser.text("[aria-label='Locks and elections']"))
+    browser.click("nav a", "Overview")
+    playground.type("heal")
+    playground.type("kill 1")
+    browser.shows("node-1: does not answer")
+    playground.type("freeze 2")
+    browser.shows("Clients cannot write")
+    playground.type("heal")
+    browser.shows("Clients can write")
+    assert browser.errors() == []
+
+    playground.type("freeze 3")
+    playground.prints("node-3 is frozen")
+    playground.process.send_signal(signal.SIGINT)
+    assert playground.process.wait(60) == 0
+    assert list(playground.directory.iterdir()) == []
+    assert all(is_closed(url) for url in playground.endpoints.split(","))
+    browser.shows("The console has ended")
+
+
+def test_members_end_with_a_killed_playground(machine, _browser):
+    playground = Playground(machine, "--no-load")
+    machine.stop("playground")
+    wait_for("the end of the members", lambda: all(is_closed(url) for url in playground.endpoints.split(",")))
+
+
+def test_keys_and_values_are_text(machine, browser):
+    cluster = Cluster(machine, 1)
+    large = b"0123456789abcde\n" * (98_000)
+    pairs = [
+        (MARKUP.replace("/", "|").encode(), MARKUP.encode(), MARKUP.replace("/", "|"), MARKUP),
+        (b"quotes \"'`&amp;", b'"\\" \'', "quotes \"'`&amp;", '"\\" \''),
+        (b"controls \x00\x1b[31m\n\xe2\x80\xae", b"\x00\r\\", r"controls \x00\x1b[31m\x0a\xe2\x80\xae", r"\x00\x0d\\"),
+        (b"invalid \xff\xc3", b"\xc3\xa4\xff", r"invalid \xff\xc3", r"ä\xff"),
+        (b"k" * len(large), b"of a long key", f"k… ({len(large)} bytes)", "of a long key"),
+        (b"large", large, "large", "0123456789abcde\n0123"),
+    ]
+    for key, value, *_ in pairs:
+        cluster.put(key, value)
+    browser.open(f"{cluster.console()}#data")
+    for _, _, key, value in pairs:
+        browser.click(".tree a", key)
+        browser.shows(key, "#key .key")
+        assert browser.text("pre") == "", "a value appears only on request"
+        browser.click("#key button", "Value")
+        assert browser.shows(value, "pre").startswith(value)
+    browser.click("#key button", "Show all")
+    wait_for("the whole value", lambda: browser.script("return document.querySelector('pre').textContent.length") == len(large))
+    cluster.put(b"large", large[:800_000] + b"<b>new</b>" + large[800_000:])
+    browser.click("#key button", "Difference")
+    assert browser.shows("new", "ins") == "<b>new</b>"
+    assert browser.text("del") == ""
+    browser.type("input", r"invalid \xff\xc3")
+    browser.click("form button", "Open key")
+    browser.shows("Created at revision 5", "#key")
+    assert browser.script("return document.querySelectorAll('main :is(img, script, b)').length") == 0
+    assert browser.overflow() == 0
+    assert browser.errors() == []
+
+
+def test_requests_need_the_token_and_a_host_on_loopback(machine, _browser):
+    cluster = Cluster(machine, 1)
+    url = urlsplit(cluster.console())
+
+    def status(method, path, host=url.netloc):
+        with contextlib.closing(http.client.HTTPConnection(url.netloc, timeout=60)) as connection:
+            connection.request(method, path, '{"ask": "overview"}' if method == "POST" else None, {"Host": host})
+            return connection.getresponse().status
+
+    for method, file in [("GET", ""), ("GET", "main.js"), ("POST", "api")]:
+        assert status(method, url.path + file) == status(method, url.path + file, "localhost:1") == 200
+        for path in ["/", url.path[:-2] + "/", f"/{'0' * 32}/"]:
+            assert status(method, path + file) == 403, path
+        for host in ["console.example", f"127.0.0.1.example:{url.port}", "a@127.0.0.1", ""]:
+            assert status(method, url.path + file, host) == 403, host
+    assert status("GET", url.path[:-1]) == 307
+    assert urlsplit(cluster.console(name="second")).path != url.path
+
+
+def test_a_user_sees_only_its_prefix(machine, browser):
+    cluster = Cluster(machine, 1)
+    for key in [b"shop/mine/a", b"shop/theirs/secret", b"other/secret"]:
+        cluster.put(key, b"value")
+    wait_for("users", lambda: machine.attempt("etcdctl", f"--endpoints={cluster.url}", "role", "add", "shop").returncode == 0)
+    for line in ["role grant-permission shop read shop/mine/ --prefix", "user add shop:pass", "user grant-role shop shop",
+                 "user add root:pass", "user grant-role root root", "auth enable"]:  # fmt: skip
+        cluster.ctl(*line.split())
+    for flags, message in [([], "needs a login"), (["--user=shop:wrong"], "cannot log in")]:
+        refused = machine.attempt("raftery", "console", f"--endpoint={cluster.url}", *flags)
+        assert (refused.returncode, message in refused.stderr) == (1, True), refused
+    console = cluster.console("--user=shop:pass")
+    browser.open(f"{console}#data")
+    browser.find(".tree a", "a")
+    assert [row.split("\t")[:2] for row in browser.text(".tree tbody tr").split("\n") if "\t" in row][0] == ["All keys", "1"]
+    assert not any(word in browser.text() for word in ["theirs", "other", "secret"])
+    for question in ["usage", "history", "value"]:
+        assert "permission denied" in ask(console, question, hex=b"other/secret".hex(), revision="0")["problem"]
+    browser.click("nav a", "Clients")
+    browser.shows("Only a user with the role root")
+    assert browser.errors() == []
+    usage = json.loads(machine.run("raftery", "usage", f"--endpoint={cluster.url}", "--user=root:pass", "--prefix=shop/", "-o", "json"))
+    assert [(it["name"], it["keys"]) for it in usage["children"]] == [("theirs/", 1), ("mine/", 1)]
+
+
+def test_a_watcher_that_does_not_read_is_named(machine, browser):
+    cluster = Cluster(machine, 1)
+    machine.start("watcher", "etcdctl", f"--endpoints={cluster.url}", "watch", "--prefix", "busy/")
+    wait_for("the watch", lambda: cluster.put(b"busy/first", b"") or "busy/first" in (machine.work / "watcher.log").read_text())
+    console = cluster.console()
+    with machine.frozen("watcher"):
+        wait_for("the lag", lambda: [cluster.put(b"busy/key", bytes(500_000)) for _ in range(8)] and ask(console, "clients")["lagging"])
+        browser.open(f"{console}#clients")
+        browser.shows("127.0.0.1\tprefix busy/", "[aria-label='Watchers that lag']")
+    assert browser.errors() == []
+
+
+def test_earlier_times_come_from_mongodb(machine, browser):
+    address = machine.address()
+    (machine.work / "mongodb").mkdir()
+    flags = ["--dbpath=mongodb", "--bind_ip=127.0.0.1", f"--port={address.split(':')[1]}", "--nounixsocket"]
+    machine.start("mongod", os.environ["RAFTERY_MONGOD"], *flags)
+    printed(machine, "mongod", "Waiting for connections")
+    (machine.work / "uri").write_text(f"mongodb://{address}/raftery\r\n")
+    cluster = Cluster(machine, 3, "--ledger-mongodb-uri-file=uri")
+    consoles = [cluster.console(), cluster.console("--mongodb-uri-file=uri", name="second")]
+    follower = next(it["name"] for it in ask(consoles[0], "overview")["members"] if it["role"] == "Follower")
+    machine.stop(follower)
+
+    def are_equal():
+        end = int(time.time() * 1000) - 2_000
+        own, stored = (ask(it, "behaviour", spanMs=60_000, endMs=end) for it in consoles)
+        assert (own["isFromMongodb"], stored["isFromMongodb"]) == (False, True)
+        return any(it.get("reason") == "unreachable" for it in own["events"]) and (own["events"], own["lines"]) == (stored["events"], stored["lines"])
+
+    wait_for("the same chart from MongoDB", are_equal)
+    for name in cluster.urls.keys() - {follower}:
+        machine.stop(name)
+    browser.open(f"{consoles[1]}#behaviour")
+    browser.shows("The cluster does not answer")
+    browser.click("button.event", f"{follower} unreachable")
+    browser.shows("Silent for", ".evidence")
+    browser.click("button", "Earlier")
+    browser.shows("from MongoDB")
+    assert browser.errors() == []
+
+
+def main():
+    tests = [it for name, it in globals().items() if name.startswith("test_") and any(part in name for part in sys.argv[1:] or [""])]
+    failed = 0
+    with Machine() as outer, chromium.started(outer) as browser:
+        for test in tests:
+            began = time.monotonic()
+            try:
+                with Machine() as machine:
+                    try:
+                        test(machine, browser)
+                    finally:
+                        browser.open("about:blank")
+                        browser.errors()
+                print(f"passed in {time.monotonic() - began:.0f} s: {test.__name__}", flush=True)
+            except (AssertionError, OSError):
+                failed += 1
+                print(f"FAILED: {test.__name__}\n{traceback.format_exc()}", flush=True)
+    sys.exit(1 if failed or not tests else 0)
+
+
+main()
