@@ -202,10 +202,16 @@ mongodb-volume() {
   grep '^figure: ' "$STEP_LOG" || die "mongodb-volume: the test didn't run"
 }
 
+# Faults of a real cluster last until Prometheus fires their alerts.
+alerts() {
+  RAFTERY_SOAK=1 step "alerts fire from real faults" tests/monitoring/scrape.sh
+  grep '^figure: ' "$STEP_LOG"
+}
+
 cargo-install() { step "cargo install --git" tests/release/cargo-install.sh; }
 
 others="simulator fuzz fuzz-files fuzz-json walks founders fleet kubernetes kubernetes-etcd store store-kills cargo-install"
-others+=" mongodb-volume ipv6 dual-stack dns-cache operator-upgrade takeover disaster store-move"
+others+=" mongodb-volume ipv6 dual-stack dns-cache operator-upgrade takeover disaster store-move alerts"
 names="$(awk 'NF { print $1 }' <<< "$cases") $others"
 chosen=${CASE:-$names}
 for name in $chosen; do
@@ -225,7 +231,7 @@ step "building the tests" "${processes[@]}" --no-run
 for name in $chosen; do
   case $name in
     simulator | fuzz* | walks | founders | fleet | kubernetes* | store* | cargo-install) "$name" ;;
-    mongodb-volume | ipv6 | dual-stack | dns-cache | operator-upgrade | takeover | disaster) "$name" ;;
+    mongodb-volume | ipv6 | dual-stack | dns-cache | operator-upgrade | takeover | disaster | alerts) "$name" ;;
     snapshots | backup-etcds | etcd-data | etcd-users | move-etcds)
       step "providing etcd 3.4, 3.5 and 3.6" hack/tools/older-etcds.sh
       long_form "$name"
