@@ -104,6 +104,8 @@ step "installing Kubernetes and Helm, building etcd" hack/tools/build.sh
 step "installing MongoDB" hack/tools/mongodb.sh
 step "installing the Python client" hack/tools/python-client.sh
 step "installing MinIO" hack/tools/conda.sh minio
+step "installing Prometheus" hack/tools/conda.sh prometheus
+step "installing Chromium" hack/tools/browser.sh
 step "building node and operator" hack/build.sh
 step "building the tests" hack/nextest.sh --no-run
 # These have `test = false`, so they are only built and run when they are named.
@@ -111,6 +113,8 @@ step "building the end-to-end tests" hack/nextest.sh --no-run --test processes -
 suite "unit tests and simulations" "${unit[@]}"
 suite "tests with processes" hack/nextest.sh --test processes --profile processes
 check "the guides that need no Kubernetes" tests/manual/local-guides.sh
+check "Prometheus scrapes a cluster and the operator" tests/monitoring/scrape.sh
+check "the console and the playground in Chromium" tests/console/run.sh
 # These need root or Go.
 suite "MongoDB's first start and volume" hack/nextest.sh --test mongodb --run-ignored only
 start_mutants

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use raftery_backup::client::Endpoints;
-use raftery_console::{Console, Level};
+use raftery_console::{Console, Finding, Level};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, interval, sleep};
 
@@ -74,13 +74,19 @@ async fn play(args: &PlaygroundArgs, members: &mut [Member]) -> Result<()> {
         }
         sleep(POLL_PERIOD).await;
     }
-    let cluster = EndpointCluster::new(
+    let mut cluster = EndpointCluster::new(
         "playground".to_owned(),
         urls.clone(),
         NodeArgs::default(),
         None,
         None,
     )?;
+    cluster.supervision.remedy = "Type `heal` in the terminal of the playground.";
+    cluster.supervision.backup = Some(Finding::new(
+        Level::Plain,
+        "None",
+        "The playground keeps nothing.",
+    ));
     let console = Console::start(Rc::new(cluster), args.port, None).await?;
     say(&format!(
         "\nConsole:  {}\nClients:  export ETCDCTL_ENDPOINTS={}\n\n{HELP}\n",
@@ -145,14 +151,18 @@ fn obey(command: Command, console: &Console, members: &mut [Member]) -> Result<O
             }
         }
         Command::Heal(position) => {
-            let chosen = members
-                .iter_mut()
-                .enumerate()
-                .filter(|(at, _)| position.is_none_or(|it| it == *at));
-            chosen
-                .into_iter()
-                .try_for_each(|(_, member)| member.heal())?;
-            "Healed. Scores recover with time.".to_owned()
+            let mut healed = Vec::new();
+            for (at, member) in members.iter_mut().enumerate() {
+                if member.is_harmed() && position.is_none_or(|it| it == at) {
+                    member.heal()?;
+                    healed.push(member.name.clone());
+                }
+            }
+            match (&healed[..], position) {
+                ([], None) => "No member has a fault.".to_owned(),
+                ([], Some(at)) => format!("{} has no fault.", members[at].name),
+                _ => format!("Healed {}. Scores recover with time.", healed.join(", ")),
+            }
         }
     }))
 }
@@ -160,12 +170,17 @@ fn obey(command: Command, console: &Console, members: &mut [Member]) -> Result<O
 /// A read from the terminal can't be cancelled, so it has a thread of its own.
 fn typed_lines() -> mpsc::Receiver<String> {
     let (sender, lines) = mpsc::channel(1);
-    if is_background_job() {
-        return lines;
-    }
     std::thread::spawn(move || {
-        let mut lines = io::stdin().lock().split(b'\n').map_while(Result::ok);
-        lines.try_for_each(|line| sender.blocking_send(String::from_utf8_lossy(&line).into_owned()))
+        while is_background_job() {
+            std::thread::sleep(POLL_PERIOD);
+        }
+        let lines = io::stdin().lock().split(b'\n').map_while(Result::ok);
+        let lines = lines.map(|line| String::from_utf8_lossy(&line).into_owned());
+        // On a terminal, the input ends with Ctrl-D.
+        let quit = std::iter::once_with(|| io::stdin().is_terminal().then(|| "quit".to_owned()));
+        lines
+            .chain(quit.flatten())
+            .try_for_each(|line| sender.blocking_send(line))
     });
     lines
 }

@@ -3,6 +3,7 @@
 use std::os::unix::ffi::OsStrExt;
 
 use anyhow::Result;
+use raftery_console::text::unescape_key;
 use raftery_console::{Listing, Size};
 
 use crate::args::UsageArgs;
@@ -11,9 +12,10 @@ use crate::{console, output};
 
 pub(crate) async fn run(args: &UsageArgs, program: &'static str) -> Result<()> {
     let cluster = console::find(&args.subject, None, program).await?;
+    let prefix = args.prefix.as_ref().map(|it| unescape_key(it.as_bytes()));
     let listing = Progress::during(async |progress| {
         progress.wait("Adding up the keys");
-        raftery_console::usage(cluster, args.prefix.as_ref().map(|it| it.as_bytes())).await
+        raftery_console::usage(cluster, prefix.as_deref()).await
     })
     .await;
     output::print(args.output, &listing?, table)

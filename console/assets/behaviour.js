@@ -16,10 +16,9 @@ const [SLOW_RATIO, SLOW_MICROS] = [3, 5_000];
 
 /** @type {Record<string, (details: Evidence["details"]) => string>} */
 const EXPLANATIONS = {
-  slow_disk: (it) =>
-    `Its disk took ${duration(it.sync_p95_us)} to sync, where ${duration(it.median_us)} was usual in the cluster.`,
+  slow_disk: (it) => `Its disk took ${duration(it.sync_p95_us)} to sync, far longer than the other disks.`,
   slow_acknowledgements: (it) =>
-    `It took ${duration(it.append_p95_us)} to acknowledge entries, where ${duration(it.median_us)} was usual for followers.`,
+    `It took ${duration(it.append_p95_us)} to acknowledge entries, far longer than the other followers.`,
   slow_links: (it) =>
     `${it.slow} of its ${it.links} links were far slower than a fast one, with ${duration(it.fast_us)}. This costs no points, but it should not lead.`,
   heartbeats_missed: (it) => `It missed ${counted(it.missed ?? 0, "heartbeat")}, and answered ${it.acknowledged}.`,
@@ -51,10 +50,10 @@ let chosen = null;
  */
 export function behaviourPage(overview) {
   const reading = read("behaviour", { spanMs, endMs }, endMs === null ? Math.max(400, spanMs / 7_200) : Infinity);
-  const events = (/** @type {Behaviour} */ { events, omittedEvents }) => [
+  const events = (/** @type {Behaviour} */ { events, omittedEvents, lines }) => [
     events.length > 0
       ? h("ol", { class: "events" }, events.map(eventItem))
-      : note("No penalty and no change of leader in this time."),
+      : note(lines.length > 0 ? "No penalty and no change of leader in this time." : "Nothing is known of this time."),
     omittedEvents > 0 &&
       note(`${counted(omittedEvents, "older event")} are left out. Choose a shorter time to see them.`),
   ];
@@ -240,7 +239,9 @@ function evidence(name, reason, { atMs, points, details, measures }) {
   return [
     h("p", {}, EXPLANATIONS[reason]?.(details) ?? JSON.stringify(details)),
     rows.length > 0 && table("Evidence", ["Measurement", `>${name}`, ">Median of the others"], rows),
-    note(`The window that ended at ${clock(atMs)}, with ${signed(points)} points.`),
+    note(
+      `The leader judges all members once in each window. This is the worst one, at ${clock(atMs)}, with ${signed(points)} points.`,
+    ),
   ];
 }
 

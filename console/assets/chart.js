@@ -5,6 +5,7 @@ import { clock, count } from "./format.js";
 
 const COLOURS = 9;
 const LANE_HEIGHT = 26;
+const STRIPE = 8;
 const TICK_SECONDS = [10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 10800, 21600];
 
 /**
@@ -55,8 +56,15 @@ export function chart({ fromMs, toMs, lines, events }, width, describe) {
         h("line", { class: "grid", x1: left, x2: right, y1: y(tick), y2: y(tick) }),
         (kind === "slow" || tick !== high) && h("text", { class: "end", x: left - 8, y: y(tick) + 4 }, count(tick)),
       ]),
+      lines.map((line, at) => h("path", { class: `line ${colour(at)}`, d: path(line[kind]).join("") })),
+      // Healthy members have equal scores. Where lines lie on each other, these stripes show all their colours.
       lines.map((line, at) =>
-        h("path", { key: line.member, class: `line ${colour(at)}`, d: path(line[kind]).join("") }),
+        h("path", {
+          class: `line stripes ${colour(at)}`,
+          d: path(line[kind]).join(""),
+          "stroke-dasharray": `${STRIPE} ${STRIPE * (lines.length - 1)}`,
+          "stroke-dashoffset": -STRIPE * at,
+        }),
       ),
     );
   };
@@ -70,6 +78,8 @@ export function chart({ fromMs, toMs, lines, events }, width, describe) {
     const name = line.name.length > nameLength ? `…${line.name.slice(1 - nameLength)}` : line.name;
     const marks = events
       .filter((event) => event.member === line.member && event.kind !== "leader")
+      // The marks are drawn from the last to the first, and no verdict may cover a change of the members.
+      .sort((a, b) => Number(a.kind === "verdict") - Number(b.kind === "verdict"))
       .map((event) => {
         const { title, isChosen, choose } = describe(event);
         const isVerdict = event.kind === "verdict";
@@ -112,7 +122,7 @@ export function chart({ fromMs, toMs, lines, events }, width, describe) {
       "aria-label": "Scores, leadership and verdicts over time. The list below has each event.",
     },
     plot("Score", "slow", 26, 140, scoreTicks(Math.min(0, ...scores), Math.max(10, ...scores))),
-    plot("Fast score", "fast", 208, 64, [1, 80, 100]),
+    plot("Fast score (slow from 80 on)", "fast", 208, 64, [1, 80, 100]),
     h("text", { class: "title", x: left, y: lanesTop - 8 }, "Leadership and verdicts"),
     h(
       "g",

@@ -58,10 +58,7 @@ function busiest({ busiest, problems }) {
  * @returns {Content}
  */
 function lagging({ lagging, problems }) {
-  if (lagging.length === 0)
-    return note(
-      problems.length > 0 ? "None on the members that answer." : "Each watcher gets its events as they happen.",
-    );
+  if (lagging.length === 0) return note(problems.length > 0 ? "None on the members that answer." : "No watcher lags.");
   /** @type {[string, Content[]][]} */
   const rows = lagging.map((it) => [
     JSON.stringify([it.client, it.member, it.keys]),

@@ -22,8 +22,9 @@ let shownKey = "";
  */
 export function dataPage(_overview, hex) {
   if (hex !== shownKey) {
+    const next = hex ? "#key" : `.tree a[href="#data/${CSS.escape(shownKey)}"]`;
     shownKey = hex;
-    queueMicrotask(() => document.getElementById("key")?.focus());
+    queueMicrotask(() => /** @type {HTMLElement | null} */ (document.querySelector(next))?.focus());
   }
   const form = h(
     "form",
@@ -103,7 +104,7 @@ function tree(top) {
       ),
     ),
     note(
-      "Size counts the present keys and values. The quota also counts their history, which is the pale part of each bar. Only keys that you may read appear.",
+      "Size counts the present keys and values. The quota also counts their history, which the bars show pale. Only keys that you may read appear.",
     ),
   ];
 }

@@ -73,6 +73,17 @@ export function day(unixMs) {
 }
 
 /**
+ * @param {string} text with times in RFC 3339 and UTC
+ * @returns {string} with these in the browser's time zone
+ */
+export function withLocalTimes(text) {
+  return text.replaceAll(
+    /\d{4}-\d\d-\d\dT\d\d:\d\d:[\d.]+Z/g,
+    (time) => `${day(Date.parse(time))} ${clock(Date.parse(time))}`,
+  );
+}
+
+/**
  * @param {string} reason
  * @returns {string}
  */

@@ -1,7 +1,7 @@
 // The page Overview: whether clients can write, the members, the size, the backup, and what to do next.
 
 import { bar, h, note, records, section } from "./dom.js";
-import { bytes, count, counted, MISSING, rounded, signed, words } from "./format.js";
+import { bytes, count, counted, MISSING, rounded, signed, withLocalTimes, words } from "./format.js";
 
 /** Each level has a sign of its own, so that colour isn't the only difference. */
 const SIGNS = { good: "✓", plain: "•", warning: "!", bad: "✕" };
@@ -87,7 +87,7 @@ function finding(it) {
  * @returns {Content}
  */
 function withCommands(text) {
-  return text.split("`").map((part, at) => (at % 2 === 1 ? h("code", {}, part) : part));
+  return text.split("`").map((part, at) => (at % 2 === 1 ? h("code", {}, part) : withLocalTimes(part)));
 }
 
 /**

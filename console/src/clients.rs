@@ -72,6 +72,12 @@ pub(crate) async fn clients(members: &Members) -> Clients {
         members.ask_any(CALL_TIMEOUT, ask_for_locks)
     );
     let mut page = Clients::default();
+    let missing = members.missing().join(", ");
+    if !missing.is_empty() {
+        page.problems.push(format!(
+            "The clients of {missing} are missing. The page Overview says why"
+        ));
+    }
     let (mut traffic, mut renewers) = (BTreeMap::<Name, Traffic>::new(), HashMap::new());
     for (member, answer) in answers {
         let answer = match answer {

@@ -26,6 +26,7 @@ const POLL_PERIOD: Duration = Duration::from_millis(500);
 const SUPERVISION_PERIOD: Duration = Duration::from_secs(5);
 /// A password that a member has refused is sent again only after this time.
 const REFUSED_PAUSE: Duration = Duration::from_secs(10);
+const OTHER_CLUSTER: &str = "it belongs to another cluster";
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
 pub(crate) struct Members {
@@ -35,6 +36,8 @@ pub(crate) struct Members {
     newest: RefCell<Option<Rc<MemberResponse>>>,
     /// When its commit index last rose.
     committed_at: Cell<Instant>,
+    /// Another cluster has taken the place of the first one.
+    is_replaced: Cell<bool>,
     /// Also the names of members that have left since the console started.
     names: RefCell<BTreeMap<u64, String>>,
     supervision: RefCell<Supervision>,
@@ -61,15 +64,24 @@ impl Members {
             links: RefCell::default(),
             newest: RefCell::default(),
             committed_at: Cell::new(Instant::now()),
+            is_replaced: Cell::new(false),
             names: RefCell::default(),
         };
         let links = members.renew_links();
         let answers = join_all(links.iter().map(|link| members.poll(link))).await;
         let failures = Vec::from_iter(answers.iter().filter_map(|answer| answer.as_ref().err()));
         let is_lasting = |status: &&Status| status.code() != Code::Unavailable;
-        if failures.len() == links.len()
-            && (failures.iter().any(is_lasting) || !members.supervision.borrow().has_operator)
+        let has_operator = members.supervision.borrow().has_operator;
+        if !has_operator
+            && failures
+                .iter()
+                .any(|status| status.message().starts_with(OTHER_CLUSTER))
         {
+            bail!(
+                "the endpoints belong to different clusters; name those of one. `etcdctl endpoint status -w json` shows their clusters"
+            );
+        }
+        if failures.len() == links.len() && (failures.iter().any(is_lasting) || !has_operator) {
             let mut messages = Vec::from_iter(failures.iter().map(|status| status.message()));
             messages.dedup();
             bail!("{}", messages.join("\n"));
@@ -123,6 +135,7 @@ impl Members {
                 .collect(),
             newest: self.newest.borrow().clone(),
             since_commit: self.committed_at.get().elapsed(),
+            is_replaced: self.is_replaced.get(),
             supervision: self.supervision.borrow().clone(),
         }
     }
@@ -133,13 +146,25 @@ impl Members {
         known.unwrap_or_else(|| format!("member {:.8}", MemberId(id).to_string()))
     }
 
+    /// Returns the names of the members that the console can't ask.
+    pub(crate) fn missing(&self) -> Vec<String> {
+        let (newest, answering) = (self.newest.borrow(), self.answering());
+        let ids = newest
+            .iter()
+            .flat_map(|view| &view.members)
+            .map(|peer| peer.id);
+        let missing = ids.filter(|id| !answering.iter().any(|(view, _)| view.id == *id));
+        missing.map(|id| self.name(id)).collect()
+    }
+
     /// Makes a call to the first member that answers it.
     pub(crate) async fn ask_any<T>(
         &self,
         limit: Duration,
         call: impl AsyncFn(Authorized) -> Result<T, Status>,
     ) -> Result<T> {
-        let mut failure = "no member answers".to_owned();
+        let refusal = self.sightings().refusal();
+        let mut failure = refusal.unwrap_or_else(|| "no member answers".to_owned());
         for (_, link) in self.answering() {
             match self.call(&link, limit, &call).await {
                 Ok(answer) => return Ok(answer),
@@ -213,9 +238,7 @@ impl Members {
         let view = answer.and_then(|answer| self.learn(answer.into_inner()));
         let contact = &mut *link.contact.borrow_mut();
         contact.id = view.as_ref().map(|view| view.id).ok().or(contact.id);
-        contact.view = view
-            .clone()
-            .map_err(|status| Some(status.message().to_owned()));
+        contact.view = view.clone().map_err(Some);
         view.map(drop)
     }
 
@@ -229,10 +252,11 @@ impl Members {
                 .any(|(other, _)| other.lineage == known.lineage && other.id != view.id)
             {
                 return Err(Status::failed_precondition(format!(
-                    "it belongs to another cluster, {:x}",
+                    "{OTHER_CLUSTER}, {:x}",
                     view.cluster_id
                 )));
             }
+            self.is_replaced.set(true);
         }
         let known = known
             .filter(|known| known.lineage == view.lineage)
@@ -275,11 +299,7 @@ impl Members {
                 )
             }
         };
-        let answer = timeout(
-            limit,
-            connection.call_as_any_user(self.cluster.user(), call),
-        )
-        .await;
+        let answer = timeout(limit, connection.call_as(self.cluster.user(), call)).await;
         let is_broken = answer.as_ref().map_or(true, |it| {
             it.as_ref().is_err_and(|status| status.source().is_some())
         });

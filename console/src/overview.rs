@@ -3,9 +3,11 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use raftery_backup::client::is_denial;
 use raftery_behaviour::{FAST_SLOW_MIN, MemberId};
 use raftery_proto::insight::{MemberResponse, Peer};
 use serde::Serialize;
+use tonic::{Code, Status};
 
 use crate::cluster::{Finding, Level, Supervision};
 
@@ -22,6 +24,8 @@ pub(crate) struct Sightings {
     /// The answer with the highest commit index, however old it is.
     pub(crate) newest: Option<Rc<MemberResponse>>,
     pub(crate) since_commit: Duration,
+    /// Another cluster has taken the place of the one that the console started with.
+    pub(crate) is_replaced: bool,
     pub(crate) supervision: Supervision,
 }
 
@@ -32,7 +36,7 @@ pub(crate) struct Contact {
     /// The member that answered there last.
     pub(crate) id: Option<u64>,
     /// The error is `None` during the first attempt.
-    pub(crate) view: Result<Rc<MemberResponse>, Option<String>>,
+    pub(crate) view: Result<Rc<MemberResponse>, Option<Status>>,
 }
 
 /// The first page.
@@ -94,6 +98,10 @@ impl Sightings {
         let mut findings = self.supervision.findings.clone();
         findings.extend(members.iter().flat_map(|row| self.advise(row)));
         findings.extend(self.strangers(&peers));
+        findings.extend(self.is_replaced.then(|| {
+            let text = "The cluster that the console started with has ended. Another one answers now, as after a restore or a recovery.";
+            Finding::new(Level::Warning, "This is another cluster", text)
+        }));
         findings.extend(
             self.views()
                 .next()
@@ -116,6 +124,17 @@ impl Sightings {
             backup: self.supervision.backup.clone(),
             findings,
         }
+    }
+
+    /// Returns the words with which a member has refused the console's user.
+    pub(crate) fn refusal(&self) -> Option<String> {
+        let mut failures = self.contacts.iter().filter_map(Contact::failure);
+        Some(
+            failures
+                .find(|status| is_denial(status))?
+                .message()
+                .to_owned(),
+        )
     }
 
     fn views(&self) -> impl Iterator<Item = &MemberResponse> {
@@ -142,13 +161,20 @@ impl Sightings {
     fn writes(&self) -> Finding {
         let cannot = |text: &str| Finding::new(Level::Bad, "Clients cannot write", text);
         let Some(view) = self.confirmed() else {
-            return match self.views().next() {
-                None => Finding::new(
+            return match (self.views().next(), self.refusal()) {
+                (None, Some(refusal)) => Finding::new(
+                    Level::Warning,
+                    "The cluster refuses the login",
+                    format!(
+                        "Start the console again with valid credentials. Any figures below are the last ones that it saw. The cause: {refusal}."
+                    ),
+                ),
+                (None, None) => Finding::new(
                     Level::Bad,
                     "The cluster does not answer",
                     "The console reaches no member. Any figures below are the last ones that it saw.",
                 ),
-                Some(_) => cannot(
+                (Some(_), _) => cannot(
                     "No leader has a majority. If this lasts longer than an election, bring members back.",
                 ),
             };
@@ -223,34 +249,7 @@ impl Sightings {
             .and(peer.progress)
             .map(|progress| progress.is_active);
         let Some(own) = self.view(peer.id) else {
-            let mut contacts = self
-                .contacts
-                .iter()
-                .filter(|contact| contact.leads_to(peer));
-            let cause = contacts.find_map(|contact| contact.view.clone().err()?);
-            // A follower with a quorum hears its leader.
-            let leads = self.confirmed().is_some_and(|view| view.leader == peer.id);
-            let is_pinged = self
-                .views()
-                .flat_map(|view| &view.members)
-                .any(|it| it.id == peer.id && it.round_trip_micros.is_some());
-            return match (is_heard.unwrap_or(leads || is_pinged), cause) {
-                (true, None) => Finding::new(
-                    Level::Plain,
-                    "Not asked",
-                    "The console has not reached it yet.",
-                ),
-                (true, Some(cause)) => Finding::new(
-                    Level::Plain,
-                    "Out of reach",
-                    format!("The other members hear it, but the console does not: {cause}."),
-                ),
-                (false, cause) => Finding::new(
-                    Level::Bad,
-                    "Does not answer",
-                    cause.map(|it| it + ".").unwrap_or_default(),
-                ),
-            };
+            return self.state_without_answer(peer, is_heard);
         };
         let standing = peer.standing.clone().unwrap_or_default();
         let last = standing.last_verdict.unwrap_or_default();
@@ -288,24 +287,59 @@ impl Sightings {
         }
     }
 
+    fn state_without_answer(&self, peer: &Peer, is_heard: Option<bool>) -> Finding {
+        let contacts = self.contacts.iter();
+        let failure = contacts
+            .filter(|contact| contact.leads_to(peer))
+            .find_map(Contact::failure);
+        // A follower with a quorum hears its leader.
+        let leads = self.confirmed().is_some_and(|view| view.leader == peer.id);
+        let is_pinged = self
+            .views()
+            .flat_map(|view| &view.members)
+            .any(|it| it.id == peer.id && it.round_trip_micros.is_some());
+        let plain = |title: &str, text: &str| Finding::new(Level::Plain, title, text);
+        match (is_heard.unwrap_or(leads || is_pinged), failure) {
+            (_, Some(status)) if is_denial(status) => plain("Refuses the login", ""),
+            (_, Some(status)) if status.code() == Code::Unimplemented => plain(
+                "Older version",
+                "The console can ask only members of version 0.8.0 or later.",
+            ),
+            (true, None) => plain("Not asked", "The console has not reached it yet."),
+            (true, Some(status)) => plain(
+                "Out of reach",
+                &format!(
+                    "The other members hear it, but the console does not: {}.",
+                    status.message()
+                ),
+            ),
+            // A member announces its name at its first start.
+            (false, _) if peer.name.is_empty() => Finding::new(
+                Level::Warning,
+                "Not started",
+                "It was added to the cluster, and has not run yet.",
+            ),
+            (false, failure) => {
+                let cause = failure.map(|status| without_advice(status.message()));
+                Finding::new(Level::Bad, "Does not answer", cause.unwrap_or_default())
+            }
+        }
+    }
+
     fn advise(&self, row: &MemberRow) -> Vec<Finding> {
         let (name, state) = (&row.name, &row.state);
         let mut findings = Vec::new();
         if !state.text.is_empty() || state.level == Level::Bad {
-            let advice = match (state.level, self.supervision.has_operator) {
-                (Level::Bad, true) => {
-                    " The operator replaces it if another disk or machine would help."
-                }
-                (Level::Bad, false) => {
-                    " Check its process and its network. If it is gone for good, remove it with `etcdctl member remove` and add a new member."
-                }
-                (Level::Good | Level::Plain | Level::Warning, _) => "",
+            let remedy = if state.level == Level::Bad {
+                self.supervision.remedy
+            } else {
+                ""
             };
             let title = format!("{name}: {}", state.title.to_lowercase());
             findings.push(Finding::new(
                 state.level,
                 title,
-                (state.text.clone() + advice).trim(),
+                format!("{} {remedy}", state.text).trim(),
             ));
         }
         if let Some((free, all)) = row
@@ -330,22 +364,31 @@ impl Sightings {
         let strangers = (self.contacts.iter())
             .filter(|contact| !peers.iter().any(|peer| contact.leads_to(peer)));
         strangers.filter_map(|contact| {
-            let cause = contact.view.clone().err()??;
+            let cause = contact.failure()?.message();
             Some(Finding::new(
                 Level::Warning,
                 format!("Cannot use {}", contact.address),
-                cause + ".",
+                format!("{cause}."),
             ))
         })
     }
 }
 
 impl Contact {
+    fn failure(&self) -> Option<&Status> {
+        self.view.as_ref().err()?.as_ref()
+    }
+
     fn leads_to(&self, peer: &Peer) -> bool {
         self.id == Some(peer.id)
             || self.address == peer.name
             || peer.client_urls.contains(&self.address)
     }
+}
+
+/// The advice to check an address doesn't suit a member that nobody hears.
+fn without_advice(cause: &str) -> String {
+    format!("{}.", cause.split("; check ").next().unwrap_or(cause))
 }
 
 fn name(peer: &Peer) -> String {
@@ -371,7 +414,8 @@ fn advise_on_data(view: &MemberResponse) -> Vec<Finding> {
             "The data takes {:.0} % of the quota",
             100.0 * share(view.total_bytes)
         );
-        findings.push(Finding::new(Level::Warning, title, advice));
+        let text = format!("A write that doesn't fit into the rest is refused. {advice}");
+        findings.push(Finding::new(Level::Warning, title, text));
     }
     if let Some(export) = view
         .export

@@ -8,6 +8,24 @@ pub fn escape_key(key: &[u8]) -> String {
     escape(key, is_control)
 }
 
+/// Reverses [`escape_key`]. Any other backslash stands for itself.
+#[must_use]
+pub fn unescape_key(mut text: &[u8]) -> Vec<u8> {
+    let mut key = Vec::new();
+    while let [first, ..] = text {
+        let (byte, length) = match text {
+            [b'\\', b'\\', ..] => (b'\\', 2),
+            [b'\\', b'x', high, low, ..] => {
+                hex::decode([*high, *low]).map_or((*first, 1), |byte| (byte[0], 4))
+            }
+            _ => (*first, 1),
+        };
+        key.push(byte);
+        text = &text[length..];
+    }
+    key
+}
+
 /// Returns a value as text, and whether anything had to be escaped. Line breaks and tabs stay. A value that needs no
 /// escapes keeps its backslashes, so that JSON reads as it was written.
 pub(crate) fn escape_value(value: &[u8]) -> (String, bool) {
@@ -58,6 +76,13 @@ fn escape(bytes: &[u8], is_escaped: impl Fn(char) -> bool) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_key_can_be_typed_as_it_is_shown() {
+        let key = b"a\xff\\x41\n";
+        assert_eq!(unescape_key(escape_key(key).as_bytes()), key);
+        assert_eq!(unescape_key(br"\d\xzz\x4"), br"\d\xzz\x4");
+    }
 
     #[test]
     fn values_are_escaped_only_if_they_need_it() {

@@ -258,11 +258,14 @@ impl Timeline {
                 kind,
             };
             if let Some(before) = before {
-                events.extend(
-                    step.changes_since(before, name)
-                        .into_iter()
-                        .map(|(member, kind)| event(member, kind)),
-                );
+                // These happened before the window began.
+                let at_ms = step.at_ms.saturating_sub(step.window_ms).max(before.at_ms);
+                events.extend(step.changes_since(before, name).into_iter().map(
+                    |(member, kind)| Event {
+                        at_ms,
+                        ..event(member, kind)
+                    },
+                ));
             }
             for verdict in step
                 .verdicts

@@ -15,7 +15,7 @@ ELEMENT = "element-6066-11e4-a52e-4f735466cecf"
 TAB, ENTER = "\ue004", "\ue007"
 FLAGS = [
     "--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
-    "--disable-component-update", "--disable-sync", "--disable-dev-shm-usage", "--no-proxy-server",
+    "--disable-component-update", "--disable-sync", "--disable-dev-shm-usage", "--no-proxy-server", "--hide-scrollbars",
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
 ]  # fmt: skip
 
@@ -102,7 +102,7 @@ class Browser:
 
     def overflow(self):
         """Returns the pixels by which the page, or a table in it, is wider than its place."""
-        code = "return Math.max(...[...document.querySelectorAll('html, .scrolls')].map(it => it.scrollWidth - it.clientWidth))"
+        code = "return Math.max(0, ...[...document.querySelectorAll('html, .scrolls')].map(it => it.scrollWidth - it.clientWidth))"
         return self.script(code)
 
     def save(self, file):

@@ -135,7 +135,7 @@ def test_a_user_sees_only_its_prefix(machine, browser):
     console = cluster.console("--user=shop:pass")
     browser.open(f"{console}#data")
     browser.find(".tree a", "a")
-    assert [row.split("\t")[:2] for row in browser.text(".tree tbody tr").split("\n") if "\t" in row][0] == ["All keys", "1"]
+    assert next(row.split("\t")[:2] for row in browser.text(".tree tbody tr").split("\n") if "\t" in row) == ["All keys", "1"]
     assert not any(word in browser.text() for word in ["theirs", "other", "secret"])
     for question in ["usage", "history", "value"]:
         assert "permission denied" in ask(console, question, hex=b"other/secret".hex(), revision="0")["problem"]
@@ -144,6 +144,35 @@ def test_a_user_sees_only_its_prefix(machine, browser):
     assert browser.errors() == []
     usage = json.loads(machine.run("raftery", "usage", f"--endpoint={cluster.url}", "--user=root:pass", "--prefix=shop/", "-o", "json"))
     assert [(it["name"], it["keys"]) for it in usage["children"]] == [("theirs/", 1), ("mine/", 1)]
+
+
+def test_a_named_user_has_its_own_rights_and_not_those_of_the_certificate(machine, _browser):
+    for name, hosts in [("ca", None), ("member", "IP:127.0.0.1"), ("root", None)]:
+        machine.certify(name, f"/CN={name}", hosts)
+    url, peer = f"https://{machine.address()}", f"http://{machine.address()}"
+    flags = [f"--listen-client-urls={url}", f"--advertise-client-urls={url}", f"--listen-peer-urls={peer}"]
+    flags += [f"--initial-advertise-peer-urls={peer}", "--cert-file=member.crt", "--key-file=member.key"]
+    machine.start("node", "raftery-node", *flags, "--data-dir=node", "--trusted-ca-file=ca.crt", "--client-cert-auth", "--bcrypt-cost=4")
+    files = ["--cacert=ca.crt", "--cert=root.crt", "--key=root.key"]
+
+    def usage(*flags):
+        done = machine.attempt("raftery", "usage", f"--endpoint={url}", *files, "--prefix=", "-o", "json", *flags)
+        return done.stderr if done.returncode else sorted(it["name"] for it in json.loads(done.stdout)["children"])
+
+    for line in ["put mine/a 1", "put secret/b 1", "role add shop", "role grant-permission shop read mine/ --prefix", "user add shop:pass",
+                 "user grant-role shop shop", "user add root:pass", "user grant-role root root", "auth enable"]:  # fmt: skip
+        if line == "auth enable":
+            assert usage("--user=shop:pass") == ["mine/", "secret/"]
+        wait_for(line, lambda line=line: machine.attempt("etcdctl", f"--endpoints={url}", *files, *line.split()).returncode == 0)
+    assert usage() == ["mine/", "secret/"]
+    assert usage("--user=shop:pass") == ["mine/"]
+    assert "cannot log in" in usage("--user=shop:wrong")
+
+
+def test_endpoints_of_two_clusters_are_refused(machine, _browser):
+    urls = [Cluster(machine, 1, prefix=prefix).url for prefix in ["one", "two"]]
+    refused = machine.attempt("raftery", "usage", f"--endpoint={','.join(urls)}")
+    assert (refused.returncode, "different clusters" in refused.stderr) == (1, True), refused
 
 
 def test_a_watcher_that_does_not_read_is_named(machine, browser):

@@ -9,11 +9,11 @@ from machine import wait_for
 
 
 class Cluster:
-    def __init__(self, machine, size, *flags):
+    def __init__(self, machine, size, *flags, prefix="node"):
         self.machine, self.flags = machine, flags
-        self.urls = {f"node-{number}": f"http://{machine.address()}" for number in range(1, size + 1)}
+        self.urls = {f"{prefix}-{number}": f"http://{machine.address()}" for number in range(1, size + 1)}
         self.peers = {name: f"http://{machine.address()}" for name in self.urls}
-        self.url = self.urls["node-1"]
+        self.url = self.urls[f"{prefix}-1"]
         self.start()
 
     def start(self):

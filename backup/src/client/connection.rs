@@ -127,22 +127,41 @@ impl Connection {
         user: Option<&User>,
         call: impl AsyncFn(Authorized) -> Result<T, Status>,
     ) -> Result<T, Status> {
-        self.call_as_any_user(user, call).await.map_err(with_advice)
+        let answer = match (call(self.authorized()).await, user) {
+            (Err(status), Some(user)) if is_denial(&status) => {
+                self.token = user
+                    .log_in(self.channel.clone())
+                    .await
+                    .map_err(with_advice)?;
+                call(self.authorized()).await
+            }
+            (answer, _) => answer,
+        };
+        answer.map_err(with_advice)
     }
 
-    /// Like [`Connection::call`], but a denial doesn't advise the role root.
-    pub async fn call_as_any_user<T>(
+    /// Makes a call with the rights of `user`, also if the certificate has others. It logs in first, as etcdctl does.
+    pub async fn call_as<T>(
         &mut self,
         user: Option<&User>,
         call: impl AsyncFn(Authorized) -> Result<T, Status>,
     ) -> Result<T, Status> {
-        match (call(self.authorized()).await, user) {
-            (Err(status), Some(user)) if is_denial(&status) => {
-                self.token = user.log_in(self.channel.clone()).await?;
-                call(self.authorized()).await
+        let Some(user) = user else {
+            return call(self.authorized()).await;
+        };
+        if self.token.is_set() {
+            match call(self.authorized()).await {
+                Err(status) if is_denial(&status) => {}
+                answer => return answer,
             }
-            (answer, _) => answer,
         }
+        self.token = match user.log_in(self.channel.clone()).await {
+            Err(status) if status.message().contains("authentication is not enabled") => {
+                Token::default()
+            }
+            token => token?,
+        };
+        call(self.authorized()).await
     }
 
     /// Returns true if the member serves clients. It answers this call only then, but needs no login for it.

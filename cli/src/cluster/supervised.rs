@@ -21,6 +21,8 @@ use super::{backup, pods};
 use crate::args::{NodeArgs, SubjectArgs};
 
 const STATUS_TIMEOUT: Duration = Duration::from_secs(20);
+const REMEDY: &str =
+    "With a quorum, the operator replaces it if another disk or machine would help.";
 const BACKUP_CURRENT: &str = "BackupCurrent";
 
 pub(crate) struct SupervisedCluster {
@@ -123,6 +125,7 @@ impl SupervisedCluster {
         self.resource.replace(cluster.into());
         Ok(Supervision {
             has_operator: true,
+            remedy: REMEDY,
             findings,
             backup: Some(backup),
         })
@@ -173,6 +176,7 @@ impl Cluster for SupervisedCluster {
     fn supervise(&self) -> LocalBoxFuture<'_, Supervision> {
         let failed = |error: anyhow::Error| Supervision {
             has_operator: true,
+            remedy: REMEDY,
             findings: vec![Finding::new(
                 Level::Warning,
                 "Cannot read the RaftCluster",

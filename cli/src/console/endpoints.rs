@@ -12,6 +12,8 @@ use serde::Deserialize;
 use crate::args::NodeArgs;
 use crate::{http, target};
 
+const REMEDY: &str = "Check its process and its network. If it is gone for good, replace it with `etcdctl member remove` and \
+                      `member add`. That needs a majority; without one, see \"Recover from a lost majority\" in the manual.";
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 /// The default interval of a backup is far shorter.
 const LAG_SECONDS_MAX: f64 = 300.0;
@@ -22,6 +24,8 @@ pub(crate) struct EndpointCluster {
     files: NodeArgs,
     user: Option<User>,
     backup: Option<http::Endpoint>,
+    /// Without the state of `backup`.
+    pub(crate) supervision: Supervision,
 }
 
 /// The parts of a backup's `/status` that the console shows.
@@ -59,6 +63,10 @@ impl EndpointCluster {
             files,
             user,
             backup,
+            supervision: Supervision {
+                remedy: REMEDY,
+                ..Supervision::default()
+            },
         })
     }
 }
@@ -96,7 +104,7 @@ impl Cluster for EndpointCluster {
     fn supervise(&self) -> LocalBoxFuture<'_, Supervision> {
         Box::pin(async {
             let Some(endpoint) = &self.backup else {
-                return Supervision::default();
+                return self.supervision.clone();
             };
             let backup = read_backup(endpoint).await.unwrap_or_else(|error| {
                 let text = format!(
@@ -107,7 +115,7 @@ impl Cluster for EndpointCluster {
             });
             Supervision {
                 backup: Some(backup),
-                ..Supervision::default()
+                ..self.supervision.clone()
             }
         })
     }

@@ -33,6 +33,7 @@ pub(super) struct Member {
     delay_file: PathBuf,
     log_file: PathBuf,
     process: Option<Child>,
+    has_fault: bool,
 }
 
 /// Looks beside this program, and then on the PATH.
@@ -103,6 +104,7 @@ impl Member {
                 delay_file,
                 log_file,
                 process: None,
+                has_fault: false,
             }
         };
         Ok((0..MEMBERS).map(member).collect())
@@ -123,12 +125,18 @@ impl Member {
             Fault::Frozen => kill_process(Pid::from_child(process), Signal::STOP)?,
             Fault::Killed => self.kill(),
         }
+        self.has_fault = true;
         Ok(())
+    }
+
+    pub(super) fn is_harmed(&self) -> bool {
+        self.has_fault || self.process.is_none()
     }
 
     /// Ends all faults. Starts the process unless it runs.
     pub(super) fn heal(&mut self) -> Result<()> {
         fs::write(&self.delay_file, "0")?;
+        self.has_fault = false;
         if let Some(process) = &self.process {
             return Ok(kill_process(Pid::from_child(process), Signal::CONT)?);
         }

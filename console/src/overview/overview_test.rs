@@ -4,6 +4,14 @@ use super::*;
 
 /// Three healthy members, of which the first leads. `change` edits the view of each, or makes it silent.
 fn overview(since_commit_s: u64, change: impl Fn(&mut MemberResponse) -> bool) -> Overview {
+    overview_with(&Status::unavailable("refused"), since_commit_s, change)
+}
+
+fn overview_with(
+    failure: &Status,
+    since_commit_s: u64,
+    change: impl Fn(&mut MemberResponse) -> bool,
+) -> Overview {
     let contact = |id: u64| {
         let peer = |peer: u64| Peer {
             id: peer,
@@ -28,7 +36,7 @@ fn overview(since_commit_s: u64, change: impl Fn(&mut MemberResponse) -> bool) -
         let view = Rc::new(view);
         let result = answers
             .then(|| Rc::clone(&view))
-            .ok_or(Some("refused".to_owned()));
+            .ok_or(Some(failure.clone()));
         (
             view,
             Contact {
@@ -87,11 +95,7 @@ fn a_member_that_only_the_console_misses_is_not_blamed() {
         "Clients can write",
         ["Healthy", "Healthy", "Does not answer"],
     );
-    assert!(
-        dead.findings[0]
-            .text
-            .starts_with("refused. Check its process")
-    );
+    assert!(dead.findings[0].text.starts_with("refused."));
 }
 
 #[test]
@@ -124,5 +128,34 @@ fn each_reason_against_writes_is_named() {
         "Clients cannot write: The alarm NOSPACE",
         ["Healthy"; 3],
     );
-    assert!(full.findings[0].text.starts_with("A compaction frees"));
+    assert!(full.findings[0].text.contains("A compaction frees"));
+}
+
+#[test]
+fn a_refused_login_an_older_member_and_a_new_one_are_not_taken_for_dead() {
+    let refused = overview_with(&Status::unauthenticated("cannot log in"), 1, |_| false);
+    assert_says(
+        &refused,
+        "The cluster refuses the login",
+        ["Refuses the login"; 3],
+    );
+    assert_eq!(refused.findings, []);
+    let older = overview_with(&Status::unimplemented(""), 1, |view| view.id != 3);
+    assert_says(
+        &older,
+        "Clients can write",
+        ["Healthy", "Healthy", "Older version"],
+    );
+    let added = overview(1, |view| {
+        view.members[2] = Peer {
+            id: 3,
+            ..Peer::default()
+        };
+        view.id != 3
+    });
+    assert_says(
+        &added,
+        "Clients can write",
+        ["Not started", "Healthy", "Healthy"],
+    );
 }

@@ -45,6 +45,13 @@ async fn declared_users_get_only_their_prefixes() -> Outcome {
     works(&as_app, &as_web(PASSWORDS[0], "get /web/a")).await?;
     refused(&as_app, &as_web(PASSWORDS[0], "get /app/a"), DENIED).await?;
 
+    works(&root, "put /web/b c").await?;
+    let all = plugin(&demo, &["usage", "demo"]).await?;
+    assert!(all.contains("/app/") && all.contains("/web/"), "{all}");
+    let login = format!("--user=web:{}", PASSWORDS[0]);
+    let own = plugin(&demo, &["usage", "demo", &login]).await?;
+    assert!(!own.contains("/app/") && own.contains("/web/b"), "{own}");
+
     set_password(&demo, PASSWORDS[1]).await?;
     wake_operator(&demo).await?;
     works(&as_app, &as_web(PASSWORDS[1], "get /web/a")).await?;
