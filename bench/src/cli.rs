@@ -42,6 +42,8 @@ Example:
     Steady(SteadyArgs),
     /// Measure the CPU time of puts and gets without authentication, with a certificate and with a token
     LoginCost(LoginCostArgs),
+    /// Compare the CPU time of puts and gets with another build, whose cluster runs at the same time
+    BuildCost(BuildCostArgs),
     /// Measure the recovery point and the memory of a backup into a directory, and its cost in throughput
     #[command(after_help = "\
 The load runs with --keys and with ten times as many. Values are random, so compression saves
@@ -199,6 +201,21 @@ pub(crate) struct LoginCostArgs {
     pub(crate) seconds: Duration,
     /// Number of rounds; each case starts a new cluster of three in each
     #[arg(long, value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=100))]
+    pub(crate) rounds: u32,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct BuildCostArgs {
+    #[command(flatten)]
+    pub(crate) paths: ProgramPaths,
+    /// Path of the other raftery-node, such as a release
+    #[arg(long, value_name = "PATH")]
+    pub(crate) baseline: PathBuf,
+    /// Measured time of each workload in each round, in seconds
+    #[arg(long, default_value = "3", value_parser = parse_seconds)]
+    pub(crate) seconds: Duration,
+    /// Number of rounds; each starts two new clusters of three
+    #[arg(long, value_name = "N", default_value_t = 12, value_parser = clap::value_parser!(u32).range(1..=100))]
     pub(crate) rounds: u32,
 }
 

@@ -6,6 +6,7 @@
 //! compete with the measured servers for the cores.
 
 mod backup;
+mod build_cost;
 mod certificates;
 mod cli;
 mod cluster;
@@ -47,6 +48,7 @@ pub async fn run(cli: Cli) -> Result<ExitCode> {
         Command::Load(args) => run_load(args).await,
         Command::Steady(args) => steady::steady(args).await,
         Command::LoginCost(args) => login_cost::login_cost(args).await,
+        Command::BuildCost(args) => build_cost::build_cost(args).await,
         Command::Backup(args) => backup::backup(args).await,
         Command::FillLedger { data_dirs } => fill_ledger::fill_ledger(&data_dirs),
         Command::Faults(args) => faults::faults(args).await,

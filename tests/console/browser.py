@@ -32,7 +32,8 @@ def post(url, message, method="POST"):
 @contextlib.contextmanager
 def started(machine):
     address = machine.address()
-    machine.start("chromedriver", "chromedriver", f"--port={address.split(':')[1]}", variables={"TMPDIR": str(machine.work)})
+    # Chromium puts a socket there, whose path must be short.
+    machine.start("chromedriver", "chromedriver", f"--port={address.split(':')[1]}", variables={"TMPDIR": "."})
     wait_for("chromedriver", lambda: post(f"http://{address}/status", None, "GET")["value"]["ready"])
     flags = [*FLAGS, f"--user-data-dir={machine.work}/chromium", *(["--no-sandbox"] if os.geteuid() == 0 else [])]
     wishes = {"goog:chromeOptions": {"binary": shutil.which("chromium"), "args": flags}, "goog:loggingPrefs": {"browser": "ALL"}}

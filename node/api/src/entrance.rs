@@ -262,11 +262,9 @@ impl Entrance {
         }
         let mut client = port.clients.with(login);
         if method.right == Right::Content && port.check_can_serve(method).is_ok() {
-            client = match small_call::start(&port.services.kv, client, &mut request) {
-                Ok((call, bytes)) => {
-                    account.count_received(bytes);
-                    return Ok(call);
-                }
+            let count = |bytes| account.count_received(bytes);
+            client = match small_call::start(&port.services.kv, client, &mut request, count) {
+                Ok(call) => return Ok(call),
                 Err(client) => client,
             };
         }
@@ -356,8 +354,8 @@ impl ClientPort {
             _ => None,
         };
         let mut request = Request::from_parts(head, Body::from(message.frame));
-        let Ok(answer) = match small_call::start(&self.services.kv, client, &mut request) {
-            Ok((call, _)) => call.await,
+        let Ok(answer) = match small_call::start(&self.services.kv, client, &mut request, drop) {
+            Ok(call) => call.await,
             Err(client) => Ok(self.services.call(method, client, request).await),
         };
         drop(message.memory);

@@ -160,7 +160,8 @@ impl ConnectionMeters {
             return payer(Arc::new(Account::new(name())));
         }
         let mut last = self.last.lock().expect("no holder of the lock panics");
-        last.take_if(|last| *last.account.name.user != *user);
+        // `!=` calls memcmp, which is slow for the dangling pointer of an empty string.
+        last.take_if(|last| last.account.name.user.bytes().ne(user.bytes()));
         let open = || payer(self.meters.handle.accounts().open(name()));
         Arc::clone(last.get_or_insert_with(open))
     }

@@ -26,13 +26,14 @@ use crate::server::messages::HEAD_BYTES;
 /// The future of a call's response.
 pub(crate) type Call = BoxFuture<Response<Body>, Infallible>;
 
-/// Starts a call of Range, Put or Txn, and returns it with the bytes of its request. Returns the client for other methods and for incomplete or compressed
+/// Starts a call of Range, Put or Txn. Returns the client for other methods and for incomplete or compressed
 /// requests, whose content is unchanged then.
 pub(crate) fn start(
     kv: &Arc<KvService>,
     client: Client,
     request: &mut Request<Body>,
-) -> Result<(Call, usize), Client> {
+    count_bytes: impl FnOnce(usize),
+) -> Result<Call, Client> {
     type Start = fn(Arc<KvService>, Client, Bytes) -> Call;
     let start: Start = match request.uri().path() {
         "/etcdserverpb.KV/Range" => {
@@ -48,8 +49,8 @@ pub(crate) fn start(
     };
     match take_message(request) {
         Some(data) => {
-            let bytes = HEAD_BYTES + data.len();
-            Ok((start(Arc::clone(kv), client, data), bytes))
+            count_bytes(HEAD_BYTES + data.len());
+            Ok(start(Arc::clone(kv), client, data))
         }
         None => Err(client),
     }

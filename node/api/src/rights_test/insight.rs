@@ -48,12 +48,14 @@ async fn sizes_and_locks_count_only_readable_keys() {
 #[tokio::test]
 async fn calls_are_counted_by_code_and_by_user() {
     let users = Users::start().await;
-    users.alice.must("KV/Put", put("a/key", 0)).await;
-    users.alice.must("KV/Range", range("a/key", "")).await;
-    assert_eq!(
-        users.bob.error("KV/Range", range("a/key", "")).await,
-        DENIED
-    );
+    // A call counts as cancelled unless its client waits for the status.
+    for mut answers in [
+        users.alice.open("KV/Put", put("a/key", 0)).await,
+        users.alice.open("KV/Range", range("a/key", "")).await,
+        users.bob.open("KV/Range", range("a/key", "")).await,
+    ] {
+        answers.end().await;
+    }
     drop(users.bob.open("Watch/Watch", watch("b/", "b0")).await);
 
     let page = users.member.handle.metrics().encode();

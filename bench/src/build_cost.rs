@@ -1,0 +1,99 @@
+//! `build-cost`: the CPU time of puts and gets, compared with another build.
+//!
+//! The speed of a shared machine changes from second to second by more than most changes of the code cost. So both
+//! clusters take their load at the same time.
+
+use std::path::Path;
+use std::process::ExitCode;
+use std::rc::Rc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::cli::BuildCostArgs;
+use crate::cluster::{Cluster, ClusterSettings, System};
+use crate::figures::Spread;
+use crate::keys::Keys;
+use crate::load::{LoadGenerator, RunSettings};
+use crate::programs::Programs;
+use crate::progress::Progress;
+use crate::workload::Workload;
+
+const WORKLOADS: [Workload; 2] = [Workload::Put, Workload::Get];
+const KEY_COUNT: usize = 10_000;
+const VALUE_BYTES: usize = 256;
+const CONNECTIONS: usize = 15;
+const WARM_UP: Duration = Duration::from_millis(500);
+
+struct Loaded {
+    cluster: Cluster,
+    load: LoadGenerator,
+}
+
+/// Measures two new clusters in each round, and prints the medians.
+pub(crate) async fn build_cost(args: BuildCostArgs) -> Result<ExitCode> {
+    let progress = Progress::start();
+    let programs = Programs::new(args.paths)?;
+    let (program, directory) = (programs.of(System::Raftery)?, programs.directory());
+    let mut changes = WORKLOADS.map(|_| Vec::new());
+    for round in 1..=args.rounds {
+        let (own, baseline) = tokio::try_join!(
+            Loaded::start(&program, directory),
+            Loaded::start(&args.baseline, directory)
+        )?;
+        for (changes, workload) in changes.iter_mut().zip(WORKLOADS) {
+            let (own, baseline) = tokio::try_join!(
+                own.micros(workload, args.seconds),
+                baseline.micros(workload, args.seconds)
+            )?;
+            progress.print(&format!(
+                "round {round}, {workload}: {own:.1} µs, baseline {baseline:.1} µs"
+            ));
+            changes.push(100.0 * (own / baseline - 1.0));
+        }
+    }
+    println!(
+        "CPU time of all members for each request, compared with the baseline; median (range):"
+    );
+    for (changes, workload) in changes.iter().zip(WORKLOADS) {
+        let Spread { min, median, max } = Spread::of(changes).context("no round has run")?;
+        println!("{workload}: {median:+.1} % ({min:+.1} to {max:+.1})");
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+impl Loaded {
+    async fn start(program: &Path, parent: &Path) -> Result<Self> {
+        let settings = ClusterSettings {
+            system: System::Raftery,
+            program,
+            members: 3,
+            parent,
+            arguments: &[],
+            slowfs: None,
+            certificates: None,
+        };
+        let cluster = Cluster::start(settings).await?;
+        let keys = Rc::new(Keys::new(KEY_COUNT, VALUE_BYTES));
+        let load = LoadGenerator::connect(&cluster.endpoints(), None, CONNECTIONS, keys).await?;
+        load.fill().await?;
+        Ok(Self { cluster, load })
+    }
+
+    /// Returns the microseconds of CPU time for one request.
+    async fn micros(&self, workload: Workload, measured: Duration) -> Result<f64> {
+        let plan = RunSettings {
+            workload,
+            callers: workload.default_callers(),
+            warm_up: WARM_UP,
+            measured,
+        };
+        let outcome = self.load.run(plan, &self.cluster.process_ids()).await?;
+        ensure!(
+            outcome.errors == 0,
+            "{workload}: {}",
+            outcome.problems().join("; ")
+        );
+        Ok(outcome.server_cpu_micros_per_operation())
+    }
+}
