@@ -29,7 +29,7 @@ def wait_for(what, attempt, seconds=120):
 
 class Machine:
     def __init__(self):
-        self.work = Path(tempfile.mkdtemp(prefix="raftery-monitoring-"))
+        self.work = Path(tempfile.mkdtemp(prefix="raftery-test-"))
         # No proxy, kubeconfig or setting of etcd reaches the programs.
         self.environment = {"PATH": os.environ["PATH"], "HOME": str(self.work)}
         self.processes = {}

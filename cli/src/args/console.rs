@@ -55,7 +55,7 @@ Examples:
 pub(crate) struct UsageArgs {
     #[command(flatten)]
     pub(crate) subject: SubjectArgs,
-    /// Count only the keys that begin with this text [default: the longest path that all keys share].
+    /// Count only the keys that begin with this text, in which `\xNN` is any byte [default: the longest path that all keys share].
     #[arg(long, allow_hyphen_values = true)]
     pub(crate) prefix: Option<OsString>,
     /// Output format.
@@ -68,6 +68,10 @@ pub(crate) struct UsageArgs {
 /// Type `slow`, `freeze` or `kill` to harm the leader, and watch it be penalised and lose leadership. Ctrl-C ends the
 /// members and deletes their data.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  raftery playground
+  raftery playground --no-load --port 8080    an empty cluster for your own clients")]
 pub(crate) struct PlaygroundArgs {
     /// Port of 127.0.0.1 for the console [default: any free one].
     #[arg(long, default_value_t = 0, hide_default_value = true)]
