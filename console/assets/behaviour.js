@@ -13,6 +13,8 @@ const SPANS = [
 ];
 /** A round trip stands out if it takes so many times as long as the median one, and at least so long. */
 const [SLOW_RATIO, SLOW_MICROS] = [3, 5_000];
+/** An ordinary election leaves a shorter gap between two windows. */
+const OUTAGE_MS = 5_000;
 
 /** @type {Record<string, (details: Evidence["details"]) => string>} */
 const EXPLANATIONS = {
@@ -184,8 +186,9 @@ function sentence(event) {
   if (event.kind === "verdict")
     return `${words(event.reason)}${event.windows > 1 ? `, ${counted(event.windows, "window")}` : ""}`;
   if (event.kind !== "leader") return event.kind === "joined" ? "joins the cluster" : "leaves the cluster";
-  if (event.previous === event.name) return `is elected again, in term ${event.term}`;
-  return `${event.isHandedOver ? "takes over from" : "is elected in place of"} ${event.previous}, in term ${event.term}`;
+  const gap = event.gapMs >= OUTAGE_MS ? `, after about ${duration(1000 * event.gapMs)} without a leader` : "";
+  if (event.previous === event.name) return `is elected again, in term ${event.term}${gap}`;
+  return `${event.isHandedOver ? "takes over from" : "is elected in place of"} ${event.previous}, in term ${event.term}${gap}`;
 }
 
 /**

@@ -58,7 +58,7 @@ interface Streak {
 
 type LedgerEvent = { member: string; name: string; atMs: number; index: number } & (
   | Streak
-  | { kind: "leader"; previous: string; term: number; isHandedOver: boolean }
+  | { kind: "leader"; previous: string; term: number; isHandedOver: boolean; gapMs: number }
   | { kind: "joined" | "left" }
 );
 

@@ -23,6 +23,8 @@ pub trait Cluster {
 pub struct Supervision {
     /// An operator replaces members that fail. Its view is of use even if no member answers.
     pub has_operator: bool,
+    /// The operator's last word is that clients can write.
+    pub is_writable: bool,
     /// What to do about a member that doesn't answer.
     pub remedy: &'static str,
     /// Its problems and advice.

@@ -8,7 +8,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
+use futures::StreamExt;
 use futures::future::join_all;
+use futures::stream::FuturesUnordered;
 use raftery_backup::client::{Authorized, Connection, describe, is_denial};
 use raftery_behaviour::MemberId;
 use raftery_proto::insight::insight_client::InsightClient;
@@ -22,6 +24,7 @@ use crate::overview::{Contact, Sightings};
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// A port-forward and a login take longer than a call.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
+const STRAGGLERS_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_PERIOD: Duration = Duration::from_millis(500);
 const SUPERVISION_PERIOD: Duration = Duration::from_secs(5);
 /// A password that a member has refused is sent again only after this time.
@@ -68,7 +71,7 @@ impl Members {
             names: RefCell::default(),
         };
         let links = members.renew_links();
-        let answers = join_all(links.iter().map(|link| members.poll(link))).await;
+        let answers = members.poll_first(&links).await;
         let failures = Vec::from_iter(answers.iter().filter_map(|answer| answer.as_ref().err()));
         let is_lasting = |status: &&Status| status.code() != Code::Unavailable;
         let has_operator = members.supervision.borrow().has_operator;
@@ -87,6 +90,24 @@ impl Members {
             bail!("{}", messages.join("\n"));
         }
         Ok(Rc::new(members))
+    }
+
+    /// Once one member has answered, those that hang get only a short time.
+    async fn poll_first(&self, links: &[Rc<Link>]) -> Vec<Result<(), Status>> {
+        let mut polls = FuturesUnordered::from_iter(links.iter().map(|link| self.poll(link)));
+        let mut answers = Vec::new();
+        while !answers.iter().any(Result::is_ok)
+            && let Some(answer) = polls.next().await
+        {
+            answers.push(answer);
+        }
+        answers.extend(
+            polls
+                .take_until(sleep(STRAGGLERS_TIMEOUT))
+                .collect::<Vec<_>>()
+                .await,
+        );
+        answers
     }
 
     /// Asks each member again and again. One that hangs delays no other.
@@ -285,7 +306,11 @@ impl Members {
             link.contact.borrow().address.clone(),
             link.connection.borrow().clone(),
         );
-        let unavailable = |cause: &str| Status::unavailable(format!("{address}: {cause}"));
+        // A kubelet's message for a pod that is being deleted fills several lines.
+        let unavailable = |cause: &str| match cause.contains("error forwarding port") {
+            true => Status::unavailable(format!("{address}: its pod refuses the connection")),
+            false => Status::unavailable(format!("{address}: {cause}")),
+        };
         let silent =
             |limit: Duration| unavailable(&format!("no answer within {} s", limit.as_secs()));
         let (mut connection, limit) = match known {

@@ -95,7 +95,8 @@ impl Sightings {
         let mut peers = Vec::from_iter(reference.iter().flat_map(|view| &view.members));
         peers.sort_by_key(|peer| (peer.name.len(), &peer.name, peer.id));
         let members = Vec::from_iter(peers.iter().map(|peer| self.row(peer, &peers)));
-        let mut findings = self.supervision.findings.clone();
+        let writes = self.writes();
+        let mut findings = self.operators_findings(&writes);
         findings.extend(members.iter().flat_map(|row| self.advise(row)));
         findings.extend(self.strangers(&peers));
         findings.extend(self.is_replaced.then(|| {
@@ -112,7 +113,7 @@ impl Sightings {
         findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
         Overview {
             title: self.title.clone(),
-            writes: self.writes(),
+            writes,
             members,
             storage: reference.map(|view| Storage {
                 total_bytes: view.total_bytes,
@@ -124,6 +125,22 @@ impl Sightings {
             backup: self.supervision.backup.clone(),
             findings,
         }
+    }
+
+    /// The operator's status is some seconds old. Advice that assumes a quorum, such as a replacement, is unsafe without one.
+    fn operators_findings(&self, writes: &Finding) -> Vec<Finding> {
+        if self.supervision.is_writable
+            && writes.level == Level::Bad
+            && self.views().next().is_some()
+        {
+            let text = "Its status still says that clients can write. If that stays so, check that it runs.";
+            return vec![Finding::new(
+                Level::Plain,
+                "The operator has not noticed yet",
+                text,
+            )];
+        }
+        self.supervision.findings.clone()
     }
 
     /// Returns the words with which a member has refused the console's user.
@@ -227,7 +244,17 @@ impl Sightings {
                 (false, true) => "Learner",
                 (false, false) => "Follower",
             },
-            state: self.state(peer),
+            state: match self.state(peer) {
+                // The operator adds a learner before its pod runs, and reports it if that takes too long.
+                state
+                    if peer.is_learner
+                        && self.supervision.has_operator
+                        && state.level >= Level::Warning =>
+                {
+                    Finding::new(Level::Plain, "Joining", "")
+                }
+                state => state,
+            },
             score: standing.map(|standing| standing.slow),
             fast_score: standing.map(|standing| standing.fast),
             verdict: verdict.map(|verdict| (verdict.points, verdict.reason.clone())),
@@ -257,7 +284,7 @@ impl Sightings {
             Finding::new(
                 Level::Bad,
                 "Cut off",
-                "It answers the console, but not the leader.",
+                "The leader does not hear it, although it has answered the console in the last seconds.",
             )
         } else if self.confirmed().is_none() {
             Finding::new(Level::Warning, "No quorum", "")
@@ -362,7 +389,9 @@ impl Sightings {
     /// Reports the addresses that fail, and belong to no member.
     fn strangers(&self, peers: &[&Peer]) -> impl Iterator<Item = Finding> {
         let strangers = (self.contacts.iter())
-            .filter(|contact| !peers.iter().any(|peer| contact.leads_to(peer)));
+            .filter(|contact| !peers.iter().any(|peer| contact.leads_to(peer)))
+            // An operator lists pods before they join and after they leave.
+            .filter(|_| !self.supervision.has_operator || peers.is_empty());
         strangers.filter_map(|contact| {
             let cause = contact.failure()?.message();
             Some(Finding::new(

@@ -102,6 +102,8 @@ enum Kind {
         previous: String,
         term: u64,
         is_handed_over: bool,
+        /// The time between the windows of the two terms.
+        gap_ms: u64,
     },
     Joined,
     Left,
@@ -313,6 +315,7 @@ impl Step {
                     .verdicts
                     .iter()
                     .any(|verdict| verdict.reason == "took_over"),
+                gap_ms: self.at_ms.saturating_sub(before.at_ms + self.window_ms),
             };
             changes.push((self.leader, kind));
         }

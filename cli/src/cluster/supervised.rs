@@ -73,11 +73,14 @@ impl SupervisedCluster {
             Finding::new(level, title, self.screen.adapt_commands(text))
         };
         let conditions = cluster.status.conditions.iter();
+        // Beside a bad condition, the others mostly repeat its cause.
+        let has_bad = conditions.clone().any(|it| level(it) == Level::Bad);
         let unusual = conditions.filter(|it| !it.is_normal() && it.kind != BACKUP_CURRENT);
+        let unusual = unusual.filter(|it| !has_bad || level(it) == Level::Bad);
         let mut findings = Vec::from_iter(unusual.map(|it| {
             finding(
                 level(it),
-                format!("{}: {}", it.kind, it.reason),
+                format!("The operator reports {}: {}", it.kind, it.reason),
                 &it.message,
             )
         }));
@@ -94,7 +97,7 @@ impl SupervisedCluster {
                 0,
                 finding(
                     worst.unwrap_or(Level::Warning),
-                    "Next step".to_owned(),
+                    "The operator's advice".to_owned(),
                     &advice,
                 ),
             );
@@ -122,9 +125,11 @@ impl SupervisedCluster {
                 "Set `spec.backup` to restore the cluster to any second.",
             ),
         };
+        let is_writable = cluster.condition("Writable", "True").is_some();
         self.resource.replace(cluster.into());
         Ok(Supervision {
             has_operator: true,
+            is_writable,
             remedy: REMEDY,
             findings,
             backup: Some(backup),
@@ -176,6 +181,7 @@ impl Cluster for SupervisedCluster {
     fn supervise(&self) -> LocalBoxFuture<'_, Supervision> {
         let failed = |error: anyhow::Error| Supervision {
             has_operator: true,
+            is_writable: false,
             remedy: REMEDY,
             findings: vec![Finding::new(
                 Level::Warning,

@@ -4,14 +4,14 @@ use super::*;
 
 /// Three healthy members, of which the first leads. `change` edits the view of each, or makes it silent.
 fn overview(since_commit_s: u64, change: impl Fn(&mut MemberResponse) -> bool) -> Overview {
-    overview_with(&Status::unavailable("refused"), since_commit_s, change)
+    sightings(&Status::unavailable("refused"), since_commit_s, change).overview()
 }
 
-fn overview_with(
+fn sightings(
     failure: &Status,
     since_commit_s: u64,
     change: impl Fn(&mut MemberResponse) -> bool,
-) -> Overview {
+) -> Sightings {
     let contact = |id: u64| {
         let peer = |peer: u64| Peer {
             id: peer,
@@ -46,13 +46,12 @@ fn overview_with(
             },
         )
     };
-    let sightings = Sightings {
+    Sightings {
         contacts: [1, 2, 3].map(|id| contact(id).1).into(),
         newest: Some(contact(1).0),
         since_commit: Duration::from_secs(since_commit_s),
         ..Sightings::default()
-    };
-    sightings.overview()
+    }
 }
 
 #[track_caller]
@@ -133,14 +132,14 @@ fn each_reason_against_writes_is_named() {
 
 #[test]
 fn a_refused_login_an_older_member_and_a_new_one_are_not_taken_for_dead() {
-    let refused = overview_with(&Status::unauthenticated("cannot log in"), 1, |_| false);
+    let refused = sightings(&Status::unauthenticated("cannot log in"), 1, |_| false).overview();
     assert_says(
         &refused,
         "The cluster refuses the login",
         ["Refuses the login"; 3],
     );
     assert_eq!(refused.findings, []);
-    let older = overview_with(&Status::unimplemented(""), 1, |view| view.id != 3);
+    let older = sightings(&Status::unimplemented(""), 1, |view| view.id != 3).overview();
     assert_says(
         &older,
         "Clients can write",
@@ -157,5 +156,31 @@ fn a_refused_login_an_older_member_and_a_new_one_are_not_taken_for_dead() {
         &added,
         "Clients can write",
         ["Not started", "Healthy", "Healthy"],
+    );
+}
+
+#[test]
+fn an_operators_learner_is_joining_and_its_advice_needs_the_quorum_that_it_assumes() {
+    let operated = |has_quorum| {
+        let mut seen = sightings(&Status::unavailable("refused"), 1, |view| {
+            view.has_quorum = has_quorum;
+            (view.members[2].is_learner, view.members[2].progress) = (true, None);
+            view.id != 3
+        });
+        (seen.supervision.has_operator, seen.supervision.is_writable) = (true, true);
+        seen.supervision.findings = vec![Finding::new(Level::Warning, "Replace m2", "")];
+        seen.overview()
+    };
+    let titles =
+        |overview: Overview| Vec::from_iter(overview.findings.into_iter().map(|it| it.title));
+    assert_says(
+        &operated(true),
+        "Clients can write",
+        ["Healthy", "Healthy", "Joining"],
+    );
+    assert_eq!(titles(operated(true)), ["Replace m2"]);
+    assert_eq!(
+        titles(operated(false)),
+        ["The operator has not noticed yet"]
     );
 }
