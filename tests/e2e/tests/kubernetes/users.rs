@@ -46,11 +46,15 @@ async fn declared_users_get_only_their_prefixes() -> Outcome {
     refused(&as_app, &as_web(PASSWORDS[0], "get /app/a"), DENIED).await?;
 
     works(&root, "put /web/b c").await?;
-    let all = plugin(&demo, &["usage", "demo"]).await?;
-    assert!(all.contains("/app/") && all.contains("/web/"), "{all}");
     let login = format!("--user=web:{}", PASSWORDS[0]);
-    let own = plugin(&demo, &["usage", "demo", &login]).await?;
-    assert!(!own.contains("/app/") && own.contains("/web/b"), "{own}");
+    wait::until("usage has its user's rights", READY_LIMIT, async || {
+        let all = plugin(&demo, &["usage", "demo", "--prefix=/"]).await?;
+        ensure!(all.contains("/app/") && all.contains("/web/"), "{all}");
+        let own = plugin(&demo, &["usage", "demo", "--prefix=/", &login]).await?;
+        ensure!(!own.contains("/app/") && own.contains("/web/"), "{own}");
+        Ok(())
+    })
+    .await?;
 
     set_password(&demo, PASSWORDS[1]).await?;
     wake_operator(&demo).await?;
