@@ -25,7 +25,7 @@ pub struct Supervision {
     pub has_operator: bool,
     /// The operator's last word is that clients can write.
     pub is_writable: bool,
-    /// What to do about a member that doesn't answer.
+    /// The advice for a member that doesn't answer.
     pub remedy: &'static str,
     /// Its problems and advice.
     pub findings: Vec<Finding>,

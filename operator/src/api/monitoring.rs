@@ -27,7 +27,7 @@ pub(crate) struct MonitoringSpec {
     pub(crate) client_secret_ref: Option<SecretRef>,
 }
 
-/// What the operator's flags say about monitoring.
+/// The defaults for monitoring, from the operator's flags.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct MonitoringDefaults {
     /// Write a PodMonitor for each RaftCluster, unless its spec.monitoring.enabled is false.
