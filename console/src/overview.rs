@@ -11,7 +11,8 @@ use tonic::{Code, Status};
 
 use crate::cluster::{Finding, Level, Supervision};
 
-/// A leader commits verdicts in each window. Without any commit for so long, and for three windows, writes hang.
+/// A leader commits verdicts in each window, or every 10 s if it is idle. Without any commit for so long, and for three
+/// windows, writes hang.
 const COMMIT_PAUSE_MAX: Duration = Duration::from_secs(15);
 const QUOTA_WARNING_SHARE: f64 = 0.8;
 const DISK_FREE_WARNING_SHARE: f64 = 0.1;

@@ -310,7 +310,7 @@ fn is_found_slow_by_followers(seen: &[Observation], leader: MemberId, scoring: &
 /// Returns how long an fsync takes on a member, as the member reports it. A false report doesn't
 /// help the member, because the leader also measures how long the member takes to acknowledge
 /// entries.
-fn sync_micros(seen: &Observation) -> Option<u64> {
+pub(crate) fn sync_micros(seen: &Observation) -> Option<u64> {
     let report = seen.report.as_ref()?;
     let syncs = report.syncs.map(|times| times.p95_micros);
     match report.oldest_write_micros {
@@ -380,7 +380,7 @@ fn members_with_slow_links(
     counts
 }
 
-fn is_slower_than_others(value: u64, median: u64, scoring: &Scoring) -> bool {
+pub(crate) fn is_slower_than_others(value: u64, median: u64, scoring: &Scoring) -> bool {
     let limit = median.saturating_mul(scoring.slow_ratio.into());
     value > limit.max(scoring.floor_micros)
 }
@@ -395,7 +395,7 @@ fn lower_quartile(values: impl Iterator<Item = u64>) -> Option<u64> {
 
 /// Returns the median of `values`; of an even number of values, the lower middle one. `None` for
 /// fewer than two values.
-fn median(values: impl Iterator<Item = u64>) -> Option<u64> {
+pub(crate) fn median(values: impl Iterator<Item = u64>) -> Option<u64> {
     let mut values: Vec<u64> = values.collect();
     values.sort_unstable();
     (values.len() > 1).then(|| values[(values.len() - 1) / 2])

@@ -16,6 +16,7 @@
 //! delay campaigns by small steps, select the successor of a slow leader, and inform the operator.
 
 mod average;
+mod calm;
 mod judge;
 mod leadership;
 mod meter;
@@ -28,6 +29,7 @@ mod timers;
 mod verdict;
 mod views;
 
+pub use calm::Calm;
 pub use judge::{TimingLimits, judge_window};
 pub use leadership::{TransferPolicy, election_delays, rank_members};
 pub use meter::LocalMonitor;

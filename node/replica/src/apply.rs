@@ -379,7 +379,7 @@ impl ApplyTask {
             self.shared
                 .set_ended_lineages(origin.ended_lineages.clone());
         }
-        self.shared.set_lease_count(leases.len());
+        self.shared.set_leases(leases);
         if settings.cluster_version > self.shared.cluster_version() {
             info!(version = %settings.cluster_version, "cluster version raised");
             self.shared.set_cluster_version(settings.cluster_version);

@@ -161,6 +161,7 @@ impl Driver {
             metrics: parts.metrics,
             leader: None,
             applied: parts.applied.index,
+            has_apply_backlog: false,
             lost_leader: false,
             is_removed: false,
             is_rolled_back: false,
@@ -322,6 +323,7 @@ impl Driver {
                 self.raft.on_old_entries(now, to, entries);
             }
             Input::Transfer { to, reply } => {
+                self.write_held_windows(now);
                 let _ = reply.send(self.raft.transfer_leader(now, to));
             }
             Input::Change {

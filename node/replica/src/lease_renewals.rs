@@ -7,13 +7,13 @@ use raftery_state::LeaseRenewal;
 use raftery_state::command::{Command, Outcome};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::error::RequestError;
 use crate::proposer::{Proposer, RETRY_AFTER};
 
-/// How long renewals are collected before they are proposed together.
-const COLLECTING_TIME: Duration = Duration::from_millis(10);
+/// Each batch costs every member a sync. So while requests overlap, batches begin at least this far apart.
+const BUSY_BATCH_INTERVAL: Duration = Duration::from_millis(5);
 /// A renewal that takes up to this long grants the whole time to live. The lease has some time in reserve.
 const USUAL_DELAY: Duration = Duration::from_millis(100);
 /// The most leases that one command renews. Encoded, they take less than a tenth of a request's limit.
@@ -69,7 +69,7 @@ pub(crate) async fn renew_leases(
 ) {
     let mut batches = JoinSet::new();
     while let Some(first) = waiting.recv().await {
-        sleep(COLLECTING_TIME).await;
+        let began = Instant::now();
         let mut leases = first.leases.len();
         let mut batch = vec![first];
         while leases < RENEWALS_PER_COMMAND_MAX
@@ -78,9 +78,13 @@ pub(crate) async fn renew_leases(
             leases += request.leases.len();
             batch.push(request);
         }
+        let is_busy = batch.len() > 1;
         batches.spawn(replicate(Arc::clone(&proposer), batch));
         let all_ended = async { while batches.join_next().await.is_some() {} };
         let _ = timeout(USUAL_DELAY, all_ended).await;
+        if is_busy {
+            sleep_until(began + BUSY_BATCH_INTERVAL).await;
+        }
     }
 }
 
@@ -206,6 +210,23 @@ mod tests {
             second
         });
         assert!(first.unwrap()[0] > 0 && second.unwrap()[0] > 0);
+    }
+
+    #[tokio::test]
+    async fn a_lone_renewal_waits_for_no_timer() {
+        let (renewer, mut proposals) = start();
+        for _ in 0..3 {
+            let (ttls, ()) = tokio::join!(renewer.renew(vec![1]), async {
+                for _ in 0..10 {
+                    tokio::task::yield_now().await;
+                }
+                let Ok(ClientRequest::Propose { reply, .. }) = proposals.try_recv() else {
+                    panic!("the renewal waits");
+                };
+                apply(reply, 600);
+            });
+            assert!(ttls.unwrap()[0] > 0);
+        }
     }
 
     #[tokio::test]

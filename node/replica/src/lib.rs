@@ -52,6 +52,7 @@ mod running;
 mod shared_status;
 pub mod start;
 mod state_lock;
+pub mod steps;
 pub mod transport;
 pub mod user_table;
 mod verdict_metrics;

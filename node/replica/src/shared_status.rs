@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use raftery_raft::{LogIndex, MemberId, RoleKind, Status};
 use raftery_state::auth::Auth;
-use raftery_state::{Alarms, ClusterVersion, Members};
+use raftery_state::{Alarms, ClusterVersion, LeaseClock, Leases, Members};
 use tokio::sync::watch;
 
 use crate::availability::Availability;
@@ -44,6 +44,9 @@ pub struct SharedStatus {
     volume: Mutex<Option<VolumeSpace>>,
     /// The number of leases.
     leases: AtomicU64,
+    /// The earliest deadline of a lease; 0 without leases.
+    first_lease_deadline_ms: AtomicU64,
+    lease_clock_ms: AtomicU64,
     cluster_version: AtomicU32,
     /// Whether this member's disk is full.
     is_full: AtomicBool,
@@ -237,9 +240,26 @@ impl SharedStatus {
         *self.volume.lock().expect(NOT_POISONED)
     }
 
-    /// Sets the number of leases.
-    pub fn set_lease_count(&self, leases: usize) {
-        self.leases.store(leases as u64, Ordering::Relaxed);
+    pub(crate) fn set_leases(&self, leases: &Leases) {
+        self.leases.store(leases.len() as u64, Ordering::Relaxed);
+        let deadline_ms = leases.first_deadline_ms().unwrap_or(0);
+        self.first_lease_deadline_ms
+            .store(deadline_ms, Ordering::Relaxed);
+    }
+
+    pub(crate) fn first_lease_deadline_ms(&self) -> Option<u64> {
+        Some(self.first_lease_deadline_ms.load(Ordering::Relaxed)).filter(|ms| *ms > 0)
+    }
+
+    pub(crate) fn set_lease_clock(&self, lease_clock: &LeaseClock) {
+        if let Some(ms) = lease_clock.estimate() {
+            self.lease_clock_ms.store(ms, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns the lease clock as of the last commit or linearizable read. The one in the state may be ten seconds old.
+    pub(crate) fn lease_clock_ms(&self) -> u64 {
+        self.lease_clock_ms.load(Ordering::Relaxed)
     }
 
     /// Returns the number of leases.

@@ -45,6 +45,7 @@ use crate::reserve::{self, Reserve};
 use crate::running::RunningMember;
 use crate::shared_status::SharedStatus;
 use crate::state_lock::{State, StateLock};
+use crate::steps::Step;
 use crate::transport::{Links, refused_snapshots};
 use crate::transport::{
     PeerConnector, PeerGate, PeerStreams, SnapshotReceiveLock, SnapshotReceivers, SnapshotSender,
@@ -208,7 +209,7 @@ pub fn start(
         warning_duration: config.warning_apply_duration,
         slow_applies: crate::apply::slow_applies(metrics),
     };
-    let apply_task = tokio::spawn(apply.run(committed_in));
+    let apply_task = tokio::spawn(Step::new(metrics, "apply").run(apply.run(committed_in)));
     let maintenance = StoreMaintenance::spawn(
         Arc::clone(&state),
         wal_dir(config),
@@ -224,7 +225,7 @@ pub fn start(
         Arc::clone(&shared),
         Arc::clone(&peer_versions),
         Arc::clone(&boots),
-        connector.clone(),
+        connector.clone().measured_as(links.step.clone()),
     );
     shared.set_last_index(raft.last_index());
     let writer = WalWriter::spawn_slowed(wal, playground::sync_delay(config), {
@@ -276,7 +277,7 @@ pub fn start(
         clients: clients_in,
     };
     let driver = Driver::new(parts, timers, inbox, status_out, last_turn_ms);
-    let driver_task = tokio::spawn(driver.run());
+    let driver_task = tokio::spawn(Step::new(metrics, "driver").run(driver.run()));
 
     let proposer = Arc::new(Proposer {
         member: me.id,
@@ -306,6 +307,7 @@ pub fn start(
         watched_in,
         config.watch_progress_notify_interval,
     );
+    let watch_task = Step::new(metrics, "watch").run(watch_task.run());
     let (leaderless_out, is_leaderless) = watch::channel(false);
     let leader =
         background::observe_leader(Arc::clone(&shared), config.election_timeout, leaderless_out);
@@ -369,7 +371,7 @@ pub fn start(
         .chain(compaction)
         .chain([tokio::spawn(check_urls), tokio::spawn(measure)])
         .chain([tokio::spawn(leader_work), tokio::spawn(space_reports)])
-        .chain([tokio::spawn(leader), tokio::spawn(watch_task.run())])
+        .chain([tokio::spawn(leader), tokio::spawn(watch_task)])
         .chain([tokio::spawn(renew_leases), tokio::spawn(revoke_leases)])
         .collect();
     Ok((

@@ -262,7 +262,7 @@ impl Transport {
             connector: self.connector.clone(),
             link: self.links.add(id),
         };
-        let task = tokio::spawn(peer.run(receiver));
+        let task = tokio::spawn(self.links.step.clone().run(peer.run(receiver)));
         self.peers.insert(
             id,
             PeerLink {

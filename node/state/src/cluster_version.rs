@@ -8,6 +8,7 @@
 //! | 3 | [`crate::command::Command::Import`], [`crate::command::Command::EndLineage`] |
 //! | 4 | [`crate::command::Command::Auth`], commands with a login, users in imports |
 //! | 5 | [`crate::ImportStep::Move`] |
+//! | 6 | an idle leader writes the lease clock and the ledger less often |
 //!
 //! Each member reports the highest version that it supports in its handshakes. The leader proposes a
 //! higher cluster version once all members that have ever started are connected and support it.
@@ -37,8 +38,11 @@ impl ClusterVersion {
     pub const USERS: Self = Self(4);
     /// From this version on, a running cluster can be moved into a new one.
     pub const MOVES: Self = Self(5);
+    /// From this version on, an idle leader may write nothing for ten seconds. Earlier builds would take that for
+    /// an outage, and would tell the remaining time of a lease from an old value of the lease clock.
+    pub const IDLES: Self = Self(6);
     /// The highest version that this build supports.
-    pub const HIGHEST: Self = Self(5);
+    pub const HIGHEST: Self = Self(6);
 }
 
 impl Default for ClusterVersion {

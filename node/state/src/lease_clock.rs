@@ -7,6 +7,9 @@
 //! clock's value, plus 100 ms, plus the time to live. Once the clock has reached the deadline, the leader
 //! revokes the lease ([`crate::LeaseExpiry`]).
 //!
+//! From [`ClusterVersion::IDLES`] on, the leader of a calm cluster appends the value alone only if a deadline has
+//! passed, or after ten seconds. So the remaining time of a lease is told from [`LeaseClock::estimate`].
+//!
 //! # How a leader calculates the value
 //! It takes the newest value that an earlier leader has appended, and adds the time since the last entry
 //! that contains or uses this value arrived at this member. During its term, a leader ignores its own
@@ -29,7 +32,7 @@
 //! machine that was paused. So the time counts from the arrival of the renewal, not of the value.
 //!
 //! After a restart or a snapshot, the value in the state counts from the present moment. The line is then
-//! lower than necessary, until the next value arrives.
+//! lower than necessary, until the next value arrives. That is soon, because neither leaves the cluster calm.
 //!
 //! # How long a lease can outlive its deadline
 //! - With each change of the leader, the clock loses the time in which an entry travels between two members,
@@ -45,7 +48,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use raftery_raft::{Entry, Instant, LogId, Payload, ProposeError, Raft, Term};
+use raftery_raft::{Entry, Instant, LogId, LogIndex, Payload, ProposeError, Raft, Term};
 
 use crate::cluster_version::ClusterVersion;
 use crate::command::{self, ClockUse, Command, NO_CLIENT};
@@ -54,6 +57,19 @@ use crate::outages::Outages;
 
 /// How often the leader appends the clock's value while there are leases.
 const ADVANCE_INTERVAL: Duration = Duration::from_millis(500);
+/// The same in an idle cluster, while no lease is due.
+const IDLE_ADVANCE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// What the lease clock needs to know about its member in each turn.
+#[derive(Clone, Copy, Debug)]
+pub struct ClockDemand {
+    /// The cluster version in the applied state.
+    pub version: ClusterVersion,
+    /// The earliest deadline in the applied state; `None` without leases.
+    pub first_deadline_ms: Option<u64>,
+    /// Whether this leader has seen nothing but healthy members for a while.
+    pub is_calm: bool,
+}
 
 /// Calculates the lease clock on one member; see the documentation of this module.
 #[derive(Debug)]
@@ -64,6 +80,8 @@ pub struct LeaseClock {
     since: Instant,
     /// The newest entry in the log that contains or uses a value, committed or not, and when it arrived.
     arrived: Option<(LogId, Instant)>,
+    /// The last entry that was added to the log.
+    written: LogIndex,
     /// The term of the last committed entry.
     committed_in: Term,
     /// The last value that this member has appended, and the term in which it led.
@@ -72,6 +90,8 @@ pub struct LeaseClock {
     /// What the last call of [`LeaseClock::tick`] has told about the applied state.
     has_leases: bool,
     version: ClusterVersion,
+    /// Whether a peer has connected since that call.
+    has_new_peer: bool,
     /// The restarts of leases that this member has appended since that call.
     restarts: u64,
 }
@@ -85,11 +105,13 @@ impl LeaseClock {
             value_ms,
             since: now,
             arrived: None,
+            written: applied.index,
             committed_in: applied.term,
             appended: None,
             outages: Outages::new(now, applied.term, election_timeout),
             has_leases: false,
             version: ClusterVersion::FIRST,
+            has_new_peer: false,
             restarts: 0,
         }
     }
@@ -99,10 +121,16 @@ impl LeaseClock {
         self.outages.on_leader_known(term);
     }
 
+    /// Called when a peer has connected. After a start, it needs a new value to tell the time.
+    pub fn on_peer_connected(&mut self) {
+        self.has_new_peer = true;
+    }
+
     /// Called when entries are added to the log.
     pub fn on_written(&mut self, now: Instant, entries: &[Entry]) {
-        if let Some(first) = entries.first() {
+        if let (Some(first), Some(last)) = (entries.first(), entries.last()) {
             self.outages.on_written(first.id.index);
+            self.written = last.id.index;
         }
         let involves_clock = |entry: &&Entry| clock_use(entry) != ClockUse::None;
         let newest = entries.iter().rev().find(involves_clock);
@@ -133,11 +161,32 @@ impl LeaseClock {
         };
     }
 
+    /// Called when a majority has confirmed that the leader's commit index is `commit`. Each member asks for it
+    /// several times within the time of an outage.
+    pub fn on_confirmed(&mut self, now: Instant, commit: LogIndex) {
+        // An entry that waits may do so because all disks hang.
+        if self.version >= ClusterVersion::IDLES && commit >= self.written {
+            self.outages.on_able_to_commit(now);
+        }
+    }
+
+    /// Returns the value at the last moment at which this member knew that leases could be renewed. It stands still
+    /// in an outage, and is `None` until the leases have restarted, since no lease may seem to run out meanwhile.
+    #[must_use]
+    pub fn estimate(&self) -> Option<u64> {
+        Some(self.line_at(self.outages.worked_until()?))
+    }
+
+    fn line_at(&self, now: Instant) -> u64 {
+        let passed_ms = u64::try_from(now.since(self.since).as_millis()).unwrap_or(u64::MAX);
+        self.value_ms.saturating_add(passed_ms)
+    }
+
     /// Called when a snapshot up to `last`, which contains this value, has replaced the state.
     pub fn on_installed(&mut self, now: Instant, last: LogId, value_ms: u64) {
         (self.value_ms, self.since) = (value_ms, now);
         (self.arrived, self.appended) = (None, None);
-        self.committed_in = last.term;
+        (self.committed_in, self.written) = (last.term, last.index);
         self.outages.on_committed(now, last, false);
     }
 
@@ -164,17 +213,22 @@ impl LeaseClock {
     /// Appends the clock's value if this member leads, there are leases, and the last value is old. Call this
     /// often, with the facts of the applied state. Returns the number of restarts of the leases that this
     /// member has appended since the last call.
-    pub fn tick(
-        &mut self,
-        now: Instant,
-        raft: &mut Raft,
-        version: ClusterVersion,
-        has_leases: bool,
-    ) -> u64 {
-        (self.version, self.has_leases) = (version, has_leases);
-        if has_leases {
+    pub fn tick(&mut self, now: Instant, raft: &mut Raft, demand: ClockDemand) -> u64 {
+        (self.version, self.has_leases) = (demand.version, demand.first_deadline_ms.is_some());
+        let has_new_peer = std::mem::take(&mut self.has_new_peer);
+        if let Some(deadline_ms) = demand.first_deadline_ms {
+            // Beside other entries, the value costs no sync.
+            let is_idle = demand.version >= ClusterVersion::IDLES
+                && demand.is_calm
+                && raft.last_index() == raft.commit()
+                && self.line_at(now) < deadline_ms;
+            let interval = match (has_new_peer, is_idle) {
+                (true, _) => Duration::ZERO,
+                (false, true) => IDLE_ADVANCE_INTERVAL,
+                (false, false) => ADVANCE_INTERVAL,
+            };
             // If this isn't possible at the moment, the next call tries it again.
-            let _ = self.append_value(now, raft, ADVANCE_INTERVAL);
+            let _ = self.append_value(now, raft, interval);
         }
         std::mem::take(&mut self.restarts)
     }
@@ -221,8 +275,7 @@ impl LeaseClock {
     /// Returns the value that the leader of `term` calculates. Returns `None` until an entry of that term
     /// is committed.
     fn value_at(&self, now: Instant, term: Term) -> Option<u64> {
-        let passed_ms = u64::try_from(now.since(self.since).as_millis()).unwrap_or(u64::MAX);
-        (self.committed_in == term).then(|| self.value_ms.saturating_add(passed_ms))
+        (self.committed_in == term).then(|| self.line_at(now))
     }
 }
 
@@ -235,8 +288,6 @@ fn clock_use(entry: &Entry) -> ClockUse {
 
 #[cfg(test)]
 mod tests {
-    use raftery_raft::LogIndex;
-
     use super::*;
 
     const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
@@ -305,6 +356,24 @@ mod tests {
         assert_eq!(clock.value_at(at(1_000), Term(2)), Some(1_300));
         clock.on_installed(at(2_000), id(2, 9), 7_000);
         assert_eq!(clock.value_at(at(2_300), Term(2)), Some(7_300));
+    }
+
+    #[test]
+    fn confirmations_are_no_outage_unless_an_entry_waits() {
+        for (version, commit, is_outage) in [(6, 5, false), (6, 4, true), (5, 5, true)] {
+            let mut clock = LeaseClock::new(at(0), id(1, 4), 0, ELECTION_TIMEOUT);
+            clock.version = ClusterVersion(version);
+            clock.on_leader_known(Term(1));
+            clock.on_written(at(0), &[blank(id(1, 5))]);
+            for ms in (500..10_000).step_by(500) {
+                clock.on_confirmed(at(ms), LogIndex(commit));
+            }
+            assert_eq!(clock.needs_restart(at(10_000), Term(2)), is_outage);
+            assert_eq!(clock.estimate(), Some(if is_outage { 0 } else { 9_500 }));
+            clock.on_committed(at(13_000), &blank(id(1, 5)));
+            assert!(clock.needs_restart(at(13_000), Term(2)));
+            assert_eq!(clock.estimate(), None);
+        }
     }
 
     #[test]

@@ -119,6 +119,12 @@ impl Leases {
         self.by_deadline.iter().map(|(_, lease)| *lease)
     }
 
+    /// Returns the value of the lease clock at which the next lease expires.
+    #[must_use]
+    pub fn first_deadline_ms(&self) -> Option<u64> {
+        Some(self.by_deadline.first()?.0)
+    }
+
     /// Returns the leases that have expired and aren't revoked yet.
     pub(crate) fn expired(&self) -> impl Iterator<Item = i64> {
         let expired = self.by_deadline.range(..=(self.clock_ms, i64::MAX));
@@ -131,10 +137,12 @@ impl Leases {
     }
 
     /// Returns how many whole seconds a lease has left. Like in etcd, this is one less than the time to
-    /// live right after a renewal.
+    /// live right after a renewal. `estimate_ms` comes from [`crate::LeaseClock::estimate`].
     #[must_use]
-    pub fn remaining_s(&self, lease: &Lease) -> u64 {
-        let left_ms = lease.deadline_ms.saturating_sub(self.clock_ms);
+    pub fn remaining_s(&self, lease: &Lease, estimate_ms: u64) -> u64 {
+        let left_ms = lease
+            .deadline_ms
+            .saturating_sub(self.clock_ms.max(estimate_ms));
         left_ms.saturating_sub(CLOCK_LAG_MAX_MS + 1) / 1_000
     }
 
@@ -284,8 +292,9 @@ mod tests {
     fn the_remaining_time_is_counted_like_in_etcd() {
         let mut leases = Leases::default();
         leases.grant(7, 10).unwrap();
-        let remaining = |leases: &Leases| leases.remaining_s(leases.get(7).unwrap());
+        let remaining = |leases: &Leases| leases.remaining_s(leases.get(7).unwrap(), 0);
         assert_eq!(remaining(&leases), 9);
+        assert_eq!(leases.remaining_s(leases.get(7).unwrap(), 5_000), 4);
         leases.advance_clock(1_000);
         assert_eq!(remaining(&leases), 8);
         leases.advance_clock(99_000);

@@ -36,7 +36,7 @@ pub use self::command_streams::CommandStreams;
 pub use self::entry_waiters::{EntryWaiters, Fate};
 pub use self::error::{CommandError, LeaseError, MembershipError};
 pub use self::import::{BUMP_MAX, Import, ImportError, ImportSource, ImportStep};
-pub use self::lease_clock::LeaseClock;
+pub use self::lease_clock::{ClockDemand, LeaseClock};
 pub use self::lease_expiry::LeaseExpiry;
 pub use self::leases::{LEASE_TTL_MAX_S, LEASES_MAX, Lease, LeaseRenewal, Leases};
 pub use self::log_retention::{LogCut, LogRetention, LogRetentionOptions};

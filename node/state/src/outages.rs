@@ -1,9 +1,9 @@
 //! Notices outages: times in which nobody could renew a lease.
 //!
-//! A renewal needs a commit, and while there are leases the leader commits the lease clock twice a second.
-//! So a long time without any commit is an outage, whatever its cause: no quorum, no leader, frozen
-//! processes, or disks that hang. After it the leader gives each lease its whole time again
-//! ([`crate::command::Command::RestartLeases`]).
+//! A renewal needs a commit. While there are leases, each member learns of one twice a second, or else learns that
+//! a majority confirms the leader and no entry waits. So a long time without either is an outage, whatever its
+//! cause: no quorum, no leader, frozen processes, or disks that hang. After it the leader gives each lease its whole
+//! time again ([`crate::command::Command::RestartLeases`]).
 //!
 //! Every member watches the commits, since any may lead next. A member that has just started, or that saw
 //! no commit for long, can't tell whether the others went on without it. It suspects an outage until a
@@ -23,7 +23,7 @@ const OUTAGE_MIN_ELECTION_TIMEOUTS: u32 = 3;
 #[derive(Debug)]
 pub(crate) struct Outages {
     silence_max: Duration,
-    /// When this member last learned of a commit, or else when it started.
+    /// When this member last learned that commits are possible, or else when it started.
     committed_at: Instant,
     suspicion: Option<Suspicion>,
     /// The term in which this member has restarted the leases because of the present suspicion.
@@ -40,7 +40,7 @@ enum Suspicion {
         /// The last term whose leader this process has known.
         led_in: Option<Term>,
     },
-    /// A commit has ended a long silence.
+    /// A long silence has ended.
     Silence {
         /// The lowest index that was written to the log afterwards.
         written_from: Option<LogIndex>,
@@ -76,15 +76,20 @@ impl Outages {
         }
     }
 
-    /// Called when the log is committed up to `id`. `involves_clock` tells whether that entry contains or
-    /// uses a value of the lease clock.
-    pub(crate) fn on_committed(&mut self, now: Instant, id: LogId, involves_clock: bool) {
+    /// Called when this member learns that a renewal would have been committed.
+    pub(crate) fn on_able_to_commit(&mut self, now: Instant) {
         if self.is_silent(now) {
             // A restart from within the silence doesn't count: nobody could renew after it either.
             self.suspicion = Some(Suspicion::Silence { written_from: None });
             self.restarted_in = None;
         }
         self.committed_at = now;
+    }
+
+    /// Called when the log is committed up to `id`. `involves_clock` tells whether that entry contains or
+    /// uses a value of the lease clock.
+    pub(crate) fn on_committed(&mut self, now: Instant, id: LogId, involves_clock: bool) {
+        self.on_able_to_commit(now);
         let is_settled = |suspicion| match suspicion {
             Suspicion::Start { led_in, .. } => led_in == Some(id.term),
             Suspicion::Silence { written_from } => written_from.is_some_and(|it| it <= id.index),
@@ -104,6 +109,12 @@ impl Outages {
     /// Called when this member, as the leader of `term`, has appended the restart of the leases.
     pub(crate) fn on_restarted(&mut self, term: Term) {
         self.restarted_in = Some(term);
+    }
+
+    /// Returns when commits were last possible; `None` after a silence, until a leader has settled it.
+    pub(crate) fn worked_until(&self) -> Option<Instant> {
+        let is_settled = !matches!(self.suspicion, Some(Suspicion::Silence { .. }));
+        is_settled.then_some(self.committed_at)
     }
 
     fn is_silent(&self, now: Instant) -> bool {

@@ -337,7 +337,7 @@ fn leases_get_their_whole_time_when_the_cluster_opens() {
     member.run(&Command::AdvanceLeaseClock { to_ms: 60_000 });
     member.take(finish(1)).unwrap();
     let leases = &member.state.cluster.leases;
-    assert_eq!(leases.remaining_s(leases.get(7).unwrap()), 4);
+    assert_eq!(leases.remaining_s(leases.get(7).unwrap(), 0), 4);
 }
 
 #[test]

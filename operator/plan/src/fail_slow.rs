@@ -17,8 +17,8 @@ use crate::{gates, leadership};
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(60);
 /// The operator ignores the scores that a leader reports until it has led for this long.
 const LEADER_SETTLED_AFTER: Duration = Duration::from_secs(120);
-/// Scores are outdated after this many windows without a new verdict.
-const SCORES_VALID_WINDOWS: u32 = 10;
+/// Scores are outdated after this many windows without a new verdict. An idle leader writes ten at a time.
+const SCORES_VALID_WINDOWS: u32 = 20;
 
 impl<'a> ClusterView<'a> {
     /// Returns the scores, the slow minutes and the last verdict of a member, for users.

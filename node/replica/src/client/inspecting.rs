@@ -7,6 +7,7 @@ use raftery_store::{Children, Contest, KeyRange, KeyVersions, LockScan, UsageSca
 
 use super::{Client, reading};
 use crate::error::RequestError;
+use crate::running::RunningMember;
 use crate::state_lock::State;
 use crate::watch::LaggingStream;
 
@@ -57,7 +58,7 @@ impl Client {
         let state = running.read_state_between_entries().await;
         let versions = state.store.key_versions(range.start(), limit);
         Ok(InspectedKey {
-            lease: LeaseTimes::read(&state, versions.lease),
+            lease: LeaseTimes::read(running, &state, versions.lease),
             compact_revision: state.store.compact_revision(),
             versions,
         })
@@ -80,7 +81,7 @@ impl Client {
         let is_complete = is_complete && contests.len() <= limit;
         let state = running.read_state().await;
         let with_lease = contests.into_iter().take(limit).filter_map(|contest| {
-            let lease = LeaseTimes::read(&state, contest.holder.lease)?;
+            let lease = LeaseTimes::read(running, &state, contest.holder.lease)?;
             Some((contest, lease))
         });
         Ok((with_lease.collect(), is_complete))
@@ -106,12 +107,12 @@ impl Client {
 }
 
 impl LeaseTimes {
-    fn read(state: &State, id: i64) -> Option<Self> {
+    fn read(running: &RunningMember, state: &State, id: i64) -> Option<Self> {
         let leases = &state.cluster.leases;
         leases.get(id).map(|lease| Self {
             id,
             ttl_s: lease.ttl_s,
-            remaining_s: leases.remaining_s(lease),
+            remaining_s: leases.remaining_s(lease, running.shared.lease_clock_ms()),
         })
     }
 }

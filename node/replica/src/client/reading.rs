@@ -261,11 +261,16 @@ pub struct LeaseStatus {
 type AtRevision<T> = (i64, T);
 
 impl LeaseStatus {
-    fn read(state: &State, lease: i64, with_keys: bool) -> AtRevision<Option<Self>> {
+    fn read(
+        running: &RunningMember,
+        state: &State,
+        lease: i64,
+        with_keys: bool,
+    ) -> AtRevision<Option<Self>> {
         let leases = &state.cluster.leases;
         let keys = state.store.lease_keys(lease).take_while(|_| with_keys);
         let status = leases.get(lease).map(|known| Self {
-            remaining_s: leases.remaining_s(known),
+            remaining_s: leases.remaining_s(known, running.shared.lease_clock_ms()),
             ttl_s: known.ttl_s,
             keys: keys.map(Bytes::copy_from_slice).collect(),
         });
@@ -293,7 +298,7 @@ pub(super) async fn read_lease(
                 .lease_visits_more_than(FIRST_STEP_VISITS, &[lease])
         {
             check(&state, login, need)?;
-            return Ok((LeaseStatus::read(&state, lease, with_keys), None));
+            return Ok((LeaseStatus::read(running, &state, lease, with_keys), None));
         }
     }
     let login = login.clone();
@@ -303,7 +308,7 @@ pub(super) async fn read_lease(
         check(&state, &login, need)?;
         let keys = state.store.lease_keys(lease);
         reservation.grow_to(keys.map(|key| KEY_OVERHEAD_BYTES + key.len() as u64).sum())?;
-        Ok(LeaseStatus::read(&state, lease, true))
+        Ok(LeaseStatus::read(running, &state, lease, true))
     };
     run_blocking(running, read).await
 }

@@ -5,6 +5,7 @@
 //! This module uses no clock, network or disk. The driver passes it the same events as Raft, and so does
 //! the simulation of an hour in the tests.
 
+mod held;
 mod judging;
 mod own_disk;
 mod timing;
@@ -16,13 +17,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raftery_behaviour::{
-    self as behaviour, Event, MaxTimers, Score, Scoring, TransferPolicy, election_delays,
+    self as behaviour, Event, MaxTimers, Score, TransferPolicy, election_delays,
 };
 use raftery_ledger::LedgerBatch;
 use raftery_raft::{
-    Instant, MemberId, PeerMessage, PersistBatch, PersistSeq, Raft, Status, Timers, TransferError,
+    Instant, MemberId, PeerMessage, PersistBatch, PersistSeq, ProposeError, Raft, Status, Timers,
+    TransferError,
 };
-use raftery_state::Settings;
+use raftery_state::{ClusterVersion, Settings};
 
 use self::judging::{MemberJudge, behaviour_id};
 use self::own_disk::OwnDiskMonitor;
@@ -48,7 +50,7 @@ pub(super) struct BehaviourTracker {
 pub(super) enum WindowEnd {
     /// Send this report to the leader.
     Report(MemberId, FollowerReport),
-    /// Propose this batch for the ledger.
+    /// Record this batch in the ledger.
     Propose(LedgerBatch),
 }
 
@@ -156,14 +158,47 @@ impl BehaviourTracker {
             .map(WindowEnd::Propose)
     }
 
-    /// Called when a batch is in the log. Its verdicts are sent with the next heartbeats. Returns the
-    /// verdict on this member itself.
-    pub(super) fn on_batch_proposed(
+    /// Appends the batch of a window to the log, or holds it while the cluster is calm and writes nothing. Its
+    /// verdicts are sent with the next heartbeats. Returns the verdict on this member itself.
+    pub(super) fn record_window(
         &mut self,
-        scoring: Scoring,
-        verdicts: Vec<behaviour::Verdict>,
-    ) -> Option<VerdictNotice> {
-        self.judging.on_batch_proposed(scoring, verdicts)
+        now: Instant,
+        raft: &mut Raft,
+        batch: LedgerBatch,
+        settings: &Settings,
+    ) -> Result<Option<VerdictNotice>, ProposeError> {
+        let may_wait = settings.cluster_version >= ClusterVersion::IDLES
+            && self.is_calm()
+            && batch.scoring.is_none()
+            && raft.last_index() == raft.commit();
+        let (verdicts, scoring) = (batch.verdicts.clone(), settings.scoring);
+        let held = self.judging.held_windows();
+        let held = held.ok_or(ProposeError::NotLeader { leader: None })?;
+        held.add(now, raft, batch, may_wait, scoring.window_ms)?;
+        Ok(self.judging.on_batch_recorded(scoring, verdicts))
+    }
+
+    /// Returns true if this member leads, and has seen nothing but healthy members for a while.
+    pub(super) fn is_calm(&self) -> bool {
+        self.judging.is_calm()
+    }
+
+    /// Ends the calm for a reason that no verdict shows.
+    pub(super) fn disturb(&mut self) {
+        self.judging.disturb();
+    }
+
+    pub(super) fn holds_windows(&mut self) -> bool {
+        (self.judging.held_windows()).is_some_and(|held| !held.is_empty())
+    }
+
+    /// Appends the batches that wait for another write.
+    pub(super) fn write_held_windows(
+        &mut self,
+        now: Instant,
+        raft: &mut Raft,
+    ) -> Result<(), ProposeError> {
+        (self.judging.held_windows()).map_or(Ok(()), |held| held.write(now, raft))
     }
 
     /// Called when the members' scores have changed. A leader updates the preferred order of its

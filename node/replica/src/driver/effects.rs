@@ -39,6 +39,8 @@ pub(super) struct Effects {
     pub(super) metrics: DriverMetrics,
     pub(super) leader: Option<MemberId>,
     pub(super) applied: LogIndex,
+    /// Whether so many entries wait to be applied that a leader refuses renewals.
+    pub(super) has_apply_backlog: bool,
     /// Whether the previous leader was lost in this turn of the driver's loop.
     pub(super) lost_leader: bool,
     pub(super) is_removed: bool,
@@ -87,6 +89,7 @@ impl ReadyHandler for Effects {
         for entry in &entries {
             self.lease_clock.on_committed(self.now, entry);
         }
+        self.shared.set_lease_clock(&self.lease_clock);
         let committed = entries.into_iter().map(|entry| CommittedEntry {
             reply: self.entries.on_committed(self.me, &entry),
             entry,
@@ -124,6 +127,10 @@ impl ReadyHandler for Effects {
         // write that ended before the request began, and only committed ones.
         self.readers.on_confirmed(grant.id, grant.index);
         self.pace.on_confirmed(grant.index);
+        if !self.has_apply_backlog {
+            self.lease_clock.on_confirmed(self.now, grant.index);
+            self.shared.set_lease_clock(&self.lease_clock);
+        }
         self.readers.on_applied(self.applied);
     }
 

@@ -25,6 +25,7 @@ impl Driver {
                     self.effects.entries.on_connected(id, leader_log_end);
                 }
                 self.effects.behaviour.on_peer_connected(id, start);
+                self.effects.lease_clock.on_peer_connected();
                 let _ = handled.send(());
             }
             PeerEvent::StreamBroke { id, handled } => {

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use raftery_raft::{ConfChange, Instant, LogIndex, MemberId, Payload, Term};
-use raftery_state::ClusterVersion;
 use raftery_state::command::{self, ClientRequestId, Command};
+use raftery_state::{ClockDemand, ClusterVersion};
 use tokio::sync::oneshot;
 use tracing::{debug, error, info};
 
@@ -134,6 +134,7 @@ impl Driver {
         if self.has_apply_backlog() {
             return Err(RequestError::TooManyRequests);
         }
+        self.write_held_windows(now);
         let lease_clock = &mut self.effects.lease_clock;
         lease_clock
             .propose(now, &mut self.raft, data)
@@ -150,21 +151,32 @@ impl Driver {
     /// Appends the value of the lease clock now and then while there are leases, if this member leads.
     pub(super) fn advance_lease_clock(&mut self) {
         // Renewals are refused, too. Without commits, a long backlog counts as an outage.
-        if self.has_apply_backlog() {
+        self.effects.has_apply_backlog = self.has_apply_backlog();
+        if self.effects.has_apply_backlog {
+            self.effects.behaviour.disturb();
             return;
         }
         let Effects {
             now,
             lease_clock,
             shared,
+            behaviour,
             ..
         } = &mut self.effects;
-        let (version, leases) = (shared.cluster_version(), shared.lease_count());
-        if lease_clock.tick(*now, &mut self.raft, version, leases > 0) > 0 {
+        let (now, before) = (*now, self.raft.last_index());
+        let demand = ClockDemand {
+            version: shared.cluster_version(),
+            first_deadline_ms: shared.first_lease_deadline_ms(),
+            is_calm: behaviour.is_calm(),
+        };
+        if lease_clock.tick(now, &mut self.raft, demand) > 0 {
             info!(
-                leases,
+                leases = shared.lease_count(),
                 "each lease has its whole time again after a start or an outage"
             );
+        }
+        if self.raft.last_index() > before {
+            self.write_held_windows(now);
         }
     }
 
@@ -174,6 +186,8 @@ impl Driver {
         change: ConfChange,
         expected: Option<LogIndex>,
     ) -> Result<oneshot::Receiver<ProposalResult>, RequestError> {
+        // Afterwards, a verdict on a member that has left would give it a score again. So even a full disk takes them.
+        let _ = (self.effects.behaviour).write_held_windows(now, &mut self.raft);
         let proposed = self.raft.propose_conf_change(now, change, expected);
         let id = proposed.map_err(RequestError::from)?;
         let (sender, receiver) = oneshot::channel();

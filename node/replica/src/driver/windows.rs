@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 
 use raftery_behaviour::{self as behaviour, Score};
 use raftery_ledger::LedgerBatch;
-use raftery_raft::{Instant, Payload};
-use raftery_state::command::{self, Command};
-use tracing::{debug, error, info, warn};
+use raftery_raft::Instant;
+use tracing::{debug, info, warn};
 
+use super::Driver;
 use super::behaviour::WindowEnd;
-use super::{Driver, NO_CLIENT};
 use crate::clock;
 
 impl Driver {
@@ -37,31 +36,28 @@ impl Driver {
             }
             // On full disks, the remaining space is reserved for operations that free space.
             Some(WindowEnd::Propose(batch)) if self.accepts_new_data() => {
-                self.propose_batch(now, batch);
+                self.record_window(now, batch);
             }
             Some(WindowEnd::Propose(_)) | None => {}
         }
     }
 
-    fn propose_batch(&mut self, now: Instant, batch: LedgerBatch) {
-        let verdicts = batch.verdicts.clone();
-        let data = match command::encode(NO_CLIENT, &Command::Ledger(batch)) {
-            Ok(data) => data,
-            Err(error) => {
-                error!(%error, "cannot encode a ledger batch; this window is not recorded");
-                return;
-            }
-        };
-        match self.raft.propose(now, Payload::Data(data)) {
-            Ok(_) => {
-                let scoring = self.settings.scoring;
-                if let Some(own) = self.effects.behaviour.on_batch_proposed(scoring, verdicts) {
-                    self.effects.metrics.verdicts.record(own.verdict.points);
-                }
-            }
+    fn record_window(&mut self, now: Instant, batch: LedgerBatch) {
+        let behaviour = &mut self.effects.behaviour;
+        match behaviour.record_window(now, &mut self.raft, batch, &self.settings) {
+            Ok(Some(own)) => self.effects.metrics.verdicts.record(own.verdict.points),
+            Ok(None) => {}
             Err(error) => {
                 debug!(%error, "cannot propose the ledger batch; this window is not recorded");
             }
+        }
+    }
+
+    /// Appends the windows that wait for another write. Call this before each one, so that they share its sync.
+    pub(super) fn write_held_windows(&mut self, now: Instant) {
+        if self.effects.behaviour.holds_windows() && self.accepts_new_data() {
+            // After an error they go on waiting.
+            let _ = (self.effects.behaviour).write_held_windows(now, &mut self.raft);
         }
     }
 

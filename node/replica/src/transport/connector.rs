@@ -10,6 +10,7 @@ use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
 use super::FRAME_BYTES_MAX;
+use crate::steps::Step;
 
 /// The longest time for establishing a TCP connection, and again for the TLS handshake.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -25,6 +26,7 @@ pub struct PeerConnector {
     allows_plaintext: bool,
     /// The name that the certificates of all peers must have. `None`: the host of each URL.
     server_name: Option<String>,
+    step: Step,
 }
 
 impl PeerConnector {
@@ -37,6 +39,7 @@ impl PeerConnector {
             allows_plaintext: config.start != ClusterStart::Managed
                 || config.listen_peer_urls.iter().any(|url| !url.is_https()),
             server_name: None,
+            step: Step::default(),
         }
     }
 
@@ -47,6 +50,10 @@ impl PeerConnector {
             server_name,
             ..self
         }
+    }
+
+    pub(crate) fn measured_as(self, step: Step) -> Self {
+        Self { step, ..self }
     }
 
     /// Returns a client for a peer URL. It connects when it is first used.
@@ -62,6 +69,7 @@ impl PeerConnector {
         );
         let endpoint = Endpoint::from_shared(target)
             .map_err(|_| unusable("it is malformed"))?
+            .executor(self.step.clone())
             .connect_timeout(CONNECT_TIMEOUT)
             .tcp_nodelay(true)
             .http2_keep_alive_interval(KEEP_ALIVE)
@@ -117,6 +125,7 @@ mod tests {
             tls: None,
             allows_plaintext,
             server_name: None,
+            step: Step::default(),
         };
         assert!(connector(true).client("http://a:2380").is_ok());
         assert!(connector(true).client("https://a:2380").is_err());

@@ -106,7 +106,7 @@ impl PeerStreams {
             stream,
             notices,
         };
-        tokio::spawn(incoming.run(frames));
+        tokio::spawn(self.links.step.clone().run(incoming.run(frames)));
         Ok(answers)
     }
 

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use raftery_raft::MemberId;
 
 use crate::metrics::{Counter, Family, Gauge, Histogram, Labels, Metrics, exponential_buckets};
+use crate::steps::Step;
 
 /// Round trips count as present for so long. A member sends four pings a second.
 const ROUND_TRIP_AGE_MAX: Duration = Duration::from_secs(2);
@@ -15,6 +16,8 @@ const ROUND_TRIP_AGE_MAX: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(crate) struct Links {
     me: MemberId,
+    /// The work on the connections to all peers, of which each is a step of its own.
+    pub(crate) step: Step,
     pub(super) dropped_messages: Counter,
     round_trip_seconds: Family<Histogram>,
     sent_bytes: Family<Counter>,
@@ -40,6 +43,7 @@ impl Links {
         let buckets: fn() -> Histogram = || Histogram::new(exponential_buckets(0.0001, 2.0, 16));
         Self {
             me,
+            step: Step::new(metrics, "peers"),
             dropped_messages: metrics.get(
                 "raftery_peer_messages_dropped",
                 "Number of messages between members that were dropped because a queue was full",

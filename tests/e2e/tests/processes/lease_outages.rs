@@ -125,6 +125,75 @@ async fn a_leader_that_crashes_and_returns_restarts_no_lease() -> Outcome {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_cluster_writes_rarely_and_keeps_the_time() -> Outcome {
+    let granted_from = Instant::now();
+    let (mut cluster, lease) = start_with_lease(Cluster::new(3)?).await?;
+    let granted_by = Instant::now();
+    let check_time = async |node: &Node| {
+        let least = granted_by.elapsed();
+        let used = used_time(node, lease).await?;
+        // A change of leader loses a moment, and answers are rounded down.
+        let expected =
+            least - Duration::from_secs(1)..granted_from.elapsed() + Duration::from_secs(2);
+        ensure!(
+            expected.contains(&used),
+            "it has used {used:?}, not {expected:?}"
+        );
+        Ok(())
+    };
+    wait_for_silence(&cluster).await?;
+    for node in &cluster.nodes {
+        check_time(node).await?;
+    }
+    let (leader, _) = cluster.leader(TIMEOUT).await?;
+    cluster.nodes[leader].process()?.signal(Signal::TERM)?;
+    cluster.nodes[leader].process()?.ended(TIMEOUT).await?;
+    cluster.nodes[leader].start()?;
+    cluster.wait_until_all_ready(TIMEOUT).await?;
+    for node in &cluster.nodes {
+        check_time(node).await?;
+    }
+    assert_eq!(count_restarts(&cluster), 0);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_cluster_notices_an_outage() -> Outcome {
+    let (mut cluster, lease) = start_with_lease(Cluster::new(3)?).await?;
+    wait_for_silence(&cluster).await?;
+    cluster.nodes.iter_mut().try_for_each(Node::freeze)?;
+    tokio::time::sleep(OUTAGE).await;
+    let ended = Instant::now();
+    cluster.nodes.iter_mut().try_for_each(Node::thaw)?;
+    wait::until("the lease has its whole time", TIMEOUT, async || {
+        let used = used_time(&cluster.nodes[0], lease).await?;
+        ensure!(
+            used <= ended.elapsed() + Duration::from_millis(1_100),
+            "it has used {used:?}"
+        );
+        Ok(())
+    })
+    .await?;
+    Ok(())
+}
+
+/// Returns when nothing has been committed for as long as an outage lasts. A busy machine may delay that.
+async fn wait_for_silence(cluster: &Cluster) -> Result<()> {
+    let committed = || cluster.nodes[0].metric("etcd_server_proposals_committed_total");
+    let mut last = (committed().await?, Instant::now());
+    wait::until("the cluster is silent", 6 * TIMEOUT, async || {
+        let index = committed().await?;
+        if index != last.0 {
+            last = (index, Instant::now());
+        }
+        ensure!(last.1.elapsed() > OUTAGE, "entry {index} is new");
+        Ok(())
+    })
+    .await?;
+    Ok(())
+}
+
 /// Returns how often a leader has given each lease its whole time again.
 fn count_restarts(cluster: &Cluster) -> usize {
     let logs = cluster.nodes.iter().map(Node::log);

@@ -263,7 +263,7 @@ async fn without_mongodb_the_ledger_is_read_from_every_node() -> Outcome {
             let listed = page["rows"].as_array().map_or(0, Vec::len);
             ensure!(listed > 0 && listed <= 4, "{page}");
             let ledger = node.admin()?.status().await?.ledger.unwrap_or_default();
-            let is_fresh = ledger.judged_ago_ms.is_some_and(|ago| ago < 10_000);
+            let is_fresh = ledger.judged_ago_ms.is_some_and(|ago| ago < 20_000);
             ensure!(is_fresh, "{ledger:?}");
             Ok(())
         })

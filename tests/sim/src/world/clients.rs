@@ -11,6 +11,7 @@ use crate::clients::Write;
 use crate::faults::micros;
 use crate::invariants::Observation;
 use crate::key::Key;
+use crate::lease_work::FIRST_QUESTION;
 use crate::queue::Event;
 
 impl World<'_> {
@@ -149,8 +150,13 @@ impl World<'_> {
         id: MemberId,
         grant: ReadGrant,
     ) -> Result<(), BrokenProperty> {
+        let now = self.local_time(id);
         let member = self.members.get_mut(&id).expect("installed");
         let running = member.running.as_mut().expect("it runs");
+        running.leases.clock.on_confirmed(now, grant.index);
+        if grant.id.0 >= FIRST_QUESTION.0 {
+            return Ok(());
+        }
         running.reads.push(grant);
         // If clocks stand still, promises expire before the lease does. Only the answers count then.
         if grant.valid_until.is_some() && !self.settings.may_clocks_stop {

@@ -3,21 +3,26 @@
 
 use std::time::Duration;
 
-use raftery_raft::{MemberId, RoleKind};
-use raftery_state::ClusterVersion;
+use raftery_raft::{MemberId, ReadId, RoleKind};
 use raftery_state::command::{self, Command, NO_CLIENT};
+use raftery_state::{ClockDemand, ClusterVersion};
 
 use super::crash::Crash;
 use super::{BrokenProperty, World};
 use crate::clients::Write;
 use crate::invariants::Observation;
 use crate::key::Key;
+use crate::lease_work::FIRST_QUESTION;
 use crate::queue::Event;
 
 /// How often a leader looks for expired leases, as in the server.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// One in this many runs spends its first half at cluster version 1.
 const RUNS_PER_LATE_UPGRADE: u64 = 5;
+/// How often a member asks for the leader's commit index, as in the server.
+const QUESTION_INTERVAL: Duration = Duration::from_millis(333);
+/// In one of this many runs the cluster is never calm. In the others it always is, which writes least.
+const RUNS_PER_UNREST: u64 = 3;
 /// One in this many runs ends with the death of a holder.
 const RUNS_PER_DEATH: u8 = 4;
 /// The time to live of the last lease. Usually there is a new leader before it has passed.
@@ -40,8 +45,17 @@ impl World<'_> {
         };
         let (raft, state, work) = (&mut running.raft, &running.state, &mut running.leases);
         let version = state.cluster.settings.cluster_version;
-        let has_leases = !state.cluster.leases.is_empty();
-        self.report.lease_restarts += work.clock.tick(now, raft, version, has_leases);
+        let demand = ClockDemand {
+            version,
+            first_deadline_ms: state.cluster.leases.first_deadline_ms(),
+            is_calm: !self.options.seed.is_multiple_of(RUNS_PER_UNREST),
+        };
+        self.report.lease_restarts += work.clock.tick(now, raft, demand);
+        if now.since(work.asked_at) >= QUESTION_INTERVAL {
+            work.asked_at = now;
+            // Without a leader, the next question follows.
+            let _ = raft.read_index(now, ReadId(FIRST_QUESTION.0 + self.report.events));
+        }
         let is_pending =
             work.revocation.term == raft.term() && work.revocation.index > state.applied().index;
         if now.since(work.checked_at) < CHECK_INTERVAL || is_pending {

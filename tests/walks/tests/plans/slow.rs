@@ -65,7 +65,7 @@ fn the_plan_says_why_a_slow_member_stays() {
         ),
         (
             1,
-            |model| model.raft.judged_ago = Duration::from_secs(10),
+            |model| model.raft.judged_ago = Duration::from_secs(20),
             "up to date",
         ),
         (1, |model| model.raft.term += 1, "up to date"),

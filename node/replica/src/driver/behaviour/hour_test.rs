@@ -15,6 +15,8 @@ use raftery_raft::{
     Payload, PeerMessage, PersistBatch, PersistSeq, Raft, RaftConfig, ReadGrant, ReadyHandler,
     RecoveredState, RoleKind, SnapshotMeta, Status, Term, dispatch,
 };
+use raftery_state::ClusterVersion;
+use raftery_state::command::{self, Command};
 
 use super::{BehaviourTracker, FollowerReport, Settings, WindowEnd};
 
@@ -89,6 +91,8 @@ struct Hour {
     elections: u32,
     transfers: Vec<Instant>,
     step_downs: u32,
+    is_idle: bool,
+    syncs: u32,
 }
 
 #[derive(Default)]
@@ -180,6 +184,8 @@ impl Hour {
             elections: 0,
             transfers: Vec::new(),
             step_downs: 0,
+            is_idle: false,
+            syncs: 0,
         };
         for id in (1..=3).map(MemberId) {
             let config = RaftConfig {
@@ -308,12 +314,14 @@ impl Hour {
             }
             Event::Write => {
                 self.after(WRITE_EVERY, Event::Write);
-                let Some(id) = self.leader() else {
+                let Some(id) = self.leader().filter(|_| !self.is_idle) else {
                     return;
                 };
                 let write = Payload::Data(Bytes::from_static(b"w"));
                 // A leader refuses writes during a transfer of leadership.
-                let _ = self.member(id).raft.propose(now, write);
+                let member = self.member(id);
+                let _ = (member.behaviour_tracker).write_held_windows(now, &mut member.raft);
+                let _ = member.raft.propose(now, write);
                 id
             }
         };
@@ -331,6 +339,7 @@ impl Hour {
         member.is_syncing = true;
         let takes = (self.sync)(&mut self.rng, id, id);
         let began = now;
+        self.syncs += 1;
         self.after(takes, Event::Synced { id, seq, began });
     }
 
@@ -339,6 +348,7 @@ impl Hour {
         let now = self.now;
         let settings = Settings {
             is_open: true,
+            cluster_version: ClusterVersion::HIGHEST,
             ..Settings::default()
         };
         let member = self.member(id);
@@ -363,7 +373,11 @@ impl Hour {
                     },
                 );
             }
-            Some(WindowEnd::Propose(batch)) => self.propose(id, &batch),
+            Some(WindowEnd::Propose(batch)) => {
+                let tracker = &mut member.behaviour_tracker;
+                // A leader refuses it during a transfer of leadership.
+                let _ = tracker.record_window(now, &mut member.raft, batch, &settings);
+            }
             None => {}
         }
         self.step_downs += u32::from(stepped_down.is_some());
@@ -385,22 +399,6 @@ impl Hour {
         if member.next_tick.is_none_or(|at| due < at) {
             member.next_tick = Some(due);
             self.at(due, Event::Tick(id));
-        }
-    }
-
-    fn propose(&mut self, id: MemberId, batch: &LedgerBatch) {
-        let now = self.now;
-        let member = self.member(id);
-        let verdicts = batch.verdicts.clone();
-        let bytes = postcard::to_stdvec(batch).expect("numbers");
-        if member
-            .raft
-            .propose(now, Payload::Data(bytes.into()))
-            .is_ok()
-        {
-            member
-                .behaviour_tracker
-                .on_batch_proposed(Scoring::default(), verdicts);
         }
     }
 
@@ -437,7 +435,7 @@ impl Hour {
         for entry in entries {
             last = entry.id.index;
             if let Payload::Data(data) = &entry.payload
-                && let Ok(batch) = postcard::from_bytes::<LedgerBatch>(data)
+                && let Ok(Command::Ledger(batch)) = command::decode(data)
             {
                 let scoring = Scoring::default();
                 let term = entry.id.term.0;
@@ -613,5 +611,38 @@ fn a_follower_whose_disk_is_slow_loses_points_and_costs_no_election() {
     let scores: BTreeMap<_, _> = hour.slow_scores(leader.0).into_iter().collect();
     for (id, score) in &scores {
         assert_eq!(*score < 0, id.0 == slow.0, "{scores:?}");
+    }
+}
+
+fn steady_disk(rng: &mut Rng, _: MemberId, _: MemberId) -> Duration {
+    micros(rng, 400, 3_000)
+}
+
+#[test]
+fn an_idle_hour_records_every_window_with_few_syncs() {
+    let mut hour = Hour::new(7, Box::new(quick_link), Box::new(steady_disk));
+    hour.is_idle = true;
+    hour.run(HOUR);
+    let batches = &hour.members[&MemberId(1)].batches;
+    assert!(batches.len() > 3_500, "{} windows", batches.len());
+    assert!((0..).zip(batches).all(|(at, batch)| batch.window.0 == at));
+    assert!(hour.syncs < 3 * 400, "{} syncs", hour.syncs);
+}
+
+#[test]
+fn an_idle_cluster_finds_a_slow_disk() {
+    for seed in 0..20 {
+        let mut hour = Hour::new(seed, Box::new(quick_link), Box::new(steady_disk));
+        hour.is_idle = true;
+        hour.run(Duration::from_secs(60) + ms(seed * 530));
+        let (leader, slow) = (hour.leader(), MemberId(1 + seed % 3));
+        hour.sync = Box::new(move |rng, id, _| {
+            steady_disk(rng, id, id) + ms(if id == slow { 50 } else { 0 })
+        });
+        hour.run(Duration::from_secs(25));
+        let mut scores = hour.members[&MemberId(1)].ledger.scores();
+        let is_known = scores.all(|(id, score)| score.is_slow_now() == (id.0 == slow.0));
+        assert!(is_known, "seed {seed}: {:?}", hour.reasons());
+        assert_eq!(hour.leader() == leader, leader != Some(slow), "seed {seed}");
     }
 }

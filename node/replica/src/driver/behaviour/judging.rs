@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use raftery_behaviour::{
-    self as behaviour, Event, Events, LeaderRating, LeaderRatings, LocalMonitor, Observation,
+    self as behaviour, Calm, Event, Events, LeaderRating, LeaderRatings, LocalMonitor, Observation,
     Observer, Report, Rules, Scoring, TimingLimits, Verdict, Window,
 };
 use raftery_ledger::LedgerBatch;
@@ -15,6 +15,7 @@ use raftery_raft::{
 };
 use raftery_state::Settings;
 
+use super::held::HeldWindows;
 use crate::reports::{FollowerReport, VerdictNotice};
 
 /// The window of a term in which the leader judges the previous leader. By then, the followers have
@@ -55,6 +56,8 @@ struct LeaderState {
     has_taken_over: bool,
     /// The members that were slow in the last window.
     previously_slow: BTreeSet<behaviour::MemberId>,
+    calm: Calm,
+    held: HeldWindows,
 }
 
 /// A verdict for a member that hasn't answered the heartbeat that carried it.
@@ -106,6 +109,8 @@ impl MemberJudge {
                 former_leader_ratings: before.map(|view| (self.me, view)).into_iter().collect(),
                 recorded_scoring: None,
                 previously_slow: BTreeSet::new(),
+                calm: Calm::default(),
+                held: HeldWindows::default(),
                 has_taken_over: self.asked_to_lead_in == Some(Term(status.term.0 - 1)),
             });
         }
@@ -113,6 +118,7 @@ impl MemberJudge {
             let others = status.membership.members();
             let followers = others.filter(|id| *id != status.id).map(behaviour_id);
             leading.observer.set_followers(followers);
+            leading.calm.disturb();
         }
     }
 
@@ -230,6 +236,7 @@ impl MemberJudge {
     pub(super) fn on_event(&mut self, peer: MemberId, event: Event) {
         if let Some(leading) = &mut self.leading {
             leading.observer.on_event(behaviour_id(peer), event);
+            leading.calm.disturb();
         }
     }
 
@@ -251,6 +258,21 @@ impl MemberJudge {
     #[must_use]
     pub(super) fn is_leader(&self) -> bool {
         self.leading.is_some()
+    }
+
+    pub(super) fn is_calm(&self) -> bool {
+        (self.leading.as_ref()).is_some_and(|leading| leading.calm.is_calm())
+    }
+
+    pub(super) fn disturb(&mut self) {
+        if let Some(leading) = &mut self.leading {
+            leading.calm.disturb();
+        }
+    }
+
+    /// Returns `None` unless this member leads.
+    pub(super) fn held_windows(&mut self) -> Option<&mut HeldWindows> {
+        Some(&mut self.leading.as_mut()?.held)
     }
 
     /// Returns when the present measuring window ends; `None` if no leader is known.
@@ -292,7 +314,7 @@ impl MemberJudge {
     }
 
     /// Ends the measuring window of a leader and judges all members. Call
-    /// [`MemberJudge::on_batch_proposed`] once the batch is in the log. Until then, the window keeps its
+    /// [`MemberJudge::on_batch_recorded`] once the batch is in the log or held. Until then, the window keeps its
     /// number, so that the recorded windows are contiguous.
     pub(super) fn judge_members(
         &mut self,
@@ -330,6 +352,7 @@ impl MemberJudge {
             let views: Vec<_> = leading.former_leader_ratings.values().copied().collect();
             verdicts.extend(behaviour::judge_former_leader(&views, scoring));
         }
+        leading.calm.on_window(&observations, &verdicts, scoring);
         let intervals = observations
             .into_iter()
             .map(Observation::for_ledger)
@@ -346,9 +369,9 @@ impl MemberJudge {
         })
     }
 
-    /// Called when a batch is in the log. Its verdicts are sent with the next heartbeats. Returns the
+    /// Called when a batch is in the log or held. Its verdicts are sent with the next heartbeats. Returns the
     /// verdict on this member itself.
-    pub(super) fn on_batch_proposed(
+    pub(super) fn on_batch_recorded(
         &mut self,
         scoring: Scoring,
         verdicts: Vec<Verdict>,
