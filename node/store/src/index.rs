@@ -110,9 +110,10 @@ pub(crate) struct IndexedWrite {
 }
 
 impl Index {
-    pub(crate) fn new(revision: i64, compact_revision: i64) -> Self {
+    /// Creates an index for the writes that a start reads. It has no ranges before [`Index::finish_loading`].
+    pub(crate) fn loading(revision: i64, compact_revision: i64) -> Self {
         Self {
-            keys: KeyMap::new(),
+            keys: KeyMap::unordered(),
             revision,
             compact_revision,
             changed: ChunkedQueue::new(),
@@ -123,6 +124,10 @@ impl Index {
             live_keys: 0,
             leases: LeaseKeys::default(),
         }
+    }
+
+    pub(crate) fn finish_loading(&mut self) {
+        self.keys.order();
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&Key, &KeyHistory)> {

@@ -11,6 +11,7 @@ use hashbrown::HashTable;
 use slab::Slab;
 
 use crate::key::Key;
+use crate::key_sort::sort_by_key;
 
 /// A hash table copies all its items when it grows, while the store is locked. Each of these has only a
 /// small part of the keys.
@@ -21,13 +22,14 @@ const CHUNK_LEN: usize = if cfg!(test) { 4 } else { 1024 };
 /// Nothing that a caller sees depends on the hashes, which differ from member to member.
 ///
 /// Invariants:
-/// - `ordered` and `tables` have one item for each entry of `chunks`, and no others
+/// - `tables` have one item for each entry of `chunks`, and no others. So has `ordered`, if `is_ordered`
 /// - `chunks_with_room` has the numbers of the chunks with fewer than [`CHUNK_LEN`] entries
 #[derive(Debug)]
 pub(crate) struct KeyMap<V> {
     chunks: Vec<Slab<(Key, V)>>,
     chunks_with_room: BTreeSet<usize>,
     ordered: BTreeMap<Key, Position>,
+    is_ordered: bool,
     tables: Vec<HashTable<(ShortHash, Position)>>,
     /// Has a random seed, because clients choose the keys.
     hasher: RandomState,
@@ -60,17 +62,32 @@ impl ShortHash {
 }
 
 impl<V> KeyMap<V> {
-    pub(crate) fn new() -> Self {
+    /// Creates a map that has neither ranges nor a length until [`KeyMap::order`] is called. Sorting all keys at
+    /// once is several times as fast as adding each to the tree.
+    pub(crate) fn unordered() -> Self {
         Self {
             chunks: Vec::new(),
             chunks_with_room: BTreeSet::new(),
             ordered: BTreeMap::new(),
+            is_ordered: false,
             tables: (0..TABLE_COUNT).map(|_| HashTable::new()).collect(),
             hasher: RandomState::new(),
         }
     }
 
+    /// Builds the tree, which is kept current from now on.
+    pub(crate) fn order(&mut self) {
+        let entries = self.chunks.iter().enumerate().flat_map(|(chunk, entries)| {
+            let entries = entries.iter();
+            entries.map(move |(at, (key, _))| (key.clone(), Position::new(chunk, at)))
+        });
+        let count = self.chunks.iter().map(Slab::len).sum();
+        self.ordered = sort_by_key(entries, count).collect();
+        self.is_ordered = true;
+    }
+
     pub(crate) fn len(&self) -> usize {
+        assert!(self.is_ordered);
         self.ordered.len()
     }
 
@@ -91,6 +108,7 @@ impl<V> KeyMap<V> {
         &'a self,
         bounds: (Bound<&[u8]>, Bound<&[u8]>),
     ) -> impl Iterator<Item = (&'a Key, &'a V)> + use<'a, V> {
+        assert!(self.is_ordered);
         let positions = self.ordered.range::<[u8], _>(bounds);
         positions.map(|(key, position)| (key, self.entry(*position).1))
     }
@@ -108,13 +126,18 @@ impl<V> KeyMap<V> {
             self.chunks_with_room.remove(&chunk);
         }
         self.tables[table].insert_unique(hash.widen(), (hash, position), |item| item.0.widen());
-        let replaced = self.ordered.insert(key, position);
-        assert!(replaced.is_none(), "the key was in the map already");
+        if self.is_ordered {
+            let replaced = self.ordered.insert(key, position);
+            assert!(replaced.is_none(), "the key was in the map already");
+        }
     }
 
     /// Removes a key and returns its value.
     pub(crate) fn remove(&mut self, key: &[u8]) -> Option<V> {
-        let position = self.ordered.remove(key)?;
+        let position = match self.is_ordered {
+            true => self.ordered.remove(key)?,
+            false => self.find(key)?,
+        };
         let (table, hash) = self.hash(key);
         let table = &mut self.tables[table];
         let item = table.find_entry(hash.widen(), |item| item.1 == position);
@@ -173,7 +196,7 @@ mod tests {
     #[test]
     fn it_holds_what_a_plain_map_holds() {
         let mut random = fastrand::Rng::with_seed(1);
-        let (mut map, mut expected) = (KeyMap::new(), BTreeMap::new());
+        let (mut map, mut expected) = (KeyMap::unordered(), BTreeMap::new());
         for step in 0..20_000 {
             let key = random.u16(0..2_000).to_string().into_bytes();
             assert_eq!(map.get(&key).map(|found| found.1), expected.get(&key));
@@ -187,7 +210,10 @@ mod tests {
                 }
                 expected.insert(key, step);
             }
-            if step % 500 == 0 {
+            if step == 7_000 {
+                map.order();
+            }
+            if step >= 7_000 && step % 500 == 0 {
                 map.check_invariants();
                 let found = map.range(ALL).map(|(key, value)| (key.to_vec(), *value));
                 assert!(found.eq(expected.clone()));
@@ -197,7 +223,7 @@ mod tests {
 
     #[test]
     fn memory_is_freed_with_the_keys() {
-        let mut map = KeyMap::new();
+        let mut map = KeyMap::unordered();
         let keys = (0..10_000_u32).map(u32::to_be_bytes);
         keys.clone()
             .for_each(|key| map.insert(Key::from(&key[..]), ()));

@@ -82,6 +82,7 @@ mod invariants;
 mod key;
 mod key_map;
 mod key_range;
+mod key_sort;
 mod lease_keys;
 mod leases;
 mod locks;

@@ -17,6 +17,11 @@ use crate::result::{KeyValue, RangeResult};
 use crate::sort::Sorter;
 use crate::store::Store;
 
+/// So many values of a sorted range are read together,
+const SORTED_READS_MAX: usize = if cfg!(test) { 3 } else { 64 };
+/// unless they are larger than this. The sorter doesn't count their memory until they are read.
+const SORTED_VALUE_BYTES_MAX: usize = 4 << 10;
+
 /// A range that is read in several steps, so that writes can proceed between them. All steps read at
 /// the same revision. After each step, the caller can take the pairs that were read.
 #[derive(Debug)]
@@ -84,7 +89,7 @@ impl RangeRead {
                 }
                 last = Some(key);
             }
-            store.read_pairs(&wanted, !self.op.keys_only, &mut self.pairs)?;
+            self.read_wanted(store, &mut wanted)?;
             if self.rest.is_some() || self.sorter.as_ref().is_some_and(|s| s.sorts_long()) {
                 return Ok(false);
             }
@@ -117,12 +122,12 @@ impl RangeRead {
         }
     }
 
-    /// Counts a key. If the answer needs it, adds it to the sorter, or else to `wanted`.
+    /// Counts a key. If the answer needs it, adds it to `wanted`.
     fn visit<'a, F: Fs>(
         &mut self,
         store: &Store<F>,
         (key, seen): (&'a Key, VisibleWrite<'a>),
-        wanted: &mut Vec<(&'a [u8], VisibleWrite<'a>)>,
+        wanted: &mut Vec<(&'a Key, VisibleWrite<'a>)>,
         visits_left: &mut usize,
     ) -> Result<(), StoreIoError> {
         self.count += 1;
@@ -145,9 +150,31 @@ impl RangeRead {
             return Ok(());
         }
         self.found += 1;
-        match &mut self.sorter {
-            None => wanted.push((key, seen)),
-            Some(sorter) => sorter.add(key, store.read_pair(key, seen, with_value)?),
+        wanted.push((key, seen));
+        // Values that are read together share memory, so a few that a limit leaves would keep all of it.
+        let may_wait = with_value
+            && self.op.limit_or_max() == usize::MAX
+            && seen.value_bytes_read(true) <= SORTED_VALUE_BYTES_MAX
+            && wanted.len() < SORTED_READS_MAX;
+        if self.sorter.is_some() && !may_wait {
+            self.read_wanted(store, wanted)?;
+        }
+        Ok(())
+    }
+
+    /// Reads the wanted pairs into the sorter, or else into the answer.
+    fn read_wanted<F: Fs>(
+        &mut self,
+        store: &Store<F>,
+        wanted: &mut Vec<(&Key, VisibleWrite<'_>)>,
+    ) -> Result<(), StoreIoError> {
+        let Some(sorter) = &mut self.sorter else {
+            return store.read_pairs(wanted, !self.op.keys_only, &mut self.pairs);
+        };
+        let mut pairs = Vec::with_capacity(wanted.len());
+        store.read_pairs(wanted, sorter.needs_value(&self.op), &mut pairs)?;
+        for ((key, _), pair) in wanted.drain(..).zip(pairs) {
+            sorter.add(key, pair);
         }
         Ok(())
     }
@@ -233,7 +260,7 @@ impl<F: Fs> Store<F> {
     /// Reads pairs and appends them to `pairs`, in the same order.
     fn read_pairs(
         &self,
-        wanted: &[(&[u8], VisibleWrite<'_>)],
+        wanted: &[(&Key, VisibleWrite<'_>)],
         with_values: bool,
         pairs: &mut Vec<KeyValue>,
     ) -> Result<(), StoreIoError> {
@@ -245,7 +272,7 @@ impl<F: Fs> Store<F> {
         }
         let first = pairs.len();
         pairs.resize_with(first + wanted.len(), KeyValue::default);
-        let writes = wanted.iter().map(|(key, seen)| (*key, seen.write));
+        let writes = wanted.iter().map(|(key, seen)| (&key[..], seen.write));
         let read = self.log.read_many(writes, |place, record| {
             let (_, seen) = wanted[place];
             pairs[first + place] = pair(record.key, seen, record.attributes, record.value);

@@ -119,7 +119,7 @@ struct LogLoader<F: Fs> {
 impl<F: Fs> LogLoader<F> {
     fn new(manifest: &Manifest) -> Self {
         Self {
-            index: Index::new(manifest.revision, manifest.compact_revision),
+            index: Index::loading(manifest.revision, manifest.compact_revision),
             blobs: BlobIndex::default(),
             table: SegmentTable::new(),
             order: Vec::new(),
@@ -140,14 +140,18 @@ impl<F: Fs> LogLoader<F> {
         options: &StoreOptions,
     ) -> LoadedStore<F> {
         let LogLoader {
-            index,
+            mut index,
             blobs,
             table,
             order,
             applied,
             later,
+            data,
             ..
         } = self;
+        // Sorting the keys can use this memory.
+        drop(data);
+        index.finish_loading();
         let log = Log {
             fs,
             dir,

@@ -81,7 +81,7 @@ impl ChunkedRange {
                 if let Some(seen) = history.at(self.revision)
                     && self.visit(key, seen, &mut visits_left)
                 {
-                    wanted.push((&**key, seen));
+                    wanted.push((key, seen));
                 }
                 last = Some(key);
             }
