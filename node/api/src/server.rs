@@ -4,6 +4,7 @@ mod caller_address;
 mod connection;
 pub(crate) mod deadline;
 pub(crate) mod framing;
+mod gathered;
 pub(crate) mod gzip;
 mod handshakes;
 pub(crate) mod http1;

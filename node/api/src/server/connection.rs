@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::server::Services;
 use crate::server::caller_address::CallerAddress;
+use crate::server::gathered::Gathered;
 use crate::server::handshakes::Handshakes;
 use crate::server::http1::Http1Link;
 use crate::server::listener::Accepted;
@@ -210,6 +211,8 @@ struct Connection {
     /// Limits how often a client of the client port may send pings.
     pings: Option<PingLimit>,
     http1: Option<Http1Link>,
+    /// Only HTTP/2 uses it.
+    gathered: Gathered,
 }
 
 impl Connection {
@@ -229,6 +232,7 @@ impl Connection {
             first: Bytes::copy_from_slice(&first[..length]),
             pings: None,
             http1: None,
+            gathered: Gathered::new(),
         })
     }
 }
@@ -251,7 +255,8 @@ impl AsyncRead for Connection {
             && pings.exceeds(&buf.filled()[filled..])
         {
             // The connection ends in any case, so it doesn't matter whether the client gets the reason.
-            if let Some(goaway) = pings.goaway() {
+            let sent = connection.gathered.poll_send(&mut connection.stream, cx);
+            if let (Poll::Ready(Ok(())), Some(goaway)) = (sent, pings.goaway()) {
                 let _ = Pin::new(&mut connection.stream).poll_write(cx, &goaway);
             }
             return Poll::Ready(Err(io::Error::other("too many pings")));
@@ -266,7 +271,16 @@ impl AsyncWrite for Connection {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let written = Pin::new(&mut self.stream).poll_write(cx, bytes);
+        let Self {
+            stream,
+            gathered,
+            http1,
+            ..
+        } = &mut *self;
+        let written = match http1 {
+            None => gathered.poll_write(stream, cx, bytes),
+            Some(_) => Pin::new(stream).poll_write(cx, bytes),
+        };
         if let Some(pings) = &mut self.pings {
             let is_complete = matches!(written, Poll::Ready(Ok(all)) if all == bytes.len());
             pings.on_write(bytes.len(), is_complete);
@@ -290,10 +304,17 @@ impl AsyncWrite for Connection {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
+        let Self {
+            stream, gathered, ..
+        } = &mut *self;
+        gathered.poll_flush(stream, cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
+        let Self {
+            stream, gathered, ..
+        } = &mut *self;
+        ready!(gathered.poll_send(stream, cx))?;
+        Pin::new(stream).poll_shutdown(cx)
     }
 }

@@ -12,6 +12,7 @@ use futures::FutureExt;
 use futures::future::join;
 use raftery_config::{ListenAddress, ListenUrl};
 use raftery_replica::metrics::Metrics;
+use raftery_replica::steps::Step;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -96,6 +97,10 @@ impl<S: Services> Port<'_, S> {
                     port: purpose,
                     places: Arc::clone(&places),
                     server: Arc::clone(&server),
+                    step: match purpose {
+                        "peer" => Step::new(metrics, "peers"),
+                        _ => Step::default(),
+                    },
                 };
                 let Some(handle) = self.services.client_handle() else {
                     tasks.spawn(acceptor.accept(socket, None, stop.clone()));
@@ -160,6 +165,7 @@ struct Acceptor<S> {
     port: &'static str,
     places: Arc<Places>,
     server: Arc<Server<S>>,
+    step: Step,
 }
 
 impl<S: Services> Acceptor<S> {
@@ -192,6 +198,7 @@ impl<S: Services> Acceptor<S> {
             port,
             places,
             server,
+            step,
         } = self;
         let connections = TaskTracker::new();
         let mut next_warning = Instant::now();
@@ -222,7 +229,7 @@ impl<S: Services> Acceptor<S> {
                     // Without a second descriptor, the connection only stays open during a hang.
                     let registration = standby.as_ref().map(|to| to.add_connection(&stream));
                     let served = Arc::clone(&server).serve(stream, place, stop.clone());
-                    connections.spawn(served.map(|()| drop(registration)));
+                    connections.spawn(step.clone().run(served).map(|()| drop(registration)));
                 }
                 Err(refused) => report(&refused),
             }
