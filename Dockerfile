@@ -2,18 +2,21 @@
 # build the same targets without a Docker engine or a registry, with prebuilt binaries in place of the
 # stage "build". The targets may use only the instructions that hack/scratch-image.sh knows.
 #
-# Set the labels with: --build-arg VERSION=0.8.0 --build-arg REVISION=$(git rev-parse HEAD)
+# Set the labels with: --build-arg VERSION=0.9.0 --build-arg REVISION=$(git rev-parse HEAD)
 # Look up the digest of another base image with: docker buildx imagetools inspect rust:TAG
 FROM docker.io/library/rust:1.95.0@sha256:f49565f188ee00bc2a18dd418183f2c5f23ef7d6e691890517ed341a598f67c3 AS build
 WORKDIR /src
 COPY . .
-# .cargo/config.toml selects a static target, so the binaries are in target/TRIPLE/release.
-RUN cargo build --release --locked -p raftery-node -p raftery-operator -p raftery-cli \
+# .cargo/config.toml selects a static target, so the binaries are in target/TRIPLE/PROFILE. The node of `make dist`
+# is faster still: it is also compiled with a recorded profile.
+RUN cargo build --profile dist --locked -p raftery-node \
+ && cargo build --release --locked -p raftery-operator -p raftery-cli \
  && mkdir -p /out/data \
  && cp LICENSE /out/ \
  && hack/licenses.sh /out/licenses \
  && hack/public-cas.sh /out/ca-certificates.crt \
- && for b in raftery-node raftery-operator raftery; do strip -o /out/$b target/*/release/$b; done
+ && strip -o /out/raftery-node target/*/dist/raftery-node \
+ && for b in raftery-operator raftery; do strip -o /out/$b target/*/release/$b; done
 
 FROM scratch AS operator
 ARG VERSION=unknown

@@ -38,7 +38,7 @@ mutants: ## check that the simulator detects deliberate defects; DEFECT=VoteTwic
 soak: ## run the long tests, for hours; CASE=disks runs one of them (see hack/soak.sh)
 	@CASE="$(CASE)" FOR=$(FOR) hack/soak.sh
 
-bench: ## compare the performance of Raftery and etcd, for an hour; writes docs/reference/benchmarks.md
+bench: ## compare the performance of Raftery and etcd, for an hour; writes benchmarks.md and scaling.md in docs/reference
 	@hack/bench.sh
 
 promises: ## measure the promised times and sizes on a quiet machine; fails if one is missed
@@ -54,7 +54,7 @@ advisories: ## check the Rust dependencies for known vulnerabilities; needs acce
 	@hack/deny.sh advisories
 
 fix: crds ## fix formatting and regenerate files that verify checks
-	@. hack/lib.sh && cargo fmt --all && gofmt -w hack/tools hack/devcluster hack/cycles
+	@. hack/lib.sh && cargo fmt --all && gofmt -w hack/tools hack/devcluster hack/cycles bench/load
 	@cd console && "$$(../hack/tools/conda.sh web-linters)/biome" check --write
 
 crds: ## generate the CRD in crds/ and in the chart from the Rust types

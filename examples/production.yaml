@@ -12,7 +12,7 @@ kind: RaftCluster
 metadata:
   name: production
 spec:
-  version: "0.8.0"
+  version: "0.9.0"
   replicas: 5
   storage:
     size: 32Gi

@@ -1,8 +1,11 @@
 #!/bin/bash
-# Compares Raftery and etcd on this machine and writes docs/reference/benchmarks.md. Builds both first.
+# Compares Raftery and etcd on this machine and writes benchmarks.md and scaling.md in docs/reference. Builds both
+# first; Raftery as for a release (hack/optimized-node.sh), or with OPTIMIZED=0 as for the tests, which is far quicker.
 # Arguments are passed to raftery-bench, for example:
 #
 #   hack/bench.sh --help
+#   hack/bench.sh headline --parts plain --only put,get
+#   hack/bench.sh starts --baseline "$(hack/released-node.sh c1f489c)"
 #   hack/bench.sh steady --minutes 10
 #   hack/bench.sh login-cost --baseline "$(hack/released-node.sh 7ee7e3b)"
 #   hack/bench.sh build-cost --baseline "$(hack/released-node.sh c7dbcb5)"
@@ -25,6 +28,10 @@ etcd_alone() {
   CGO_ENABLED=0 go build -trimpath -ldflags "-s -w" -o "$RAFTERY_TOOLS/etcd-alone" go.etcd.io/etcd/server/v3
 }
 
+go_load() {
+  CGO_ENABLED=0 go -C bench/load build -trimpath -o "$RAFTERY_BIN_DIR/raftery-load" .
+}
+
 if [ "${1:-}" = report ]; then
   step "building the load generator" hack/build.sh raftery-bench
   trap - EXIT
@@ -34,6 +41,13 @@ step "checking this machine" hack/preflight.sh
 step "building Go programs" hack/tools/build.sh
 step "building etcd" etcd_alone
 step "building Raftery and the load generator" hack/build.sh raftery-node raftery raftery-bench slowfs
+step "building the load generator in Go" go_load
+# The console's benchmark runs the programs of the tests.
+if [[ ${OPTIMIZED:-1} != 0 && $* != console && " $* " != *" --help "* ]]; then
+  step "building the node as for a release" hack/optimized-node.sh
+  RAFTERY_BENCH_NODE=$(hack/optimized-node.sh)
+  export RAFTERY_BENCH_NODE
+fi
 trap - EXIT
 # Use a directory on the disk. If the directory for temporary files is in memory, a sync costs
 # nothing.
@@ -42,8 +56,11 @@ mkdir -p "$TMPDIR"
 bench=$RAFTERY_BIN_DIR/raftery-bench
 commit=$(git describe --always --dirty --exclude '*' 2> /dev/null || true)
 case $* in
-  '') exec "$bench" compare --growth --write-docs docs/reference ${commit:+--commit "$commit"} ;;
+  '')
+    "$bench" headline --write-docs docs/reference ${commit:+--commit "$commit"}
+    exec "$bench" compare --growth --rounds 2 --seconds 4 --warm-up 1 --write-docs docs/reference ${commit:+--commit "$commit"}
+    ;;
   console) exec tests/console/run.sh bench ;;
-  faults* | compare*--update-docs*) exec "$bench" "$@" ${commit:+--commit "$commit"} ;;
+  faults* | headline* | compare*-docs*) exec "$bench" "$@" ${commit:+--commit "$commit"} ;;
   *) exec "$bench" "$@" ;;
 esac

@@ -5,6 +5,7 @@
 #   REGISTRY  where the images will be, as in registry.example/team (default: localhost)
 #   DIST      the directory for the files (default: dist in the checkout); its other files stay
 #   PROGRAMS  a directory with raftery-node, raftery-operator and raftery (default: build them)
+#   PGO       0 builds the node in half the time, and a little slower; see hack/optimized-node.sh
 set -euo pipefail
 # shellcheck source=hack/release.sh
 . "$(dirname "${BASH_SOURCE[0]}")/release.sh"
@@ -22,7 +23,6 @@ for field in version appVersion; do
 done
 helm=$(command -v helm) || helm=$("$ROOT/hack/tools/conda.sh" helm)/helm
 { mkdir -p "$dist" && [ -w "$dist" ]; } || die "cannot write to $dist; choose another directory with DIST=..."
-[ -n "$programs" ] || programs=$("$ROOT/hack/build.sh" raftery-node raftery-operator raftery)
 
 umask 022
 work=$(mktemp -d)
@@ -30,6 +30,13 @@ trap 'rm -rf "$work"' EXIT
 # `out` is what the Dockerfile's stage "build" would produce.
 out=$work/build/out files=$work/files
 mkdir -p "$out/data" "$files"
+if [ -z "$programs" ]; then
+  node=$("$ROOT/hack/optimized-node.sh")
+  others=$("$ROOT/hack/build.sh" raftery-operator raftery)
+  programs=$work/programs
+  mkdir "$programs"
+  ln -s "$node" "$others"/{raftery-operator,raftery} "$programs/"
+fi
 
 strip_programs() {
   local name

@@ -208,10 +208,20 @@ alerts() {
   grep '^figure: ' "$STEP_LOG"
 }
 
+# The tests with processes run on the node of a real release.
+optimized() {
+  step "building the node as for a release" hack/optimized-node.sh
+  install "$(hack/optimized-node.sh)" "$RAFTERY_BIN_DIR/"
+  step "installing the Python client" hack/tools/python-client.sh
+  step "installing MinIO" hack/tools/conda.sh minio
+  step "tests with processes" hack/nextest.sh --test processes --profile processes
+  step "building the usual node again" hack/build.sh
+}
+
 cargo-install() { step "cargo install --git" tests/release/cargo-install.sh; }
 
 others="simulator fuzz fuzz-files fuzz-json walks founders fleet kubernetes kubernetes-etcd store store-kills cargo-install"
-others+=" mongodb-volume ipv6 dual-stack dns-cache operator-upgrade takeover disaster store-move alerts"
+others+=" mongodb-volume ipv6 dual-stack dns-cache operator-upgrade takeover disaster store-move alerts optimized"
 names="$(awk 'NF { print $1 }' <<< "$cases") $others"
 chosen=${CASE:-$names}
 for name in $chosen; do
@@ -231,7 +241,7 @@ step "building the tests" "${processes[@]}" --no-run
 for name in $chosen; do
   case $name in
     simulator | fuzz* | walks | founders | fleet | kubernetes* | store* | cargo-install) "$name" ;;
-    mongodb-volume | ipv6 | dual-stack | dns-cache | operator-upgrade | takeover | disaster | alerts) "$name" ;;
+    mongodb-volume | ipv6 | dual-stack | dns-cache | operator-upgrade | takeover | disaster | alerts | optimized) "$name" ;;
     snapshots | backup-etcds | etcd-data | etcd-users | move-etcds)
       step "providing etcd 3.4, 3.5 and 3.6" hack/tools/older-etcds.sh
       long_form "$name"

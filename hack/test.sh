@@ -120,7 +120,8 @@ suite "MongoDB's first start and volume" hack/nextest.sh --test mongodb --run-ig
 start_mutants
 step "building images" hack/image.sh
 dist=$CHECKOUT_CACHE/dist
-step "building the release" env -u REGISTRY DIST="$dist" hack/dist.sh
+# With the programs of the tests. `make soak CASE=optimized` tests the node of a real release.
+step "building the release" env -u REGISTRY DIST="$dist" PROGRAMS="$RAFTERY_BIN_DIR" hack/dist.sh
 check "the release archive serves" tests/release/archive.sh "$dist"
 check "the release is pushed to a registry" tests/release/push.sh
 

@@ -24,7 +24,9 @@ go_vet() {
   # With the settings of hack/tools/build.sh, so that nothing is compiled again.
   CGO_ENABLED=0 go -C hack/tools vet -trimpath .
   local unformatted
-  unformatted=$(gofmt -l hack/tools hack/devcluster hack/cycles)
+  CGO_ENABLED=0 go -C bench/load vet -trimpath .
+  CGO_ENABLED=0 go -C bench/load test -trimpath .
+  unformatted=$(gofmt -l hack/tools hack/devcluster hack/cycles bench/load)
   [ -z "$unformatted" ] || { say "not formatted: $unformatted"; return 1; }
 }
 

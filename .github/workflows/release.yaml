@@ -30,7 +30,7 @@ jobs:
         . hack/release.sh
         [ "$GITHUB_REF_NAME" = "v$VERSION" ] || die "the tag is $GITHUB_REF_NAME, but Cargo.toml has version $VERSION"
         [ -n "$REGISTRY" ] || die "set the variable REGISTRY in the settings of the repository"
-    - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+    - run: rustup toolchain install 1.95 --profile minimal --component llvm-tools && rustup default 1.95
     - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends etcd-client
     # Both runners have Helm.
     - run: make dist

@@ -16,6 +16,8 @@ pub(crate) struct Certificates {
     pub(crate) arguments: Vec<String>,
     /// The TLS of the load generator.
     pub(crate) client: Tls,
+    /// The same as arguments of the load generator in Go.
+    pub(crate) client_arguments: [String; 3],
     _directory: TempDir,
 }
 
@@ -32,11 +34,11 @@ impl Certificates {
             arguments.extend(flags.map(|(flag, path)| format!("--{flag}={path}")));
             arguments.push(format!("--{prefix}client-cert-auth"));
         }
+        let client = clients.issue(&profile(CLIENT_NAME, &[], Usage::Client))?;
         Ok(Self {
             arguments,
-            client: clients
-                .issue(&profile(CLIENT_NAME, &[], Usage::Client))?
-                .tls()?,
+            client: client.tls()?,
+            client_arguments: (client.flags("")).map(|(flag, path)| format!("-{flag}={path}")),
             _directory: directory,
         })
     }

@@ -1,19 +1,21 @@
 //! Command line.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, Parser, Subcommand, ValueEnum};
 
 use crate::contender::Contender;
 use crate::fault_case::FaultCase;
+use crate::go_load::GoWorkload;
 use crate::workload::Workload;
 
 /// Benchmarks Raftery and etcd on this machine.
 ///
 /// The program starts and stops all servers itself. They listen on ports of 127.0.0.1, and their
 /// data directories are removed afterwards. `make bench` builds the required programs and runs
-/// `compare`.
+/// `headline` and `compare`.
 #[derive(Parser, Debug)]
 #[command(version, max_term_width = 100)]
 pub struct Cli {
@@ -23,7 +25,22 @@ pub struct Cli {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
-    /// Run the same load on a Raftery cluster and on an etcd cluster, alternating, and compare them
+    /// Compare Raftery and etcd under the load of Go's client, with servers and load on separate cores
+    #[command(after_help = "\
+Examples:
+  raftery-bench headline                                      everything, five rounds
+  raftery-bench headline --parts plain --only put --rounds 1  one workload, one round
+  raftery-bench headline --server-cores 24 --threads 8 --callers 4096   on 32 cores")]
+    Headline(HeadlineArgs),
+    /// Serve puts and gets without doing anything; `headline` uses this
+    #[command(hide = true)]
+    Floor { address: SocketAddr },
+    /// Run all workloads briefly on a build that records a profile; hack/optimized-node.sh uses this
+    #[command(hide = true)]
+    Train(ProgramPaths),
+    /// Measure the start of a single member, and its memory afterwards, with more and more keys
+    Starts(StartsArgs),
+    /// Compare them in more workloads, with a leaner client that shares the cores with the servers
     #[command(after_help = "\
 Examples:
   raftery-bench compare                           all workloads, three rounds: about 20 minutes
@@ -69,9 +86,9 @@ for a while (--settle). Clients are spread evenly over the members. After a fail
 a client doesn't retry it but connects to the next member at once. The exit code is 1 if an
 acknowledged put was lost, a read was stale, or a case couldn't be measured.")]
     Faults(FaultsArgs),
-    /// Write benchmarks.md, faults.md and their plots again from the stored results; measures nothing
+    /// Write benchmarks.md, scaling.md, faults.md and their plots again from the stored results; measures nothing
     Report {
-        /// Directory that holds benchmarks/results.json and faults/results.json
+        /// Directory that holds benchmarks/*.json and faults/results.json
         #[arg(value_name = "DIR", default_value = "docs/reference")]
         directory: PathBuf,
     },
@@ -81,7 +98,7 @@ acknowledged put was lost, a read was stale, or a case couldn't be measured.")]
 #[derive(Args, Debug, Clone)]
 pub(crate) struct ProgramPaths {
     /// Path of raftery-node [default: $RAFTERY_BIN_DIR/raftery-node]
-    #[arg(long, value_name = "PATH")]
+    #[arg(long, value_name = "PATH", env = "RAFTERY_BENCH_NODE")]
     pub(crate) raftery_node: Option<PathBuf>,
     /// Path of etcd. Use a standalone binary: a program that bundles etcd with other tools needs
     /// more memory [default: $RAFTERY_TOOLS/etcd-alone, which hack/bench.sh builds]
@@ -108,6 +125,77 @@ pub(crate) struct LoadSize {
     /// Warm-up time before each measurement, in seconds
     #[arg(long, value_name = "SECONDS", default_value = "2", value_parser = parse_seconds)]
     pub(crate) warm_up: Duration,
+}
+
+/// A part of `headline`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub(crate) enum HeadlinePart {
+    /// All workloads without TLS
+    Plain,
+    /// Puts and gets with mutual TLS
+    Tls,
+    /// Puts and gets on servers that do nothing
+    Floor,
+    /// The steps of a put that only one thread can work on
+    Steps,
+    /// A minute of an idle cluster
+    Idle,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct HeadlineArgs {
+    #[command(flatten)]
+    pub(crate) paths: ProgramPaths,
+    /// Path of the program in bench/load [default: $RAFTERY_BIN_DIR/raftery-load]
+    #[arg(long, value_name = "PATH")]
+    pub(crate) go_load: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) size: LoadSize,
+    /// Measured time of each workload in each round, in seconds
+    #[arg(long, default_value = "5", value_parser = parse_seconds)]
+    pub(crate) seconds: Duration,
+    /// Number of rounds; both systems start with empty data directories in each
+    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
+    pub(crate) rounds: u32,
+    /// Measure only these parts
+    #[arg(long, value_name = "PARTS", value_delimiter = ',')]
+    pub(crate) parts: Vec<HeadlinePart>,
+    /// Run only these workloads
+    #[arg(long, value_name = "WORKLOADS", value_delimiter = ',')]
+    pub(crate) only: Vec<GoWorkload>,
+    /// Number of cores for all servers together; the load gets the others
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) server_cores: u32,
+    /// Number of threads for the tasks of each Raftery member [default: its own choice; 4 for `steps`]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=255))]
+    pub(crate) threads: Option<u32>,
+    /// Number of concurrent callers of `put` and `get`
+    #[arg(long, value_name = "N", default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    pub(crate) callers: u32,
+    /// Requests a second of `kubernetes`, which runs once with each
+    #[arg(long, value_name = "N,...", value_delimiter = ',', default_value = "300,1000", value_parser = clap::value_parser!(u32).range(10..=1_000_000))]
+    pub(crate) rates: Vec<u32>,
+    /// Write benchmarks.md to this directory
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["parts", "only", "threads", "callers"])]
+    pub(crate) write_docs: Option<PathBuf>,
+    /// Commit of the measured build, shown in the written page
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) commit: Option<String>,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct StartsArgs {
+    #[command(flatten)]
+    pub(crate) paths: ProgramPaths,
+    /// Path of another raftery-node, such as a release, that is also measured
+    #[arg(long, value_name = "PATH")]
+    pub(crate) baseline: Option<PathBuf>,
+    /// Numbers of keys
+    #[arg(long, value_name = "N,...", value_delimiter = ',', default_value = "500000,5000000", value_parser = clap::value_parser!(u64).range(1..=50_000_000))]
+    pub(crate) keys: Vec<u64>,
+    /// Number of starts with each
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
+    pub(crate) rounds: u32,
 }
 
 #[derive(Args, Debug)]
@@ -137,10 +225,10 @@ pub(crate) struct CompareArgs {
     /// One round of 2 s per workload with 10,000 keys: a smoke test, not for publishing
     #[arg(long)]
     pub(crate) quick: bool,
-    /// Write benchmarks.md and benchmarks/*.svg to this directory
+    /// Write scaling.md and benchmarks/*.svg to this directory
     #[arg(long, value_name = "DIR", requires = "growth", conflicts_with_all = ["only", "quick", "tls"])]
     pub(crate) write_docs: Option<PathBuf>,
-    /// Replace the workloads of --only in this directory's benchmarks.md, and keep its other figures
+    /// Replace the workloads of --only in this directory's scaling.md, and keep its other figures
     #[arg(long, value_name = "DIR", requires = "only", conflicts_with_all = ["write_docs", "growth", "quick", "tls"])]
     pub(crate) update_docs: Option<PathBuf>,
     /// Commit of the measured build, shown in the written page

@@ -239,6 +239,11 @@ impl Cluster {
             }
         }
         let index = follower.context("no member is a follower of a known leader")?;
+        self.restart(index).await
+    }
+
+    /// Restarts a member. Returns the time from its start until it answers a linearizable read.
+    pub(crate) async fn restart(&mut self, index: usize) -> Result<Duration> {
         let member = &mut self.members[index];
         let process = member.process.take().context("the member wasn't started")?;
         process.stop().await?;
@@ -246,6 +251,14 @@ impl Cluster {
         member.start()?;
         member.wait_until_ready().await?;
         Ok(began.elapsed())
+    }
+
+    /// Lets all members exit, instead of killing them.
+    pub(crate) async fn stop(mut self) -> Result<()> {
+        for process in self.members.iter_mut().filter_map(|m| m.process.take()) {
+            process.stop().await?;
+        }
+        Ok(())
     }
 
     /// Returns the members, in the same order as `endpoints`.

@@ -16,7 +16,7 @@ use crate::machine::{Machine, today};
 use crate::programs::Programs;
 use crate::progress::Progress;
 use crate::report;
-use crate::results::{ComparisonResults, Stamp};
+use crate::results::{self, ComparisonResults, Stamp};
 use crate::runner::Runner;
 use crate::workload::Workload;
 
@@ -35,7 +35,7 @@ pub(crate) async fn compare(mut args: CompareArgs) -> Result<ExitCode> {
         args.size.keys = QUICK_KEYS;
     }
     let stored = args.update_docs.as_deref().map(report::results_file);
-    let stored = stored.as_deref().map(ComparisonResults::read).transpose()?;
+    let stored: Option<ComparisonResults> = stored.as_deref().map(results::read).transpose()?;
     let mut programs = Programs::new(args.paths.clone())?;
     let mut cluster = format!("{} members", args.members);
     if args.tls {
@@ -121,7 +121,7 @@ pub(crate) async fn compare(mut args: CompareArgs) -> Result<ExitCode> {
     if let Some(directory) = args.write_docs.as_ref().or(args.update_docs.as_ref()) {
         report::write_docs(&results, directory)
             .with_context(|| format!("cannot write to {}", directory.display()))?;
-        println!("wrote {}", directory.join("benchmarks.md").display());
+        println!("wrote {}", directory.join("scaling.md").display());
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -20,6 +20,12 @@ pub(crate) enum FigureKind {
     Restart,
     /// Keys written per second while a new cluster is filled.
     FillPerSecond,
+    /// CPU time of the load generator for one operation, in microseconds.
+    LoadCpu,
+    SyncsPerSecond,
+    BytesPerDay,
+    /// The share of one core that is used, from 0 to 1.
+    CoreShare,
 }
 
 impl FigureKind {
@@ -32,6 +38,10 @@ impl FigureKind {
             Self::Memory => "resident memory",
             Self::Restart => "restart of a member",
             Self::FillPerSecond => "initial writes/s",
+            Self::LoadCpu => "client CPU/operation",
+            Self::SyncsPerSecond => "syncs/s",
+            Self::BytesPerDay => "written a day",
+            Self::CoreShare => "share of a core",
         }
     }
 
@@ -39,16 +49,19 @@ impl FigureKind {
     pub(crate) fn show(self, value: f64) -> String {
         match self {
             Self::PerSecond | Self::FillPerSecond => format_with_thousands(value.round() as u64),
-            Self::P50 | Self::P99 | Self::ServerCpu if value < 1000.0 => {
+            Self::P50 | Self::P99 | Self::ServerCpu | Self::LoadCpu if value < 1000.0 => {
                 format!("{} µs", format_three_digits(value))
             }
-            Self::P50 | Self::P99 | Self::ServerCpu => {
+            Self::P50 | Self::P99 | Self::ServerCpu | Self::LoadCpu => {
                 format!("{} ms", format_three_digits(value / 1000.0))
             }
             Self::Memory => format!(
                 "{} MiB",
                 format_with_thousands((value / 1024.0 / 1024.0).round() as u64)
             ),
+            Self::SyncsPerSecond => format_three_digits(value),
+            Self::BytesPerDay => format!("{} GB", format_three_digits(value / 1e9)),
+            Self::CoreShare => format!("{} %", format_three_digits(value * 100.0)),
             Self::Restart => format!("{} s", format_three_digits(value)),
         }
     }

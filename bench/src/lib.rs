@@ -1,7 +1,8 @@
-//! Benchmarks of Raftery and etcd on one machine: throughput and latency ([`compare`]), and
+//! Benchmarks of Raftery and etcd on one machine: throughput and latency ([`headline`], [`compare`]), and
 //! recovery from faults under load ([`faults`]).
 //!
-//! Both systems get the same load: callers in a closed loop ([`load`]) that speak etcd's API over
+//! Both systems get the same load. That of the headline comes from Go's client ([`go_load`]). Elsewhere it is
+//! callers in a closed loop ([`load`]) that speak etcd's API over
 //! plain HTTP/2 connections ([`wire`]). Load and orchestration share one thread, because they
 //! compete with the measured servers for the cores.
 
@@ -12,12 +13,16 @@ mod cli;
 mod cluster;
 mod compare;
 mod contender;
+mod cores;
 mod fault_case;
 mod fault_results;
 mod faults;
 mod figures;
 mod fill_ledger;
+mod floor;
+mod go_load;
 mod growth;
+mod headline;
 mod keys;
 mod load;
 mod login_cost;
@@ -27,7 +32,9 @@ mod progress;
 mod report;
 mod results;
 mod runner;
+mod starts;
 mod steady;
+mod train;
 mod wire;
 mod workload;
 
@@ -44,6 +51,10 @@ use load::{LoadGenerator, RunSettings};
 /// Runs the chosen subcommand.
 pub async fn run(cli: Cli) -> Result<ExitCode> {
     match cli.command {
+        Command::Headline(args) => headline::headline(args).await,
+        Command::Floor { address } => floor::serve(address).await,
+        Command::Train(paths) => train::train(paths).await,
+        Command::Starts(args) => starts::starts(args).await,
         Command::Compare(args) => compare::compare(args).await,
         Command::Load(args) => run_load(args).await,
         Command::Steady(args) => steady::steady(args).await,

@@ -60,6 +60,10 @@ impl Programs {
         locate_program(explicit, "RAFTERY_BIN_DIR", "raftery", "--raftery")
     }
 
+    pub(crate) fn go_load(&self, explicit: Option<&Path>) -> Result<PathBuf> {
+        locate_program(explicit, "RAFTERY_BIN_DIR", "raftery-load", "--go-load")
+    }
+
     pub(crate) fn slowfs(&self, explicit: Option<&Path>) -> Result<PathBuf> {
         locate_program(explicit, "RAFTERY_BIN_DIR", "slowfs", "--slowfs")
     }

@@ -1,9 +1,10 @@
-//! The results of `compare`, as written to `benchmarks/results.json`.
+//! The results of `headline` and `compare`, as written to `benchmarks/headline.json` and `results.json`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::figures::Table;
@@ -22,6 +23,38 @@ pub(crate) struct Stamp {
     pub(crate) raftery_version: String,
     pub(crate) etcd_version: String,
     pub(crate) rounds: u32,
+}
+
+/// The subject of the table `steps` that is no step.
+pub(crate) const WHOLE_MEMBER: &str = "the whole member";
+
+/// Results and settings of `headline`.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct HeadlineResults {
+    #[serde(flatten)]
+    pub(crate) stamp: Stamp,
+    pub(crate) seconds: f64,
+    /// The numbers of cores for the servers and for the load.
+    pub(crate) cores: (u32, u32),
+    pub(crate) keys: u32,
+    pub(crate) value_bytes: u32,
+    pub(crate) connections: u32,
+    pub(crate) workloads: Table,
+    pub(crate) floor: Table,
+    pub(crate) idle: Table,
+    pub(crate) steps: Table,
+}
+
+impl HeadlineResults {
+    pub(crate) fn tables(&self) -> [&Table; 4] {
+        [&self.workloads, &self.floor, &self.idle, &self.steps]
+    }
+}
+
+/// Reads stored results of either kind.
+pub(crate) fn read<T: DeserializeOwned>(file: &Path) -> Result<T> {
+    let read = || anyhow::Ok(serde_json::from_slice(&std::fs::read(file)?)?);
+    read().with_context(|| format!("cannot read {}, which `make bench` writes", file.display()))
 }
 
 /// Results and settings of a comparison.
@@ -49,11 +82,6 @@ pub(crate) struct ComparisonResults {
 }
 
 impl ComparisonResults {
-    pub(crate) fn read(file: &Path) -> Result<Self> {
-        let read = || anyhow::Ok(serde_json::from_slice(&std::fs::read(file)?)?);
-        read().with_context(|| format!("cannot read {}, which `make bench` writes", file.display()))
-    }
-
     /// Fails unless both comparisons put the same load on clusters of the same size.
     pub(crate) fn check_same_load(&self, newer: &Self) -> Result<()> {
         let flags = |results: &Self| {

@@ -90,6 +90,18 @@ impl Runner {
         };
         let cluster = self.programs.start(system, members, arguments, None);
         let cluster = cluster.await?;
+        let (load, per_second) = self.fill(&cluster, system, keys).await?;
+        Ok((cluster, load, per_second))
+    }
+
+    /// Connects to a new cluster and writes the keys. Also returns the number of keys written per second.
+    pub(crate) async fn fill(
+        &self,
+        cluster: &Cluster,
+        system: System,
+        keys: Keys,
+    ) -> Result<(LoadGenerator, f64)> {
+        let members = cluster.endpoints().len();
         let count = format_with_thousands(keys.count() as u64);
         self.progress.print(&format!(
             "{members} members of {system} are ready; writing {count} keys"
@@ -102,7 +114,7 @@ impl Runner {
             .fill()
             .await
             .with_context(|| format!("cannot write the initial keys to {system}"))?;
-        Ok((cluster, load, per_second))
+        Ok((load, per_second))
     }
 
     /// Runs one workload and adds its figures to the table.
@@ -138,8 +150,25 @@ impl Runner {
                 outcome.server_cpu_micros_per_operation(),
             ),
         ];
+        self.record(
+            table,
+            (subject, system, round),
+            &figures,
+            outcome.problems(),
+        );
+        Ok(())
+    }
+
+    /// Adds the figures of one measurement to the table, and prints them.
+    pub(crate) fn record(
+        &self,
+        table: &mut Table,
+        (subject, system, round): (&str, System, u32),
+        figures: &[(FigureKind, f64)],
+        problems: impl IntoIterator<Item = String>,
+    ) {
         for (figure, value) in figures {
-            table.add(subject, figure, system.is_raftery(), value);
+            table.add(subject, *figure, system.is_raftery(), *value);
         }
         let shown: Vec<String> = figures
             .iter()
@@ -150,13 +179,12 @@ impl Runner {
             self.rounds,
             shown.join(", ")
         ));
-        for problem in outcome.problems() {
+        for problem in problems {
             self.progress.print(&format!("        {problem}"));
             table
                 .marks
                 .push(format!("round {round}, {system}, {subject}: {problem}"));
         }
-        Ok(())
     }
 
     /// Stops and removes a cluster. Waits until the disk is idle, so that the next cluster isn't

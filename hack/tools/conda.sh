@@ -1,5 +1,5 @@
 #!/bin/bash
-# conda.sh crane|helm|helm3|linters|minio|nextest|prometheus|web-linters: installs these pinned programs from conda-forge into the
+# conda.sh crane|helm|helm3|linters|llvm|minio|nextest|prometheus|web-linters: installs these pinned programs from conda-forge into the
 # cache, once, and prints their directory.
 set -euo pipefail
 # shellcheck source=hack/lib.sh
@@ -10,11 +10,12 @@ case ${1:-} in
   helm) packages=(kubernetes-helm=4.2.0) ;;
   helm3) packages=(kubernetes-helm=3.19.0) ;;
   linters) packages=(actionlint=1.7.12 cargo-deny=0.19.0 mypy=2.3.0 ruff=0.16.9 shellcheck=0.11.0) ;;
+  llvm) packages=(llvm-tools=22.1.2) ;;
   minio) packages=(minio-server=2025.01.20.14.49.07) ;;
   nextest) packages=(cargo-nextest=0.9.132) ;;
   prometheus) packages=(prometheus=2.34.0) ;;
   web-linters) packages=(biome=2.4.10 typescript=5.9.3) ;;
-  *) die "usage: conda.sh crane|helm|helm3|linters|minio|nextest|prometheus|web-linters" ;;
+  *) die "usage: conda.sh crane|helm|helm3|linters|llvm|minio|nextest|prometheus|web-linters" ;;
 esac
 home=$RAFTERY_CACHE/$1-$(sha256sum <<< "${packages[*]}" | cut -c1-16)
 

@@ -97,7 +97,7 @@ impl Member {
             tls: settings.certificates.map(|all| all.client.clone()),
             metrics_url,
             arguments,
-            program: settings.program.to_owned(),
+            program: std::path::absolute(settings.program)?,
             address,
         })
     }
@@ -131,7 +131,7 @@ impl Member {
         disk.context("the cluster was started without fault injection")
     }
 
-    /// Reads a metric that has no labels.
+    /// Reads a series, whose labels are a part of `name`.
     pub(crate) async fn read_metric(&self, name: &str) -> Result<f64> {
         let (_, page) = http::get(&format!("{}/metrics", self.metrics_url)).await?;
         let mut lines = page.lines();

@@ -1,6 +1,7 @@
 //! Prints tables on the terminal and writes the documentation with its plots.
 
 pub(crate) mod faults;
+mod headline;
 mod page;
 mod plot;
 mod timeline;
@@ -13,7 +14,7 @@ use comfy_table::{CellAlignment, Table as Grid};
 
 use crate::fault_results::FaultResults;
 use crate::figures::Table;
-use crate::results::ComparisonResults;
+use crate::results::{self, ComparisonResults, HeadlineResults};
 
 /// Directory of the plots and of `results.json`.
 const PLOT_DIRECTORY: &str = "benchmarks";
@@ -55,7 +56,26 @@ pub(crate) fn results_file(directory: &Path) -> PathBuf {
     directory.join(PLOT_DIRECTORY).join("results.json")
 }
 
-/// Writes `benchmarks.md`, the plots and `results.json`.
+fn headline_file(directory: &Path) -> PathBuf {
+    directory.join(PLOT_DIRECTORY).join("headline.json")
+}
+
+/// Writes `benchmarks.md` and `headline.json`.
+pub(crate) fn write_headline(results: &HeadlineResults, directory: &Path) -> Result<()> {
+    write_headline_page(results, directory)?;
+    let raw = serde_json::to_string_pretty(results)?;
+    Ok(std::fs::write(headline_file(directory), raw + "\n")?)
+}
+
+fn write_headline_page(results: &HeadlineResults, directory: &Path) -> Result<()> {
+    std::fs::create_dir_all(directory.join(PLOT_DIRECTORY))?;
+    Ok(std::fs::write(
+        directory.join("benchmarks.md"),
+        headline::markdown(results),
+    )?)
+}
+
+/// Writes `scaling.md`, the plots and `results.json`.
 pub(crate) fn write_docs(results: &ComparisonResults, directory: &Path) -> Result<()> {
     write_page_and_plots(results, directory)?;
     let raw = serde_json::to_string_pretty(results)?;
@@ -63,9 +83,10 @@ pub(crate) fn write_docs(results: &ComparisonResults, directory: &Path) -> Resul
     Ok(())
 }
 
-/// Writes both pages and their plots again from the results that are stored beside them.
+/// Writes all pages and their plots again from the results that are stored beside them.
 pub(crate) fn rewrite(directory: &Path) -> Result<()> {
-    let comparison = ComparisonResults::read(&results_file(directory))?;
+    let comparison = results::read(&results_file(directory))?;
+    let headline = results::read(&headline_file(directory))?;
     let file = faults::results_file(directory);
     let cases = FaultResults::read(&file)?;
     ensure!(
@@ -74,10 +95,11 @@ pub(crate) fn rewrite(directory: &Path) -> Result<()> {
         file.display()
     );
     write_page_and_plots(&comparison, directory)
+        .and_then(|()| write_headline_page(&headline, directory))
         .and_then(|()| faults::write_page_and_plots(&cases, directory))
         .with_context(|| format!("cannot write to {}", directory.display()))?;
     println!(
-        "wrote benchmarks.md and faults.md in {}",
+        "wrote benchmarks.md, scaling.md and faults.md in {}",
         directory.display()
     );
     Ok(())
@@ -90,7 +112,7 @@ fn write_page_and_plots(results: &ComparisonResults, directory: &Path) -> Result
     let growth = growth.map(|tables| tables.completed_by(&results.workloads));
     let plots = plot::draw_all(&results.workloads, growth.as_ref(), &plot_directory)?;
     let page = page::markdown(results, growth.as_ref(), &plots);
-    Ok(std::fs::write(directory.join("benchmarks.md"), page)?)
+    Ok(std::fs::write(directory.join("scaling.md"), page)?)
 }
 
 #[cfg(test)]
@@ -102,12 +124,12 @@ mod tests {
     fn the_published_pages_follow_from_the_stored_results() {
         let published = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference");
         let copy = tempfile::tempdir().unwrap();
-        for file in [results_file, faults::results_file] {
-            std::fs::create_dir(file(copy.path()).parent().unwrap()).unwrap();
+        for file in [results_file, headline_file, faults::results_file] {
+            std::fs::create_dir_all(file(copy.path()).parent().unwrap()).unwrap();
             std::fs::copy(file(&published), file(copy.path())).unwrap();
         }
         rewrite(copy.path()).unwrap();
-        for page in ["benchmarks.md", "faults.md"] {
+        for page in ["benchmarks.md", "scaling.md", "faults.md"] {
             let read = |directory: &Path| std::fs::read_to_string(directory.join(page)).unwrap();
             assert!(
                 read(&published) == read(copy.path()),

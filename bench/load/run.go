@@ -1,0 +1,173 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+const (
+	// A request without an answer this long after the measurement is an error.
+	lastAnswersTimeout = 10 * time.Second
+	// A stopped member must not cause a busy loop.
+	pauseAfterError = 20 * time.Millisecond
+	// Values are slices of a pool of random bytes, and start below this offset.
+	poolBytes = 64 << 10
+	// The unit of CPU times in /proc, on all architectures that Go supports.
+	clockTick = 10 * time.Millisecond
+)
+
+// A run holds the clients of one workload and what its callers have measured.
+type run struct {
+	settings
+	// The context of all requests. It is cancelled when the last answers are overdue.
+	ctx     context.Context
+	cancel  context.CancelFunc
+	clients []*clientv3.Client
+	servers []string
+	pool    []byte
+	running sync.WaitGroup
+	// Both are set by begin, before any caller runs.
+	from, until time.Time
+	operations  atomic.Int64
+
+	mutex      sync.Mutex
+	latencies  []time.Duration
+	terms      map[uint64]bool
+	errors     int
+	firstError string
+}
+
+type outcome struct {
+	Seconds          float64 `json:"seconds"`
+	Operations       int64   `json:"operations"`
+	P50Micros        float64 `json:"p50_us"`
+	P99Micros        float64 `json:"p99_us"`
+	ServerCPUSeconds float64 `json:"server_cpu_seconds"`
+	LoadCPUSeconds   float64 `json:"load_cpu_seconds"`
+	Elections        int     `json:"elections"`
+	Errors           int     `json:"errors"`
+	FirstError       string  `json:"first_error"`
+}
+
+func newRun(s settings, clients []*clientv3.Client) *run {
+	r := &run{settings: s, clients: clients, terms: map[uint64]bool{}}
+	r.ctx, r.cancel = context.WithCancel(context.Background())
+	r.servers = strings.FieldsFunc(s.pids, func(c rune) bool { return c == ',' })
+	r.pool = make([]byte, poolBytes+max(s.valueBytes, objectBytesMax))
+	_, _ = rand.NewChaCha8([32]byte{}).Read(r.pool)
+	return r
+}
+
+// begin starts the warm-up.
+func (r *run) begin() {
+	r.from = time.Now().Add(r.warmUp)
+	r.until = r.from.Add(r.measured)
+}
+
+func (r *run) client(number int) *clientv3.Client {
+	return r.clients[number%len(r.clients)]
+}
+
+func (r *run) value(bytes int) string {
+	start := rand.IntN(poolBytes)
+	return string(r.pool[start : start+bytes])
+}
+
+func (r *run) isMeasured(moment time.Time) bool {
+	return !moment.Before(r.from) && moment.Before(r.until)
+}
+
+// record takes the answer to a request that was due at `due`, and reports whether it counts.
+// The latency counts by when the request was due, so a slow server can't push its worst answers out of the measurement.
+func (r *run) record(due time.Time, header *pb.ResponseHeader, err error) bool {
+	took := time.Since(due)
+	if err != nil {
+		r.fail(err)
+		time.Sleep(pauseAfterError)
+		return false
+	}
+	r.mutex.Lock()
+	defer r.mutex.Unlock()
+	r.terms[header.GetRaftTerm()] = true
+	if r.isMeasured(due) {
+		r.latencies = append(r.latencies, took)
+	}
+	return r.isMeasured(due.Add(took))
+}
+
+func (r *run) fail(err error) {
+	r.mutex.Lock()
+	defer r.mutex.Unlock()
+	if r.errors++; r.errors == 1 {
+		r.firstError = err.Error()
+	}
+}
+
+// measure waits for the warm-up, the measurement and the last answers.
+func (r *run) measure() (outcome, error) {
+	own := []string{"self"}
+	time.Sleep(time.Until(r.from))
+	serverBefore, err1 := cpuTime(r.servers)
+	loadBefore, err2 := cpuTime(own)
+	time.Sleep(time.Until(r.until))
+	serverAfter, err3 := cpuTime(r.servers)
+	loadAfter, err4 := cpuTime(own)
+	time.AfterFunc(lastAnswersTimeout, r.cancel)
+	r.running.Wait()
+
+	r.mutex.Lock()
+	defer r.mutex.Unlock()
+	slices.Sort(r.latencies)
+	return outcome{
+		Seconds:          r.measured.Seconds(),
+		Operations:       r.operations.Load(),
+		P50Micros:        quantile(r.latencies, 0.5).Seconds() * 1e6,
+		P99Micros:        quantile(r.latencies, 0.99).Seconds() * 1e6,
+		ServerCPUSeconds: (serverAfter - serverBefore).Seconds(),
+		LoadCPUSeconds:   (loadAfter - loadBefore).Seconds(),
+		Elections:        max(len(r.terms)-1, 0),
+		Errors:           r.errors,
+		FirstError:       r.firstError,
+	}, errors.Join(err1, err2, err3, err4)
+}
+
+func quantile(sorted []time.Duration, share float64) time.Duration {
+	if len(sorted) == 0 {
+		return 0
+	}
+	return sorted[int(math.Ceil(share*float64(len(sorted))))-1]
+}
+
+// cpuTime returns the user and system time of these processes.
+func cpuTime(pids []string) (time.Duration, error) {
+	var sum time.Duration
+	for _, pid := range pids {
+		stat, err := os.ReadFile("/proc/" + pid + "/stat")
+		if err != nil {
+			return 0, fmt.Errorf("process %s doesn't run; check -pids: %w", pid, err)
+		}
+		// The name in parentheses may contain anything. utime and stime are the 12th and 13th field behind it.
+		text := string(stat)
+		for _, field := range strings.Fields(text[strings.LastIndexByte(text, ')')+1:])[11:13] {
+			ticks, err := strconv.ParseInt(field, 10, 64)
+			if err != nil {
+				return 0, fmt.Errorf("/proc/%s/stat has an unexpected format: %w", pid, err)
+			}
+			sum += time.Duration(ticks) * clockTick
+		}
+	}
+	return sum, nil
+}

@@ -1,0 +1,43 @@
+//! Keeps the servers and the load on cores of their own.
+
+use anyhow::{Context, Result, ensure};
+use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
+
+/// The cores that this process may use. A new process gets those of the thread that starts it.
+#[derive(Clone, Copy)]
+pub(crate) struct Cores {
+    pub(crate) servers: CpuSet,
+    pub(crate) load: CpuSet,
+    all: CpuSet,
+}
+
+impl Cores {
+    /// Gives the servers the first `server_cores`, and the load the others.
+    pub(crate) fn split(server_cores: u32) -> Result<Self> {
+        let all = sched_getaffinity(None).context("cannot read the cores of this process")?;
+        ensure!(
+            server_cores < all.count(),
+            "--server-cores {server_cores} leaves no core for the load; this process may use {}",
+            all.count()
+        );
+        let (mut servers, mut load) = (CpuSet::new(), all);
+        let usable = (0..CpuSet::MAX_CPU).filter(|core| all.is_set(*core));
+        for core in usable.take(server_cores as usize) {
+            servers.set(core);
+            load.unset(core);
+        }
+        Ok(Self { servers, load, all })
+    }
+
+    /// Runs `work`, and all processes that it starts, on these cores. Nothing else may run on this thread meanwhile.
+    pub(crate) async fn on<T>(
+        &self,
+        cores: CpuSet,
+        work: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
+        sched_setaffinity(None, &cores).context("cannot choose cores")?;
+        let done = work.await;
+        sched_setaffinity(None, &self.all).context("cannot choose cores")?;
+        done
+    }
+}

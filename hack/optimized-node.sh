@@ -1,0 +1,69 @@
+#!/bin/bash
+# Builds raftery-node as it is released and measured, and prints its path. It is compiled twice with the profile `dist`:
+# the first build records where a load spends its time, and the compiler uses that for the second. Does nothing if the
+# sources are unchanged.
+#
+#   PGO=0  compiles once, without a recording. So does a machine without llvm-profdata or setpriv, with a warning.
+set -euo pipefail
+# shellcheck source=hack/lib.sh
+. "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
+cd "$ROOT"
+[[ $# = 0 && ${PGO:=1} = [01] ]] || die "usage: [PGO=0] hack/optimized-node.sh"
+home=$CHECKOUT_CACHE/optimized
+mkdir -p "$home"
+exec 9> "$home/lock"
+flock 9
+
+# build NAME [RUSTFLAG]: builds $home/NAME/raftery-node. The flag is added to the usual ones.
+build() (
+  flags=()
+  if [ -n "${RUSTFLAGS:-}" ]; then
+    export RUSTFLAGS="$RUSTFLAGS ${2:-}"
+  elif [ -n "${2:-}" ]; then
+    flags=(--config "target.$(host_triple).rustflags=['$2']")
+  fi
+  cargo build --profile dist --locked --package raftery-node --target-dir "$home/$1" "${flags[@]}" >&2
+  cp "$home/$1/$(host_triple)/dist/raftery-node" "$home/$1/"
+)
+
+# The format of recordings changes with the major version of LLVM.
+find_profdata() {
+  local program wanted
+  program=$(rustc --print sysroot)/lib/rustlib/$(host_triple)/bin/llvm-profdata
+  if [ ! -x "$program" ]; then
+    wanted=$(rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')
+    program=$(hack/tools/conda.sh llvm 2> /dev/null)/llvm-profdata || return 1
+    [[ $("$program" --version) == *"version $wanted."* ]] || return 1
+  fi
+  say "$program"
+}
+
+if ((PGO)) && ! { command -v setpriv > /dev/null && profdata=$(find_profdata); }; then
+  say "warning: the node will be slower, because llvm-profdata or setpriv is missing." \
+    "Run 'rustup component add llvm-tools', and install util-linux" >&2
+  PGO=0
+fi
+inputs=$({
+  rustc -vV && say "$PGO ${RUSTFLAGS:-}"
+  find Cargo.toml Cargo.lock .cargo node bench/src/train.rs -type f -not -name '*_test.rs' -not -path '*/test*/*' -print0 |
+    sort -z | xargs -0 sha256sum
+} | sha256sum)
+if [ "$(cat "$home/inputs" 2> /dev/null)" != "$inputs" ]; then
+  # Cargo wouldn't notice that a recording has changed.
+  rm -rf "$home"/{inputs,recording,guided}
+  if ((PGO)); then
+    bench=$(hack/build.sh raftery-bench)/raftery-bench
+    say "building raftery-node to record a profile (1 of 2)" >&2
+    build recorder "-Cprofile-generate=$home/recording"
+    "$bench" train --raftery-node "$home/recorder/raftery-node" --dir "$home" >&2
+    "$profdata" merge --output="$home/node.profdata" "$home/recording"
+    say "building raftery-node with the profile (2 of 2)" >&2
+    build guided "-Cprofile-use=$home/node.profdata"
+    mv "$home/guided/raftery-node" "$home/"
+  else
+    build plain
+    mv "$home/plain/raftery-node" "$home/"
+  fi
+  say "$inputs" > "$home/inputs"
+fi
+say "$home/raftery-node"
