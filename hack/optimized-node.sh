@@ -15,16 +15,16 @@ exec 9> "$home/lock"
 flock 9
 
 # build NAME [RUSTFLAG]: builds $home/NAME/raftery-node. The flag is added to the usual ones.
-build() (
-  flags=()
+build() {
+  local variables=() flags=()
   if [ -n "${RUSTFLAGS:-}" ]; then
-    export RUSTFLAGS="$RUSTFLAGS ${2:-}"
+    variables=("RUSTFLAGS=$RUSTFLAGS ${2:-}")
   elif [ -n "${2:-}" ]; then
     flags=(--config "target.$(host_triple).rustflags=['$2']")
   fi
-  cargo build --profile dist --locked --package raftery-node --target-dir "$home/$1" "${flags[@]}" >&2
+  env "${variables[@]}" cargo build --profile dist --locked --package raftery-node --target-dir "$home/$1" "${flags[@]}" >&2
   cp "$home/$1/$(host_triple)/dist/raftery-node" "$home/$1/"
-)
+}
 
 # The format of recordings changes with the major version of LLVM.
 find_profdata() {

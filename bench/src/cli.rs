@@ -8,7 +8,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 
 use crate::contender::Contender;
 use crate::fault_case::FaultCase;
-use crate::go_load::GoWorkload;
+use crate::go_workload::GoWorkload;
 use crate::workload::Workload;
 
 /// Benchmarks Raftery and etcd on this machine.

@@ -21,6 +21,7 @@ mod figures;
 mod fill_ledger;
 mod floor;
 mod go_load;
+mod go_workload;
 mod growth;
 mod headline;
 mod keys;

@@ -6,7 +6,7 @@ use raftery_rig::procfs;
 use super::{Headline, MEMBERS};
 use crate::cluster::{Cluster, System};
 use crate::figures::{FigureKind, Table};
-use crate::go_load::GoWorkload;
+use crate::go_workload::GoWorkload;
 use crate::results::WHOLE_MEMBER;
 
 /// The labels of `raftery_step_cpu_seconds_total`.

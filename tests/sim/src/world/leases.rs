@@ -113,7 +113,10 @@ impl World<'_> {
             if !self.is_led() {
                 led_at = self.now;
             }
-            let is_ordinary = led_at.since(granted_at) < ORDINARY_CHANGE_MAX;
+            // A start that an earlier crash has planned can bring the leader back. It can't tell whether there
+            // was an outage, so it restarts the leases.
+            let is_back = self.leads(leader);
+            let is_ordinary = !is_back && led_at.since(granted_at) < ORDINARY_CHANGE_MAX;
             let counts_from = if is_ordinary { granted_at } else { led_at };
             let deadline = counts_from + LAST_TTL + OUTLIVES_MAX;
             if self.now > deadline {
