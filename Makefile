@@ -38,7 +38,7 @@ mutants: ## check that the simulator detects deliberate defects; DEFECT=VoteTwic
 soak: ## run the long tests, for hours; CASE=disks runs one of them (see hack/soak.sh)
 	@CASE="$(CASE)" FOR=$(FOR) hack/soak.sh
 
-bench: ## compare the performance of Raftery and etcd, for an hour; writes benchmarks.md and scaling.md in docs/reference
+bench: ## compare the performance of Raftery and etcd, for over an hour; writes benchmarks.md and scaling.md in docs/reference
 	@hack/bench.sh
 
 promises: ## measure the promised times and sizes on a quiet machine; fails if one is missed
