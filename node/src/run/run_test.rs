@@ -18,8 +18,7 @@ use super::*;
 const PATIENCE: Duration = Duration::from_secs(20);
 
 fn free_url() -> ListenUrl {
-    let probe = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    ListenUrl::localhost(probe.local_addr().unwrap().port())
+    ListenUrl::localhost(raftery_rig::ports::free_port())
 }
 
 fn write_log(config: &NodeConfig, member: u64, members: &[(MemberId, MemberRecord)]) {
