@@ -108,7 +108,7 @@ impl LeaseClock {
             written: applied.index,
             committed_in: applied.term,
             appended: None,
-            outages: Outages::new(now, applied.term, election_timeout),
+            outages: Outages::new(now, election_timeout),
             has_leases: false,
             version: ClusterVersion::FIRST,
             has_new_peer: false,
@@ -129,7 +129,7 @@ impl LeaseClock {
     /// Called when entries are added to the log.
     pub fn on_written(&mut self, now: Instant, entries: &[Entry]) {
         if let (Some(first), Some(last)) = (entries.first(), entries.last()) {
-            self.outages.on_written(first.id.index);
+            self.outages.on_written(now, first.id.index);
             self.written = last.id.index;
         }
         let involves_clock = |entry: &&Entry| clock_use(entry) != ClockUse::None;
@@ -220,6 +220,7 @@ impl LeaseClock {
             // Beside other entries, the value costs no sync.
             let is_idle = demand.version >= ClusterVersion::IDLES
                 && demand.is_calm
+                && self.outages.worked_until().is_some()
                 && raft.last_index() == raft.commit()
                 && self.line_at(now) < deadline_ms;
             let interval = match (has_new_peer, is_idle) {
@@ -361,10 +362,11 @@ mod tests {
     #[test]
     fn confirmations_are_no_outage_unless_an_entry_waits() {
         for (version, commit, is_outage) in [(6, 5, false), (6, 4, true), (5, 5, true)] {
-            let mut clock = LeaseClock::new(at(0), id(1, 4), 0, ELECTION_TIMEOUT);
+            let mut clock = LeaseClock::new(at(0), id(1, 3), 0, ELECTION_TIMEOUT);
             clock.version = ClusterVersion(version);
             clock.on_leader_known(Term(1));
-            clock.on_written(at(0), &[blank(id(1, 5))]);
+            clock.on_written(at(0), &[advance(id(1, 4), 0), blank(id(1, 5))]);
+            clock.on_committed(at(0), &advance(id(1, 4), 0));
             for ms in (500..10_000).step_by(500) {
                 clock.on_confirmed(at(ms), LogIndex(commit));
             }

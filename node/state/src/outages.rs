@@ -9,6 +9,9 @@
 //! no commit for long, can't tell whether the others went on without it. It suspects an outage until a
 //! leader shows that the question is settled: a leader that suspects one appends no value of the lease
 //! clock before it has restarted the leases. So members that restart one by one restart no lease.
+//!
+//! Only a new value shows this. Messages from before an outage can still arrive after it: they wait in the
+//! sockets of a frozen process. So neither they nor the mere sign of a leader settle anything.
 
 use std::time::Duration;
 
@@ -18,6 +21,8 @@ use raftery_raft::{Instant, LogId, LogIndex, Term};
 const OUTAGE_MIN: Duration = Duration::from_secs(2);
 /// and longer than this many election timeouts.
 const OUTAGE_MIN_ELECTION_TIMEOUTS: u32 = 3;
+/// For this long after a silence, entries may come from messages that have waited.
+const BACKLOG_TIME: Duration = Duration::from_millis(250);
 
 /// What one member knows about outages.
 #[derive(Debug)]
@@ -30,57 +35,76 @@ pub(crate) struct Outages {
     restarted_in: Option<Term>,
 }
 
-/// Why there may have been an outage for which no leader has restarted the leases.
+/// There may have been an outage for which no leader has restarted the leases.
 #[derive(Clone, Copy, Debug)]
-enum Suspicion {
-    /// The process has started.
-    Start {
-        /// The term of the last entry that was applied before the start.
-        applied_in: Term,
-        /// The last term whose leader this process has known.
-        led_in: Option<Term>,
-    },
+struct Suspicion {
+    cause: Cause,
+    /// The lowest index of the new entries that were written to the log since.
+    written_from: Option<LogIndex>,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Cause {
+    /// The process has started. `led_in` is the last term whose leader it has known.
+    Start { led_in: Option<Term> },
     /// A long silence has ended.
-    Silence {
-        /// The lowest index that was written to the log afterwards.
-        written_from: Option<LogIndex>,
-    },
+    Silence { ended_at: Instant },
+}
+
+impl Suspicion {
+    fn new(cause: Cause) -> Self {
+        let written_from = None;
+        Self {
+            cause,
+            written_from,
+        }
+    }
+
+    /// Whether a leader has appended this committed value after the possible outage.
+    fn is_settled_by(self, value: LogId) -> bool {
+        let is_of_known_leader = match self.cause {
+            Cause::Start { led_in } => led_in == Some(value.term),
+            Cause::Silence { .. } => true,
+        };
+        is_of_known_leader && self.written_from.is_some_and(|it| it <= value.index)
+    }
 }
 
 impl Outages {
-    pub(crate) fn new(now: Instant, applied_in: Term, election_timeout: Duration) -> Self {
-        let led_in = None;
+    pub(crate) fn new(now: Instant, election_timeout: Duration) -> Self {
         Self {
             silence_max: OUTAGE_MIN.max(election_timeout * OUTAGE_MIN_ELECTION_TIMEOUTS),
             committed_at: now,
-            suspicion: Some(Suspicion::Start { applied_in, led_in }),
+            suspicion: Some(Suspicion::new(Cause::Start { led_in: None })),
             restarted_in: None,
         }
     }
 
     /// Called when this member knows who leads in `term`.
     pub(crate) fn on_leader_known(&mut self, term: Term) {
-        if let Some(Suspicion::Start { applied_in, led_in }) = &mut self.suspicion {
+        if let Some(Cause::Start { led_in }) = self.suspicion.as_mut().map(|it| &mut it.cause) {
             *led_in = Some(term);
-            // This leader has led since before the start, so it would have noticed an outage.
-            if *applied_in == term {
-                self.suspicion = None;
-            }
         }
     }
 
     /// Called when entries from index `first` on are added to the log.
-    pub(crate) fn on_written(&mut self, first: LogIndex) {
-        if let Some(Suspicion::Silence { written_from }) = &mut self.suspicion {
-            *written_from = Some(written_from.map_or(first, |from| from.min(first)));
+    pub(crate) fn on_written(&mut self, now: Instant, first: LogIndex) {
+        let Some(suspicion) = &mut self.suspicion else {
+            return;
+        };
+        if let Cause::Silence { ended_at } = suspicion.cause
+            && now.since(ended_at) < BACKLOG_TIME
+        {
+            return;
         }
+        suspicion.written_from = Some(suspicion.written_from.map_or(first, |it| it.min(first)));
     }
 
     /// Called when this member learns that a renewal would have been committed.
     pub(crate) fn on_able_to_commit(&mut self, now: Instant) {
         if self.is_silent(now) {
             // A restart from within the silence doesn't count: nobody could renew after it either.
-            self.suspicion = Some(Suspicion::Silence { written_from: None });
+            self.suspicion = Some(Suspicion::new(Cause::Silence { ended_at: now }));
             self.restarted_in = None;
         }
         self.committed_at = now;
@@ -90,11 +114,7 @@ impl Outages {
     /// uses a value of the lease clock.
     pub(crate) fn on_committed(&mut self, now: Instant, id: LogId, involves_clock: bool) {
         self.on_able_to_commit(now);
-        let is_settled = |suspicion| match suspicion {
-            Suspicion::Start { led_in, .. } => led_in == Some(id.term),
-            Suspicion::Silence { written_from } => written_from.is_some_and(|it| it <= id.index),
-        };
-        if involves_clock && self.suspicion.is_none_or(is_settled) {
+        if involves_clock && self.suspicion.is_none_or(|it| it.is_settled_by(id)) {
             self.suspicion = None;
             self.restarted_in = None;
         }
@@ -113,7 +133,8 @@ impl Outages {
 
     /// Returns when commits were last possible; `None` after a silence, until a leader has settled it.
     pub(crate) fn worked_until(&self) -> Option<Instant> {
-        let is_settled = !matches!(self.suspicion, Some(Suspicion::Silence { .. }));
+        let cause = self.suspicion.map(|it| it.cause);
+        let is_settled = !matches!(cause, Some(Cause::Silence { .. }));
         is_settled.then_some(self.committed_at)
     }
 
@@ -138,19 +159,20 @@ mod tests {
     }
 
     fn started(election_timeout_ms: u64) -> Outages {
-        Outages::new(at(0), Term(1), Duration::from_millis(election_timeout_ms))
+        Outages::new(at(0), Duration::from_millis(election_timeout_ms))
     }
 
     /// Returns a member that has known the leader of term 1 since time 0.
     fn running(election_timeout_ms: u64) -> Outages {
         let mut outages = started(election_timeout_ms);
         outages.on_leader_known(Term(1));
+        commit_value(&mut outages, 0, id(1, 4));
         outages
     }
 
     /// Writes and commits a value of the lease clock.
     fn commit_value(outages: &mut Outages, ms: u64, id: LogId) {
-        outages.on_written(id.index);
+        outages.on_written(at(ms), id.index);
         outages.on_committed(at(ms), id, true);
     }
 
@@ -193,12 +215,30 @@ mod tests {
     #[test]
     fn a_member_that_was_away_alone_relies_on_the_next_value() {
         let mut outages = running(1_000);
-        outages.on_written(LogIndex(5));
+        outages.on_written(at(9_000), LogIndex(5));
         outages.on_committed(at(9_000), id(1, 5), true);
         outages.on_committed(at(9_000), id(1, 6), true);
         assert!(outages.needs_restart(at(9_000), Term(2)));
         commit_value(&mut outages, 9_400, id(1, 7));
         assert!(!outages.needs_restart(at(9_500), Term(2)));
+    }
+
+    #[test]
+    fn a_value_that_waited_in_the_socket_settles_nothing() {
+        let mut outages = running(1_000);
+        outages.on_able_to_commit(at(9_000));
+        outages.on_written(at(9_001), LogIndex(5));
+        outages.on_leader_known(Term(2));
+        outages.on_committed(at(9_400), id(1, 5), true);
+        assert!(outages.needs_restart(at(9_400), Term(2)));
+    }
+
+    #[test]
+    fn a_sign_of_the_old_leader_settles_nothing_after_a_start() {
+        let mut outages = started(1_000);
+        outages.on_leader_known(Term(1));
+        outages.on_committed(at(10), id(1, 5), true);
+        assert!(outages.needs_restart(at(400), Term(2)));
     }
 
     #[test]
@@ -212,6 +252,8 @@ mod tests {
         outages.on_restarted(Term(1));
         commit_value(&mut outages, 60_010, id(1, 6));
         assert!(!outages.needs_restart(at(60_500), Term(1)));
+        commit_value(&mut outages, 60_500, id(1, 7));
+        assert!(!outages.needs_restart(at(60_600), Term(2)));
         assert!(outages.needs_restart(at(64_000), Term(1)), "the next one");
     }
 }

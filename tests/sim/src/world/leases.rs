@@ -30,6 +30,8 @@ pub(super) const LAST_TTL: Duration = Duration::from_secs(4);
 /// How much longer than its time to live a lease may exist, and how long after the election of a
 /// leader: the clock is advanced twice a second, and clocks run apart.
 pub(super) const OUTLIVES_MAX: Duration = Duration::from_millis(1_100);
+/// A member that has just come back needs this long until a new entry shows it that there was no outage.
+const RETURN_TIME: Duration = Duration::from_millis(300);
 /// A change of leader that ends this soon after a grant is no outage, even by a fast clock.
 const ORDINARY_CHANGE_MAX: Duration = Duration::from_millis(1_950);
 
@@ -90,6 +92,7 @@ impl World<'_> {
         if self.rng.u8(..RUNS_PER_DEATH) > 0 {
             return Ok(false);
         }
+        self.run_for(RETURN_TIME)?;
         let Some(leader) = self.leader().filter(|leader| self.can_lose(*leader)) else {
             return Ok(false);
         };
