@@ -270,6 +270,26 @@ fn one_full_follower_is_reported_but_refuses_no_writes() {
 }
 
 #[test]
+fn a_shared_disk_with_room_for_a_whole_volume_is_not_nearly_full() {
+    const GIB: u64 = 1 << 30;
+    for (free_bytes, total_bytes, is_nearly_full) in [
+        (GIB / 50, GIB, true),
+        (GIB / 2, GIB, false),
+        (GIB / 2, 4_000 * GIB, true),
+        (100 * GIB, 4_000 * GIB, false),
+    ] {
+        let disk = raftery_plan::Disk {
+            free_bytes,
+            total_bytes,
+            is_full: false,
+        };
+        let status = status_with(1, |own| own.space.as_mut().unwrap().disk = Some(disk));
+        let warns = reason(&status, "StorageFits") == ("False", "NearlyFull");
+        assert_eq!(warns, is_nearly_full, "{disk:?}");
+    }
+}
+
+#[test]
 fn old_members_do_not_count_as_writable() {
     let status = status_with(0, |own| own.space = None);
     assert_eq!(reason(&status, "Writable"), ("Unknown", "NotReported"));

@@ -59,7 +59,7 @@ pub(super) fn alarms(view: &ClusterView<'_>, previous: &[AlarmStatus]) -> Vec<Al
 }
 
 pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
-    let warning = find_nearly_full(inputs.view, &inputs.desired.goal)
+    let warning = find_nearly_full(inputs)
         .or_else(|| find_large_quota(inputs))
         .or_else(|| find_larger_volume(inputs));
     let goal = &inputs.desired.goal;
@@ -79,13 +79,17 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
 /// A reason, and a message that ends with what to change.
 type Warning = (&'static str, String);
 
-fn find_nearly_full(view: &ClusterView<'_>, goal: &raftery_plan::Spec) -> Option<Warning> {
+fn find_nearly_full(inputs: &StatusInputs<'_>) -> Option<Warning> {
+    let (view, goal) = (inputs.view, &inputs.desired.goal);
     if let Some((ordinal, _)) = disks(view).find(|(ordinal, _)| view.has_full_disk(*ordinal)) {
         let name = goal.pod_name(ordinal);
         let message = format!("the volume of {name} is full. Raise spec.storage.size");
         return Some(("DiskFull", message));
     }
-    let low = disks(view).find(|(_, disk)| disk.free_bytes < disk.total_bytes / 20);
+    // A local volume reports the whole disk that it shares. It has room while all of it would fit.
+    let size = inputs.desired.spec.storage.size.bytes();
+    let size = size.map_or(u64::MAX, i64::unsigned_abs);
+    let low = disks(view).find(|(_, disk)| disk.free_bytes < size.min(disk.total_bytes / 20));
     if let Some((ordinal, _)) = low {
         let name = goal.pod_name(ordinal);
         let message = format!("the volume of {name} is nearly full. Raise spec.storage.size");
