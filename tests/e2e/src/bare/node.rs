@@ -142,6 +142,12 @@ impl Node {
         self.switch_to(self.program);
     }
 
+    /// Returns the program that runs as this node.
+    #[must_use]
+    pub fn program(&self) -> Program {
+        self.program
+    }
+
     /// Chooses the program of the next start. Both programs get the same flags, except for a few that only
     /// Raftery has.
     pub fn switch_to(&mut self, program: Program) {

@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use anyhow::Result;
 use raftery_e2e::environment::{is_soak, seed};
 use raftery_e2e::outcome::Outcome;
-use raftery_e2e::side_by_side::{Answers, SideBySide, WatchStream};
+use raftery_e2e::side_by_side::{Answers, SideBySide, System, WatchStream};
 use raftery_proto::etcdserverpb::ResponseHeader;
 use tonic::Status;
 
@@ -35,7 +35,7 @@ pub(super) async fn random_requests_are_answered_as_by_etcd() -> Outcome {
     let mut generator = Generator::new(seed);
     let mut latest = VecDeque::new();
     for _ in 0..requests / WATCHED_REQUESTS {
-        let mut watchers = Watchers::open(&both, &mut generator).await?;
+        let mut watchers = Watchers::open(&mut both, &mut generator).await?;
         for _ in 0..WATCHED_REQUESTS {
             let step = generator.step();
             if latest.len() == PRINTED_REQUESTS {
@@ -82,12 +82,25 @@ async fn send(both: &mut SideBySide, step: &Step) -> Option<ResponseHeader> {
 struct Watchers([WatchStream; 2]);
 
 impl Watchers {
-    async fn open(both: &SideBySide, generator: &mut Generator) -> Result<Self, Status> {
-        let requests = generator.watchers();
-        Ok(Self([
-            WatchStream::with_watchers(&both.etcd, requests.clone()).await?,
-            WatchStream::with_watchers(&both.raftery, requests).await?,
-        ]))
+    /// Opens new watchers and compares the past events that they are told. etcd is asked again after a difference, for
+    /// the reason that `watch::compare_past` gives.
+    async fn open(both: &mut SideBySide, generator: &mut Generator) -> Result<Self, Status> {
+        let (requests, revision) = (generator.watchers(), generator.revision);
+        let open = async |system: &System| {
+            let mut stream = WatchStream::with_watchers(system, requests.clone()).await?;
+            let told = stream.read_until(revision).await?;
+            Ok::<_, Status>((stream, told))
+        };
+        let (mut etcd, raftery) = tokio::try_join!(open(&both.etcd), open(&both.raftery))?;
+        if etcd.1 != raftery.1 {
+            etcd = open(&both.etcd).await?;
+        }
+        let told = Answers {
+            etcd: Ok(etcd.1),
+            raftery: Ok(raftery.1),
+        };
+        both.check_same(&format!("new watchers at revision {revision}"), &told);
+        Ok(Self([etcd.0, raftery.0]))
     }
 
     /// Compares what the watchers were told since the last comparison.

@@ -1,6 +1,7 @@
 //! The Watch service: the same history must give the same events.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::time::Duration;
 
 use raftery_e2e::outcome::Outcome;
@@ -28,9 +29,23 @@ pub(super) async fn watchers_are_told_the_same_as_by_etcd() -> Outcome {
     history(&mut both).await;
     both.compare("changes while watching", live).await;
     both.compare("a start in the future", future_start).await;
-    both.compare("fragments", fragments).await;
+    fragments(&mut both).await;
     compacted(&mut both).await;
     Ok(())
+}
+
+/// Compares what watchers of past revisions are told. etcd starts a watcher before it notes the wish for previous
+/// values, and now and then sends the first events without them. So it is asked again if its answer differs.
+async fn compare_past<T: Debug + PartialEq>(
+    both: &mut SideBySide,
+    what: &str,
+    read: impl AsyncFn(&System) -> Result<T, Status>,
+) {
+    let mut answers = both.run(&read).await;
+    if answers.etcd.as_ref().ok() != answers.raftery.as_ref().ok() {
+        answers.etcd = read(&both.etcd).await;
+    }
+    both.check_same(what, &answers);
 }
 
 /// A watcher of one key, or of the range up to `range_end`, from a revision or, if 0, from now on.
@@ -163,7 +178,7 @@ async fn history(both: &mut SideBySide) {
             ..watch_all(1)
         },
     ];
-    both.compare("the history", async |system| {
+    compare_past(both, "the history", async |system| {
         let mut stream =
             WatchStream::with_watchers(system, watchers.iter().cloned().map(create).collect())
                 .await?;
@@ -224,17 +239,21 @@ async fn future_start(system: &System) -> Result<(bool, Told), Status> {
     Ok((is_silent, stream.read_until(start + 1).await?))
 }
 
-/// Returns for each message with events whether others follow, and the sizes of the values.
-async fn fragments(system: &System) -> Result<Vec<(bool, Vec<[usize; 2]>)>, Status> {
+async fn fragments(both: &mut SideBySide) {
     let large = |key| {
         let value = vec![b'x'; LARGE_VALUE_BYTES];
         Request::RequestPut(put(key, value))
     };
     let mut start = 0;
     for _ in 0..3 {
-        let answer = system.call(txn(vec![large("l1"), large("l2")])).await?;
-        start = revision(answer.header);
+        let answer = both.same(txn(vec![large("l1"), large("l2")])).await.etcd;
+        start = revision(answer.ok().and_then(|answer| answer.header));
     }
+    compare_past(both, "fragments", async |system| sizes(system, start).await).await;
+}
+
+/// Returns for each message with the events of `start` whether others follow, and the sizes of the values.
+async fn sizes(system: &System, start: i64) -> Result<Vec<(bool, Vec<[usize; 2]>)>, Status> {
     let mut messages = Vec::new();
     for fragment in [true, false] {
         let watcher = WatchCreateRequest {
@@ -274,7 +293,7 @@ async fn compacted(both: &mut SideBySide) {
     };
     for start in [1, current - 1, current, current + 1] {
         let what = format!("from revision {start} after a compaction to {current}");
-        both.compare(&what, async |system| {
+        compare_past(both, &what, async |system| {
             let mut stream = WatchStream::open(system, [create(with_previous(start))]).await?;
             if start < current {
                 // Created, then canceled.

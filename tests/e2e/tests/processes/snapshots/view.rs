@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use futures::StreamExt;
-use raftery_e2e::bare::Node;
+use raftery_e2e::bare::{Node, Program};
 use raftery_proto::etcdserverpb::kv_client::KvClient;
 use raftery_proto::etcdserverpb::lease_client::LeaseClient;
 use raftery_proto::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -97,13 +97,22 @@ impl View {
         let has_newest_put = ranges[&newest]
             .iter()
             .any(|pair| pair.mod_revision == newest);
-        let events = events(&channel, oldest, newest, newest > oldest || has_newest_put);
+        let has_newest_event = newest > oldest || has_newest_put;
+        let read = async || {
+            let events = events(&channel, oldest, newest, has_newest_event);
+            let events = tokio::time::timeout(TIMEOUT, events).await;
+            events.context("the watch doesn't catch up")?
+        };
+        let mut events = read().await?;
+        // etcd starts a watcher before it notes the wish for previous values, and now and then sends the first events
+        // without them.
+        if node.program() == Program::Etcd && events.iter().any(|it| lacks_previous(it, oldest)) {
+            events = read().await?;
+        }
         Ok(Self {
             digest,
             ranges,
-            events: tokio::time::timeout(TIMEOUT, events)
-                .await
-                .context("the watch doesn't catch up")??,
+            events,
             leases: leases(&channel).await?,
         })
     }
@@ -148,6 +157,12 @@ impl View {
 fn outline(events: &[Event]) -> Vec<(i64, i32, i64)> {
     let line = |event: &Event| (revision(&event.kv), event.r#type, revision(&event.prev_kv));
     events.iter().map(line).collect()
+}
+
+/// Returns true if the event changes a key, and lacks its previous value although that isn't compacted.
+fn lacks_previous(event: &Event, oldest: i64) -> bool {
+    let changes = |pair: &KeyValue| pair.version != 1 && pair.mod_revision > oldest;
+    event.prev_kv.is_none() && event.kv.as_ref().is_some_and(changes)
 }
 
 fn revision(pair: &Option<KeyValue>) -> i64 {
