@@ -238,9 +238,14 @@ impl Proxy {
             let Ok((stream, source)) = listener.accept().await else {
                 continue;
             };
+            // Nodes retry quickly while a peer is down, and finding each sender would take a core.
+            if has_exited(self.nodes[self.to].process_id()) {
+                let _ = stream.set_zero_linger();
+                continue;
+            }
             // The process that opened the connection may have exited. Then the connection is
             // closed, too.
-            let Ok(from) = self.find_sender(&stream, source) else {
+            let Ok(from) = self.find_sender(&stream, source).await else {
                 continue;
             };
             let (inbound, outbound) = (self.inbound[from].clone(), self.outbound[from].clone());
@@ -252,8 +257,10 @@ impl Proxy {
         }
     }
 
-    fn find_sender(&self, stream: &TcpStream, source: SocketAddr) -> Result<usize> {
-        let socket = find_socket_name(source, stream.local_addr()?)?;
+    async fn find_sender(&self, stream: &TcpStream, source: SocketAddr) -> Result<usize> {
+        let own = stream.local_addr()?;
+        // The kernel takes milliseconds to list its sockets. Other links must not wait for that.
+        let socket = tokio::task::spawn_blocking(move || find_socket_name(source, own)).await??;
         let holds = |node: &Arc<NodeAddress>| has_socket_open(node.process_id(), &socket);
         let sender = self.nodes.iter().position(holds);
         sender.context("the connection comes from an unknown process")
@@ -284,6 +291,12 @@ fn format_proc_address(address: SocketAddr) -> Result<String> {
     };
     let ip = u32::from_ne_bytes(address.ip().octets());
     Ok(format!("{ip:08X}:{:04X}", address.port()))
+}
+
+/// A process that has exited has no open files, even before its parent has waited for it.
+fn has_exited(process: u32) -> bool {
+    let descriptors = std::fs::read_dir(format!("/proc/{process}/fd"));
+    process != 0 && !descriptors.is_ok_and(|mut open| open.next().is_some())
 }
 
 fn has_socket_open(process: u32, socket: &str) -> bool {
