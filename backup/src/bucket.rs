@@ -1,22 +1,34 @@
 //! Lists, reads, writes and deletes the objects of one backup.
 
+mod directory;
+mod failure;
+mod leftovers;
 mod location;
 mod pages;
+mod remote;
+mod retries;
+mod store;
+mod transport;
+mod trust;
+mod variables;
+mod xml;
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{BufReader, BufWriter, Read, Seek, Write};
-use std::os::unix::fs::FileExt;
 use std::sync::Arc;
+use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, ensure};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
-use object_store::path::Path;
-use object_store::{ObjectStore, ObjectStoreExt};
 use raftery_etcd_file::{EtcdFile, FileError};
 
-pub use self::location::IfAbsent;
+pub use self::directory::IfAbsent;
+use self::failure::{Cause, Failure};
+pub(crate) use self::store::Entry;
+use self::store::{Abandoned, PARTS_AT_ONCE, Store, parts};
 use crate::catalog::{Catalog, Object};
 use crate::fault::Fault;
 use crate::format::{self, FORMAT, Header};
@@ -24,30 +36,58 @@ use crate::keys::Keys;
 use crate::name::{HistoryId, Kind, Name};
 use crate::workplace::{Unit, Workplace};
 
-/// A base travels in parts, so that each request can have a time limit.
-const PART_BYTES: u64 = 8 << 20;
-const PARTS_AT_ONCE: usize = 3;
-
 /// The place of one backup: a prefix in an object store, or a directory.
+///
+/// Each write can be repeated, also in a store that refuses to replace an object.
 #[derive(Clone)]
 pub struct Bucket {
-    store: Arc<dyn ObjectStore>,
-    prefix: Path,
+    store: Arc<dyn Store>,
     url: String,
+    warnings: Vec<String>,
     pub(crate) keys: Keys,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{kept} of {total} objects in {url} stay, because the store has locked them: {reason}; delete them when the lock has ended"
+)]
+struct Locked {
+    kept: usize,
+    total: usize,
+    url: String,
+    reason: Failure,
 }
 
 impl Bucket {
     /// Checks the URL, and takes the credentials from the variables of its cloud. Sends nothing.
     pub fn open(url: &str, keys: Keys, if_absent: IfAbsent) -> Result<Self> {
-        let url = url.trim();
-        let (store, prefix) = location::open(url, if_absent)?;
+        let text = |it: std::ffi::OsString| it.to_string_lossy().into_owned();
+        let variables = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
+        Self::open_with(url, keys, if_absent, variables.collect())
+    }
+
+    /// Like [`Bucket::open`], with these variables in place of the environment's. Later ones replace earlier
+    /// ones. `HTTPS_PROXY` and its like still come from the environment.
+    pub fn open_with(
+        url: &str,
+        keys: Keys,
+        if_absent: IfAbsent,
+        variables: Vec<(String, String)>,
+    ) -> Result<Self> {
+        let (url, variables) = (url.trim(), variables.into_iter().collect());
+        let mut warnings = Vec::new();
         Ok(Self {
-            store,
-            prefix,
+            store: location::open(url, if_absent, &variables, &mut warnings)?,
             url: url.to_owned(),
+            warnings,
             keys,
         })
+    }
+
+    /// Returns a sentence for each setting that is ignored or looks wrong.
+    #[must_use]
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
     }
 
     /// Returns the URL as it was given. It has no credentials.
@@ -72,49 +112,104 @@ impl Bucket {
 
     async fn list(&self) -> Result<Catalog> {
         let (mut objects, mut others) = (Vec::new(), Vec::new());
-        let mut listing = self.store.list(Some(&self.prefix));
-        while let Some(found) = listing
-            .try_next()
-            .await
-            .map_err(|error| self.cannot("list", "", &error))?
-        {
-            let relative = Path::from_iter(
-                found
-                    .location
-                    .prefix_match(&self.prefix)
-                    .into_iter()
-                    .flatten(),
-            );
-            match Name::parse(relative.as_ref()) {
-                Some(name) => objects.push(Object {
-                    name,
-                    bytes: found.size,
-                }),
+        for Entry { path, bytes, .. } in self.entries().await? {
+            match Name::parse(&path) {
+                Some(name) => objects.push(Object { name, bytes }),
                 // Consoles of clouds show an empty object as a folder.
-                None if found.size == 0 => {}
-                None => others.push(relative.to_string()),
+                None if bytes == 0 => {}
+                None => others.push(path),
             }
         }
         Ok(Catalog::new(objects, others))
     }
 
-    /// Deletes objects in this order. Those that are gone already are no error.
+    /// Lists everything but unfinished uploads, in any order.
+    pub(crate) async fn entries(&self) -> Result<Vec<Entry>> {
+        let listed = self.store.entries().await;
+        listed.map_err(|error| self.cannot("list", "", &error))
+    }
+
+    /// Returns the names of the directories at the top, with one request. In a file system, they may be empty.
+    pub(crate) async fn directories(&self) -> Result<BTreeSet<String>> {
+        let listed = self.store.directories().await;
+        listed.map_err(|error| self.cannot("list", "", &error))
+    }
+
+    /// Returns true if the store keeps deleted or replaced objects of this backup as old versions. Returns
+    /// false if it has no versions, or if the right to list them is missing.
+    pub async fn has_hidden_versions(&self) -> Result<bool> {
+        let found = self.store.has_hidden_versions().await;
+        found.map_err(|error| self.cannot("list old versions in", "", &error))
+    }
+
+    /// Deletes objects in this order. Those that are gone already are no error. Locked ones are passed over,
+    /// and reported at the end.
     pub async fn delete(&self, place: &Workplace, names: &[Name]) -> Result<()> {
-        let mut done = 0;
-        for group in names
-            .chunk_by(|a, b| std::mem::discriminant(&a.kind) == std::mem::discriminant(&b.kind))
-        {
-            let paths = Vec::from_iter(group.iter().map(|name| Ok(self.path(*name))));
-            let mut results = self.store.delete_stream(stream::iter(paths).boxed());
+        let groups = names
+            .chunk_by(|a, b| std::mem::discriminant(&a.kind) == std::mem::discriminant(&b.kind));
+        let groups = Vec::from_iter(groups.map(|it| it.iter().map(Name::to_string).collect()));
+        let report = |done| place.report("Deleting", Unit::Steps, done, names.len() as u64);
+        self.delete_groups(&groups, report).await
+    }
+
+    /// Like [`Bucket::delete`], for any paths and in any order.
+    pub(crate) async fn delete_paths(&self, paths: &[String]) -> Result<()> {
+        self.delete_groups(&[paths.to_vec()], |_| {}).await
+    }
+
+    async fn delete_groups(&self, groups: &[Vec<String>], report: impl Fn(u64)) -> Result<()> {
+        let (mut done, mut deleted, mut lock) = (0, 0, None);
+        for group in groups {
+            let mut results = self.store.delete(group);
             while let Some(result) = results.next().await {
-                match result {
-                    Ok(_) | Err(object_store::Error::NotFound { .. }) => done += 1,
-                    Err(error) => return Err(self.cannot("delete objects in", "", &error)),
+                match result.map_err(|error| (error.cause, error)) {
+                    Ok(()) | Err((Cause::Missing, _)) => deleted += 1,
+                    Err((Cause::Locked, error)) => lock = lock.or(Some(error)),
+                    Err((Cause::Refused | Cause::Unavailable, error)) => {
+                        return Err(self.cannot("delete objects in", "", &error));
+                    }
                 }
-                place.report("Deleting", Unit::Steps, done, names.len() as u64);
+                done += 1;
+                report(done);
             }
         }
-        Ok(())
+        let total = groups.iter().map(Vec::len).sum();
+        lock.map_or(Ok(()), |reason| {
+            Err(anyhow!(Locked {
+                kept: total - deleted,
+                total,
+                url: self.url.clone(),
+                reason
+            }))
+        })
+    }
+
+    /// Returns true if a deletion has removed everything but objects under a retention lock.
+    #[must_use]
+    pub fn is_locked(error: &anyhow::Error) -> bool {
+        error.is::<Locked>()
+    }
+
+    /// Removes what interrupted uploads have left in a history, as far as the store and the rights allow, and
+    /// returns their number. Leaves those that have advanced within `idle_for`. In an object store, only a
+    /// whole part counts as an advance.
+    pub async fn remove_unfinished(&self, history: HistoryId, idle_for: Duration) -> Result<u64> {
+        self.remove_abandoned(Some(history), idle_for).await
+    }
+
+    /// Removes all unfinished uploads, also those of a history that has no object yet.
+    pub async fn remove_all_unfinished(&self) -> Result<u64> {
+        self.remove_abandoned(None, Duration::ZERO).await
+    }
+
+    async fn remove_abandoned(
+        &self,
+        history: Option<HistoryId>,
+        idle_for: Duration,
+    ) -> Result<u64> {
+        let which = Abandoned { history, idle_for };
+        let removed = self.store.remove_unfinished(which).await;
+        removed.map_err(|error| self.cannot("remove unfinished uploads in", "", &error))
     }
 
     pub(crate) fn name(&self, history: HistoryId, kind: Kind, time: Timestamp) -> Name {
@@ -126,7 +221,8 @@ impl Bucket {
         }
     }
 
-    /// Writes any object but a base. `frames` follow the header. Returns the stored size.
+    /// Writes any object but a base. `frames` follow the header. Returns the stored size. If the store keeps
+    /// an earlier attempt with the same revisions, the header of that attempt stays.
     pub(crate) async fn put(
         &self,
         place: &Workplace,
@@ -135,6 +231,7 @@ impl Bucket {
         frames: Bytes,
     ) -> Result<u64> {
         let (keys, mut start) = (self.keys.clone(), Vec::new());
+        let (digest, hash) = (header.digest, header.hash);
         format::append_frame(
             &Header {
                 format: FORMAT,
@@ -150,10 +247,27 @@ impl Bucket {
         });
         let sealed = sealed.await?;
         let bytes = sealed.len() as u64;
-        location::recreate_directory(&self.url);
-        let written = self.store.put(&self.path(name), sealed.into()).await;
-        written.map_err(|error| self.cannot("write", name, &error))?;
+        let path = name.to_string();
+        let Err(error) = self.store.put(&path, sealed.into()).await else {
+            return Ok(bytes);
+        };
+        let bytes = self.size_after(&path, &error).await?;
+        let stored = self.header(place, name).await;
+        let stored = stored.with_context(|| self.cannot("replace", name, &error))?;
+        let is_same = stored.hash == hash && stored.digest.zip(digest).is_none_or(|(a, b)| a == b);
+        ensure!(is_same, self.cannot("replace other data in", name, &error));
         Ok(bytes)
+    }
+
+    /// Writes a small object as it is, without encryption.
+    pub(crate) async fn put_text(&self, path: &str, text: &'static str) -> Result<()> {
+        let Err(error) = self.store.put(path, text.into()).await else {
+            return Ok(());
+        };
+        self.size_after(path, &error).await?;
+        let is_same = self.store.get(path, None).await.is_ok_and(|it| it == text);
+        ensure!(is_same, self.cannot("replace", path, &error));
+        Ok(())
     }
 
     /// Writes a snapshot as a base. Returns the stored size.
@@ -175,45 +289,38 @@ impl Bucket {
         });
         let sealed = sealed.await?;
         let total = sealed.metadata()?.len();
-        let failed = |error| self.cannot("write", name, &error);
-        location::recreate_directory(&self.url);
-        let mut upload = self
-            .store
-            .put_multipart(&self.path(name))
-            .await
-            .map_err(failed)?;
-        let parts = stream::iter(parts(total)).map(|range| {
-            let mut part = vec![0; (range.end - range.start) as usize];
-            let sent = sealed
-                .read_exact_at(&mut part, range.start)
-                .map(|()| upload.put_part(part.into()));
-            async move {
-                sent?.await.map_err(failed)?;
-                place.report("Storing the base", Unit::Bytes, range.end, total);
-                anyhow::Ok(())
-            }
-        });
-        let mut result = parts.buffered(PARTS_AT_ONCE).try_collect::<()>().await;
-        if result.is_ok() {
-            result = upload.complete().await.map(drop).map_err(failed);
-        }
-        if result.is_err() {
-            // If this fails too, only the store's own rules can remove the parts.
-            let _ = upload.abort().await;
-        }
-        result.map(|()| total)
+        let path = name.to_string();
+        let report = |done| place.report("Storing the base", Unit::Bytes, done, total);
+        let Err(error) = self.store.put_file(&path, &sealed, &report).await else {
+            return Ok(total);
+        };
+        drop(sealed);
+        let bytes = self.size_after(&path, &error).await?;
+        let stored = self.get_base(place, Object { name, bytes }).await;
+        stored.with_context(|| self.cannot("replace", name, &error))?;
+        Ok(bytes)
+    }
+
+    /// A write may be refused because an earlier attempt has arrived, whose answer was lost. Returns the size
+    /// of that object, or else the error of the write.
+    async fn size_after(&self, path: &str, error: &Failure) -> Result<u64> {
+        let size = match error.cause {
+            Cause::Unavailable => None,
+            Cause::Missing | Cause::Locked | Cause::Refused => self.store.size(path).await.ok(),
+        };
+        size.ok_or_else(|| self.cannot("write", path, error))
     }
 
     /// Returns true if the store says that an object doesn't exist.
     pub(crate) async fn lacks(&self, name: Name) -> bool {
-        let found = self.store.head(&self.path(name)).await;
-        matches!(found, Err(object_store::Error::NotFound { .. }))
+        let found = self.store.size(&name.to_string()).await;
+        found.is_err_and(|error| error.cause == Cause::Missing)
     }
 
     /// Returns any object but a base, as it is stored.
     pub(crate) async fn get(&self, name: Name) -> Result<Bytes> {
-        let read = async { self.store.get(&self.path(name)).await?.bytes().await };
-        read.await.map_err(|error| self.cannot_read(name, &error))
+        let read = self.store.get(&name.to_string(), None).await;
+        read.map_err(|error| self.cannot_read(name, &error))
     }
 
     /// Checks a whole object that is no base, and returns its header.
@@ -231,8 +338,8 @@ impl Bucket {
         place: &Workplace,
         Object { name, bytes }: Object,
     ) -> Result<EtcdFile> {
-        let (path, mut sealed) = (self.path(name), place.file()?);
-        let parts = stream::iter(parts(bytes)).map(|range| self.store.get_range(&path, range));
+        let (path, mut sealed) = (name.to_string(), place.file()?);
+        let parts = stream::iter(parts(bytes)).map(|range| self.store.get(&path, Some(range)));
         let (mut parts, mut done) = (parts.buffered(PARTS_AT_ONCE), 0);
         while let Some(part) = parts
             .try_next()
@@ -255,39 +362,18 @@ impl Bucket {
             .await
     }
 
-    fn path(&self, name: Name) -> Path {
-        self.prefix
-            .parts()
-            .chain(Path::from(name.to_string()).parts())
-            .collect()
-    }
-
-    fn cannot_read(&self, name: Name, error: &object_store::Error) -> anyhow::Error {
-        match error {
-            object_store::Error::NotFound { .. } => Fault::Missing(name).into(),
-            _ => self.cannot("read", name, error),
+    fn cannot_read(&self, name: Name, error: &Failure) -> anyhow::Error {
+        match error.cause {
+            Cause::Missing => Fault::Missing(name).into(),
+            Cause::Locked | Cause::Refused | Cause::Unavailable => self.cannot("read", name, error),
         }
     }
 
-    fn cannot(
-        &self,
-        verb: &str,
-        name: impl std::fmt::Display,
-        error: &object_store::Error,
-    ) -> anyhow::Error {
+    fn cannot(&self, verb: &str, name: impl std::fmt::Display, error: &Failure) -> anyhow::Error {
         let place = format!("{}/{name}", self.url.trim_end_matches('/'));
-        anyhow!(
-            "cannot {verb} {}: {}",
-            place.trim_end_matches('/'),
-            location::explain(&self.url, error)
-        )
+        let (place, advice) = (place.trim_end_matches('/'), self.store.advice());
+        anyhow!("cannot {verb} {place}: {error}; {advice}")
     }
-}
-
-fn parts(total: u64) -> impl Iterator<Item = std::ops::Range<u64>> {
-    (0..total)
-        .step_by(PART_BYTES as usize)
-        .map(move |start| start..total.min(start + PART_BYTES))
 }
 
 fn unpack_base(place: &Workplace, keys: &Keys, name: Name, mut sealed: File) -> Result<EtcdFile> {
@@ -316,5 +402,33 @@ fn unpack_base(place: &Workplace, keys: &Keys, name: Name, mut sealed: File) -> 
         Ok(_) => Err(Fault::damaged(name, "its contents don't match its name").into()),
         Err(error @ FileError::Io { .. }) => Err(error.into()),
         Err(_) => Err(Fault::damaged(name, "it contains no whole snapshot").into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_text_is_written_twice_listed_and_deleted_twice() -> Result<()> {
+        let directory = tempfile::tempdir()?;
+        let url = directory.path().display().to_string();
+        let bucket = Bucket::open(&url, Keys::default(), IfAbsent::Fail)?;
+        let history = "0001-00000000000000aa";
+        let paths = [format!("{history}/owner-a=b")];
+        for _ in 0..2 {
+            bucket.put_text(&paths[0], "text").await?;
+        }
+        let [entry] = &bucket.entries().await?[..] else {
+            panic!("expected one entry");
+        };
+        assert_eq!((&entry.path, entry.bytes), (&paths[0], 4));
+        assert!(Timestamp::now().duration_since(entry.stored_at).as_mins() < 10);
+        assert_eq!(Vec::from_iter(bucket.directories().await?), [history]);
+        for _ in 0..2 {
+            bucket.delete_paths(&paths).await?;
+        }
+        assert!(bucket.directories().await?.is_empty());
+        Ok(())
     }
 }

@@ -109,6 +109,13 @@ pub async fn into_cluster(
     let is_missing = catalog.histories.is_empty() && catalog.others.is_empty();
     if is_missing && may_start_empty && choice.history.is_none() && choice.moment == Moment::Latest
     {
+        if bucket.has_hidden_versions().await? {
+            bail!(
+                "the backup in {} was deleted, but the store keeps it as old versions. To restore it, make them \
+                 current again, in S3 by removing the delete markers. To start empty, delete them or use another URL",
+                bucket.url()
+            );
+        }
         import(place, cluster, empty_file(place)?, 0).await?;
         return Ok(Outcome::StartedEmpty);
     }

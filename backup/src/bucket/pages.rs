@@ -1,55 +1,22 @@
-//! Refuses answers that only look like the last page of a listing.
+//! Checks the pages of a listing before `object_store` reads them.
 //!
 //! `object_store` takes any XML document for a page, and a page without a token for the last one. So a web server
 //! at the endpoint would pass for an empty bucket, and a restore would start a cluster without its data.
 
-use async_trait::async_trait;
-use object_store::ClientOptions;
-use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
-    ReqwestConnector,
-};
+use object_store::path::{Path, PathPart};
 
-/// Makes HTTP clients that check each page.
-#[derive(Debug)]
-pub(super) struct CheckingConnector;
-
-#[derive(Debug)]
-struct CheckingClient(HttpClient);
+use super::xml;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-enum BadPage {
+pub(super) enum BadPage {
     #[error("the server's answer is no list of objects")]
     NoListing,
     #[error("the server has more objects, but names no next page; it must support ListObjectsV2")]
     NoToken,
 }
 
-impl HttpConnector for CheckingConnector {
-    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        let client = ReqwestConnector::default().connect(options)?;
-        Ok(HttpClient::new(CheckingClient(client)))
-    }
-}
-
-#[async_trait]
-impl HttpService for CheckingClient {
-    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let root = root_element(request.uri().query().unwrap_or_default());
-        let response = self.0.execute(request).await?;
-        let Some(root) = root.filter(|_| response.status().is_success()) else {
-            return Ok(response);
-        };
-        let (head, body) = response.into_parts();
-        let page = body.bytes().await?;
-        let checked = check(root, &String::from_utf8_lossy(&page));
-        checked.map_err(|error| HttpError::new(HttpErrorKind::Decode, error))?;
-        Ok(HttpResponse::from_parts(head, page.into()))
-    }
-}
-
 /// Returns the name of the answer's root element, if the query asks S3, GCS or Azure for a listing.
-fn root_element(query: &str) -> Option<&'static str> {
+pub(super) fn root_element(query: &str) -> Option<&'static str> {
     query.split('&').find_map(|pair| match pair {
         // Some servers continue this with `V2Result`, in place of `Result`.
         "list-type=2" => Some("ListBucket"),
@@ -59,7 +26,7 @@ fn root_element(query: &str) -> Option<&'static str> {
 }
 
 /// Names of objects can't mislead this, since XML escapes their `<`.
-fn check(root: &str, page: &str) -> Result<(), BadPage> {
+pub(super) fn check(root: &str, page: &str) -> Result<(), BadPage> {
     let mut tags = page.split('<').skip(1);
     let first = tags.find(|tag| !tag.starts_with(['?', '!']));
     if !first.is_some_and(|tag| tag.contains(root)) {
@@ -69,6 +36,25 @@ fn check(root: &str, page: &str) -> Result<(), BadPage> {
         true => Err(BadPage::NoToken),
         false => Ok(()),
     }
+}
+
+/// Escapes foreign names such as `a//b`, for which `object_store` would refuse the whole page.
+pub(super) fn with_plain_names(page: &str) -> String {
+    let plain = |part: &str| match PathPart::parse(part) {
+        _ if part.is_empty() => "%2F".to_owned(),
+        Ok(_) => part.to_owned(),
+        Err(_) => PathPart::from(part).as_ref().to_owned(),
+    };
+    let pieces = page.split('<').map(|piece| match piece.split_once('>') {
+        Some((tag @ ("Key" | "Name" | "Prefix"), raw))
+            if Path::parse(xml::unescape(raw)).is_err() =>
+        {
+            let name = Vec::from_iter(xml::unescape(raw).split('/').map(plain)).join("/");
+            format!("{tag}>{}", quick_xml::escape::escape(name))
+        }
+        _ => piece.to_owned(),
+    });
+    Vec::from_iter(pieces).join("<")
 }
 
 #[cfg(test)]

@@ -1,8 +1,10 @@
 //! `raftery backup delete`.
 
 use std::io::{self, IsTerminal, Write};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use raftery_backup::Bucket;
 use raftery_backup::catalog::History;
 
 use super::shared;
@@ -14,6 +16,18 @@ pub(super) async fn run(args: &DeleteArgs, files: &FileArgs) -> Result<()> {
     let bucket = shared::open_for_names(&args.url)?;
     let catalog = shared::catalog(&bucket).await?;
     let url = printable(bucket.url());
+    let remove_unfinished = async || match args.history {
+        Some(history) => bucket.remove_unfinished(history, Duration::ZERO).await,
+        None => bucket.remove_all_unfinished().await,
+    };
+    // A process that was killed during its first base has left nothing else.
+    if catalog.histories.is_empty()
+        && args.yes
+        && let removed @ 1.. = remove_unfinished().await?
+    {
+        let amount = count(removed, "unfinished upload");
+        return Ok(writeln!(io::stdout(), "Deleted {amount} in {url}.")?);
+    }
     let histories = shared::histories(&catalog, args.history)
         .with_context(|| format!("nothing was deleted in {url}"))?;
     let objects = Vec::from_iter(histories.iter().flat_map(|history| &history.objects));
@@ -26,19 +40,30 @@ pub(super) async fn run(args: &DeleteArgs, files: &FileArgs) -> Result<()> {
     if !args.yes {
         confirm(&format!("{amount} in {url}"), &histories)?;
     }
-    Progress::during(async |progress| {
+    let has_versions = Progress::during(async |progress| {
         let place = progress.workplace(files.scratch_dir.as_deref())?;
         // The oldest go first, so an interruption leaves the most useful ones.
+        let mut locks = Vec::new();
         for history in &histories {
-            bucket.delete(&place, &history.names_to_delete()).await?;
+            match bucket.delete(&place, &history.names_to_delete()).await {
+                Err(error) if Bucket::is_locked(&error) => {
+                    locks.push(format!("{}: {error}", history.id));
+                }
+                result => result?,
+            }
         }
-        anyhow::Ok(())
+        remove_unfinished().await?;
+        ensure!(locks.is_empty(), locks.join("\n"));
+        bucket.has_hidden_versions().await
     })
     .await?;
-    let kept = match catalog.others.len() {
+    let mut kept = match catalog.others.len() {
         0 => String::new(),
         number => format!(" Kept {} of other origin.", count(number as u64, "object")),
     };
+    if has_versions {
+        kept += " The store keeps the data as old versions, until you or a lifecycle rule delete those.";
+    }
     Ok(writeln!(io::stdout(), "Deleted {amount} in {url}.{kept}")?)
 }
 

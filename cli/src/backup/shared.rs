@@ -1,5 +1,7 @@
 //! The steps that several subcommands have in common.
 
+use std::io::{self, Write};
+
 use anyhow::{Context, Result, ensure};
 use raftery_backup::catalog::{Catalog, History, Moment};
 use raftery_backup::name::HistoryId;
@@ -8,17 +10,25 @@ use raftery_backup::{Bucket, IfAbsent, Keys};
 use tokio::net::TcpListener;
 
 use crate::args::{FileArgs, TargetArgs};
+use crate::output::printable;
 use crate::progress::Progress;
 
 /// Opens a backup with its keys.
 pub(super) fn open(url: &str, files: &FileArgs, if_absent: IfAbsent) -> Result<Bucket> {
     let keys = files.key_file.as_deref().map(Keys::load).transpose()?;
-    Bucket::open(url, keys.unwrap_or_default(), if_absent)
+    Bucket::open(url, keys.unwrap_or_default(), if_absent).inspect(warn)
 }
 
 /// Opens a backup whose contents are not read.
 pub(super) fn open_for_names(url: &str) -> Result<Bucket> {
-    Bucket::open(url, Keys::default(), IfAbsent::Fail)
+    Bucket::open(url, Keys::default(), IfAbsent::Fail).inspect(warn)
+}
+
+fn warn(bucket: &Bucket) {
+    for warning in bucket.warnings() {
+        // A closed pipe must not end a backup.
+        let _ = writeln!(io::stderr(), "Warning: {}", printable(warning));
+    }
 }
 
 /// Returns the last positional argument, and checks how the cluster is named.

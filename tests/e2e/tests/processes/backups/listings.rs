@@ -130,6 +130,9 @@ async fn a_listing_that_fails_on_a_later_page_restores_nothing() -> Outcome {
             backup
                 .variables
                 .push(("AWS_ENDPOINT_URL", proxy.endpoint.clone()));
+            // A broken connection is tried again for this time.
+            let limit = if answer == CUT_OFF { "3s" } else { "60s" };
+            backup.variables.push(("AWS_TIMEOUT", limit.to_owned()));
             let expected = ["cannot list s3://backups/demo"];
             assert_refused(
                 backup.restore_into(&target, &["--start-empty"]).await,
@@ -141,7 +144,7 @@ async fn a_listing_that_fails_on_a_later_page_restores_nothing() -> Outcome {
                 assert_refused(backup.run("run", Some(&cluster), &[]).await, &expected);
             }
             assert!(proxy.answered.load(Ordering::Relaxed) > 0);
-            backup.variables.pop();
+            backup.variables.truncate(backup.variables.len() - 2);
         }
     }
     assert_eq!(backup.verify(&[]).await?, 1);
