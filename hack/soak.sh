@@ -26,7 +26,8 @@ watchers   idle_watchers                        promised                100,000 
 memory     members_with_a_memory_limit          figure:                 the worst requests on members limited to 512 MiB
 answers    random_requests_are_answered         SEED                            random requests to Raftery and to etcd
 users      requests_of_random_users             SEED|figure:            200,000 requests of random users to Raftery and to etcd
-upgrade    upgraded_one_by_one                  figure:                 members are upgraded from c1f489c under load, and back
+upgrade    upgraded_one_by_one                  figure:                 members are upgraded from the newest release under load, and back
+upgrade-oldest c1f489c_are_upgraded             figure:                 the same from c1f489c
 conversion members_of_e2a9e84                   figure:                 members of e2a9e84 are killed under load and converted, or mixed with new ones
 snapshots  snapshots::round_trips::             figure:                 1,000 histories from etcd to Raftery and back, and 100 each with etcd 3.4 to 3.6
 etcd-data  snapshots::directories::             figure:                 the data directories of etcd 3.4 to 3.7 are imported

@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
 """write-samples.py NODE ETCDCTL DIRECTORY SAMPLE...: lets a released raftery-node write samples of its data.
 
-The samples are cluster, tombstones, imported, recovered, users and moved. imported and recovered need version 0.5.0 or
-later, and etcd beside ETCDCTL. users needs 0.6.0 or later. moved needs 0.7.0 or later, etcd, and raftery beside NODE.
-cluster takes about six minutes, which the ledger needs to fill its first block. See README.md.
+The samples are cluster, tombstones, imported, recovered, users, moved, idle, backup-restored and backup-gap. Several
+need etcd beside ETCDCTL, or raftery beside NODE. imported and recovered need version 0.5.0 or later, users 0.6.0, moved
+and the backups 0.7.0, and idle 0.9.0. cluster lasts until the ledger has filled its first block. See README.md.
 """
+import base64
 import json
 import shutil
 import subprocess
@@ -15,9 +16,11 @@ import time
 import urllib.request
 from collections.abc import Iterator
 from contextlib import contextmanager
+from datetime import datetime, timezone
 from pathlib import Path
 
 NODE, ETCDCTL, OUTPUT = sys.argv[1], sys.argv[2], Path(sys.argv[3])
+RAFTERY = Path(NODE).with_name("raftery")
 SEGMENT_BYTES = 1 << 20
 # The leases must outlast any test.
 YEAR_S = 365 * 24 * 3600
@@ -258,7 +261,7 @@ def moved(root: Path, members: list[Member]) -> None:
         assert etcd.process
         ends = [f"--from={etcd.url}", f"--to={','.join(it.url for it in members)}"]
         switch = f"--switch=sleep 3; kill -KILL {etcd.process.pid}"
-        subprocess.run([Path(NODE).with_name("raftery"), "move", *ends, switch], check=True, stdin=subprocess.DEVNULL)
+        subprocess.run([RAFTERY, "move", *ends, switch], check=True, stdin=subprocess.DEVNULL)
     leases.append(members[0].grant(3))
     members[0].put([("leased/new", "after the move")], lease=leases[-1])
     pack("moved", root, members, [*questions(members[0], leases), ["member", "list"]])
@@ -345,6 +348,110 @@ def users(root: Path, members: list[Member]) -> None:
     pack("users", root, members, commands, login=AS_ROOT, attempts=recorded)
 
 
+def idle(root: Path, members: list[Member]) -> None:
+    """Leases have lived through idle times, in which the leader writes rarely, before and after the checkpoint."""
+    leases = import_and_write(members)
+    first = members[0]
+    time.sleep(25)
+    # A full segment causes a checkpoint.
+    for step in range(3):
+        first.put([(f"filler/{step}/{key}", "x" * 8192) for key in range(50)])
+    first.delete("filler/")
+    first.compact()
+    time.sleep(25)
+    with HTTP.open(f"{first.metrics_url}/metrics") as page:
+        version = next(int(line.split()[1]) for line in page if line.startswith(b"raftery_cluster_version "))
+    assert version >= 6
+    # The last member misses the last writes.
+    members[2].kill()
+    time.sleep(3)
+    leases.append(first.grant(4))
+    first.put([("leased/late", "late")], lease=leases[-1])
+    commands = questions(first, leases)
+    first.ctl("snapshot", "save", str(root / "saved.db"))
+    pack("idle", root, members, commands)
+
+
+def backup_command(root: Path, verb: str, *more: str) -> list[str]:
+    return [str(RAFTERY), "backup", verb, str(root / "objects"), *more]
+
+
+def moments_now(member: Member) -> list[dict[str, object]]:
+    """Returns the options of a restore that must give the member's present keys, leases and users."""
+
+    def text(encoded: str) -> str:
+        return repr(base64.b64decode(encoded))[2:-1]
+
+    answer = member.ctl("get", "", "--from-key")
+    numbers = ("create_revision", "mod_revision", "version", "lease")
+    keys = {text(it["key"]): {"value": text(it["value"]), **{n: it.get(n, 0) for n in numbers}} for it in answer["kvs"]}
+    leases = [it["id"] for it in member.ctl("lease", "list")["leases"]]
+    state = {
+        "keys": keys,
+        "leases": {it: member.ctl("lease", "timetolive", f"{it:x}")["granted-ttl"] for it in leases},
+        "users": {it: member.ctl("user", "get", it)["roles"] for it in member.ctl("user", "list")["users"]},
+    }
+    revision = answer["header"]["revision"]
+    options = [f"--revision={revision}", f"--time={datetime.now(timezone.utc).isoformat()}"]
+    return [{"option": it, "revision": revision, "state": state} for it in options]
+
+
+def back_up(root: Path, member: Member, name: str) -> list[dict[str, object]]:
+    """Writes one history, with a verified base and two rounds of changes. Returns its moments."""
+    # The member must first raise the cluster version to one that has users.
+    time.sleep(3)
+    member.ctl("role", "add", name)
+    member.ctl("user", "add", f"{name}:{name}-password")
+    member.ctl("user", "grant-role", name, name)
+    member.put([(f"{name}/{key}", "in the base") for key in range(10)], lease=member.grant(1))
+    moments = []
+    with subprocess.Popen(backup_command(root, "run", f"--endpoint={member.url}", "--interval=1s")) as process:
+        try:
+            time.sleep(10)
+            for step in range(3):
+                if step > 0:
+                    member.put([("changed", f"{name} {step}"), (r"binary/\x00\xfe", r"\x00\xff")])
+                    member.put([(f"leased/{name}/{step}", "v")], lease=member.grant(1 + step))
+                    member.delete(f"{name}/{step}")
+                subprocess.run(backup_command(root, "wait"), check=True)
+                moments += moments_now(member)
+                subprocess.run(backup_command(root, "wait"), check=True)
+        finally:
+            process.terminate()
+    return moments
+
+
+def pack_backup(name: str, root: Path, member: Member, moments: list[dict[str, object]]) -> None:
+    subprocess.run(backup_command(root, "verify"), check=True)
+    listed = json.loads(subprocess.check_output(backup_command(root, "list", "--output=json")))
+    histories = [it["id"] for it in listed["histories"]]
+    pack(name, root, [member], [], histories=histories, moments=[*moments, {**moments[-1], "option": None}])
+
+
+def backup_restored(root: Path, members: list[Member]) -> None:
+    """A cluster is lost. Another one is restored from its backup, and writes the second history."""
+    restored, lost = members
+    start([lost])
+    moments = back_up(root, lost, "first")
+    lost.kill()
+    shutil.rmtree(lost.data)
+    restored.start([restored], "--wait-for-import")
+    time.sleep(5)
+    subprocess.run(backup_command(root, "restore", f"--endpoint={restored.url}"), check=True)
+    pack_backup("backup-restored", root, restored, moments + back_up(root, restored, "second"))
+
+
+def backup_gap(root: Path, members: list[Member]) -> None:
+    """A cluster compacts while its backup is away, which then begins the second history."""
+    start(members)
+    only = members[0]
+    moments = back_up(root, only, "first")
+    only.put([("missed", "in the gap")])
+    only.delete("first/5")
+    only.compact()
+    pack_backup("backup-gap", root, only, moments + back_up(root, only, "second"))
+
+
 def first_release(root, members):
     start(members)
     first = members[0]
@@ -408,6 +515,9 @@ SAMPLES = {
     "recovered": (recovered, (14, 15, 16)),
     "users": (users, (17, 18, 19)),
     "moved": (moved, (20, 21, 22)),
+    "idle": (idle, (23, 24, 25)),
+    "backup-restored": (backup_restored, (26, 27)),
+    "backup-gap": (backup_gap, (28,)),
 }
 if not sys.argv[4:] or not set(sys.argv[4:]) <= SAMPLES.keys():
     sys.exit(__doc__)

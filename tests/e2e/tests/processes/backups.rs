@@ -11,6 +11,7 @@ mod listings;
 mod model;
 mod outages;
 mod program;
+mod released;
 mod running;
 mod samples;
 mod state;

@@ -122,6 +122,16 @@ async fn a_cluster_into_which_c7dbcb5_has_moved_etcd_opens_whole() -> Outcome {
     Ok(check_opens_whole(&mut Sample::unpack("c7dbcb5/moved", 3).await?).await?)
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_of_55d917d_that_was_idle_opens_whole() -> Outcome {
+    Ok(check_opens_whole(&mut Sample::unpack("55d917d/idle", 3).await?).await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_that_55d917d_has_saved_is_imported_whole() -> Outcome {
+    Ok(check_snapshot(&Sample::unpack("55d917d/idle", 3).await?).await?)
+}
+
 /// Checks the sample of a member that has continued alone twice after an import.
 async fn check_recovered(name: &str) -> Result<()> {
     let mut sample = Sample::unpack(name, 1).await?;

@@ -82,7 +82,7 @@ async fn check(backup: &Backup, moments: &[Moment]) -> Result<()> {
     Ok(())
 }
 
-async fn tar(backup: &Backup, verb: &str, archive: &Path, files: &[&str]) -> Result<()> {
+pub(super) async fn tar(backup: &Backup, verb: &str, archive: &Path, files: &[&str]) -> Result<()> {
     let mut command = Command::new("tar");
     command
         .args([

@@ -1,4 +1,4 @@
-//! A rolling upgrade from the last release under load, which is taken back once before its last member.
+//! A rolling upgrade from a release under load, which is taken back once before its last member.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -18,7 +18,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::{SEGMENT_BYTES, TIMEOUT, check_equal_hashes, wait_for_version};
 
-const RELEASE: &str = "c1f489c";
 const PUTS_PER_SECOND: u32 = 100;
 /// How long the cluster works with each mix of builds, and with each leader.
 const SETTLING: Duration = Duration::from_secs(1);
@@ -28,14 +27,52 @@ const TTL_S: i64 = 10;
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "builds an earlier release: CASE=upgrade make soak"]
 async fn members_are_upgraded_one_by_one_and_back() -> Outcome {
+    Ok(upgrade_from(&newest_release().await?).await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "builds an earlier release: CASE=upgrade-oldest make soak"]
+async fn members_of_c1f489c_are_upgraded_and_taken_back() -> Outcome {
+    Ok(upgrade_from("c1f489c").await?)
+}
+
+/// Returns the newest of the commits that `tests/releases` records.
+async fn newest_release() -> Result<String> {
+    let (releases, mut git) = (checkout("tests/releases"), Command::new("git"));
+    git.args([
+        "rev-list",
+        "--date-order",
+        "--max-count=1",
+        "--abbrev-commit",
+        "--abbrev=7",
+    ]);
+    for entry in releases.read_dir()? {
+        let entry = entry?;
+        git.args(
+            entry
+                .path()
+                .join("surface.txt")
+                .exists()
+                .then(|| entry.file_name()),
+        );
+    }
+    let newest = process::run(git.arg("--").current_dir(releases)).await;
+    let newest = newest.context("this checkout lacks a release; run `git fetch --unshallow`")?;
+    Ok(newest.trim().to_owned())
+}
+
+async fn upgrade_from(release: &str) -> Result<()> {
     let mut build = Command::new(checkout("hack/released-node.sh"));
-    let released = PathBuf::from(process::run(build.arg(RELEASE)).await?.trim());
+    let released = PathBuf::from(process::run(build.arg(release)).await?.trim());
     let mut cluster = Cluster::new(3)?;
     for node in &mut cluster.nodes {
         node.executable = Some(released.clone());
         node.set("segment-bytes", &SEGMENT_BYTES.to_string());
     }
     cluster.start().await?;
+    // Meanwhile the leader raises the cluster version to the highest one of the release.
+    tokio::time::sleep(5 * SETTLING).await;
+    let version = cluster.nodes[0].metric("raftery_cluster_version").await?;
     let mut client = cluster.nodes[0].client().await?;
     let lease = client.lease_grant(TTL_S, None).await?.id();
     client
@@ -54,7 +91,7 @@ async fn members_are_upgraded_one_by_one_and_back() -> Outcome {
     ];
     let mut records = Vec::new();
     for (step, (index, executable)) in steps.into_iter().enumerate() {
-        wait_for_version(&cluster, ClusterVersion::FIRST).await?;
+        wait_for_version(&cluster, ClusterVersion(version.try_into()?)).await?;
         let load = Load::start(&cluster, index, step, lease).await?;
         replace(&mut cluster, index, executable).await?;
         records.extend(load.stop().await.with_context(|| format!("step {step}"))?);
@@ -81,7 +118,7 @@ async fn members_are_upgraded_one_by_one_and_back() -> Outcome {
         .max()
         .unwrap_or_default();
     println!(
-        "figure: {puts} puts during {} restarts, none failed; longest gap {gap:.2?}",
+        "figure: from {release} at cluster version {version}: {puts} puts during {} restarts, none failed; longest gap {gap:.2?}",
         steps.len()
     );
     Ok(())
