@@ -44,6 +44,13 @@ pub(crate) enum RunError {
          use empty directories and --import-file", .file.display()
     )]
     EtcdData { file: PathBuf },
+    #[error(
+        "etcd's data has appeared in {dir}/member since this member last started, but a member with data of its \
+         own imports nothing; nothing was changed. To restore it, stop all members, and on each move everything \
+         but member out of {dir}, and the directory wal out of any --wal-dir. To keep the present data, move \
+         {dir}/member away", dir = .dir.display()
+    )]
+    RestoredBesideData { dir: PathBuf },
     #[error(transparent)]
     Import(#[from] ImportStartError),
     #[error("cannot convert the data of the release e2a9e84")]
@@ -87,6 +94,7 @@ impl RunError {
             | Self::Jwt(_)
             | Self::FirstStart(_)
             | Self::EtcdData { .. }
+            | Self::RestoredBesideData { .. }
             | Self::Import(_) => EXIT_USAGE,
             Self::Removed | Self::LineageEnded => 10,
             Self::Start(error) => start_exit_code(error),

@@ -6,7 +6,7 @@ use tracing::{error, warn};
 use crate::bootstrap::Beginning;
 use crate::discovery::{discover, peer_server_name};
 use crate::error::RunError;
-use crate::import::{Source, adopt_members, open_source};
+use crate::import::{Arrival, Source, adopt_members, open_source};
 
 /// How a node without data takes part in a new cluster.
 #[derive(Debug)]
@@ -46,7 +46,11 @@ pub(crate) async fn check(config: &NodeConfig, has_data: bool) -> Result<FirstSt
         let why = "--import-file needs --initial-cluster-state=new; a node that joins gets the data from its cluster";
         return Err(ConfigError::Import(why).into());
     }
-    first.source = open_source(config)?;
+    first.source = open_source(config, None)?;
+    let is_elsewhere = first.source.as_ref().is_some_and(|it| !it.is_in_data_dir);
+    if is_elsewhere && Arrival::find(&config.data_dir).is_some() {
+        warn!("--import-file takes precedence: nothing is imported from etcd's data in --data-dir");
+    }
     match &first.source {
         Some(_) if config.import.is_awaited => {
             let why = "--wait-for-import needs a --data-dir without etcd's data";

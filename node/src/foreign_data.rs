@@ -11,14 +11,15 @@ use raftery_replica::start::wal_dir;
 use tracing::warn;
 
 use crate::error::RunError;
-use crate::import::{RETIRED_DIR, has_source};
+use crate::import::{Arrival, RETIRED_DIR, has_source};
 
 /// Directories in which etcd's files are looked for, relative to `--data-dir` and to `--wal-dir`. The
 /// first two are etcd's layout. The others are where the files lie if the flag names etcd's `member`
 /// directory or its `--wal-dir`.
 const ETCD_DIRS: [&str; 5] = ["member/snap", "member/wal", "snap", "wal", ""];
 
-/// Refuses a start on etcd's data, unless the node imports, or has data of its own beside it. Writes nothing.
+/// Refuses a start on etcd's data, unless the node imports, or has run beside it with data of its own. Writes
+/// nothing.
 pub(crate) fn check<F: Fs>(fs: &F, config: &NodeConfig) -> Result<(), RunError> {
     let Some(file) = find_etcd_file(fs, config).map_err(RunError::DataDir)? else {
         return Ok(());
@@ -28,13 +29,18 @@ pub(crate) fn check<F: Fs>(fs: &F, config: &NodeConfig) -> Result<(), RunError> 
             .then_some(())
             .ok_or(RunError::EtcdData { file });
     }
-    if config.data_dir.join(RETIRED_DIR).exists() {
-        return Ok(());
+    let dir = &config.data_dir;
+    match Arrival::find(dir) {
+        Some(Arrival::Restored) => return Err(RunError::RestoredBesideData { dir: dir.clone() }),
+        Some(Arrival::Source) => {}
+        // etcd's log stays in --wal-dir after an import.
+        None if dir.join(RETIRED_DIR).exists() => {}
+        Some(Arrival::Leftover) | None => warn!(
+            file = %file.display(),
+            "etcd's data lies beside this member's own; nothing was imported at this start. It is neither \
+             served nor updated, so move it away"
+        ),
     }
-    warn!(
-        file = %file.display(),
-        "etcd's data lies beside this member's own. It is neither served nor updated; unless it is still being imported, move it away"
-    );
     Ok(())
 }
 

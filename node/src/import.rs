@@ -7,6 +7,7 @@
 //! afterwards    etcd's directory is set aside, so that etcd can't serve its old data
 //! ```
 
+mod arrival;
 mod retire;
 mod source;
 
@@ -14,13 +15,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use raftery_api::{import_source, import_step};
-use raftery_config::NodeConfig;
 use raftery_import::{Prepared, SendError, send};
 use raftery_proto::imports::Progress;
 use raftery_replica::handle::Handle;
 use tokio::time::sleep;
 use tracing::{error, info, warn};
 
+pub(crate) use self::arrival::Arrival;
 pub(crate) use self::retire::RETIRED_DIR;
 pub(crate) use self::source::{ImportStartError, Source, adopt_members, has_source, open_source};
 
@@ -34,26 +35,28 @@ pub(crate) async fn run(handle: Handle, source: Option<Source>) {
     while !handle.is_open() && !handle.is_importing() {
         sleep(CHECK_PERIOD).await;
     }
+    // After a restart, the member may be applying the steps of an import that has long been finished.
+    while source.is_none() && handle.is_importing() && handle.linearizable_barrier().await.is_err()
+    {
+        sleep(CHECK_PERIOD).await;
+    }
+    let asked = &handle.config().import;
     if handle.is_importing() {
-        if handle.config().import.is_awaited {
+        if asked.is_awaited {
             info!("waiting for an import; run `raftery import FILE`");
         }
         let prepared = match source {
             Some(source) => Some(source.prepared),
-            None => reopen(handle.config().clone()).await,
+            None => reopen(&handle).await,
         };
         take_part(&handle, prepared.map(Arc::new)).await;
-    } else if handle.config().import.file.is_some() && handle.import_progress().await.is_some() {
-        info!("--import-file is ignored: this cluster has finished its import");
+    } else if source.is_none() && (asked.file.is_some() || asked.is_awaited) {
+        warn!(
+            "--import-file and --wait-for-import are ignored: only a new cluster with empty data directories \
+             imports, so nothing was imported at this start"
+        );
     }
-    let asked = &handle.config().import;
-    if handle.import_progress().await.is_none() {
-        if asked.file.is_some() || asked.is_awaited {
-            warn!(
-                "--import-file and --wait-for-import are ignored: only a new cluster with empty data directories imports"
-            );
-        }
-    } else {
+    if handle.import_progress().await.is_some() {
         let config = handle.config().clone();
         // An error means that the runtime is shutting down.
         let _ = tokio::task::spawn_blocking(move || retire::set_etcd_aside(&config)).await;
@@ -61,10 +64,23 @@ pub(crate) async fn run(handle: Handle, source: Option<Source>) {
 }
 
 /// Opens the source again after a restart. The member runs without it, since another one may have it.
-async fn reopen(config: NodeConfig) -> Option<Prepared> {
-    let opened = tokio::task::spawn_blocking(move || open_source(&config))
-        .await
-        .ok()?;
+async fn reopen(handle: &Handle) -> Option<Prepared> {
+    let (config, begun) = (
+        handle.config().clone(),
+        handle.import_progress().await?.source,
+    );
+    let open = move || {
+        let source = open_source(&config, begun)?;
+        if source
+            .as_ref()
+            .is_some_and(|it| it.is_in_data_dir && Some(it.description()) == begun)
+        {
+            // The first start may have left no note.
+            Arrival::note(&config.data_dir, true);
+        }
+        Ok::<_, ImportStartError>(source)
+    };
+    let opened = tokio::task::spawn_blocking(open).await.ok()?;
     let log = |error| {
         error!(
             "cannot continue the import: {:#}",

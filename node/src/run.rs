@@ -121,6 +121,8 @@ pub(crate) async fn run(
     };
     let result = match started {
         Some((running, mut tasks)) => {
+            let is_source = first.source.as_ref().is_some_and(|it| it.is_in_data_dir);
+            import::Arrival::note(&config.data_dir, is_source);
             if !handle.is_managed() {
                 let rivals = bootstrap::report_rivals(handle.clone(), peers, info);
                 tasks.others.push(tokio::spawn(rivals));

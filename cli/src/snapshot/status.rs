@@ -4,7 +4,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
 use anyhow::{Context, Result, ensure};
-use raftery_etcd_file::{EtcdFile, Record};
+use raftery_etcd_file::Record;
+use raftery_import::Unpacker;
 use serde::Serialize;
 
 use crate::args::SnapshotStatusArgs;
@@ -58,7 +59,8 @@ pub(super) async fn run(args: &SnapshotStatusArgs) -> Result<()> {
 }
 
 fn read(args: &SnapshotStatusArgs, progress: &Progress) -> Result<Report> {
-    let file = EtcdFile::open(&args.file)?;
+    let report = |done, total| progress.report("Unpacking", Unit::Bytes, done, total);
+    let file = Unpacker::default().open(&args.file, report)?;
     ensure!(
         file.has_checksum() || args.skip_hash_check,
         "it has no checksum, so it is cut off, or it is a copy of etcd's member/snap/db. To read it \

@@ -6,9 +6,11 @@
 //! send             Begin, Records…, Leases…, Finish. After a failure, Begin says where to continue
 //! ```
 
+mod packed;
 mod prepare;
 mod send;
 mod users;
 
+pub use self::packed::{UnpackError, Unpacker};
 pub use self::prepare::{Options, PrepareError, Prepared};
 pub use self::send::{LEASES_PER_STEP, RECORD_OVERHEAD_BYTES, STEP_BYTES, SendError, encode, send};

@@ -1,11 +1,15 @@
 //! Reads and checks a whole file before any of it is sent.
 
+use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
 use std::path::Path;
+use std::sync::Arc;
 
 use crc32c::crc32c_append;
-use raftery_etcd_file::{DataDir, EtcdFile, EtcdMembers, FileError};
+use raftery_etcd_file::{DataDir, EtcdFile, EtcdMembers, FileError, Record};
 use raftery_proto::imports as pb;
 
+use crate::packed::{UnpackError, Unpacker};
 use crate::users;
 
 /// The largest key with its value. With it, a step still fits into one entry of the log.
@@ -29,7 +33,9 @@ pub struct Options {
 /// A file that was read completely.
 #[derive(Debug)]
 pub struct Prepared {
-    pub(crate) file: EtcdFile,
+    file: Arc<EtcdFile>,
+    /// Says for each write of the file whether it is left out. Empty if none is.
+    dropped: Vec<bool>,
     pub(crate) leases: Vec<pb::Lease>,
     /// `None` if the file has no users and no roles, or if they are dropped.
     pub users: Option<pb::Users>,
@@ -45,6 +51,9 @@ pub enum PrepareError {
     /// The file is unreadable, damaged or incomplete.
     #[error(transparent)]
     File(#[from] FileError),
+    /// A packed file is refused.
+    #[error(transparent)]
+    Unpack(UnpackError),
     /// A directory has no database.
     #[error("it is a directory without member/snap/db; name a snapshot file or etcd's --data-dir")]
     NoDatabase,
@@ -69,7 +78,8 @@ pub enum PrepareError {
 }
 
 impl Prepared {
-    /// Checks a snapshot or a data directory. This blocks. `on_progress` gets how much of how much is done.
+    /// Checks a snapshot, which may be packed, or a data directory. This blocks. `on_progress` gets how much of how
+    /// much is done.
     ///
     /// # Errors
     /// See [`PrepareError`].
@@ -78,17 +88,42 @@ impl Prepared {
         options: Options,
         on_progress: impl FnMut(u64, u64),
     ) -> Result<Self, PrepareError> {
+        Self::open_with(path, &Unpacker::default(), options, on_progress)
+    }
+
+    /// Like [`Prepared::open`], with a choice of where a packed snapshot is unpacked.
+    ///
+    /// # Errors
+    /// See [`PrepareError`].
+    pub fn open_with(
+        path: &Path,
+        unpacker: &Unpacker,
+        options: Options,
+        mut on_progress: impl FnMut(u64, u64),
+    ) -> Result<Self, PrepareError> {
         if let Some(dir) = DataDir::find(path) {
             return Self::open_data_dir(&dir, options, on_progress);
         }
         if path.is_dir() {
             return Err(PrepareError::NoDatabase);
         }
-        let file = EtcdFile::open(path)?;
+        // Unpacking counts as half of the work.
+        let mut is_packed = false;
+        let file = unpacker.open(path, |done, total| {
+            is_packed = true;
+            on_progress(done, 2 * total);
+        });
+        let file = file.map_err(|error| match error {
+            UnpackError::File(error) => PrepareError::File(error),
+            error => PrepareError::Unpack(error),
+        })?;
         if !file.has_checksum() && !options.skip_hash_check {
             return Err(PrepareError::NoChecksum);
         }
-        Self::read(file, None, options, on_progress)
+        Self::read(file, None, options, |done, total| {
+            let before = if is_packed { total } else { 0 };
+            on_progress(before + done, before + total);
+        })
     }
 
     /// Like [`Prepared::open`], for a data directory whose log may be elsewhere.
@@ -120,6 +155,42 @@ impl Prepared {
     #[must_use]
     pub fn users_hash(&self) -> Option<u32> {
         self.users.as_ref().map(users::hash)
+    }
+
+    /// Returns the same import without the history that its bump drops at the end; `None` if it drops none. A cluster
+    /// takes the two for different sources. This blocks, and needs memory for each existing key.
+    ///
+    /// # Errors
+    /// If the file has become unreadable.
+    pub fn without_history(&self) -> Result<Option<Self>, FileError> {
+        if self.source.bump == 0 || self.source.compact_revision == self.source.revision {
+            return Ok(None);
+        }
+        let mut live = Self {
+            file: Arc::clone(&self.file),
+            dropped: find_history(&self.file)?,
+            leases: self.leases.clone(),
+            users: self.users.clone(),
+            source: self.source,
+            members: self.members.clone(),
+        };
+        let mut source = pb::Source {
+            records: 0,
+            bytes: 0,
+            hash: crc32c_append(0, b"key"),
+            ..self.source
+        };
+        for record in live.records() {
+            count(&mut source, &record?);
+        }
+        live.source = source;
+        Ok((source != self.source).then_some(live))
+    }
+
+    /// Returns the writes to import, oldest first.
+    pub(crate) fn records(&self) -> impl Iterator<Item = Result<Record, FileError>> {
+        let mut dropped = self.dropped.iter();
+        (self.file.records()).filter(move |record| dropped.next() != Some(&true) || record.is_err())
     }
 
     fn read(
@@ -169,24 +240,49 @@ impl Prepared {
                 let what = format!("it has an impossible write at revision {revision}");
                 return Err(FileError::Damaged(what).into());
             }
-            let (key, value) = record.encode();
-            source.hash = crc32c_append(crc32c_append(source.hash, &key), &value);
-            source.revision = source.revision.max(revision);
-            source.records += 1;
-            source.bytes += bytes as u64;
+            count(&mut source, &record);
             if source.records.is_multiple_of(RECORDS_PER_REPORT) {
                 on_progress(checked + source.bytes, total);
             }
         }
         on_progress(total, total);
         Ok(Self {
-            file,
+            file: Arc::new(file),
+            dropped: Vec::new(),
             leases,
             users,
             source,
             members,
         })
     }
+}
+
+fn count(source: &mut pb::Source, record: &Record) {
+    let (key, value) = record.encode();
+    source.hash = crc32c_append(crc32c_append(source.hash, &key), &value);
+    source.revision = source.revision.max(record.revision);
+    source.records += 1;
+    source.bytes += record.bytes() as u64;
+}
+
+/// Says for each write whether it is a delete, or followed by another write of its key.
+fn find_history(file: &EtcdFile) -> Result<Vec<bool>, FileError> {
+    // A hash of 128 bits stands for a key, which may be long.
+    let hashers = [RandomState::new(), RandomState::new()];
+    let (mut newest, mut history) = (HashMap::new(), Vec::new());
+    for record in file.records() {
+        let record = record?;
+        let key = hashers.each_ref().map(|it| it.hash_one(&record.key));
+        let replaced = match record.put {
+            Some(_) => newest.insert(key, history.len()),
+            None => newest.remove(&key),
+        };
+        history.push(record.put.is_none());
+        if let Some(at) = replaced {
+            history[at] = true;
+        }
+    }
+    Ok(history)
 }
 
 fn read_leases(file: &EtcdFile) -> Result<Vec<pb::Lease>, PrepareError> {

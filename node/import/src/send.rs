@@ -45,9 +45,34 @@ pub enum SendError {
 
 /// Imports a file, or the rest of it. `call` is `Import.Step`. Returns the cluster's last answer.
 ///
+/// If the cluster refuses the whole file, it is offered [`Prepared::without_history`]. The whole file comes first, since
+/// it needs no memory for the keys, and since an earlier release may have begun with it.
+///
 /// # Errors
 /// See [`SendError`].
 pub async fn send<F: Future<Output = Result<Progress, Status>>>(
+    prepared: &Arc<Prepared>,
+    mut call: impl FnMut(StepRequest) -> F,
+    mut on_progress: impl FnMut(&Progress),
+) -> Result<Progress, SendError> {
+    let refusal = match send_patiently(prepared, &mut call, &mut on_progress).await {
+        // The quota is too small, or the cluster has begun without the history.
+        Err(SendError::Refused(status))
+            if matches!(status.code(), Code::OutOfRange | Code::FailedPrecondition) =>
+        {
+            status
+        }
+        ended => return ended,
+    };
+    let whole = Arc::clone(prepared);
+    match tokio::task::spawn_blocking(move || whole.without_history()).await {
+        Ok(Ok(Some(live))) => send_patiently(&Arc::new(live), call, on_progress).await,
+        Ok(Err(error)) => Err(error.into()),
+        Ok(Ok(None)) | Err(_) => Err(SendError::Refused(refusal)),
+    }
+}
+
+async fn send_patiently<F: Future<Output = Result<Progress, Status>>>(
     prepared: &Arc<Prepared>,
     mut call: impl FnMut(StepRequest) -> F,
     mut on_progress: impl FnMut(&Progress),
@@ -136,7 +161,7 @@ fn read_ahead(
             records: Vec::new(),
         };
         let mut bytes = 0;
-        for record in prepared.file.records().take_while(|_| !steps.is_closed()) {
+        for record in prepared.records().take_while(|_| !steps.is_closed()) {
             let record = match record {
                 Ok(record) => record,
                 Err(error) => return deliver(Err(error)),

@@ -68,6 +68,7 @@ async fn compact_for_quota(running: &RunningMember, quota: Quota, compactions: &
     loop {
         applied.mark_unchanged();
         if running.is_leader()
+            && !running.shared.is_importing()
             && quota.is_compaction_due(&running.shared, running.shared.logical_bytes())
             && let Some((revision, bytes)) = choose_revision(running, quota).await
         {

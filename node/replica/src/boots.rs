@@ -11,7 +11,8 @@ use raftery_fs::{Fs, RealFs, small};
 use raftery_raft::MemberId;
 use tracing::{error, warn};
 
-const BOOT_COUNT_FILE: &str = "boots";
+/// The file in the data directory that each start of a member writes.
+pub const BOOT_COUNT_FILE: &str = "boots";
 const PEER_BOOTS_FILE: &str = "peer-boots";
 
 /// One start of a node.

@@ -59,5 +59,6 @@ mod verdict_metrics;
 pub mod volume;
 pub mod watch;
 
+pub use self::boots::BOOT_COUNT_FILE;
 pub use self::driver::ExitReason;
 pub use self::running::RunningMember;

@@ -7,18 +7,24 @@ use raftery_config::NodeConfig;
 use raftery_fs::{Fs, RealFs};
 use tracing::{info, warn};
 
-use super::source::own_data_dir;
+use super::arrival::Arrival;
 
 /// The name of etcd's directory `member` afterwards.
 pub(crate) const RETIRED_DIR: &str = "member.imported";
 const NOTE: &str = "Raftery has imported etcd's data, which is now in member.imported. This file keeps etcd \
                     from starting here.\n";
 
-/// Renames `member`, and puts a file in its place. Without that file, etcd would found an empty cluster.
-/// Completes what a crash has interrupted.
+/// Renames `member` if it was imported, and puts a file in its place. Without that file, etcd would found an empty
+/// cluster. Completes what a crash has interrupted.
 pub(super) fn set_etcd_aside(config: &NodeConfig) {
     let dir = &config.data_dir;
-    match rename_and_block(dir, own_data_dir(config).is_some()) {
+    let is_source = Arrival::find(dir) == Some(Arrival::Source);
+    let changed = rename_and_block(dir, is_source);
+    if is_source {
+        // If the directory comes back, that is a request to restore it.
+        Arrival::note(dir, false);
+    }
+    match changed {
         Ok(true) => info!(
             dir = %dir.join(RETIRED_DIR).display(),
             "etcd's data is no longer needed; delete it when you are sure"
@@ -33,9 +39,9 @@ pub(super) fn set_etcd_aside(config: &NodeConfig) {
 }
 
 /// Returns true if it has changed anything.
-fn rename_and_block(dir: &Path, has_etcd: bool) -> io::Result<bool> {
+fn rename_and_block(dir: &Path, is_source: bool) -> io::Result<bool> {
     let (member, retired) = (dir.join("member"), dir.join(RETIRED_DIR));
-    if has_etcd {
+    if is_source {
         RealFs.rename(&member, &retired)?;
     }
     if member.exists() || !retired.exists() {

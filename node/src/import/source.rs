@@ -1,13 +1,13 @@
 //! Finds and checks the data that a node imports at its first start.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use raftery_api::import_source;
 use raftery_config::{ClusterStart, ClusterState, NodeConfig};
 use raftery_etcd_file::{DataDir, EtcdMembers};
-use raftery_import::{Options, PrepareError, Prepared};
+use raftery_import::{Options, PrepareError, Prepared, Unpacker};
 use raftery_replica::user_table;
 use raftery_state::auth::Auth;
 use raftery_state::{Import, ImportError, ImportSource, ImportStep};
@@ -15,12 +15,14 @@ use tracing::info;
 
 use super::REPORT_PERIOD;
 
-/// Data that was read completely, and fits this node's quota.
+/// Data that was read completely.
 #[derive(Debug)]
 pub(crate) struct Source {
     pub(crate) prepared: Prepared,
     /// Set if the data is etcd's in this node's own data directory.
     pub(crate) own_cluster: Option<EtcdMembers>,
+    /// Also true if `--import-file` names that directory.
+    pub(crate) is_in_data_dir: bool,
 }
 
 /// Why a node refuses to import.
@@ -62,8 +64,11 @@ pub(crate) fn has_source(config: &NodeConfig) -> bool {
     config.import.file.is_some() || own_data_dir(config).is_some()
 }
 
-/// Reads all of the source, if there is one. This blocks.
-pub(crate) fn open_source(config: &NodeConfig) -> Result<Option<Source>, ImportStartError> {
+/// Reads all of the source, if there is one. `begun` is what the cluster imports already. This blocks.
+pub(crate) fn open_source(
+    config: &NodeConfig,
+    begun: Option<ImportSource>,
+) -> Result<Option<Source>, ImportStartError> {
     let options = Options {
         bump_revision: config.import.bump_revision,
         drop_users: config.import.drop_users,
@@ -80,13 +85,24 @@ pub(crate) fn open_source(config: &NodeConfig) -> Result<Option<Source>, ImportS
         }
     };
     let (path, prepared) = match (&config.import.file, own_data_dir(config)) {
-        (Some(file), _) => (file.clone(), Prepared::open(file, options, report)),
+        (Some(file), _) => (
+            file.clone(),
+            Prepared::open_with(file, &unpacker(config), options, report),
+        ),
         (None, Some(dir)) => (
             dir.member.clone(),
             Prepared::open_data_dir(&dir, options, report),
         ),
         (None, None) => return Ok(None),
     };
+    let prepared = prepared.and_then(|whole| {
+        let found = import_source(whole.source);
+        let fits = found.check_quota(config.quota_backend_bytes).is_ok();
+        match begun.map_or(fits, |begun| begun == found) {
+            true => Ok(whole),
+            false => Ok(whole.without_history()?.unwrap_or(whole)),
+        }
+    });
     let prepared = match prepared {
         Ok(prepared) => prepared,
         Err(source) if config.import.file.is_none() => {
@@ -98,9 +114,12 @@ pub(crate) fn open_source(config: &NodeConfig) -> Result<Option<Source>, ImportS
         .members
         .clone()
         .filter(|_| config.import.file.is_none());
+    let place = |dir: Option<DataDir>| dir?.member.canonicalize().ok();
+    let own_place = place(own_data_dir(config));
     let source = Source {
         prepared,
         own_cluster,
+        is_in_data_dir: own_place.is_some() && own_place == place(DataDir::find(&path)),
     };
     let found = source.description();
     if let Err(source) = source.check(config.quota_backend_bytes) {
@@ -117,8 +136,17 @@ pub(crate) fn open_source(config: &NodeConfig) -> Result<Option<Source>, ImportS
     Ok(Some(source))
 }
 
+/// Unpacks on the volume of the data. A container may have no other, and `/tmp` may count as its memory.
+fn unpacker(config: &NodeConfig) -> Unpacker {
+    let existing = config.data_dir.ancestors().find(|dir| dir.is_dir());
+    Unpacker {
+        dir: existing.unwrap_or(Path::new(".")).to_owned(),
+        ..Unpacker::default()
+    }
+}
+
 /// Returns etcd's directory within `--data-dir`.
-pub(super) fn own_data_dir(config: &NodeConfig) -> Option<DataDir> {
+fn own_data_dir(config: &NodeConfig) -> Option<DataDir> {
     let member = config.data_dir.join("member");
     let wal = config.wal_dir.clone().unwrap_or_else(|| member.join("wal"));
     let is_there = config.start != ClusterStart::Managed && member.join("snap/db").is_file();

@@ -25,6 +25,8 @@ use crate::live_move::{Move, MovePhase, MoveStep};
 pub const BUMP_MAX: u64 = 1 << 50;
 /// The auth revision must be able to rise, since it ends tokens.
 const AUTH_REVISION_MAX: u64 = 1 << 62;
+/// How far a source may exceed the quota. A leader holds about half as much in entries that aren't applied yet.
+const QUOTA_EXCESS_BYTES_MAX: u64 = 256 << 20;
 
 /// A step of an import. Needs [`crate::ClusterVersion::IMPORTS`]. Log entries contain it, so new variants go at
 /// the end.
@@ -255,13 +257,15 @@ impl ImportSource {
         logical_bytes_of(self.writes, self.bytes)
     }
 
-    /// Checks that the source fits into a quota.
+    /// Checks that the source may come from a cluster with this quota. Concurrent writes take a cluster above its
+    /// quota, since each is checked before the others are applied. Its data is imported, and raises NOSPACE again.
     ///
     /// # Errors
     /// [`ImportError::TooLarge`].
     pub fn check_quota(&self, quota_bytes: u64) -> Result<(), ImportError> {
         let bytes = self.logical_bytes();
-        (bytes <= quota_bytes)
+        let excess_max = quota_bytes.saturating_mul(2).min(QUOTA_EXCESS_BYTES_MAX);
+        (bytes.saturating_sub(quota_bytes) <= excess_max)
             .then_some(())
             .ok_or(ImportError::TooLarge { bytes, quota_bytes })
     }

@@ -65,9 +65,9 @@ async fn etcds_data_that_cannot_be_imported_is_left_alone() -> Outcome {
     let node = &mut cluster.nodes[0];
     node.kill()?;
     fs::rename(data.join("member"), node.data.join("member"))?;
-    node.start()?;
-    node.serves(TIMEOUT).await?;
-    assert!(node.log().contains("etcd's data lies beside"));
+    let before = tree(&node.data)?;
+    assert_eq!(exit_code(node).await?, Some(EXIT_USAGE));
+    assert_eq!(tree(&node.data)?, before);
     Ok(())
 }
 

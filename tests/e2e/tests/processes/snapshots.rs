@@ -3,11 +3,14 @@
 //! [`history`] writes random data, [`view`] reads all that clients can see of it, and [`etcds`] runs the real etcd
 //! and its tools. The other modules are tests.
 
+mod beside_data;
 mod directories;
 mod dropped_users;
 pub(crate) mod etcds;
 pub(crate) mod history;
 mod interruptions;
+mod packed;
+mod quotas;
 mod recovery;
 mod refusals;
 mod round_trips;

@@ -51,7 +51,7 @@ async fn bad_files_are_refused_and_a_good_one_follows() -> Outcome {
         bad.push((file, cause));
     }
     let large = source.directory().join("large");
-    write_large(&source.nodes[0], "large", 6).await?;
+    write_large(&source.nodes[0], "large", 13).await?;
     etcd.save(&source.nodes[0], &large).await?;
     bad.push((large, "quota"));
 
@@ -164,7 +164,7 @@ async fn a_cluster_takes_one_source_and_only_when_new() -> Outcome {
 }
 
 /// Adds a random history to the source, and saves a snapshot of it.
-async fn save_random(
+pub(super) async fn save_random(
     etcd: &Etcd,
     source: &Cluster,
     name: &str,
