@@ -40,18 +40,18 @@ follow() {
   for line in "${lines[@]}"; do
     number=$((number + 1))
     if [ -n "$language" ] && [ "$line" = '```' ]; then
-      if [ "$needs" = "$setting" ]; then block "$language" "$code" "$directive"; fi
+      block "$language" "$code" "$directive"
       directive='' language='' code=''
     elif [ -n "$language" ]; then
       code+=$line$'\n'
-    elif [[ $line == *'```'* ]]; then
+    elif [[ $line == *'```'* && $needs == "$setting" ]]; then
       place=docs/guides/$1:$number
       [[ $line =~ ^\`\`\`([a-z]+)$ ]] || die "a code block must not be indented, and must name its language"
       language=${BASH_REMATCH[1]}
     elif [[ $line =~ ^'<!-- test: run '(.+)' -->'$ ]]; then
       follow "${BASH_REMATCH[1]}"
     elif [[ $line =~ ^'<!-- test: on '(.+)' -->'$ ]]; then
-      needs=${BASH_REMATCH[1]}
+      needs=${BASH_REMATCH[1]} directive=''
     elif [[ $line =~ ^'<!-- test: '(.+)' -->'$ ]]; then
       directive=${BASH_REMATCH[1]}
     fi

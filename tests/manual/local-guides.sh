@@ -45,7 +45,7 @@ exec 3>&2
 trap finish EXIT
 unset "${!ETCDCTL_@}" "${!ETCD_@}"
 export PATH=$RAFTERY_BIN_DIR:$PATH
-for page in backup.md move-from-etcd.md json.md users.md; do
+for page in backup.md snapshots.md move-from-etcd.md json.md users.md; do
   mkdir "$work/$page"
   cd "$work/$page"
   follow "$page"
