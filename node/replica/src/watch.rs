@@ -216,7 +216,7 @@ impl WatchTask {
                 return changed.is_ok();
             }
             () = notified => {
-                let queues = &self.queues;
+                let queues = &mut self.queues;
                 let send = |stream, response| try_push(queues, stream, response);
                 self.watchers.notify_progress(Instant::now(), send);
             }
@@ -234,7 +234,7 @@ impl WatchTask {
             }
             WatchInput::Request(stream, request, permit) => {
                 if let Some(response) = self.answer(stream, &request)
-                    && let Some(queue) = self.queues.get(&stream)
+                    && let Some(queue) = self.queues.get_mut(&stream)
                 {
                     queue.push(response, Some(Claim::Request { _permit: permit }));
                 }
@@ -250,7 +250,7 @@ impl WatchTask {
                 let _ = reply.send(laggards.map(with_account).collect());
             }
             WatchInput::History(catch_up, Ok(read)) => {
-                let Some(queue) = self.queues.get(&catch_up.stream()) else {
+                let Some(queue) = self.queues.get_mut(&catch_up.stream()) else {
                     return;
                 };
                 let applied = self.shared.revision();
@@ -296,7 +296,7 @@ impl WatchTask {
                 cancelled
             }
             StreamRequest::Progress => {
-                let queues = &self.queues;
+                let queues = &mut self.queues;
                 let send = |stream, response| try_push(queues, stream, response);
                 self.watchers.request_progress(stream, applied, send);
                 None
@@ -336,10 +336,10 @@ impl WatchTask {
             (located, store.compact_revision())
         };
         let Ok(LocatedEvents { mut events, next }) = located else {
-            let queues = &self.queues;
+            let queues = &mut self.queues;
             self.watchers
                 .on_compacted(compact_revision, |stream, response| {
-                    if let Some(queue) = queues.get(&stream) {
+                    if let Some(queue) = queues.get_mut(&stream) {
                         queue.push(response, None);
                     }
                 });
@@ -359,7 +359,7 @@ impl WatchTask {
         let Some(events) = self.pace.read_all(events, read).await.transpose()? else {
             return Ok(true); // The node is stopping.
         };
-        let queues = &self.queues;
+        let queues = &mut self.queues;
         let send = |stream, response| try_push(queues, stream, response);
         self.watchers.on_new_events(&events, next, send);
         Ok(!events.is_empty())
@@ -389,7 +389,7 @@ impl WatchTask {
                 }
             }
         }
-        let queues = &self.queues;
+        let queues = &mut self.queues;
         let send = |stream, response| try_push(queues, stream, response);
         self.watchers.on_new_events(&[], revision + 1, send);
     }
@@ -418,12 +418,12 @@ impl WatchTask {
 
 /// Returns false if the stream has no room.
 fn try_push(
-    queues: &HashMap<StreamId, StreamQueue>,
+    queues: &mut HashMap<StreamId, StreamQueue>,
     stream: StreamId,
     response: WatchResponse,
 ) -> bool {
     queues
-        .get(&stream)
+        .get_mut(&stream)
         .is_some_and(|queue| queue.try_push(response))
 }
 

@@ -13,7 +13,8 @@
 //! ```
 //!
 //! Each watcher gets every event of its keys once, in the order of revisions, and all events of a
-//! revision in one response; or it is told which revision was compacted.
+//! revision in one response; or it is told which revision was compacted. A watcher that allows fragments
+//! reads a large revision alone, and gets each part as it is read.
 
 mod events;
 mod index;

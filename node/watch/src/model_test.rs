@@ -322,7 +322,9 @@ impl World {
                 self.clients.get_mut(&id).unwrap().next = i64::MAX;
                 self.stats.compacted += 1;
             }
-            WatchContent::TooLarge { .. } => unreachable!("no revision is too large"),
+            WatchContent::Fragment(..) | WatchContent::TooLarge { .. } => {
+                unreachable!("no revision is too large")
+            }
         }
         true
     }

@@ -30,6 +30,9 @@ pub enum WatchContent {
     /// Its keys were written. The events have all previous key-value pairs; the options tell whether
     /// this watcher gets them.
     Events(Arc<EventList>, WatchOptions),
+    /// Like `Events`, but the revision goes on in the watcher's next response. Its last response is `Events`,
+    /// possibly with an empty list.
+    Fragment(Arc<EventList>, WatchOptions),
     /// Nothing has happened to its keys.
     Progress,
     /// The client has cancelled it.

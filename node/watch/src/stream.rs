@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use raftery_store::Event;
+use raftery_store::{Event, HistoryPosition};
 
 use crate::events::EventList;
 use crate::range::WatchedRange;
@@ -90,6 +90,15 @@ impl Watcher {
     }
 }
 
+/// How far a watcher has got in a revision that it reads in fragments.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Fragmenting {
+    pub(crate) watch_id: i64,
+    pub(crate) next: HistoryPosition,
+    /// Its client has got a fragment, and waits for the last one.
+    has_sent: bool,
+}
+
 /// Invariant: `lagging` and `reading` together contain the IDs of exactly the lagging watchers.
 #[derive(Debug)]
 pub(crate) struct Stream {
@@ -100,6 +109,10 @@ pub(crate) struct Stream {
     pub(crate) lagging: BTreeSet<(i64, i64)>,
     /// The lagging watchers for which the history is being read.
     pub(crate) reading: Option<BTreeSet<i64>>,
+    /// The revision that was last found to need fragments, or 0.
+    pub(crate) large_revision: i64,
+    /// The watcher in `lagging` that is between two fragments. It reads before all others.
+    pub(crate) fragmenting: Option<Fragmenting>,
     /// The ID that the server chooses next, unless the client uses it.
     next_id: i64,
     /// How often the watchers that want it are told of progress.
@@ -115,6 +128,8 @@ impl Stream {
             bytes: 0,
             lagging: BTreeSet::new(),
             reading: None,
+            large_revision: 0,
+            fragmenting: None,
             next_id: 0,
             notify_interval,
             notify_at: None,
@@ -131,6 +146,68 @@ impl Stream {
         }
         self.next_id += 1;
         Some(self.next_id - 1)
+    }
+
+    /// Removes the watcher from `lagging` that reads a fragment now, if there is one.
+    pub(crate) fn pop_fragmenting(&mut self) -> Option<Fragmenting> {
+        let fragmenting = self.fragmenting.take().or_else(|| {
+            let &(next, watch_id) = self.lagging.first()?;
+            self.needs_fragments(watch_id).then(|| Fragmenting {
+                watch_id,
+                next: HistoryPosition::start_of(next),
+                has_sent: false,
+            })
+        })?;
+        self.lagging
+            .remove(&(fragmenting.next.revision(), fragmenting.watch_id));
+        Some(fragmenting)
+    }
+
+    /// Removes the first watcher from `lagging`, if it can share a part that begins at revision `from`. The
+    /// keys of a watcher that has passed the large revision would make that too large for the others.
+    pub(crate) fn pop_lagging(&mut self, from: i64) -> Option<i64> {
+        let &(next, watch_id) = self.lagging.first()?;
+        if self.needs_fragments(watch_id) || (from..next).contains(&self.large_revision) {
+            return None;
+        }
+        self.lagging.pop_first();
+        Some(watch_id)
+    }
+
+    /// Takes the events from `read` up to `next`. Returns the response for them, if one is due.
+    pub(crate) fn on_fragment(
+        &mut self,
+        read: Fragmenting,
+        events: &Arc<EventList>,
+        next: HistoryPosition,
+    ) -> Option<WatchResponse> {
+        let (watch_id, revision) = (read.watch_id, read.next.revision());
+        let watcher = self.watchers.get_mut(&watch_id)?;
+        let chosen = watcher
+            .choose_events(events)
+            .filter(|it| !it.events().is_empty());
+        let has_sent = read.has_sent || chosen.is_some();
+        let content = if next.revision() == revision {
+            self.fragmenting = Some(Fragmenting {
+                watch_id,
+                next,
+                has_sent,
+            });
+            WatchContent::Fragment(chosen?, watcher.options)
+        } else {
+            WatchContent::Events(chosen.unwrap_or_default(), watcher.options)
+        };
+        watcher.is_quiet &= !has_sent;
+        has_sent.then_some(WatchResponse {
+            watch_id,
+            revision,
+            content,
+        })
+    }
+
+    fn needs_fragments(&self, watch_id: i64) -> bool {
+        let watcher = &self.watchers[&watch_id];
+        watcher.options.fragment && watcher.next == self.large_revision
     }
 
     /// Returns true if it has watchers, and all of them have got everything up to `revision`.

@@ -165,6 +165,7 @@ impl Watchers {
             }
             WatcherState::Lagging => {
                 state.lagging.remove(&(watcher.next, watch_id));
+                state.fragmenting.take_if(|it| it.watch_id == watch_id);
                 if let Some(reading) = &mut state.reading {
                     reading.remove(&watch_id);
                 }

@@ -417,7 +417,7 @@ impl Events {
         loop {
             let response = self.responses.next().await.map_err(to_status)?;
             match response.content {
-                WatchContent::Events(events, _) => {
+                WatchContent::Events(events, _) | WatchContent::Fragment(events, _) => {
                     let header = convert::header(&self.client.handle().header(), response.revision);
                     return Ok(Some((header, events.events().to_vec())));
                 }

@@ -199,7 +199,9 @@ impl AnswerStream {
         }
         let response = self.responses.next().await?;
         let head = response_head(&self.handle, &response);
-        let WatchContent::Events(list, options) = response.content else {
+        let (WatchContent::Events(list, options) | WatchContent::Fragment(list, options)) =
+            response.content
+        else {
             let events = Bytes::new();
             return Ok(EncodedResponse { head, events });
         };
@@ -225,6 +227,10 @@ fn response_head(handle: &Handle, response: &WatchResponse) -> pb::WatchResponse
     };
     match &response.content {
         WatchContent::Events(..) | WatchContent::Progress => head,
+        WatchContent::Fragment(..) => pb::WatchResponse {
+            fragment: true,
+            ..head
+        },
         WatchContent::Created => pb::WatchResponse {
             created: true,
             ..head
@@ -248,7 +254,7 @@ fn response_head(handle: &Handle, response: &WatchResponse) -> pb::WatchResponse
             canceled: true,
             cancel_reason: format!(
                 "etcdserver: the events of revision {revision} are too large for one response. Watch fewer \
-                 keys, or raise --max-response-bytes and --pool-memory-bytes"
+                 keys, allow fragments, or raise --max-response-bytes and --pool-memory-bytes"
             ),
             ..head
         },
@@ -287,7 +293,7 @@ fn encode_large(
     let fragments = fragments.into_iter().enumerate();
     let response = |(number, events)| EncodedResponse {
         head: pb::WatchResponse {
-            fragment: number < last,
+            fragment: number < last || head.fragment,
             ..head.clone()
         },
         events,

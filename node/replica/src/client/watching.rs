@@ -129,7 +129,7 @@ impl WatchReceiver {
 
     fn follow(&mut self, response: &WatchResponse) -> Result<(), RequestError> {
         match response.content {
-            WatchContent::Events(..) | WatchContent::Progress => {}
+            WatchContent::Events(..) | WatchContent::Fragment(..) | WatchContent::Progress => {}
             WatchContent::Created => {
                 let range = lock(&self.requested).pop_front();
                 let range = range.ok_or(RequestError::Stopped)?;

@@ -6,7 +6,7 @@ use raftery_fs::RealFs;
 use raftery_store::{
     Event, HistoryPosition, LocatedEvent, LocatedEvents, StoreError, StoreIoError,
 };
-use raftery_watch::{CatchUp, HistoryPart, event_bytes};
+use raftery_watch::{CatchUp, EventList, HistoryPart, event_bytes};
 
 use super::disk_pace::DiskPace;
 use super::queue::{BLOCK_BYTES, EVENT_COPIES, Room};
@@ -19,8 +19,11 @@ use crate::state_lock::{self, State, StateLock};
 const FIRST_STEP_VISITS: usize = 100;
 /// How many writes each further step visits while the state is locked.
 const STEP_VISITS: usize = 500;
-/// A part of the history ends after so many bytes of events, with a whole revision.
+/// A part of the history ends after so many bytes of events, with a whole revision unless it is a fragment.
 const PART_BYTES: usize = 256 << 10;
+/// A larger revision is read in fragments for the watchers that allow them. A smaller one is read once for all
+/// watchers of a stream, and no compaction can interrupt it on its way to the client.
+const WHOLE_BYTES_MAX: u64 = 16 << 20;
 /// How many parts are read at the same time on threads of their own.
 const THREADS_MAX: u64 = 8;
 /// Without a limit on memory, a part counts for at most this fraction of the pool, however large its revision.
@@ -35,7 +38,7 @@ pub(super) struct HistoryReader {
     threads: Arc<Pool>,
     /// The memory for unread events.
     pub(super) memory: Arc<Pool>,
-    /// The most bytes of events that one revision may have.
+    /// The most bytes of events that one revision may have, unless it is read in fragments.
     revision_bytes_max: u64,
 }
 
@@ -105,7 +108,9 @@ impl HistoryReader {
         mut catch_up: CatchUp,
         room: &Arc<Room>,
     ) -> Option<(CatchUp, Result<ReadPart, StoreIoError>)> {
-        if let Some(read) = self.read_quickly(&catch_up, room).await.transpose() {
+        if catch_up.fragment_start().is_none()
+            && let Some(read) = self.read_quickly(&catch_up, room).await.transpose()
+        {
             return Some((catch_up, read));
         }
         let mut memory = None;
@@ -162,7 +167,11 @@ impl HistoryReader {
         room: &Room,
         memory: Option<(u64, Held)>,
     ) -> Result<Attempt, StoreIoError> {
-        let mut part = Part::new(HistoryPosition::start_of(catch_up.from()), memory);
+        let is_fragment = catch_up.fragment_start().is_some();
+        let first = HistoryPosition::start_of(catch_up.from());
+        let mut part = Part::new(catch_up.fragment_start().unwrap_or(first), memory);
+        let whole_bytes_max =
+            (self.revision_bytes_max / 2).clamp(PART_BYTES as u64, WHOLE_BYTES_MAX);
         let mut turn = self.answers.wait_for_turn();
         while !room.is_closed() {
             if turn.is_over() {
@@ -184,22 +193,29 @@ impl HistoryReader {
                     return Ok(Attempt::without_events(compacted));
                 }
             };
-            for event in &located.events {
+            let last = if is_fragment { catch_up.from() } else { newest };
+            for event in located.events.iter().take_while(|it| it.revision() <= last) {
                 part.push(event.read(catch_up.needs_prev_kv())?);
             }
             part.next = located.next;
             if !part.try_reserve(&self.memory, room) {
                 return Ok(Attempt::NoMemory(part.memory_bytes()));
             }
-            let is_whole = !part.next.is_inside_revision();
-            if part.next.revision() > newest
-                || (part.bytes >= PART_BYTES && (is_whole || part.omit_incomplete_revision()))
+            let may_end = is_fragment || !part.next.is_inside_revision();
+            if part.next.revision() > last
+                || (part.bytes >= PART_BYTES && (may_end || part.omit_incomplete_revision()))
             {
                 return Ok(Attempt::Read(part.finish(catch_up)));
             }
-            if part.bytes as u64 > self.revision_bytes_max {
+            let revision = part.next.revision();
+            if catch_up.allows_fragments(revision) {
+                if part.bytes as u64 > whole_bytes_max {
+                    return Ok(Attempt::without_events(HistoryPart::NeedsFragments {
+                        revision,
+                    }));
+                }
+            } else if part.bytes as u64 > self.revision_bytes_max {
                 self.memory.refuse();
-                let revision = part.next.revision();
                 return Ok(Attempt::without_events(HistoryPart::TooLarge { revision }));
             }
         }
@@ -288,11 +304,17 @@ impl Part {
     }
 
     fn finish(self, catch_up: &CatchUp) -> ReadPart {
-        let part = HistoryPart::Events {
-            events: catch_up.sort(&self.events),
-            next: self.next.revision(),
-        };
         let bytes = self.memory_bytes();
+        let part = match catch_up.fragment_start() {
+            Some(_) => HistoryPart::Fragment {
+                events: Arc::new(EventList::new(self.events)),
+                next: self.next,
+            },
+            None => HistoryPart::Events {
+                events: catch_up.sort(&self.events),
+                next: self.next.revision(),
+            },
+        };
         let memory = self.memory.map(|(_, held)| held.shrink_to(bytes));
         ReadPart { part, memory }
     }

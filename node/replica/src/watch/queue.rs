@@ -103,7 +103,12 @@ pub(super) struct StreamQueue {
     room: Arc<Room>,
     events: Arc<Pool>,
     /// The bytes of new events since the last whole block.
-    uncounted_bytes: AtomicUsize,
+    uncounted_bytes: usize,
+    /// The watcher whose last response was a fragment. Go's client joins fragments only if no other response
+    /// comes between them.
+    fragmenting: Option<i64>,
+    /// The responses that wait for its last fragment. They have no events.
+    deferred: Vec<(WatchResponse, Option<Claim>)>,
     /// The memory of the stream's watchers.
     watchers: Option<Held>,
     pub(super) account: Option<Arc<Account>>,
@@ -111,7 +116,27 @@ pub(super) struct StreamQueue {
 
 impl StreamQueue {
     /// Adds a response, whether there is room or not.
-    pub(super) fn push(&self, response: WatchResponse, claim: Option<Claim>) {
+    pub(super) fn push(&mut self, response: WatchResponse, claim: Option<Claim>) {
+        // A client may give a watcher the ID that refusals have.
+        let is_refusal = matches!(response.content, WatchContent::Refused(_));
+        if self
+            .fragmenting
+            .is_some_and(|id| id != response.watch_id || is_refusal)
+        {
+            self.deferred.push((response, claim));
+            return;
+        }
+        self.fragmenting =
+            matches!(response.content, WatchContent::Fragment(..)).then_some(response.watch_id);
+        self.send(response, claim);
+        if self.fragmenting.is_none() {
+            for (response, claim) in std::mem::take(&mut self.deferred) {
+                self.send(response, claim);
+            }
+        }
+    }
+
+    fn send(&self, response: WatchResponse, claim: Option<Claim>) {
         let bytes = response_bytes(&response);
         self.room.unread_bytes.fetch_add(bytes, Ordering::Relaxed);
         // An error means that the client has left. The watch task will learn that.
@@ -123,13 +148,13 @@ impl StreamQueue {
     }
 
     /// Adds a response. Returns false if there is no room or no memory for it.
-    pub(super) fn try_push(&self, response: WatchResponse) -> bool {
+    pub(super) fn try_push(&mut self, response: WatchResponse) -> bool {
         let unread = self.room.unread_bytes.load(Ordering::Relaxed);
         let bytes = response_bytes(&response);
-        if unread > 0 && unread + bytes > UNREAD_BYTES_MAX {
+        if self.fragmenting.is_some() || (unread > 0 && unread + bytes > UNREAD_BYTES_MAX) {
             return false;
         }
-        let mut uncounted = self.uncounted_bytes.load(Ordering::Relaxed) + bytes;
+        let mut uncounted = self.uncounted_bytes + bytes;
         let mut claim = None;
         if uncounted >= BLOCK_BYTES {
             let amount = (EVENT_COPIES * std::mem::take(&mut uncounted)) as u64;
@@ -139,7 +164,7 @@ impl StreamQueue {
             held.depends_on(&self.room.transfer);
             claim = Some(Claim::memory(Arc::new(held)));
         }
-        self.uncounted_bytes.store(uncounted, Ordering::Relaxed);
+        self.uncounted_bytes = uncounted;
         self.push(response, claim);
         true
     }
@@ -160,7 +185,7 @@ impl StreamQueue {
 
 fn response_bytes(response: &WatchResponse) -> usize {
     let events = match &response.content {
-        WatchContent::Events(events, _) => events.bytes(),
+        WatchContent::Events(events, _) | WatchContent::Fragment(events, _) => events.bytes(),
         _ => 0,
     };
     RESPONSE_OVERHEAD_BYTES + events
@@ -283,7 +308,9 @@ pub(super) fn new_stream(
         responses: responses_out,
         room: Arc::clone(&room),
         events: Arc::clone(events),
-        uncounted_bytes: AtomicUsize::new(0),
+        uncounted_bytes: 0,
+        fragmenting: None,
+        deferred: Vec::new(),
         watchers: None,
         account: None,
     };

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use raftery_store::Event;
+use raftery_store::{Event, HistoryPosition};
 
 use super::Watchers;
 use super::delivery::compacted;
@@ -11,7 +11,7 @@ use crate::events::EventList;
 use crate::index::WatcherIndex;
 use crate::range::WatchedRange;
 use crate::response::{WatchContent, WatchResponse};
-use crate::stream::{StreamId, WatcherId, WatcherState};
+use crate::stream::{Fragmenting, StreamId, WatcherId, WatcherState};
 
 /// If no other watcher is up to date, one that lacks at most this many revisions counts as up to date.
 /// Otherwise it would never catch up with constant writes.
@@ -26,6 +26,10 @@ pub struct CatchUp {
     from: i64,
     index: WatcherIndex,
     needs_prev_kv: bool,
+    /// The first revision that a watcher needs which allows fragments.
+    fragments_from: i64,
+    /// Set if the part is a fragment for this one watcher.
+    fragmenting: Option<Fragmenting>,
 }
 
 /// Events by the ranges that are watched.
@@ -41,6 +45,18 @@ pub enum HistoryPart {
         events: SortedEvents,
         /// The first revision that wasn't read.
         next: i64,
+    },
+    /// The first revision with wanted events is large, and [`CatchUp::allows_fragments`] holds for it.
+    NeedsFragments {
+        /// The revision.
+        revision: i64,
+    },
+    /// The wanted events of one revision from [`CatchUp::fragment_start`] on.
+    Fragment {
+        /// The events.
+        events: Arc<EventList>,
+        /// The first write that wasn't read. After the last fragment it is in a later revision.
+        next: HistoryPosition,
     },
     /// The first revision to read was compacted.
     Compacted {
@@ -65,6 +81,18 @@ impl CatchUp {
     #[must_use]
     pub fn from(&self) -> i64 {
         self.from
+    }
+
+    /// Returns where to read on, if the part must be a [`HistoryPart::Fragment`].
+    #[must_use]
+    pub fn fragment_start(&self) -> Option<HistoryPosition> {
+        self.fragmenting.map(|it| it.next)
+    }
+
+    /// Returns true if one of the watchers needs `revision`, and takes it in fragments.
+    #[must_use]
+    pub fn allows_fragments(&self, revision: i64) -> bool {
+        self.fragments_from <= revision
     }
 
     /// Returns true if one of the watchers follows `key`.
@@ -104,20 +132,27 @@ impl Watchers {
         if stream.reading.is_some() {
             return None;
         }
-        let (from, _) = *stream.lagging.first()?;
+        let (first, _) = *stream.lagging.first()?;
+        let fragmenting = stream.pop_fragmenting();
+        let (from, reading) = match fragmenting {
+            Some(it) => (it.next.revision(), BTreeSet::from([it.watch_id])),
+            None => {
+                let sharing = std::iter::from_fn(|| stream.pop_lagging(first));
+                (first, sharing.take(WATCHERS_PER_PART_MAX).collect())
+            }
+        };
         let mut index = WatcherIndex::default();
-        let mut reading = BTreeSet::new();
-        let mut needs_prev_kv = false;
-        while reading.len() < WATCHERS_PER_PART_MAX
-            && let Some((_, watch_id)) = stream.lagging.pop_first()
-        {
+        let (mut needs_prev_kv, mut fragments_from) = (false, i64::MAX);
+        for &watch_id in &reading {
             let watcher = &stream.watchers[&watch_id];
             let watcher_id = WatcherId {
                 stream: id,
                 watch_id,
             };
             index.insert(&watcher.range, watcher_id);
-            reading.insert(watch_id);
+            if watcher.options.fragment {
+                fragments_from = fragments_from.min(watcher.next);
+            }
             needs_prev_kv |= watcher.options.prev_kv;
         }
         stream.reading = Some(reading);
@@ -126,6 +161,8 @@ impl Watchers {
             from,
             index,
             needs_prev_kv,
+            fragments_from,
+            fragmenting,
         })
     }
 
@@ -144,10 +181,24 @@ impl Watchers {
         };
         // Without those that were cancelled in the meantime.
         let reading = stream.reading.take().unwrap_or_default();
+        let mut is_at_large_revision = false;
         let next = match part {
             HistoryPart::Events { events, next } => {
                 self.send_history(catch_up, &reading, &events, next, &mut send);
                 next
+            }
+            HistoryPart::NeedsFragments { revision } => {
+                (stream.large_revision, is_at_large_revision) = (revision, true);
+                revision
+            }
+            HistoryPart::Fragment { events, next } => {
+                if let Some(read) = catch_up.fragmenting.filter(|_| !reading.is_empty())
+                    && let Some(response) = stream.on_fragment(read, &events, next)
+                {
+                    send(response);
+                }
+                is_at_large_revision = next.revision() == catch_up.from;
+                next.revision().min(catch_up.from + 1)
             }
             HistoryPart::Compacted { compact_revision } => {
                 self.end_before(id, &reading, compact_revision, |watch_id| {
@@ -166,7 +217,9 @@ impl Watchers {
                 revision + 1
             }
         };
-        let is_up_to_date = if !self.up_to_date.is_empty() {
+        let is_up_to_date = if is_at_large_revision {
+            false
+        } else if !self.up_to_date.is_empty() {
             next >= self.next_revision
         } else if next + MISSING_REVISIONS_MAX > applied {
             self.next_revision = next;

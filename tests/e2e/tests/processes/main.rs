@@ -24,6 +24,7 @@ mod impostor;
 mod join;
 mod lagging;
 mod large_reads;
+mod large_revisions;
 mod lease_outages;
 mod leases;
 mod ledger;
