@@ -12,6 +12,7 @@ use raftery_e2e::environment::{is_soak, seed};
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::side_by_side::{Answers, SideBySide, System, WatchStream};
 use raftery_proto::etcdserverpb::ResponseHeader;
+use raftery_proto::etcdserverpb::watch_request::RequestUnion;
 use tonic::Status;
 
 use generator::{Generator, Step};
@@ -35,7 +36,10 @@ pub(super) async fn random_requests_are_answered_as_by_etcd() -> Outcome {
     let mut generator = Generator::new(seed);
     let mut latest = VecDeque::new();
     for _ in 0..requests / WATCHED_REQUESTS {
-        let mut watchers = Watchers::open(&mut both, &mut generator).await?;
+        let mut watchers = [
+            Watchers::open(&mut both, &mut generator).await?,
+            Watchers::catching_up(&both, &mut generator).await?,
+        ];
         for _ in 0..WATCHED_REQUESTS {
             let step = generator.step();
             if latest.len() == PRINTED_REQUESTS {
@@ -44,7 +48,9 @@ pub(super) async fn random_requests_are_answered_as_by_etcd() -> Outcome {
             latest.push_back(format!("{step:?}"));
             // Whether a watcher gets a previous value must not depend on when it is read.
             if matches!(step, Step::Compact(_)) {
-                watchers.compare(&mut both, generator.revision).await;
+                for watchers in &mut watchers {
+                    watchers.compare(&mut both, generator.revision).await;
+                }
             }
             let header = send(&mut both, &step).await;
             generator.learn(&step, header);
@@ -54,7 +60,9 @@ pub(super) async fn random_requests_are_answered_as_by_etcd() -> Outcome {
                 return Ok(());
             }
         }
-        watchers.compare(&mut both, generator.revision).await;
+        for watchers in &mut watchers {
+            watchers.compare(&mut both, generator.revision).await;
+        }
     }
     Ok(())
 }
@@ -101,6 +109,21 @@ impl Watchers {
         };
         both.check_same(&format!("new watchers at revision {revision}"), &told);
         Ok(Self([etcd.0, raftery.0]))
+    }
+
+    /// Opens watchers that catch up while the next writes go on. etcd can't be asked again for that, so those of past
+    /// revisions ask for no previous values.
+    async fn catching_up(both: &SideBySide, generator: &mut Generator) -> Result<Self, Status> {
+        let mut requests = generator.watchers();
+        for request in &mut requests {
+            if let RequestUnion::CreateRequest(create) = request {
+                create.prev_kv &= create.start_revision == 0;
+            }
+        }
+        Ok(Self([
+            WatchStream::with_watchers(&both.etcd, requests.clone()).await?,
+            WatchStream::with_watchers(&both.raftery, requests).await?,
+        ]))
     }
 
     /// Compares what the watchers were told since the last comparison.
