@@ -37,6 +37,8 @@ move       live_move::kubernetes::              figure:                 kube-api
 move-faults live_move::interruptions::          test.result.*ok..[1-9]  moves between clusters of three are interrupted at each step
 move-etcds live_move::contents::                figure:                 history, leases and users move from a running etcd 3.4 to 3.7
 restores   backups::kills::                     figure:                 1,000 restores while backup processes, members and the S3 server are killed
+large-deletes backups::following::              figure:                 a delete and an expiry of a million keys, and a delete of 100,000 in etcd, are backed up
+move-setbacks live_move::setbacks::             test.result.*ok..[1-9]  a move goes on after a delete of 100,000 keys, and after outages of both clusters
 backup-etcds backups::etcd::                    figure:                 backups of etcd 3.4 to 3.7 are restored into etcd and into Raftery
 patroni    patroni_fails_over                   figure:                 Patroni and two PostgreSQL servers: our leader is killed ten times, then the primary
 logins     logins::                             promised|figure:        5,000 logins at once, a flood of wrong passwords, 200 declared users

@@ -11,6 +11,7 @@
 mod checks;
 mod copier;
 mod fence;
+mod outage;
 mod sealing;
 mod silence;
 mod spool;

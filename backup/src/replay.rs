@@ -15,7 +15,7 @@ pub(crate) use self::fetch::{Fetched, fetch};
 use self::survey::Survey;
 use crate::client::Hash;
 use crate::fault::Fault;
-use crate::format::{Revision, read_frame};
+use crate::format::{Piece, read_frame};
 use crate::workplace::{Unit, Workplace};
 
 /// The time to live of a lease that had ended before the backup could ask for it.
@@ -129,15 +129,14 @@ impl Fetched {
     fn records(&self) -> Result<impl Iterator<Item = Result<Record>>> {
         let mut changes: &File = &self.changes;
         changes.rewind()?;
-        let (mut changes, mut current) =
-            (BufReader::new(changes), Revision::default().into_records());
+        let (mut changes, mut current) = (BufReader::new(changes), Piece::default().into_records());
         let changes = std::iter::from_fn(move || {
             loop {
                 if let Some(record) = current.next() {
                     return Some(Ok(record));
                 }
-                match read_frame::<Revision>(&mut changes).transpose()? {
-                    Ok(revision) => current = revision.into_records(),
+                match read_frame::<Piece>(&mut changes).transpose()? {
+                    Ok(piece) => current = piece.into_records(),
                     Err(error) => return Some(Err(error.into())),
                 }
             }

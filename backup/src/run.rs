@@ -7,6 +7,7 @@
 //!
 //! These tasks share one [`Recording`]. When the cluster can't continue its history, a new one begins.
 
+mod following;
 mod keeper;
 mod monitor;
 mod queue;
@@ -21,13 +22,14 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use tokio::time::{sleep, timeout};
 
+use self::following::follow;
 use self::keeper::Keeper;
 pub use self::monitor::Monitor;
 use self::monitor::{Phase, Task};
 use self::recording::{Job, Recording};
 use self::uploader::Uploader;
 use crate::bucket::Bucket;
-use crate::client::{FollowError, Follower, Session};
+use crate::client::Session;
 use crate::restore::{self, Choice, Outcome};
 use crate::workplace::Workplace;
 
@@ -154,38 +156,6 @@ async fn record(
                 )
             };
             ended.ok().with_context(lost)?.map(|()| None)
-        }
-    }
-}
-
-/// Fills the queue. Returns why the cluster can't continue the history.
-async fn follow(recording: &Recording<'_>) -> Result<String> {
-    let job = recording.job;
-    let mut follower = Follower::new(
-        job.cluster.separate(),
-        recording.id.cluster_id,
-        recording.stored(),
-    );
-    loop {
-        if recording.queue.borrow().is_full() {
-            // The cluster keeps the revisions until it compacts them.
-            follower.pause();
-            recording
-                .until(|| !recording.queue.borrow().is_full())
-                .await;
-        }
-        let received = match follower.next().await {
-            Err(FollowError::Broken(cause)) => {
-                recording.is_confirmed.set(false);
-                recording.is_broken.set(true);
-                return Ok(cause);
-            }
-            received => job.outcome(Task::Watch, received.map_err(Into::into))?,
-        };
-        recording.is_confirmed.set(follower.is_confirmed());
-        match received {
-            Some(revisions) => recording.enqueue(&revisions, follower.last()),
-            None => sleep(WATCH_RETRY_AFTER).await,
         }
     }
 }

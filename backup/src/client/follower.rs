@@ -1,33 +1,38 @@
 //! Watches all keys, and returns whole revisions without a gap.
 
+mod assembler;
+mod cutter;
+mod watch;
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
 use std::time::Duration;
 
-use futures::{Stream, StreamExt, stream};
+use futures::{Stream, StreamExt};
 use raftery_proto::etcdserverpb as pb;
 use raftery_proto::etcdserverpb::watch_client::WatchClient;
 use raftery_proto::etcdserverpb::watch_request::RequestUnion;
-use raftery_proto::mvccpb::Event;
-use tokio::time::timeout;
-use tonic::{Status, Streaming};
+use tokio::time::Instant;
+use tonic::{Code, Status, Streaming};
 
+use self::assembler::Assembler;
+pub(crate) use self::assembler::Cursor;
+use self::watch::{Input, Watch};
 use super::connection::{Authorized, describe};
-use super::reads::{read_compact_revision, read_revision};
+use super::reads::Seen;
 use super::session::{CALL_TIMEOUT, MESSAGE_BYTES_MAX, Session};
 use crate::format::Revision;
 use crate::name::now_rounded_up;
 
-/// After so long without an event, a read shows whether the member works and the watch is current.
-const PROBE_AFTER: Duration = Duration::from_secs(2);
-/// A watch that lags after so many probes in a row hangs. etcd may need long for its first old events.
-const LAGGING_PROBES_MAX: u32 = 5;
-
-/// The last whole revision.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Cursor {
-    pub(crate) revision: i64,
-    /// Its [`Revision::digest`], if that is known.
-    pub(crate) digest: Option<u32>,
-}
+/// A revision is in memory until it is stored. A delete of a million keys of 120 bytes fits.
+const REVISION_BYTES_MAX: usize = 128 << 20;
+/// A watch hangs if it lags and delivers nothing during so many probes. Each further watch gets twice as many.
+const SILENT_PROBES_MAX: u32 = 10;
+/// A revision can't be passed if so many watches hang before it, which takes ten minutes.
+const HANGS_MAX: u32 = 6;
+const PROBE_TIMEOUT_MAX: Duration = Duration::from_secs(30);
+const RETRY_AFTER: Duration = Duration::from_millis(50);
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum FollowError {
@@ -39,24 +44,31 @@ pub(crate) enum FollowError {
     Broken(String),
 }
 
-/// Follows one cluster.
+/// Follows one cluster, with one watch at a time.
 pub(crate) struct Follower {
-    session: Session,
+    session: Rc<Session>,
     cluster_id: u64,
     assembler: Assembler,
-    watch: Option<Streaming<pb::WatchResponse>>,
+    watch: Option<Watch>,
+    /// The probes since the watch has delivered something or was current.
+    silent_probes: u32,
+    /// When the watch has last delivered something, if it has since the last probe.
+    delivered_at: Option<Instant>,
+    /// No member can repeat the revision at which this follower began.
+    skips_repeat: bool,
+    setbacks: Setbacks,
 }
 
-/// Puts the events of one watch together.
-#[derive(Debug)]
-struct Assembler {
-    last: Cursor,
-    /// The cluster's revision when the watch was opened.
-    late_until: i64,
-    /// The revision whose end hasn't arrived yet.
-    open: Option<Revision>,
-    /// Nothing has arrived yet, so the last revision may come again.
-    is_at_start: bool,
+/// What has gone wrong since the last progress.
+#[derive(Default, PartialEq)]
+struct Setbacks {
+    interruptions: u32,
+    failed_probes: u32,
+    hangs: u32,
+    /// An answer without fragments was too large for the member.
+    needs_fragments: bool,
+    /// The members for which it was too large with fragments.
+    refusing: BTreeSet<u64>,
 }
 
 /// Opens a stream of watchers.
@@ -68,36 +80,46 @@ pub(crate) async fn open_watch(
         request_union: Some(RequestUnion::CreateRequest(create)),
     });
     let mut client = WatchClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
-    Ok(client
-        .watch(requests.chain(stream::pending()))
-        .await?
-        .into_inner())
+    Ok(client.watch(requests).await?.into_inner())
 }
 
 impl Follower {
     pub(crate) fn new(session: Session, cluster_id: u64, last: Cursor) -> Self {
-        let assembler = Assembler {
-            last,
-            late_until: 0,
-            open: None,
-            is_at_start: true,
-        };
         Self {
-            session,
+            session: Rc::new(session),
             cluster_id,
-            assembler,
+            assembler: Assembler::new(last, REVISION_BYTES_MAX),
             watch: None,
+            silent_probes: 0,
+            delivered_at: None,
+            skips_repeat: false,
+            setbacks: Setbacks::default(),
         }
+    }
+
+    /// Sets the size of the largest revision, which must be well below the 4 GiB of a frame.
+    pub(crate) fn with_revision_bytes_max(mut self, bytes: usize) -> Self {
+        self.assembler.revision_bytes_max = bytes;
+        self
     }
 
     pub(crate) fn last(&self) -> Cursor {
         self.assembler.last
     }
 
-    /// Returns true if the cluster is known to have the last revision as we do, or can't show it.
+    /// Returns true if the cluster continues the last revision. A digest that [`Follower::new`] got was compared.
     pub(crate) fn is_confirmed(&self) -> bool {
-        self.watch.is_some()
-            && (!self.assembler.is_at_start || self.assembler.last.digest.is_none())
+        self.watch.is_some() && !self.assembler.awaits_repeat()
+    }
+
+    /// Returns true if, since the last failure, a new revision has arrived or none was missing.
+    pub(crate) fn has_progressed(&self) -> bool {
+        self.is_confirmed() && self.setbacks == Setbacks::default()
+    }
+
+    /// Returns the time to wait after [`FollowError::Interrupted`].
+    pub(crate) fn retry_after(&self) -> Duration {
+        (RETRY_AFTER * self.setbacks.interruptions).min(RETRY_AFTER_MAX)
     }
 
     /// Ends the watch, so that the cluster holds nothing for it. The next call opens another one.
@@ -105,247 +127,158 @@ impl Follower {
         self.watch = None;
     }
 
-    /// Returns the next revisions, possibly none. Each new watch may first repeat the last revision.
+    /// Returns the next revisions, possibly none.
     pub(crate) async fn next(&mut self) -> Result<Vec<Revision>, FollowError> {
-        let Some(mut watch) = self.watch.take() else {
-            self.watch = Some(self.open().await?);
-            return Ok(Vec::new());
+        let received = match &mut self.watch {
+            None => self.open().await.map(|()| Vec::new()),
+            Some(watch) => match watch.next().await {
+                Input::Answer(answer) => self.on_answer(answer),
+                Input::Probe(probe) => self.on_probe(probe).map(|()| Vec::new()),
+            },
         };
-        let received = self.receive(&mut watch).await;
-        match received {
-            Ok(_) => self.watch = Some(watch),
-            Err(_) => self.session.leave_member(),
+        let Ok(revisions) = received else {
+            self.watch = None;
+            self.setbacks.interruptions += 1;
+            return received;
+        };
+        let has_caught_up = self
+            .watch
+            .as_ref()
+            .is_some_and(|watch| self.has(watch.seen));
+        if has_caught_up || !revisions.is_empty() {
+            self.setbacks = Setbacks::default();
         }
-        received
+        Ok(revisions)
     }
 
-    async fn open(&mut self) -> Result<Streaming<pb::WatchResponse>, FollowError> {
-        let last = self.assembler.last;
-        let open = async |channel: Authorized| {
-            let seen = read_revision(&channel).await?;
-            let compact = read_compact_revision(&channel, -1).await?;
-            let all = pb::WatchCreateRequest {
-                key: [0][..].into(),
-                range_end: [0][..].into(),
-                start_revision: last.revision,
-                fragment: true,
-                ..Default::default()
-            };
-            let mut watch = open_watch(channel, stream::iter([all])).await?;
-            match watch.message().await? {
-                Some(answer) if answer.canceled && answer.compact_revision == 0 => {
-                    Err(Status::unknown(answer.cancel_reason))
-                }
-                Some(answer) if !answer.canceled => Ok((seen, compact, watch)),
-                Some(_) | None => Err(Status::unavailable("the watch has ended")),
-            }
-        };
-        let opened = self.session.call(CALL_TIMEOUT, Duration::ZERO, open).await;
-        let (seen, compact, watch) =
-            opened.map_err(|status| FollowError::Interrupted(describe(&status)))?;
+    async fn open(&mut self) -> Result<(), FollowError> {
+        let last = self.last();
+        let start = last.revision + i64::from(self.skips_repeat && last.digest.is_none());
+        let limit = (CALL_TIMEOUT * self.setbacks.failed_probes.max(1)).min(PROBE_TIMEOUT_MAX);
+        let opened = Watch::open(&self.session, start, self.setbacks.needs_fragments, limit).await;
+        let watch = opened.map_err(|status| FollowError::Interrupted(describe(&status)))?;
+        let seen = watch.seen;
         if seen.cluster_id != self.cluster_id {
             return Err(FollowError::Broken(format!(
                 "the endpoints now lead to another cluster, {:x}",
                 seen.cluster_id
             )));
         }
-        if seen.revision < last.revision {
+        self.assembler
+            .begin(seen.revision, watch.compact_revision)
+            .map_err(FollowError::Broken)?;
+        self.assembler
+            .on_read(seen.revision, seen.time.as_millisecond());
+        (self.watch, self.silent_probes, self.delivered_at) = (Some(watch), 0, None);
+        Ok(())
+    }
+
+    fn on_answer(
+        &mut self,
+        answer: Result<Option<pb::WatchResponse>, Status>,
+    ) -> Result<Vec<Revision>, FollowError> {
+        let cause = match answer {
+            Ok(Some(answer)) if answer.compact_revision > 0 => {
+                return Err(FollowError::Broken(
+                    self.assembler.compacted(answer.compact_revision),
+                ));
+            }
+            Ok(Some(answer)) if answer.canceled => answer.cancel_reason,
+            Ok(Some(answer)) => {
+                self.delivered_at = Some(Instant::now());
+                let now = now_rounded_up().as_millisecond();
+                return self
+                    .assembler
+                    .add(&answer.events, answer.fragment, now)
+                    .map_err(FollowError::Broken);
+            }
+            Ok(None) => "the member has ended the watch".to_owned(),
+            Err(status) => describe(&status),
+        };
+        if !is_about_size(&cause) {
+            self.session.leave_member();
+            return Err(FollowError::Interrupted(cause));
+        }
+        self.on_too_large(&cause).map(|()| Vec::new())
+    }
+
+    /// Prepares the next way to get past a revision, or fails if none remains.
+    fn on_too_large(&mut self, cause: &str) -> Result<(), FollowError> {
+        let watch = self.watch.take().expect("a watch has answered");
+        if self.last().digest.is_none() && !self.skips_repeat {
+            // A history that has just begun must get past the revision that has ended the previous one.
+            self.skips_repeat = true;
+        } else if !watch.has_fragments {
+            self.setbacks.needs_fragments = true;
+        } else if self.setbacks.refusing.insert(watch.member_id) {
+            // Another member may be newer, or have more memory.
+            self.session.leave_member();
+        } else {
             return Err(FollowError::Broken(format!(
-                "the cluster has gone back from revision {} to {}",
-                last.revision, seen.revision
+                "no member can send the next writes: {cause}"
             )));
         }
-        if compact > last.revision {
-            return Err(compacted(last, compact));
-        }
-        // Older versions of etcd drop the deletes of the compact revision.
-        let digest = last.digest.filter(|_| compact < last.revision);
-        self.assembler = Assembler {
-            last: Cursor { digest, ..last },
-            late_until: seen.revision,
-            open: None,
-            is_at_start: true,
-        };
-        Ok(watch)
+        Ok(())
     }
 
-    async fn receive(
-        &mut self,
-        watch: &mut Streaming<pb::WatchResponse>,
-    ) -> Result<Vec<Revision>, FollowError> {
-        let interrupted = |status: Status| FollowError::Interrupted(describe(&status));
-        for _ in 0..LAGGING_PROBES_MAX {
-            let Ok(message) = timeout(PROBE_AFTER, watch.message()).await else {
-                let probe = self
-                    .session
-                    .try_once(CALL_TIMEOUT, async |channel| read_revision(&channel).await);
-                if probe.await.map_err(interrupted)?.revision == self.assembler.last.revision
-                    && !self.assembler.awaits_repeat()
-                {
-                    return Ok(Vec::new());
-                }
-                continue;
-            };
-            return match message.map_err(interrupted)? {
-                Some(answer) if answer.compact_revision > 0 => {
-                    Err(compacted(self.assembler.last, answer.compact_revision))
-                }
-                Some(answer) if answer.canceled => {
-                    Err(FollowError::Interrupted(answer.cancel_reason))
-                }
-                Some(answer) => self.assembler.add(
-                    answer.events,
-                    answer.fragment,
-                    now_rounded_up().as_millisecond(),
-                ),
-                None => Err(FollowError::Interrupted(
-                    "the member has ended the watch".to_owned(),
-                )),
-            };
-        }
-        Err(FollowError::Interrupted(
-            "the watch delivers nothing, although the cluster has newer revisions".to_owned(),
-        ))
-    }
-}
-
-fn compacted(last: Cursor, compact: i64) -> FollowError {
-    FollowError::Broken(format!(
-        "the cluster was compacted at revision {compact} before the revisions after {} were read",
-        last.revision
-    ))
-}
-
-impl Assembler {
-    fn awaits_repeat(&self) -> bool {
-        self.is_at_start && self.last.digest.is_some()
-    }
-
-    /// Takes one message. Unless it `is_fragment`, it ends with a whole revision.
-    fn add(
-        &mut self,
-        events: Vec<Event>,
-        is_fragment: bool,
-        now_unix_ms: i64,
-    ) -> Result<Vec<Revision>, FollowError> {
-        let mut whole = Vec::new();
-        for event in events {
-            let number = event.kv.as_ref().map_or(0, |pair| pair.mod_revision);
-            whole.extend(self.open.take_if(|open| open.number != number));
-            let is_late = number <= self.late_until;
-            let open = self.open.get_or_insert_with(|| Revision {
-                number,
-                arrived_unix_ms: now_unix_ms,
-                is_late,
-                events: Vec::new(),
-            });
-            open.events.push(event);
-        }
-        whole.extend(self.open.take_if(|_| !is_fragment));
-        let mut last = self.last;
-        for (at, revision) in whole.iter().enumerate() {
-            let is_repeat = at == 0 && self.is_at_start && revision.number == last.revision;
-            if is_repeat
-                && last
-                    .digest
-                    .is_some_and(|digest| digest != revision.digest())
-            {
-                return Err(FollowError::Broken(format!(
-                    "the cluster now has other writes at revision {}",
-                    last.revision
-                )));
+    fn on_probe(&mut self, probe: Result<Seen, Status>) -> Result<(), FollowError> {
+        let delivered_at = self.delivered_at.take();
+        let seen = match probe {
+            Ok(seen) => seen,
+            // On a slow link the answer waits behind the events.
+            Err(_) if delivered_at.is_some_and(|at| at.elapsed() < CALL_TIMEOUT / 2) => {
+                return Ok(());
             }
-            if !is_repeat && revision.number != last.revision + 1 {
-                return Err(FollowError::Broken(format!(
-                    "the cluster has sent revision {} after {}",
-                    revision.number, last.revision
-                )));
+            Err(status) => {
+                // After that code the session has left the member itself.
+                if status.code() != Code::Unavailable {
+                    self.session.leave_member();
+                }
+                self.setbacks.failed_probes += 1;
+                return Err(FollowError::Interrupted(describe(&status)));
             }
-            last.revision = revision.number;
-        }
-        if let Some(newest) = whole.last() {
-            (self.last, self.is_at_start) = (
-                Cursor {
-                    digest: Some(newest.digest()),
-                    ..last
-                },
-                false,
-            );
-        }
-        Ok(whole)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use raftery_proto::mvccpb::KeyValue;
-
-    use super::*;
-
-    fn events(writes: &[(i64, &'static str)]) -> Vec<Event> {
-        let pair = |&(mod_revision, key): &(i64, &'static str)| KeyValue {
-            key: key.into(),
-            mod_revision,
-            ..KeyValue::default()
         };
-        writes
-            .iter()
-            .map(|write| Event {
-                kv: Some(pair(write)),
-                ..Event::default()
-            })
-            .collect()
-    }
-
-    fn after_revision_4() -> Assembler {
-        let digest = Revision {
-            events: events(&[(4, "a")]),
-            ..Revision::default()
-        }
-        .digest();
-        Assembler {
-            last: Cursor {
-                revision: 4,
-                digest: Some(digest),
-            },
-            late_until: 5,
-            open: None,
-            is_at_start: true,
-        }
-    }
-
-    #[test]
-    fn fragments_become_whole_revisions() {
-        let mut assembler = after_revision_4();
-        let mut add = |writes, is_fragment| {
-            let whole = assembler.add(events(writes), is_fragment, 0).unwrap();
-            Vec::from_iter(
-                whole
-                    .iter()
-                    .map(|it| (it.number, it.events.len(), it.is_late)),
-            )
+        self.assembler
+            .on_read(seen.revision, seen.time.as_millisecond());
+        self.silent_probes = if delivered_at.is_some() || self.has(seen) {
+            0
+        } else {
+            self.silent_probes + 1
         };
-        assert_eq!(add(&[(4, "a"), (5, "a")], true), [(4, 1, true)]);
-        assert_eq!(add(&[(5, "b")], true), []);
-        assert_eq!(
-            add(&[(5, "c"), (6, "a")], false),
-            [(5, 3, true), (6, 1, false)]
+        if self.silent_probes < SILENT_PROBES_MAX << self.setbacks.hangs {
+            return Ok(());
+        }
+        if self.assembler.may_lack_repeat() && seen.revision == self.last().revision {
+            return Err(FollowError::Broken(self.assembler.differs()));
+        }
+        self.session.leave_member();
+        self.setbacks.hangs += 1;
+        let cause = format!(
+            "the watch delivers nothing after revision {}, although the cluster answers at revision {}",
+            self.last().revision,
+            seen.revision
         );
+        Err(if self.setbacks.hangs < HANGS_MAX {
+            FollowError::Interrupted(cause)
+        } else {
+            FollowError::Broken(cause)
+        })
     }
 
-    #[test]
-    fn a_gap_or_another_past_breaks_the_history() {
-        for writes in [
-            &[(4, "b")][..],
-            &[(4, "a"), (6, "a")],
-            &[(5, "a"), (4, "a")],
-        ] {
-            let mut assembler = after_revision_4();
-            assert!(matches!(
-                assembler.add(events(writes), false, 0),
-                Err(FollowError::Broken(_))
-            ));
-            assert_eq!(assembler.last.revision, 4);
-        }
+    /// Returns true if all has arrived that a read has seen.
+    fn has(&self, seen: Seen) -> bool {
+        self.last().revision >= seen.revision && !self.assembler.awaits_repeat()
     }
+}
+
+/// Recognises the refusals of Raftery, of etcd's gRPC library, and of ours.
+fn is_about_size(cause: &str) -> bool {
+    [
+        "too large for one response",
+        "message larger than max",
+        "message too large",
+        "message length too large",
+    ]
+    .iter()
+    .any(|text| cause.contains(text))
 }

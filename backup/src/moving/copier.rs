@@ -8,10 +8,11 @@ use raftery_etcd_file::{EtcdFile, Record};
 use raftery_import::{RECORD_OVERHEAD_BYTES, STEP_BYTES, encode};
 use tokio::time::{Instant, timeout};
 
+use super::outage::outlast;
 use super::spool::Spool;
 use super::target::Target;
 use crate::client::Session;
-use crate::format::Revision;
+use crate::format::Piece;
 use crate::workplace::{Unit, Workplace};
 
 /// etcd sends old revisions slowly, so a target that lacks more gets a snapshot.
@@ -84,11 +85,11 @@ impl<'a> Copier<'a> {
 
     /// Copies all that etcd has acknowledged, and compacts where it has. Returns the revision.
     pub(super) async fn catch_up(&self) -> Result<i64> {
+        let known = self.target.state().compact_revision;
         let compact = self
-            .source
-            .compact_revision(self.target.state().compact_revision)
+            .read(async || self.source.compact_revision(known).await)
             .await?;
-        let seen = self.source.revision().await?;
+        let seen = self.read(async || self.source.revision().await).await?;
         ensure!(
             seen.cluster_id == self.target.source_id(),
             "--from now leads to another cluster, {:x}",
@@ -121,13 +122,16 @@ impl<'a> Copier<'a> {
         self.catch_up().await?;
         self.place.wait("Comparing the hashes");
         // Hashes are equal only at equal compact revisions, so the target doesn't compact until it has answered.
-        let follow = async || self.reach(self.source.revision().await?.revision, 0).await;
-        let (_, expected) = self.beside(self.source.hash(), follow).await?;
+        let follow = async || {
+            let seen = self.read(async || self.source.revision().await).await?;
+            self.reach(seen.revision, 0).await
+        };
+        let hash = self.read(async || self.source.hash().await);
+        let (_, expected) = self.beside(hash, follow).await?;
         self.reach(expected.revision, expected.compact_revision)
             .await?;
-        let found = self
-            .beside(self.target.hash(expected.revision), follow)
-            .await?;
+        let hash = self.ask_target(async || self.target.hash(expected.revision).await);
+        let found = self.beside(hash, follow).await?;
         ensure!(
             found.hash == expected.hash,
             "at revision {} etcd has the hash {}, but the target has {}. Either etcd has compacted deletes while the move was \
@@ -167,11 +171,13 @@ impl<'a> Copier<'a> {
     async fn reach(&self, revision: i64, compact: i64) -> Result<()> {
         let (began, first) = (Instant::now(), self.reached.get());
         while self.reached.get() < revision {
-            let revisions = self.spool.take().await?;
-            let last = revisions.last().map_or(0, |it| it.number);
-            let records = revisions
+            let pieces = self.spool.take().await?;
+            let last = pieces
+                .last()
+                .map_or(0, |it| it.number - i64::from(it.is_continued));
+            let records = pieces
                 .into_iter()
-                .flat_map(Revision::into_records)
+                .flat_map(Piece::into_records)
                 .map(|record| Ok((record, 0)));
             self.send(records, if compact <= last { compact } else { 0 }, drop)
                 .await?;
@@ -204,7 +210,9 @@ impl<'a> Copier<'a> {
             }
             let added = record.bytes() + RECORD_OVERHEAD_BYTES;
             if bytes + added > STEP_BYTES && !batch.is_empty() {
-                self.target.write(std::mem::take(&mut batch), 0).await?;
+                self.ask_target(async || self.target.write(&batch, 0).await)
+                    .await?;
+                batch.clear();
                 report(done);
                 bytes = 0;
             }
@@ -217,9 +225,19 @@ impl<'a> Copier<'a> {
             0
         };
         if !batch.is_empty() || compact > 0 {
-            self.target.write(batch, compact).await?;
+            self.ask_target(async || self.target.write(&batch, compact).await)
+                .await?;
         }
         Ok(())
+    }
+
+    /// Reads from etcd, also across an outage.
+    pub(super) async fn read<T>(&self, work: impl AsyncFn() -> Result<T>) -> Result<T> {
+        outlast(self.place, async || self.source.revision().await, work).await
+    }
+
+    async fn ask_target<T>(&self, work: impl AsyncFn() -> Result<T>) -> Result<T> {
+        outlast(self.place, async || self.target.probe().await, work).await
     }
 }
 

@@ -24,6 +24,8 @@ const ATTEMPTS_MAX: usize = 3;
 /// Of more leases, only new ones are read behind the fence. The time to live of an ID changes only if a client
 /// revokes it and grants it again.
 const LEASES_READ_AGAIN_MAX: usize = 256;
+/// Unlike a backup, a move can't go on without a revision.
+const REVISION_BYTES_MAX: usize = 2 << 30;
 
 struct Sealing<'a> {
     place: &'a Workplace,
@@ -57,7 +59,8 @@ pub(super) async fn copy_and_seal(
         },
         Spool::new(place)?,
     );
-    let follower = Follower::new(source.separate(), target.source_id(), first);
+    let follower = Follower::new(source.separate(), target.source_id(), first)
+        .with_revision_bytes_max(REVISION_BYTES_MAX);
     let sealing = Sealing {
         place,
         source,
@@ -90,7 +93,9 @@ impl Sealing<'_> {
             ));
         } else {
             place.note("Step 2 of 6: copying a snapshot");
-            let snapshot = source.separate().snapshot(place, true).await?;
+            let snapshot = copier
+                .read(async || source.separate().snapshot(place, true).await)
+                .await?;
             ensure!(
                 snapshot.cluster_id == target.source_id(),
                 "--from leads to several clusters"
@@ -103,15 +108,16 @@ impl Sealing<'_> {
         copier.meanwhile(confirm).await?;
         let fence = Fence::new(source, target);
         for _ in 0..ATTEMPTS_MAX {
-            let prepare = async {
-                let users = self.current_users(users.take()).await?;
+            let known = users.take();
+            let prepare = async || {
+                let users = self.current_users(known.clone()).await?;
                 Ok((
                     users,
                     source.leases(source.lease_ids().await?).await?,
                     Silence::watch(&plan.source).await,
                 ))
             };
-            let (current, leases, silence) = copier.meanwhile(prepare).await?;
+            let (current, leases, silence) = copier.meanwhile(copier.read(prepare)).await?;
             copier.close_in().await?;
             place.note("Step 4 of 6: fencing etcd, and sealing the target");
             let attempt = target.hold().await?;

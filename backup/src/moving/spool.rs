@@ -3,22 +3,17 @@
 use std::cell::Cell;
 use std::convert::Infallible;
 use std::fs::File;
-use std::io::{BufReader, Read, Seek, SeekFrom};
-use std::os::unix::fs::FileExt;
-use std::time::Duration;
+use std::io::{self, BufReader, BufWriter, Read, Seek, SeekFrom, Write};
 
 use anyhow::{Context, Result};
 use raftery_import::STEP_BYTES;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
+use super::outage::OUTAGE_MAX;
 use crate::client::{FollowError, Follower};
-use crate::format::{Revision, append_frame, read_frame};
+use crate::format::{Piece, PieceReader, Revision, append_frame, read_frame};
 use crate::workplace::Workplace;
-
-const RETRY_AFTER: Duration = Duration::from_millis(50);
-/// The move ends when no member has had a working watch for so long.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 pub(super) struct Spool {
     file: File,
@@ -42,41 +37,57 @@ impl Spool {
         place: &Workplace,
         mut follower: Follower,
     ) -> Result<Infallible> {
-        let mut worked_at = Instant::now();
+        let mut failed_at = None;
         loop {
             match follower.next().await {
                 Ok(revisions) => {
-                    let mut frames = Vec::new();
-                    revisions
-                        .iter()
-                        .for_each(|revision| append_frame(revision, &mut frames));
-                    self.file
-                        .write_all_at(&frames, self.written.get())
+                    self.append(&revisions)
                         .with_context(|| place.cannot_write())?;
-                    self.written.set(self.written.get() + frames.len() as u64);
-                    self.grown.notify_waiters();
-                    worked_at = Instant::now();
+                    failed_at.take_if(|_| follower.has_progressed());
                 }
-                Err(FollowError::Interrupted(_)) if worked_at.elapsed() < PATIENCE => {
-                    sleep(RETRY_AFTER).await;
+                Err(error @ FollowError::Interrupted(_))
+                    if failed_at.is_none_or(|at: Instant| at.elapsed() < OUTAGE_MAX) =>
+                {
+                    if failed_at.is_none() {
+                        place.note(&format!("Warning: {error}. Trying again"));
+                        failed_at = Some(Instant::now());
+                    }
+                    sleep(follower.retry_after()).await;
                 }
                 Err(error) => return Err(error.into()),
             }
         }
     }
 
-    /// Waits for revisions, and returns as many as about one step takes.
-    pub(super) async fn take(&self) -> Result<Vec<Revision>> {
+    fn append(&self, revisions: &[Revision]) -> io::Result<()> {
+        (&self.file).seek(SeekFrom::Start(self.written.get()))?;
+        let (mut file, mut frame) = (BufWriter::new(&self.file), Vec::new());
+        for revision in revisions {
+            let mut pieces = PieceReader::new(&revision.frame[..]);
+            while let Some(piece) = pieces.read()? {
+                frame.clear();
+                append_frame(&piece, &mut frame);
+                file.write_all(&frame)?;
+            }
+        }
+        file.flush()?;
+        self.written.set(file.stream_position()?);
+        self.grown.notify_waiters();
+        Ok(())
+    }
+
+    /// Waits for revisions, and returns as many pieces as about one step takes.
+    pub(super) async fn take(&self) -> Result<Vec<Piece>> {
         while self.read.get() == self.written.get() {
             self.grown.notified().await;
         }
         let (start, end) = (self.read.get(), self.written.get());
         (&self.file).seek(SeekFrom::Start(start))?;
-        let (mut rest, mut revisions) = (BufReader::new(&self.file).take(end - start), Vec::new());
+        let (mut rest, mut pieces) = (BufReader::new(&self.file).take(end - start), Vec::new());
         while end - start - rest.limit() < STEP_BYTES as u64
-            && let Some(revision) = read_frame(&mut rest)?
+            && let Some(piece) = read_frame(&mut rest)?
         {
-            revisions.push(revision);
+            pieces.push(piece);
         }
         // An empty spool begins again at the start of its file.
         let (read, written) = if rest.limit() == 0 {
@@ -86,6 +97,6 @@ impl Spool {
         };
         self.read.set(read);
         self.written.set(written);
-        Ok(revisions)
+        Ok(pieces)
     }
 }

@@ -17,6 +17,8 @@ use super::Plan;
 use crate::client::{Hash, LONG_CALL_TIMEOUT, Session, describe, is_denial};
 
 const STEP_TIMEOUT: Duration = Duration::from_secs(20);
+/// A step with writes may need long on a slow link. Pings find a dead member sooner.
+const WRITES_TIMEOUT: Duration = Duration::from_secs(300);
 /// A step is repeated for so long while the target has no leader.
 const PATIENCE: Duration = Duration::from_secs(15);
 
@@ -77,17 +79,18 @@ impl Target {
         Ok(())
     }
 
+    /// Fails unless the cluster answers.
+    pub(super) async fn probe(&self) -> Result<()> {
+        self.session.import_state().await.map(drop)
+    }
+
     pub(super) async fn begin(&self, source_id: u64) -> Result<()> {
         self.source_id.set(source_id);
         self.step(0, Step::Begin(pb::Begin {}), |_| false).await
     }
 
     /// The target then compacts at `compact_revision`, unless that is 0.
-    pub(super) async fn write(
-        &self,
-        records: Vec<pb::Record>,
-        compact_revision: i64,
-    ) -> Result<()> {
+    pub(super) async fn write(&self, records: &[pb::Record], compact_revision: i64) -> Result<()> {
         let after = self.state.borrow().position;
         let last = records
             .last()
@@ -108,7 +111,7 @@ impl Target {
             0,
             Step::Writes(pb::Writes {
                 after,
-                records,
+                records: records.to_vec(),
                 compact_revision,
             }),
             is_done,
@@ -186,6 +189,11 @@ impl Target {
         step: Step,
         is_done: impl Fn(&MoveState) -> bool,
     ) -> Result<()> {
+        let limit = if matches!(step, Step::Writes(_)) {
+            WRITES_TIMEOUT
+        } else {
+            STEP_TIMEOUT
+        };
         let opens = matches!(step, Step::Finish(_));
         let request = MoveRequest {
             source_id: self.source_id(),
@@ -193,7 +201,7 @@ impl Target {
             step: Some(step),
         };
         let call = async |channel| ImportClient::new(channel).r#move(request.clone()).await;
-        let state = match self.session.call(STEP_TIMEOUT, PATIENCE, call).await {
+        let state = match self.session.call(limit, PATIENCE, call).await {
             Ok(state) => Some(state.into_inner()),
             Err(status) if status.code() == Code::Aborted => {
                 let state = self.session.import_state().await?;

@@ -13,7 +13,7 @@ use raftery_proto::imports::Users;
 use crate::bucket::Bucket;
 use crate::catalog::{History, Moment, Object};
 use crate::fault::Fault;
-use crate::format::{self, Header, Revision};
+use crate::format::{self, Header, Piece};
 use crate::name::{AuthStamp, Kind, Name, time_of};
 use crate::workplace::{Unit, Workplace};
 
@@ -25,7 +25,7 @@ const AHEAD_OBJECTS_MAX: u64 = 32;
 pub(crate) struct Fetched {
     pub(super) base: EtcdFile,
     pub(super) base_revision: i64,
-    /// The frames of the revisions after the base.
+    /// The pieces of the revisions after the base.
     pub(super) changes: File,
     /// The leases that these revisions name. 0 is unknown.
     pub(super) lease_ttls: HashMap<i64, i64>,
@@ -47,6 +47,8 @@ struct Collector {
     base_revision: i64,
     /// One for each collected revision.
     digests: Vec<u32>,
+    /// That of the revision which is being read, so far.
+    digest: u32,
     time: Timestamp,
     /// The arrival of the first revision after the moment, and whether it was late.
     next: Option<(Timestamp, bool)>,
@@ -70,6 +72,7 @@ pub(crate) async fn fetch(
         file: BufWriter::new(place.file()?),
         base_revision,
         digests: Vec::new(),
+        digest: 0,
         time: base.name.time,
         next: None,
         lease_ttls: HashMap::new(),
@@ -164,37 +167,40 @@ impl Collector {
         self.base_revision + self.digests.len() as i64
     }
 
-    fn add(&mut self, place: &Workplace, name: Name, revision: &Revision) -> Result<()> {
-        let arrived = time_of(revision.arrived_unix_ms);
-        let Ok(at) = usize::try_from(revision.number - self.base_revision - 1) else {
+    fn add(&mut self, place: &Workplace, name: Name, piece: &Piece) -> Result<()> {
+        let arrived = time_of(piece.arrived_unix_ms);
+        let Ok(at) = usize::try_from(piece.number - self.base_revision - 1) else {
             return Ok(());
         };
+        self.digest = piece.digest(self.digest);
         if let Some(known) = self.digests.get(at) {
             let differs = || {
                 Fault::Mismatch(format!(
                     "{name} and another object differ in revision {}",
-                    revision.number
+                    piece.number
                 ))
             };
-            return Ok((*known == revision.digest())
+            return Ok((piece.is_continued || *known == self.digest)
                 .then_some(())
                 .ok_or_else(differs)?);
         }
         let is_beyond = match self.moment {
             Moment::Latest => false,
-            Moment::Revision(wanted) => revision.number > wanted,
+            Moment::Revision(wanted) => piece.number > wanted,
             Moment::Time(wanted) => arrived > wanted,
         };
         if is_beyond || self.next.is_some() {
-            self.next.get_or_insert((arrived, revision.is_late));
+            self.next.get_or_insert((arrived, piece.is_late));
             return Ok(());
         }
         let mut frame = Vec::new();
-        format::append_frame(revision, &mut frame);
+        format::append_frame(piece, &mut frame);
         self.file
             .write_all(&frame)
             .with_context(|| place.cannot_write())?;
-        self.digests.push(revision.digest());
+        if !piece.is_continued {
+            self.digests.push(self.digest);
+        }
         self.time = self.time.max(arrived);
         Ok(())
     }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use raftery_etcd_file::Lease;
 
 use crate::client::Cursor;
-use crate::format::{Revision, append_frame};
+use crate::format::Revision;
 
 /// A batch of this size is stored without waiting for the interval.
 const BATCH_BYTES: usize = 8 << 20;
@@ -51,7 +51,8 @@ impl Queue {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.batches.len() > BATCHES_MAX
+        let bytes: usize = self.batches.iter().map(|batch| batch.frames.len()).sum();
+        self.batches.len() > BATCHES_MAX || bytes > BATCHES_MAX * BATCH_BYTES
     }
 
     pub(super) fn has_closed_batch(&self) -> bool {
@@ -64,6 +65,11 @@ impl Queue {
     pub(super) fn push(&mut self, revisions: &[Revision], newest: Cursor) {
         let known = self.last;
         for revision in revisions.iter().filter(|it| it.number > known) {
+            // A large revision is a batch of its own, so that it needn't be copied.
+            let is_large = revision.frame.len() >= BATCH_BYTES;
+            if is_large {
+                self.close_batch();
+            }
             if self.open.is_empty() {
                 let (first, leases) = (revision.number, BTreeMap::new());
                 self.batches.push_back(Batch {
@@ -74,19 +80,22 @@ impl Queue {
                     frames: Bytes::new(),
                 });
             }
-            append_frame(revision, &mut self.open);
             self.last = revision.number;
             let batch = self.batches.back_mut().expect("open frames have a batch");
-            batch.last = newest;
+            batch.last = Cursor {
+                revision: revision.number,
+                digest: Some(revision.digest),
+            };
             batch.arrived_unix_ms = batch.arrived_unix_ms.max(revision.arrived_unix_ms);
-            for id in revision.leases() {
+            for &id in &revision.leases {
                 batch.leases.entry(id).or_default();
             }
+            if is_large {
+                batch.frames = revision.frame.clone();
+            } else {
+                self.open.extend_from_slice(&revision.frame);
+            }
             if self.open.len() >= BATCH_BYTES {
-                batch.last = Cursor {
-                    revision: revision.number,
-                    digest: Some(revision.digest()),
-                };
                 let bytes = self.open.len();
                 self.close_batch();
                 // The next batch will probably be full, too. Growing step by step would copy it.
@@ -137,6 +146,7 @@ mod tests {
     use raftery_proto::mvccpb::{Event, KeyValue};
 
     use super::*;
+    use crate::format::OpenRevision;
 
     #[test]
     fn batches_follow_each_other_and_end_with_their_own_digest() {
@@ -147,18 +157,16 @@ mod tests {
                 value: vec![0; BATCH_BYTES / 2].into(),
                 ..KeyValue::default()
             };
-            Revision {
-                number,
-                events: vec![Event {
-                    kv: Some(pair),
-                    ..Event::default()
-                }],
-                ..Revision::default()
-            }
+            let mut open = OpenRevision::new(number, 0, false);
+            open.push(&Event {
+                kv: Some(pair),
+                ..Event::default()
+            });
+            open.finish()
         };
         let cursor = |number| Cursor {
             revision: number,
-            digest: Some(revision(number).digest()),
+            digest: Some(revision(number).digest),
         };
         let mut queue = Queue::after(4);
         queue.push(&[4, 5, 6, 7].map(revision), cursor(7));

@@ -5,6 +5,7 @@
 
 mod damage;
 mod etcd;
+mod following;
 mod histories;
 mod kills;
 mod listings;

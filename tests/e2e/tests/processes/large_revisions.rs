@@ -8,6 +8,7 @@ use etcd_client::{DeleteOptions, PutOptions, Txn, TxnOp};
 use futures::channel::mpsc;
 use raftery_e2e::bare::{Cluster, Node};
 use raftery_e2e::outcome::Outcome;
+use raftery_e2e::wait;
 use raftery_proto::etcdserverpb::watch_client::WatchClient;
 use raftery_proto::etcdserverpb::watch_create_request::FilterType;
 use raftery_proto::etcdserverpb::watch_request::RequestUnion;
@@ -54,9 +55,13 @@ pub(crate) async fn fill(node: &Node, keys: usize, lease: i64) -> Result<i64> {
 /// Deletes these keys, and returns the revision.
 pub(crate) async fn delete_all(node: &Node) -> Result<i64> {
     let mut client = etcd_client::Client::connect([node.client_url()], None).await?;
-    let answer = client
-        .delete("many/", Some(DeleteOptions::new().with_prefix()))
-        .await?;
+    // On a busy machine etcd reports a timeout, and goes on deleting. A repetition adds no revision.
+    let delete = async || {
+        Ok(client
+            .delete("many/", Some(DeleteOptions::new().with_prefix()))
+            .await?)
+    };
+    let (answer, _) = wait::until("the keys are deleted", TIMEOUT, delete).await?;
     Ok(answer.header().context("no header")?.revision())
 }
 

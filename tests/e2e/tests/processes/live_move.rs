@@ -9,6 +9,7 @@ mod interruptions;
 mod kubernetes;
 mod locks;
 mod rig;
+mod setbacks;
 mod silence;
 mod tap;
 

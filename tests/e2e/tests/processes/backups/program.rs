@@ -175,6 +175,20 @@ impl Backup {
         Ok((out, notes))
     }
 
+    /// Runs a command that must succeed, and returns its peak memory as last seen.
+    pub(super) async fn peak_memory_mib(&self, verb: &str, flags: &[&str]) -> Result<u64> {
+        let log = self.path(&format!("{verb}.log"));
+        let mut process = Process::start(verb, self.command(verb, None)?.args(flags), &log)?;
+        let mut peak = 0;
+        let has_ended = async || {
+            peak = process.peak_memory_mib().unwrap_or(peak);
+            process.exit_status()?.context("it still runs")
+        };
+        let (status, _) = wait::until("the command ends", 5 * TIMEOUT, has_ended).await?;
+        ensure!(status.success(), "{}", process.output());
+        Ok(peak)
+    }
+
     pub(super) async fn list(&self) -> Result<Vec<History>> {
         let (out, _) = self.run("list", None, &["-o", "json"]).await?;
         Ok(serde_json::from_value(
