@@ -71,6 +71,16 @@ impl Keys {
         self.0.is_some()
     }
 
+    /// Returns true if an object that begins like this needs no key but the one that new objects get.
+    pub(crate) fn is_present_key(&self, start: &[u8]) -> bool {
+        match (&self.0, Decryptor::new(start)) {
+            (Some(keys), Ok(decryptor)) => decryptor
+                .decrypt(keys.all.iter().take(1).map(|it| &**it as &dyn Identity))
+                .is_ok(),
+            (keys, decryptor) => keys.is_none() && decryptor.is_err(),
+        }
+    }
+
     pub(crate) fn seal(&self, plain: impl Read, sealed: impl Write) -> io::Result<()> {
         let Some(keys) = &self.0 else {
             return compress(plain, sealed).map(drop);

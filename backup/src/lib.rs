@@ -10,11 +10,11 @@
 //! gets a thread of its own.
 
 mod bucket;
-pub mod catalog;
 pub mod client;
 mod fault;
 mod format;
 mod keys;
+mod listing;
 pub mod moving;
 pub mod name;
 mod replay;
@@ -22,6 +22,8 @@ pub mod restore;
 pub mod run;
 pub mod verify;
 mod workplace;
+
+pub use raftery_catalog as catalog;
 
 pub use self::bucket::{Bucket, IfAbsent};
 pub use self::keys::Keys;

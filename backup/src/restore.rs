@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::sync::Arc;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, bail};
 use jiff::Timestamp;
 use raftery_etcd_file::{Contents, EtcdFile, SnapshotWriter};
 use raftery_import::{Options, Prepared};
@@ -12,7 +12,7 @@ use raftery_proto::imports::{Source, Users};
 use serde::Serialize;
 
 use crate::bucket::Bucket;
-use crate::catalog::{Catalog, Moment};
+use crate::catalog::{Catalog, History, Moment, Preference};
 use crate::client::Session;
 use crate::fault::Fault;
 use crate::name::{HistoryId, Kind};
@@ -63,6 +63,48 @@ pub enum Outcome {
     ServesAlready,
 }
 
+impl Choice {
+    /// Returns true if a person has named a history, a revision or a time.
+    fn is_named(self) -> bool {
+        self.history.is_some() || self.moment != Moment::Latest
+    }
+}
+
+/// Returns the cluster's `own` backup if that descends from `source`, which is then a leftover in its manifest.
+pub async fn preferred<'a>(
+    source: &'a Bucket,
+    own: Option<&'a Bucket>,
+    place: &Workplace,
+    choice: Choice,
+) -> Result<&'a Bucket> {
+    let Some(own) = own.filter(|_| !choice.is_named()) else {
+        return Ok(source);
+    };
+    place.wait("Listing the backup");
+    let (url, source_url) = (own.url(), source.url());
+    let advice = || {
+        format!(
+            "the cluster's own backup {url} may be newer than {source_url}. To restore the first, make it the restore's \
+             URL. To restore the second, name its history in --history"
+        )
+    };
+    let ours = own.catalog().await.with_context(advice)?;
+    if ours.histories.is_empty() {
+        return Ok(source);
+    }
+    let theirs = source.catalog().await.with_context(advice)?;
+    match ours.prefer_to(&theirs, source.owner()) {
+        Preference::Source => Ok(source),
+        Preference::Own => {
+            place.note(&format!(
+                "Restoring the cluster's own backup {url} in place of {source_url}"
+            ));
+            Ok(own)
+        }
+        Preference::Unclear => bail!("{}:\n{theirs}", advice()),
+    }
+}
+
 /// Writes a snapshot in etcd's format. `append` gets its bytes, and `out` is returned.
 pub async fn into_file<W: Send + 'static>(
     bucket: &Bucket,
@@ -106,9 +148,7 @@ pub async fn into_cluster(
     };
     place.wait("Listing the backup");
     let catalog = bucket.catalog().await?;
-    let is_missing = catalog.histories.is_empty() && catalog.others.is_empty();
-    if is_missing && may_start_empty && choice.history.is_none() && choice.moment == Moment::Latest
-    {
+    if catalog.is_empty() && may_start_empty && !choice.is_named() {
         if bucket.has_hidden_versions().await? {
             bail!(
                 "the backup in {} was deleted, but the store keeps it as old versions. To restore it, make them \
@@ -134,8 +174,7 @@ pub async fn into_cluster(
     Ok(Outcome::Restored(restored.with(written)))
 }
 
-/// Fetches a moment, from other objects if some are damaged. An import that has `begun` keeps its revision and
-/// its bump, even if the backup has grown since.
+/// An import that has `begun` keeps its revision and its bump, even if the backup has grown since.
 async fn fetch_choice(
     bucket: &Bucket,
     place: &Workplace,
@@ -154,35 +193,31 @@ async fn fetch_choice(
             .objects
             .retain(|it| !matches!(it.name.kind, Kind::Mismatch { .. }));
     }
-    let mut history = usable
-        .choose(choice.history, choice.moment)
-        .with_context(failed)?
-        .clone();
+    let history = usable
+        .choose_for(bucket.owner(), choice.history, choice.moment)
+        .with_context(failed)?;
     let moment = match choice.moment {
         Moment::Latest => {
             Moment::Revision(begun.map_or(history.highest_revision(), |it| it.revision))
         }
         Moment::Revision(_) | Moment::Time(_) => choice.moment,
     };
-    let mut lost = String::new();
-    let fetched = loop {
-        let Some(base) = history.base_for(moment) else {
-            bail!(
-                "{}: {lost}{moment} can't be reached. Choose an earlier --revision or --time, or another --history:\n{history}",
-                failed()
-            );
-        };
-        let error = match fetch(bucket, place, &history, base, moment).await {
-            Ok(fetched) => break fetched,
-            Err(error) => error,
-        };
-        let Some(name) = Fault::lost_object(&error).filter(|name| history.contains(*name)) else {
-            return Err(anyhow!("{lost}{error:#}").context(failed()));
-        };
-        place.note(&format!("Warning: {error}; trying without it"));
-        lost += &format!("{error}. So ");
-        history.objects.retain(|object| object.name != name);
-    };
+    let fetched = fetch_around_faults(bucket, place, catalog, history.clone(), moment)
+        .await
+        .with_context(failed)?;
+    let is_unreachable =
+        |it: &&History| it.id > history.id && it.owner() == history.owner() && !it.has_begun();
+    if let Some(later) = catalog
+        .histories
+        .iter()
+        .rfind(is_unreachable)
+        .filter(|_| !choice.is_named())
+    {
+        place.note(&format!("Warning: the cluster went on to revision {}, but the history {} has no base. The newest data that can be restored is that of {}", later.highest_revision(), later.id, history.id));
+    }
+    if matches!(moment, Moment::Time(time) if history.revision_by(time) > fetched.revision) {
+        place.note(&format!("Warning: the backup's times around {moment} are out of order. Writes after revision {} may be missing; --revision can reach them", fetched.revision));
+    }
     if fetched.is_next_late {
         place.note(&format!(
             "Warning: the backup wasn't following the cluster at {moment}. Writes after {} may be missing; --revision can reach them",
@@ -195,7 +230,7 @@ async fn fetch_choice(
             .saturating_add_unsigned(source.bump)
             .max(fetched.revision),
         None if choice.keeps_revision => fetched.revision,
-        None => catalog.raised_revision(Timestamp::now()),
+        None => catalog.marked_revision(history.id, fetched.revision, choice.is_named()),
     };
     let users = fetched.users.users.len() as u64;
     let restored = Restored {
@@ -208,6 +243,51 @@ async fn fetch_choice(
         users,
     };
     Ok((fetched, restored))
+}
+
+/// Tries other objects in place of those that are damaged, or need a key that is gone.
+async fn fetch_around_faults(
+    bucket: &Bucket,
+    place: &Workplace,
+    catalog: &Catalog,
+    mut history: History,
+    moment: Moment,
+) -> Result<Fetched> {
+    let (mut lost, mut wrong_key) = (String::new(), None);
+    while let Some(base) = history.base_for(moment) {
+        let error = match fetch(bucket, place, &history, base, moment).await {
+            Ok(fetched) => return Ok(fetched),
+            Err(error) => error,
+        };
+        if let Some(&Fault::WrongKey(name)) = error.downcast_ref() {
+            wrong_key.get_or_insert(error);
+            history = history.without_points();
+            history.objects.retain(|object| object.name != name);
+            continue;
+        }
+        let Some(name) = Fault::lost_object(&error).filter(|name| history.contains(*name)) else {
+            bail!(
+                "{lost}{:#}",
+                wrong_key.filter(|_| error.is::<Fault>()).unwrap_or(error)
+            );
+        };
+        place.note(&format!("Warning: {error}; trying without it"));
+        lost += &format!("{error}. So ");
+        history.objects.retain(|object| object.name != name);
+    }
+    if let Some(error) = wrong_key {
+        bail!("{lost}{error}");
+    }
+    let others = String::from_iter(
+        catalog
+            .histories
+            .iter()
+            .filter(|it| it.id != history.id)
+            .map(|it| format!("\n{it}")),
+    );
+    bail!(
+        "{lost}{moment} can't be reached. Choose an earlier --revision or --time, or another --history:\n{history}{others}"
+    )
 }
 
 /// A bump ends all history, so then none is written. It would count against the quota of an import.

@@ -2,17 +2,21 @@
 //!
 //! ```text
 //! start ──> follow ──> Queue ──> Uploader ──> changes, users, points
-//!           Keeper ──> bases, verifications, retention
+//!           Keeper ──> bases, verifications
+//!           lookout ──> other histories, retention
 //! ```
 //!
 //! These tasks share one [`Recording`]. When the cluster can't continue its history, a new one begins.
 
 mod following;
+mod identity;
 mod keeper;
+mod lookout;
 mod monitor;
 mod queue;
 mod recording;
 mod start;
+mod tidy;
 mod uploader;
 
 use std::convert::Infallible;
@@ -56,6 +60,14 @@ pub struct Settings {
     pub keeps_trying: bool,
 }
 
+/// The reason why a process stops adding to a history.
+enum End {
+    /// The cluster can't send the next revision.
+    Broken(String),
+    /// It may no longer be the right history.
+    Doubted(&'static str),
+}
+
 /// Backs a cluster up until `stop`, and then stores the last changes.
 pub async fn run(
     bucket: &Bucket,
@@ -66,14 +78,15 @@ pub async fn run(
     stop: impl Future<Output = ()>,
 ) -> Result<()> {
     let job = Job::new(bucket, place, cluster, settings, monitor);
+    monitor.set_interval(settings.interval);
     let (mut stop, mut broken) = (pin!(stop), None);
     loop {
         let start = async {
             loop {
                 let found = start::find(&job, broken).await;
                 match job.outcome(Task::Start, found)? {
-                    Some(recording) => return anyhow::Ok(recording),
-                    None => sleep(RETRY_AFTER).await,
+                    Some(Some(recording)) => return anyhow::Ok(recording),
+                    Some(None) | None => sleep(RETRY_AFTER).await,
                 }
             }
         };
@@ -82,15 +95,27 @@ pub async fn run(
             () = &mut stop => return Ok(()),
         };
         monitor.set_phase(Phase::Following);
-        let Some(cause) = record(&recording, stop.as_mut()).await? else {
-            return Ok(());
+        let end = tokio::select! {
+            end = record(&recording, stop.as_mut()) => end?,
+            never = lookout::run(&recording) => match never {},
         };
-        place.note(&format!(
-            "Warning: the history {} ends at revision {}: {cause}",
-            recording.id,
-            recording.stored().revision
-        ));
-        broken = Some((recording.id, recording.stored().revision));
+        monitor.end_recording();
+        let (id, revision) = (recording.id, recording.stored().revision);
+        broken = match end {
+            None => return Ok(()),
+            Some(End::Broken(cause)) => {
+                place.note(&format!(
+                    "Warning: the history {id} ends at revision {revision}: {cause}"
+                ));
+                Some((id, revision))
+            }
+            Some(End::Doubted(cause)) => {
+                place.note(&format!(
+                    "Comparing the cluster with the backup again: {cause}"
+                ));
+                None
+            }
+        };
         sleep(WATCH_RETRY_AFTER).await;
     }
 }
@@ -104,13 +129,41 @@ pub async fn restore_until_done(
     may_start_empty: bool,
     monitor: &Monitor,
 ) -> Outcome {
+    restore_own_until_done(
+        bucket,
+        None,
+        place,
+        choice,
+        cluster,
+        may_start_empty,
+        monitor,
+    )
+    .await
+}
+
+/// Like [`restore_until_done`], but from the cluster's `own` backup if that descends from `source`.
+pub async fn restore_own_until_done(
+    source: &Bucket,
+    own: Option<&Bucket>,
+    place: &Workplace,
+    choice: Choice,
+    cluster: &Session,
+    may_start_empty: bool,
+    monitor: &Monitor,
+) -> Outcome {
     monitor.set_phase(Phase::Restoring);
     let mut pause = RETRY_AFTER;
     loop {
-        let result = restore::into_cluster(bucket, place, choice, cluster, may_start_empty).await;
+        let attempt = async {
+            let bucket = restore::preferred(source, own, place, choice).await?;
+            let outcome =
+                restore::into_cluster(bucket, place, choice, cluster, may_start_empty).await?;
+            anyhow::Ok((outcome, bucket.url()))
+        };
+        let result = attempt.await;
         monitor.set_error(place, Task::Restore, result.as_ref().err());
-        if let Ok(outcome) = result {
-            monitor.set_restored(outcome);
+        if let Ok((outcome, url)) = result {
+            monitor.set_restored(outcome, url);
             return outcome;
         }
         sleep(pause).await;
@@ -122,11 +175,12 @@ pub async fn restore_until_done(
 async fn record(
     recording: &Recording<'_>,
     mut stop: Pin<&mut impl Future<Output = ()>>,
-) -> Result<Option<String>> {
+) -> Result<Option<End>> {
     let mut uploading = pin!(Uploader::new(recording).run());
     let mut following = pin!(follow(recording));
     let cause = tokio::select! {
-        cause = &mut following => Some(cause?),
+        cause = &mut following => Some(End::Broken(cause?)),
+        cause = recording.doubted() => Some(End::Doubted(cause)),
         () = &mut stop => None,
         ended = &mut uploading => return ended.map(|()| None),
         Err(error) = Keeper::new(recording).run() => return Err(error),

@@ -1,50 +1,36 @@
-//! Stores bases, verifies chains by a restore, and deletes what has expired.
+//! Stores bases, and verifies chains by a restore.
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
-use jiff::Timestamp;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::RETRY_AFTER;
 use super::monitor::Task;
 use super::recording::Recording;
-use crate::catalog::{self, History, Object};
+use crate::catalog::{Care, History, Moment, Object, Work};
 use crate::client::{Hash, Session};
 use crate::fault::Fault;
 use crate::format::Header;
 use crate::name::{Kind, Name, now_rounded_up};
+use crate::replay::fetch;
 use crate::verify::compare;
 use crate::workplace::Workplace;
 
 const CHECK_PERIOD_MAX: Duration = Duration::from_secs(10);
-/// The bucket is listed and the retention is applied at least so often.
-const TIDY_PERIOD_MAX: Duration = Duration::from_secs(3_600);
 /// Failed work may have read all of the cluster's data, so it is repeated at growing distances.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(600);
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Work {
-    Base,
-    Verify(Object),
-}
 
 pub(super) struct Keeper<'a> {
     recording: &'a Recording<'a>,
     cluster: Session,
     place: Workplace,
-    /// The bases from which a restore has failed, with the reasons.
-    condemned: BTreeMap<Name, String>,
     /// Counts the new bases in a row that were condemned.
     bad_bases: u32,
     /// The newest base, and the value of [`Recording::raw_bytes`] at which the changes outweigh it.
     outweighed_at: Option<(Name, u64)>,
-    /// Nothing but a hash can show that the cluster continues the stored revisions.
-    doubts_head: bool,
-    tidy_at: Instant,
 }
 
 impl<'a> Keeper<'a> {
@@ -53,11 +39,8 @@ impl<'a> Keeper<'a> {
             recording,
             cluster: recording.job.cluster.separate(),
             place: recording.job.place.with_low_priority(),
-            condemned: BTreeMap::new(),
             bad_bases: 0,
             outweighed_at: None,
-            doubts_head: recording.stored().digest.is_none(),
-            tidy_at: Instant::now(),
         }
     }
 
@@ -68,9 +51,7 @@ impl<'a> Keeper<'a> {
             recording.until(|| recording.is_confirmed.get()).await;
             // A bucket that takes no changes takes no base either, so the cluster is spared the snapshot.
             if !job.monitor.is_failing(Task::Upload)
-                && (self.due().is_some()
-                    || Instant::now() >= self.tidy_at
-                    || self.has_lost_base().await)
+                && (self.due().is_some() || self.has_lost_base().await)
             {
                 if job.outcome(Task::Keep, self.work().await)?.is_none() {
                     sleep(retry_after).await;
@@ -78,6 +59,9 @@ impl<'a> Keeper<'a> {
                     continue;
                 }
                 retry_after = RETRY_AFTER;
+            } else if self.due().is_none() {
+                // Another process may have done the work that has failed here.
+                job.monitor.set_error(job.place, Task::Keep, None);
             }
             let after_bad_bases =
                 RETRY_AFTER.saturating_mul(8_u32.saturating_pow(self.bad_bases) - 1);
@@ -106,49 +90,26 @@ impl<'a> Keeper<'a> {
     }
 
     async fn work(&mut self) -> Result<()> {
-        let (recording, job) = (self.recording, self.recording.job);
-        let mut catalog = recording.refresh().await?;
-        let unverified = match self.due() {
-            Some(Work::Base) => Some(self.store_base().await?),
-            Some(Work::Verify(base)) => Some(base),
-            None => None,
+        self.recording.refresh().await?;
+        if let Some(Work::Read(base)) = self.due() {
+            self.read(base).await?;
+        }
+        let base = match self.due() {
+            Some(Work::Base) => self.store_base().await?,
+            Some(Work::Verify(base)) => base,
+            Some(Work::Read(_)) | None => return Ok(()),
         };
-        if let Some(base) = unverified {
-            self.verify(base).await?;
-            catalog = recording.refresh().await?;
-        }
-        self.condemned
-            .retain(|base, _| recording.history().contains(*base));
-        job.monitor
-            .show_damage(self.condemned.values().cloned().collect());
-        let expired = catalog::expired(
-            &catalog.histories,
-            recording.id.cluster_id,
-            Timestamp::now(),
-            job.settings.retention,
-        );
-        self.tidy_at = Instant::now() + (job.settings.retention / 4).min(TIDY_PERIOD_MAX);
-        if !expired.is_empty() {
-            // A bucket that refuses deletions must not delay the next base.
-            let deleted = job.bucket.delete(&self.place, &expired).await;
-            job.monitor
-                .set_error(job.place, Task::Delete, deleted.as_ref().err());
-            recording.refresh().await?;
-        }
-        Ok(())
+        self.verify(base).await
     }
 
     fn due(&mut self) -> Option<Work> {
         let (recording, job) = (self.recording, self.recording.job);
-        let history = recording.history();
-        let reaching = history
-            .chains()
-            .into_iter()
-            .rfind(|(_, chain)| chain.last_revision >= recording.stored().revision);
-        let Some((base, chain)) =
-            reaching.filter(|(base, _)| !self.condemned.contains_key(&base.name))
-        else {
-            return Some(Work::Base);
+        let (history, revision) = (recording.history(), recording.stored().revision);
+        let due = recording
+            .care()
+            .due(&history, revision, job.settings.base_interval);
+        let Some(base) = Care::base(&history, revision) else {
+            return due;
         };
         let limit = base.bytes.max(job.settings.base_bytes);
         let known = self.outweighed_at.filter(|(name, _)| *name == base.name);
@@ -158,19 +119,42 @@ impl<'a> Keeper<'a> {
         // After a restart only the stored sizes are known.
         let later = history
             .changes()
-            .filter(|(first, ..)| *first > chain.first_revision);
+            .filter(|(first, ..)| Some(*first) > base.name.kind.revision());
         let is_outweighed = recording.raw_bytes.get() > raw_limit
             || later.map(|(.., it)| it.bytes).sum::<u64>() > limit;
-        let age =
-            Duration::try_from(Timestamp::now().duration_since(base.name.time)).unwrap_or_default();
-        if is_outweighed
-            || age >= job.settings.base_interval
-            || base.name.is_encrypted != job.bucket.keys.encrypts()
-        {
-            return Some(Work::Base);
+        is_outweighed.then_some(Work::Base).or(due)
+    }
+
+    /// Unlike a verification, this asks nothing of the cluster.
+    async fn read(&self, base: Object) -> Result<()> {
+        let (recording, job) = (self.recording, self.recording.job);
+        let _turn = recording.old_objects.lock().await;
+        let (history, moment) = (
+            recording.history().without_points(),
+            Moment::Revision(recording.stored().revision),
+        );
+        let read = async {
+            fetch(job.bucket, &self.place, &history, base, moment).await?;
+            anyhow::Ok(
+                job.bucket
+                    .keys
+                    .is_present_key(&job.bucket.start_of(base).await?),
+            )
+        };
+        match read.await {
+            Ok(has_present_key) => {
+                recording.change_care(|care| care.note_read(base.name, has_present_key))
+            }
+            Err(fault) if fault.is::<Fault>() => self.condemn(base, &fault),
+            Err(error) => return Err(error),
         }
-        let is_verified = history.is_verified(base.name);
-        (self.doubts_head || !is_verified).then_some(Work::Verify(base))
+        Ok(())
+    }
+
+    fn condemn(&self, base: Object, fault: &anyhow::Error) {
+        self.place.note(&format!("Warning: {fault}"));
+        self.recording
+            .change_care(|care| care.condemn(base.name, fault.to_string()));
     }
 
     async fn store_base(&mut self) -> Result<Object> {
@@ -183,14 +167,12 @@ impl<'a> Keeper<'a> {
         let name = job
             .bucket
             .name(recording.id, Kind::Base { revision }, snapshot.time);
-        let base = Object {
+        let base = recording.add(
             name,
-            bytes: job
-                .bucket
+            job.bucket
                 .put_base(&self.place, name, snapshot.bytes)
                 .await?,
-        };
-        recording.add(base);
+        );
         self.outweighed_at = Some((
             name,
             raw_bytes.saturating_add(snapshot.file.file_bytes().max(job.settings.base_bytes)),
@@ -209,20 +191,22 @@ impl<'a> Keeper<'a> {
         let (cluster_id, hash) = self.cluster.hash().await?;
         self.await_changes(cluster_id, before, hash.revision)
             .await?;
-        let history = recording.history().clone();
+        let _turn = recording.old_objects.lock().await;
+        // With its first base, a history may have become one side of a fork.
+        recording.refresh().await?;
+        let history = recording.history().without_points();
         let previous = history
             .chains()
             .into_iter()
             .rfind(|(it, _)| it.name.kind < base.name.kind);
         let previous = previous.filter(|(it, chain)| {
-            chain.last_revision >= hash.revision && !self.condemned.contains_key(&it.name)
+            chain.last_revision >= hash.revision && !recording.care().is_condemned(it.name)
         });
         // The previous chain comes first: after a restart in between, the new base still asks for both.
         for base in previous.map(|(it, _)| it).into_iter().chain([base]) {
             self.verify_chain(&history, base, hash).await?;
         }
-        self.doubts_head = false;
-        self.bad_bases = if self.condemned.contains_key(&base.name) {
+        self.bad_bases = if recording.care().is_condemned(base.name) {
             self.bad_bases + 1
         } else {
             0
@@ -250,15 +234,20 @@ impl<'a> Keeper<'a> {
                 ..Header::default()
             };
             recording
-                .put(kind, now_rounded_up(), header, Bytes::new())
+                .put(
+                    kind,
+                    now_rounded_up().max(object.name.time),
+                    header,
+                    Bytes::new(),
+                )
                 .await?;
         }
         match result {
-            Ok(()) => job.place.note(&format!("Verified: a restore from the base of revision {base} to revision {revision} has the cluster's hash")),
-            Err(fault) => {
-                job.place.note(&format!("Warning: {fault}"));
-                self.condemned.insert(object.name, fault.to_string());
+            Ok(()) => {
+                recording.change_care(|care| care.note_read(object.name, true));
+                job.place.note(&format!("Verified: a restore from the base of revision {base} to revision {revision} has the cluster's hash"));
             }
+            Err(fault) => self.condemn(object, &fault),
         }
         Ok(())
     }

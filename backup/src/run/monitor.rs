@@ -2,30 +2,42 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use axum::extract::State;
+use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
-use axum::routing::get;
+use axum::routing::{get, post};
 use axum::{Json, Router};
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 use serde::Serialize;
 use tokio::net::TcpListener;
+use tokio::sync::Notify;
+use tokio::time::sleep;
 
-use crate::catalog::{Catalog, Flaw, History};
+use crate::catalog::{Care, Catalog, Flaw, History, Object, Owner};
 use crate::name::HistoryId;
 use crate::restore::{Outcome, Restored};
 use crate::workplace::Workplace;
 
 const METRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 const FLAWS_SHOWN_MAX: usize = 10;
+/// The recovery point of a current backup may be two intervals and this much old.
+const LAG_TOLERANCE: Duration = Duration::from_secs(60);
+const CLOCK_LEAD_MAX: SignedDuration = SignedDuration::from_mins(5);
+/// `/flush` needs no login, so it causes at most one upload in this time.
+const FLUSH_PERIOD_MIN: Duration = Duration::from_secs(1);
 
 /// Collects the state of one process. Clones share it.
 #[derive(Clone, Default)]
-pub struct Monitor(Arc<Mutex<Facts>>);
+pub struct Monitor {
+    facts: Arc<Mutex<Facts>>,
+    flush: Arc<Notify>,
+}
 
 #[derive(Clone, Copy, Default, Serialize)]
 pub(super) enum Phase {
@@ -45,6 +57,7 @@ pub(super) enum Task {
     Watch,
     Read,
     Keep,
+    List,
     Delete,
 }
 
@@ -52,6 +65,8 @@ pub(super) enum Task {
 #[serde(rename_all = "camelCase")]
 struct Status {
     phase: Phase,
+    current: bool,
+    owner: Option<Owner>,
     history: Option<HistoryId>,
     revision: Option<i64>,
     recoverable_from: Option<Timestamp>,
@@ -59,7 +74,19 @@ struct Status {
     verified_at: Option<Timestamp>,
     lag_seconds: Option<f64>,
     errors: Vec<String>,
+    fork: Option<Fork>,
     restored: Option<Restored>,
+    restored_from: Option<String>,
+}
+
+/// Another history that a restore might take.
+#[derive(Clone, Copy, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Fork {
+    history: HistoryId,
+    revision: i64,
+    /// The first revision of this cluster's history.
+    cluster_revision: i64,
 }
 
 #[derive(Default)]
@@ -67,7 +94,11 @@ struct Facts {
     /// Without the lag and the errors.
     status: Status,
     failing: BTreeMap<Task, String>,
-    conflict: Option<String>,
+    forks: Vec<String>,
+    wrong_clock: Option<String>,
+    /// This process has read the chain that leads to the stored revision.
+    is_readable: bool,
+    interval: Duration,
     flaws: Vec<String>,
     damage: Vec<String>,
     stored_bytes: u64,
@@ -77,7 +108,7 @@ struct Facts {
 }
 
 impl Monitor {
-    /// Answers `/status`, `/metrics` and `/livez`. None of them shows a key or a value.
+    /// Answers `/status`, `/metrics`, `/livez` and `/flush`. None of them shows a key or a value.
     pub async fn serve(self, listener: TcpListener) -> Result<()> {
         let router = Router::new()
             .route(
@@ -90,6 +121,13 @@ impl Monitor {
                     ([(CONTENT_TYPE, METRICS_TYPE)], it.facts().metrics())
                 }),
             )
+            .route(
+                "/flush",
+                post(async |State(it): State<Self>| {
+                    it.flush.notify_one();
+                    StatusCode::ACCEPTED
+                }),
+            )
             .route("/livez", get(async || "ok\n"));
         axum::serve(listener, router.with_state(self))
             .await
@@ -100,10 +138,27 @@ impl Monitor {
         self.facts().status.phase = phase;
     }
 
-    pub(super) fn set_restored(&self, outcome: Outcome) {
-        self.set_phase(Phase::Restored);
+    pub(super) async fn flush_requested(&self) {
+        sleep(FLUSH_PERIOD_MIN).await;
+        self.flush.notified().await;
+    }
+
+    pub(super) fn set_interval(&self, interval: Duration) {
+        self.facts().interval = interval;
+    }
+
+    /// The errors of the watch and of reads stay until the next recording has made progress.
+    pub(super) fn end_recording(&self) {
+        let mut facts = self.facts();
+        facts.is_readable = false;
+        facts.failing.remove(&Task::List);
+    }
+
+    pub(super) fn set_restored(&self, outcome: Outcome, url: &str) {
+        let status = &mut self.facts().status;
+        status.phase = Phase::Restored;
         if let Outcome::Restored(restored) = outcome {
-            self.facts().status.restored = Some(restored);
+            (status.restored, status.restored_from) = (Some(restored), Some(url.to_owned()));
         }
     }
 
@@ -132,7 +187,16 @@ impl Monitor {
         self.facts().failing.contains_key(&task)
     }
 
-    pub(super) fn show_catalog(&self, catalog: &Catalog) {
+    /// Returns true if a listing may end an error: by a person's choice, or because the retention makes room.
+    pub(super) fn awaits_listing(&self) -> bool {
+        let facts = self.facts();
+        let is_failing = [Task::Upload, Task::Keep]
+            .iter()
+            .any(|task| facts.failing.contains_key(task));
+        is_failing || !facts.forks.is_empty() || facts.wrong_clock.is_some()
+    }
+
+    pub(super) fn show_size(&self, catalog: &Catalog) {
         let mut facts = self.facts();
         facts.stored_bytes = catalog
             .histories
@@ -140,9 +204,50 @@ impl Monitor {
             .flat_map(|it| &it.objects)
             .map(|it| it.bytes)
             .sum();
-        facts.conflict = catalog.conflict().map(|(a, b)| {
-            format!("the histories {} and {} are of unrelated clusters, so a restore must name one; give each cluster a URL of its own", a.id, b.id)
+    }
+
+    pub(super) fn show_rivals(
+        &self,
+        place: &Workplace,
+        url: &str,
+        catalog: &Catalog,
+        history: &History,
+    ) {
+        let (rivals, first) = (catalog.rivals(history), history.lowest_revision());
+        let describe = |other: &&History| match other
+            .owner()
+            .filter(|it| Some(*it) != history.owner())
+        {
+            Some(owner) => format!(
+                "{url} also has the history {} of {owner}, so a restore must name one; give this backup an --owner",
+                other.id
+            ),
+            None => format!(
+                "the history {} reaches revision {}, and this cluster doesn't continue it: its own history begins at revision {first}. \
+         Both are kept. To get the other data, restore with --history {0}. To keep this cluster's data, run \
+         `raftery backup choose {url} --history={}`",
+                other.id,
+                other.highest_revision(),
+                history.id
+            ),
+        };
+        let (forks, mut facts) = (Vec::from_iter(rivals.iter().map(describe)), self.facts());
+        for fork in forks.iter().skip(facts.forks.len()) {
+            place.note(&format!("Warning: {fork}"));
+        }
+        facts.forks = forks;
+        facts.status.fork = rivals.last().map(|it| Fork {
+            history: it.id,
+            revision: it.highest_revision(),
+            cluster_revision: first,
         });
+    }
+
+    /// Takes this process's newest point, as the store has listed it.
+    pub(super) fn show_clock(&self, point: Option<&Object>) {
+        let lead = point.map(|it| it.name.time.duration_since(it.stored_at));
+        self.facts().wrong_clock = lead.filter(|lead| *lead > CLOCK_LEAD_MAX).map(|lead| format!(
+"this machine's clock is {} minutes ahead of the store's; correct the one that is wrong", lead.as_mins()));
     }
 
     pub(super) fn show_history(&self, history: &History) {
@@ -161,21 +266,23 @@ impl Monitor {
         (status.history, status.revision) = (Some(history.id), Some(span.last_revision));
         (status.recoverable_from, status.recoverable_until) =
             (Some(span.from), history.recovery_point());
-        status.verified_at = history.verified_at();
+        (status.verified_at, status.owner) = (history.verified_at(), history.owner().cloned());
     }
 
     /// The history of another cluster says nothing about this one's writes.
     pub(super) fn show_no_history(&self) {
         let mut facts = self.facts();
         facts.flaws.clear();
+        facts.forks.clear();
         facts.status = Status {
             phase: facts.status.phase,
             ..Status::default()
         };
     }
 
-    pub(super) fn show_damage(&self, damage: Vec<String>) {
-        self.facts().damage = damage;
+    pub(super) fn show_care(&self, care: &Care, is_readable: bool) {
+        let mut facts = self.facts();
+        (facts.damage, facts.is_readable) = (care.damage().cloned().collect(), is_readable);
     }
 
     pub(super) fn count_written(&self, bytes: u64) {
@@ -189,7 +296,7 @@ impl Monitor {
     }
 
     fn facts(&self) -> MutexGuard<'_, Facts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.facts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -202,6 +309,7 @@ impl Task {
             Self::Watch => "The watch",
             Self::Read => "Reading the cluster",
             Self::Keep => "The care of bases",
+            Self::List => "The listing",
             Self::Delete => "The retention",
         }
     }
@@ -212,16 +320,22 @@ impl Facts {
         let errors = self
             .failing
             .values()
-            .chain(&self.conflict)
+            .chain(&self.forks)
+            .chain(&self.wrong_clock)
             .chain(&self.flaws)
             .chain(&self.damage);
         let lag = self
             .status
             .recoverable_until
             .map(|until| Timestamp::now().duration_since(until).as_secs_f64());
+        let errors = Vec::from_iter(errors.cloned());
+        let lag_max = (2 * self.interval + LAG_TOLERANCE).as_secs_f64();
         Status {
-            lag_seconds: lag,
-            errors: errors.cloned().collect(),
+            current: self.is_readable
+                && errors.is_empty()
+                && lag.is_some_and(|lag| lag.abs() <= lag_max),
+            lag_seconds: lag.map(|lag| lag.max(0.0)),
+            errors,
             ..self.status.clone()
         }
     }
@@ -250,6 +364,16 @@ impl Facts {
                 "stored_bytes",
                 "The size of all objects of the backup",
                 self.stored_bytes as f64,
+            ),
+            (
+                "current",
+                "1 if a restore with this process's keys would give the recent writes",
+                f64::from(status.current),
+            ),
+            (
+                "forks",
+                "Other histories between which and this one a person must choose",
+                self.forks.len() as f64,
             ),
             (
                 "errors",

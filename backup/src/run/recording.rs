@@ -1,17 +1,20 @@
 //! The state that the tasks of a running backup share.
 
 use std::cell::{Cell, Ref, RefCell};
+use std::collections::BTreeSet;
+use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use bytes::Bytes;
 use jiff::Timestamp;
-use tokio::sync::Notify;
+use tokio::sync::{Mutex, Notify};
+use tokio::time::Instant;
 
 use super::Settings;
 use super::monitor::{Monitor, Task};
 use super::queue::Queue;
 use crate::bucket::Bucket;
-use crate::catalog::{Catalog, History, Object};
+use crate::catalog::{Care, Catalog, Cluster, History, Object};
 use crate::client::{Cursor, Session};
 use crate::format::{Header, Revision};
 use crate::name::{HistoryId, Kind, Name};
@@ -25,12 +28,18 @@ pub(super) struct Job<'a> {
     pub(super) settings: Settings,
     pub(super) monitor: &'a Monitor,
     has_uploaded: Cell<bool>,
+    /// The store's newest time, and when it was first listed.
+    store_time: Cell<(Option<Timestamp>, Instant)>,
 }
 
 /// The history that is being written.
 pub(super) struct Recording<'a> {
     pub(super) job: &'a Job<'a>,
     pub(super) id: HistoryId,
+    /// As it was at the start.
+    pub(super) cluster: Cluster,
+    /// Keeps the retention from deleting a chain while it is read.
+    pub(super) old_objects: Mutex<()>,
     pub(super) queue: RefCell<Queue>,
     /// Whether the cluster is known to continue the revisions that have arrived.
     pub(super) is_confirmed: Cell<bool>,
@@ -40,6 +49,14 @@ pub(super) struct Recording<'a> {
     pub(super) raw_bytes: Cell<u64>,
     /// The last listing, with the objects that this process has written since.
     history: RefCell<History>,
+    /// Keeps an older listing from replacing a newer one.
+    listing: Mutex<()>,
+    care: RefCell<Care>,
+    /// The other candidates for a restore, which the start has compared with the cluster.
+    compared: BTreeSet<HistoryId>,
+    /// The newest point that this process has written.
+    last_point: Cell<Option<Name>>,
+    doubt: Cell<Option<&'static str>>,
     stored: Cell<Cursor>,
     is_closed: Cell<bool>,
     changed: Notify,
@@ -60,7 +77,17 @@ impl<'a> Job<'a> {
             settings,
             monitor,
             has_uploaded: Cell::new(false),
+            store_time: Cell::new((None, Instant::now())),
         }
+    }
+
+    /// Returns for how long the listings have had the same newest object.
+    pub(super) fn unchanged_for(&self, catalog: &Catalog) -> Duration {
+        let last = catalog.last_stored_at();
+        if self.store_time.get().0 != last {
+            self.store_time.set((last, Instant::now()));
+        }
+        self.store_time.get().1.elapsed()
     }
 
     /// Shows the result of an attempt. Passes an error on only if it ends the process.
@@ -75,9 +102,28 @@ impl<'a> Job<'a> {
 }
 
 impl<'a> Recording<'a> {
-    pub(super) fn new(job: &'a Job<'a>, history: History, stored: Cursor) -> Self {
+    pub(super) fn new(
+        job: &'a Job<'a>,
+        catalog: &Catalog,
+        cluster: Cluster,
+        history: History,
+        stored: Cursor,
+    ) -> Self {
         job.monitor.show_history(&history);
+        job.monitor
+            .show_rivals(job.place, job.bucket.url(), catalog, &history);
         Self {
+            cluster,
+            old_objects: Mutex::default(),
+            listing: Mutex::default(),
+            care: RefCell::default(),
+            compared: catalog
+                .candidates(history.owner())
+                .iter()
+                .map(|it| it.id)
+                .collect(),
+            last_point: Cell::new(None),
+            doubt: Cell::new(None),
             job,
             id: history.id,
             queue: RefCell::new(Queue::after(stored.revision)),
@@ -92,7 +138,32 @@ impl<'a> Recording<'a> {
     }
 
     pub(super) fn history(&self) -> Ref<'_, History> {
+        if let Ok(mut history) = self.history.try_borrow_mut() {
+            history.now = Timestamp::now();
+        }
         self.history.borrow()
+    }
+
+    pub(super) fn care(&self) -> Ref<'_, Care> {
+        self.care.borrow()
+    }
+
+    pub(super) fn change_care(&self, change: impl FnOnce(&mut Care)) {
+        change(&mut self.care.borrow_mut());
+        self.show();
+    }
+
+    /// Ends the recording, so that the history is chosen again.
+    pub(super) fn doubt(&self, cause: &'static str) {
+        self.doubt.set(Some(cause));
+        self.is_confirmed.set(false);
+        self.is_broken.set(true);
+        self.changed.notify_waiters();
+    }
+
+    pub(super) async fn doubted(&self) -> &'static str {
+        self.until(|| self.doubt.get().is_some()).await;
+        self.doubt.get().unwrap_or_default()
     }
 
     /// Returns the revision that the next `changes` follows.
@@ -107,6 +178,7 @@ impl<'a> Recording<'a> {
     /// Tells the uploader to store the rest and to end.
     pub(super) fn close(&self) {
         self.is_closed.set(true);
+        self.show();
         self.changed.notify_waiters();
     }
 
@@ -154,27 +226,62 @@ impl<'a> Recording<'a> {
         let Job { bucket, place, .. } = self.job;
         let name = bucket.name(self.id, kind, time);
         let bytes = bucket.put(place, name, header, frames).await?;
-        self.add(Object { name, bytes });
+        self.add(name, bytes);
+        if matches!(kind, Kind::Point { .. }) {
+            self.last_point.set(Some(name));
+        }
         Ok(name)
     }
 
     /// Notes an object that this process has written.
-    pub(super) fn add(&self, object: Object) {
+    pub(super) fn add(&self, name: Name, bytes: u64) -> Object {
+        let object = Object {
+            name,
+            bytes,
+            stored_at: name.time,
+        };
         self.job.has_uploaded.set(true);
         self.job.monitor.count_written(object.bytes);
         self.history.borrow_mut().insert(object);
-        self.job.monitor.show_history(&self.history());
+        self.show();
         self.changed.notify_waiters();
+        object
     }
 
     /// Lists the bucket, since another process may have added or deleted objects.
     pub(super) async fn refresh(&self) -> Result<Catalog> {
-        let before = self.history().clone();
-        let catalog = self.job.bucket.catalog().await?;
-        let mut listed = catalog.history(self.id).cloned().unwrap_or(History {
-            id: self.id,
-            objects: Vec::new(),
-        });
+        let (job, _turn) = (self.job, self.listing.lock().await);
+        let (before, point) = (self.history().clone(), self.last_point.get());
+        let mut catalog = job.bucket.catalog().await?;
+        if catalog
+            .directory(self.id)
+            .is_none_or(|it| !before.labels.iter().all(|label| it.labels.contains(label)))
+        {
+            // Somebody has deleted the history, and it begins again.
+            for label in &before.labels {
+                job.bucket.put_label(self.id, label).await?;
+            }
+            catalog = job.bucket.catalog().await?;
+        }
+        let mut listed = catalog.directory(self.id).cloned().with_context(|| {
+            format!(
+                "the listing of {} lacks the history {}",
+                job.bucket.url(),
+                self.id
+            )
+        })?;
+        job.monitor.show_size(&catalog);
+        job.monitor
+            .show_rivals(job.place, job.bucket.url(), &catalog, &listed);
+        job.monitor
+            .show_clock(listed.objects.iter().find(|it| Some(it.name) == point));
+        if catalog
+            .rivals(&listed)
+            .iter()
+            .any(|it| self.cluster.may_have_written(it) && !self.compared.contains(&it.id))
+        {
+            self.doubt("another process may have begun a history for the same cluster");
+        }
         for object in self
             .history()
             .objects
@@ -183,9 +290,17 @@ impl<'a> Recording<'a> {
         {
             listed.insert(*object);
         }
-        self.job.monitor.show_catalog(&catalog);
-        self.job.monitor.show_history(&listed);
         self.history.replace(listed);
+        self.change_care(|care| care.retain(&self.history()));
         Ok(catalog)
+    }
+
+    fn show(&self) {
+        let (history, care, monitor) = (self.history(), self.care(), self.job.monitor);
+        monitor.show_history(&history);
+        monitor.show_care(
+            &care,
+            !self.is_broken.get() && care.vouches_for(&history, self.stored().revision),
+        );
     }
 }

@@ -1,80 +1,199 @@
-//! Decides which history a process continues or begins.
+//! Gathers the evidence by which the catalog decides which history a process continues or begins.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{Result, bail};
-use jiff::Timestamp;
-use tokio::time::sleep;
+use anyhow::{Context, Result, bail, ensure};
+use tokio::time::{sleep, timeout};
 
+use super::monitor::Task;
 use super::recording::{Job, Recording};
-use crate::catalog::{Catalog, History, Moment};
-use crate::client::{Cursor, Seen};
+use super::tidy::tidy;
+use super::{WATCH_RETRY_AFTER, identity};
+use crate::catalog::{Care, Catalog, Cluster, History, Kinship, Label, Moment, Plan, Start};
+use crate::client::{Cursor, FollowError, Follower};
 use crate::fault::Fault;
 use crate::name::{HistoryId, Kind, Name};
+use crate::replay::fetch;
 
 /// One damaged object may look like one with another key.
 const OBJECTS_TRIED: usize = 3;
-const UPLOAD_TIME: Duration = Duration::from_secs(2);
+/// The first upload waits so long for the retention to make room. The rest is deleted later.
+const TIDY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// `broken` is a history with the revision after which the cluster couldn't continue it.
+/// `broken` is a history with the revision after which the cluster couldn't continue it. Returns `None` if another
+/// process has claimed the same directory.
 pub(super) async fn find<'a>(
     job: &'a Job<'a>,
     broken: Option<(HistoryId, i64)>,
-) -> Result<Recording<'a>> {
+) -> Result<Option<Recording<'a>>> {
     let catalog = job.bucket.catalog().await?;
-    job.monitor.show_catalog(&catalog);
-    let seen = job.cluster.revision().await;
-    let newest = match &seen {
-        Ok(seen) => (catalog.histories.iter()).rfind(|it| it.id.cluster_id == seen.cluster_id),
+    job.monitor.show_size(&catalog);
+    let cluster = identity::describe(job.cluster, job.bucket.owner()).await;
+    let newest = match &cluster {
+        Ok(cluster) => catalog
+            .histories
+            .iter()
+            .rfind(|it| cluster.may_have_written(it)),
         // Whoever recovers a cluster that is down needs to know how far its backup reaches.
-        Err(_) => catalog.choose(None, Moment::Latest).ok(),
+        Err(_) => catalog
+            .choose_for(job.bucket.owner(), None, Moment::Latest)
+            .ok(),
     };
     match newest {
         Some(history) => job.monitor.show_history(history),
         None => job.monitor.show_no_history(),
     }
-    let seen = seen?;
-    match newest {
-        None => check_predecessors(job, &catalog, seen).await?,
-        Some(own) => {
-            let head = head(job, own).await?;
-            if head.revision > 0
-                && broken.is_none_or(|(id, revision)| id != own.id || revision < head.revision)
-            {
+    let (cluster, mut known, mut heads) = (cluster?, BTreeMap::new(), BTreeMap::new());
+    let plan = loop {
+        let history = match catalog.start(&cluster, &known) {
+            Start::Write(plan) => break plan,
+            Start::Compare(id) => catalog.history(id).context("the history is gone")?,
+            Start::Refuse(other) => bail!(
+                "{} has the history {other} of another cluster, which the cluster {:x} can't continue: only a restore with a \
+                 raised revision does. Give this cluster a URL of its own",
+                job.bucket.url(),
+                cluster.id
+            ),
+        };
+        let kinship = match head(job, history).await {
+            Ok(head) => {
+                heads.insert(history.id, head);
+                let is_broken = broken
+                    .is_some_and(|(id, revision)| id == history.id && revision >= head.revision);
+                kinship(job, history, head, is_broken).await?
+            }
+            Err(error) if error.is::<Fault>() && newest.is_some_and(|it| it.id != history.id) => {
+                Kinship::Unknown
+            }
+            Err(error) if matches!(error.downcast_ref(), Some(Fault::WrongKey(_))) => {
+                bail!("{error}. If that key is lost, use another URL")
+            }
+            Err(error) => return Err(error),
+        };
+        known.insert(history.id, kinship);
+    };
+    let head = heads.get(&plan.id).copied();
+    carry_out(job, catalog, cluster, &plan, head).await
+}
+
+async fn carry_out<'a>(
+    job: &'a Job<'a>,
+    mut catalog: Catalog,
+    cluster: Cluster,
+    plan: &Plan,
+    head: Option<Cursor>,
+) -> Result<Option<Recording<'a>>> {
+    let (id, mut is_stale) = (plan.id, !plan.labels.is_empty());
+    if let Some(tended) = plan.tended {
+        is_stale |= timeout(TIDY_TIMEOUT, tidy(job, &catalog, tended, &Care::default()))
+            .await
+            .unwrap_or(true);
+    }
+    for label in &plan.labels {
+        job.bucket.put_label(id, label).await?;
+        if matches!(label, Label::Claim(_)) && !job.bucket.catalog().await?.is_sole_claim(id, label)
+        {
+            return Ok(None);
+        }
+    }
+    if is_stale {
+        catalog = job.bucket.catalog().await?;
+    }
+    let history = catalog.directory(id).with_context(|| {
+        format!(
+            "the listing of {} lacks the history {id}, which was just written",
+            job.bucket.url()
+        )
+    })?;
+    let stored = if let Some(head) = head {
+        job.place.note(&format!(
+            "Continuing the history {id} after revision {}",
+            head.revision
+        ));
+        head
+    } else {
+        // The comparisons may have taken longer than the cluster keeps its revisions.
+        let seen = job.cluster.revision().await?;
+        if seen.cluster_id != cluster.id || seen.revision < cluster.revision {
+            return Ok(None);
+        }
+        let parent = history
+            .parent()
+            .map_or(String::new(), |link| format!(". It {link}"));
+        job.place.note(&format!(
+            "Beginning the history {id} at revision {}{parent}",
+            seen.revision
+        ));
+        job.monitor.count_history();
+        Cursor {
+            revision: seen.revision,
+            digest: None,
+        }
+    };
+    Ok(Some(Recording::new(
+        job,
+        &catalog,
+        cluster,
+        history.clone(),
+        stored,
+    )))
+}
+
+/// Compares the newest revision if the cluster can still send it, and otherwise all keys.
+async fn kinship(
+    job: &Job<'_>,
+    history: &History,
+    head: Cursor,
+    mut is_broken: bool,
+) -> Result<Kinship> {
+    let mut follower = Follower::new(job.cluster.separate(), history.id.cluster_id, head);
+    while !is_broken && follower.last().digest.is_some() {
+        if follower.is_confirmed() {
+            return Ok(Kinship::Continues);
+        }
+        match follower.next().await {
+            Ok(_) => {}
+            Err(FollowError::Broken(cause)) => {
                 job.place.note(&format!(
-                    "Continuing the history {} after revision {}",
-                    own.id, head.revision
+                    "Warning: the history {} ends at revision {}: {cause}",
+                    history.id, head.revision
                 ));
-                return Ok(Recording::new(job, own.clone(), head));
+                is_broken = true;
+            }
+            Err(error) => {
+                job.outcome(Task::Start, Err::<(), _>(error.into()))?;
+                sleep(WATCH_RETRY_AFTER).await;
             }
         }
     }
-    let number = catalog
-        .histories
-        .last()
-        .map_or(0, |it| it.id.number)
-        .saturating_add(1);
-    let id = HistoryId {
-        number,
-        cluster_id: seen.cluster_id,
+    drop(follower);
+    match compare_keys(job, history, head.revision).await {
+        Ok(Kinship::Continues) if is_broken => Ok(Kinship::Skips),
+        Err(error)
+            if error.is::<Fault>() && !matches!(error.downcast_ref(), Some(Fault::NeedsKey(_))) =>
+        {
+            job.place.note(&format!("Warning: {error}"));
+            Ok(Kinship::Unknown)
+        }
+        result => result,
+    }
+}
+
+async fn compare_keys(job: &Job<'_>, history: &History, revision: i64) -> Result<Kinship> {
+    let (moment, place) = (Moment::Revision(revision), job.place.with_low_priority());
+    let Some(base) = history.base_for(moment) else {
+        return Ok(Kinship::Unknown);
     };
-    job.place.note(&format!(
-        "Beginning the history {id} at revision {}",
-        seen.revision
-    ));
-    job.monitor.count_history();
-    let first = Cursor {
-        revision: seen.revision,
-        digest: None,
-    };
-    Ok(Recording::new(
-        job,
-        History {
-            id,
-            objects: Vec::new(),
-        },
-        first,
-    ))
+    let fetched = fetch(job.bucket, &place, &history.without_points(), base, moment).await?;
+    let snapshot = job.cluster.separate().snapshot(&place, true).await?;
+    ensure!(
+        snapshot.cluster_id == history.id.cluster_id,
+        "the endpoints lead to several clusters"
+    );
+    place
+        .blocking(move |place| fetched.kinship(place, &snapshot.file))
+        .await
 }
 
 /// Returns the newest stored revision. Fails if the keys don't open the newest objects.
@@ -95,7 +214,7 @@ async fn head(job: &Job<'_>, history: &History) -> Result<Cursor> {
             .filter(|it| !matches!(it.kind, Kind::Base { .. })),
     );
     let is_at_head = |name: &Name| has_digest(name) && name.kind.revision() == Some(revision);
-    names.sort_by_key(|name| (is_at_head(name), name.time));
+    names.sort_by_key(|name| (is_at_head(name), !history.is_ahead(name.time), name.time));
     let mut refusal = None;
     for name in names.iter().rev().take(OBJECTS_TRIED) {
         match job.bucket.header(job.place, *name).await {
@@ -115,47 +234,10 @@ async fn head(job: &Job<'_>, history: &History) -> Result<Cursor> {
         }
     }
     match refusal {
-        Some(error) => bail!("{error}. If that key is lost, use another URL"),
+        Some(error) => Err(error),
         None => Ok(Cursor {
             revision,
             digest: None,
         }),
     }
-}
-
-/// Fails unless the cluster takes the place of those that have used the URL before.
-async fn check_predecessors(job: &Job<'_>, catalog: &Catalog, seen: Seen) -> Result<()> {
-    let url = job.bucket.url();
-    if let Some(other) = catalog
-        .histories
-        .iter()
-        .find(|it| !it.may_precede(seen.revision))
-    {
-        bail!(
-            "{url} has the history {} of another cluster, which the cluster {:x} can't continue: only a restore with a raised \
-             revision does. Give this cluster a URL of its own",
-            other.id,
-            seen.cluster_id
-        );
-    }
-    let last_seen = |catalog: &Catalog| {
-        let others = catalog
-            .histories
-            .iter()
-            .filter(|it| it.id.cluster_id != seen.cluster_id);
-        others.map(|it| (it.times().1, it.id)).max()
-    };
-    let Some((time, other)) = last_seen(catalog) else {
-        return Ok(());
-    };
-    let age = Duration::try_from(Timestamp::now().duration_since(time)).unwrap_or_default();
-    if let Some(rest) = (job.settings.interval + UPLOAD_TIME).checked_sub(age) {
-        sleep(rest).await;
-        if last_seen(&job.bucket.catalog().await?) > Some((time, other)) {
-            bail!(
-                "another cluster still writes the history {other} in {url}. A copy of a cluster needs a URL of its own"
-            );
-        }
-    }
-    Ok(())
 }

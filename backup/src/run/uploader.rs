@@ -3,22 +3,24 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
 use raftery_etcd_file::Lease;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::RETRY_AFTER;
 use super::monitor::Task;
 use super::queue::Batch;
 use super::recording::Recording;
+use super::{RETRY_AFTER, identity};
 use crate::client::Seen;
 use crate::format::Header;
-use crate::name::{AuthStamp, Kind, Name, time_of};
+use crate::name::{AuthStamp, Kind, Name, stamp_of, time_of};
 
 /// A round waits so long for the watch to deliver the revision that it has read.
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(1);
 const LAST_READ_TIMEOUT: Duration = Duration::from_secs(4);
+/// A cluster that was out of sight for so much more than an interval may have been set back meanwhile.
+const LAPSE_MIN: Duration = Duration::from_secs(30);
 const PENDING_READS_MAX: usize = 64;
 
 pub(super) struct Uploader<'a> {
@@ -30,6 +32,11 @@ pub(super) struct Uploader<'a> {
     users_names: Vec<Name>,
     /// Leases of earlier changes about which the cluster hasn't answered yet.
     unknown_leases: BTreeSet<i64>,
+    /// When the cluster last answered, and whether there was a lapse since the last listing.
+    seen_at: Instant,
+    had_lapse: bool,
+    /// The newest revision that this process has tried to store.
+    sent: i64,
 }
 
 impl<'a> Uploader<'a> {
@@ -40,6 +47,9 @@ impl<'a> Uploader<'a> {
             compact_revision: -1,
             users_names: Vec::new(),
             unknown_leases: BTreeSet::new(),
+            seen_at: Instant::now(),
+            had_lapse: false,
+            sent: recording.stored().revision,
         }
     }
 
@@ -58,6 +68,10 @@ impl<'a> Uploader<'a> {
                 false => job.outcome(Task::Read, self.observe().await)?.is_some(),
             };
             let stored = async {
+                if self.is_overtaken(was_seen).await? {
+                    recording.doubt("another process has continued the history");
+                    return Ok(());
+                }
                 self.store_changes(was_seen).await?;
                 self.store_point().await
             };
@@ -71,10 +85,30 @@ impl<'a> Uploader<'a> {
                         || recording.queue.borrow().has_closed_batch()
                         || (!had_base && has_base())
                 };
-                // Both results begin the next round.
-                let _ = timeout_at(next_round, recording.until(is_due)).await;
+                tokio::select! {
+                    _ = timeout_at(next_round, recording.until(is_due)) => {}
+                    () = job.monitor.flush_requested() => {}
+                }
             }
         }
+    }
+
+    /// After a lapse, the cluster may continue this process's revisions, but not the later ones that another
+    /// process has stored.
+    async fn is_overtaken(&mut self, was_seen: bool) -> Result<bool> {
+        let recording = self.recording;
+        if was_seen {
+            self.had_lapse |= self.seen_at.elapsed() > recording.job.settings.interval + LAPSE_MIN;
+            self.seen_at = Instant::now();
+        }
+        if self.had_lapse {
+            recording.refresh().await?;
+            self.had_lapse = recording
+                .history()
+                .data()
+                .any(|(revision, _)| revision > self.sent);
+        }
+        Ok(self.had_lapse)
     }
 
     /// Reads how far the cluster is, and stores its users if they have changed.
@@ -89,6 +123,15 @@ impl<'a> Uploader<'a> {
             seen.cluster_id,
             seen.revision
         );
+        if let Some(lineage) = recording.cluster.lineage
+            && identity::lineage(cluster)
+                .await?
+                .is_some_and(|it| it != lineage)
+        {
+            const CAUSE: &str = "the cluster was recovered or copied";
+            recording.doubt(CAUSE);
+            bail!(CAUSE);
+        }
         if let Some(stamp) = cluster
             .auth_stamp()
             .await?
@@ -144,7 +187,7 @@ impl<'a> Uploader<'a> {
             "the endpoints lead to several clusters"
         );
         let users = snapshot.file.users()?;
-        let kind = Kind::Users(AuthStamp::of(&users));
+        let kind = Kind::Users(stamp_of(&users));
         recording
             .put(
                 kind,
@@ -184,6 +227,7 @@ impl<'a> Uploader<'a> {
                 },
                 batch.frames.len(),
             );
+            self.sent = batch.last.revision;
             recording
                 .put(kind, time_of(batch.arrived_unix_ms), header, batch.frames)
                 .await?;

@@ -3,14 +3,18 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
 
-use super::moment::Moment;
+use crate::label::{Bond, Label, Link, Owner, Raise};
+use crate::moment::Moment;
 use crate::name::{HistoryId, Kind, Name};
 
 /// A restore raises the revision so far above all revisions of the backup, so that watchers list again.
 pub const BUMP: i64 = 1_000_000_000;
+
+/// Clocks that differ by less count as equal.
+const CLOCK_TOLERANCE: SignedDuration = SignedDuration::from_mins(1);
 
 /// An object as a listing shows it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -19,6 +23,8 @@ pub struct Object {
     pub name: Name,
     /// Its stored size.
     pub bytes: u64,
+    /// By the store's clock. A copy of the backup has other times.
+    pub stored_at: Timestamp,
 }
 
 /// The objects of one history.
@@ -28,6 +34,13 @@ pub struct History {
     pub id: HistoryId,
     /// In the order of their names.
     pub objects: Vec<Object>,
+    /// In their order.
+    pub labels: Vec<Label>,
+    /// The present, by the reader's clock. A later time in a name proves nothing.
+    pub now: Timestamp,
+    pub(crate) owner: Option<Owner>,
+    /// Those of the labels that are in effect, or the one that is inferred.
+    pub(crate) links: Vec<Link>,
 }
 
 /// Each revision and each time in these ranges can be restored. Both ends belong to them.
@@ -58,6 +71,99 @@ pub enum Flaw {
 }
 
 impl History {
+    /// Returns a history without objects and labels.
+    #[must_use]
+    pub fn new(id: HistoryId, now: Timestamp) -> Self {
+        Self {
+            id,
+            objects: Vec::new(),
+            labels: Vec::new(),
+            now,
+            owner: None,
+            links: Vec::new(),
+        }
+    }
+
+    /// Returns `None` if its writer has named no owner.
+    #[must_use]
+    pub fn owner(&self) -> Option<&Owner> {
+        self.owner.as_ref()
+    }
+
+    /// Returns its writer's lineage, if that is known.
+    #[must_use]
+    pub fn lineage(&self) -> Option<u64> {
+        self.writer()
+            .map(|(lineage, _)| lineage)
+            .filter(|it| *it != 0)
+    }
+
+    /// Returns the link to the history before it.
+    #[must_use]
+    pub fn parent(&self) -> Option<Link> {
+        self.links
+            .iter()
+            .copied()
+            .filter(|it| it.bond != Bond::Chosen)
+            .max()
+    }
+
+    /// Returns the values of [`Label::Writer`]; `None` for a history of format 1.
+    pub(crate) fn writer(&self) -> Option<(u64, u64)> {
+        self.labels.iter().find_map(|label| match *label {
+            Label::Writer { lineage, since } => Some((lineage, since)),
+            _ => None,
+        })
+    }
+
+    pub(crate) fn seed(&self) -> Option<Raise> {
+        self.labels.iter().find_map(|label| match *label {
+            Label::Seed(raise) => Some(raise),
+            _ => None,
+        })
+    }
+
+    /// Returns false if it has never had a base, so that none of its writes was ever restorable.
+    #[must_use]
+    pub fn has_begun(&self) -> bool {
+        (self.objects.iter())
+            .any(|it| !matches!(it.name.kind, Kind::Changes { .. } | Kind::Users(_)))
+    }
+
+    /// Returns true for a time that only a wrong clock explains.
+    #[must_use]
+    pub fn is_ahead(&self, time: Timestamp) -> bool {
+        time.duration_since(self.now) > CLOCK_TOLERANCE
+    }
+
+    /// Returns the newest revision that had arrived by a time, as far as the names show it.
+    #[must_use]
+    pub fn revision_by(&self, time: Timestamp) -> i64 {
+        let earlier = self.data().filter(|(_, it)| it.name.time <= time);
+        earlier.map(|(revision, _)| revision).max().unwrap_or(0)
+    }
+
+    /// Returns the lowest revision of its bases and changes; 0 if there is none.
+    #[must_use]
+    pub fn lowest_revision(&self) -> i64 {
+        self.data().map(|(revision, _)| revision).min().unwrap_or(0)
+    }
+
+    /// Returns a copy for long reads, during which the points may expire.
+    #[must_use]
+    pub fn without_points(&self) -> Self {
+        let mut copy = self.clone();
+        copy.objects
+            .retain(|it| !matches!(it.name.kind, Kind::Point { .. }));
+        copy
+    }
+
+    /// Returns the bases and the changes, each with its newest revision.
+    pub fn data(&self) -> impl Iterator<Item = (i64, Object)> {
+        self.bases()
+            .chain(self.changes().map(|(_, last, object)| (last, object)))
+    }
+
     /// Returns what can be restored, oldest first.
     #[must_use]
     pub fn spans(&self) -> Vec<Span> {
@@ -66,8 +172,10 @@ impl History {
             match spans.last_mut() {
                 Some(span) if chain.first_revision <= span.last_revision => {
                     span.last_revision = span.last_revision.max(chain.last_revision);
-                    (span.from, span.until) =
-                        (span.from.min(chain.from), span.until.max(chain.until));
+                    span.from = span.from.min(chain.from);
+                    span.until = std::cmp::max_by_key(span.until, chain.until, |it| {
+                        (!self.is_ahead(*it), *it)
+                    });
                 }
                 Some(_) | None => spans.push(chain),
             }
@@ -123,7 +231,8 @@ impl History {
     /// Returns the time of the last restore that had the cluster's hash.
     #[must_use]
     pub fn verified_at(&self) -> Option<Timestamp> {
-        self.verifications().map(|(.., name)| name.time).max()
+        let times = self.verifications().map(|(.., name)| name.time);
+        times.filter(|time| !self.is_ahead(*time)).max()
     }
 
     /// Returns the highest revision in any name; 0 if there is none.
@@ -149,7 +258,8 @@ impl History {
     }
 
     /// Returns each base, and how far it reaches with its changes. Oldest first.
-    pub(crate) fn chains(&self) -> Vec<(Object, Span)> {
+    #[must_use]
+    pub fn chains(&self) -> Vec<(Object, Span)> {
         let runs = self.runs();
         let points =
             BTreeMap::from_iter(self.points().map(|(revision, name)| (revision, name.time)));
@@ -167,7 +277,8 @@ impl History {
                 .range(..=end.0)
                 .next_back()
                 .map_or(end.1, |(_, time)| *time);
-            let (from, until) = (base.name.time, base.name.time.max(end.1).max(point));
+            let from = self.time_of_base(revision, base);
+            let until = from.max(end.1).max(point);
             (
                 base,
                 Span {
@@ -182,7 +293,7 @@ impl History {
         // A chain that has the revision of the next base also has all times before that base.
         for at in 1..chains.len() {
             let (next, chain) = (chains[at].1, &mut chains[at - 1].1);
-            if next.first_revision <= chain.last_revision {
+            if next.first_revision <= chain.last_revision && !self.is_ahead(next.from) {
                 chain.until = chain.until.max(next.from);
             }
         }
@@ -190,7 +301,8 @@ impl History {
     }
 
     /// Returns the newest base from which a moment can be reached.
-    pub(crate) fn base_for(&self, moment: Moment) -> Option<Object> {
+    #[must_use]
+    pub fn base_for(&self, moment: Moment) -> Option<Object> {
         let highest = self.highest_revision();
         let found = self.chains().into_iter().rfind(|(_, chain)| match moment {
             Moment::Latest => chain.last_revision == highest,
@@ -203,7 +315,8 @@ impl History {
     }
 
     /// Returns the fewest changes that lead from `revision` beyond a moment, or as far as any do.
-    pub(crate) fn changes_after(&self, mut revision: i64, moment: Moment) -> Vec<Object> {
+    #[must_use]
+    pub fn changes_after(&self, mut revision: i64, moment: Moment) -> Vec<Object> {
         let (mut all, mut chosen) = (self.changes().peekable(), Vec::new());
         loop {
             let fitting = std::iter::from_fn(|| all.next_if(|(first, ..)| *first <= revision + 1));
@@ -243,7 +356,8 @@ impl History {
         })
     }
 
-    pub(crate) fn insert(&mut self, object: Object) {
+    /// Adds an object, unless its name is known.
+    pub fn insert(&mut self, object: Object) {
         if let Err(at) = self
             .objects
             .binary_search_by_key(&object.name, |it| it.name)
@@ -252,13 +366,16 @@ impl History {
         }
     }
 
-    pub(crate) fn contains(&self, name: Name) -> bool {
+    /// Returns true if an object has this name.
+    #[must_use]
+    pub fn contains(&self, name: Name) -> bool {
         self.objects
             .binary_search_by_key(&name, |object| object.name)
             .is_ok()
     }
 
-    pub(crate) fn bases(&self) -> impl Iterator<Item = (i64, Object)> {
+    /// Returns the bases with their revisions, lowest first.
+    pub fn bases(&self) -> impl Iterator<Item = (i64, Object)> {
         self.objects
             .iter()
             .filter_map(|object| match object.name.kind {
@@ -267,7 +384,8 @@ impl History {
             })
     }
 
-    pub(crate) fn changes(&self) -> impl Iterator<Item = (i64, i64, Object)> {
+    /// Returns the changes with their first and last revisions.
+    pub fn changes(&self) -> impl Iterator<Item = (i64, i64, Object)> {
         self.objects
             .iter()
             .filter_map(|object| match object.name.kind {
@@ -276,16 +394,20 @@ impl History {
             })
     }
 
-    pub(crate) fn points(&self) -> impl Iterator<Item = (i64, Name)> {
+    /// Returns the points with their revisions, but none from the future.
+    pub fn points(&self) -> impl Iterator<Item = (i64, Name)> {
         self.objects
             .iter()
             .filter_map(|object| match object.name.kind {
-                Kind::Point { revision } => Some((revision, object.name)),
+                Kind::Point { revision } if !self.is_ahead(object.name.time) => {
+                    Some((revision, object.name))
+                }
                 _ => None,
             })
     }
 
-    pub(crate) fn users(&self) -> impl Iterator<Item = Name> {
+    /// Returns the stored states of users, oldest first.
+    pub fn users(&self) -> impl Iterator<Item = Name> {
         self.objects
             .iter()
             .map(|it| it.name)
@@ -305,15 +427,34 @@ impl History {
     /// Returns true if a restore from this base had the cluster's hash. An older one may have the same revision.
     pub(crate) fn is_verified(&self, base: Name) -> bool {
         let mut verifications = self.verifications();
-        verifications
-            .any(|(of, _, name)| base.kind == Kind::Base { revision: of } && name.time >= base.time)
+        verifications.any(|(of, _, name)| {
+            base.kind == Kind::Base { revision: of }
+                && name.time >= base.time
+                && self.is_ahead(name.time) == self.is_ahead(base.time)
+        })
+    }
+
+    /// Returns a time after all writes in a base. If the changes before it have a later time than its name, a clock
+    /// has gone back, and the store's time is the better one.
+    fn time_of_base(&self, revision: i64, base: Object) -> Timestamp {
+        let is_later = |(before, it): (i64, Object)| {
+            before < revision && it.name.time.duration_since(base.name.time) > CLOCK_TOLERANCE
+        };
+        let is_stored_later = base.stored_at.duration_since(base.name.time) > CLOCK_TOLERANCE;
+        if is_stored_later && self.data().any(is_later) {
+            base.stored_at
+        } else {
+            base.name.time
+        }
     }
 
     /// Returns the ranges that the changes cover without a gap.
     fn runs(&self) -> Vec<Span> {
         let mut runs: Vec<Span> = Vec::new();
         for (first_revision, last_revision, object) in self.changes() {
-            let time = object.name.time;
+            let time = Some(object.name.time)
+                .filter(|it| !self.is_ahead(*it))
+                .unwrap_or(Timestamp::MIN);
             match runs.last_mut() {
                 Some(run) if first_revision <= run.last_revision + 1 => {
                     if last_revision > run.last_revision {
@@ -361,6 +502,11 @@ impl fmt::Display for History {
             )
         });
         let lines = spans.chain(self.flaws().into_iter().map(|flaw| flaw.to_string()));
-        f.write_str(&Vec::from_iter(lines.map(|line| format!("  {}: {line}", self.id))).join("\n"))
+        let owner = self
+            .owner()
+            .map_or(String::new(), |owner| format!(" of {owner}"));
+        f.write_str(
+            &Vec::from_iter(lines.map(|line| format!("  {}{owner}: {line}", self.id))).join("\n"),
+        )
     }
 }

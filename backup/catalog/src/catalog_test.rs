@@ -1,13 +1,14 @@
 //! Tests the decisions that follow from names: by examples, and against a search of all revisions.
 
+mod labelled;
 mod random;
 
 use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::{BUMP, Catalog, Flaw, History, Moment, Object, Span, expired};
 use crate::name::{AuthStamp, HistoryId, Kind, Name};
+use crate::{BUMP, Care, Catalog, Flaw, History, Moment, Object, Retention, Span};
 
 const CLUSTER: u64 = 0xa;
 const FIRST: HistoryId = id(1, CLUSTER);
@@ -49,6 +50,7 @@ fn objects(history: HistoryId, list: &str) -> Vec<Object> {
                 is_encrypted: false,
             },
             bytes: 1,
+            stored_at: time,
         }
     };
     list.split_terminator(',').map(object).collect()
@@ -56,7 +58,11 @@ fn objects(history: HistoryId, list: &str) -> Vec<Object> {
 
 fn catalog(histories: &[(HistoryId, &str)]) -> Catalog {
     let all = histories.iter().flat_map(|(id, list)| objects(*id, list));
-    Catalog::new(all.collect(), Vec::new())
+    listed(all.collect())
+}
+
+fn listed(objects: Vec<Object>) -> Catalog {
+    Catalog::new(objects, Vec::new(), Vec::new(), at(10_000))
 }
 
 fn history(list: &str) -> History {
@@ -81,12 +87,16 @@ fn names(history: HistoryId, list: &str) -> Vec<Name> {
 
 /// Returns what has expired at second 10,000 with a retention that reaches back to `cutoff`.
 fn expired_before(catalog: &Catalog, cutoff: u64) -> Vec<Name> {
-    expired(
-        &catalog.histories,
-        CLUSTER,
-        at(10_000),
-        Duration::from_secs(10_000 - cutoff),
-    )
+    let retention = Retention {
+        period: Duration::from_secs(10_000 - cutoff),
+        base_interval: Duration::ZERO,
+        unchanged_for: Duration::from_secs(10_000),
+    };
+    let tended = catalog
+        .histories
+        .iter()
+        .rfind(|it| it.id.cluster_id == CLUSTER);
+    catalog.expired(tended.unwrap().id, &Care::default(), retention)
 }
 
 fn refusal(catalog: &Catalog, moment: Moment) -> String {
@@ -222,7 +232,10 @@ fn a_moment_selects_the_history_that_has_it() {
 /// A restore then fails and names the flaw, instead of going back to older data.
 #[test]
 fn the_newest_history_is_chosen_even_if_it_is_broken() {
-    for broken in ["changes 31 40 @60", "base 30 @50, point 40 @60"] {
+    for broken in [
+        "changes 31 40 @60, point 40 @61",
+        "base 30 @50, point 40 @60",
+    ] {
         let catalog = catalog(&[(FIRST, "base 5 @10, point 5 @20"), (id(2, CLUSTER), broken)]);
         assert_eq!(
             catalog.choose(None, Moment::Latest).unwrap().id.number,
@@ -254,7 +267,36 @@ fn a_revision_that_was_used_twice_needs_a_history() {
         (id(2, CLUSTER), "base 7 @50"),
     ]);
     assert!(refusal(&catalog, Moment::Revision(7)).contains("several histories"));
+    assert!(refusal(&catalog, Moment::Latest).contains("gone back"));
+}
+
+#[test]
+fn a_history_that_never_had_a_base_hides_no_other() {
+    let catalog = catalog(&[(FIRST, "base 5 @10"), (id(2, CLUSTER), "changes 31 40 @60")]);
+    assert_eq!(catalog.choose(None, Moment::Latest).unwrap().id, FIRST);
+}
+
+#[test]
+fn times_in_the_future_count_for_nothing() {
+    let wrong = "base 5 @10, verified 5 5 @11, point 5 @20, base 5 @90000, verified 5 5 @90001, point 5 @90002";
+    let history = history(wrong);
+    assert_eq!(
+        (history.recovery_point(), history.verified_at()),
+        (Some(at(20)), Some(at(11)))
+    );
+    assert_eq!(history.spans(), [span([5, 5], [10, 20])]);
+    let catalog = catalog(&[(FIRST, wrong), (id(2, CLUSTER), "base 9 @50")]);
     assert_eq!(catalog.choose(None, Moment::Latest).unwrap().id.number, 2);
+}
+
+#[test]
+fn a_base_from_a_slow_clock_restores_no_earlier_time() {
+    let mut history = history("base 5 @1000, base 9 @10, changes 6 9 @2000");
+    history.objects[1].stored_at = at(2_010);
+    assert_eq!(
+        history.base_for(Moment::Time(at(1_500))),
+        Some(history.objects[0])
+    );
 }
 
 #[test]
@@ -272,11 +314,11 @@ fn retention_keeps_the_last_verified_base_before_its_start() {
 
 #[test]
 fn a_later_restore_of_the_same_backup_is_above_the_writes_after_an_earlier_one() {
-    let catalog = catalog(&[(FIRST, "base 5 @10, point 5 @20")]);
+    let catalog = catalog(&[(FIRST, "base 5 @20, point 5 @90")]);
     let raised = |second| catalog.raised_revision(at(second));
     assert_eq!((raised(0), raised(20)), (5 + BUMP, 5 + BUMP));
-    assert_eq!(raised(90) - raised(60), 30 * 100_000);
-    assert!(catalog.raised_revision(Timestamp::MAX) < 1 << 50);
+    assert_eq!(raised(90) - raised(60), 30 * 1_000_000);
+    assert!(catalog.raised_revision(Timestamp::MAX) < 1 << 53);
 }
 
 #[test]

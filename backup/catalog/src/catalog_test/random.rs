@@ -1,13 +1,12 @@
 //! Random backups of two writers, compared with a search that tries each revision and each second.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use fastrand::Rng;
 
-use super::{CLUSTER, FIRST, at, history, id, objects};
-use crate::catalog::{Catalog, Flaw, History, Moment, expired};
+use super::{FIRST, at, expired_before, history, id, listed, objects};
 use crate::name::Kind;
+use crate::{Catalog, Flaw, History, Moment};
 
 const SEEDS: u64 = 300;
 /// Revision `n` is written at second `10 n`.
@@ -83,7 +82,7 @@ fn spans_flaws_and_choices_agree_with_a_search() {
         let lost_percent = rng.u8(..40);
         history.objects.retain(|_| rng.u8(..100) >= lost_percent);
         let (spans, flaws) = (history.spans(), history.flaws());
-        let catalog = Catalog::new(history.objects.clone(), Vec::new());
+        let catalog = listed(history.objects.clone());
         let oldest = history.bases().next().map_or(i64::MAX, |(base, _)| base);
         for revision in 0..=REVISIONS + 1 {
             let (moment, case) = (
@@ -134,11 +133,9 @@ fn retention_can_stop_after_any_deletion_without_harm() {
         let mut rng = Rng::with_seed(seed);
         let mut all = objects(FIRST, &written(&mut rng));
         all.extend(objects(id(2, 0xb), &written(&mut rng)));
-        let mut catalog = Catalog::new(all, Vec::new());
+        let mut catalog = listed(all);
         let cutoff = rng.i64(10..SECONDS);
-        let retention = Duration::from_secs((SECONDS - cutoff).unsigned_abs());
-        let expire =
-            |catalog: &Catalog| expired(&catalog.histories, CLUSTER, at(SECONDS), retention);
+        let expire = |catalog: &Catalog| expired_before(catalog, cutoff.unsigned_abs());
         let before = catalog.histories[0].clone();
         let users_then = |it: &History| it.users().filter(|name| name.time <= at(cutoff)).last();
         let verified =

@@ -1,0 +1,142 @@
+//! Examples with labels. `tests/backup-walks` has the random ones.
+
+use std::collections::BTreeMap;
+
+use super::{FIRST, at, catalog, objects};
+use crate::name::HistoryId;
+use crate::{Catalog, Cluster, Kinship, Moment, Owner, Preference, Raise, Start};
+
+fn owner(name: &str) -> Option<Owner> {
+    name.parse().ok()
+}
+
+fn cluster(id: u64, name: &str, revision: i64) -> Cluster {
+    Cluster {
+        id,
+        lineage: Some(id),
+        revision,
+        raise: None,
+        owner: owner(name),
+    }
+}
+
+fn restored(id: u64, name: &str, catalog: &Catalog) -> Cluster {
+    let history = catalog
+        .choose_for(owner(name).as_ref(), None, Moment::Latest)
+        .unwrap();
+    let to = catalog.marked_revision(history.id, history.highest_revision(), false);
+    Cluster {
+        raise: Some(Raise { from: None, to }),
+        ..cluster(id, name, to)
+    }
+}
+
+/// Adds the labels and a base of a cluster that has this kinship with all histories.
+fn backed_up(catalog: &Catalog, cluster: &Cluster, kinship: Kinship) -> Catalog {
+    let known = BTreeMap::from_iter(catalog.histories.iter().map(|it| (it.id, kinship)));
+    let Start::Write(plan) = catalog.start(cluster, &known) else {
+        panic!("it is refused");
+    };
+    let mut all = objects(plan.id, &format!("base {} @9000", cluster.revision));
+    let mut labels = Vec::from_iter(plan.labels.into_iter().map(|it| (plan.id, it)));
+    for history in &catalog.histories {
+        all.extend(&history.objects);
+        labels.extend(history.labels.iter().map(|it| (history.id, it.clone())));
+    }
+    Catalog::new(all, labels, Vec::new(), at(10_000))
+}
+
+fn first_backup(cluster: &Cluster) -> Catalog {
+    backed_up(&catalog(&[]), cluster, Kinship::Differs)
+}
+
+fn chosen(catalog: &Catalog, name: &str, moment: Moment) -> Option<HistoryId> {
+    Some(
+        catalog
+            .choose_for(owner(name).as_ref(), None, moment)
+            .ok()?
+            .id,
+    )
+}
+
+/// Restored clusters carry their marks for life.
+#[test]
+fn the_marks_of_restores_never_change() {
+    let catalog = catalog(&[(FIRST, "base 5 @10000")]);
+    let marked = [false, true].map(|is_named| catalog.marked_revision(FIRST, 5, is_named));
+    assert_eq!(marked, [1_001_202_456, 1_001_185_120]);
+}
+
+#[test]
+fn whoever_restores_an_ownerless_history_does_not_get_it() {
+    let old = catalog(&[(FIRST, "base 5 @10")]);
+    let shared = backed_up(&old, &restored(0xb, "staging", &old), Kinship::Differs);
+    assert_eq!(
+        chosen(&shared, "staging", Moment::Latest).unwrap().number,
+        2
+    );
+    assert_eq!(chosen(&shared, "production", Moment::Latest), None);
+    let adopted = backed_up(&shared, &cluster(0xa, "production", 5), Kinship::Continues);
+    assert_eq!(chosen(&adopted, "production", Moment::Latest), Some(FIRST));
+    assert!(adopted.conflict().is_none());
+}
+
+#[test]
+fn another_owners_past_ends_at_the_restored_revision() {
+    let original = first_backup(&cluster(0xa, "production", 5));
+    let shared = backed_up(
+        &original,
+        &restored(0xb, "staging", &original),
+        Kinship::Differs,
+    );
+    let grown = backed_up(&shared, &cluster(0xa, "production", 9), Kinship::Continues);
+    assert_eq!(chosen(&grown, "staging", Moment::Revision(5)), Some(FIRST));
+    assert_eq!(chosen(&grown, "staging", Moment::Revision(9)), None);
+}
+
+#[test]
+fn without_proof_only_raftery_continues_and_nothing_expires() {
+    for (lineage, expected) in [(Some(1), Some(2)), (None, None)] {
+        let at = |revision| Cluster {
+            lineage,
+            ..cluster(0xa, "kv", revision)
+        };
+        let catalog = backed_up(&first_backup(&at(5)), &at(9), Kinship::Unknown);
+        assert_eq!(
+            chosen(&catalog, "kv", Moment::Latest).map(|id| id.number),
+            expected
+        );
+        assert!(catalog.before_gaps(&catalog.histories[1]).is_empty());
+    }
+}
+
+#[test]
+fn an_own_backup_beats_only_a_source_that_it_descends_from() {
+    let (none, seed) = (catalog(&[]), first_backup(&cluster(0xa, "seed", 5)));
+    let unrelated = first_backup(&cluster(0xd, "kv", 7));
+    let clone = first_backup(&restored(0xb, "kv", &seed));
+    let after_disaster = backed_up(&clone, &restored(0xc, "kv", &clone), Kinship::Differs);
+    let grown_seed = backed_up(&seed, &cluster(0xa, "seed", 9), Kinship::Continues);
+    let format_1 = catalog(&[(FIRST, "base 1000000009 @10")]);
+    for (case, (own, source, expected)) in [
+        (&none, &seed, Preference::Source),
+        (&unrelated, &seed, Preference::Source),
+        (&seed, &clone, Preference::Source),
+        (&clone, &seed, Preference::Own),
+        (&after_disaster, &seed, Preference::Own),
+        (&clone, &none, Preference::Own),
+        (&format_1, &seed, Preference::Own),
+        (&clone, &unrelated, Preference::Unclear),
+        // Through a file, the restored revision is lost.
+        (&clone, &grown_seed, Preference::Unclear),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        assert_eq!(
+            own.prefer_to(source, owner("kv").as_ref()),
+            expected,
+            "case {case}"
+        );
+    }
+}

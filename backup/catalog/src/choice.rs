@@ -1,0 +1,153 @@
+//! Chooses what a restore reads. In doubt, a person chooses.
+
+use anyhow::{Context, Result, bail, ensure};
+
+use crate::catalog::Catalog;
+use crate::history::{BUMP, History};
+use crate::label::{Bond, Owner};
+use crate::moment::Moment;
+use crate::name::HistoryId;
+
+/// The choice between a cluster's own backup and another one that its manifest names as its source.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Preference {
+    /// The own backup descends from the source, or the source is gone.
+    Own,
+    /// There is no own backup, or it doesn't descend from the source.
+    Source,
+    /// A person must name a history, or remove the source from the manifest.
+    Unclear,
+}
+
+impl Catalog {
+    /// Like [`Catalog::choose_for`], for somebody who names no owner.
+    pub fn choose(&self, named: Option<HistoryId>, moment: Moment) -> Result<&History> {
+        self.choose_for(None, named, moment)
+    }
+
+    /// Returns the history from which a moment is restored: the owner's, or else that of the only owner.
+    pub fn choose_for(
+        &self,
+        owner: Option<&Owner>,
+        named: Option<HistoryId>,
+        moment: Moment,
+    ) -> Result<&History> {
+        if self.histories.is_empty() {
+            match (self.vacant.first(), self.others.first()) {
+                (Some(it), _) => bail!(
+                    "the history {} has labels, but no data. If none is expected, remove them with `raftery backup delete --all`",
+                    it.id
+                ),
+                (None, Some(other)) => {
+                    bail!("it has no backup, but other objects such as {other:?}; check the URL")
+                }
+                (None, None) => bail!("it has no backup; check the URL"),
+            }
+        }
+        let mut found = match named {
+            Some(id) => vec![
+                self.history(id)
+                    .with_context(|| format!("it has no such history. It has:\n{self}"))?,
+            ],
+            None => self.candidates(owner),
+        };
+        let is_own = |it: &&History| owner.is_some() && it.owner() == owner;
+        ensure!(
+            found.iter().any(is_own) || found.is_sorted_by(|a, b| a.owner() == b.owner()),
+            "it has the data of several owners. Choose a history with --history:\n{}",
+            listed(&found)
+        );
+        if moment != Moment::Latest {
+            found = match named {
+                Some(_) => found
+                    .into_iter()
+                    .filter(|it| it.base_for(moment).is_some())
+                    .collect(),
+                None => self.holders(owner, moment),
+            };
+        }
+        match found[..] {
+            [only] => Ok(only),
+            [] => bail!("{moment} can't be restored. These can:\n{self}"),
+            _ if moment != Moment::Latest => {
+                bail!(
+                    "several histories have {moment}. Choose one with --history:\n{}",
+                    listed(&found)
+                )
+            }
+            _ => bail!(
+                "these histories don't continue each other: a cluster has gone back or lost its data, or they are of \
+                 different clusters. Choose one with --history:\n{}",
+                listed(&found)
+            ),
+        }
+    }
+
+    /// Compares this backup, which a cluster writes, with the one that its manifest tells it to restore.
+    #[must_use]
+    pub fn prefer_to(&self, source: &Self, owner: Option<&Owner>) -> Preference {
+        let (mut own, theirs) = (self.candidates(owner), source.candidates(owner));
+        let descends = |histories: &[&History], from: &Self| {
+            histories
+                .iter()
+                .filter_map(|it| it.seed())
+                .any(|seed| from.source_of(seed).is_some())
+        };
+        let is_foreign = !own.iter().any(|it| it.may_belong_to(owner));
+        // Without labels, only the distance shows a restore.
+        let is_above = |it: &&History| {
+            it.seed().is_none() && theirs.iter().all(|of| of.may_precede(it.lowest_revision()))
+        };
+        if own.is_empty() || descends(&theirs, self) {
+            return Preference::Source;
+        }
+        if theirs.is_empty() || descends(&own, source) || own.iter().all(is_above) {
+            return if is_foreign {
+                Preference::Unclear
+            } else {
+                Preference::Own
+            };
+        }
+        own.retain(|it| it.highest_revision() >= BUMP);
+        if own.is_empty() {
+            Preference::Source
+        } else {
+            Preference::Unclear
+        }
+    }
+
+    /// Returns the histories that have different data for an earlier moment.
+    fn holders(&self, owner: Option<&Owner>, moment: Moment) -> Vec<&History> {
+        let has_it = |it: &&History| it.base_for(moment).is_some();
+        let family = self.family(owner);
+        let mut found = Vec::from_iter(family.iter().copied().filter(has_it));
+        if found.is_empty() {
+            // Up to the restored revision, another owner's past is also this one's.
+            let past = self.reach(family, |_, link, it| {
+                let is_before = match moment {
+                    Moment::Time(time) => {
+                        it.highest_revision() <= link.revision
+                            || it.revision_by(time) < link.revision
+                    }
+                    Moment::Revision(revision) => revision <= link.revision,
+                    Moment::Latest => false,
+                };
+                is_before && !matches!(link.bond, Bond::Fork | Bond::Chosen)
+            });
+            found.extend(
+                self.begun()
+                    .filter(|it| past.contains(&it.id))
+                    .filter(has_it),
+            );
+        }
+        if let Some(newest) = found.last() {
+            let same = self.before_gaps(newest);
+            found.retain(|it| !same.contains(&it.id));
+        }
+        found
+    }
+}
+
+fn listed(histories: &[&History]) -> String {
+    Vec::from_iter(histories.iter().map(ToString::to_string)).join("\n")
+}

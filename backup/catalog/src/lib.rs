@@ -1,0 +1,34 @@
+//! The decisions of a backup, as pure functions of a listing. `tests/backup-walks` takes them through months of faults.
+//!
+//! | Question | Module |
+//! |---|---|
+//! | What do the names say? | [`name`], `label`, `history`, `catalog` |
+//! | Which histories have writes that no successor has? | `family` |
+//! | Which history does a cluster write? | `succession` |
+//! | Which history does a restore read, and at which revision does its cluster begin? | `choice`, `raise` |
+//! | Which base must be stored, read or verified next? | `care` |
+//! | What may be deleted? | `retention` |
+
+mod care;
+mod catalog;
+mod choice;
+mod family;
+mod history;
+mod label;
+mod moment;
+pub mod name;
+mod raise;
+mod retention;
+mod succession;
+
+#[cfg(test)]
+mod catalog_test;
+
+pub use self::care::{Care, Work};
+pub use self::catalog::Catalog;
+pub use self::choice::Preference;
+pub use self::history::{BUMP, Flaw, History, Object, Span};
+pub use self::label::{Bond, Label, Link, Owner, Raise};
+pub use self::moment::Moment;
+pub use self::retention::Retention;
+pub use self::succession::{Cluster, Kinship, Plan, Start};

@@ -1,0 +1,60 @@
+//! Asks a cluster who it is, and where its data has come from.
+
+use anyhow::Result;
+use raftery_proto::imports::MoveRequest;
+use raftery_proto::imports::import_client::ImportClient;
+use raftery_proto::insight::MemberRequest;
+use raftery_proto::insight::insight_client::InsightClient;
+use tonic::{Code, Response, Status};
+
+use crate::catalog::{Cluster, Owner, Raise};
+use crate::client::Session;
+
+pub(super) async fn describe(cluster: &Session, owner: Option<&Owner>) -> Result<Cluster> {
+    let seen = cluster.revision().await?;
+    let look = async |channel| {
+        if_implemented(
+            ImportClient::new(channel)
+                .r#move(MoveRequest::default())
+                .await,
+        )
+    };
+    let raise = match cluster
+        .read("read the cluster's origin", look)
+        .await?
+        .and_then(|it| it.import)
+    {
+        Some(source) => Raise {
+            from: (source.bump > 0).then_some(source.revision),
+            to: source.revision.saturating_add_unsigned(source.bump),
+        },
+        None => Raise {
+            from: None,
+            to: cluster.compact_revision(-1).await?,
+        },
+    };
+    Ok(Cluster {
+        id: seen.cluster_id,
+        lineage: lineage(cluster).await?,
+        revision: seen.revision,
+        raise: Some(raise),
+        owner: owner.cloned(),
+    })
+}
+
+/// Returns `None` for etcd, and for members before 0.8.0.
+pub(super) async fn lineage(cluster: &Session) -> Result<Option<u64>> {
+    let ask =
+        async |channel| if_implemented(InsightClient::new(channel).member(MemberRequest {}).await);
+    Ok(cluster
+        .read("read the cluster's lineage", ask)
+        .await?
+        .map(|it| it.lineage))
+}
+
+fn if_implemented<T>(answer: Result<Response<T>, Status>) -> Result<Option<T>, Status> {
+    match answer {
+        Err(status) if status.code() == Code::Unimplemented => Ok(None),
+        answer => Ok(Some(answer?.into_inner())),
+    }
+}

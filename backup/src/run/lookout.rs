@@ -1,0 +1,53 @@
+//! Lists the bucket when the retention is due, and when somebody else may have changed it.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use anyhow::Result;
+use tokio::time::{Instant, sleep};
+
+use super::monitor::Task;
+use super::recording::Recording;
+use super::tidy::tidy;
+
+/// Stores charge for listings, so other histories are looked for only in every sixth interval.
+const INTERVALS_PER_LOOK: u32 = 6;
+const LOOK_PERIOD_MAX: Duration = Duration::from_secs(60);
+/// The whole bucket is listed and the retention is applied at least so often.
+const TIDY_PERIOD_MAX: Duration = Duration::from_secs(3_600);
+
+pub(super) async fn run(recording: &Recording<'_>) -> Infallible {
+    let job = recording.job;
+    let tidy_period = (job.settings.retention / 4).min(TIDY_PERIOD_MAX);
+    let period = (job.settings.interval * INTERVALS_PER_LOOK)
+        .min(LOOK_PERIOD_MAX)
+        .min(tidy_period);
+    let (mut directories, mut listed_at) = (BTreeSet::new(), Instant::now());
+    loop {
+        sleep(period).await;
+        let look = async {
+            let present = job.bucket.directories().await?;
+            if present != directories
+                || listed_at.elapsed() >= tidy_period
+                || job.monitor.awaits_listing()
+            {
+                list_and_tidy(recording).await?;
+                (directories, listed_at) = (present, Instant::now());
+            }
+            anyhow::Ok(())
+        };
+        job.monitor
+            .set_error(job.place, Task::List, look.await.as_ref().err());
+    }
+}
+
+async fn list_and_tidy(recording: &Recording<'_>) -> Result<()> {
+    let _turn = recording.old_objects.lock().await;
+    let catalog = recording.refresh().await?;
+    let care = recording.care().clone();
+    if tidy(recording.job, &catalog, recording.id, &care).await {
+        recording.refresh().await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,182 @@
+//! One walk: faults for some months, and then none.
+
+use raftery_catalog::BUMP;
+use raftery_catalog::name::{HistoryId, Kind};
+
+use crate::events::{Scene, Site};
+use crate::process::{Process, Status, Turn};
+use crate::rules::{check_plain_restore, require};
+use crate::world::{Counts, DAY, EMPTY, HOUR, Server, StoreFault, World};
+
+const STEPS: usize = 100;
+/// No round needs as many requests.
+const UNLIMITED: usize = 1_000;
+/// Those of the retention, the one before it, and a spare one.
+const DAILY_BASES_MAX: usize = 10;
+
+/// Runs the walk of a seed, and returns what has happened.
+///
+/// # Panics
+/// If a rule is broken.
+#[must_use]
+pub fn walk(seed: u64, is_traced: bool) -> Counts {
+    let mut world = World::new(seed, is_traced);
+    let (is_calm, is_etcd) = (world.rng.u8(..3) == 0, world.rng.u8(..3) == 0);
+    let owner = "shop/kv".parse().ok().filter(|_| world.rng.u8(..4) > 0);
+    let lineage = (!is_etcd).then_some(1);
+    let server = Server {
+        id: 1,
+        lineage,
+        owner,
+        state: EMPTY,
+        first: EMPTY,
+        compacted: 0,
+        import: None,
+    };
+    let mut scene = Scene {
+        world,
+        sites: vec![Site::new(server)],
+        keys: 0..=0,
+    };
+    if scene.world.rng.u8(..4) == 0 {
+        upgrade(&mut scene);
+    }
+    for _ in 0..STEPS {
+        step(&mut scene, is_calm);
+    }
+    // A compaction before its first backup hides from which history an etcd was restored.
+    let may_ask = !is_calm || (is_etcd && scene.world.counts.contains_key("restored"));
+    settle(&mut scene, may_ask);
+    scene.world.counts
+}
+
+/// Writes histories of format 1, which the cluster must continue.
+fn upgrade(scene: &mut Scene) {
+    let count = scene.world.rng.u32(1..=3);
+    for number in 1..=count {
+        scene.write(0);
+        let (world, server) = (&mut scene.world, &mut scene.sites[0].server);
+        if world.rng.bool() {
+            server.state = world.write(server.state, world.revision(server.state) + BUMP);
+            (server.id, server.first) = (server.id + 1, server.state);
+        }
+        world.time += HOUR;
+        let (revision, now) = (world.revision(server.state), world.now());
+        server.compacted = revision;
+        let id = HistoryId {
+            number,
+            cluster_id: server.id,
+        };
+        let mut turn = Turn {
+            world,
+            server,
+            keys: 0..=0,
+            requests: UNLIMITED,
+        };
+        for kind in [
+            Kind::Base { revision },
+            Kind::Verified {
+                base: revision,
+                revision,
+            },
+        ] {
+            turn.put(id, kind, now);
+        }
+    }
+    let is_current = scene.round(0, 0, UNLIMITED) == Status::Current;
+    let catalog = scene.world.catalog();
+    require(
+        is_current && catalog.histories.len() == count as usize,
+        "format 1 is continued",
+        catalog,
+    );
+    scene.world.note("upgraded", count);
+}
+
+fn step(scene: &mut Scene, is_calm: bool) {
+    let mut rng = scene.world.rng.fork();
+    scene.world.time += rng.i64(120..DAY);
+    let at = rng.usize(..scene.sites.len());
+    for _ in 0..rng.u8(..3) {
+        scene.write(at);
+    }
+    match rng.u8(..20) {
+        0..4 => scene.mishap(at),
+        4..7 if !is_calm => scene.upheaval(at),
+        7..11 => {
+            (scene.world.fault, scene.world.skew) = (StoreFault::None, 0);
+            scene.world.note("faults ended", ());
+        }
+        11 => {
+            let catalog = scene.world.catalog();
+            for owner in [
+                scene.sites[at].server.owner.as_ref(),
+                None,
+                "drill".parse().ok().as_ref(),
+            ] {
+                check_plain_restore(&scene.world, &catalog, owner);
+            }
+        }
+        _ => {}
+    }
+    for at in 0..scene.sites.len() {
+        for process in 0..scene.sites[at].processes.len() {
+            match rng.u8(..8) {
+                0..3 => {}
+                3 => drop(scene.round(at, process, rng.usize(..4))),
+                4 => {
+                    scene.round(at, process, rng.usize(..9));
+                    scene.sites[at].processes[process] = Process::default();
+                    scene.world.note("killed", (at, process));
+                }
+                _ => drop(scene.round(at, process, UNLIMITED)),
+            }
+        }
+    }
+}
+
+/// Without faults, the backup is current, or becomes so when a person does what it asks for.
+fn settle(scene: &mut Scene, may_ask: bool) {
+    (scene.world.fault, scene.world.skew) = (StoreFault::None, 0);
+    scene.sites.truncate(1);
+    scene.sites[0].processes.truncate(1);
+    let days = |scene: &mut Scene, count| {
+        (0..count).fold(Status::Busy, |_, _| {
+            scene.world.time += DAY;
+            scene.write(0);
+            scene.round(0, 0, UNLIMITED)
+        })
+    };
+    match days(scene, 3) {
+        Status::Forked(id) if may_ask => scene.choose(id),
+        Status::Refused if may_ask => return,
+        Status::Busy | Status::Current | Status::Forked(_) | Status::Refused => {}
+    }
+    let status = days(scene, DAILY_BASES_MAX);
+    let catalog = scene.world.catalog();
+    require(
+        status == Status::Current,
+        "the backup becomes current again",
+        format_args!("{status:?}\n{catalog}"),
+    );
+    let id = scene.sites[0].processes[0].history();
+    let bases = |scene: &Scene| {
+        scene
+            .world
+            .catalog()
+            .history(id?)
+            .map(|it| it.bases().count())
+    };
+    require(
+        matches!(bases(scene), Some(1..=DAILY_BASES_MAX)),
+        "old bases expire",
+        &catalog,
+    );
+    scene.world.fault = StoreFault::Full(0);
+    days(scene, DAILY_BASES_MAX);
+    require(
+        bases(scene) == Some(1),
+        "a full store frees itself",
+        catalog,
+    );
+}
