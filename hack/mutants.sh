@@ -1,5 +1,5 @@
 #!/bin/bash
-# Checks that the simulator and the planner's walks detect deliberate defects. Prints which check
+# Checks that the simulator and the walks detect deliberate defects. Prints which check
 # detected each defect, and after how many seeds. DEFECT=name,name tests only these.
 #
 # The defects are patches in tests/defects. Each run applies them to a new copy of the checkout and
@@ -12,7 +12,7 @@ set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 cd "$ROOT"
 copy=$CHECKOUT_CACHE/defects/tree
-crates=(node/raft node/state node/store node/wal operator/plan)
+crates=(backup/catalog node/raft node/state node/store node/wal operator/plan)
 
 # The copy is a Git repository whose index has the files without defects.
 copy_git() { GIT_CONFIG_GLOBAL=/dev/null git -C "$copy" "$@"; }
@@ -48,4 +48,4 @@ cd "$copy"
 # Not in the shared target directory, where other builds would use these artifacts.
 export CARGO_TARGET_DIR=$CHECKOUT_CACHE/defects/target
 # Without --locked, because the patches add dependencies on raftery-defects.
-cargo test --release -p raftery-sim -p raftery-walks --test mutants -- --nocapture
+cargo test --release -p raftery-sim -p raftery-walks -p raftery-backup-walks --test mutants -- --nocapture

@@ -91,6 +91,11 @@ walks() {
   grep '^figure: ' "$STEP_LOG" || die "walks: the test didn't run"
 }
 
+backup-walks() {
+  RAFTERY_WALKS=100000 step "100,000 walks through a backup's life" "${cargo_tests[@]}" --test backup_walks -- --show-output
+  grep '^figure: ' "$STEP_LOG" || die "backup-walks: the test didn't run"
+}
+
 # Simulates how blank nodes agree on founders, with twenty times as many seeds.
 founders() {
   RAFTERY_SOAK=1 step "simulated first starts" "${cargo_tests[@]}" --bin raftery-node -- simulation_test
@@ -223,7 +228,7 @@ optimized() {
 
 cargo-install() { step "cargo install --git" tests/release/cargo-install.sh; }
 
-others="simulator fuzz fuzz-files fuzz-json walks founders fleet kubernetes kubernetes-etcd store store-kills cargo-install"
+others="simulator fuzz fuzz-files fuzz-json walks backup-walks founders fleet kubernetes kubernetes-etcd store store-kills cargo-install"
 others+=" mongodb-volume ipv6 dual-stack dns-cache operator-upgrade takeover disaster store-move alerts optimized"
 names="$(awk 'NF { print $1 }' <<< "$cases") $others"
 chosen=${CASE:-$names}
@@ -243,7 +248,7 @@ step "building node and tools" hack/build.sh
 step "building the tests" "${processes[@]}" --no-run
 for name in $chosen; do
   case $name in
-    simulator | fuzz* | walks | founders | fleet | kubernetes* | store* | cargo-install) "$name" ;;
+    simulator | fuzz* | walks | backup-walks | founders | fleet | kubernetes* | store* | cargo-install) "$name" ;;
     mongodb-volume | ipv6 | dual-stack | dns-cache | operator-upgrade | takeover | disaster | alerts | optimized) "$name" ;;
     snapshots | backup-etcds | etcd-data | etcd-users | move-etcds)
       step "providing etcd 3.4, 3.5 and 3.6" hack/tools/older-etcds.sh

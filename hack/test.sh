@@ -87,7 +87,7 @@ if [ "$DEPTH" = full ]; then
   unit+=(--ignore-default-filter) kubernetes+=(--ignore-default-filter)
 else
   # One defect of each patch.
-  export DEFECT=AnswerVoteBeforeSync,AppendFromOldStream,DropTombstone,AcknowledgeBeforeSync,DeleteReadyPod
+  export DEFECT=AnswerVoteBeforeSync,AppendFromOldStream,DropTombstone,AcknowledgeBeforeSync,DeleteReadyPod,LossIsGap
 fi
 
 if [ "${1:-}" = unit ]; then

@@ -1,5 +1,6 @@
 //! `raftery backup`. Each subcommand has its own file, and the crate `raftery-backup` does the work.
 
+mod choose;
 mod delete;
 mod list;
 mod restore;
@@ -21,6 +22,7 @@ pub(crate) async fn run(args: BackupArgs, program: &'static str) -> Result<bool>
         BackupCommand::Verify(args) => return verify::run(&args, files).await,
         BackupCommand::Wait(args) => wait::run(&args).await?,
         BackupCommand::Restore(args) => restore::run(&args, files, program).await?,
+        BackupCommand::Choose(args) => choose::run(&args).await?,
         BackupCommand::Delete(args) => delete::run(&args, files).await?,
     }
     Ok(true)

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::{Arg, ArgGroup, Args, Subcommand};
 use jiff::Timestamp;
+use raftery_backup::catalog::Owner;
 use raftery_backup::name::HistoryId;
 
 use super::amounts::{duration, size};
@@ -99,6 +100,14 @@ Examples:
   raftery backup restore ./backup --time '2026-01-05 10:00 UTC' --endpoint http://node-1:2379
   raftery backup restore ./backup --revision 4711 --keep-revision -o before.db")]
     Restore(Box<RestoreArgs>),
+    /// Ends a fork: restores take this history, and no longer ask about the others of its owner.
+    ///
+    /// Nothing is deleted, and a later choice replaces this one. If another history grows, the question
+    /// returns.
+    #[command(after_help = "\
+Examples:
+  raftery backup choose s3://backups/demo --history 0002-4e55fcf0a9ef9186")]
+    Choose(ChooseArgs),
     /// Deletes one history of a backup, or all. Objects that belong to no backup stay.
     ///
     /// Stop `backup run` first, or it begins again.
@@ -132,7 +141,26 @@ pub(crate) struct RunArgs {
     #[arg(long)]
     pub(crate) keep_trying: bool,
     #[command(flatten)]
+    pub(crate) whose: OwnerArgs,
+    #[command(flatten)]
     pub(crate) target: TargetArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct OwnerArgs {
+    /// Whose data this is, such as shop/kv. Clusters of different owners never get each other's data
+    /// once they have a backup of their own [default: NAMESPACE/NAME of a named RaftCluster].
+    #[arg(long, value_name = "NAME", env = "RAFTERY_BACKUP_OWNER")]
+    pub(crate) owner: Option<Owner>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ChooseArgs {
+    #[arg(help = URL_HELP)]
+    pub(crate) url: String,
+    /// The history to prefer, as `list` shows it.
+    #[arg(long)]
+    pub(crate) history: HistoryId,
 }
 
 #[derive(Debug, Args)]
@@ -166,6 +194,8 @@ pub(crate) struct WaitArgs {
     /// Exit with 1 after this time.
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = duration("10ms", "365d"))]
     pub(crate) timeout: Duration,
+    #[command(flatten)]
+    pub(crate) whose: OwnerArgs,
 }
 
 #[derive(Debug, Args)]
@@ -178,7 +208,7 @@ pub(crate) struct RestoreArgs {
     /// +01:00', '2026-01-05 11:00 Europe/Berlin', or '10m ago'.
     #[arg(long, value_parser = past_time, conflicts_with = "revision")]
     pub(crate) time: Option<Timestamp>,
-    /// The history to restore from, as `list` shows it [default: the one with that revision or time].
+    /// The history to restore from, as `list` shows it [default: the owner's, if that is clear].
     #[arg(long)]
     pub(crate) history: Option<HistoryId>,
     /// Don't raise the revision, and keep the older values of keys. Clients that have seen a later
@@ -201,6 +231,8 @@ pub(crate) struct RestoreArgs {
     /// with --revision, --time or --history.
     #[arg(long)]
     pub(crate) start_empty: bool,
+    #[command(flatten)]
+    pub(crate) whose: OwnerArgs,
     /// Keep trying after failures, report at /status on HOST:PORT or :PORT, and stay until SIGTERM.
     #[arg(long, value_name = "ADDR")]
     pub(crate) listen: Option<String>,

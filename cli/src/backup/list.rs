@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use jiff::Timestamp;
-use raftery_backup::catalog::{Catalog, History, Span};
+use raftery_backup::catalog::{Catalog, History, Link, Owner, Span};
 use raftery_backup::name::HistoryId;
 use serde::Serialize;
 
@@ -24,6 +24,11 @@ struct Listing {
 #[serde(rename_all = "camelCase")]
 struct Summary {
     id: HistoryId,
+    owner: Option<Owner>,
+    lineage: Option<String>,
+    parent: Option<Link>,
+    /// Whether no other history of its owner has taken its place.
+    is_candidate: bool,
     spans: Vec<Span>,
     flaws: Vec<String>,
     recovery_point: Option<Timestamp>,
@@ -51,6 +56,13 @@ impl Listing {
     fn of(catalog: &Catalog) -> Self {
         let summary = |history: &History| Summary {
             id: history.id,
+            owner: history.owner().cloned(),
+            lineage: history.lineage().map(|it| format!("{it:016x}")),
+            parent: history.parent(),
+            is_candidate: catalog
+                .candidates(history.owner())
+                .iter()
+                .any(|it| it.id == history.id),
             spans: history.spans(),
             flaws: (history.flaws().iter().map(ToString::to_string))
                 .chain(shared::conflict(catalog, history.id))
@@ -78,17 +90,25 @@ impl Listing {
             true => lines.push("There is no backup at this URL.".to_owned()),
             false => lines.extend([self.table(now), String::new()]),
         }
-        if let Some(point) = self
-            .histories
-            .iter()
-            .filter_map(|it| it.recovery_point)
-            .max()
-        {
-            lines.push(format!(
-                "Recovery point: {point:.3} ({})",
-                format_age(point, now)
-            ));
+        let candidates = Vec::from_iter(self.histories.iter().filter(|it| it.is_candidate));
+        for history in &candidates {
+            let which = if candidates.len() > 1 {
+                format!(" in {}", history.id)
+            } else {
+                String::new()
+            };
+            lines.extend(history.recovery_point.map(|point| {
+                format!(
+                    "Recovery point: {point:.3} ({}){which}",
+                    format_age(point, now)
+                )
+            }));
         }
+        lines.extend(
+            self.histories
+                .iter()
+                .filter_map(|it| Some(format!("History {} {}.", it.id, it.parent?))),
+        );
         for history in &self.histories {
             lines.extend(
                 history
@@ -119,6 +139,10 @@ impl Listing {
                 history
                     .verified_at
                     .map_or("never".to_owned(), |time| format_age(time, now)),
+                history
+                    .owner
+                    .as_ref()
+                    .map_or("-".to_owned(), ToString::to_string),
             ];
             let spans = history.spans.iter().map(|it| {
                 let revisions = format!("{}-{}", it.first_revision, it.last_revision);
@@ -164,6 +188,7 @@ impl Listing {
             "SIZE",
             "ENCRYPTED",
             "VERIFIED",
+            "OWNER",
         ];
         format_table(&headings, rows.into_iter().map(|(_, row)| row))
     }

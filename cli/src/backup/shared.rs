@@ -62,13 +62,15 @@ pub(super) fn histories(catalog: &Catalog, named: Option<HistoryId>) -> Result<V
     }
 }
 
-/// Returns the flaw of a history whose cluster doesn't belong into this backup.
+/// Returns the flaw of a history that is one side of a fork.
 pub(super) fn conflict(catalog: &Catalog, id: HistoryId) -> Option<String> {
-    let (earlier, _) = catalog.conflict().filter(|(_, later)| later.id == id)?;
+    let candidates = catalog.candidates(catalog.history(id)?.owner());
+    let earlier = candidates.windows(2).find(|pair| pair[1].id == id)?[0];
     Some(format!(
-        "it is of another cluster than {}, and doesn't continue that history. A restore needs --history \
-         until one of them is deleted",
-        earlier.id
+        "it doesn't continue {}, which reaches revision {}. A restore needs --history until `backup choose` prefers \
+         one of them, or one is deleted",
+        earlier.id,
+        earlier.highest_revision()
     ))
 }
 

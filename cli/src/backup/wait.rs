@@ -1,12 +1,14 @@
 //! `raftery backup wait`.
 
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use jiff::Timestamp;
 use raftery_backup::Bucket;
-use raftery_backup::catalog::{Catalog, History};
+use raftery_backup::catalog::{Catalog, History, Moment};
+use raftery_backup::name::{Kind, Name};
 use tokio::time::{sleep, timeout};
 
 use super::shared;
@@ -36,6 +38,7 @@ pub(super) async fn run(args: &WaitArgs) -> Result<()> {
 
 async fn poll(args: &WaitArgs, progress: &Progress, last_seen: &mut String) -> Result<String> {
     let (start, mut pause, mut bucket) = (Timestamp::now(), PAUSE_MIN, None);
+    let mut too_early = None;
     progress.wait("Waiting for the backup");
     loop {
         if bucket.is_none() {
@@ -44,7 +47,12 @@ async fn poll(args: &WaitArgs, progress: &Progress, last_seen: &mut String) -> R
         *last_seen = match &bucket {
             None => "Its directory doesn't exist".to_owned(),
             Some(bucket) => match bucket.catalog().await {
-                Ok(catalog) => match success(&catalog, args.revision, start) {
+                Ok(catalog) => match success(
+                    &catalog,
+                    args,
+                    start,
+                    too_early.get_or_insert_with(|| from_the_future(&catalog)),
+                )? {
                     Some(summary) => return Ok(summary),
                     None if catalog.histories.is_empty() => "There is no backup".to_owned(),
                     None => format!("It has:\n{catalog}"),
@@ -72,16 +80,41 @@ fn open(url: &str) -> Result<Option<Bucket>> {
     }
 }
 
-fn success(catalog: &Catalog, revision: Option<i64>, start: Timestamp) -> Option<String> {
-    let Some(revision) = revision else {
-        let point = catalog
-            .histories
-            .iter()
-            .filter_map(History::recovery_point)
-            .max()?;
-        return (point > start).then(|| format!("The backup has all writes before {point}."));
+/// These objects prove nothing, also when their time has come.
+fn from_the_future(catalog: &Catalog) -> BTreeSet<Name> {
+    let names = catalog
+        .histories
+        .iter()
+        .flat_map(|it| &it.objects)
+        .map(|it| it.name);
+    names.filter(|name| name.time > catalog.now).collect()
+}
+
+/// Looks only at what a restore would take, since another history may have the same revisions.
+fn success(
+    catalog: &Catalog,
+    args: &WaitArgs,
+    start: Timestamp,
+    too_early: &BTreeSet<Name>,
+) -> Result<Option<String>> {
+    let owner = args.whose.owner.as_ref();
+    let is_own = |it: &&History| owner.is_none() || it.owner().is_none_or(|it| Some(it) == owner);
+    if !catalog.candidates(owner).iter().any(is_own) {
+        return Ok(None);
+    }
+    let chosen = catalog.choose_for(owner, None, Moment::Latest).ok();
+    let mut history = chosen.cloned().with_context(|| format!(
+        "a restore wouldn't know which history to take. Name an --owner, or end the fork with `raftery backup choose`:\n{catalog}"))?;
+    let Some(revision) = args.revision else {
+        history.objects.retain(|it| {
+            !(matches!(it.name.kind, Kind::Point { .. }) && too_early.contains(&it.name))
+        });
+        let point = history.recovery_point().filter(|point| *point > start);
+        return Ok(point.map(|point| format!("The backup has all writes before {point}.")));
     };
-    let mut spans = catalog.histories.iter().flat_map(History::spans);
-    let is_there = spans.any(|span| (span.first_revision..=span.last_revision).contains(&revision));
-    is_there.then(|| format!("Revision {revision} can be restored."))
+    let moment = Moment::Revision(revision);
+    let is_there = history.base_for(moment).is_some()
+        || (revision < history.highest_revision()
+            && catalog.choose_for(owner, None, moment).is_ok());
+    Ok(is_there.then(|| format!("Revision {revision} can be restored.")))
 }

@@ -14,12 +14,14 @@ macro_rules! defects {
     (
         node { $($(#[$node_doc:meta])* $node:ident,)* }
         planner { $($(#[$planner_doc:meta])* $planner:ident,)* }
+        backup { $($(#[$backup_doc:meta])* $backup:ident,)* }
     ) => {
-        /// A mistake that is easy to make in Raft, its storage or an operator.
+        /// A mistake that is easy to make in Raft, its storage, an operator or a backup.
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
         pub enum Defect {
             $($(#[$node_doc])* $node,)*
             $($(#[$planner_doc])* $planner,)*
+            $($(#[$backup_doc])* $backup,)*
         }
 
         impl Defect {
@@ -27,6 +29,8 @@ macro_rules! defects {
             pub const NODE: &[Self] = &[$(Self::$node),*];
             /// The defects that the planner's random walks must detect.
             pub const PLANNER: &[Self] = &[$(Self::$planner),*];
+            /// The defects that the walks of a backup must detect.
+            pub const BACKUP: &[Self] = &[$(Self::$backup),*];
         }
     };
 }
@@ -185,6 +189,33 @@ defects! { node {
     RecoverDespiteSilence,
     /// The other copies are deleted before any new member votes.
     WipeAllCopies,
+} backup {
+    /// A cluster that has gone back or is empty counts as one that has compacted.
+    LossIsGap,
+    /// The retention deletes all earlier histories with the cluster's ID.
+    ExpireByClusterId,
+    /// A copy of a cluster continues the original's history.
+    IgnoreLineage,
+    /// A restored cluster takes the place of another owner's history.
+    IgnoreOwner,
+    /// A restored cluster takes the place of its source, even if that has grown since.
+    IgnoreGrowth,
+    /// A restore takes the history with the latest time.
+    NewestByClock,
+    /// The retention believes the clock of its process.
+    TrustOwnClock,
+    /// A base from the future never gets old.
+    TrustFutureBase,
+    /// A verification with other keys counts as proof that a base can be read.
+    TrustOldVerification,
+    /// A history that has never had a base hides the one before it.
+    PreferHistoryWithoutBase,
+    /// Nothing expires while nothing can be written.
+    NoRetentionWhenFull,
+    /// Two writers begin a history in the same directory.
+    IgnoreClaims,
+    /// A person's choice doesn't end a fork.
+    ForgetChoice,
 } }
 
 /// Returns these defects, or only those among them that the variable `DEFECT` names, separated by commas.
@@ -197,7 +228,11 @@ pub fn selected(defects: &[Defect]) -> Vec<Defect> {
         return defects.to_vec();
     };
     let find = |name| {
-        let mut all = Defect::NODE.iter().chain(Defect::PLANNER).copied();
+        let mut all = Defect::NODE
+            .iter()
+            .chain(Defect::PLANNER)
+            .chain(Defect::BACKUP)
+            .copied();
         all.find(|defect| name == format!("{defect:?}"))
             .unwrap_or_else(|| panic!("unknown defect {name}"))
     };

@@ -1,0 +1,49 @@
+//! `raftery backup choose`.
+
+use std::io::{self, Write};
+
+use anyhow::{Context, Result, ensure};
+use raftery_backup::catalog::Moment;
+
+use super::shared;
+use crate::args::ChooseArgs;
+
+pub(super) async fn run(args: &ChooseArgs) -> Result<()> {
+    let bucket = shared::open_for_names(&args.url)?;
+    let catalog = shared::catalog(&bucket).await?;
+    let failed = || format!("nothing was chosen in {}", bucket.url());
+    let history = catalog
+        .choose(Some(args.history), Moment::Latest)
+        .with_context(failed)?;
+    ensure!(
+        history.base_for(Moment::Latest).is_some(),
+        "{}: its newest revision can't be restored:\n{history}",
+        failed()
+    );
+    let rivals = catalog.rivals(history);
+    if let Some(owner) = rivals
+        .iter()
+        .find_map(|it| it.owner().filter(|_| history.owner().is_none()))
+    {
+        anyhow::bail!(
+            "{}: it also has data of {owner}. Give `backup run` an --owner, and name that in restores",
+            failed()
+        );
+    }
+    if rivals.is_empty() {
+        return Ok(writeln!(
+            io::stdout(),
+            "Restores take {} already.",
+            history.id
+        )?);
+    }
+    for label in catalog.choice_of(history) {
+        bucket.put_label(history.id, &label).await?;
+    }
+    let kept = String::from_iter(rivals.iter().map(|it| format!("\n{it}")));
+    Ok(writeln!(
+        io::stdout(),
+        "Restores now take {}. These stay until `backup delete` removes them:{kept}",
+        history.id
+    )?)
+}
