@@ -15,7 +15,7 @@ pub(crate) use self::fields::field_bytes;
 pub(crate) use self::frames::{append_frame, read_frame};
 pub(crate) use self::revision::{OpenRevision, Piece, PieceReader, Revision};
 use crate::fault::Fault;
-use crate::name::{AuthStamp, Kind, Name};
+use crate::name::{Kind, Name, stamp_of};
 
 pub(crate) const FORMAT: u32 = 1;
 
@@ -71,7 +71,7 @@ pub(crate) fn read_object<E: From<Fault>>(
         }
     };
     let other = || Fault::damaged(name, "its contents don't match its name");
-    if header.name != name.to_string() || header.users.as_ref().map(AuthStamp::of) != stamp {
+    if header.name != name.to_string() || header.users.as_ref().map(stamp_of) != stamp {
         return Err(other().into());
     }
     let mut pieces = PieceReader::new(plain);

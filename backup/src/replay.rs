@@ -1,6 +1,7 @@
 //! Fetches a base and its changes, and turns them into the cluster's data at one moment.
 
 mod fetch;
+mod kinship;
 mod survey;
 
 use std::collections::{BTreeSet, HashMap};

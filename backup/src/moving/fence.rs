@@ -11,6 +11,7 @@ use raftery_proto::imports::MoveState;
 
 use super::target::Target;
 use crate::client::Session;
+use crate::name::has_stamp;
 
 pub(super) struct Fence<'a> {
     source: &'a Session,
@@ -72,7 +73,7 @@ impl<'a> Fence<'a> {
             .source
             .auth_stamp()
             .await?
-            .is_some_and(|stamp| !stamp.describes(&sealed));
+            .is_some_and(|stamp| !has_stamp(&sealed, stamp));
         Ok(has_other_users.then_some("the users or roles of etcd have changed after the fence"))
     }
 

@@ -15,7 +15,7 @@ use super::silence::Silence;
 use super::spool::Spool;
 use super::target::Target;
 use crate::client::{Cursor, Follower, Session};
-use crate::name::AuthStamp;
+use crate::name::{AuthStamp, has_stamp};
 use crate::workplace::Workplace;
 
 /// The fence is taken back if the target isn't sealed within this time.
@@ -199,5 +199,5 @@ impl Sealing<'_> {
 
 /// etcd 3.4 has no stamp.
 fn are_current(users: &Users, stamp: Option<AuthStamp>) -> bool {
-    stamp.is_none_or(|stamp| stamp.describes(users))
+    stamp.is_none_or(|stamp| has_stamp(users, stamp))
 }

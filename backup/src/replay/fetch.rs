@@ -14,7 +14,7 @@ use crate::bucket::Bucket;
 use crate::catalog::{History, Moment, Object};
 use crate::fault::Fault;
 use crate::format::{self, Header, Piece};
-use crate::name::{AuthStamp, Kind, Name, time_of};
+use crate::name::{AuthStamp, Kind, Name, stamp_of, time_of};
 use crate::workplace::{Unit, Workplace};
 
 /// Objects that are requested ahead take at most so much memory, unless one is larger.
@@ -123,7 +123,7 @@ pub(crate) async fn fetch(
         .iter()
         .rfind(|name| name.time <= users_time);
     let of_base = file.users()?;
-    let base_stamp = AuthStamp::of(&of_base);
+    let base_stamp = stamp_of(&of_base);
     let users = users(bucket, place, history, of_base, newest.copied()).await?;
     collector
         .file
@@ -152,7 +152,7 @@ async fn users(
     of_base: Users,
     newest: Option<Name>,
 ) -> Result<Users> {
-    let Some(name) = newest.filter(|name| name.kind > Kind::Users(AuthStamp::of(&of_base))) else {
+    let Some(name) = newest.filter(|name| name.kind > Kind::Users(stamp_of(&of_base))) else {
         return Ok(of_base);
     };
     let copy = history.users().find(|other| other.kind == name.kind);

@@ -22,7 +22,10 @@ impl Fetched {
         let is_whole = snapshot.compact_revision()? <= self.revision;
         let hasher = RandomState::new();
         let creation = |it: &Record| {
-            let put = it.put.as_ref().filter(|put| put.create_revision <= self.revision)?;
+            let put = it
+                .put
+                .as_ref()
+                .filter(|put| put.create_revision <= self.revision)?;
             Some(hasher.hash_one((&it.key, put.create_revision)))
         };
         let mut changed = HashSet::new();
@@ -51,15 +54,17 @@ impl Fetched {
                 false => lacks_any = true,
             }
         }
-        Ok(if next.is_some() || !changed.is_empty() || (is_whole && lacks_any) {
-            Kinship::Differs
-        } else if is_whole {
-            Kinship::Continues
-        } else if has_proof || !lacks_any {
-            Kinship::Skips
-        } else {
-            Kinship::Unknown
-        })
+        Ok(
+            if next.is_some() || !changed.is_empty() || (is_whole && lacks_any) {
+                Kinship::Differs
+            } else if is_whole {
+                Kinship::Continues
+            } else if has_proof || !lacks_any {
+                Kinship::Skips
+            } else {
+                Kinship::Unknown
+            },
+        )
     }
 }
 
@@ -70,6 +75,8 @@ fn visible<I: Iterator<Item = Result<Record>>>(
 ) -> Result<impl Iterator<Item = Result<Record>>> {
     let survey = Survey::of(place, records()?, -1, i64::MAX)?;
     let is_hidden = move |at, it: &Record| !survey.is_visible_at_end(at) || it.key.is_empty();
-    let kept = records()?.enumerate().filter(move |(at, it)| !it.as_ref().is_ok_and(|it| is_hidden(*at, it)));
+    let kept = records()?
+        .enumerate()
+        .filter(move |(at, it)| !it.as_ref().is_ok_and(|it| is_hidden(*at, it)));
     Ok(kept.map(|(_, record)| record))
 }

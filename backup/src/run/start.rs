@@ -6,10 +6,10 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use tokio::time::{sleep, timeout};
 
+use super::identity;
 use super::monitor::Task;
 use super::recording::{Job, Recording};
 use super::tidy::tidy;
-use super::{WATCH_RETRY_AFTER, identity};
 use crate::catalog::{Care, Catalog, Cluster, History, Kinship, Label, Moment, Plan, Start};
 use crate::client::{Cursor, FollowError, Follower};
 use crate::fault::Fault;
@@ -58,7 +58,7 @@ pub(super) async fn find<'a>(
         };
         let kinship = match head(job, history).await {
             Ok(head) => {
-                heads.insert(history.id, head);
+                let head = heads.entry(history.id).or_insert(head);
                 let is_broken = broken
                     .is_some_and(|(id, revision)| id == history.id && revision >= head.revision);
                 kinship(job, history, head, is_broken).await?
@@ -144,11 +144,11 @@ async fn carry_out<'a>(
 async fn kinship(
     job: &Job<'_>,
     history: &History,
-    head: Cursor,
-    mut is_broken: bool,
+    head: &mut Cursor,
+    is_broken: bool,
 ) -> Result<Kinship> {
-    let mut follower = Follower::new(job.cluster.separate(), history.id.cluster_id, head);
-    while !is_broken && follower.last().digest.is_some() {
+    let mut follower = Follower::new(job.cluster.separate(), history.id.cluster_id, *head);
+    while !is_broken && head.digest.is_some() {
         if follower.is_confirmed() {
             return Ok(Kinship::Continues);
         }
@@ -156,14 +156,14 @@ async fn kinship(
             Ok(_) => {}
             Err(FollowError::Broken(cause)) => {
                 job.place.note(&format!(
-                    "Warning: the history {} ends at revision {}: {cause}",
-                    history.id, head.revision
+                    "Comparing all keys with the history {}, because {cause}",
+                    history.id
                 ));
-                is_broken = true;
+                head.digest = None;
             }
             Err(error) => {
                 job.outcome(Task::Start, Err::<(), _>(error.into()))?;
-                sleep(WATCH_RETRY_AFTER).await;
+                sleep(follower.retry_after()).await;
             }
         }
     }

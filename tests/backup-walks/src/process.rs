@@ -121,7 +121,7 @@ impl Process {
         let plan = loop {
             match catalog.start(&cluster, &known) {
                 Start::Compare(id) => {
-                    drop(known.insert(id, kinship(turn, head(turn.world, id).ok_or(Status::Busy)?)))
+                    known.insert(id, kinship(turn, head(turn.world, id).ok_or(Status::Busy)?));
                 }
                 Start::Write(plan) => break plan,
                 Start::Refuse(other) => {
@@ -261,7 +261,7 @@ impl Recording {
                     }
                 }
                 Some(Work::Verify(base)) => {
-                    drop(turn.put(self.id, verified(base.name), now.max(base.name.time))?)
+                    turn.put(self.id, verified(base.name), now.max(base.name.time))?;
                 }
                 None if has_point => return Some(catalog),
                 None => {}

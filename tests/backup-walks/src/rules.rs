@@ -99,6 +99,13 @@ pub(crate) fn check_plain_restore<'a>(
             .iter()
             .filter(|it| it.bases().next().is_some())
     };
+    require(
+        chosen.bases().next().is_some()
+            || with_data().next().is_none()
+            || chosen.points().next().is_some(),
+        "a history without a base hides no other",
+        catalog,
+    );
     let is_own =
         owner_of(chosen) == owner || with_data().all(|it| owner_of(it) == owner_of(chosen));
     require(

@@ -123,13 +123,13 @@ fn step(scene: &mut Scene, is_calm: bool) {
         for process in 0..scene.sites[at].processes.len() {
             match rng.u8(..8) {
                 0..3 => {}
-                3 => drop(scene.round(at, process, rng.usize(..4))),
+                3 => _ = scene.round(at, process, rng.usize(..4)),
                 4 => {
                     scene.round(at, process, rng.usize(..9));
                     scene.sites[at].processes[process] = Process::default();
                     scene.world.note("killed", (at, process));
                 }
-                _ => drop(scene.round(at, process, UNLIMITED)),
+                _ => _ = scene.round(at, process, UNLIMITED),
             }
         }
     }

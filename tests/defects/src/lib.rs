@@ -198,6 +198,8 @@ defects! { node {
     IgnoreLineage,
     /// A restored cluster takes the place of another owner's history.
     IgnoreOwner,
+    /// A restore looks at the histories of whoever has begun the last one.
+    LastOwnerWins,
     /// A restored cluster takes the place of its source, even if that has grown since.
     IgnoreGrowth,
     /// A restore takes the history with the latest time.

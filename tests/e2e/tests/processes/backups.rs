@@ -3,9 +3,11 @@
 //! [`program`] runs the commands, [`state`] reads what they restore, [`model`] writes random data, and [`story`]
 //! records a small backup. The other modules are tests.
 
+mod current;
 mod damage;
 mod etcd;
 mod following;
+mod forks;
 mod histories;
 mod kills;
 mod listings;
@@ -72,6 +74,14 @@ async fn put(cluster: &Cluster, numbers: Range<u32>) -> Result<i64> {
             .await?;
         revision = answer.header().context("no header")?.revision();
     }
+    Ok(revision)
+}
+
+/// Backs up the cluster as it is, and then these puts.
+async fn back_up(backup: &program::Backup, cluster: &Cluster, keys: Range<u32>) -> Result<i64> {
+    let runner = backup.follow(cluster, &[QUICK]).await?;
+    let revision = put(cluster, keys).await?;
+    runner.stop().await?;
     Ok(revision)
 }
 

@@ -1,21 +1,11 @@
 //! A cluster that can't continue a history begins another one, and an unrelated cluster is refused.
 
-use anyhow::Result;
 use jiff::Timestamp;
-use raftery_e2e::bare::Cluster;
 use raftery_e2e::outcome::Outcome;
 
 use super::program::Backup;
 use super::state::State;
-use super::{BUMP, QUICK, assert_refused, put, single, waiting};
-
-/// Backs up the cluster as it is, and then these puts.
-async fn back_up(backup: &Backup, cluster: &Cluster, keys: std::ops::Range<u32>) -> Result<i64> {
-    let runner = backup.follow(cluster, &[QUICK]).await?;
-    let revision = put(cluster, keys).await?;
-    runner.stop().await?;
-    Ok(revision)
-}
+use super::{BUMP, QUICK, assert_refused, back_up, put, single, waiting};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn another_cluster_in_the_prefix_is_named() -> Outcome {
@@ -92,7 +82,10 @@ async fn a_cluster_that_was_set_back_begins_another_history() -> Outcome {
         runner.until_later("verifiedAt", since).await?;
         runner.stop().await?;
         states.push(State::of_cluster(&cluster).await?);
-        assert_eq!(Some(&backup.restore(&[]).await?.1), states.last());
+        match &states[..] {
+            [only] => assert_eq!(&backup.restore(&[]).await?.1, only),
+            _ => assert_refused(backup.restore(&[]).await, &["gone back", "--history"]),
+        }
         cluster.nodes[0].kill()?;
         std::fs::remove_dir_all(&cluster.nodes[0].data)?;
         cluster.start().await?;

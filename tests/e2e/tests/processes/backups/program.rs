@@ -311,6 +311,22 @@ impl Runner {
             .await
     }
 
+    pub(super) async fn until_current(&self) -> Result<Value> {
+        self.until("it is current", |status| status["current"] == true)
+            .await
+    }
+
+    pub(super) fn flush(&self) -> Result<()> {
+        let url = format!("http://{}/flush", self.address);
+        ensure!(
+            Command::new("curl")
+                .args(["-fsS", "--noproxy", "*", "-XPOST", &url])
+                .status()?
+                .success()
+        );
+        Ok(())
+    }
+
     /// Sends SIGTERM. Fails unless the process then exits with 0.
     pub(super) async fn stop(mut self) -> Result<()> {
         self.process.signal(Signal::TERM)?;

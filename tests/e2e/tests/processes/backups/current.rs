@@ -1,0 +1,109 @@
+//! "Current" means that a restore works: after a change of keys, with wrong clocks, and on a full disk.
+
+use jiff::Timestamp;
+use raftery_e2e::outcome::Outcome;
+
+use super::program::Backup;
+use super::state::State;
+use super::{QUICK, assert_refused, back_up, put, single};
+use crate::snapshots::history::compact;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_old_key_is_not_needed_after_a_rotation() -> Outcome {
+    let (cluster, mut backup) = (single().await?, Backup::in_directory()?);
+    let key =
+        |backup: &Backup| std::fs::read_to_string(backup.key_file.clone().unwrap_or_default());
+    backup.use_new_key()?;
+    back_up(&backup, &cluster, 0..3).await?;
+    let old = key(&backup)?;
+    backup.use_new_key()?;
+    std::fs::write(backup.path("both"), key(&backup)? + &old)?;
+    let (new, since) = (
+        backup.key_file.replace(backup.path("both")),
+        Timestamp::now(),
+    );
+    let runner = backup.follow(&cluster, &[QUICK]).await?;
+    runner.until_later("verifiedAt", since).await?;
+    runner.stop().await?;
+
+    backup.key_file = new;
+    backup
+        .follow(&cluster, &[QUICK])
+        .await?
+        .until_current()
+        .await?;
+    assert_eq!(backup.objects("base")?.len(), 2);
+    assert_eq!(
+        backup.restore(&[]).await?.1,
+        State::of_cluster(&cluster).await?
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_notices_a_verified_base_that_is_unreadable() -> Outcome {
+    let (cluster, backup) = (single().await?, Backup::in_directory()?);
+    back_up(&backup, &cluster, 0..3).await?;
+    std::fs::write(&backup.objects("base")?[0], "rot")?;
+    let since = Timestamp::now();
+    let status = backup
+        .start(&cluster, &[QUICK])?
+        .until_later("verifiedAt", since)
+        .await?;
+    assert!(
+        status["errors"].to_string().contains("is damaged"),
+        "{status}"
+    );
+    assert_eq!(
+        backup.restore(&[]).await?.1,
+        State::of_cluster(&cluster).await?
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_point_from_the_future_proves_nothing() -> Outcome {
+    let (cluster, backup) = (single().await?, Backup::in_directory()?);
+    let revision = back_up(&backup, &cluster, 0..3).await?;
+    let point = backup.objects("point")?.remove(0);
+    std::fs::copy(
+        &point,
+        point.with_file_name(format!("point-{revision:012}-29990101T000000.000Z.zst")),
+    )?;
+    assert_refused(
+        backup.run("wait", None, &["--timeout=1s"]).await,
+        &["can't restore"],
+    );
+
+    let revision = put(&cluster, 3..6).await?;
+    compact(&mut cluster.nodes[0].client().await?, revision).await?;
+    backup
+        .follow(&cluster, &[QUICK])
+        .await?
+        .until_current()
+        .await?;
+    assert_eq!(backup.restore(&[]).await?.0.revision, revision);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_history_without_a_base_leaves_the_earlier_one() -> Outcome {
+    let (cluster, backup) = (single().await?, Backup::in_directory()?);
+    let sound = back_up(&backup, &cluster, 0..3).await?;
+    let revision = put(&cluster, 3..6).await?;
+    compact(&mut cluster.nodes[0].client().await?, revision).await?;
+    back_up(&backup, &cluster, 6..9).await?;
+    for kind in ["base", "verified", "point"] {
+        let mut later = backup
+            .objects(kind)?
+            .into_iter()
+            .filter(|it| it.to_string_lossy().contains("/0002-"));
+        later.try_for_each(std::fs::remove_file)?;
+    }
+    let (restored, _) = backup.restore(&[]).await?;
+    assert!(
+        restored.revision == sound && restored.notes.contains("has no base"),
+        "{restored:?}"
+    );
+    Ok(())
+}
