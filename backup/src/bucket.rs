@@ -29,7 +29,7 @@ pub use self::directory::IfAbsent;
 use self::failure::{Cause, Failure};
 pub(crate) use self::store::Entry;
 use self::store::{Abandoned, PARTS_AT_ONCE, Store, parts};
-use crate::catalog::{Catalog, Object};
+use crate::catalog::{Object, Owner};
 use crate::fault::Fault;
 use crate::format::{self, FORMAT, Header};
 use crate::keys::Keys;
@@ -45,6 +45,7 @@ pub struct Bucket {
     url: String,
     warnings: Vec<String>,
     pub(crate) keys: Keys,
+    pub(crate) owner: Option<Owner>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -81,6 +82,7 @@ impl Bucket {
             url: url.to_owned(),
             warnings,
             keys,
+            owner: None,
         })
     }
 
@@ -94,33 +96,6 @@ impl Bucket {
     #[must_use]
     pub fn url(&self) -> &str {
         &self.url
-    }
-
-    /// Lists all objects. A listing that fails on any page is an error.
-    pub async fn catalog(&self) -> Result<Catalog> {
-        let first = self.list().await?;
-        if first
-            .histories
-            .iter()
-            .all(|history| history.flaws().is_empty())
-        {
-            return Ok(first);
-        }
-        // A listing is no snapshot: it may show an object, but not the one that was written just before.
-        Ok(first.completed_by(self.list().await?))
-    }
-
-    async fn list(&self) -> Result<Catalog> {
-        let (mut objects, mut others) = (Vec::new(), Vec::new());
-        for Entry { path, bytes, .. } in self.entries().await? {
-            match Name::parse(&path) {
-                Some(name) => objects.push(Object { name, bytes }),
-                // Consoles of clouds show an empty object as a folder.
-                None if bytes == 0 => {}
-                None => others.push(path),
-            }
-        }
-        Ok(Catalog::new(objects, others))
     }
 
     /// Lists everything but unfinished uploads, in any order.
@@ -296,7 +271,16 @@ impl Bucket {
         };
         drop(sealed);
         let bytes = self.size_after(&path, &error).await?;
-        let stored = self.get_base(place, Object { name, bytes }).await;
+        let stored = self
+            .get_base(
+                place,
+                Object {
+                    name,
+                    bytes,
+                    stored_at: name.time,
+                },
+            )
+            .await;
         stored.with_context(|| self.cannot("replace", name, &error))?;
         Ok(bytes)
     }
@@ -323,6 +307,15 @@ impl Bucket {
         read.map_err(|error| self.cannot_read(name, &error))
     }
 
+    /// Returns enough of an object to tell its key.
+    pub(crate) async fn start_of(&self, Object { name, bytes, .. }: Object) -> Result<Bytes> {
+        let read = self
+            .store
+            .get(&name.to_string(), Some(0..bytes.min(64 << 10)))
+            .await;
+        read.map_err(|error| self.cannot_read(name, &error))
+    }
+
     /// Checks a whole object that is no base, and returns its header.
     pub(crate) async fn header(&self, place: &Workplace, name: Name) -> Result<Header> {
         let (keys, sealed) = (self.keys.clone(), self.get(name).await?);
@@ -336,7 +329,7 @@ impl Bucket {
     pub(crate) async fn get_base(
         &self,
         place: &Workplace,
-        Object { name, bytes }: Object,
+        Object { name, bytes, .. }: Object,
     ) -> Result<EtcdFile> {
         let (path, mut sealed) = (name.to_string(), place.file()?);
         let parts = stream::iter(parts(bytes)).map(|range| self.store.get(&path, Some(range)));

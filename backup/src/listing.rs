@@ -1,14 +1,11 @@
 //! Reads a bucket as histories, and writes and deletes their labels.
 
-use std::time::Duration;
-
 use anyhow::Result;
 use jiff::Timestamp;
 
 use crate::bucket::Bucket;
 use crate::catalog::{Catalog, History, Label, Object, Owner};
 use crate::name::{HistoryId, Name};
-use crate::workplace::Workplace;
 
 impl Bucket {
     /// Names whose data is backed up or restored.
@@ -43,12 +40,8 @@ impl Bucket {
         self.put_text(&label.path(history), Label::TEXT).await
     }
 
-    /// Deletes whole histories in this order. Labels stay while they link other histories.
-    pub async fn delete_histories(&self, place: &Workplace, histories: &[&History]) -> Result<()> {
-        for history in histories {
-            self.delete(place, &history.names_to_delete()).await?;
-            self.remove_unfinished(history.id, Duration::ZERO).await?;
-        }
+    /// Deletes the labels of histories whose objects are deleted, unless they link other histories.
+    pub async fn forget(&self, histories: &[&History]) -> Result<()> {
         let catalog = self.list().await?;
         for vacant in &catalog.vacant {
             if histories.iter().any(|it| it.id == vacant.id) && !catalog.needs_labels_of(vacant) {

@@ -18,8 +18,8 @@ use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 
 pub(crate) use self::backup::{
-    BackupArgs, BackupCommand, DeleteArgs, FileArgs, ListArgs, RestoreArgs, RunArgs, VerifyArgs,
-    WaitArgs,
+    BackupArgs, BackupCommand, ChooseArgs, DeleteArgs, FileArgs, ListArgs, OwnerArgs, RestoreArgs,
+    RunArgs, VerifyArgs, WaitArgs,
 };
 pub(crate) use self::cluster::{ClusterCommand, EnvArgs, KubeArgs, RecoverArgs, ReportArgs};
 pub(crate) use self::console::{ConsoleArgs, PlaygroundArgs, SubjectArgs, UsageArgs};

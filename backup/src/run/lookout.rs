@@ -1,6 +1,5 @@
 //! Lists the bucket when the retention is due, and when somebody else may have changed it.
 
-use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -10,6 +9,7 @@ use tokio::time::{Instant, sleep};
 use super::monitor::Task;
 use super::recording::Recording;
 use super::tidy::tidy;
+use crate::catalog::{Catalog, History};
 
 /// Stores charge for listings, so other histories are looked for only in every sixth interval.
 const INTERVALS_PER_LOOK: u32 = 6;
@@ -23,17 +23,22 @@ pub(super) async fn run(recording: &Recording<'_>) -> Infallible {
     let period = (job.settings.interval * INTERVALS_PER_LOOK)
         .min(LOOK_PERIOD_MAX)
         .min(tidy_period);
-    let (mut directories, mut listed_at) = (BTreeSet::new(), Instant::now());
+    let (mut directories, mut listed_at) = (None, Instant::now());
     loop {
         sleep(period).await;
         let look = async {
             let present = job.bucket.directories().await?;
-            if present != directories
+            if Some(&present) != directories.as_ref()
                 || listed_at.elapsed() >= tidy_period
                 || job.monitor.awaits_listing()
             {
-                list_and_tidy(recording).await?;
-                (directories, listed_at) = (present, Instant::now());
+                let catalog = list_and_tidy(recording).await?;
+                listed_at = Instant::now();
+                // A new history only becomes a rival with its first base.
+                let is_coming = |it: &History| {
+                    it.id != recording.id && it.id.number >= recording.id.number && !it.has_begun()
+                };
+                directories = (!catalog.directories().any(is_coming)).then_some(present);
             }
             anyhow::Ok(())
         };
@@ -42,12 +47,12 @@ pub(super) async fn run(recording: &Recording<'_>) -> Infallible {
     }
 }
 
-async fn list_and_tidy(recording: &Recording<'_>) -> Result<()> {
+async fn list_and_tidy(recording: &Recording<'_>) -> Result<Catalog> {
     let _turn = recording.old_objects.lock().await;
     let catalog = recording.refresh().await?;
     let care = recording.care().clone();
     if tidy(recording.job, &catalog, recording.id, &care).await {
-        recording.refresh().await?;
+        return recording.refresh().await;
     }
-    Ok(())
+    Ok(catalog)
 }

@@ -21,15 +21,22 @@ pub(super) async fn run(args: &DeleteArgs, files: &FileArgs) -> Result<()> {
         None => bucket.remove_all_unfinished().await,
     };
     // A process that was killed during its first base has left nothing else.
-    if catalog.histories.is_empty()
+    if catalog.directories().next().is_none()
         && args.yes
         && let removed @ 1.. = remove_unfinished().await?
     {
         let amount = count(removed, "unfinished upload");
         return Ok(writeln!(io::stdout(), "Deleted {amount} in {url}.")?);
     }
-    let histories = shared::histories(&catalog, args.history)
-        .with_context(|| format!("nothing was deleted in {url}"))?;
+    let histories = Vec::from_iter(
+        catalog
+            .directories()
+            .filter(|it| args.history.is_none_or(|id| it.id == id)),
+    );
+    if histories.is_empty() {
+        shared::histories(&catalog, args.history)
+            .with_context(|| format!("nothing was deleted in {url}"))?;
+    }
     let objects = Vec::from_iter(histories.iter().flat_map(|history| &history.objects));
     let bytes: u64 = objects.iter().map(|object| object.bytes).sum();
     let amount = format!(
@@ -54,6 +61,7 @@ pub(super) async fn run(args: &DeleteArgs, files: &FileArgs) -> Result<()> {
         }
         remove_unfinished().await?;
         ensure!(locks.is_empty(), locks.join("\n"));
+        bucket.forget(&histories).await?;
         bucket.has_hidden_versions().await
     })
     .await?;

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use raftery_backup::catalog::Moment;
 use raftery_backup::client::{Purpose, Session};
 use raftery_backup::restore::{self, Choice, Outcome, Restored};
-use raftery_backup::run::{Monitor, restore_until_done};
+use raftery_backup::run::{Monitor, restore_own_until_done};
 use raftery_backup::{Bucket, IfAbsent};
 
 use super::shared;
@@ -26,7 +26,7 @@ pub(super) async fn run(args: &RestoreArgs, files: &FileArgs, program: &'static 
         args.output.is_none() || !names_cluster,
         "name either a cluster or -o FILE, not both"
     );
-    let bucket = shared::open(url, files, IfAbsent::Fail)?;
+    let bucket = shared::open(url, files, IfAbsent::Fail)?.with_owner(args.whose.owner.clone());
     match &args.output {
         Some(path) => into_file(args, files, &bucket, path).await,
         None => into_cluster(args, files, &bucket, program).await,
@@ -104,11 +104,19 @@ async fn into_cluster(
             progress,
         )
         .await?;
-        anyhow::Ok((place, Session::new(Rc::new(target))))
+        let owner = shared::owner(&args.whose, &target);
+        let own = shared::open_own(files)?.map(|it| it.with_owner(owner.clone()));
+        anyhow::Ok((
+            place,
+            Session::new(Rc::new(target)),
+            bucket.clone().with_owner(owner),
+            own,
+        ))
     };
     if args.listen.is_none() {
         let outcome = Progress::during(async |progress| {
-            let (place, cluster) = prepare(progress).await?;
+            let (place, cluster, source, own) = prepare(progress).await?;
+            let bucket = restore::preferred(&source, own.as_ref(), &place, choice(args)).await?;
             restore::into_cluster(bucket, &place, choice(args), &cluster, args.start_empty).await
         });
         // As text, even a closed pipe is a failure.
@@ -121,11 +129,12 @@ async fn into_cluster(
         };
     }
     Progress::logging(async |progress| {
-        let (place, cluster) = prepare(progress).await?;
+        let (place, cluster, source, own) = prepare(progress).await?;
         let (monitor, stop) = (Monitor::default(), signals::next()?);
         let work = async {
-            let restoring = restore_until_done(
-                bucket,
+            let restoring = restore_own_until_done(
+                &source,
+                own.as_ref(),
                 &place,
                 choice(args),
                 &cluster,

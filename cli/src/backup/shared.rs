@@ -3,15 +3,16 @@
 use std::io::{self, Write};
 
 use anyhow::{Context, Result, ensure};
-use raftery_backup::catalog::{Catalog, History, Moment};
+use raftery_backup::catalog::{Catalog, History, Moment, Owner};
 use raftery_backup::name::HistoryId;
 use raftery_backup::run::Monitor;
 use raftery_backup::{Bucket, IfAbsent, Keys};
 use tokio::net::TcpListener;
 
-use crate::args::{FileArgs, TargetArgs};
+use crate::args::{FileArgs, OwnerArgs, TargetArgs};
 use crate::output::printable;
 use crate::progress::Progress;
+use crate::target::Target;
 
 /// Opens a backup with its keys.
 pub(super) fn open(url: &str, files: &FileArgs, if_absent: IfAbsent) -> Result<Bucket> {
@@ -22,6 +23,46 @@ pub(super) fn open(url: &str, files: &FileArgs, if_absent: IfAbsent) -> Result<B
 /// Opens a backup whose contents are not read.
 pub(super) fn open_for_names(url: &str) -> Result<Bucket> {
     Bucket::open(url, Keys::default(), IfAbsent::Fail).inspect(warn)
+}
+
+/// Opens the backup that a cluster writes, if it is told to restore another one. A missing directory is none.
+pub(super) fn open_own(files: &FileArgs) -> Result<Option<Bucket>> {
+    let text = |it: std::ffi::OsString| it.to_string_lossy().into_owned();
+    let Some(url) = std::env::var_os("RAFTERY_BACKUP_OWN_URL").map(text) else {
+        return Ok(None);
+    };
+    let all = || std::env::vars_os().map(|(name, value)| (text(name), text(value)));
+    let own = all()
+        .filter_map(|(name, value)| Some((name.strip_prefix("RAFTERY_OWN_")?.to_owned(), value)));
+    let key_file = std::env::var_os("RAFTERY_OWN_RAFTERY_BACKUP_KEY_FILE")
+        .map(Into::into)
+        .or_else(|| files.key_file.clone());
+    let keys = key_file.as_deref().map(Keys::load).transpose()?;
+    let opened = Bucket::open_with(
+        &url,
+        keys.unwrap_or_default(),
+        IfAbsent::Fail,
+        all().chain(own).collect(),
+    );
+    if_present(opened.inspect(warn)).context("cannot open the cluster's own backup")
+}
+
+/// Returns `None` for a missing directory.
+pub(super) fn if_present(opened: Result<Bucket>) -> Result<Option<Bucket>> {
+    match opened {
+        Err(error)
+            if error.downcast_ref().map(io::Error::kind) == Some(io::ErrorKind::NotFound) =>
+        {
+            Ok(None)
+        }
+        opened => opened.map(Some),
+    }
+}
+
+pub(super) fn owner(args: &OwnerArgs, target: &Target) -> Option<Owner> {
+    args.owner
+        .clone()
+        .or_else(|| target.raft_cluster()?.parse().ok())
 }
 
 fn warn(bucket: &Bucket) {

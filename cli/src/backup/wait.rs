@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use jiff::Timestamp;
-use raftery_backup::Bucket;
 use raftery_backup::catalog::{Catalog, History, Moment};
 use raftery_backup::name::{Kind, Name};
 use tokio::time::{sleep, timeout};
@@ -42,7 +41,8 @@ async fn poll(args: &WaitArgs, progress: &Progress, last_seen: &mut String) -> R
     progress.wait("Waiting for the backup");
     loop {
         if bucket.is_none() {
-            bucket = open(&args.url)?;
+            // A `backup run` that has just been started will create its directory.
+            bucket = shared::if_present(shared::open_for_names(&args.url))?;
         }
         *last_seen = match &bucket {
             None => "Its directory doesn't exist".to_owned(),
@@ -65,18 +65,6 @@ async fn poll(args: &WaitArgs, progress: &Progress, last_seen: &mut String) -> R
         };
         sleep(pause).await;
         pause = PAUSE_MAX.min(pause + pause / 4);
-    }
-}
-
-/// Returns `None` for a missing directory: a `backup run` that has just been started will create it.
-fn open(url: &str) -> Result<Option<Bucket>> {
-    match shared::open_for_names(url) {
-        Err(error)
-            if error.downcast_ref().map(io::Error::kind) == Some(io::ErrorKind::NotFound) =>
-        {
-            Ok(None)
-        }
-        opened => opened.map(Some),
     }
 }
 

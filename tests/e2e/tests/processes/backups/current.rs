@@ -2,11 +2,12 @@
 
 use jiff::Timestamp;
 use raftery_e2e::outcome::Outcome;
+use raftery_e2e::volume::Volume;
 
 use super::program::Backup;
 use super::state::State;
 use super::{QUICK, assert_refused, back_up, put, single};
-use crate::snapshots::history::compact;
+use crate::snapshots::history::{compact, write_large};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_old_key_is_not_needed_after_a_rotation() -> Outcome {
@@ -105,5 +106,32 @@ async fn a_history_without_a_base_leaves_the_earlier_one() -> Outcome {
         restored.revision == sound && restored.notes.contains("has no base"),
         "{restored:?}"
     );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_shorter_retention_frees_a_full_disk() -> Outcome {
+    let (cluster, mut backup) = (single().await?, Backup::in_directory()?);
+    let volume = Volume::mount(&backup.path(""), "disk", 64 << 20)?;
+    backup.url = volume.directory().join("backup").display().to_string();
+    write_large(&cluster.nodes[0], "large", 1).await?;
+    let runner = backup
+        .follow(&cluster, &[QUICK, "--base-interval=1s"])
+        .await?;
+    for _ in 0..3 {
+        runner.until_later("verifiedAt", Timestamp::now()).await?;
+    }
+    runner.stop().await?;
+    let mut filler = std::fs::File::create(volume.directory().join("others"))?;
+    assert!(std::io::copy(&mut std::io::repeat(1), &mut filler).is_err());
+    drop(filler);
+
+    put(&cluster, 0..3).await?;
+    let runner = backup
+        .follow(&cluster, &[QUICK, "--retention=1s", "--keep-trying"])
+        .await?;
+    runner.until_current().await?;
+    runner.stop().await?;
+    assert!(backup.restore(&[]).await?.1 == State::of_cluster(&cluster).await?);
     Ok(())
 }
