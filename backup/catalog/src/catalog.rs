@@ -64,7 +64,25 @@ impl Catalog {
                 false => catalog.histories.push(history),
             }
         }
+        catalog.pass_owners_back();
         catalog
+    }
+
+    /// The past of a cluster belongs to its owner, also the part from before it had one.
+    fn pass_owners_back(&mut self) {
+        for at in (0..self.histories.len()).rev() {
+            let (earlier, later) = self.histories.split_at_mut(at);
+            let link = later[0]
+                .parent()
+                .filter(|it| matches!(it.bond, Bond::Gap | Bond::Inferred));
+            if let Some(parent) = earlier
+                .iter_mut()
+                .find(|it| link.is_some_and(|link| link.history == it.id))
+                && parent.owner.is_none()
+            {
+                parent.owner.clone_from(&later[0].owner);
+            }
+        }
     }
 
     /// Drops what a later listing shows to be deleted, and adds the bases and changes that this one has missed.

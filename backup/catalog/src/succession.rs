@@ -139,7 +139,9 @@ impl<'a> Inquiry<'a> {
         let ended = self
             .catalog
             .reach(self.catalog.begun().collect(), |child, link, it| {
-                link.bond == Bond::Gap && covers(child, link, it)
+                let is_taken = it.writer().is_none() && !self.cluster.may_have_written(child);
+                matches!(link.bond, Bond::Gap | Bond::Inferred)
+                    && (is_taken || covers(child, link, it))
             });
         let is_own =
             |it: &&History| self.cluster.may_have_written(it) && it.may_belong_to(self.owner);

@@ -134,7 +134,10 @@ impl Process {
         let (world, server) = (&mut *turn.world, turn.server);
         let is_recorded = |wanted| {
             catalog.histories.iter().any(|it| {
-                it.id.cluster_id == server.id && it.has_begun() && world.has(world.head(it), wanted)
+                it.id.cluster_id == server.id
+                    && world.writers[&it.id].owner == server.owner
+                    && it.has_begun()
+                    && world.has(world.head(it), wanted)
             })
         };
         if world

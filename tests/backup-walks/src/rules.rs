@@ -106,8 +106,11 @@ pub(crate) fn check_plain_restore<'a>(
         "a history without a base hides no other",
         catalog,
     );
-    let is_own =
-        owner_of(chosen) == owner || with_data().all(|it| owner_of(it) == owner_of(chosen));
+    let is_own = owner_of(chosen) == owner
+        || with_data().all(|it| {
+            owner_of(it) == owner_of(chosen)
+                || (owner.is_none() && world.ownerless.contains(&it.id))
+        });
     require(
         is_own,
         "no restore gives foreign data unasked",

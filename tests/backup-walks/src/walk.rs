@@ -67,6 +67,7 @@ fn upgrade(scene: &mut Scene) {
             number,
             cluster_id: server.id,
         };
+        world.ownerless.extend((number < count).then_some(id));
         let mut turn = Turn {
             world,
             server,

@@ -68,6 +68,8 @@ pub(crate) struct World {
     pub(crate) labels: BTreeSet<(HistoryId, Label)>,
     /// The cluster that first wrote data into each history.
     pub(crate) writers: BTreeMap<HistoryId, Server>,
+    /// Histories that had ended before the upgrade. Nothing in them says whose they are.
+    pub(crate) ownerless: BTreeSet<HistoryId>,
     /// Raised states that a person has asked for. Their first history settles the owner's earlier ones.
     pub(crate) wanted: BTreeSet<State>,
     /// A person has done without these states, and those before them.
@@ -91,6 +93,7 @@ impl World {
             objects: BTreeMap::new(),
             labels: BTreeSet::new(),
             writers: BTreeMap::new(),
+            ownerless: BTreeSet::new(),
             wanted: BTreeSet::new(),
             given_up: BTreeSet::new(),
             counts: Counts::new(),
