@@ -15,8 +15,10 @@ const POINTS_STAY: Duration = Duration::from_secs(600);
 /// present key.
 const USERS_OVERLAP: SignedDuration = SignedDuration::from_mins(10);
 /// A directory has the process's own clock, so a jump looks like a time without objects. A silence that is longer
-/// than this, and than two base intervals, makes nothing older.
+/// than this, and than two base intervals, makes nothing older until a whole retention has passed after it.
 const SILENCE_COUNTED_MAX: Duration = Duration::from_hours(48);
+/// The same for the silences before that one. It is longer, so that a backup that runs once a week expires, too.
+const EARLIER_SILENCE_COUNTED_MAX: Duration = Duration::from_hours(90 * 24);
 
 /// The inputs of the retention besides the listing.
 #[derive(Clone, Copy, Debug)]
@@ -101,18 +103,23 @@ impl Catalog {
         let mut times = Vec::from_iter(times.filter(|time| *time < at));
         times.sort_unstable();
         let counted_max = SILENCE_COUNTED_MAX.max(retention.base_interval.saturating_mul(2));
-        let mut rest = retention.period;
+        let plain = before(at, retention.period);
+        let mut cutoff = plain;
         for time in times.into_iter().rev() {
-            let silence = at.duration_since(time).unsigned_abs();
-            if silence <= counted_max || time == last {
-                let Some(less) = rest.checked_sub(silence) else {
-                    break;
-                };
-                rest = less;
+            if at <= cutoff {
+                break;
+            }
+            let limit = if at > plain {
+                counted_max
+            } else {
+                counted_max.max(EARLIER_SILENCE_COUNTED_MAX)
+            };
+            if time < before(at, limit) && time != last {
+                cutoff = before(time, retention.period);
             }
             at = time;
         }
-        before(at, rest)
+        cutoff
     }
 }
 

@@ -13,6 +13,10 @@ pub(crate) fn require(holds: bool, rule: &str, detail: impl std::fmt::Display) {
 }
 
 pub(crate) fn check_append(world: &mut World, server: &Server, name: Name, state: State) {
+    if world.may_be_unclaimed(name.history) {
+        world.ownerless.remove(&name.history);
+        world.writers.remove(&name.history);
+    }
     let first = world
         .writers
         .entry(name.history)
@@ -35,7 +39,8 @@ pub(crate) fn check_deletion(world: &World, server: &Server, name: Name) {
         return;
     };
     let writer = &world.writers[&name.history];
-    let is_own = (writer.id, &writer.owner) == (server.id, &server.owner);
+    let is_own = (writer.id, &writer.owner) == (server.id, &server.owner)
+        || world.may_be_unclaimed(name.history);
     require(
         is_own,
         "only a person deletes another cluster's history",

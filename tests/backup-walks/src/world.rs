@@ -229,6 +229,11 @@ impl World {
         self.note("stored", format_args!("{name}"));
     }
 
+    /// Without its labelled successor, a history of format 1 goes to whichever cluster continues it.
+    pub(crate) fn may_be_unclaimed(&self, id: HistoryId) -> bool {
+        self.ownerless.contains(&id) && self.counts.contains_key("deleted by a person")
+    }
+
     /// Notes a person's choice against the present histories of an owner.
     pub(crate) fn give_up(&mut self, owner: Option<&Owner>) {
         let own = self

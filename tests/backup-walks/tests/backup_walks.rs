@@ -8,6 +8,9 @@ use raftery_backup_walks::{Counts, walk};
 const EXPECTED: &str = "current,forked,refused,contested,unreadable,killed,upgraded,gone back,emptied,copied,recovered,\
     restored,restored by name,chosen,deleted by a person,a base expired,a base before a gap expired";
 
+/// Later walks that have found a fault. A change of the model may blunt them.
+const PAST_SEEDS: [u64; 4] = [8_701, 10_577, 42_669, 89_299];
+
 fn variable(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
@@ -19,7 +22,7 @@ fn walks_of_a_backup_break_no_rule() {
     }
     let walks = variable("RAFTERY_WALKS").unwrap_or(1_000);
     let (mut counts, mut failed) = (Counts::new(), Vec::new());
-    for seed in 1..=walks {
+    for seed in (1..=walks).chain(PAST_SEEDS) {
         match catch_unwind(|| walk(seed, false)) {
             Ok(more) => more
                 .into_iter()
