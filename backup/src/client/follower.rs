@@ -18,11 +18,11 @@ use tonic::{Code, Status, Streaming};
 use self::assembler::Assembler;
 pub(crate) use self::assembler::Cursor;
 use self::watch::{Input, Watch};
-use super::connection::{Authorized, describe};
 use super::reads::Seen;
-use super::session::{CALL_TIMEOUT, MESSAGE_BYTES_MAX, Session};
 use crate::format::Revision;
 use crate::name::now_rounded_up;
+use raftery_client::{Authorized, describe};
+use raftery_client::{CALL_TIMEOUT, MESSAGE_BYTES_MAX, Session};
 
 /// A revision is in memory until it is stored. A delete of a million keys of 120 bytes fits.
 const REVISION_BYTES_MAX: usize = 128 << 20;

@@ -8,7 +8,7 @@ use raftery_proto::insight::insight_client::InsightClient;
 use tonic::{Code, Response, Status};
 
 use crate::catalog::{Cluster, Owner, Raise};
-use crate::client::Session;
+use crate::client::{Reads, Session};
 
 pub(super) async fn describe(cluster: &Session, owner: Option<&Owner>) -> Result<Cluster> {
     let seen = cluster.revision().await?;

@@ -11,7 +11,7 @@ use super::monitor::Task;
 use super::recording::{Job, Recording};
 use super::tidy::tidy;
 use crate::catalog::{Care, Catalog, Cluster, History, Kinship, Label, Moment, Plan, Start};
-use crate::client::{Cursor, FollowError, Follower};
+use crate::client::{Cursor, FollowError, Follower, Reads};
 use crate::fault::Fault;
 use crate::name::{HistoryId, Kind, Name};
 use crate::replay::fetch;

@@ -12,7 +12,7 @@ use super::monitor::Task;
 use super::queue::Batch;
 use super::recording::Recording;
 use super::{RETRY_AFTER, identity};
-use crate::client::Seen;
+use crate::client::{Reads, Seen};
 use crate::format::Header;
 use crate::name::{AuthStamp, Kind, Name, stamp_of, time_of};
 

@@ -20,9 +20,9 @@ use tonic::{Status, Streaming};
 use tower::ServiceExt;
 
 use super::cutter::Cutter;
-use crate::client::connection::Authorized;
 use crate::client::reads::{Seen, read_compact_revision, read_revision};
-use crate::client::session::{MESSAGE_BYTES_MAX, Session};
+use raftery_client::Authorized;
+use raftery_client::{MESSAGE_BYTES_MAX, Session};
 
 const PROBE_PERIOD: Duration = Duration::from_secs(1);
 
