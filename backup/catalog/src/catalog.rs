@@ -184,7 +184,7 @@ fn relate(history: &mut History, previous: Option<&History>) {
         match label {
             Label::Owner(owner) if has_writer => history.owner = Some(owner.clone()),
             Label::Link(link) if has_writer || (is_format_1 && link.bond == Bond::Chosen) => {
-                history.links.push(*link)
+                history.links.push(*link);
             }
             _ => {}
         }

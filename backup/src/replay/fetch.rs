@@ -86,7 +86,7 @@ pub(crate) async fn fetch(
         |&object: &Object| async move { anyhow::Ok((object, bucket.get(object.name).await?)) };
     let mut objects = stream::iter(&changes).map(read).buffered(ahead as usize);
     let (mut done, total) = (0, sizes().sum());
-    while let Some((Object { name, bytes }, sealed)) = objects.try_next().await? {
+    while let Some((Object { name, bytes, .. }, sealed)) = objects.try_next().await? {
         let keys = bucket.keys.clone();
         let add = move |place: &Workplace| {
             let before = collector.revision();

@@ -42,9 +42,29 @@ pub(super) fn open_own(files: &FileArgs) -> Result<Option<Bucket>> {
         &url,
         keys.unwrap_or_default(),
         IfAbsent::Fail,
-        all().chain(own).collect(),
+        all()
+            .filter(|(name, _)| is_for_both(name))
+            .chain(own)
+            .collect(),
     );
     if_present(opened.inspect(warn)).context("cannot open the cluster's own backup")
+}
+
+/// The endpoint and the keys of one store must not reach the other. The identity of the pod serves both.
+fn is_for_both(variable: &str) -> bool {
+    let begins = |starts: &[&str]| starts.iter().any(|it| variable.starts_with(it));
+    !begins(&["AWS_", "AZURE_", "GOOGLE_"])
+        || begins(&[
+            "AWS_ROLE_",
+            "AWS_WEB_IDENTITY_",
+            "AWS_CONTAINER_",
+            "AWS_REGION",
+            "AWS_DEFAULT_REGION",
+            "AZURE_CLIENT_ID",
+            "AZURE_TENANT_ID",
+            "AZURE_FEDERATED_",
+            "AZURE_AUTHORITY_",
+        ])
 }
 
 /// Returns `None` for a missing directory.
