@@ -81,7 +81,7 @@ impl Handle {
     }
 
     /// Takes a step of an import, and waits until it is applied here. Fills in the missing leases of the
-    /// last step.
+    /// last step, and leaves out the users that are no longer declared.
     ///
     /// # Errors
     /// See [`ImportError`] and [`RequestError`].
@@ -102,6 +102,14 @@ impl Handle {
         } = &mut step
         {
             *missing_leases = find_missing_leases(running).await?;
+        }
+        if let ImportStep::FinishWithUsers { users, .. }
+        | ImportStep::Move {
+            step: MoveStep::Seal { users, .. },
+            ..
+        } = &mut step
+        {
+            self.auth().drop_undeclared(users);
         }
         let is_new = running
             .read_state_between_entries()

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::error::AuthError;
 use super::role::{Access, Permission, Role};
 use super::secret::{PasswordHash, TokenKey};
+use super::table::UserTable;
 use super::{Auth, ROOT, User};
 
 const ROLE_PREFIX: &str = "raftery:user:";
@@ -59,6 +60,21 @@ impl Auth {
     pub fn declared_users(&self) -> impl Iterator<Item = &str> {
         let roles = self.role_names();
         roles.filter_map(|role| role.strip_prefix(ROLE_PREFIX))
+    }
+
+    /// Removes the users that another cluster's operator has declared from a table that is about to be
+    /// imported, if a declaration holds here. Otherwise they could log in until the next declaration.
+    pub fn drop_undeclared(&self, table: &mut UserTable) {
+        if self.declared_digest.is_empty() {
+            return;
+        }
+        let stays = |role: &String| !Declaration::owns_role(role) || self.role(role).is_some();
+        let UserTable { users, roles, .. } = table;
+        users.retain(|name, user| {
+            user.roles.retain(stays);
+            !roles.contains_key(&role_of(name))
+        });
+        roles.retain(|role, _| stays(role));
     }
 
     pub(super) fn is_declared_user(&self, name: &str) -> bool {

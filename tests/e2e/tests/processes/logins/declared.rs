@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
-use raftery_e2e::bare::Cluster;
+use raftery_e2e::bare::{Cluster, found};
 use raftery_e2e::outcome::Outcome;
-use raftery_e2e::{environment, wait};
-use raftery_proto::admin::{DeclareUsersRequest, DeclaredUser};
+use raftery_e2e::{environment, process, wait};
+use raftery_proto::admin::{AwaitImportRequest, DeclareUsersRequest, DeclaredUser};
 use tonic::Code;
 
 use super::member::{
     INVALID_TOKEN, LOGIN_FAILED, Member, TIMEOUT, cluster, refusal, wait_for_users,
 };
+use crate::snapshots::isolated;
 
 fn declare(passwords: &[&str]) -> DeclareUsersRequest {
     let user = |(number, password): (usize, &&str)| DeclaredUser {
@@ -96,5 +97,56 @@ async fn many_passwords_are_declared_by_calls_that_time_out() -> Outcome {
     member
         .put(&member.log_in("user199", "password").await?)
         .await?;
+    Ok(())
+}
+
+/// No operator calls after the import, as with `paused: true`.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_import_revives_no_user_that_is_no_longer_declared() -> Outcome {
+    let (mut old, mut new) = (cluster(1)?, cluster(1)?);
+    let file = old.directory().join("snapshot.db");
+    let with_root = |passwords| {
+        let mut declaration = declare(passwords);
+        declaration.users[0].root = true;
+        declaration
+    };
+    let raftery = async |words: &str, cluster: &Cluster| {
+        let mut command = isolated(&environment::raftery()?);
+        command
+            .args(words.split(' '))
+            .arg(&file)
+            .args(["--endpoint", &cluster.nodes[0].client_url()]);
+        process::run(&mut command.into()).await
+    };
+    old.start_managed().await?;
+    wait_for_users(&old).await?;
+    old.nodes[0]
+        .client()
+        .await?
+        .user_add("by-hand", "c", None)
+        .await?;
+    old.nodes[0]
+        .admin()?
+        .client()
+        .declare_users(with_root(&["old", "b"]))
+        .await?;
+    raftery("snapshot save --user=user0:old", &old).await?;
+
+    new.start_blank()?;
+    found(&new.nodes).await?;
+    let mut admin = new.nodes[0].admin()?.client();
+    let prepare = async || {
+        admin.declare_users(with_root(&["new"])).await?;
+        Ok(admin.await_import(AwaitImportRequest {}).await?)
+    };
+    wait::until("the leader waits for an import", TIMEOUT, prepare).await?;
+    raftery("import --user=user0:new", &new).await?;
+
+    let member = Member::of(&new.nodes[0])?;
+    member.put(&member.log_in("user0", "new").await?).await?;
+    member.log_in("by-hand", "c").await?;
+    for (name, password) in [("user0", "old"), ("user1", "b")] {
+        assert_eq!(refusal(member.log_in(name, password).await), LOGIN_FAILED);
+    }
     Ok(())
 }
