@@ -20,6 +20,8 @@ MEMBERS = "demo-0", "demo-1", "demo-2"
 MEMBER = {
     "up": 1,
     "etcd_server_has_leader": 1,
+    'etcd_network_active_peers Remote="a"': 1,
+    'etcd_network_active_peers Remote="b"': 1,
     "raftery_term": 4,
     "raftery_caught_up": 1,
     'raftery_alarm alarm="NOSPACE"': 0,
@@ -45,6 +47,7 @@ MEMBER = {
 BACKUP = {
     "up": 1,
     "raftery_backup_errors": 0,
+    "raftery_backup_forks": 0,
     "raftery_backup_recovery_point_timestamp_seconds": lambda minute: 60 * minute - 10,
     "raftery_backup_verified_timestamp_seconds": -86400,
 }
@@ -95,6 +98,7 @@ def restart(at):
 # The alert, the minute by which it fires, and the fault. No other alert may fire.
 FAULTS = [
     ("RafteryMemberDown", 11, {"demo-1": dict.fromkeys(MEMBER) | {"up": 0}}),
+    ("RafteryMemberDown", 11, {"demo-1": dict.fromkeys(MEMBER)}),
     ("RafteryNoLeader", 2, everywhere({"etcd_server_has_leader": 0})),
     ("RafteryMemberBehind", 16, {"demo-1": {"raftery_caught_up": 0, "etcd_server_has_leader": 0}}),
     ("RafteryDataCorrupt", 1, everywhere({'raftery_alarm alarm="CORRUPT"': 1})),
@@ -113,6 +117,7 @@ FAULTS = [
     ("RafteryLedgerLost", 66, everywhere({"raftery_ledger_lost": during(0, 64, 5, 65)})),
     ("RafteryBackupDown", 11, {"backup": dict.fromkeys(BACKUP) | {"up": 0}}),
     ("RafteryBackupFailing", 11, {"backup": {"raftery_backup_errors": 2}}),
+    ("RafteryBackupForked", 2, {"backup": {"raftery_backup_forks": 1, "raftery_backup_errors": 1}}),
     ("RafteryBackupBehind", 67, {"backup": {"raftery_backup_recovery_point_timestamp_seconds": 0}}),
     ("RafteryBackupUnverified", 62, {"backup": {"raftery_backup_verified_timestamp_seconds": -2 * 86400}}),
     ("RafteryOperatorDown", 6, {"operator": {"a": 0}}),
@@ -122,6 +127,8 @@ FAULTS = [
     ("RafteryNotWritable", 3, conditions(("Writable", "NoLeader", 0))),
     ("RafteryBackupNotCurrent", 16, conditions(("BackupCurrent", "SecretMissing", 0))),
     ("RafteryBackupNotCurrent", 16, conditions(("BackupCurrent", "NoContact", -1))),
+    ("RafteryBackupNotCurrent", 16, conditions(("Writable", "Stopped", 0), ("BackupCurrent", "Incomplete", 0))),
+    ("RafteryBackupNotCurrent", 16, conditions(("Writable", "Stopped", 0), ("BackupCurrent", "Unconfirmed", 0))),
     ("RafteryLedgerNotExported", 31, conditions(("LedgerExported", "MongodbFailing", 0))),
     ("RafteryNotMonitored", 16, conditions(("MonitoringReady", "CertificateMissing", 0))),
 ]
@@ -202,6 +209,16 @@ def fault(alert, minutes, changes):
     ])
 
 
+def members_up():
+    """The panel counts a member that is down, and one that is no target."""
+    panels = json.loads((FILES[0].parent / "dashboard.json").read_text())["panels"]
+    query = next(panel for panel in panels if panel["title"] == "Members up")["targets"][0]["expr"]
+    query = query.replace("$namespace", "shop").replace("$raftcluster", "demo")
+    gone = dict.fromkeys(MEMBER)
+    shares = [("1", {}), ("2 / 3", {"demo-1": gone}), ("2 / 3", {"demo-1": gone | {"up": 0}}), ("0", everywhere(gone | {"up": 0}))]
+    return [case("Members up", 1, changes, [(f"({query}) == bool {share}", ["{}"])]) for share, changes in shares]
+
+
 def main():
     untested = RULES.keys() - {alert for alert, _, _ in FAULTS}
     assert not untested, f"FAULTS has no case for {untested}"
@@ -210,7 +227,7 @@ def main():
     for alert, text in RULES.items():
         # tests/manual/links.py checks that the page has this anchor.
         assert re.search(r"runbook_url: docs/[\w/-]+\.md#[\w-]+\n", text), f"{alert} has no link to the manual"
-    tests = [fault(*each) for each in FAULTS] + [case(*each, [(EVER_FIRED, [])]) for each in HARMLESS]
+    tests = [fault(*each) for each in FAULTS] + [case(*each, [(EVER_FIRED, [])]) for each in HARMLESS] + members_up()
     promtool = subprocess.check_output([ROOT / "hack/tools/promtool.sh"], text=True).strip()
     subprocess.run([promtool, "check", "rules", *FILES], check=True)
     with tempfile.NamedTemporaryFile("w", suffix=".json") as file:

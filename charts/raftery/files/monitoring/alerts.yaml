@@ -5,7 +5,14 @@ groups:
 - name: raftery-members
   rules:
   - alert: RafteryMemberDown
-    expr: up{raftcluster!="", job=~".*etcd.*"} == 0
+    # A pod without an address is no target. Then a member has as many peers as the cluster has targets, or more.
+    expr: >-
+      up{raftcluster!="", job=~".*etcd.*"} == 0
+      or label_replace(
+        max by (namespace, raftcluster) (count without (Remote) (etcd_network_active_peers{raftcluster!=""}))
+        >= count by (namespace, raftcluster) (up{job=~".*etcd.*"}),
+        "instance", "(no target)", "", ""
+      )
     for: 10m
     labels: {severity: warning}
     annotations:
@@ -168,6 +175,15 @@ groups:
       summary: A backup reports errors.
       description: The backup of {{ $labels.raftcluster }} fails or has a flaw. Its log and its /status have the reason.
       runbook_url: docs/guides/backup.md#monitor-the-backup
+  - alert: RafteryBackupForked
+    expr: max by (namespace, raftcluster) (raftery_backup_forks) > 0
+    for: 1m
+    labels: {severity: critical}
+    annotations:
+      summary: A backup has writes that its cluster lacks.
+      description: >-
+        {{ $labels.raftcluster }} has gone back, or has started empty. Restore the other history, or choose the present one.
+      runbook_url: docs/guides/backup.md#choose-after-a-fork
   - alert: RafteryBackupBehind
     # A backup may store its changes only once an hour.
     expr: time() - max by (namespace, raftcluster) (raftery_backup_recovery_point_timestamp_seconds) > 300

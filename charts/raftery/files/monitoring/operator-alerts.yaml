@@ -49,7 +49,7 @@ groups:
     annotations:
       summary: A backup is not current.
       description: >-
-        The backup does not run, fails or lags.
+        The backup does not run, fails or lags, or may lack the last writes of a stopped cluster.
         Run `kubectl raftery status {{ $labels.raftcluster }} -n {{ $labels.raftcluster_namespace }}`.
       runbook_url: docs/guides/troubleshoot.md#the-backup-is-not-current
   - alert: RafteryLedgerNotExported
