@@ -3,8 +3,11 @@
 apiVersion: scheduling.k8s.io/v1
 kind: PriorityClass
 metadata:
-  name: raftery-member
+  name: raftery-member-first
 value: 1000000
+# Members need the operator to start, so they must not evict it. To let them evict applications, remove this line,
+# and give the operator the same class with the chart's priorityClassName.
+preemptionPolicy: Never
 description: Members of a RaftCluster are scheduled before the applications that depend on them.
 ---
 apiVersion: raftery.dev/v1alpha1
@@ -52,7 +55,7 @@ spec:
         matchLabels: {kubernetes.io/metadata.name: monitoring}
   podTemplate:
     spec:
-      priorityClassName: raftery-member
+      priorityClassName: raftery-member-first
       affinity:
         podAntiAffinity:
           # Not required, because a replacement joins before the old member leaves and would need a sixth node.
