@@ -1,7 +1,7 @@
 #!/bin/bash
 # released-operator.sh COMMIT: provides an earlier release in a directory of the cache, and prints that directory. It
 # contains charts/, examples/, and images/ with the docker archives of localhost/raftery-{node,operator}:VERSION. The
-# programs are built from Git, once. RAFTERY_RELEASED_PROGRAMS may name a directory with both instead.
+# programs are built from Git, once. RAFTERY_RELEASED_PROGRAMS may name a directory with them instead.
 set -euo pipefail
 # shellcheck source=hack/lib.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
@@ -13,20 +13,28 @@ mkdir -p "$release/images"
 work=$(mktemp -d "$release/work.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 
-if [ ! -x "$programs/raftery-node" ] || [ ! -x "$programs/raftery-operator" ]; then
-  [ -z "${RAFTERY_RELEASED_PROGRAMS:-}" ] || die "RAFTERY_RELEASED_PROGRAMS=$programs lacks raftery-node or raftery-operator"
+names=(raftery-node raftery-operator)
+# A release with backups has the command line in the node's image.
+if git -C "$ROOT" cat-file -e "$1:backup" 2> /dev/null; then names+=(raftery); fi
+
+if ! ls "${names[@]/#/$programs/}" > /dev/null 2>&1; then
+  [ -z "${RAFTERY_RELEASED_PROGRAMS:-}" ] || die "RAFTERY_RELEASED_PROGRAMS=$programs lacks one of: ${names[*]}"
   git -C "$ROOT" archive "$1" | tar --extract --directory="$work"
   # In the usual target directory, Cargo would mistake the release's crates for those of this checkout.
-  (cd "$work" && CARGO_TARGET_DIR=$work/target cargo build --release --locked --package raftery-node --package raftery-operator >&2)
-  mv "$work/target/$(host_triple)"/release/raftery-{node,operator} "$release"
+  (cd "$work" && CARGO_TARGET_DIR=$work/target cargo build --release --locked --workspace "${names[@]/#/--bin=}" >&2)
+  for name in "${names[@]}"; do mv "$work/target/$(host_triple)/release/$name" "$release"; done
 fi
 
 git -C "$ROOT" archive "$1" charts examples | tar --extract --directory="$release"
 version=$(git -C "$ROOT" show "$1:Cargo.toml" | sed -n 's/^version = "\(.*\)"/\1/p')
 mkdir -p "$work"/files/out/{data,licenses}
 cp "$ROOT/LICENSE" "$work/files/out"
-# The Dockerfile asks for the files of a backup, which the tests with a release don't run.
+# The Dockerfile asks for both files. The tests with a release need no public CA.
 touch "$work"/files/out/{raftery,ca-certificates.crt}
+if [ "${names[-1]}" = raftery ]; then
+  rm "$work/files/out/raftery"
+  strip -o "$work/files/out/raftery" "$programs/raftery"
+fi
 for stage in node operator; do
   found=$("$programs/raftery-$stage" --version)
   [[ $found == *"$version"* ]] || die "$programs/raftery-$stage is not of version $version: $found"

@@ -191,13 +191,23 @@ tests_with_release() {
 # Upgrades the operator and the chart of c1f489c, or of RELEASE=COMMIT, while their examples run.
 operator-upgrade() { tests_with_release "${RELEASE:-c1f489c}" 'test(/^released::/)'; }
 
+# Upgrades the operator of 55d917de under a running backup, and then the members.
+backup-upgrade() { tests_with_release 55d917de 'test(/^backup::upgrade::/)'; }
+
 # Upgrades the chart of e2a9e84, and takes its running example over.
 takeover() { tests_with_release e2a9e84 'test(/^takeover::/)'; }
 
-# A namespace with 1,000 MB is deleted, and its manifest is applied again.
+# A namespace with 1,000 MB is deleted, and its manifest is applied again. Two namespaces share a URL, a cluster stops
+# while its backup fails, and a new Kubernetes restores from the bucket of an earlier one.
 disaster() {
   step "installing MinIO" hack/tools/conda.sh minio
   RAFTERY_SOAK=1 some_kubernetes_tests 'test(backup::the_same_manifest)'
+  local -x RAFTERY_KEPT_BUCKET=$CHECKOUT_CACHE/kept-bucket
+  rm -rf "$RAFTERY_KEPT_BUCKET"
+  mkdir -p "$RAFTERY_KEPT_BUCKET"
+  some_kubernetes_tests 'test(/^backup::.*(two_namespaces|a_failing_backup|leaves_only_its_bucket)/)'
+  some_kubernetes_tests 'test(a_new_kubernetes_restores)'
+  rm -rf "$RAFTERY_KEPT_BUCKET"
 }
 
 mongodb-volume() {
@@ -224,7 +234,7 @@ optimized() {
 cargo-install() { step "cargo install --git" tests/release/cargo-install.sh; }
 
 others="simulator fuzz fuzz-files fuzz-json walks founders fleet kubernetes kubernetes-etcd store store-kills cargo-install"
-others+=" mongodb-volume ipv6 dual-stack dns-cache operator-upgrade takeover disaster store-move alerts optimized"
+others+=" mongodb-volume ipv6 dual-stack dns-cache operator-upgrade backup-upgrade takeover disaster store-move alerts optimized"
 names="$(awk 'NF { print $1 }' <<< "$cases") $others"
 chosen=${CASE:-$names}
 for name in $chosen; do
@@ -244,7 +254,7 @@ step "building the tests" "${processes[@]}" --no-run
 for name in $chosen; do
   case $name in
     simulator | fuzz* | walks | founders | fleet | kubernetes* | store* | cargo-install) "$name" ;;
-    mongodb-volume | ipv6 | dual-stack | dns-cache | operator-upgrade | takeover | disaster | alerts | optimized) "$name" ;;
+    mongodb-volume | ipv6 | dual-stack | dns-cache | operator-upgrade | backup-upgrade | takeover | disaster | alerts | optimized) "$name" ;;
     snapshots | backup-etcds | etcd-data | etcd-users | move-etcds)
       step "providing etcd 3.4, 3.5 and 3.6" hack/tools/older-etcds.sh
       long_form "$name"

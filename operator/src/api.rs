@@ -40,7 +40,7 @@ mod tls;
 mod version;
 
 pub(crate) use auth::{AuthStatus, PasswordSecretRef, UserSpec};
-pub(crate) use backup::BackupStatus;
+pub(crate) use backup::{BackupFork, BackupStatus};
 pub(crate) use backup_job::{BACKUP_ROOT, BackupJob, BackupTask};
 pub(crate) use bootstrap::{ImportPhase, ImportStatus};
 pub(crate) use clients::ClientAccess;

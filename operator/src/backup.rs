@@ -20,7 +20,9 @@ use crate::api::{
     is_at_least,
 };
 use crate::observe::{ObservedBackup, Snapshot};
-use crate::resources::{BackupSecret, BackupWorkload, CA_KEY, backup_secrets, endpoint_for};
+use crate::resources::{
+    BackupSecret, BackupWorkload, CA_KEY, OwnBackup, backup_secrets, endpoint_for,
+};
 
 /// The variables that the program takes from the credentials begin with one of these.
 const CREDENTIAL_PREFIXES: [&str; 4] = ["AWS_", "GOOGLE_", "AZURE_", "ETCDCTL_"];
@@ -50,6 +52,8 @@ pub(crate) enum BackupPlan {
 /// The members as the pod finds them.
 pub(crate) struct Members<'a> {
     pub(crate) stage: Stage,
+    /// The cluster is stopped, and the pod has nothing left to store.
+    pub(crate) is_stopped: bool,
     /// The last one that has reached all members, so that a bad image doesn't stop the backup too.
     pub(crate) release: &'a Release,
     pub(crate) access: ClientAccess,
@@ -109,9 +113,12 @@ pub(crate) fn plan(
     let (name, namespace) = (desired.name(), desired.namespace());
     let edit = format!("`kubectl edit raftcluster {name} -n {namespace}`");
     let hold = |reason, message| BackupPlan::Hold { reason, message };
-    let job = match job {
-        Ok(job) => job,
-        Err(error) => return hold("InvalidSpec", format!("{error}. Correct it with {edit}.")),
+    let own = BackupJob::own_backup(&desired.spec).filter(|_| members.stage == Stage::Importing);
+    let (job, own) = match (job, own.transpose()) {
+        (Ok(job), Ok(own)) => (job, own),
+        (Err(error), _) | (_, Err(error)) => {
+            return hold("InvalidSpec", format!("{error}. Correct it with {edit}."));
+        }
     };
     // Members before 0.6 would give all rights to the pod's certificate.
     let first @ (major, minor) = if job.is_restore() { V0_7 } else { V0_6 };
@@ -128,7 +135,7 @@ pub(crate) fn plan(
         Some(object) => return hold("NameTaken", object.to_string()),
         None => {}
     }
-    let secrets = backup_secrets(&job);
+    let secrets = Vec::from_iter([&job].into_iter().chain(&own).flat_map(backup_secrets));
     if let Some(what) = secrets
         .iter()
         .find_map(|it| find_missing(it, &seen.secrets))
@@ -148,12 +155,20 @@ pub(crate) fn plan(
             ));
         }
     }
-    let read_once = secrets.iter().filter(|it| !it.is_reloaded);
+    let secret_versions = |job: &BackupJob| -> Vec<String> {
+        let read_once = backup_secrets(job).into_iter().filter(|it| !it.is_reloaded);
+        read_once
+            .filter_map(|it| seen.secrets.get(it.name)?.resource_version())
+            .collect()
+    };
     let server = (desired.tls.server_secret.as_ref()).and_then(|name| seen.secrets.get(name));
     BackupPlan::Run(Box::new(BackupWorkload {
-        secret_versions: read_once
-            .filter_map(|it| seen.secrets.get(it.name)?.resource_version())
-            .collect(),
+        secret_versions: secret_versions(&job),
+        own: own.map(|job| OwnBackup {
+            secret_versions: secret_versions(&job),
+            job,
+        }),
+        is_stopped: members.is_stopped,
         endpoint: endpoint_for(desired, members.access),
         has_server_ca: server.is_none_or(|secret| has_key(secret, CA_KEY)),
         member_image: members.release.image.clone(),

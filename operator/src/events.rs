@@ -9,7 +9,8 @@ use tracing::warn;
 
 use crate::api::{BackupJob, DesiredCluster, ImportPhase, RaftClusterStatus};
 use crate::kubernetes::WatchedCluster;
-use crate::observe::{Passwords, Snapshot};
+use crate::observe::{BackupReport, Passwords, Snapshot};
+use crate::resources::own_url_in_pod;
 
 /// Kubernetes limits the length of an event's note.
 const NOTE_BYTES_MAX: usize = 1024;
@@ -113,6 +114,7 @@ pub(crate) fn of_status(previous: &RaftClusterStatus, next: &RaftClusterStatus) 
 /// Reports the end of the restore of `spec.bootstrap.backup`.
 pub(crate) fn of_restore(
     desired: &DesiredCluster,
+    report: Option<&BackupReport>,
     previous: &RaftClusterStatus,
     next: &RaftClusterStatus,
 ) -> Option<Event> {
@@ -121,6 +123,20 @@ pub(crate) fn of_restore(
         return None;
     }
     let url = BackupJob::restore(&desired.spec)?.ok()?.url;
+    let own = BackupJob::own_backup(&desired.spec).and_then(Result::ok);
+    let source = match (own, report.and_then(|it| it.restored_from.as_deref())) {
+        (Some(own), Some(read))
+            if read.trim_end_matches('/') == own_url_in_pod(&own).trim_end_matches('/') =>
+        {
+            format!(
+                "{}, the cluster's own backup, which continues {url}",
+                own.url
+            )
+        }
+        // The members may report the end before the pod does.
+        (Some(own), None) => format!("{url} or {}; the pod has not said which", own.url),
+        (Some(_), Some(_)) | (None, _) => url.clone(),
+    };
     // The first write to a cluster has revision 2.
     Some(match import.revision {
         ..2 => normal(
@@ -129,7 +145,7 @@ pub(crate) fn of_restore(
         ),
         revision => normal(
             "Restored",
-            &format!("restored revision {revision} from {url}"),
+            &format!("restored revision {revision} from {source}"),
         ),
     })
 }
@@ -189,6 +205,13 @@ pub(crate) fn of_requests(
 /// `spec.bootstrap` is read once. Describes a later change from which a user may expect more.
 fn of_bootstrap(desired: &DesiredCluster, view: &ClusterView<'_>) -> Option<&'static str> {
     let own = view.leader?.identity;
+    if own.open && BackupJob::own_backup(&desired.spec).is_some() {
+        return Some(
+            "spec.bootstrap.backup names another place than spec.backup. Remove its url and its \
+             settings: after a disaster, the restore needs both places, and members before 0.10.0 \
+             go back to the old data",
+        );
+    }
     // Without a chosen state, the field only prepares for a disaster.
     if let Some(restore) = desired.spec.restore() {
         return (own.open && restore.names_a_state()).then_some(

@@ -27,7 +27,7 @@ struct State {
     requests: Vec<String>,
     /// Method, part of the path, and the HTTP status with which such requests fail.
     faults: Vec<(Method, &'static str, u16)>,
-    event_reasons: Vec<String>,
+    events: Vec<Value>,
 }
 
 type Answer = Result<Value, u16>;
@@ -77,11 +77,13 @@ impl FakeApi {
     }
 
     pub(crate) fn count_events(&self, reason: &str) -> usize {
-        self.lock()
-            .event_reasons
-            .iter()
-            .filter(|known| *known == reason)
-            .count()
+        self.event_notes(reason).len()
+    }
+
+    pub(crate) fn event_notes(&self, reason: &str) -> Vec<String> {
+        let state = self.lock();
+        let events = state.events.iter().filter(|it| it["reason"] == reason);
+        events.map(|it| it["note"].to_string()).collect()
     }
 
     /// Returns the paths of all objects.
@@ -168,8 +170,7 @@ impl State {
             return Ok(self.list(path, query));
         }
         if path.ends_with("/events") {
-            self.event_reasons
-                .push(body["reason"].as_str().unwrap().to_owned());
+            self.events.push(body.clone());
             return Ok(body);
         }
         self.requests.push(format!("{method} {path}"));

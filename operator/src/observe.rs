@@ -26,7 +26,7 @@ mod snapshot;
 #[cfg(test)]
 pub(crate) use backup::BackupPod;
 pub(crate) use backup::{BackupPodState, BackupSilence, ObservedBackup};
-pub(crate) use backup_report::BackupReport;
+pub(crate) use backup_report::{BackupReport, flush_backup};
 pub(crate) use blocking_object::{BlockingObject, Owner};
 pub(crate) use claims::{claim_capacity, grown_bytes, requested_bytes};
 pub(crate) use credentials::{Credentials, DerivedSecret};

@@ -26,7 +26,8 @@ mod platform_test;
 mod resources_test;
 
 pub(crate) use backup::{
-    BACKUP_CONTAINER, BackupSecret, BackupWorkload, backup_deployment, backup_secrets,
+    BACKUP_CONTAINER, BackupSecret, BackupWorkload, OwnBackup, backup_deployment, backup_secrets,
+    own_url_in_pod,
 };
 pub(crate) use certificates::{
     admin_host, admin_profile, certificate_secret, client_endpoint, client_profile, endpoint_for,

@@ -4,6 +4,7 @@
 //! substance. Changes of scores and sizes alone are written less often.
 
 mod backup_current;
+mod backup_stopped;
 mod certificates_ready;
 mod clients_authenticated;
 mod conditions;
@@ -132,6 +133,7 @@ pub(crate) fn compute_status(
         operator,
         ..RaftClusterStatus::default()
     };
+    status.operator.backup_stop = inputs.backup.stop;
     status.set_notes(plan.notes.clone());
     members::add_derived_fields(&mut status, inputs, previous, now);
     status

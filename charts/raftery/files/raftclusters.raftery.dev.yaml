@@ -38,6 +38,10 @@ spec:
       jsonPath: .status.leader
       name: Leader
       type: string
+    - description: Reason of the condition BackupCurrent
+      jsonPath: .status.conditions[?(@.type=="BackupCurrent")].reason
+      name: Backup
+      type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
@@ -954,7 +958,9 @@ spec:
                     type: string
                   maxReplacementsPerHour:
                     default: 2
-                    description: Maximum number of replacements that the operator starts by itself within an hour.
+                    description: |-
+                      Maximum number of replacements that the operator starts by itself within an hour. Those of
+                      members whose volume claim is being deleted don't count.
                     format: int32
                     maximum: 1000.0
                     minimum: 0.0
@@ -3665,6 +3671,27 @@ spec:
                   What spec.backup can restore. The figures are refreshed about every 30 seconds, and stay while
                   the cluster or the pod of the backup is down.
                 properties:
+                  complete:
+                    description: 'While the cluster is stopped: whether the backup has all its writes. Absent if that is unknown.'
+                    type: boolean
+                  fork:
+                    description: Set while another history has writes that the cluster lacks, until a person has chosen one.
+                    properties:
+                      clusterRevision:
+                        default: 0
+                        description: The revision at which the cluster's present history began.
+                        format: int64
+                        type: integer
+                      history:
+                        default: ''
+                        description: The other history.
+                        type: string
+                      revision:
+                        default: 0
+                        description: Its newest revision.
+                        format: int64
+                        type: integer
+                    type: object
                   history:
                     description: 'The history to which changes are added: an unbroken sequence of one cluster''s revisions.'
                     type: string
@@ -3678,6 +3705,10 @@ spec:
                     type: string
                   revision:
                     description: The newest revision in the backup.
+                    format: int64
+                    type: integer
+                  stoppedAtRevision:
+                    description: 'While the cluster is stopped: the last revision that its members reported.'
                     format: int64
                     type: integer
                   url:
@@ -3704,7 +3735,7 @@ spec:
                 description: |-
                   Conditions: Ready, Writable, Reconciling, Stalled, QuorumHealthy, StorageFits, MembersSpread,
                   CertificatesReady, PeersIdentified and ClientsAuthenticated; LedgerExported if a MongoDB is configured;
-                  UsersReady with spec.auth; BackupCurrent with spec.backup, and during a restore;
+                  UsersReady with spec.auth; BackupCurrent with spec.backup, and during a restore; MonitoringReady with monitoring;
                   NodeLost while a pod cannot end because its Kubernetes node is not ready.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.

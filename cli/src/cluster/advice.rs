@@ -12,7 +12,10 @@ pub(super) fn next_action(cluster: &RaftCluster, freshness: &Freshness<'_>) -> S
     let status = &cluster.status;
     let is_stalled = cluster.condition("Stalled", "True").is_some();
     if cluster.is_stopped() && !is_stalled {
-        return format!("To start the cluster, run {}.", cluster.start_command());
+        return match cluster.condition("BackupCurrent", "False") {
+            Some(backup) => backup.message.clone(),
+            None => format!("To start the cluster, run {}.", cluster.start_command()),
+        };
     }
     let is_working = cluster.condition("Reconciling", "True").is_some() && !is_stalled;
     let describe = cluster.kubectl("describe raftcluster", &[]);

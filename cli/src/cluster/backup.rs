@@ -4,6 +4,21 @@ use super::origin::Backup;
 use super::resource::RaftCluster;
 use super::screen::{Screen, shell_quote};
 
+/// A RaftCluster that was created again during an outage has its backup only in the spec.
+pub(super) fn of(cluster: &RaftCluster) -> Option<Backup> {
+    cluster.status.backup.clone().or_else(|| {
+        let mut named = cluster
+            .spec
+            .backup
+            .iter()
+            .chain(&cluster.spec.bootstrap.backup);
+        Some(Backup {
+            url: named.find_map(|it| it.url.clone())?,
+            ..Backup::default()
+        })
+    })
+}
+
 pub(super) fn describe(backup: &Backup) -> String {
     let mut parts = vec![backup.url.clone()];
     parts.extend(backup.revision.map(|it| format!("revision {it}")));
@@ -12,8 +27,19 @@ pub(super) fn describe(backup: &Backup) -> String {
     }
     parts.push(match &backup.verified_at {
         Some(at) => format!("verified at {at}"),
+        None if backup.revision.is_none() => "contents not reported".to_owned(),
         None => "not verified yet".to_owned(),
     });
+    if let Some(fork) = &backup.fork {
+        parts.push(format!(
+            "forked from history {} with revision {}",
+            fork.history, fork.revision
+        ));
+    }
+    if let Some((is_complete, last)) = backup.complete.zip(backup.stopped_at_revision) {
+        let verb = if is_complete { "has" } else { "lacks" };
+        parts.push(format!("{verb} the cluster's last revision {last}"));
+    }
     parts.join(", ")
 }
 
@@ -31,18 +57,21 @@ pub(super) fn show_restore(cluster: &RaftCluster, backup: &Backup, screen: &mut 
         shell_quote(namespace)
     );
     let steps = [
+        "If Argo CD, Flux or another tool applies the manifest, suspend its sync. It would create the \
+         RaftCluster again on the old volumes."
+            .to_owned(),
         format!(
             "Check the backup with `raftery backup verify {}`, with its credentials and its key.",
             shell_quote(&backup.url)
         ),
         "Make sure that the old members are stopped, and that your manifest has \
-         spec.bootstrap.backup without a time or a revision."
+         spec.bootstrap.backup for this URL, without a leftover time, revision or history."
             .to_owned(),
         format!(
             "Run {} and {claims}.",
             cluster.kubectl("delete raftcluster", &[])
         ),
-        "Apply the manifest.".to_owned(),
+        "Once the claims are gone, apply the manifest or resume the sync.".to_owned(),
     ];
     for (number, step) in (1..).zip(steps) {
         screen.paragraph(&format!("{number}. "), &step);
@@ -55,8 +84,7 @@ pub(super) fn show_last_resort(cluster: &RaftCluster, screen: &mut Screen) -> bo
     let stalled = cluster.condition("Stalled", "True");
     let is_lost = stalled.is_some_and(|it| it.reason == "QuorumLost");
     let status = &cluster.status;
-    let Some(backup) = (status.backup.as_ref()).filter(|_| is_lost && status.recovery.is_none())
-    else {
+    let Some(backup) = of(cluster).filter(|_| is_lost && status.recovery.is_none()) else {
         return false;
     };
     screen.paragraph(
@@ -66,8 +94,8 @@ pub(super) fn show_last_resort(cluster: &RaftCluster, screen: &mut Screen) -> bo
              start with their data, wait for them: then nothing is lost."
         ),
     );
-    screen.paragraph("Backup:  ", &describe(backup));
+    screen.paragraph("Backup:  ", &describe(&backup));
     screen.section();
-    show_restore(cluster, backup, screen);
+    show_restore(cluster, &backup, screen);
     true
 }

@@ -13,15 +13,26 @@ pub(super) struct Import {
     pub(super) total_bytes: i64,
 }
 
-#[derive(Debug, Default, Deserialize, Serialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct Backup {
     pub(super) url: String,
-    history: Option<String>,
+    pub(super) history: Option<String>,
     pub(super) revision: Option<i64>,
     pub(super) recoverable_from: Option<String>,
     pub(super) recoverable_until: Option<String>,
     pub(super) verified_at: Option<String>,
+    pub(super) fork: Option<Fork>,
+    pub(super) stopped_at_revision: Option<i64>,
+    pub(super) complete: Option<bool>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct Fork {
+    pub(super) history: String,
+    pub(super) revision: i64,
+    cluster_revision: i64,
 }
 
 #[derive(Debug, Default, Deserialize, Serialize)]

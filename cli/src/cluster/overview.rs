@@ -6,7 +6,7 @@ use super::resource::RaftCluster;
 use super::screen::Screen;
 use crate::output::format_bytes;
 
-const HEADINGS: [&str; 8] = [
+const HEADINGS: [&str; 9] = [
     "NAMESPACE",
     "NAME",
     "READY",
@@ -15,6 +15,7 @@ const HEADINGS: [&str; 8] = [
     "DATA",
     "VERSION",
     "STATUS",
+    "BACKUP",
 ];
 
 pub(super) fn show(clusters: &[(&RaftCluster, Freshness<'_>)], screen: &mut Screen) {
@@ -66,7 +67,17 @@ fn row(cluster: &RaftCluster, freshness: &Freshness<'_>) -> Vec<String> {
         data.unwrap_or_default(),
         status.version.clone().unwrap_or_default(),
         freshness.label(),
+        backup(cluster, freshness).to_owned(),
     ]
+}
+
+fn backup<'a>(cluster: &'a RaftCluster, freshness: &Freshness<'_>) -> &'a str {
+    let mut conditions = cluster.status.conditions.iter();
+    match conditions.find(|it| it.kind == "BackupCurrent") {
+        Some(_) if freshness.is_stale() => "Unknown",
+        Some(condition) => &condition.reason,
+        None => "",
+    }
 }
 
 fn state(cluster: &RaftCluster) -> &str {

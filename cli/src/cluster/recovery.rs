@@ -111,7 +111,8 @@ impl<'a> Choice<'a> {
         }
         screen.section();
         show_survivors(recovery, screen);
-        let stored = cluster.status.backup.as_ref();
+        let stored = backup::of(cluster);
+        let stored = stored.as_ref();
         if let Some(stored) = stored {
             screen.paragraph("Backup:  ", &backup::describe(stored));
         }

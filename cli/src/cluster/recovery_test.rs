@@ -87,6 +87,15 @@ fn the_backup_is_offered_beside_the_survivors_and_without_them() {
         &text,
         "delete pvc -l raftery.dev/cluster=demo,raftery.dev/component=node -n shop",
     );
+
+    // GitOps has created the RaftCluster again.
+    cluster["status"]["backup"] = Value::Null;
+    assert_eq!(last_resort(&cluster), None);
+    cluster["spec"]["backup"] = json!({"url": "s3://b/own"});
+    cluster["spec"]["bootstrap"] = json!({"backup": {"url": "s3://b/source"}});
+    let text = last_resort(&cluster).unwrap();
+    assert_contains(&text, "Backup: s3://b/own, contents not reported");
+    assert_contains(&text, "1. If Argo CD, Flux");
 }
 
 #[test]

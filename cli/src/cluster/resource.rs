@@ -47,6 +47,7 @@ pub(super) struct Spec {
     pub(super) paused: bool,
     pub(super) tls: TlsSpec,
     pub(super) bootstrap: Bootstrap,
+    pub(super) backup: Option<BackupSpec>,
     pub(super) auth: AuthSpec,
 }
 
@@ -73,7 +74,13 @@ pub(super) struct AuthStatus {
 #[serde(default)]
 pub(super) struct Bootstrap {
     pub(super) manual: Option<IgnoredAny>,
-    pub(super) backup: Option<IgnoredAny>,
+    pub(super) backup: Option<BackupSpec>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct BackupSpec {
+    pub(super) url: Option<String>,
 }
 
 #[derive(Debug, Default, Deserialize)]

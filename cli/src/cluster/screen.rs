@@ -81,7 +81,9 @@ impl Screen {
             return word.to_owned();
         };
         let command = command.replacen("kubectl raftery", self.program, 1);
-        format!("{command}{}{rest}", self.options)
+        // What follows `--` is for the program in a pod.
+        let (own, remote) = command.split_at(command.find(" -- ").unwrap_or(command.len()));
+        format!("{own}{}{remote}{rest}", self.options)
     }
 }
 

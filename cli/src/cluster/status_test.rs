@@ -89,6 +89,37 @@ fn a_warning_never_leaves_nothing_to_do() {
 }
 
 #[test]
+fn a_backup_that_lacks_writes_shows_also_when_stopped() {
+    let mut cluster = with_condition("BackupCurrent", "False", "Incomplete", "Keep the volumes.");
+    cluster["spec"]["replicas"] = json!(0);
+    cluster["status"]["backup"] =
+        json!({"url": "s3://b/a", "revision": 5, "stoppedAtRevision": 7, "complete": false});
+    assert_says("status", &[&cluster], "lacks the cluster's last revision 7");
+    for words in [
+        "STATUS BACKUP",
+        "current Incomplete",
+        "Next: Keep the volumes.",
+    ] {
+        assert_says("status -A", &[&cluster], words);
+    }
+}
+
+#[test]
+fn the_context_goes_to_kubectl_and_not_into_a_pod() {
+    let cluster = with_condition(
+        "BackupCurrent",
+        "False",
+        "Forked",
+        "Run `kubectl exec a -- b c`.",
+    );
+    assert_says(
+        "status --context x",
+        &[&cluster],
+        "`kubectl exec a --context x -- b c`",
+    );
+}
+
+#[test]
 fn a_stopped_cluster_shows_how_to_start_it() {
     let mut stopped = with_condition("Ready", "False", "Stopped", "");
     stopped["spec"]["replicas"] = json!(0);

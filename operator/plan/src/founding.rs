@@ -112,12 +112,20 @@ fn create_cluster(view: &ClusterView<'_>) -> Option<Decision> {
 fn refuse_emptied_volumes(view: &ClusterView<'_>, ordinal: u32) -> Decision {
     let (claim, pod) = (view.spec.claim_name(ordinal), view.spec.pod_name(ordinal));
     let delete = view.spec.kubectl(&format!("delete pvc/{claim} pod/{pod}"));
+    let outcome = if view.spec.restores_backup {
+        "To restore the backup of spec.bootstrap.backup instead,"
+    } else if view.spec.has_backup {
+        "To restore the backup instead, first add spec.bootstrap.backup: without it, the cluster \
+         starts empty. Then"
+    } else if view.spec.awaits_import {
+        "To import a snapshot instead,"
+    } else {
+        "To start an empty cluster instead,"
+    };
     conflict_decision(format!(
         "all disks are empty, but volume claim {claim} belonged to a member"
     ))
-    .advise(format!(
-        "Restore the volumes. To start an empty cluster instead, run {delete}."
-    ))
+    .advise(format!("Restore the volumes. {outcome} run {delete}."))
 }
 
 fn refuse_old_members(view: &ClusterView<'_>) -> Decision {

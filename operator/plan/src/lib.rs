@@ -6,6 +6,7 @@
 //! The planner has no I/O and does not depend on Kubernetes' types. `tests/walks` tests it against
 //! a model of Kubernetes.
 
+pub mod backup_stop;
 pub mod certificates;
 mod clients;
 mod decision;
@@ -30,6 +31,7 @@ mod rollout;
 mod size;
 mod spec;
 mod step;
+mod stop;
 mod survivors;
 pub mod takeover;
 mod template;

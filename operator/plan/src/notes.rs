@@ -25,6 +25,9 @@ pub struct Notes {
     pub cluster_id: Option<ClusterId>,
     /// The members according to the last known leader, by ordinal.
     pub members: Vec<MemberNote>,
+    /// The last `spec.replicas` above 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub size: Option<u32>,
     /// Start times of the replacements that count against the hourly limit.
     pub replacements: Vec<Timestamp>,
     /// Hash of the last pod template that worked. Its ConfigMap must be kept.

@@ -12,7 +12,7 @@ use crate::spec::Spec;
 use crate::step::Step;
 use crate::view::ClusterView;
 use crate::{
-    disks, fail_slow, founding, join, leadership, moved, recovery, replace, rollout, size,
+    disks, fail_slow, founding, join, leadership, moved, recovery, replace, rollout, size, stop,
     takeover, volumes,
 };
 
@@ -69,7 +69,7 @@ pub enum PlanState {
     Paused,
     /// Objects or volumes of somebody else are in the way.
     Blocked,
-    /// `spec.replicas` is 0.
+    /// `spec.replicas` is 0, and nothing keeps the pods from ending.
     Stopped,
     /// Not all members have joined for the first time yet.
     Founding,
@@ -105,6 +105,26 @@ pub struct Workload {
 
 /// Plans the next step. `notes` are those of the last plan that was stored.
 pub fn plan(spec: &Spec, observed: &Observed, notes: Notes, now: Timestamp) -> Plan {
+    let hold = || stop::hold(&ClusterView::new(spec, observed, notes.clone(), now));
+    let Some(hold) = (spec.replicas == 0).then(hold).flatten() else {
+        return plan_for(spec, observed, notes, now);
+    };
+    let mut plan = plan_for(&hold.spec, observed, notes, now);
+    let mut summary = format!("waiting to stop: {}", hold.why);
+    if plan.state == PlanState::Steady {
+        plan.state = PlanState::Waiting;
+    } else {
+        summary = format!("{summary}; {}", plan.summary);
+    }
+    if let (Some(advice), Some(last_resort), Some(_)) =
+        (&mut plan.advice, hold.advice, plan.stalled)
+    {
+        *advice = format!("{advice} {last_resort}");
+    }
+    Plan { summary, ..plan }
+}
+
+fn plan_for(spec: &Spec, observed: &Observed, notes: Notes, now: Timestamp) -> Plan {
     let mut before = ClusterView::new(spec, observed, notes, now);
     before.refresh_fence();
     let mut view = ClusterView::new(spec, observed, before.notes, now);
@@ -232,11 +252,16 @@ fn assemble(mut view: ClusterView<'_>, state: PlanState, mut decision: Decision)
 }
 
 fn report_stop(view: &ClusterView<'_>) -> Decision {
-    let summary = match view.pods().next() {
-        Some(_) => "stopping all pods; their volumes stay",
-        None => "stopped; the volumes keep the data",
-    };
     let voters = view.notes.members.iter().filter(|note| !note.is_learner);
+    let deleted = (voters.clone())
+        .filter(|note| view.claim(note.ordinal).is_none_or(|it| it.terminating))
+        .map(|note| view.spec.claim_name(note.ordinal));
+    let summary = match (view.pods().next(), &*Vec::from_iter(deleted).join(", ")) {
+        (Some(_), "") => "stopping all pods; their volumes stay".to_owned(),
+        (None, "") => "stopped; the volumes keep the data".to_owned(),
+        (Some(_), claims) => format!("stopping all pods; deleted with their data: {claims}"),
+        (None, claims) => format!("stopped; deleted with their data: {claims}"),
+    };
     let size = Some(voters.count()).filter(|size| *size > 0).unwrap_or(3);
     let name = &view.spec.name;
     let scale = format!("scale raftcluster {name} --replicas={size}");

@@ -14,6 +14,9 @@ const REPLACEMENT_LIMIT_PERIOD: Duration = Duration::from_secs(3600);
 impl<'a> ClusterView<'a> {
     /// Notes what was observed. The nodes must belong to one cluster.
     pub(crate) fn refresh_notes(&mut self) {
+        if self.spec.replicas > 0 {
+            self.notes.size = Some(self.spec.replicas);
+        }
         self.refresh_identity();
         self.refresh_old_claims();
         self.refresh_class();
@@ -64,10 +67,9 @@ impl<'a> ClusterView<'a> {
     }
 
     pub(crate) fn note_step(&mut self, step: &Step) {
-        let is_move = self.voters().any(|voter| {
-            step.ordinal() == Some(voter.ordinal)
-                && volumes::must_move(self, voter)
-                && self.fault(voter).is_none()
+        let is_caused_by_user = self.voters().any(|voter| {
+            let is_move = || volumes::must_move(self, voter) && self.fault(voter).is_none();
+            step.ordinal() == Some(voter.ordinal) && (is_move() || self.is_claim_deleted(voter))
         });
         let notes = &mut self.notes;
         let request = self.spec.transfer.as_ref();
@@ -93,7 +95,7 @@ impl<'a> ClusterView<'a> {
                 if let Some(note) = notes.member_mut(*id) {
                     note.replacing_since = Some(self.now);
                 }
-                if self.spec.replace != Some(*id) && !is_move {
+                if self.spec.replace != Some(*id) && !is_caused_by_user {
                     notes.replacements.push(self.now);
                 }
             }

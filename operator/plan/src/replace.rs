@@ -125,7 +125,8 @@ fn plan_voter<'a>(view: &ClusterView<'a>, voter: PlacedMember<'a>) -> Option<Dec
     match reason {
         Reason::Slow if why_slow_member_waits(view, voter).is_some() => None,
         Reason::StorageClass if is_busy(view, voter) || !view.is_well(voter) => None,
-        Reason::Fault(_) if is_limit_reached(view) => Some(
+        // A deleted claim cannot wait for the next hour: its data ends with its pod.
+        Reason::Fault(_) if is_limit_reached(view) && !view.is_claim_deleted(voter) => Some(
             Decision::wait(format!(
                 "{voter} must be replaced because {why}, but {LIMIT_REACHED}"
             ))

@@ -8,7 +8,7 @@ use crate::ids::{Lineage, MemberId};
 use crate::veto::FailSlowVeto;
 
 /// The highest ordinal of a pod: nine members, and one more during a replacement.
-const ORDINAL_MAX: u32 = 9;
+pub(crate) const ORDINAL_MAX: u32 = 9;
 
 /// What the user asks for, validated and with all defaults applied.
 #[derive(Clone, Debug, PartialEq)]
@@ -29,6 +29,10 @@ pub struct Spec {
     pub awaits_import: bool,
     /// `spec.bootstrap.backup`: the import needs no person. Only the texts of a plan depend on it.
     pub restores_backup: bool,
+    /// There is a `spec.backup`. Only the texts of a plan depend on it.
+    pub has_backup: bool,
+    /// With 0 replicas, the pods keep running because the backup still reads from them.
+    pub stop_awaits_backup: bool,
     /// The newest revision in `spec.backup`. Only the texts of a plan depend on it.
     pub backup_revision: Option<i64>,
     /// The names in `spec.auth.users`. `None` if there is no `spec.auth`.

@@ -75,6 +75,7 @@ impl<'a> ClusterView<'a> {
     /// Adds what a person can do if the missing members never return.
     pub(crate) fn advise_recovery(&self, wait: Decision) -> Decision {
         let name = &self.spec.name;
+        let has_backup = self.spec.has_backup || self.spec.restores_backup;
         let more = if let Some(lost) = self.lost_quorum() {
             let (ordinal, best) = lost.survivors[0];
             let upgrade = Some(self.advise_upgrade()).filter(|_| !best.can_import_and_recover);
@@ -90,6 +91,8 @@ impl<'a> ClusterView<'a> {
                     best.revision
                 )
             });
+            let unread = "The command also shows how to restore the backup instead. ";
+            let backup = backup.or_else(|| has_backup.then(|| unread.to_owned()));
             format!(
                 "If they cannot return, {} continues with the data of {}, and loses the writes \
                  that only they have. {}{}{}",
@@ -103,12 +106,20 @@ impl<'a> ClusterView<'a> {
             "If they cannot return and the import has never finished, delete the RaftCluster and \
              its volume claims, create it again, and repeat the import."
                 .to_owned()
-        } else if let Some(revision) = self.spec.backup_revision.filter(|_| self.has_no_survivor())
-        {
-            format!(
-                "If none can return, {} shows how to restore the backup, which has revision {revision}.",
-                self.spec.kubectl(&format!("raftery recover {name}"))
-            )
+        } else if has_backup && self.notes.founded && self.has_no_survivor() {
+            let revision =
+                (self.spec.backup_revision).map(|it| format!(", which has revision {it}"));
+            let restore = format!(
+                "{} shows how to restore the backup{}.",
+                self.spec.kubectl(&format!("raftery recover {name}")),
+                revision.unwrap_or_default()
+            );
+            if self.are_all_disks_empty() {
+                return wait.advise(format!(
+                    "All disks are empty, and only a new RaftCluster restores. {restore}"
+                ));
+            }
+            format!("If none can return, {restore}")
         } else {
             return wait;
         };
@@ -120,6 +131,15 @@ impl<'a> ClusterView<'a> {
     fn has_no_survivor(&self) -> bool {
         let waited = self.notes.leaderless_since.map(|at| self.time_since(at));
         waited >= Some(QUORUM_LOST_AFTER) && !self.may_have_quorum() && self.survivors().is_empty()
+    }
+
+    fn are_all_disks_empty(&self) -> bool {
+        let mut nodes = self
+            .observed
+            .ordinals
+            .values()
+            .map(|seen| seen.node.as_ref());
+        nodes.len() > 0 && nodes.all(|node| node.is_some_and(|node| node.identity.is_none()))
     }
 
     pub(crate) fn advise_upgrade(&self) -> String {

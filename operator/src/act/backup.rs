@@ -33,7 +33,7 @@ impl Writer<'_> {
         } else {
             self.remove(seen.policy.as_deref()).await
         };
-        let wanted = backup_deployment(desired, workload, live.filter(|_| seen.report().is_some()));
+        let wanted = backup_deployment(desired, workload, seen.working_deployment());
         worst([self.apply(live, wanted).await, policy])
     }
 

@@ -124,6 +124,27 @@ pub(crate) struct BackupStatus {
     /// When a trial restore last had the same hash as the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) verified_at: Option<Time>,
+    /// Set while another history has writes that the cluster lacks, until a person has chosen one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) fork: Option<BackupFork>,
+    /// While the cluster is stopped: the last revision that its members reported.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) stopped_at_revision: Option<i64>,
+    /// While the cluster is stopped: whether the backup has all its writes. Absent if that is unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) complete: Option<bool>,
+}
+
+/// A history with writes that the cluster lacks, as after a restore of older volumes.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct BackupFork {
+    /// The other history.
+    pub(crate) history: String,
+    /// Its newest revision.
+    pub(crate) revision: i64,
+    /// The revision at which the cluster's present history began.
+    pub(crate) cluster_revision: i64,
 }
 
 impl BackupSpec {

@@ -74,6 +74,14 @@ impl BackupJob {
         Some(parse())
     }
 
+    /// Returns the job of `spec.backup` if a restore must look there too: it asks for the newest data
+    /// of another place, which the cluster's own backup may continue.
+    pub(crate) fn own_backup(spec: &RaftClusterSpec) -> Option<Result<Self, InvalidSpec>> {
+        spec.restore().filter(|it| !it.names_a_state())?;
+        let source = Self::restore(spec)?.ok()?;
+        Self::run(spec).filter(|own| !own.as_ref().is_ok_and(|own| own.place() == source.place()))
+    }
+
     pub(crate) fn is_restore(&self) -> bool {
         matches!(self.task, BackupTask::Restore { .. })
     }
@@ -82,6 +90,13 @@ impl BackupJob {
     pub(crate) fn directory(&self) -> Option<&str> {
         let path = self.url.strip_prefix("file://")?;
         Some(path.strip_prefix(BACKUP_ROOT)?.trim_matches('/'))
+    }
+
+    fn place(&self) -> (&str, Option<&str>) {
+        (
+            self.url.trim_end_matches('/'),
+            self.settings.volume_claim_name.as_deref(),
+        )
     }
 
     fn new(

@@ -75,6 +75,12 @@ use super::tls::TlsSpec;
         json_path = ".status.leader",
         description = "Pod of the Raft leader"
     ),
+    printcolumn(
+        name = "Backup",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"BackupCurrent\")].reason",
+        description = "Reason of the condition BackupCurrent"
+    ),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     printcolumn(
         name = "Term",

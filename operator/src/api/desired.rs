@@ -71,6 +71,8 @@ impl DesiredCluster {
             awaits_import: (spec.bootstrap.as_ref())
                 .is_some_and(|it| it.manual.is_some() || it.backup.is_some()),
             restores_backup: spec.restore().is_some(),
+            has_backup: spec.backup.is_some(),
+            stop_awaits_backup: false,
             backup_revision: None,
             users: users.transpose()?,
             template: String::new(),

@@ -31,7 +31,8 @@ pub(crate) struct HealingSpec {
     /// could not be mounted, for this long. Default: 1h, or unresponsiveAfter if that is longer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     node_lost_after: Option<DurationText>,
-    /// Maximum number of replacements that the operator starts by itself within an hour.
+    /// Maximum number of replacements that the operator starts by itself within an hour. Those of
+    /// members whose volume claim is being deleted don't count.
     #[serde(default = "default_max_replacements")]
     #[schemars(range(min = 0, max = 1000))]
     pub(crate) max_replacements_per_hour: i32,

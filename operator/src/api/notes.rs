@@ -1,7 +1,7 @@
 //! `status.operator`: the operator's private notes.
 
 use k8s_openapi::jiff::Timestamp;
-use raftery_plan::{Notes, takeover};
+use raftery_plan::{Notes, backup_stop, takeover};
 use schemars::{Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -42,6 +42,9 @@ pub(crate) struct OperatorNotes {
     /// Set for a cluster that comes from the release e2a9e84.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) takeover: Option<takeover::Phase>,
+    /// Set while a cluster with a backup stops or is stopped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) backup_stop: Option<backup_stop::Stop>,
     #[serde(flatten)]
     pub(super) planner: Notes,
     /// The notes of newer operators. It must be the last field.

@@ -117,7 +117,7 @@ pub(crate) struct RaftClusterStatus {
     pub(crate) operator: OperatorNotes,
     /// Conditions: Ready, Writable, Reconciling, Stalled, QuorumHealthy, StorageFits, MembersSpread,
     /// CertificatesReady, PeersIdentified and ClientsAuthenticated; LedgerExported if a MongoDB is configured;
-    /// UsersReady with spec.auth; BackupCurrent with spec.backup, and during a restore;
+    /// UsersReady with spec.auth; BackupCurrent with spec.backup, and during a restore; MonitoringReady with monitoring;
     /// NodeLost while a pod cannot end because its Kubernetes node is not ready.
     #[serde(default, deserialize_with = "lenient::items")]
     #[schemars(extend(

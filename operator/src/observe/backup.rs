@@ -54,6 +54,7 @@ pub(crate) struct BackupPod {
     pub(crate) template: String,
     /// The backup that it writes. `None` if it restores one.
     pub(crate) url: Option<String>,
+    pub(crate) address: Option<SocketAddr>,
     pub(crate) state: BackupPodState,
 }
 
@@ -63,7 +64,7 @@ pub(crate) enum BackupPodState {
     Failing(String),
     /// It runs, but gives no status, for this reason.
     Silent(String),
-    Reports(BackupReport),
+    Reports(Box<BackupReport>),
 }
 
 /// The address that last gave no status, when, and why.
@@ -117,6 +118,18 @@ impl ObservedBackup {
         ))
     }
 
+    /// Returns the Deployment unless its pod is missing or fails. One that gives no status may work.
+    pub(crate) fn working_deployment(&self) -> Option<&Deployment> {
+        let fails = matches!(self.pod.as_ref()?.state, BackupPodState::Failing(_));
+        self.deployment.as_ref().filter(|_| !fails)
+    }
+
+    /// Returns the report of a pod that writes to this URL.
+    pub(crate) fn report_on(&self, url: &str) -> Option<&BackupReport> {
+        let is_ours = self.pod.as_ref()?.url.as_deref() == Some(url);
+        self.report().filter(|_| is_ours)
+    }
+
     pub(crate) fn report(&self) -> Option<&BackupReport> {
         match &self.pod.as_ref()?.state {
             BackupPodState::Reports(report) => Some(report),
@@ -153,11 +166,10 @@ async fn observe_pod(objects: Objects<'_>, silence: &mut BackupSilence, pod: &Po
         }
         container => container,
     };
-    let ip = ip_of(pod).and_then(|ip| ip.parse().ok());
+    let address = ip_of(pod).and_then(|ip| Some(SocketAddr::new(ip.parse().ok()?, BACKUP_PORT)));
     let exited = (seen.last_exit).map(|exit| BackupPodState::Failing(exit.to_string()));
-    let state = match (container, ip) {
-        (Container::Started(since), Some(ip)) => {
-            let address = SocketAddr::new(ip, BACKUP_PORT);
+    let state = match (container, address) {
+        (Container::Started(since), Some(address)) => {
             if is_old(since) {
                 let answer = ask_unless_silent(address, silence).await;
                 Some(answer.map_or_else(BackupPodState::Silent, BackupPodState::Reports))
@@ -175,6 +187,7 @@ async fn observe_pod(objects: Objects<'_>, silence: &mut BackupSilence, pod: &Po
         name: pod.name_any(),
         template: seen.template,
         url: pod.annotations().get(BACKUP_URL_ANNOTATION).cloned(),
+        address,
         state: state.unwrap_or(BackupPodState::Starting),
     }
 }
@@ -182,7 +195,7 @@ async fn observe_pod(objects: Objects<'_>, silence: &mut BackupSilence, pod: &Po
 async fn ask_unless_silent(
     address: SocketAddr,
     silence: &mut BackupSilence,
-) -> Result<BackupReport, String> {
+) -> Result<Box<BackupReport>, String> {
     if let Some((known, at, why)) = silence
         && *known == address
         && at.elapsed() < SILENCE_REMEMBERED

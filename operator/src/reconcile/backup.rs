@@ -1,10 +1,12 @@
 //! Observes and plans the backup of a cluster. A failure here never ends the reconciliation.
 
+use raftery_plan::ClusterId;
+use raftery_plan::backup_stop::{Backup, Outcome, Stop};
 use raftery_plan::certificates::Holder;
 
 use super::memory::{is_due, record};
 use super::pass::Pass;
-use crate::api::{BackupJob, DesiredCluster, ImportPhase, Release};
+use crate::api::{BackupJob, BackupStatus, BackupTask, DesiredCluster, ImportPhase, Release};
 use crate::backup::{self, Members, Stage};
 use crate::observe::{ObservedBackup, Snapshot};
 use crate::status::{BACKUP_CURRENT, BackupInputs, backup_status};
@@ -45,17 +47,59 @@ impl Pass<'_> {
         release: &Release,
         inputs: &Inputs,
     ) -> BackupInputs {
+        let (stage, notes) = (
+            Stage::of(desired, snapshot, &self.status),
+            self.status.notes(),
+        );
+        let view = snapshot.view(desired, &notes);
+        let mut status = backup_status(desired, seen.as_ref(), self.status.backup.as_ref());
+        let backup = summarize(desired, seen.as_ref(), status.as_ref(), notes.cluster_id);
+        let stop = Stop::next(self.status.operator.backup_stop, &view, backup)
+            .filter(|_| stage == Stage::Serving && desired.goal.has_backup);
+        if let Some(status) = &mut status {
+            let outcome = stop.and_then(|stop| stop.outcome(backup.revision));
+            status.stopped_at_revision = outcome.and(stop).and_then(|stop| stop.revision);
+            status.complete = match outcome {
+                Some(Outcome::Complete) => Some(true),
+                Some(Outcome::Incomplete) => Some(false),
+                Some(Outcome::Unconfirmed(_)) | None => None,
+            };
+        }
         let members = Members {
-            stage: Stage::of(desired, snapshot, &self.status),
+            stage,
+            is_stopped: desired.goal.replicas == 0
+                && view.volume_kept_by_pod().is_none()
+                && stop.is_none_or(|stop| !stop.keeps_pod(backup)),
             release,
             access: inputs.client_access.unwrap_or_default(),
             certificate: snapshot.credentials.observed.limited.get(&Holder::Backup),
         };
         let image = &self.context.images.node_image;
         BackupInputs {
-            stage: members.stage,
-            status: backup_status(desired, seen.as_ref(), self.status.backup.as_ref()),
+            stage,
+            status,
+            stop,
             planned: seen.map(|seen| (backup::plan(desired, &seen, &members, image), seen)),
         }
     }
+}
+
+fn summarize(
+    desired: &DesiredCluster,
+    seen: Option<&ObservedBackup>,
+    status: Option<&BackupStatus>,
+    cluster: Option<ClusterId>,
+) -> Backup {
+    let mut backup = Backup {
+        revision: status.and_then(|it| it.revision),
+        ..Backup::default()
+    };
+    if let Some(Ok(job)) = BackupJob::run(&desired.spec)
+        && let BackupTask::Run { interval, .. } = job.task
+        && let Some(report) = seen.and_then(|seen| seen.report_on(&job.url))
+    {
+        backup.is_current = report.is_current(cluster, interval);
+        backup.can_flush = report.current.is_some();
+    }
+    backup
 }

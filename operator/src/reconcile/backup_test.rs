@@ -11,7 +11,7 @@ use raftery_walks::Model;
 use serde_json::{Value, from_value, json};
 
 use super::pass::Pass;
-use super::world_test::{APPS, CORE, DEMO, NETWORKING, POD, World};
+use super::world_test::{APPS, CORE, DEMO, NETWORKING, POD, SET, World};
 use crate::api::Release;
 use crate::observe::{BackupPod, BackupPodState};
 use crate::resources::{BACKUP_URL_ANNOTATION, TEMPLATE_HASH_ANNOTATION};
@@ -64,6 +64,7 @@ async fn run(world: &mut World, model: &Model, report: Option<Value>) {
                     name: "demo-backup-1".to_owned(),
                     template: from_value(annotations[TEMPLATE_HASH_ANNOTATION].clone()).unwrap(),
                     url: from_value(annotations[BACKUP_URL_ANNOTATION].clone()).unwrap(),
+                    address: None,
                     state: BackupPodState::Reports(from_value(report.clone()).unwrap()),
                 }
             });
@@ -79,6 +80,29 @@ async fn run(world: &mut World, model: &Model, report: Option<Value>) {
         pass.publish_events().await;
         world.operator.memories.put("u1".to_owned(), pass.memory);
     }
+}
+
+/// Lets each phase of a stop reach its time limit.
+async fn finish_stop(world: &mut World, model: &Model, report: Option<Value>) {
+    for _ in 0..3 {
+        let stop = json!({"since": Timestamp::now() - SignedDuration::from_secs(60)});
+        world
+            .api
+            .patch(DEMO, &json!({"status": {"operator": {"backupStop": stop}}}));
+        run(world, model, report.clone()).await;
+    }
+}
+
+fn variable(world: &World, name: &str) -> Value {
+    let all: Vec<Value> = from_value(container(world)["env"].clone()).unwrap();
+    (all.iter().find(|it| it["name"] == name)).map_or(Value::Null, |it| it["value"].clone())
+}
+
+/// The report of a pod of 0.10.0 or later.
+fn stored(revision: i64, errors: &[&str]) -> Value {
+    let mut report = following(1, errors);
+    (report["revision"], report["current"]) = (json!(revision), json!(errors.is_empty()));
+    report
 }
 
 fn container(world: &World) -> Value {
@@ -163,6 +187,7 @@ async fn a_backup_comes_and_goes_without_touching_the_members() {
 
     world.api.patch(DEMO, &json!({"spec": {"replicas": 0}}));
     run(&mut world, &model, None).await;
+    finish_stop(&mut world, &model, None).await;
     assert_eq!(world.object(&deployment_path())["spec"]["replicas"], 0);
 
     world
@@ -179,7 +204,11 @@ async fn the_condition_follows_the_pod_and_the_figures_outlast_it() {
     let model = Model::founded(3);
     let mut of_predecessor = following(1, &[]);
     of_predecessor["history"] = json!("0001-000000000000000b");
+    let mut unproven = following(1, &[]);
+    unproven["current"] = json!(false);
     for (report, reason, words) in [
+        (stored(7, &[]), "Current", URL),
+        (unproven, "Starting", URL),
         (json!({"phase": "Starting"}), "Starting", URL),
         (of_predecessor, "Starting", URL),
         (following(80, &[]), "Current", URL),
@@ -228,6 +257,7 @@ async fn new_figures_alone_are_written_rarely() {
             "{from}"
         );
     }
+    assert!(!is_written("41 ms", "c0ffee-7a ms", 29), "a request ID");
     assert!(is_written("no answer", "denied", 0));
 }
 
@@ -343,4 +373,191 @@ async fn older_members_get_the_operators_image_or_advice() {
     let restore = json!({"version": "0.6.0", "bootstrap": {"backup": {"url": URL}}});
     let world = World::with_demo(&restore).await;
     assert!(world.stalled("demo").1.contains("spec.version to 0.7.0"));
+}
+
+#[tokio::test]
+async fn a_fork_is_reported_with_both_revisions() {
+    let (mut world, model) = (
+        World::with_demo(&json!({"backup": {"url": URL}})).await,
+        Model::founded(3),
+    );
+    let mut report = stored(7, &["a fork"]);
+    report["history"] = json!("0002-a");
+    report["fork"] = json!({"history": "0001-a", "revision": 90, "clusterRevision": 5});
+    run(&mut world, &model, Some(report.clone())).await;
+    for words in [
+        "has revision 90, but the cluster went on from revision 5",
+        "spec.bootstrap.backup.history to 0001-a",
+        "backup choose 's3://b/demo' --history 0002-a",
+    ] {
+        assert_condition(&world, "Forked", words);
+    }
+    assert_eq!(world.api.count_events("Forked"), 1);
+    assert_eq!(
+        world.object(DEMO)["status"]["backup"]["fork"],
+        report["fork"]
+    );
+
+    run(&mut world, &model, Some(stored(7, &[]))).await;
+    assert_condition(&world, "Current", URL);
+    assert_eq!(world.object(DEMO)["status"]["backup"]["fork"], Value::Null);
+}
+
+#[tokio::test]
+async fn the_outcome_of_a_stop_outlasts_the_pod() {
+    let model = Model::founded(3);
+    for (report, reason, words, complete, pods) in [
+        (stored(7, &[]), "Stopped", "has revision 7", json!(true), 0),
+        (
+            stored(5, &["denied"]),
+            "Incomplete",
+            "at revision 7, but the backup has revision 5",
+            json!(false),
+            1,
+        ),
+        (
+            stored(7, &["no key"]),
+            "Unconfirmed",
+            "not current",
+            Value::Null,
+            0,
+        ),
+    ] {
+        let mut world = World::with_demo(&json!({"backup": {"url": URL}})).await;
+        let replicas = |world: &World, path: &str| world.object(path)["spec"]["replicas"].clone();
+        run(&mut world, &model, Some(stored(4, &[]))).await;
+        world.api.patch(DEMO, &json!({"spec": {"replicas": 0}}));
+        run(&mut world, &model, Some(stored(4, &[]))).await;
+        assert_eq!(
+            [replicas(&world, SET), replicas(&world, &deployment_path())],
+            [3, 1]
+        );
+        assert_eq!(world.condition("demo", "Ready").0, "Stopping");
+
+        finish_stop(&mut world, &model, Some(report)).await;
+        assert_eq!(
+            [replicas(&world, SET), replicas(&world, &deployment_path())],
+            [0, pods]
+        );
+        world.reconcile("demo").await;
+        assert_condition(&world, reason, words);
+        let backup = &world.object(DEMO)["status"]["backup"];
+        assert_eq!(
+            (&backup["complete"], &backup["stoppedAtRevision"]),
+            (&complete, &json!(7))
+        );
+
+        world.edit(DEMO, json!({"spec": {"replicas": 3}})).await;
+        assert_eq!(
+            world.object(DEMO)["status"]["backup"]["complete"],
+            Value::Null
+        );
+        assert_eq!(replicas(&world, &deployment_path()), 1);
+    }
+}
+
+#[tokio::test]
+async fn a_restore_from_elsewhere_also_gets_the_own_backup() {
+    let backup = json!({
+        "url": URL, "env": [{"name": "AWS_REGION", "value": "own"}], "credentialsSecretRef": {"name": "s3"},
+        "keySecretRef": {"name": "age"}, "caSecretRef": {"name": "ca"},
+    });
+    let source = json!({"url": "s3://old/a", "credentialsSecretRef": {"name": "old"}});
+    let mut world =
+        World::with_demo(&json!({"backup": backup, "bootstrap": {"backup": source}})).await;
+    let mut model = importing();
+    for (name, key) in [("old", "AWS_A"), ("age", "key"), ("ca", "ca.crt")] {
+        put_secret(&world, name, key);
+    }
+    run(&mut world, &model, None).await;
+    assert_condition(&world, "SecretMissing", "Secret s3");
+    put_secret(&world, "s3", "AWS_A");
+    run(&mut world, &model, None).await;
+    for (name, value) in [
+        ("RAFTERY_BACKUP_OWNER", "default/demo"),
+        ("RAFTERY_BACKUP_OWN_URL", URL),
+        ("RAFTERY_OWN_AWS_REGION", "own"),
+        (
+            "RAFTERY_OWN_RAFTERY_BACKUP_KEY_FILE",
+            "/etc/raftery/own-backup.key",
+        ),
+        ("RAFTERY_OWN_SSL_CERT_FILE", "/etc/raftery/own-store-ca.crt"),
+    ] {
+        assert_eq!(variable(&world, name), value);
+    }
+    let secrets = json!([{"secretRef": {"name": "old"}}, {"prefix": "RAFTERY_OWN_", "secretRef": {"name": "s3"}}]);
+    assert_eq!(container(&world)["envFrom"], secrets);
+
+    let before = world.object(&deployment_path());
+    put_secret(&world, "s3", "AWS_B");
+    run(&mut world, &model, Some(json!({"errors": ["denied"]}))).await;
+    assert_ne!(
+        world.object(&deployment_path())["spec"],
+        before["spec"],
+        "corrected credentials restart the pod"
+    );
+
+    for (revision, own) in [(json!(5), Value::Null), (Value::Null, json!(URL))] {
+        world.api.patch(
+            DEMO,
+            &json!({"spec": {"bootstrap": {"backup": {"revision": revision}}}}),
+        );
+        run(&mut world, &model, None).await;
+        assert_eq!(variable(&world, "RAFTERY_BACKUP_OWN_URL"), own);
+    }
+
+    (0..2).for_each(|_| model.import_half());
+    run(&mut world, &model, Some(json!({"restoredFrom": URL}))).await;
+    assert!(
+        world.api.event_notes("Restored")[0]
+            .contains("revision 7 from s3://b/demo, the cluster's own backup")
+    );
+    assert_eq!(world.api.count_events("BootstrapIgnored"), 1);
+    assert!(!container(&world).to_string().contains("OWN_"));
+    assert_eq!(variable(&world, "RAFTERY_BACKUP_OWNER"), "default/demo");
+}
+
+#[tokio::test]
+async fn the_own_backup_on_a_volume_is_mounted_too() {
+    for (url, claim, volume, claims) in [
+        ("file:///backup/new/", "own", None, 1),
+        ("file:///backup/old", "own", Some("backup"), 1),
+        ("file:///backup/new", "other", Some("own-backup"), 2),
+    ] {
+        let mut world = World::with_demo(&json!({
+            "backup": {"url": "file:///backup/new", "volumeClaimName": "own"},
+            "bootstrap": {"backup": {"url": url, "volumeClaimName": claim}},
+        }))
+        .await;
+        run(&mut world, &importing(), None).await;
+        let mount = volume.map(|name| json!({"name": name, "mountPath": "/own-backup/new", "subPath": "new", "readOnly": true}));
+        assert_eq!(container(&world)["volumeMounts"][3], json!(mount));
+        assert_eq!(
+            variable(&world, "RAFTERY_BACKUP_OWN_URL"),
+            json!(volume.map(|_| "file:///own-backup/new"))
+        );
+        let spec = world.object(&deployment_path())["spec"].to_string();
+        assert_eq!(spec.matches("claimName").count(), claims);
+    }
+}
+
+#[tokio::test]
+async fn the_pod_of_an_older_operator_keeps_running() {
+    for model in [importing(), Model::founded(3)] {
+        let spec = json!({"backup": {"url": URL}, "bootstrap": {"backup": {"url": "s3://old/a"}}});
+        let mut world = World::with_demo(&spec).await;
+        run(&mut world, &model, None).await;
+        let mut old = container(&world);
+        (old["env"].as_array_mut().unwrap()).retain(|it| !it["name"].to_string().contains("OWN"));
+        world.api.patch(&deployment_path(), &json!({
+            "metadata": {"annotations": {"raftery.dev/rendered": "old", "raftery.dev/own-backup-hash": null}},
+            "spec": {"template": {
+                "metadata": {"annotations": {"raftery.dev/own-backup-hash": null}},
+                "spec": {"containers": [old]},
+            }},
+        }));
+        let before = world.object(&deployment_path());
+        run(&mut world, &model, Some(following(1, &[]))).await;
+        assert_eq!(world.object(&deployment_path())["spec"], before["spec"]);
+    }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use raftery_plan::{ClusterView, PlanState, Step, Workload};
-use tracing::info;
+use tracing::{debug, info};
 
 use super::certificates::check_interval;
 use super::memory::{SHORT_INTERVAL, STEP_INTERVAL, is_due, record};
@@ -13,6 +13,7 @@ use crate::act::Writer;
 use crate::api::{ImportPhase, RaftClusterStatus};
 use crate::error::Error;
 use crate::events;
+use crate::observe::flush_backup;
 use crate::resources::needs_network_policy;
 use crate::status::{BACKUP_CURRENT, Failure, StatusInputs, compute_status, restore_problem};
 
@@ -84,7 +85,12 @@ impl Pass<'_> {
     ) -> Result<(), Error> {
         let next = self.next_status(prepared, view);
         let slowness = events::of_slowness(view, &self.status, &next);
-        let restore = events::of_restore(&prepared.desired, &self.status, &next);
+        let restore = events::of_restore(
+            &prepared.desired,
+            prepared.backup.report(),
+            &self.status,
+            &next,
+        );
         if is_fence {
             self.write_status(next).await?;
         } else {
@@ -193,6 +199,15 @@ impl Pass<'_> {
         let may_write = prepared.plan.workload.is_some();
         let result = match &prepared.backup.planned {
             Some((plan, seen)) if may_write => {
+                if prepared.backup.is_stopping()
+                    && let Some(address) = seen
+                        .report()
+                        .and(seen.pod.as_ref())
+                        .and_then(|it| it.address)
+                    && let Err(error) = flush_backup(address).await
+                {
+                    debug!(error, "cannot ask the backup for an upload");
+                }
                 Box::pin(self.writer(prepared).apply_backup(seen, plan)).await
             }
             Some(_) => Ok(()),
@@ -258,7 +273,8 @@ impl Pass<'_> {
             && !prepared.users.is_pending()
             && !lacks_uri
             && !lacks_policy;
-        if is_steady || matches!(plan.state, PlanState::Paused | PlanState::Stopped) {
+        let is_at_rest = is_steady || matches!(plan.state, PlanState::Paused | PlanState::Stopped);
+        if is_at_rest && !prepared.backup.is_stopping() {
             return self.delay_for_certificates(prepared, is_taken);
         }
         let at_first = match plan.state {

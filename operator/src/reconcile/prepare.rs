@@ -95,6 +95,7 @@ impl Pass<'_> {
         let proven = notes.release.as_ref().unwrap_or(&release);
         let backup = self.plan_backup(&desired, &snapshot, backup, proven, &template.inputs);
         desired.goal.backup_revision = backup.status.as_ref().and_then(|it| it.revision);
+        desired.goal.stop_awaits_backup = backup.stop.is_some_and(|it| it.keeps_members());
         let (plan, taken) = self.plan(&desired, &mut snapshot, now).await?;
         debug!(%plan, "planned");
         let is_template_refused = refusal.is_some();

@@ -18,18 +18,20 @@ use serde_json::json;
 
 use super::container::{pod_security, with_default_requests};
 use super::names::{
-    BACKUP_PORT, BACKUP_URL_ANNOTATION, COMPONENT_BACKUP, RENDERED_ANNOTATION,
-    SAFE_TO_EVICT_ANNOTATION, TEMPLATE_HASH_ANNOTATION, backup_name, metadata, pod_metadata,
-    pod_selector,
+    BACKUP_PORT, BACKUP_URL_ANNOTATION, COMPONENT_BACKUP, OWN_BACKUP_HASH_ANNOTATION,
+    RENDERED_ANNOTATION, SAFE_TO_EVICT_ANNOTATION, TEMPLATE_HASH_ANNOTATION, backup_name, metadata,
+    pod_metadata, pod_selector,
 };
 use super::pod::{NODE_USER_ID, http_probe, node_security, port};
 use crate::api::{Annotations, BackupJob, BackupTask, DesiredCluster, Labels};
 use crate::template::{canonical_json, fingerprint, short_hash};
 use files::{Files, SCRATCH_PATH};
 
-pub(crate) use files::{BackupSecret, backup_secrets};
+pub(crate) use files::{BackupSecret, backup_secrets, own_url_in_pod};
 
 pub(crate) const BACKUP_CONTAINER: &str = "backup";
+/// Variables with this prefix apply to the URL in `RAFTERY_BACKUP_OWN_URL`.
+const OWN_PREFIX: &str = "RAFTERY_OWN_";
 /// Kubernetes would wait five minutes before it moves the pod off a lost machine. Two pods at the
 /// same time do no harm.
 const LOST_MACHINE_SECONDS: i64 = 30;
@@ -49,6 +51,18 @@ pub(crate) struct BackupWorkload {
     /// changes it, and must restart nothing.
     #[serde(skip)]
     pub(crate) other_image: Option<String>,
+    /// It has a hash of its own, which the Deployments of older operators lack.
+    #[serde(skip)]
+    pub(crate) own: Option<OwnBackup>,
+    #[serde(skip)]
+    pub(crate) is_stopped: bool,
+}
+
+/// `spec.backup`, for a restore from another place; see [`BackupJob::own_backup`].
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct OwnBackup {
+    pub(crate) job: BackupJob,
+    pub(crate) secret_versions: Vec<String>,
 }
 
 impl BackupWorkload {
@@ -59,6 +73,10 @@ impl BackupWorkload {
             "inheritedMetadata": desired.spec.inherited_metadata,
             "serverSecret": desired.tls.server_secret,
         })))
+    }
+
+    fn own_hash(&self) -> String {
+        short_hash(&canonical_json(json!({"own": self.own})))
     }
 }
 
@@ -72,7 +90,9 @@ pub(crate) fn backup_deployment(
     let hash = workload.hash(desired);
     let mut template = pod_template(desired, workload, &hash);
     let mut rendered = fingerprint(&template);
+    let own_hash = workload.own_hash();
     if let Some(live) = working
+        && (live.annotations().get(OWN_BACKUP_HASH_ANNOTATION)).is_none_or(|it| *it == own_hash)
         && live.annotations().get(TEMPLATE_HASH_ANNOTATION) == Some(&hash)
         && let Some(known) = live.annotations().get(RENDERED_ANNOTATION)
         && *known != rendered
@@ -82,7 +102,7 @@ pub(crate) fn backup_deployment(
     let mut deployment = Deployment {
         metadata: metadata(desired, backup_name(desired.name()), COMPONENT_BACKUP),
         spec: DeploymentSpec {
-            replicas: Some(i32::from(desired.spec.replicas != 0)),
+            replicas: Some(i32::from(!workload.is_stopped)),
             selector: pod_selector(desired.name(), COMPONENT_BACKUP),
             revision_history_limit: Some(0),
             // `Recreate` would wait for ever for a pod on a lost machine. The default would keep
@@ -101,6 +121,7 @@ pub(crate) fn backup_deployment(
     };
     deployment.annotations_mut().extend([
         (TEMPLATE_HASH_ANNOTATION.to_owned(), hash),
+        (OWN_BACKUP_HASH_ANNOTATION.to_owned(), own_hash),
         (RENDERED_ANNOTATION.to_owned(), rendered),
     ]);
     deployment
@@ -121,12 +142,15 @@ fn pod_template(
         .entry(SAFE_TO_EVICT_ANNOTATION.to_owned())
         .or_insert_with(|| "true".to_owned());
     annotations.insert(TEMPLATE_HASH_ANNOTATION.to_owned(), hash.to_owned());
-    if !job.is_restore() {
+    if job.is_restore() {
+        annotations.insert(OWN_BACKUP_HASH_ANNOTATION.to_owned(), workload.own_hash());
+    } else {
         annotations.insert(BACKUP_URL_ANNOTATION.to_owned(), job.url.clone());
     }
     let security = pod_security(NODE_USER_ID, pod.security_context.clone());
     let has_fs_group = security.fs_group.is_some();
-    let files = Files::new(desired, job, workload.has_server_ca, has_fs_group);
+    let own = workload.own.as_ref().map(|own| &own.job);
+    let files = Files::new(desired, job, own, workload.has_server_ca, has_fs_group);
     let account = job.settings.service_account_name.as_ref();
     PodTemplateSpec {
         metadata: Some(metadata),
@@ -150,15 +174,7 @@ fn pod_template(
 
 fn container(desired: &DesiredCluster, workload: &BackupWorkload, files: &Files) -> Container {
     let (settings, pod) = (&workload.job.settings, &desired.spec.pod_template.spec);
-    let mut variables = BTreeMap::from_iter(files.variables.clone());
-    variables.insert("ETCDCTL_ENDPOINTS", workload.endpoint.clone());
-    variables.extend((settings.env.iter().flatten()).map(|it| (&*it.name, it.value.clone())));
-    let variables = variables.into_iter().map(|(name, value)| EnvVar {
-        name: name.to_owned(),
-        value: Some(literal(&value)).filter(|value| !value.is_empty()),
-        ..EnvVar::default()
-    });
-    let credentials = settings.credentials_secret_ref.as_ref();
+    let (env, env_from) = environment(desired, workload, files);
     let image = workload.other_image.as_ref();
     let pull_policy = pod.image_pull_policy.as_deref().unwrap_or("IfNotPresent");
     Container {
@@ -167,16 +183,8 @@ fn container(desired: &DesiredCluster, workload: &BackupWorkload, files: &Files)
         image_pull_policy: Some(pull_policy.to_owned()),
         command: Some(vec!["/raftery".to_owned()]),
         args: Some((arguments(&workload.job).iter().map(|it| literal(it))).collect()),
-        env: Some(variables.collect()),
-        env_from: credentials.map(|secret| {
-            vec![EnvFromSource {
-                secret_ref: Some(SecretEnvSource {
-                    name: secret.name.clone(),
-                    optional: None,
-                }),
-                ..EnvFromSource::default()
-            }]
-        }),
+        env: Some(env),
+        env_from: Some(env_from).filter(|all| !all.is_empty()),
         ports: Some(vec![port("metrics", BACKUP_PORT)]),
         resources: Some(with_default_requests(
             settings.resources.clone(),
@@ -189,6 +197,52 @@ fn container(desired: &DesiredCluster, workload: &BackupWorkload, files: &Files)
         liveness_probe: Some(http_probe("/livez", 10, 5, 6)),
         ..Container::default()
     }
+}
+
+/// An older image would refuse an unknown flag, but ignores an unknown variable.
+fn environment(
+    desired: &DesiredCluster,
+    workload: &BackupWorkload,
+    files: &Files,
+) -> (Vec<EnvVar>, Vec<EnvFromSource>) {
+    let own = workload.own.as_ref().map(|own| &own.job);
+    let mut fixed = files.variables.clone();
+    fixed.extend([
+        ("ETCDCTL_ENDPOINTS", workload.endpoint.clone()),
+        (
+            "RAFTERY_BACKUP_OWNER",
+            format!("{}/{}", desired.namespace(), desired.name()),
+        ),
+    ]);
+    fixed.extend(own.map(|own| ("RAFTERY_BACKUP_OWN_URL", own_url_in_pod(own))));
+    let mut variables = BTreeMap::from_iter(
+        fixed
+            .into_iter()
+            .map(|(name, value)| (name.to_owned(), value)),
+    );
+    let mut secrets = Vec::new();
+    for (prefix, job) in [("", &workload.job)]
+        .into_iter()
+        .chain(own.map(|own| (OWN_PREFIX, own)))
+    {
+        let plain = job.settings.env.iter().flatten();
+        variables.extend(plain.map(|it| (format!("{prefix}{}", it.name), it.value.clone())));
+        let credentials = job.settings.credentials_secret_ref.as_ref();
+        secrets.extend(credentials.map(|secret| EnvFromSource {
+            prefix: Some(prefix.to_owned()).filter(|it| !it.is_empty()),
+            secret_ref: Some(SecretEnvSource {
+                name: secret.name.clone(),
+                optional: None,
+            }),
+            ..EnvFromSource::default()
+        }));
+    }
+    let variables = variables.into_iter().map(|(name, value)| EnvVar {
+        name,
+        value: Some(literal(&value)).filter(|value| !value.is_empty()),
+        ..EnvVar::default()
+    });
+    (variables.collect(), secrets)
 }
 
 fn arguments(job: &BackupJob) -> Vec<String> {

@@ -34,6 +34,8 @@ pub(crate) const TEMPLATE_HASH_ANNOTATION: &str = "raftery.dev/template-hash";
 pub(super) const RENDERED_ANNOTATION: &str = "raftery.dev/rendered";
 /// Annotation of a pod with the URL of the backup that it writes.
 pub(crate) const BACKUP_URL_ANNOTATION: &str = "raftery.dev/backup-url";
+/// On the Deployment of the backup: the hash of what a restore takes from `spec.backup`.
+pub(crate) const OWN_BACKUP_HASH_ANNOTATION: &str = "raftery.dev/own-backup-hash";
 /// Without it, the cluster autoscaler keeps every Kubernetes node that has a pod with an emptyDir.
 pub(super) const SAFE_TO_EVICT_ANNOTATION: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 /// Argo CD's options for an object, separated by commas.

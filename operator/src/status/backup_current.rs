@@ -1,16 +1,16 @@
 //! `status.backup`, and the condition `BackupCurrent`: the backup follows the cluster closely. The
 //! condition also describes a restore. It is absent if there is neither.
 
-use std::time::Duration;
-
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
+use super::backup_stopped;
 use super::conditions::ConditionValue;
 use super::inputs::StatusInputs;
 use super::problem::Problem;
 use crate::api::{
-    BackupJob, BackupStatus, BackupTask, ClientAccess, DesiredCluster, RaftClusterStatus,
+    BackupFork, BackupJob, BackupStatus, BackupTask, ClientAccess, DesiredCluster,
+    RaftClusterStatus,
 };
 use crate::backup::{BackupPlan, Stage};
 use crate::observe::{BackupPodState, BackupReport, ObservedBackup};
@@ -18,16 +18,13 @@ use crate::resources::{BACKUP_PORT, BackupWorkload, backup_name};
 
 pub(crate) const BACKUP_CURRENT: &str = "BackupCurrent";
 
-/// The recovery point may be two intervals and this much old.
-const LAG_TOLERANCE: Duration = Duration::from_secs(60);
 /// GitOps tools give up on a stalled object, so a short failure of a restore must not count.
 const RESTORE_STALLS_AFTER: SignedDuration = SignedDuration::from_secs(30);
 const ERRORS_MAX: usize = 3;
 const ERROR_CHARS_MAX: usize = 2000;
 
-/// The options in the program's errors, and the fields that set them.
-const FIELDS: [(&str, &str); 5] = [
-    ("--key-file", "keySecretRef"),
+/// The options in the errors of a restore, and the fields that set them.
+const RESTORE_FIELDS: [(&str, &str); 4] = [
     ("--history", "spec.bootstrap.backup.history"),
     ("--revision", "spec.bootstrap.backup.revision"),
     ("--time", "spec.bootstrap.backup.time"),
@@ -44,11 +41,9 @@ pub(crate) fn backup_status(
     previous: Option<&BackupStatus>,
 ) -> Option<BackupStatus> {
     let url = desired.spec.backup.as_ref()?.url()?;
-    let reported = seen.and_then(|seen| {
-        let is_ours = seen.pod.as_ref()?.url.as_deref() == Some(url);
-        seen.report()
-            .filter(|it| is_ours && it.recoverable_until.is_some())
-    });
+    let reported = seen
+        .and_then(|seen| seen.report_on(url))
+        .filter(|it| it.recoverable_until.is_some());
     let Some(report) = reported else {
         return previous.filter(|known| known.url == url).cloned();
     };
@@ -68,6 +63,8 @@ pub(crate) fn backup_status(
         recoverable_from: from.filter(|from| Some(from) <= until.as_ref()),
         recoverable_until: until,
         verified_at: report.verified_at.and_then(|at| time(at, 0)),
+        fork: report.fork.clone(),
+        ..BackupStatus::default()
     })
 }
 
@@ -75,6 +72,9 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
     if let Some(problem) = &inputs.backup_problem {
         let message = format!("{}. {}", problem.summary, problem.advice);
         return Some(ConditionValue::no(problem.reason, message));
+    }
+    if let Some(stopped) = backup_stopped::condition(inputs) {
+        return Some(stopped);
     }
     let (plan, seen) = inputs.backup.planned.as_ref()?;
     let desired = inputs.desired;
@@ -87,8 +87,11 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
             ConditionValue::unknown("Stopping", message)
         }
         BackupPlan::Hold { reason, message } => ConditionValue::no(reason, message),
-        _ if desired.spec.replicas == 0 && !desired.spec.paused => {
-            ConditionValue::unknown("Stopped", "spec.replicas is 0")
+        _ if desired.spec.replicas == 0 && !desired.spec.paused && !inputs.is_stop_delayed() => {
+            ConditionValue::unknown(
+                "Stopped",
+                "spec.replicas is 0; whether the backup has the last writes was not recorded",
+            )
         }
         BackupPlan::Wait(message) => starting(message),
         BackupPlan::Run(workload) => of_pod(inputs, seen, workload),
@@ -121,7 +124,7 @@ pub(crate) fn restore_problem(
     })
 }
 
-/// Removes what changes all the time: the figures, and the numbers in the pod's errors.
+/// Removes what changes all the time: the figures, and the numbers and request IDs in the pod's errors.
 pub(super) fn clear_numbers(status: &mut RaftClusterStatus) {
     if let Some(backup) = &mut status.backup {
         (
@@ -137,7 +140,10 @@ pub(super) fn clear_numbers(status: &mut RaftClusterStatus) {
                 &*condition.type_,
                 BACKUP_CURRENT | "Stalled" | "Reconciling"
             ) {
-                condition.message.retain(|c| !c.is_ascii_digit());
+                let words = condition.message.split_whitespace();
+                condition.message = words
+                    .filter(|it| !it.contains(|c: char| c.is_ascii_digit()))
+                    .collect();
             }
         }
     }
@@ -179,7 +185,7 @@ fn of_pod(
             "PodFailing",
             format!(
                 "pod {name} does not run: {}. See `kubectl describe pod {name} -n {namespace}`.",
-                with_fields(why)
+                with_fields(&workload.job, why)
             ),
         ),
         BackupPodState::Silent(why) => ConditionValue::unknown(
@@ -200,13 +206,21 @@ fn of_report(inputs: &StatusInputs<'_>, job: &BackupJob, report: &BackupReport) 
         backup_name(desired.name()),
         desired.namespace()
     );
+    if let Some(fork) = &report.fork {
+        let mut message = describe_fork(desired, url, report.history.as_deref(), fork);
+        // One of the errors is the fork.
+        if report.errors.len() > 1 {
+            message = format!("{message} The pod has other errors too; see {logs}.");
+        }
+        return ConditionValue::no("Forked", message);
+    }
     if !report.errors.is_empty() {
         let errors = Vec::from_iter(
             report
                 .errors
                 .iter()
                 .take(ERRORS_MAX)
-                .map(|it| with_fields(it)),
+                .map(|it| with_fields(job, it)),
         );
         let needs_password = desired.client_access() != ClientAccess::MutualTls
             && inputs.view.auth().is_some_and(|auth| auth.is_enabled)
@@ -232,11 +246,14 @@ fn of_report(inputs: &StatusInputs<'_>, job: &BackupJob, report: &BackupReport) 
     let BackupTask::Run { interval, .. } = job.task else {
         return ConditionValue::unknown("Restoring", format!("restoring {url}"));
     };
-    let limit = (interval * 2 + LAG_TOLERANCE).as_secs_f64();
-    // While a restored cluster is unreachable, the pod describes the history of its predecessor.
-    let owner = (report.history.as_ref()).and_then(|it| it.split_once('-')?.1.parse().ok());
-    let is_own = owner == inputs.plan.notes.cluster_id;
-    match report.lag_seconds.filter(|_| is_own) {
+    let (cluster, limit) = (
+        inputs.plan.notes.cluster_id,
+        BackupReport::lag_seconds_max(interval),
+    );
+    if report.is_current(cluster, interval) {
+        return ConditionValue::yes("Current", format!("{url} follows the cluster"));
+    }
+    match report.lag_behind(cluster) {
         Some(lag) if lag > limit => ConditionValue::no(
             "Lagging",
             format!(
@@ -244,17 +261,42 @@ fn of_report(inputs: &StatusInputs<'_>, job: &BackupJob, report: &BackupReport) 
                  that the cluster has a leader, and that the pod has enough CPU and bandwidth; see {logs}."
             ),
         ),
-        Some(_) if report.phase == "Following" => {
-            ConditionValue::yes("Current", format!("{url} follows the cluster"))
-        }
         Some(_) | None => {
             ConditionValue::unknown("Starting", format!("catching up with the cluster in {url}"))
         }
     }
 }
 
-fn with_fields(error: &str) -> String {
+fn describe_fork(
+    desired: &DesiredCluster,
+    url: &str,
+    own: Option<&str>,
+    fork: &BackupFork,
+) -> String {
+    let BackupFork {
+        history,
+        revision,
+        cluster_revision,
+    } = fork;
+    // Until the new history has a base, the pod may still describe the other one.
+    let own = own.filter(|own| own != history).unwrap_or("NEW_HISTORY");
+    format!(
+        "history {history} of the backup has revision {revision}, but the cluster went on from \
+         revision {cluster_revision} without it, as after a restore of older volumes. Both are kept \
+         until you choose. To return to the backup's data, set spec.bootstrap.backup.history to \
+         {history}, suspend any GitOps sync, and create the cluster again without its volume claims. \
+         To keep the cluster's data, run \
+         `kubectl exec deployment/{} -n {} -- /raftery backup choose '{}' --history {own}`.",
+        backup_name(desired.name()),
+        desired.namespace(),
+        url.replace('\'', r"'\''")
+    )
+}
+
+fn with_fields(job: &BackupJob, error: &str) -> String {
     let words = Vec::from_iter(error.trim_end_matches('.').split_whitespace());
     let text = String::from_iter(words.join(" ").chars().take(ERROR_CHARS_MAX));
-    (FIELDS.iter()).fold(text, |text, (option, field)| text.replace(option, field))
+    let text = text.replace("--key-file", "keySecretRef");
+    let fields = RESTORE_FIELDS.iter().filter(|_| job.is_restore());
+    fields.fold(text, |text, (option, field)| text.replace(option, field))
 }

@@ -1,12 +1,12 @@
 //! What the status depends on.
 
-use raftery_plan::{ClusterView, Plan, PlanState, certificates, users};
+use raftery_plan::{ClusterView, Plan, PlanState, backup_stop, certificates, users};
 
 use super::conditions::ConditionValue;
 use super::problem::Problem;
 use crate::api::{BackupStatus, DesiredCluster, V0_6, is_at_least};
 use crate::backup::{BackupPlan, Stage};
-use crate::observe::{ObservedBackup, ObservedMongodb, Passwords, Snapshot};
+use crate::observe::{BackupReport, ObservedBackup, ObservedMongodb, Passwords, Snapshot};
 
 pub(crate) struct StatusInputs<'a> {
     pub(crate) desired: &'a DesiredCluster,
@@ -33,8 +33,19 @@ pub(crate) struct StatusInputs<'a> {
 pub(crate) struct BackupInputs {
     pub(crate) stage: Stage,
     pub(crate) status: Option<BackupStatus>,
+    pub(crate) stop: Option<backup_stop::Stop>,
     /// `None` if the cluster has no backup, or if its objects could not be read.
     pub(crate) planned: Option<(BackupPlan, ObservedBackup)>,
+}
+
+impl BackupInputs {
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.stop.is_some_and(|stop| stop.is_under_way())
+    }
+
+    pub(crate) fn report(&self) -> Option<&BackupReport> {
+        self.planned.as_ref()?.1.report()
+    }
 }
 
 /// The plan for the users, and what it is based on.
@@ -60,6 +71,12 @@ impl UsersInputs {
 }
 
 impl StatusInputs<'_> {
+    /// Returns whether the operator keeps the pods running although `spec.replicas` is 0.
+    pub(super) fn is_stop_delayed(&self) -> bool {
+        self.desired.goal.replicas == 0
+            && (self.plan.workload.as_ref()).is_some_and(|it| it.replicas > 0)
+    }
+
     /// Returns whether there may be a leader although the operator sees none.
     pub(super) fn lacks_contact(&self) -> bool {
         let mut pods = self

@@ -6,7 +6,7 @@ use super::inputs::StatusInputs;
 pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
     let view = inputs.view;
     if view.leader.is_none() {
-        return if inputs.desired.goal.replicas == 0 {
+        return if inputs.desired.goal.replicas == 0 && !inputs.is_stop_delayed() {
             ConditionValue::unknown("Stopped", "spec.replicas is 0")
         } else if inputs.lacks_contact() {
             ConditionValue::unknown("NoContact", "the operator cannot reach enough members")

@@ -9,6 +9,12 @@ use super::inputs::StatusInputs;
 pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
     let view = inputs.view;
     let wanted = inputs.desired.goal.replicas;
+    if inputs.is_stop_delayed() {
+        return ConditionValue::no(
+            "Stopping",
+            "spec.replicas is 0, but the pods must not end yet",
+        );
+    }
     if wanted == 0 {
         return ConditionValue::no("Stopped", "spec.replicas is 0");
     }

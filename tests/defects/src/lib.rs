@@ -185,6 +185,8 @@ defects! { node {
     RecoverDespiteSilence,
     /// The other copies are deleted before any new member votes.
     WipeAllCopies,
+    /// A stop ends a pod whose claim is being deleted.
+    StopDespiteDeletedClaim,
 } }
 
 /// Returns these defects, or only those among them that the variable `DEFECT` names, separated by commas.

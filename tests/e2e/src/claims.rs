@@ -1,5 +1,6 @@
 //! Volumes of the development cluster that a test prepares before a pod uses them.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -41,10 +42,12 @@ impl BoundClaim {
         Ok(bound)
     }
 
-    /// Copies the content of a directory to the volume.
+    /// Replaces the content of the volume with that of a directory.
     pub fn restore(&self, from: &Path) -> Result<()> {
         let directory = machines::node(&["volume", &self.machine, &self.volume])?;
-        copy_directory(from, &PathBuf::from(directory.trim_end()))
+        let directory = PathBuf::from(directory.trim_end());
+        empty_directory(&directory)?;
+        copy_directory(from, &directory)
     }
 
     /// Gives the volume a file system of this size, such as `512m`. The first call must come before
@@ -60,4 +63,16 @@ pub(crate) fn copy_directory(from: &Path, to: &Path) -> Result<()> {
     copy.args(["--archive", "--sparse=always", "--no-target-directory"]);
     copy.args([from, to]);
     run_blocking(copy).map(drop)
+}
+
+pub(crate) fn empty_directory(directory: &Path) -> Result<()> {
+    for entry in fs::read_dir(directory)? {
+        let path = entry?.path();
+        if path.is_dir() {
+            fs::remove_dir_all(&path)?;
+        } else {
+            fs::remove_file(&path)?;
+        }
+    }
+    Ok(())
 }

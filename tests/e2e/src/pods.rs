@@ -14,7 +14,7 @@ use kube::ResourceExt;
 use rustix::process::{Pid, Signal, kill_process};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-use crate::claims::copy_directory;
+use crate::claims::{copy_directory, empty_directory};
 use crate::kube::{Kube, OPERATOR_NAMESPACE, RaftCluster};
 use crate::{machines, wait};
 
@@ -132,14 +132,7 @@ impl Disk {
     pub fn empty(self) -> Result<()> {
         // Stop the process first, so that it writes nothing while the files are deleted.
         signal(&self.pod, NODE_PROCESS, Signal::STOP)?;
-        for entry in fs::read_dir(&self.directory)? {
-            let path = entry?.path();
-            if path.is_dir() {
-                fs::remove_dir_all(&path)?;
-            } else {
-                fs::remove_file(&path)?;
-            }
-        }
+        empty_directory(&self.directory)?;
         signal(&self.pod, NODE_PROCESS, Signal::KILL)
     }
 }

@@ -143,6 +143,8 @@ impl Model {
             paused: false,
             awaits_import: false,
             restores_backup: false,
+            has_backup: false,
+            stop_awaits_backup: false,
             backup_revision: None,
             users: None,
             template: "t1".to_owned(),
@@ -203,6 +205,7 @@ impl Model {
         let plan = self.plan();
         self.check_plan(&plan);
         self.check_template(&plan);
+        self.check_stop(&plan);
         self.check_order_of_copies(&plan);
         self.notes = plan.notes.clone();
         if plan.notes.fence.is_some() {

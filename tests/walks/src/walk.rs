@@ -109,6 +109,7 @@ impl Walk<'_> {
         self.model.check_plan(&plan);
         if self.lags == [0; 2] {
             self.model.check_template(&plan);
+            self.model.check_stop(&plan);
             self.model.check_order_of_copies(&plan);
         }
         // The operator may stop before any of its three writes.
@@ -245,6 +246,8 @@ impl Walk<'_> {
         }
         if plan.state == PlanState::Stopped {
             self.count("Stopped");
+        } else if self.model.spec.replicas == 0 && plan.step.is_some() {
+            self.count("StepBeforeStop");
         }
         if let Some(obstacle) = plan.stalled {
             self.count(&format!("{obstacle:?}"));

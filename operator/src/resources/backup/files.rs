@@ -17,6 +17,7 @@ pub(super) const SCRATCH_PATH: &str = "/scratch";
 /// The image has the public CAs here.
 const PUBLIC_CA_DIR: &str = "/etc/ssl/certs";
 const STORE_CA_DIR: &str = "store-ca";
+const OWN_BACKUP_ROOT: &str = "/own-backup";
 
 /// A Secret that the settings of a backup name.
 pub(crate) struct BackupSecret<'a> {
@@ -53,6 +54,14 @@ pub(crate) fn backup_secrets(job: &BackupJob) -> Vec<BackupSecret<'_>> {
     all.into_iter().flatten().collect()
 }
 
+/// Returns the URL at which a pod that restores from another place finds `spec.backup`.
+pub(crate) fn own_url_in_pod(own: &BackupJob) -> String {
+    match own.directory() {
+        Some(directory) => format!("file://{OWN_BACKUP_ROOT}/{directory}"),
+        None => own.url.clone(),
+    }
+}
+
 #[derive(Default)]
 pub(super) struct Files {
     pub(super) volumes: Vec<Volume>,
@@ -65,42 +74,53 @@ impl Files {
     pub(super) fn new(
         desired: &DesiredCluster,
         job: &BackupJob,
+        own_backup: Option<&BackupJob>,
         has_server_ca: bool,
         has_fs_group: bool,
     ) -> Self {
         let mut files = Self::default();
         let secrets = ProjectedVolumeSource {
             default_mode: Some(if has_fs_group { 0o440 } else { 0o444 }),
-            sources: Some(files.project_secrets(desired, job, has_server_ca)),
+            sources: Some(files.project_secrets(desired, job, own_backup, has_server_ca)),
             ..ProjectedVolumeSource::default()
         };
         files.add(mount(ETC_VOLUME, ETC_MOUNT_PATH, true)).projected = Some(secrets);
         files.add(mount("scratch", SCRATCH_PATH, false)).empty_dir =
             Some(EmptyDirVolumeSource::default());
-        if let Some((claim, directory)) =
-            job.settings.volume_claim_name.clone().zip(job.directory())
-        {
-            // The kubelet creates a missing subdirectory. A restore would refuse one that is absent.
-            let place = VolumeMount {
-                sub_path: Some(directory.to_owned()),
-                ..mount(
-                    "backup",
-                    &format!("{BACKUP_ROOT}/{directory}"),
-                    job.is_restore(),
-                )
-            };
-            files.add(place).persistent_volume_claim = Some(PersistentVolumeClaimVolumeSource {
-                claim_name: claim,
-                read_only: None,
-            });
+        files.mount_claim("backup", BACKUP_ROOT, job, job.is_restore());
+        if let Some(own) = own_backup {
+            // A pod with two volumes of one claim never starts.
+            let is_shared = own.settings.volume_claim_name == job.settings.volume_claim_name;
+            let volume = if is_shared { "backup" } else { "own-backup" };
+            files.mount_claim(volume, OWN_BACKUP_ROOT, own, true);
         }
         files
+    }
+
+    fn mount_claim(&mut self, volume: &str, root: &str, job: &BackupJob, is_read_only: bool) {
+        let Some((claim, directory)) = job.settings.volume_claim_name.clone().zip(job.directory())
+        else {
+            return;
+        };
+        // The kubelet creates a missing subdirectory. A restore would refuse one that is absent.
+        let place = VolumeMount {
+            sub_path: Some(directory.to_owned()),
+            ..mount(volume, &format!("{root}/{directory}"), is_read_only)
+        };
+        if self.volumes.iter().any(|known| known.name == volume) {
+            return self.mounts.push(place);
+        }
+        self.add(place).persistent_volume_claim = Some(PersistentVolumeClaimVolumeSource {
+            claim_name: claim,
+            read_only: None,
+        });
     }
 
     fn project_secrets(
         &mut self,
         desired: &DesiredCluster,
         job: &BackupJob,
+        own_backup: Option<&BackupJob>,
         has_server_ca: bool,
     ) -> Vec<VolumeProjection> {
         let (own, mut sources) = (&job.settings, Vec::new());
@@ -143,6 +163,15 @@ impl Files {
             );
             let directories = format!("{PUBLIC_CA_DIR}:{ETC_MOUNT_PATH}/{STORE_CA_DIR}");
             self.variables.push(("SSL_CERT_DIR", directories));
+        }
+        if let Some(secret) = own_backup.and_then(|it| it.settings.key_secret_ref.as_ref()) {
+            let file = project(&secret.name, &secret.key, "own-backup.key");
+            self.variables
+                .push(("RAFTERY_OWN_RAFTERY_BACKUP_KEY_FILE", file));
+        }
+        if let Some(secret) = own_backup.and_then(|it| it.settings.ca_secret_ref.as_ref()) {
+            let file = project(&secret.name, &secret.key, "own-store-ca.crt");
+            self.variables.push(("RAFTERY_OWN_SSL_CERT_FILE", file));
         }
         sources
     }

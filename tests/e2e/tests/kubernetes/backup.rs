@@ -1,5 +1,9 @@
 //! `spec.backup` and `spec.bootstrap.backup`: a disaster, and a restore to a time.
 
+mod histories;
+mod stops;
+mod upgrade;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -16,9 +20,10 @@ use raftery_e2e::{environment, ports, process, wait};
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-use crate::READY_LIMIT;
 use crate::clusters::{self, plugin, pod_runs, wait_for_count, wait_for_event};
+use crate::{READY_LIMIT, REPLACED_LIMIT};
 
+const VOLUME_URL: &str = "file:///backup/shop/demo";
 const BUMP: i64 = 1_000_000_000;
 const BULK_VALUE_BYTES: usize = 100_000;
 const RESTORE_LIMIT: Duration = Duration::from_secs(900);
@@ -114,20 +119,14 @@ async fn a_backup_is_added_and_restored_to_a_time() -> Outcome {
     let demo = clusters::create(kube, "demo", &json!({ "replicas": 1 })).await?;
     let members = pod_runs(&demo).await?;
     let place = json!({
-        "url": "file:///backup/shop/demo",
+        "url": VOLUME_URL,
         "volumeClaimName": "backups",
         "keySecretRef": { "name": "key" },
     });
     demo.patch(&json!({ "backup": place })).await?;
     demo.patch(&json!({ "backup": { "interval": "1s" } }))
         .await?;
-    let claim = json!({
-        "apiVersion": "v1",
-        "kind": "PersistentVolumeClaim",
-        "metadata": { "name": "backups" },
-        "spec": { "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } } },
-    });
-    kube.apply(&claim.to_string()).await?;
+    create_volume(kube).await?;
     for (reason, words, key) in [
         ("SecretMissing", "Secret key", "no key of age".to_owned()),
         ("PodFailing", "line 1 is no secret key", new_key()),
@@ -169,6 +168,74 @@ async fn a_backup_is_added_and_restored_to_a_time() -> Outcome {
     assert_eq!(found, [("key/early".to_owned(), early)].into());
     wait_for_count::<Deployment>(kube, 0).await?;
     Ok(())
+}
+
+/// Creates the claim `backups`.
+async fn create_volume(kube: &Kube) -> Result<()> {
+    let claim = json!({
+        "apiVersion": "v1",
+        "kind": "PersistentVolumeClaim",
+        "metadata": { "name": "backups" },
+        "spec": { "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } } },
+    });
+    kube.apply(&claim.to_string()).await.map(drop)
+}
+
+/// Returns the spec of one member with a backup on that claim.
+fn on_volume(url: &str, interval: &str) -> Value {
+    json!({ "replicas": 1, "backup": { "url": url, "volumeClaimName": "backups", "interval": interval } })
+}
+
+/// Returns the manifest for one member without a key, which is the same each time.
+fn small_manifest(s3: &S3Server) -> String {
+    let mut manifest = manifest(s3);
+    let spec = &mut manifest["items"][2]["spec"];
+    spec["replicas"] = json!(1);
+    if let Some(backup) = spec["backup"].as_object_mut() {
+        backup.remove("keySecretRef");
+    }
+    manifest.to_string()
+}
+
+/// Waits until the cluster is ready and backed up, and connects to it.
+async fn connect(demo: &RaftCluster) -> Result<Client> {
+    demo.settled(READY_LIMIT).await?;
+    wait_until_current(demo).await?;
+    demo.client(0).await
+}
+
+/// Stops a cluster whose last write has this revision, and expects a complete backup.
+async fn stop_at(demo: &RaftCluster, revision: i64) -> Result<()> {
+    demo.patch(&json!({ "replicas": 0 })).await?;
+    let is_over = |status: &Status| !status.backup["stoppedAtRevision"].is_null();
+    let status = demo
+        .wait_until("it has stopped", REPLACED_LIMIT, is_over)
+        .await?;
+    let backup = &status.backup;
+    ensure!(
+        status.reports("BackupCurrent", "Stopped", &[])
+            && backup["complete"] == true
+            && backup["revision"] == revision,
+        "expected revision {revision}: {backup}, {status}"
+    );
+    Ok(())
+}
+
+/// Deletes a cluster and its data, as docs/guides/recover.md says.
+async fn destroy(demo: &RaftCluster) -> Result<()> {
+    let claims = format!(
+        "raftery.dev/cluster={},raftery.dev/component=node",
+        demo.name
+    );
+    demo.kube
+        .kubectl(&["delete", "raftcluster", &demo.name])
+        .await?;
+    demo.kube.kubectl(&["delete", "pvc", "-l", &claims]).await?;
+    Ok(())
+}
+
+async fn keys(client: &mut Client) -> Result<Vec<String>> {
+    Ok(read(client).await?.into_keys().collect())
 }
 
 /// The test runs in the network of the control plane, which no process outside the cluster reaches.
@@ -237,10 +304,7 @@ async fn wait_until_current(demo: &RaftCluster) -> Result<Status> {
 async fn wait_until_stored(demo: &RaftCluster, revision: i64) -> Result<()> {
     let (wait, revision) = ("/raftery backup wait", format!("--revision={revision}"));
     let mut exec = vec!["exec", "deployment/demo-backup", "--"];
-    exec.extend(
-        wait.split(' ')
-            .chain(["file:///backup/shop/demo", &revision]),
-    );
+    exec.extend(wait.split(' ').chain([VOLUME_URL, &revision]));
     wait::until("the revision is stored", READY_LIMIT, async || {
         demo.kube.kubectl(&exec).await
     })

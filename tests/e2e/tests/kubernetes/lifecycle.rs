@@ -93,7 +93,7 @@ async fn a_founding_without_room_for_all_pods_can_shrink() -> Outcome {
 async fn check_table(kube: &Kube) -> Result<()> {
     let table = kube.kubectl(&["get", "raft"]).await?;
     let (head, row) = table.split_once('\n').context("no row")?;
-    let columns = "NAME READY REASON VERSION SIZE AVAILABLE LEADER AGE";
+    let columns = "NAME READY REASON VERSION SIZE AVAILABLE LEADER BACKUP AGE";
     ensure!(head.split_whitespace().eq(columns.split(' ')), "{table}");
     let row: Vec<&str> = row.split_whitespace().collect();
     let is_right = matches!(

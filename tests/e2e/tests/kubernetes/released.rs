@@ -31,16 +31,10 @@ const IMAGES: &str = "--set=image.repository=localhost/raftery-operator,\
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a development cluster without the chart: CASE=operator-upgrade make soak"]
 async fn an_upgrade_from_a_release_restarts_and_refuses_nothing() -> Outcome {
-    let release = std::env::var_os("RAFTERY_RELEASE").map(PathBuf::from);
-    let release = release.context("RAFTERY_RELEASE is not set; see hack/released-operator.sh")?;
     let progress = Progress::default();
     let sandbox = Sandbox::new("e2e-released").await?;
     let kube = &sandbox.kube;
-    let chart = release.join("charts/raftery");
-    let values = format!("--values={}", chart.join("values.yaml").display());
-    Installation::MAIN
-        .install_chart(&chart, &[&values, IMAGES])
-        .await?;
+    let release = install_release().await?;
     apply_running(kube, &release).await?;
     let clusters = RUNNING.map(|name| kube.cluster(name));
     let demo = &clusters[0];
@@ -54,15 +48,7 @@ async fn an_upgrade_from_a_release_restarts_and_refuses_nothing() -> Outcome {
     let watched = try_join_all(clusters.iter().map(Watched::start)).await?;
     progress.print("the release runs its examples");
 
-    for name in ["localhost/raftery-operator", "localhost/raftery-node"] {
-        machines::tag_image(&format!("{name}:dev"), &format!("{name}:{VERSION}"))?;
-    }
-    Installation::MAIN
-        .install_chart(
-            &environment::checkout("charts/raftery"),
-            &["--reuse-values"],
-        )
-        .await?;
+    upgrade_operator().await?;
     apply_running(kube, &release).await?;
     let begun = Instant::now();
     for round in 1.. {
@@ -88,6 +74,31 @@ async fn an_upgrade_from_a_release_restarts_and_refuses_nothing() -> Outcome {
 
     drop(sandbox);
     check_examples_are_accepted(&release).await?;
+    Ok(())
+}
+
+/// Installs the chart of the release, and returns the directory of the release.
+pub(crate) async fn install_release() -> Result<PathBuf> {
+    let release = std::env::var_os("RAFTERY_RELEASE").map(PathBuf::from);
+    let release = release.context("RAFTERY_RELEASE is not set; see hack/released-operator.sh")?;
+    let chart = release.join("charts/raftery");
+    let values = format!("--values={}", chart.join("values.yaml").display());
+    Installation::MAIN
+        .install_chart(&chart, &[&values, IMAGES])
+        .await?;
+    Ok(release)
+}
+
+pub(crate) async fn upgrade_operator() -> Result<()> {
+    for name in ["localhost/raftery-operator", "localhost/raftery-node"] {
+        machines::tag_image(&format!("{name}:dev"), &format!("{name}:{VERSION}"))?;
+    }
+    Installation::MAIN
+        .install_chart(
+            &environment::checkout("charts/raftery"),
+            &["--reuse-values"],
+        )
+        .await?;
     Ok(())
 }
 
@@ -119,7 +130,7 @@ async fn wait_for_warning(demo: &RaftCluster) -> Result<()> {
     Ok(())
 }
 
-async fn raise_version(cluster: &RaftCluster) -> Result<()> {
+pub(crate) async fn raise_version(cluster: &RaftCluster) -> Result<()> {
     cluster.patch(&json!({ "version": VERSION })).await?;
     cluster
         .wait_until("the version is rolled out", REPLACED_LIMIT, |status| {

@@ -36,11 +36,11 @@ impl Model {
             .as_ref()
             .map(|workload| workload.replicas == 0);
         self.require(
-            stops.is_none_or(|stops| stops == (self.spec.replicas == 0)),
-            "a cluster is stopped exactly if the spec says so",
+            stops != Some(true) || self.spec.replicas == 0,
+            "a cluster is only stopped if the spec says so",
         );
         self.require(
-            self.spec.replicas > 0 || plan.step.is_none(),
+            stops != Some(true) || plan.step.is_none(),
             "a stopped cluster keeps its members and volumes",
         );
         plan.step.iter().for_each(|step| self.check_copies(step));
@@ -73,7 +73,11 @@ impl Model {
             Some(Step::Swap { id, .. }) => self.check_disturbance(id),
             Some(Step::Remove { id, .. }) if self.is_voter(id) => {
                 self.check_disturbance(id);
-                let is_surplus = self.voters().count() > self.spec.replicas as usize;
+                let size = match self.spec.replicas {
+                    0 => plan.notes.size.unwrap_or(u32::MAX),
+                    size => size,
+                };
+                let is_surplus = self.voters().count() > size as usize;
                 let may_go = self.has_lost_data(id) || (self.is_given_up(id) && !self.is_live(id));
                 self.require(
                     is_surplus || may_go,
@@ -82,6 +86,37 @@ impl Model {
             }
             _ => {}
         }
+    }
+
+    /// Checks a plan for 0 replicas that was made from current objects.
+    pub(crate) fn check_stop(&self, plan: &Plan) {
+        let Some(workload) = plan.workload.as_ref().filter(|_| self.spec.replicas == 0) else {
+            return;
+        };
+        if workload.replicas > 0 {
+            return self.require(
+                self.spec.stop_awaits_backup
+                    || self.claims.values().any(|it| it.object.terminating),
+                "a stop only waits for a deleted claim or for the backup",
+            );
+        }
+        let ends_with_pod = |id| {
+            let ordinal = self.raft.members[&id].ordinal;
+            self.has_disk(id)
+                && self.claims[&ordinal].object.terminating
+                && self
+                    .pods
+                    .get(&ordinal)
+                    .is_some_and(|pod| !pod.object.terminating)
+                && self
+                    .statefulset
+                    .as_ref()
+                    .is_none_or(|set| ordinal < set.replicas)
+        };
+        self.require(
+            !self.raft.open || !self.voters().any(ends_with_pod),
+            "a stop destroys no voter's disk",
+        );
     }
 
     /// Checks the template in a plan that was made from current objects.

@@ -1,4 +1,4 @@
-//! What people do in some walks: they import a snapshot, or recover from a lost quorum.
+//! What people do in some walks: they import a snapshot, stop the cluster, or recover from a lost quorum.
 
 use super::Walk;
 
@@ -7,6 +7,7 @@ pub(super) struct Person {
     rng: fastrand::Rng,
     pub(super) imports: bool,
     recovers: bool,
+    stops: bool,
 }
 
 impl Person {
@@ -15,6 +16,7 @@ impl Person {
             rng: fastrand::Rng::with_seed(!seed),
             imports: seed % 5 == 2,
             recovers: seed % 4 == 1,
+            stops: seed % 7 == 3,
         }
     }
 }
@@ -27,6 +29,12 @@ impl Walk<'_> {
             0 if self.person.imports => model.import_half(),
             1 if self.person.imports && model.raft.open => {
                 model.edit(|spec| spec.awaits_import = !spec.awaits_import);
+            }
+            // Other faults rarely stop a cluster while a claim is being deleted.
+            100..140
+                if self.person.stops && model.claims.values().any(|it| it.object.terminating) =>
+            {
+                model.edit(|spec| spec.replicas = 0);
             }
             _ if !self.person.recovers => {}
             2 => model.spec.recover = None,

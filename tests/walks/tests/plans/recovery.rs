@@ -53,7 +53,7 @@ fn the_operator_only_offers_a_recovery() {
 #[test]
 fn the_backup_is_offered_with_and_without_survivors() {
     let mut model = lost();
-    model.spec.backup_revision = Some(77);
+    (model.spec.has_backup, model.spec.backup_revision) = (true, Some(77));
     assert_stalled(
         &model,
         Obstacle::QuorumLost,
@@ -62,7 +62,7 @@ fn the_backup_is_offered_with_and_without_survivors() {
     );
 
     let mut model = Model::founded(3);
-    model.spec.backup_revision = Some(77);
+    (model.spec.has_backup, model.spec.backup_revision) = (true, Some(77));
     let before = disks(&model);
     (0..3).for_each(|ordinal| model.empty_disk(ordinal));
     assert!(!model.turn().advice.unwrap().contains("backup"));
@@ -74,6 +74,36 @@ fn the_backup_is_offered_with_and_without_survivors() {
         "demo-0",
         "how to restore the backup",
     );
+}
+
+#[test]
+fn empty_disks_lead_to_the_backup_of_the_spec() {
+    let mut model = Model::founded(3);
+    model.spec.restores_backup = true;
+    (0..3).for_each(|ordinal| model.empty_disk(ordinal));
+    model.run(60);
+    assert_stalled(
+        &model,
+        Obstacle::QuorumLost,
+        "empty disk",
+        "how to restore the backup.",
+    );
+    assert!(!model.plan().advice.unwrap().contains("Do not delete"));
+
+    model.notes = raftery_plan::Notes::default();
+    for (restores, has_backup, advice) in [
+        (true, true, "To restore the backup of spec.bootstrap.backup"),
+        (false, true, "first add spec.bootstrap.backup"),
+        (false, false, "To start an empty cluster"),
+    ] {
+        (model.spec.restores_backup, model.spec.has_backup) = (restores, has_backup);
+        assert_stalled(
+            &model,
+            Obstacle::ClusterConflict,
+            "all disks are empty",
+            advice,
+        );
+    }
 }
 
 #[test]

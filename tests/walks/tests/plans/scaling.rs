@@ -1,7 +1,7 @@
-use raftery_plan::{Notes, PlanState};
+use raftery_plan::{Notes, Obstacle, PlanState};
 use raftery_walks::Model;
 
-use crate::{JOIN, assert_steady, disks, steps};
+use crate::{JOIN, assert_stalled, assert_steady, disks, steps};
 
 #[test]
 fn scaling_up_adds_one_member_at_a_time() {
@@ -90,4 +90,57 @@ fn a_stopped_cluster_starts_whole_before_it_shrinks() {
     assert_eq!(model.plan().workload.unwrap().replicas, 3);
     model.run(200);
     assert_steady(&model);
+}
+
+#[test]
+fn a_stop_first_rescues_the_data_of_deleted_claims() {
+    for (size, deleted) in [(1, 1), (2, 2), (3, 1), (3, 3), (5, 3)] {
+        let mut model = Model::founded(size);
+        model.spec.replacements_per_hour_max = 0;
+        (0..deleted).for_each(|ordinal| model.delete_claim(ordinal));
+        model.edit(|spec| spec.replicas = 0);
+        assert!(model.plan().summary.contains("would end with pod demo-0"));
+        model.run(300);
+        assert_eq!(model.plan().summary, "stopped; the volumes keep the data");
+        assert_eq!(model.voters().count(), size as usize);
+        assert!(model.notes.replacements.is_empty());
+        model.edit(|spec| spec.replicas = size);
+        model.run(200);
+        assert_steady(&model);
+    }
+}
+
+#[test]
+fn a_stop_that_cannot_rescue_a_claim_asks_a_person() {
+    let mut model = Model::founded(1);
+    model.machines.truncate(1);
+    model.delete_claim(0);
+    model.edit(|spec| spec.replicas = 0);
+    model.run(600);
+    assert_stalled(
+        &model,
+        Obstacle::PodUnschedulable,
+        "waiting to stop",
+        "delete pod demo-0",
+    );
+    model.delete_pod(0);
+    model.run(60);
+    assert_eq!(
+        model.plan().summary,
+        "stopped; deleted with their data: data-demo-0"
+    );
+}
+
+#[test]
+fn a_stop_waits_for_the_backup() {
+    let mut model = Model::founded(3);
+    model.edit(|spec| (spec.replicas, spec.stop_awaits_backup) = (0, true));
+    assert_eq!(steps(&mut model, 30), "");
+    assert_eq!(
+        (model.plan().state, model.pods.len()),
+        (PlanState::Waiting, 3)
+    );
+    model.spec.stop_awaits_backup = false;
+    model.run(10);
+    assert!(model.pods.is_empty());
 }
