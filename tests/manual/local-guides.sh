@@ -39,7 +39,7 @@ end_servers() {
   wait
 }
 
-# The member of without-kubernetes.md reads its settings from the working directory.
+# The member of recover.md reads its settings from the working directory.
 prepare_following "one machine" /etc/raftery/ ''
 exec 3>&2
 trap finish EXIT
@@ -64,5 +64,5 @@ sudo() {
     *) die "the test doesn't know the command: sudo $*" ;;
   esac
 }
-follow without-kubernetes.md
+follow recover.md
 say "$blocks code blocks of the guides work ($SECONDS s)"
