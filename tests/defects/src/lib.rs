@@ -189,6 +189,8 @@ defects! { node {
     RecoverDespiteSilence,
     /// The other copies are deleted before any new member votes.
     WipeAllCopies,
+    /// A stop ends a pod whose claim is being deleted.
+    StopDespiteDeletedClaim,
 } backup {
     /// A cluster that has gone back or is empty counts as one that has compacted.
     LossIsGap,
