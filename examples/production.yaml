@@ -15,7 +15,7 @@ kind: RaftCluster
 metadata:
   name: production
 spec:
-  version: "0.9.0"
+  version: "0.10.0"
   replicas: 5
   storage:
     size: 32Gi
