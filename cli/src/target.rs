@@ -54,7 +54,6 @@ impl Target {
     }
 
     /// Returns `NAMESPACE/NAME` if a RaftCluster was named.
-    #[expect(dead_code, reason = "it names the owner of a backup")]
     pub(crate) fn raft_cluster(&self) -> Option<String> {
         match &self.members {
             Addresses::Endpoints(_) => None,

@@ -143,7 +143,7 @@ impl<'a> Keeper<'a> {
         };
         match read.await {
             Ok(has_present_key) => {
-                recording.change_care(|care| care.note_read(base.name, has_present_key))
+                recording.change_care(|care| care.note_read(base.name, has_present_key));
             }
             Err(fault) if fault.is::<Fault>() => self.condemn(base, &fault),
             Err(error) => return Err(error),

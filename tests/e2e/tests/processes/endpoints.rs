@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use raftery_e2e::bare::Cluster;
+use raftery_e2e::outcome::Outcome;
 use raftery_e2e::ports::free_port;
 use raftery_e2e::process::Process;
-use raftery_e2e::{Outcome, environment, wait};
+use raftery_e2e::{environment, wait};
 
 use crate::snapshots::{isolated, start_waiting};
 
