@@ -1,17 +1,13 @@
-//! A client of etcd's API that changes to another member when one fails.
+//! What a backup and a move add to [`raftery_client`]: their reads, and the watch of all keys.
 
-mod connection;
-mod endpoints;
 mod follower;
-mod importing;
-mod login;
 mod reads;
-mod session;
 
-pub use self::connection::{Authorized, Connection, Purpose, describe};
-pub use self::endpoints::{Endpoint, Endpoints};
+pub use raftery_client::{
+    Authorized, Connection, Endpoint, Endpoints, Members, Purpose, Session, Token, User, describe,
+    is_denial,
+};
+pub(crate) use raftery_client::{CALL_TIMEOUT, LONG_CALL_TIMEOUT};
+
 pub(crate) use self::follower::{Cursor, FollowError, Follower, open_watch};
-pub use self::login::{Token, User, is_denial};
-pub(crate) use self::reads::{Hash, Seen};
-pub(crate) use self::session::{CALL_TIMEOUT, LONG_CALL_TIMEOUT};
-pub use self::session::{Members, Session};
+pub(crate) use self::reads::{Hash, Reads, Seen};

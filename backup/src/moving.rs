@@ -32,7 +32,7 @@ pub use self::checks::{Findings, check};
 use self::fence::Fence;
 use self::silence::Silence;
 use self::target::Target;
-use crate::client::{Endpoint, Endpoints, Members, Session};
+use crate::client::{Endpoint, Endpoints, Members, Reads, Session};
 use crate::workplace::Workplace;
 
 const SEALED_ADVICE: &str = "The target has all data, and waits. Stop all members of etcd and run `raftery move --finish`, \

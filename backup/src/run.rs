@@ -29,7 +29,7 @@ use self::monitor::{Phase, Task};
 use self::recording::{Job, Recording};
 use self::uploader::Uploader;
 use crate::bucket::Bucket;
-use crate::client::Session;
+use crate::client::{Reads, Session};
 use crate::restore::{self, Choice, Outcome};
 use crate::workplace::Workplace;
 

@@ -4,6 +4,7 @@ mod amounts;
 mod backup;
 mod cluster;
 mod console;
+mod ledger;
 mod login;
 mod moving;
 mod node;
@@ -12,9 +13,10 @@ mod transfer;
 mod values;
 
 use std::ffi::OsStr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
+use clap::error::{ContextKind, ErrorKind};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 
 pub(crate) use self::backup::{
@@ -23,6 +25,7 @@ pub(crate) use self::backup::{
 };
 pub(crate) use self::cluster::{ClusterCommand, EnvArgs, KubeArgs, RecoverArgs, ReportArgs};
 pub(crate) use self::console::{ConsoleArgs, PlaygroundArgs, SubjectArgs, UsageArgs};
+pub(crate) use self::ledger::{Format, LedgerArgs, LedgerCommand, LedgerTarget, Table};
 pub(crate) use self::login::LoginArgs;
 pub(crate) use self::moving::MoveArgs;
 pub(crate) use self::node::NodeArgs;
@@ -45,20 +48,13 @@ Examples:
 
 To use this program as a kubectl plugin, put a link named kubectl-raftery on the PATH.";
 
-const LEDGER_EXAMPLES: &str = "\
-Examples:
-  raftery ledger scores                     the scores of all members
-  raftery ledger tail -f                    new verdicts as they come
-  raftery ledger why node-2                 the verdicts behind the score of node-2
-  raftery ledger verify --mongodb-uri-file uri
-                                            compares the ledger with MongoDB
-  raftery ledger export --format csv --file rewards.csv
+/// Replaces clap's suggestions for `restore`, of which `recover` can lose writes.
+const RESTORE_HINT: &str = "\
+unrecognized subcommand 'restore'. These commands restore data into a new cluster:
 
-For a RaftCluster named demo, get its certificates and forward its port first. With
-clientAccess: Plaintext, the address starts with http://.
-  eval \"$(raftery env demo)\"
-  kubectl port-forward service/demo-client 2379 &
-  export ETCDCTL_ENDPOINTS=https://127.0.0.1:2379";
+  raftery backup restore [NAME] URL    from a continuous backup
+  raftery import [NAME] FILE           from a snapshot, or etcd's data directory
+";
 
 /// Inspects and operates Raftery clusters.
 #[derive(Debug, Parser)]
@@ -71,7 +67,8 @@ pub(crate) struct Cli {
 impl Cli {
     /// Parses the arguments of this process, or exits. Usage and examples begin with `program`.
     pub(crate) fn parse_as(program: &str) -> Self {
-        let matches = Self::command_as(program).get_matches();
+        let matches = Self::command_as(program).try_get_matches();
+        let matches = matches.unwrap_or_else(|error| with_restore_hint(error, program).exit());
         Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
     }
 
@@ -92,6 +89,16 @@ pub(crate) fn program_name(path: &OsStr) -> &'static str {
     match Path::new(path).file_stem() {
         Some(name) if name == "kubectl-raftery" => "kubectl raftery",
         _ => "raftery",
+    }
+}
+
+fn with_restore_hint(error: clap::Error, program: &str) -> clap::Error {
+    let (kind, typed) = (error.kind(), error.get(ContextKind::InvalidSubcommand));
+    match kind == ErrorKind::InvalidSubcommand
+        && typed.is_some_and(|it| it.to_string() == "restore")
+    {
+        true => clap::Error::raw(kind, RESTORE_HINT.replace("raftery", program)),
+        false => error,
     }
 }
 
@@ -168,7 +175,7 @@ To save the files for another program:
     Env(EnvArgs),
     /// Shows the ledger: the rewards and penalties of all members, and whether MongoDB has them
     /// all.
-    #[command(after_help = LEDGER_EXAMPLES)]
+    #[command(after_help = ledger::EXAMPLES)]
     Ledger(LedgerArgs),
     /// Prints a script that completes the commands and options of `raftery` in a shell.
     #[command(after_help = "\
@@ -179,130 +186,6 @@ Examples:
         /// The shell that reads the script.
         shell: Shell,
     },
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct LedgerArgs {
-    #[command(flatten)]
-    pub(crate) node: NodeArgs,
-
-    /// Output format.
-    #[arg(short, long, global = true, value_enum, default_value = "table")]
-    pub(crate) output: Output,
-
-    #[command(subcommand)]
-    pub(crate) command: LedgerCommand,
-}
-
-#[derive(Debug, Subcommand)]
-pub(crate) enum LedgerCommand {
-    /// Shows the latest verdicts. With -f, also new ones as they come.
-    #[command(after_help = "\
-Examples:
-  raftery ledger tail                  the verdicts of the last ten windows
-  raftery ledger tail -n 1 -o json     the last window, with all measurements
-  raftery ledger tail -f               runs until it is interrupted")]
-    Tail {
-        /// Number of past windows to show.
-        #[arg(short = 'n', long, value_name = "WINDOWS", default_value_t = 10)]
-        batches: usize,
-        /// Keep running and show new windows as they come.
-        #[arg(short, long)]
-        follow: bool,
-    },
-    /// Shows fast score, slow score and last verdict of each member.
-    ///
-    /// The fast score tells whether a member is slow at the moment, from 1 (not slow) to 100. The
-    /// slow score adds up all points, from -1000 to 1000. Older points count less.
-    #[command(after_help = "\
-Examples:
-  raftery ledger scores
-  raftery ledger scores -o json
-  raftery ledger scores --endpoint https://node-1:2379 --cacert ca.crt --cert tls.crt --key tls.key")]
-    Scores,
-    /// Shows the verdicts behind a member's slow score, and how much each still counts.
-    ///
-    /// Points lose half of their weight in each half-life, which is a setting of the cluster. Equal
-    /// verdicts of consecutive windows share a line.
-    #[command(after_help = "\
-Examples:
-  raftery ledger why node-2
-  raftery ledger why 8e9e05c52164694d --limit 100")]
-    Why {
-        /// Name or ID of the member, or pod/NAME.
-        #[arg(value_parser = values::pod_name)]
-        member: String,
-        /// Maximum number of lines with verdicts, newest first.
-        #[arg(long, value_name = "LINES", default_value_t = 20)]
-        limit: usize,
-    },
-    /// Compares the ledger with MongoDB. Exits with 1 if there is a difference.
-    ///
-    /// Checks three things: that the hash of each retained batch matches the batch before it, that
-    /// MongoDB has all documents of each exported batch, unchanged, and that MongoDB has no other
-    /// documents of this cluster in the same range. Recorded gaps and expired documents are shown,
-    /// but don't count as differences.
-    #[command(after_help = "\
-Examples:
-  raftery ledger verify --mongodb-uri-file uri
-  raftery ledger verify --mongodb-uri-file uri -o json | jq .differences
-
-The file's only content is the connection string, as in the node's --ledger-mongodb-uri-file:
-  mongodb://reader:PASSWORD@mongodb:27017/raftery?tls=true
-
-A MongoDB that the operator manages needs ca.crt and client.pem from the Secret CLUSTER-mongodb-tls:
-  raftery ledger verify --mongodb-uri-file uri --mongodb-ca-file ca.crt --mongodb-cert-key-file client.pem")]
-    Verify {
-        /// File with MongoDB's connection string.
-        #[arg(long, value_name = "FILE", env = "RAFTERY_LEDGER_MONGODB_URI_FILE")]
-        mongodb_uri_file: PathBuf,
-        /// CAs that sign MongoDB's certificate; turns on TLS [default: public CAs].
-        #[arg(long, value_name = "FILE")]
-        mongodb_ca_file: Option<PathBuf>,
-        /// File with the client certificate for MongoDB and its key; turns on TLS.
-        #[arg(long, value_name = "FILE")]
-        mongodb_cert_key_file: Option<PathBuf>,
-    },
-    /// Exports the retained batches as a table. It has the same fields as the documents in MongoDB.
-    #[command(after_help = "\
-Examples:
-  raftery ledger export --format jsonl | jq 'select(.points < 0)'
-  raftery ledger export --format csv --table intervals --file intervals.csv
-  raftery ledger export --format parquet --file rewards.parquet")]
-    Export {
-        /// File format.
-        #[arg(long, value_enum)]
-        format: Format,
-        /// Table to export.
-        #[arg(long, value_enum, default_value = "rewards")]
-        table: Table,
-        /// Raft index of the first batch [default: the oldest].
-        #[arg(long, value_name = "INDEX", default_value_t = 0)]
-        from: u64,
-        /// Output file [default: standard output].
-        #[arg(long, value_name = "FILE")]
-        file: Option<PathBuf>,
-    },
-}
-
-/// File format of an exported table.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Format {
-    /// One JSON object per line.
-    Jsonl,
-    /// Comma-separated values, with a header line.
-    Csv,
-    /// Apache Parquet, without compression.
-    Parquet,
-}
-
-/// Table to export.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Table {
-    /// The verdicts: rewards and penalties.
-    Rewards,
-    /// The measurements of each member in each window.
-    Intervals,
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ pub(crate) mod endpoints;
 use std::rc::Rc;
 
 use anyhow::{Result, ensure};
+use raftery_client::Endpoint;
 use raftery_console::{Cluster, Console, Mongodb};
 use raftery_export::MongodbTls;
 
@@ -52,15 +53,8 @@ pub(crate) async fn find(
         node,
         login,
     } = args;
-    let names_kubernetes = name.is_some()
-        || kube.namespace.is_some()
-        || kube.context.is_some()
-        || kube.kubeconfig.is_some();
+    let names_kubernetes = target::names_raft_cluster(name.as_deref(), kube, node)?;
     let names_endpoint = node.without_variables().endpoint.is_some();
-    ensure!(
-        !(names_kubernetes && names_endpoint),
-        "name either a RaftCluster or --endpoint, not both"
-    );
     let user = login::user(login)?;
     if names_kubernetes || (program != "raftery" && !names_endpoint) {
         ensure!(
@@ -69,11 +63,11 @@ pub(crate) async fn find(
         );
         return Ok(Rc::new(SupervisedCluster::find(args, user, program).await?));
     }
-    let urls = target::urls(node, std::env::var("ETCDCTL_ENDPOINTS").ok().as_deref());
+    let urls = Vec::from_iter(target::endpoints(node)?.iter().map(Endpoint::name));
     Ok(Rc::new(EndpointCluster::new(
         urls.join(", "),
         urls,
-        node.clone(),
+        node.files(),
         user,
         backup_status,
     )?))

@@ -1,15 +1,13 @@
 //! `raftery import`: checks a file, and sends it to whichever member works.
 
-use std::cell::Cell;
 use std::io::{self, Write};
 use std::path::Path;
+use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
-use raftery_backup::client::{Authorized, Connection, Members, Purpose, User, describe, is_denial};
+use raftery_client::{Purpose, Session, User};
 use raftery_import::{Options, Prepared, SendError};
-use raftery_proto::imports::import_client::ImportClient;
 use raftery_proto::imports::{self as pb, StepRequest};
 use tonic::{Code, Status};
 
@@ -18,20 +16,6 @@ use crate::login;
 use crate::output::{count, format_bytes, printable};
 use crate::progress::{Progress, Unit};
 use crate::target::Target;
-
-/// Each new connection to a pod is a request to the API server, so they are spaced out.
-const RECONNECT_AFTER: Duration = Duration::from_millis(300);
-
-/// Takes steps on one member until one fails, and then on the next member.
-struct Steps<'a> {
-    target: &'a Target,
-    progress: &'a Progress,
-    member: Cell<usize>,
-    /// A step takes it and puts it back, so a step that times out closes the connection.
-    connection: Cell<Option<Connection>>,
-    /// Whether the cluster has accepted the source. It takes no other one then.
-    has_begun: Cell<bool>,
-}
 
 pub(crate) async fn run(args: ImportArgs, program: &'static str) -> Result<()> {
     let file = args.target.file();
@@ -56,7 +40,8 @@ async fn import(
     progress: &Progress,
 ) -> Result<String> {
     let target = Target::find(&args.target, user, Purpose::Import, program, progress).await?;
-    let steps = Steps::connect(&target, progress).await?;
+    let cluster = Session::new(Rc::new(target));
+    connect(&cluster, progress).await?;
     let prepared = Arc::new(check(args, progress.clone()).await?);
     progress.wait("Waiting for the cluster");
     let mut was_finished = None;
@@ -68,9 +53,10 @@ async fn import(
             progress.wait("Waiting for the cluster to verify the data");
         }
     };
-    let sent = raftery_import::send(&prepared, |step| steps.take(step), on_progress).await;
+    let take = |step| take_step(&cluster, step, progress);
+    let sent = raftery_import::send(&prepared, take, on_progress).await;
     let last = sent.map_err(|error| match error {
-        SendError::Refused(_) => anyhow!("{} refused it: {error}", target.name(steps.member.get())),
+        SendError::Refused(_) => anyhow!("{} refused it: {error}", cluster.member_name()),
         SendError::File(_) | SendError::Stalled(_) => error.into(),
     })?;
     let file = args.target.file();
@@ -80,6 +66,37 @@ async fn import(
         last.revision,
         was_finished == Some(true),
     ))
+}
+
+/// Fails if no member can be used at the first attempt.
+async fn connect(cluster: &Session, progress: &Progress) -> Result<()> {
+    progress.wait("Connecting");
+    let connection = cluster.connect(|cause| progress.note(&format!("Warning: {cause}")));
+    let connection = connection.await.map_err(|it| anyhow!("{}", it.message()))?;
+    let Some(denial) = connection.denial else {
+        return Ok(());
+    };
+    let (name, cause) = (cluster.member_name(), denial.message());
+    if cluster.serves_clients().await {
+        bail!(
+            "{name} serves clients already, so any import into it has finished. To learn whether \
+             that was this file, you need a login: {cause}"
+        );
+    }
+    bail!("{name} refused it: {cause}")
+}
+
+async fn take_step(
+    cluster: &Session,
+    step: StepRequest,
+    progress: &Progress,
+) -> Result<pb::Progress, Status> {
+    cluster.import_step(step).await.inspect_err(|status| {
+        if status.code() == Code::Unavailable {
+            let (cause, next) = (status.message(), cluster.member_name());
+            progress.note(&format!("Warning: {cause}; trying again with {next}"));
+        }
+    })
 }
 
 async fn check(args: &ImportArgs, progress: Progress) -> Result<Prepared> {
@@ -122,94 +139,4 @@ fn summary(file: &Path, prepared: &Prepared, revision: i64, was_finished: bool) 
         count(source.leases.into(), "lease"),
         users.unwrap_or_default(),
     )
-}
-
-impl<'a> Steps<'a> {
-    /// Fails if no member can be used at the first attempt.
-    async fn connect(target: &'a Target, progress: &'a Progress) -> Result<Self> {
-        progress.wait("Connecting");
-        let mut member = 0;
-        let connection = loop {
-            match target.connect(member).await {
-                Ok(connection) => break connection,
-                Err(error) if member + 1 == target.count() => return Err(anyhow!(error)),
-                Err(error) => progress.note(&format!("Warning: {error}")),
-            }
-            member += 1;
-        };
-        if let Some(denial) = &connection.denial {
-            let (name, cause) = (target.name(member), denial.message());
-            if connection.serves_clients().await {
-                bail!(
-                    "{name} serves clients already, so any import into it has finished. To learn \
-                     whether that was this file, you need a login: {cause}"
-                );
-            }
-            bail!("{name} refused it: {cause}");
-        }
-        Ok(Self {
-            target,
-            progress,
-            member: Cell::new(member),
-            connection: Cell::new(Some(connection)),
-            has_begun: Cell::new(false),
-        })
-    }
-
-    async fn take(&self, step: StepRequest) -> Result<pb::Progress, Status> {
-        let mut connection = match self.connection.take() {
-            Some(connection) => connection,
-            None => self.reconnect().await?,
-        };
-        let take = async |channel: Authorized| ImportClient::new(channel).step(step.clone()).await;
-        let answer = connection.call(self.target.user.as_ref(), take).await;
-        let answer =
-            answer.map(tonic::Response::into_inner).map_err(
-                |status| match std::error::Error::source(&status) {
-                    Some(_) => Status::unavailable(describe(&status)),
-                    None => status,
-                },
-            );
-        self.has_begun.set(self.has_begun.get() || answer.is_ok());
-        match &answer {
-            // The last step may have turned authentication on while its answer was lost. Only that step
-            // lets this cluster serve clients.
-            Err(status)
-                if is_denial(status)
-                    && self.has_begun.get()
-                    && connection.serves_clients().await =>
-            {
-                let source = step.source.unwrap_or_default();
-                return Ok(pb::Progress {
-                    is_finished: true,
-                    revision: source.revision.saturating_add_unsigned(source.bump),
-                    ..pb::Progress::default()
-                });
-            }
-            Err(status) if status.code() == Code::Unavailable => {
-                let name = self.target.name(self.member.get());
-                self.progress.note(&format!(
-                    "Warning: {name}: {}; trying again",
-                    status.message()
-                ));
-            }
-            // A member that only asks to begin again still works.
-            Err(status) if status.code() != Code::Aborted => {}
-            Ok(_) | Err(_) => self.connection.set(Some(connection)),
-        }
-        answer
-    }
-
-    async fn reconnect(&self) -> Result<Connection, Status> {
-        let member = (self.member.get() + 1) % self.target.count();
-        self.member.set(member);
-        tokio::time::sleep(RECONNECT_AFTER).await;
-        let connection = self.target.connect(member).await.map_err(|error| {
-            self.progress.note(&format!("Warning: {error}"));
-            Status::unavailable(error)
-        })?;
-        self.progress
-            .note(&format!("Continuing with {}.", self.target.name(member)));
-        Ok(connection)
-    }
 }

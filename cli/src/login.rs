@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal};
 
 use anyhow::{Context, Result, ensure};
-use raftery_backup::client::User;
+use raftery_client::User;
 
 use crate::args::LoginArgs;
 

@@ -5,20 +5,19 @@
 //! ```text
 //! Kubernetes API <──> cluster::{report, request, recover, env}
 //!
-//! gRPC: endpoints ──────────────────┐
-//!                                   ├── target <──> import, snapshot, backup; console, usage
-//! gRPC: cluster::pods, forwarded ───┘
+//! endpoints ──────────────────┐
+//!                             ├── target, raftery_client <──> import, snapshot, backup, node; console, usage
+//! cluster::pods, forwarded ───┘
 //!
-//! HTTP: /ledger of a node ──> node ──┐
-//!                                    ├──> ledger::{tail, scores, why, verify, export} ──> output
-//! MongoDB ──> Archive ───────────────┘
+//! node: /ledger ────────┐
+//!                       ├──> ledger::{tail, scores, why, verify, export} ──> output
+//! MongoDB ──> Archive ──┘
 //! ```
 
 mod args;
 mod backup;
 mod cluster;
 mod console;
-mod http;
 mod import;
 mod ledger;
 mod login;
@@ -79,7 +78,7 @@ async fn run(command: Command, program: &'static str) -> anyhow::Result<bool> {
         Command::Console(args) => console::run(*args, program).await.map(|()| true),
         Command::Playground(args) => playground::run(&args).await.map(|()| true),
         Command::Usage(args) => usage::run(&args, program).await.map(|()| true),
-        Command::Ledger(args) => ledger::run(args).await,
+        Command::Ledger(args) => ledger::run(args, program).await,
         Command::Completion { shell } => {
             io::stdout().write_all(&Cli::completion(shell))?;
             Ok(true)

@@ -7,16 +7,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use raftery_backup::Workplace;
-use raftery_backup::client::{Endpoint, Endpoints};
 use raftery_backup::moving::{self, Findings, Moved, Plan};
+use raftery_client::{Endpoint, Endpoints, TlsFiles};
 use serde_json::json;
 use tokio::sync::oneshot;
 
-use crate::args::{MoveArgs, NodeArgs};
-use crate::http::with_scheme;
+use crate::args::MoveArgs;
 use crate::output::{print_result, printable};
 use crate::progress::Progress;
-use crate::{login, signals, target};
+use crate::{login, signals};
 
 const UNFINISHED: &str =
     "etcd may still be fenced. Continue with the same command, or take the move back with --abort";
@@ -74,14 +73,12 @@ async fn at_work<T>(
 }
 
 fn plan(args: &MoveArgs) -> Result<Plan> {
-    let from = NodeArgs {
-        endpoint: None,
+    let from = TlsFiles {
         cacert: args.from_cacert.clone(),
         cert: args.from_cert.clone(),
         key: args.from_key.clone(),
     };
-    let to = NodeArgs {
-        endpoint: None,
+    let to = TlsFiles {
         cacert: args.to_cacert.clone().or(from.cacert.clone()),
         cert: args.to_cert.clone().or(from.cert.clone()),
         key: args.to_key.clone().or(from.key.clone()),
@@ -94,7 +91,7 @@ fn plan(args: &MoveArgs) -> Result<Plan> {
     {
         bail!(
             "{} is in both --from and --to; name the members themselves, not the address of the clients",
-            target::name_of(shared)
+            shared.name()
         );
     }
     Ok(Plan {
@@ -115,14 +112,8 @@ fn plan(args: &MoveArgs) -> Result<Plan> {
     })
 }
 
-fn endpoints(urls: &[String], files: &NodeArgs) -> Result<Vec<Endpoint>> {
-    let named = urls
-        .iter()
-        .map(|url| url.trim())
-        .filter(|url| !url.is_empty());
-    let all: Vec<_> = named
-        .map(|url| target::endpoint(with_scheme(url, files), files))
-        .collect::<Result<_>>()?;
+fn endpoints(urls: &[String], files: &TlsFiles) -> Result<Vec<Endpoint>> {
+    let all = Endpoint::parse_list(&urls.join(","), files)?;
     ensure!(!all.is_empty(), "it names no URL");
     Ok(all)
 }

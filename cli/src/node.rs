@@ -1,42 +1,66 @@
 //! Reads a node's ledger over HTTP.
 
+use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
+use raftery_client::{Endpoint, HttpConnection, try_each};
 use raftery_ledger::{LedgerPage, LedgerRow, RowJson};
+use tokio::time::timeout;
+use tonic::Status;
 
-use crate::http::Endpoint;
 use crate::renamed;
+use crate::target::Addresses;
 
 /// The most ledger batches that one request asks for. They take a few MB.
 const LEDGER_PAGE_BATCHES: usize = 1_000;
-/// Timeout of an HTTP request to the node.
+/// The time limit for the handshake and a page without batches.
+const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
+/// The same for any other page.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The node whose ledger is read.
-#[derive(Debug)]
+/// The node whose ledger is read. All pages come from the same one, unless [`Node::change`] is called.
 pub(crate) struct Node {
-    endpoint: Endpoint,
+    members: Addresses,
+    member: Cell<usize>,
+    /// That of the last page.
+    lineage: RefCell<String>,
+    /// It is kept, because each new connection to a pod is a request to the API server.
+    connection: Cell<Option<HttpConnection>>,
 }
 
 impl Node {
-    /// Uses `fallback` if `endpoint` returns no ledger. The choice is made once, so that all pages
-    /// come from the same node.
-    pub(crate) async fn find(endpoint: Endpoint, fallback: Option<Endpoint>) -> Result<Self> {
-        let first = Self { endpoint };
-        let Some(second) = fallback.map(|endpoint| Self { endpoint }) else {
-            return Ok(first);
+    /// Takes the first member that returns a ledger. The error has a line for each member.
+    pub(crate) async fn find(members: Addresses) -> Result<Self> {
+        let mut skipped = String::new();
+        let attempt = async |member| Ok((member, connect(&members, member).await?));
+        let on_skip = |cause: &str| skipped += &format!("{cause}\n");
+        let found = try_each(0..members.count(), on_skip, attempt).await;
+        let (member, (connection, page)) =
+            found.map_err(|status| anyhow!("{skipped}{}", status.message()))?;
+        Ok(Self {
+            members,
+            member: Cell::new(member),
+            lineage: RefCell::new(page.lineage),
+            connection: Cell::new(Some(connection)),
+        })
+    }
+
+    /// Changes to the next member that has the same ledger, if there is one, and returns its name.
+    pub(crate) async fn change(&self) -> Option<String> {
+        let count = self.members.count();
+        let others = (1..count).map(|offset| (self.member.get() + offset) % count);
+        let attempt = async |member| {
+            let (connection, page) = connect(&self.members, member).await?;
+            match page.lineage == *self.lineage.borrow() {
+                true => Ok((member, connection)),
+                false => Err(Status::unavailable("it belongs to another cluster")),
+            }
         };
-        let Err(error) = first.newest_batches(0).await else {
-            return Ok(first);
-        };
-        if second.newest_batches(0).await.is_err() {
-            bail!(
-                "{error:#}. {} returned no ledger either",
-                second.endpoint.url
-            );
-        }
-        Ok(second)
+        let (member, connection) = try_each(others, |_| {}, attempt).await.ok()?;
+        self.member.set(member);
+        self.connection.set(Some(connection));
+        Some(self.members.name(member))
     }
 
     /// Returns the newest `batches` batches, with the state of the whole ledger.
@@ -51,18 +75,53 @@ impl Node {
     }
 
     async fn request_page(&self, query: &str) -> Result<LedgerPage> {
-        let (url, path) = (&self.endpoint.url, format!("/ledger?{query}"));
-        let response = tokio::time::timeout(REQUEST_TIMEOUT, self.endpoint.get(&path)).await;
-        let body = response.with_context(|| {
-            format!("{url}: no response within {} s", REQUEST_TIMEOUT.as_secs())
-        })??;
-        renamed::parse_page(&body).with_context(|| {
-            format!(
-                "{url} did not return a ledger; check that this is a Raftery node of the same version \
-                 as this program"
-            )
-        })
+        let member = self.member.get();
+        let failed = || format!("cannot read the ledger of {}", self.members.name(member));
+        let read = async |mut connection| {
+            let page = within(REQUEST_TIMEOUT, get_page(&mut connection, query)).await?;
+            self.connection.set(Some(connection));
+            self.lineage.replace(page.lineage.clone());
+            anyhow::Ok(page)
+        };
+        // The node may have closed the connection while it was idle.
+        if let Some(connection) = self.connection.take()
+            && let Ok(page) = read(connection).await
+        {
+            return Ok(page);
+        }
+        let opened = connect(&self.members, member).await;
+        let (connection, _) = opened.map_err(|status| anyhow!("{}", status.message()))?;
+        read(connection).await.with_context(failed)
     }
+}
+
+/// Returns a connection to a member that has a ledger, and a page without batches.
+async fn connect(
+    members: &Addresses,
+    member: usize,
+) -> Result<(HttpConnection, LedgerPage), Status> {
+    let greet = async |stream, to: &Endpoint| {
+        let greeting = async {
+            let mut connection = HttpConnection::open(stream, to).await?;
+            let page = get_page(&mut connection, "last=0").await?;
+            Ok((connection, page))
+        };
+        within(GREETING_TIMEOUT, greeting).await
+    };
+    members.reach(member, greet).await.map_err(|error| {
+        let name = members.name(member);
+        Status::unavailable(format!("cannot read the ledger of {name}: {error:#}"))
+    })
+}
+
+async fn get_page(connection: &mut HttpConnection, query: &str) -> Result<LedgerPage> {
+    let body = connection.get(&format!("/ledger?{query}")).await?;
+    renamed::parse_page(&body).context("it did not return a ledger that this version can read")
+}
+
+async fn within<T>(limit: Duration, work: impl Future<Output = Result<T>>) -> Result<T> {
+    let answer = timeout(limit, work).await;
+    answer.map_err(|_| anyhow!("no response within {} s", limit.as_secs()))?
 }
 
 /// Reads all retained batches, oldest first, page by page.
@@ -113,10 +172,10 @@ mod tests {
     use axum::Router;
     use axum::routing::get;
     use raftery_behaviour::Scoring;
+    use raftery_client::TlsFiles;
     use serde_json::json;
 
     use super::*;
-    use crate::args::NodeArgs;
 
     /// Starts a server that has a ledger of this lineage, or none.
     async fn serve(lineage: Option<&str>) -> Endpoint {
@@ -131,32 +190,32 @@ mod tests {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         tokio::spawn(axum::serve(listener, router).into_future());
-        let args = NodeArgs {
-            endpoint: None,
-            cacert: None,
-            cert: None,
-            key: None,
-        };
-        Endpoint::new(url, &args).unwrap()
+        Endpoint::parse(&url, &TlsFiles::default()).unwrap()
     }
 
     #[tokio::test]
     async fn the_fallback_is_used_only_without_a_first_ledger() {
         for (first, expected) in [(Some("aa"), "aa"), (None, "bb")] {
-            let node = Node::find(serve(first).await, Some(serve(Some("bb")).await)).await;
-            let page = node.unwrap().batches_from(0).await.unwrap();
-            assert_eq!(page.lineage, expected);
+            let all = vec![serve(first).await, serve(Some("bb")).await];
+            let node = Node::find(Addresses::Endpoints(all)).await.unwrap();
+            assert_eq!(node.batches_from(0).await.unwrap().lineage, expected);
         }
     }
 
     #[tokio::test]
     async fn the_error_names_both_endpoints() {
-        let (first, second) = (serve(None).await, serve(None).await);
-        let urls = [first.url.clone(), second.url.clone()];
-        let error = Node::find(first, Some(second))
-            .await
-            .unwrap_err()
-            .to_string();
-        assert!(urls.iter().all(|url| error.contains(url)), "{error}");
+        let all = vec![serve(None).await, serve(None).await];
+        let found = Node::find(Addresses::Endpoints(all.clone())).await;
+        let error = found.err().unwrap().to_string();
+        assert!(all.iter().all(|it| error.contains(&it.name())), "{error}");
+    }
+
+    #[tokio::test]
+    async fn a_change_skips_the_members_of_another_cluster() {
+        let lineages = [Some("aa"), Some("bb"), None, Some("aa")];
+        let all = futures::future::join_all(lineages.map(serve)).await;
+        let node = Node::find(Addresses::Endpoints(all.clone())).await.unwrap();
+        assert_eq!(node.change().await, Some(all[3].name()));
+        assert_eq!(node.change().await, Some(all[0].name()));
     }
 }

@@ -10,7 +10,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use raftery_backup::client::Endpoints;
+use raftery_client::{Endpoint, Endpoints, TlsFiles};
 use raftery_console::{Console, Finding, Level};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, interval, sleep};
@@ -18,9 +18,9 @@ use tokio::time::{Instant, interval, sleep};
 use self::commands::{Command, HELP};
 use self::member::{Fault, Member};
 use self::news::News;
-use crate::args::{NodeArgs, PlaygroundArgs};
+use crate::args::PlaygroundArgs;
 use crate::console::endpoints::EndpointCluster;
-use crate::{output, signals, target};
+use crate::{output, signals};
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_PERIOD: Duration = Duration::from_millis(100);
@@ -55,11 +55,8 @@ pub(crate) async fn run(args: &PlaygroundArgs) -> Result<()> {
 async fn play(args: &PlaygroundArgs, members: &mut [Member]) -> Result<()> {
     members.iter_mut().try_for_each(Member::heal)?;
     let urls = Vec::from_iter(members.iter().map(Member::client_url));
-    let all = urls
-        .iter()
-        .map(|url| target::endpoint(url.clone(), &NodeArgs::default()));
     let endpoints = Rc::new(Endpoints {
-        all: all.collect::<Result<_>>()?,
+        all: Endpoint::parse_list(&urls.join(","), &TlsFiles::default())?,
         user: None,
     });
     let deadline = Instant::now() + START_TIMEOUT;
@@ -77,7 +74,7 @@ async fn play(args: &PlaygroundArgs, members: &mut [Member]) -> Result<()> {
     let mut cluster = EndpointCluster::new(
         "playground".to_owned(),
         urls.clone(),
-        NodeArgs::default(),
+        TlsFiles::default(),
         None,
         None,
     )?;

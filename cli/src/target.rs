@@ -1,24 +1,31 @@
-//! The members that an import, a snapshot or a backup can use: endpoints, or the pods of a RaftCluster.
+//! Turns the arguments into the members that a command can use: endpoints, or the pods of a RaftCluster.
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Result, ensure};
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
-use hyper::Uri;
-use raftery_backup::client::{Connection, Endpoint, Members, Purpose, User};
+use raftery_client::{Advice, CLIENT_PORT, Connection, Endpoint, Members, Purpose, User};
+use tokio::net::TcpStream;
 
-use crate::args::{NodeArgs, TargetArgs};
+use crate::args::{KubeArgs, NodeArgs, TargetArgs};
 use crate::cluster::pods::Pods;
-use crate::http::{self, CLIENT_PORT, with_scheme};
 use crate::progress::Progress;
 
-/// Members are addressed by their position. The preferred one comes first, and there is at least one.
+const ADVICE: Advice = Advice {
+    unreachable: "check that --endpoint or $ETCDCTL_ENDPOINTS is the client URL of a running member. \
+                  For a RaftCluster, give its name as the first argument",
+    with_tls: "check --cacert, --cert and --key, and that the port has TLS",
+    without_tls: "check that this is a client port. A port with TLS needs https://, --cacert, --cert and --key",
+};
+
+/// The members for calls of gRPC.
 pub(crate) struct Target {
     members: Addresses,
     purpose: Purpose,
-    pub(crate) user: Option<User>,
+    user: Option<User>,
 }
 
-enum Addresses {
+/// Members are addressed by their position. The preferred one comes first, and there is at least one.
+pub(crate) enum Addresses {
     Endpoints(Vec<Endpoint>),
     Pods(Box<Pods>),
 }
@@ -33,15 +40,11 @@ impl Target {
     ) -> Result<Self> {
         let members = match args.cluster()? {
             Some(name) => {
-                let pods = Pods::find(&name, args, purpose, program, progress).await?;
+                let (kube, node) = (&args.kube, &args.node);
+                let pods = Pods::find(Some(&name), kube, node, purpose, program, progress).await?;
                 Addresses::Pods(Box::new(pods))
             }
-            None => {
-                let variable = std::env::var("ETCDCTL_ENDPOINTS").ok();
-                let urls = urls(&args.node, variable.as_deref()).into_iter();
-                let load = |url| endpoint(url, &args.node);
-                Addresses::Endpoints(urls.map(load).collect::<Result<_>>()?)
-            }
+            None => Addresses::Endpoints(endpoints(&args.node)?),
         };
         Ok(Self {
             members,
@@ -50,18 +53,22 @@ impl Target {
         })
     }
 
+    /// Returns `NAMESPACE/NAME` if a RaftCluster was named.
+    #[expect(dead_code, reason = "it names the owner of a backup")]
+    pub(crate) fn raft_cluster(&self) -> Option<String> {
+        match &self.members {
+            Addresses::Endpoints(_) => None,
+            Addresses::Pods(pods) => Some(pods.raft_cluster()),
+        }
+    }
+
     /// Returns a connection to a member that has the service. The error names the member.
     async fn open(&self, member: usize) -> Result<Connection, String> {
-        let opened = match &self.members {
-            Addresses::Endpoints(endpoints) => dial(&endpoints[member], self.purpose).await,
-            Addresses::Pods(pods) => pods.connect(&pods.names[member], self.purpose).await,
+        let greet = async |stream, to: &Endpoint| to.greet(stream, self.purpose).await;
+        let opened = match self.members.reach(member, greet).await {
+            Ok(connection) => connection.log_in_if_denied(self.purpose, self.user()).await,
+            Err(error) => Err(error),
         };
-        let opened = async {
-            opened?
-                .log_in_if_denied(self.purpose, self.user.as_ref())
-                .await
-        }
-        .await;
         let name = self.name(member);
         match (opened, self.purpose) {
             (Err(error), _) => Err(format!("cannot use {name}: {error:#}")),
@@ -79,17 +86,11 @@ impl Target {
 
 impl Members for Target {
     fn count(&self) -> usize {
-        match &self.members {
-            Addresses::Endpoints(endpoints) => endpoints.len(),
-            Addresses::Pods(pods) => pods.names.len(),
-        }
+        self.members.count()
     }
 
     fn name(&self, member: usize) -> String {
-        match &self.members {
-            Addresses::Endpoints(endpoints) => name_of(&endpoints[member]),
-            Addresses::Pods(pods) => format!("pod {}", pods.names[member]),
-        }
+        self.members.name(member)
     }
 
     fn user(&self) -> Option<&User> {
@@ -101,67 +102,72 @@ impl Members for Target {
     }
 }
 
-/// Checks a URL that has a scheme, and loads the certificates for it.
-pub(crate) fn endpoint(url: String, files: &NodeArgs) -> Result<Endpoint> {
-    Ok(Endpoint {
-        url: parse(&url)?,
-        tls: http::Endpoint::new(url, files)?.tls,
-    })
-}
-
-pub(crate) fn name_of(endpoint: &Endpoint) -> String {
-    endpoint.url.to_string().trim_end_matches('/').to_owned()
-}
-
-/// `variable` is `ETCDCTL_ENDPOINTS`.
-pub(crate) fn urls(args: &NodeArgs, variable: Option<&str>) -> Vec<String> {
-    let list = args.endpoint.as_deref().or(variable).unwrap_or_default();
-    let named = list.split(',').map(str::trim).filter(|url| !url.is_empty());
-    let mut urls = Vec::from_iter(named.map(|url| with_scheme(url, args)));
-    if urls.is_empty() {
-        urls.push(with_scheme(&format!("127.0.0.1:{CLIENT_PORT}"), args));
-    }
-    urls
-}
-
-fn parse(url: &str) -> Result<Uri> {
-    anyhow::ensure!(
-        !url.starts_with("unix:/") && !url.starts_with("unixs:/"),
-        "the endpoint {url:?} is a Unix socket, which raftery can't use; name an http:// or https:// URL"
-    );
-    let invalid = || format!("the endpoint {url:?} is invalid; write it like https://node-1:2379");
-    let uri: Uri = url.parse().ok().with_context(invalid)?;
-    let (host, authority) = uri.host().zip(uri.authority()).with_context(invalid)?;
-    // A port that is no number must not turn into the default.
-    let has_valid_port = uri.port_u16().is_some() || authority.as_str() == host;
-    ensure!(!host.is_empty() && has_valid_port, invalid());
-    Ok(uri)
-}
-
-/// Reads the certificates again first, since they may have been renewed.
-async fn dial(endpoint: &Endpoint, purpose: Purpose) -> Result<Connection> {
-    let (url, tls) = (&endpoint.url, endpoint.tls.as_ref());
-    if let Some(tls) = tls {
-        tls.reload();
-    }
-    let stream = endpoint.dial().await.map_err(|error| {
-        anyhow!(
-            "{error}; check that --endpoint or $ETCDCTL_ENDPOINTS is the client URL of a running \
-             member. For a RaftCluster, give its name as the first argument"
-        )
-    })?;
-    let advice = match tls {
-        Some(_) => "check --cacert, --cert and --key, and that the port has TLS",
-        None => {
-            "check that this is a client port. A port with TLS needs https://, --cacert, --cert and --key"
+impl Addresses {
+    pub(crate) fn count(&self) -> usize {
+        match self {
+            Self::Endpoints(all) => all.len(),
+            Self::Pods(pods) => pods.count(),
         }
-    };
-    let opened = Connection::open(stream, url, tls, purpose).await;
-    opened.map_err(|error| {
-        // That hint is meant for servers. Here, the URL does begin so.
-        let cause = format!("{error:#}").replace("; check that its URL begins with https://", "");
-        anyhow!("{cause}; {advice}")
-    })
+    }
+
+    pub(crate) fn name(&self, member: usize) -> String {
+        match self {
+            Self::Endpoints(all) => all[member].name(),
+            Self::Pods(pods) => format!("pod {}", pods.name(member)),
+        }
+    }
+
+    /// Passes a new stream to `open`, which must wait for the member's first answer. An error has advice.
+    pub(crate) async fn reach<T>(
+        &self,
+        member: usize,
+        open: impl AsyncFn(TcpStream, &Endpoint) -> Result<T>,
+    ) -> Result<T> {
+        match self {
+            Self::Endpoints(all) => {
+                let to = &all[member];
+                to.reach(&ADVICE, async |it| open(it, to).await).await
+            }
+            Self::Pods(pods) => pods.reach(member, open).await,
+        }
+    }
+}
+
+/// Returns true if a command whose NAME is optional has been given one, or an option of Kubernetes.
+pub(crate) fn names_raft_cluster(
+    name: Option<&str>,
+    kube: &KubeArgs,
+    node: &NodeArgs,
+) -> Result<bool> {
+    let is_named = name.is_some()
+        || kube.namespace.is_some()
+        || kube.context.is_some()
+        || kube.kubeconfig.is_some();
+    ensure!(
+        !is_named || node.without_variables().endpoint.is_none(),
+        "name either a RaftCluster or --endpoint, not both"
+    );
+    Ok(is_named)
+}
+
+/// Returns the named endpoints, or else the client port of this machine.
+pub(crate) fn endpoints(args: &NodeArgs) -> Result<Vec<Endpoint>> {
+    let variable = std::env::var("ETCDCTL_ENDPOINTS").ok();
+    endpoints_with(args, variable.as_deref())
+}
+
+/// Returns false if neither the option nor a variable is set.
+pub(crate) fn names_endpoints(args: &NodeArgs) -> bool {
+    args.endpoint.is_some() || std::env::var("ETCDCTL_ENDPOINTS").is_ok_and(|it| !it.is_empty())
+}
+
+fn endpoints_with(args: &NodeArgs, variable: Option<&str>) -> Result<Vec<Endpoint>> {
+    let list = args.endpoint.as_deref().or(variable).unwrap_or_default();
+    let named = Endpoint::parse_list(list, &args.files())?;
+    match named.is_empty() {
+        true => Endpoint::parse_list(&format!("127.0.0.1:{CLIENT_PORT}"), &args.files()),
+        false => Ok(named),
+    }
 }
 
 #[cfg(test)]
@@ -171,25 +177,18 @@ mod tests {
     #[test]
     fn all_endpoints_of_the_option_or_the_variable_count() {
         for (endpoint, variable, expected) in [
+            (None, None, "http://127.0.0.1:2379"),
             (None, Some(" ,"), "http://127.0.0.1:2379"),
-            (None, Some("a:1, https://b/,"), "http://a:1 https://b"),
+            (None, Some("a:1, http://b/,"), "http://a:1 http://b"),
             (Some("c,d"), Some("a:1"), "http://c http://d"),
         ] {
             let args = NodeArgs {
                 endpoint: endpoint.map(Into::into),
                 ..NodeArgs::default()
             };
-            assert_eq!(urls(&args, variable).join(" "), expected);
-        }
-    }
-
-    #[test]
-    fn a_mistyped_port_is_not_the_default_port() {
-        for url in ["http://a", "http://a:1", "https://[::1]", "http://[::1]:2"] {
-            assert!(parse(url).is_ok(), "{url}");
-        }
-        for url in ["http://a:99999", "http://a:x", "http://:1", "http://a b"] {
-            assert!(parse(url).is_err(), "{url}");
+            let all = endpoints_with(&args, variable).unwrap();
+            let names = Vec::from_iter(all.iter().map(Endpoint::name));
+            assert_eq!(names.join(" "), expected);
         }
     }
 }

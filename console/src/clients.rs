@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use raftery_backup::client::is_denial;
+use raftery_client::is_denial;
 use raftery_proto::insight as pb;
 use serde::Serialize;
 

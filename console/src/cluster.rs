@@ -1,7 +1,7 @@
 //! The way to a cluster, and what others know about it.
 
 use futures::future::LocalBoxFuture;
-use raftery_backup::client::{Connection, User};
+use raftery_client::{Connection, User};
 use serde::Serialize;
 
 /// Reaches the members of a cluster. An address is a client URL, or the name of a pod.

@@ -3,7 +3,6 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::error::Error;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -11,8 +10,8 @@ use anyhow::{Result, anyhow, bail};
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
-use raftery_backup::client::{Authorized, Connection, describe, is_denial};
 use raftery_behaviour::MemberId;
+use raftery_client::{Authorized, Connection, MESSAGE_BYTES_MAX, is_denial, try_each};
 use raftery_proto::insight::insight_client::InsightClient;
 use raftery_proto::insight::{MemberRequest, MemberResponse};
 use tokio::time::{Instant, sleep, timeout};
@@ -30,7 +29,6 @@ const SUPERVISION_PERIOD: Duration = Duration::from_secs(5);
 /// A password that a member has refused is sent again only after this time.
 const REFUSED_PAUSE: Duration = Duration::from_secs(10);
 const OTHER_CLUSTER: &str = "it belongs to another cluster";
-const ANSWER_BYTES_MAX: usize = 64 << 20;
 
 pub(crate) struct Members {
     cluster: Rc<dyn Cluster>,
@@ -48,14 +46,14 @@ pub(crate) struct Members {
 
 /// One address.
 struct Link {
-    connection: RefCell<Option<Connection>>,
+    connection: raftery_client::Link,
     contact: RefCell<Contact>,
     is_polled: Cell<bool>,
 }
 
 /// Returns the client for Raftery's own calls.
 pub(crate) fn insight(channel: Authorized) -> InsightClient<Authorized> {
-    InsightClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
+    InsightClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
 impl Members {
@@ -184,18 +182,15 @@ impl Members {
         limit: Duration,
         call: impl AsyncFn(Authorized) -> Result<T, Status>,
     ) -> Result<T> {
-        let refusal = self.sightings().refusal();
-        let mut failure = refusal.unwrap_or_else(|| "no member answers".to_owned());
-        for (_, link) in self.answering() {
-            match self.call(&link, limit, &call).await {
-                Ok(answer) => return Ok(answer),
-                Err(status) if status.code() == Code::Unavailable => {
-                    failure = status.message().to_owned();
-                }
-                Err(status) => bail!("{}", status.message()),
-            }
+        let links = Vec::from_iter(self.answering().into_iter().map(|(_, link)| link));
+        if links.is_empty()
+            && let Some(refusal) = self.sightings().refusal()
+        {
+            bail!(refusal);
         }
-        Err(anyhow!(failure))
+        let ask = async |link: Rc<Link>| self.call(&link, limit, &call).await;
+        let answer = try_each(links, |_| {}, ask).await;
+        answer.map_err(|status| anyhow!("{}", status.message()))
     }
 
     /// Makes a call to each member that answers. Returns the results with the members' IDs.
@@ -235,7 +230,7 @@ impl Members {
         {
             Some(known) => Rc::clone(known),
             None => Rc::new(Link {
-                connection: RefCell::default(),
+                connection: raftery_client::Link::default(),
                 contact: RefCell::new(Contact {
                     address,
                     id: None,
@@ -302,36 +297,17 @@ impl Members {
         limit: Duration,
         call: impl AsyncFn(Authorized) -> Result<T, Status>,
     ) -> Result<T, Status> {
-        let (address, known) = (
-            link.contact.borrow().address.clone(),
-            link.connection.borrow().clone(),
-        );
-        // A kubelet's message for a pod that is being deleted fills several lines.
-        let unavailable = |cause: &str| match cause.contains("error forwarding port") {
-            true => Status::unavailable(format!("{address}: its pod refuses the connection")),
-            false => Status::unavailable(format!("{address}: {cause}")),
+        let address = link.contact.borrow().address.clone();
+        let limit = match link.connection.is_connected() {
+            true => limit,
+            false => limit.max(CONNECT_TIMEOUT),
         };
-        let silent =
-            |limit: Duration| unavailable(&format!("no answer within {} s", limit.as_secs()));
-        let (mut connection, limit) = match known {
-            Some(connection) => (connection, limit),
-            None => {
-                let opened = timeout(CONNECT_TIMEOUT, self.cluster.connect(&address)).await;
-                let opened = opened.map_err(|_| silent(CONNECT_TIMEOUT))?;
-                (
-                    opened.map_err(|error| unavailable(&format!("{error:#}")))?,
-                    limit.max(CONNECT_TIMEOUT),
-                )
-            }
-        };
-        let answer = timeout(limit, connection.call_as(self.cluster.user(), call)).await;
-        let is_broken = answer.as_ref().map_or(true, |it| {
-            it.as_ref().is_err_and(|status| status.source().is_some())
-        });
-        link.connection.replace((!is_broken).then_some(connection));
-        answer.map_err(|_| silent(limit))?.map_err(|status| match status.code() {
-            _ if is_broken => unavailable(&describe(&status)),
-            Code::Unavailable => unavailable(status.message()),
+        let connect = async || self.connect(&address).await;
+        let call = async |it: &mut Connection| it.call_as(self.cluster.user(), call).await;
+        let answer = link
+            .connection
+            .call(|| address.clone(), connect, limit, call);
+        answer.await.map_err(|status| match status.code() {
             Code::Unimplemented => Status::unimplemented(format!(
                 "{address} is etcd, a Raftery before 0.8.0, or no client port; this command needs Raftery 0.8.0 or later"
             )),
@@ -339,6 +315,19 @@ impl Members {
                 Status::unauthenticated("the cluster needs a login; name a user with --user, or present a certificate with --cert and --key")
             }
             _ => status,
+        })
+    }
+
+    async fn connect(&self, address: &str) -> Result<Connection, String> {
+        let cause = match timeout(CONNECT_TIMEOUT, self.cluster.connect(address)).await {
+            Ok(Ok(connection)) => return Ok(connection),
+            Ok(Err(error)) => format!("{error:#}"),
+            Err(_) => format!("no answer within {} s", CONNECT_TIMEOUT.as_secs()),
+        };
+        // A kubelet's message for a pod that is being deleted fills several lines.
+        Err(match cause.contains("error forwarding port") {
+            true => format!("{address}: its pod refuses the connection"),
+            false => format!("{address}: {cause}"),
         })
     }
 }

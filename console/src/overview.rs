@@ -3,8 +3,8 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use raftery_backup::client::is_denial;
 use raftery_behaviour::{FAST_SLOW_MIN, MemberId};
+use raftery_client::is_denial;
 use raftery_proto::insight::{MemberResponse, Peer};
 use serde::Serialize;
 use tonic::{Code, Status};

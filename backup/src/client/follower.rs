@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures::{Stream, StreamExt};
+use raftery_client::{Authorized, CALL_TIMEOUT, MESSAGE_BYTES_MAX, Session, describe};
 use raftery_proto::etcdserverpb as pb;
 use raftery_proto::etcdserverpb::watch_client::WatchClient;
 use raftery_proto::etcdserverpb::watch_request::RequestUnion;
@@ -18,9 +19,7 @@ use tonic::{Code, Status, Streaming};
 use self::assembler::Assembler;
 pub(crate) use self::assembler::Cursor;
 use self::watch::{Input, Watch};
-use super::connection::{Authorized, describe};
 use super::reads::Seen;
-use super::session::{CALL_TIMEOUT, MESSAGE_BYTES_MAX, Session};
 use crate::format::Revision;
 use crate::name::now_rounded_up;
 

@@ -2,31 +2,23 @@
 
 use std::fs::File;
 use std::io::Write;
-use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow};
 use futures::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
+use raftery_client::{Authorized, Download, LONG_CALL_TIMEOUT, MESSAGE_BYTES_MAX, Session};
 use raftery_etcd_file::{EtcdFile, Lease};
-use raftery_proto::SNAPSHOT_WITHOUT_KEYS;
 use raftery_proto::etcdserverpb as pb;
 use raftery_proto::etcdserverpb::auth_client::AuthClient;
 use raftery_proto::etcdserverpb::kv_client::KvClient;
 use raftery_proto::etcdserverpb::lease_client::LeaseClient;
 use raftery_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use raftery_proto::etcdserverpb::watch_client::WatchClient;
-use tokio::time::timeout;
-use tonic::metadata::MetadataValue;
-use tonic::{Code, Request, Status};
+use tonic::{Code, Status};
 
-use super::connection::{Authorized, describe};
-use super::session::{CALL_TIMEOUT, LONG_CALL_TIMEOUT, MESSAGE_BYTES_MAX, Session};
 use crate::name::{AuthStamp, now_rounded_down, now_rounded_up};
 use crate::workplace::{Unit, Workplace};
 
-/// An election ends within this time.
-const PATIENCE: Duration = Duration::from_secs(3);
-const SNAPSHOT_SILENCE_MAX: Duration = Duration::from_secs(60);
 const LEASE_CALLS_AT_ONCE: usize = 32;
 /// The least key. Its contents don't matter.
 const ANY_KEY: &[u8] = b"\0";
@@ -118,24 +110,39 @@ pub(super) async fn read_compact_revision(channel: &Authorized, known: i64) -> R
     Err(Status::unavailable("the watch has ended"))
 }
 
-impl Session {
-    pub(crate) async fn revision(&self) -> Result<Seen> {
+/// Each read goes to whichever member works.
+pub(crate) trait Reads {
+    async fn revision(&self) -> Result<Seen>;
+    /// Returns the compact revision if it is above `known`, and otherwise `known`.
+    async fn compact_revision(&self, known: i64) -> Result<i64>;
+    /// Returns `None` for etcd 3.4, which lacks the call.
+    async fn auth_stamp(&self) -> Result<Option<AuthStamp>>;
+    /// Returns the IDs of all leases.
+    async fn lease_ids(&self) -> Result<Vec<i64>>;
+    /// Returns the leases with their whole times to live; 0 for those that have ended.
+    async fn leases(&self, ids: impl IntoIterator<Item = i64>) -> Result<Vec<Lease>>;
+    /// Asks for the newest revision, since etcd answers for that of a recent compaction from a cache.
+    async fn hash(&self) -> Result<(u64, Hash)>;
+    /// Takes a snapshot with all acknowledged writes. Without `needs_keys`, Raftery sends only leases and users.
+    async fn snapshot(&self, place: &Workplace, needs_keys: bool) -> Result<Snapshot>;
+}
+
+impl Reads for Session {
+    async fn revision(&self) -> Result<Seen> {
         self.read("read the revision", async |channel| {
             read_revision(&channel).await
         })
         .await
     }
 
-    /// Returns the compact revision if it is above `known`, and otherwise `known`.
-    pub(crate) async fn compact_revision(&self, known: i64) -> Result<i64> {
+    async fn compact_revision(&self, known: i64) -> Result<i64> {
         self.read("read the compact revision", async |channel| {
             read_compact_revision(&channel, known).await
         })
         .await
     }
 
-    /// Returns `None` for etcd 3.4, which lacks the call.
-    pub(crate) async fn auth_stamp(&self) -> Result<Option<AuthStamp>> {
+    async fn auth_stamp(&self) -> Result<Option<AuthStamp>> {
         let read = async |channel| match AuthClient::new(channel)
             .auth_status(pb::AuthStatusRequest {})
             .await
@@ -150,8 +157,7 @@ impl Session {
         self.read("read the state of authentication", read).await
     }
 
-    /// Returns the IDs of all leases.
-    pub(crate) async fn lease_ids(&self) -> Result<Vec<i64>> {
+    async fn lease_ids(&self) -> Result<Vec<i64>> {
         let read = async |channel: Authorized| {
             read_revision(&channel).await?;
             let mut client = LeaseClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
@@ -164,8 +170,7 @@ impl Session {
         self.read("list the leases", read).await
     }
 
-    /// Returns the leases with their whole times to live; 0 for those that have ended.
-    pub(crate) async fn leases(&self, ids: impl IntoIterator<Item = i64>) -> Result<Vec<Lease>> {
+    async fn leases(&self, ids: impl IntoIterator<Item = i64>) -> Result<Vec<Lease>> {
         let lease = async |id| {
             let request = pb::LeaseTimeToLiveRequest { id, keys: false };
             let read = async |channel| LeaseClient::new(channel).lease_time_to_live(request).await;
@@ -186,18 +191,15 @@ impl Session {
             .await
     }
 
-    /// Asks for the newest revision, since etcd answers for that of a recent compaction from a cache.
-    pub(crate) async fn hash(&self) -> Result<(u64, Hash)> {
+    async fn hash(&self) -> Result<(u64, Hash)> {
         let read = async |channel: Authorized| {
             read_revision(&channel).await?;
             MaintenanceClient::new(channel)
                 .hash_kv(pb::HashKvRequest { revision: 0 })
                 .await
         };
-        let answer = self.call(LONG_CALL_TIMEOUT, PATIENCE, read).await;
-        let answer = answer
-            .map_err(|status| failure("read the hash", &status))?
-            .into_inner();
+        let answer = self.read_within(LONG_CALL_TIMEOUT, "read the hash", read);
+        let answer = answer.await?.into_inner();
         let header = answer.header.unwrap_or_default();
         // etcd names the hash's revision from 3.6 on.
         let revision = Some(answer.hash_revision)
@@ -213,51 +215,28 @@ impl Session {
         ))
     }
 
-    /// Takes a snapshot with all acknowledged writes. Without `needs_keys`, Raftery sends only leases and users.
-    pub(crate) async fn snapshot(&self, place: &Workplace, needs_keys: bool) -> Result<Snapshot> {
+    async fn snapshot(&self, place: &Workplace, needs_keys: bool) -> Result<Snapshot> {
         let begin = async |channel: Authorized| {
             let seen = read_revision(&channel).await?;
-            let mut request = Request::new(pb::SnapshotRequest {});
-            if !needs_keys {
-                request
-                    .metadata_mut()
-                    .insert(SNAPSHOT_WITHOUT_KEYS, MetadataValue::from_static("true"));
-            }
-            let mut client =
-                MaintenanceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
-            let mut messages = client.snapshot(request).await?.into_inner();
-            // A denial may arrive in place of the first message.
-            Ok((seen.cluster_id, messages.message().await?, messages))
+            Ok((seen.cluster_id, Download::begin(channel, needs_keys).await?))
         };
         place.wait("Waiting for a snapshot");
-        let failed = |status: Status| failure("take a snapshot", &status);
-        let (cluster_id, mut next, mut messages) = self
-            .call(LONG_CALL_TIMEOUT, PATIENCE, begin)
-            .await
-            .map_err(failed)?;
-        let (time, mut bytes, mut done) = (now_rounded_up(), place.file()?, 0);
-        while let Some(message) = next {
+        let begun = self.read_within(LONG_CALL_TIMEOUT, "take a snapshot", begin);
+        let (cluster_id, mut download) = begun.await?;
+        let (time, mut bytes, member) = (now_rounded_up(), place.file()?, self.member_name());
+        let give_up = |cause| {
+            self.leave_member();
+            anyhow!("cannot take a snapshot: {member}: {cause}")
+        };
+        while let Some(piece) = download.next_piece().await.map_err(give_up)? {
             bytes
-                .write_all(&message.blob)
+                .write_all(&piece)
                 .with_context(|| place.cannot_write())?;
-            done += message.blob.len() as u64;
-            place.report(
-                "Receiving a snapshot",
-                Unit::Bytes,
-                done,
-                done.saturating_add(message.remaining_bytes),
-            );
-            let received = timeout(SNAPSHOT_SILENCE_MAX, messages.message()).await;
-            let received = received
-                .unwrap_or_else(|_| Err(Status::unavailable("the member has stopped sending")));
-            next = received
-                .inspect_err(|_| self.leave_member())
-                .map_err(failed)?;
+            let (done, total) = (download.done_bytes, download.total_bytes);
+            place.report("Receiving a snapshot", Unit::Bytes, done, total);
         }
-        let check = move |place: &Workplace| {
+        let open = move |place: &Workplace| {
             let file = EtcdFile::from_file(bytes.try_clone()?, place.dir())?;
-            ensure!(file.has_checksum(), "it is cut off");
-            file.verify_checksum(|_| {})?;
             Ok(Snapshot {
                 file,
                 bytes,
@@ -266,29 +245,9 @@ impl Session {
             })
         };
         place
-            .blocking(check)
+            .blocking(open)
             .await
             .inspect_err(|_| self.leave_member())
             .context("cannot use the cluster's snapshot")
-    }
-
-    /// Makes a small call. An error begins with "cannot", which `what` continues.
-    pub(crate) async fn read<T>(
-        &self,
-        what: &str,
-        call: impl AsyncFn(Authorized) -> Result<T, Status>,
-    ) -> Result<T> {
-        self.call(CALL_TIMEOUT, PATIENCE, call)
-            .await
-            .map_err(|status| failure(what, &status))
-    }
-}
-
-fn failure(what: &str, status: &Status) -> anyhow::Error {
-    match status.code() {
-        Code::Unimplemented => anyhow!(
-            "cannot {what}: this needs etcd 3.4 or Raftery 0.5.0, or later ones, at a client port"
-        ),
-        _ => anyhow!("cannot {what}: {}", describe(status)),
     }
 }

@@ -19,7 +19,7 @@ use tokio::time::timeout;
 
 use super::target::Target;
 use super::{Plan, fence, switch};
-use crate::client::{CALL_TIMEOUT, Endpoint, Purpose, Session, describe};
+use crate::client::{CALL_TIMEOUT, Endpoint, Purpose, Reads, Session, describe};
 use crate::workplace::Workplace;
 
 const LEASES_MAX: usize = 1_000_000;

@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 use super::outage::outlast;
 use super::spool::Spool;
 use super::target::Target;
-use crate::client::Session;
+use crate::client::{Reads, Session};
 use crate::format::Piece;
 use crate::workplace::{Unit, Workplace};
 

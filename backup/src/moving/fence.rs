@@ -10,7 +10,7 @@ use raftery_proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmResponse, Alar
 use raftery_proto::imports::MoveState;
 
 use super::target::Target;
-use crate::client::Session;
+use crate::client::{Reads, Session};
 
 pub(super) struct Fence<'a> {
     source: &'a Session,

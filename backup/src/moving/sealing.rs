@@ -14,7 +14,7 @@ use super::fence::Fence;
 use super::silence::Silence;
 use super::spool::Spool;
 use super::target::Target;
-use crate::client::{Cursor, Follower, Session};
+use crate::client::{Cursor, Follower, Reads, Session};
 use crate::name::AuthStamp;
 use crate::workplace::Workplace;
 

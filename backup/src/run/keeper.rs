@@ -13,7 +13,7 @@ use super::RETRY_AFTER;
 use super::monitor::Task;
 use super::recording::Recording;
 use crate::catalog::{self, History, Object};
-use crate::client::{Hash, Session};
+use crate::client::{Hash, Reads, Session};
 use crate::fault::Fault;
 use crate::format::Header;
 use crate::name::{Kind, Name, now_rounded_up};

@@ -8,7 +8,7 @@ use tokio::time::sleep;
 
 use super::recording::{Job, Recording};
 use crate::catalog::{Catalog, History, Moment};
-use crate::client::{Cursor, Seen};
+use crate::client::{Cursor, Reads, Seen};
 use crate::fault::Fault;
 use crate::name::{HistoryId, Kind, Name};
 

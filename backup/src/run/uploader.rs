@@ -12,7 +12,7 @@ use super::RETRY_AFTER;
 use super::monitor::Task;
 use super::queue::Batch;
 use super::recording::Recording;
-use crate::client::Seen;
+use crate::client::{Reads, Seen};
 use crate::format::Header;
 use crate::name::{AuthStamp, Kind, Name, time_of};
 

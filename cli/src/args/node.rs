@@ -4,10 +4,11 @@ use std::ffi::OsStr;
 use std::path::PathBuf;
 
 use clap::Args;
+use raftery_client::TlsFiles;
 
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct NodeArgs {
-    /// Client URL or metrics URL of any node [default: the first of $ETCDCTL_ENDPOINTS, or
+    /// Client URLs or metrics URLs of nodes, separated by commas [default: $ETCDCTL_ENDPOINTS, or
     /// 127.0.0.1:2379, then http://127.0.0.1:2381].
     ///
     /// An address without a scheme uses TLS if --cacert or --cert is set. An address without a port
@@ -26,6 +27,14 @@ pub(crate) struct NodeArgs {
 }
 
 impl NodeArgs {
+    pub(crate) fn files(&self) -> TlsFiles {
+        TlsFiles {
+            cacert: self.cacert.clone(),
+            cert: self.cert.clone(),
+            key: self.key.clone(),
+        }
+    }
+
     /// Returns only what was typed. The variables of a shell may be left over from another cluster.
     pub(crate) fn without_variables(&self) -> Self {
         fn typed<T: Clone + AsRef<OsStr>>(value: Option<&T>, variable: &str) -> Option<T> {

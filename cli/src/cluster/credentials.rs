@@ -8,7 +8,6 @@ use super::api::ClusterApi;
 use super::env::{Access, client_secret};
 use super::resource::RaftCluster;
 use crate::args::NodeArgs;
-use crate::http::load_identity;
 
 pub(super) struct Credentials {
     /// `None` for `clientAccess: Plaintext`.
@@ -50,7 +49,7 @@ impl Credentials {
             cluster.spec.tls.client_ca.is_some(),
         );
         let args = if has_own_ca { args } else { &typed };
-        let mut identity = load_identity(args)?;
+        let mut identity = args.files().identity()?;
         let mut authorities = args.cacert.clone().map(Source::File);
         let lacks_identity = identity.is_none() && access == Access::MutualTls;
         if has_own_ca {

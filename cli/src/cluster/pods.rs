@@ -1,10 +1,13 @@
-//! Chooses the pods for an import or a snapshot, and connects to them through the API server.
+//! Chooses the pods that a command uses, and connects to them through the API server.
 
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use raftery_backup::client::{Connection, Purpose};
+use raftery_client::{CLIENT_PORT, Endpoint, Purpose};
 use raftery_tls::HandshakeError;
+use tokio::net::TcpStream;
 use tokio::time::Instant;
 
 use super::api::ClusterApi;
@@ -14,66 +17,137 @@ use super::freshness::Freshness;
 use super::look::look_at;
 use super::resource::RaftCluster;
 use super::screen::Screen;
-use crate::args::TargetArgs;
-use crate::http::CLIENT_PORT;
+use crate::args::{KubeArgs, NodeArgs};
 use crate::progress::Progress;
 
 /// A new RaftCluster may have to wait for its volumes and its image.
 const FOUNDING_TIMEOUT: Duration = Duration::from_secs(600);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Each look at a RaftCluster takes several requests to the API server, so they are spaced out.
+const LOOK_AGAIN_AFTER: Duration = Duration::from_secs(3);
 
+/// Looks at the RaftCluster again before it connects, since pods and certificates change while a command runs.
 pub(crate) struct Pods {
-    /// The preferred one comes first. It is never empty.
-    pub(crate) names: Vec<String>,
     api: ClusterApi,
-    credentials: Credentials,
+    screen: Screen,
+    progress: Progress,
+    namespace: String,
+    cluster: String,
+    files: NodeArgs,
+    /// It is never empty.
+    names: RefCell<Vec<String>>,
+    credentials: RefCell<Rc<Credentials>>,
+    looked_at: Cell<Instant>,
 }
 
 impl Pods {
+    /// Without a `name`, takes the only RaftCluster of the namespace.
     pub(crate) async fn find(
-        name: &str,
-        args: &TargetArgs,
+        name: Option<&str>,
+        kube: &KubeArgs,
+        files: &NodeArgs,
         purpose: Purpose,
         program: &'static str,
         progress: &Progress,
     ) -> Result<Self> {
-        let api = ClusterApi::connect(&args.kube, false)?;
-        let screen = Screen::new(program, &args.kube);
+        let api = ClusterApi::connect(kube, false)?;
+        let screen = Screen::new(program, kube);
         let adapt = |error: anyhow::Error| anyhow!(screen.adapt_commands(&format!("{error:#}")));
-        let cluster = match purpose {
-            Purpose::Import => await_founding(&api, name, progress).await.map_err(adapt)?,
-            Purpose::Snapshot => api.list().await?.0.into_cluster(name)?,
+        let cluster = match name.filter(|_| purpose == Purpose::Import) {
+            Some(name) => await_founding(&api, name, progress).await.map_err(adapt)?,
+            None => read_cluster(&api, name).await?,
         };
         let names = candidates(&cluster).map_err(adapt)?;
-        let credentials = Credentials::load(&api, &cluster, &args.node).await;
+        let credentials = Credentials::load(&api, &cluster, files).await;
         Ok(Self {
-            names,
+            names: RefCell::new(names),
+            credentials: RefCell::new(credentials.map_err(adapt)?.into()),
+            looked_at: Cell::new(Instant::now()),
+            namespace: cluster.metadata.namespace,
+            cluster: cluster.metadata.name,
+            files: files.clone(),
+            progress: progress.clone(),
             api,
-            credentials: credentials.map_err(adapt)?,
+            screen,
         })
     }
 
-    pub(crate) async fn connect(&self, pod: &str, purpose: Purpose) -> Result<Connection> {
-        connect(&self.api, &self.credentials, pod, purpose).await
+    pub(crate) fn raft_cluster(&self) -> String {
+        format!("{}/{}", self.namespace, self.cluster)
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.names.borrow().len()
+    }
+
+    /// The position may be from a time when there were more pods.
+    pub(crate) fn name(&self, member: usize) -> String {
+        self.names.borrow()[member % self.count()].clone()
+    }
+
+    pub(crate) async fn reach<T>(
+        &self,
+        member: usize,
+        open: impl AsyncFn(TcpStream, &Endpoint) -> Result<T>,
+    ) -> Result<T> {
+        if self.looked_at.get().elapsed() >= LOOK_AGAIN_AFTER
+            && let Err(error) = self.look_again().await
+        {
+            let warning = self.screen.adapt_commands(&format!("Warning: {error:#}"));
+            self.progress.note(&warning);
+        }
+        let credentials = Rc::clone(&self.credentials.borrow());
+        reach(&self.api, &credentials, &self.name(member), open).await
+    }
+
+    async fn look_again(&self) -> Result<()> {
+        self.looked_at.set(Instant::now());
+        let cluster = read_cluster(&self.api, Some(&self.cluster)).await?;
+        let present = candidates(&cluster)?;
+        let credentials = Credentials::load(&self.api, &cluster, &self.files).await?;
+        self.credentials.replace(credentials.into());
+        self.names.replace_with(|old| keep_positions(old, present));
+        Ok(())
     }
 }
 
-pub(super) async fn connect(
+/// Leaves known pods at their positions where possible, so that a caller who tries one after the other skips none.
+fn keep_positions(old: &[String], mut present: Vec<String>) -> Vec<String> {
+    for (position, name) in old.iter().enumerate().take(present.len()) {
+        if let Some(found) = present.iter().position(|it| it == name) {
+            present.swap(position, found);
+        }
+    }
+    present
+}
+
+/// Without a `name`, returns the only RaftCluster of the namespace.
+pub(super) async fn read_cluster(api: &ClusterApi, name: Option<&str>) -> Result<RaftCluster> {
+    let (namespace, _) = api.list().await?;
+    let name = namespace.cluster(name)?.metadata.name.clone();
+    namespace.into_cluster(&name)
+}
+
+/// Forwards the client port of a pod, and passes the stream to `open`.
+pub(super) async fn reach<T>(
     api: &ClusterApi,
     credentials: &Credentials,
     pod: &str,
-    purpose: Purpose,
-) -> Result<Connection> {
+    open: impl AsyncFn(TcpStream, &Endpoint) -> Result<T>,
+) -> Result<T> {
     let Credentials { tls, hosts } = credentials;
     let scheme = if tls.is_some() { "https" } else { "http" };
     let mut first_error = None;
     for host in hosts {
-        let url = format!("{scheme}://{host}:{CLIENT_PORT}").parse()?;
+        let endpoint = Endpoint {
+            url: format!("{scheme}://{host}:{CLIENT_PORT}").parse()?,
+            tls: tls.clone(),
+        };
         let socket = api
             .port_forward(pod, CLIENT_PORT, forward::PROTOCOL)
             .await?;
         let (stream, task) = forward::open(socket).await?;
-        let error = match Connection::open(stream, &url, tls.as_ref(), purpose).await {
+        let error = match open(stream, &endpoint).await {
             Ok(connection) => return Ok(connection),
             Err(error) => error,
         };
@@ -168,4 +242,17 @@ pub(super) fn candidates(cluster: &RaftCluster) -> Result<Vec<String>> {
         cluster.kubectl("raftery status", &[])
     );
     Ok(names)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn known_pods_keep_their_positions() {
+        let pods = |names: &str| Vec::from_iter(names.chars().map(String::from));
+        for (present, expected) in [("cab", "abc"), ("bc", "cb"), ("dcba", "abcd")] {
+            assert_eq!(keep_positions(&pods("abc"), pods(present)), pods(expected));
+        }
+    }
 }

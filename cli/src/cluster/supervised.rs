@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow};
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
-use raftery_backup::client::{Connection, Purpose, User};
+use raftery_client::{Connection, Endpoint, Purpose, User};
 use raftery_console::{Cluster, Finding, Level, Supervision};
 
 use super::advice::{NOTHING_TO_DO, next_action};
@@ -46,13 +46,8 @@ impl SupervisedCluster {
             ClusterApi::connect(&args.kube, false)?,
             Screen::new(program, &args.kube),
         );
-        let (namespace, _) = api.list().await?;
-        let name = namespace
-            .cluster(args.name.as_deref())?
-            .metadata
-            .name
-            .clone();
-        let resource = namespace.into_cluster(&name)?;
+        let resource = pods::read_cluster(&api, args.name.as_deref()).await?;
+        let name = resource.metadata.name.clone();
         let loaded = Credentials::load(&api, &resource, &args.node).await;
         loaded.map_err(|error| anyhow!(screen.adapt_commands(&format!("{error:#}"))))?;
         Ok(Self {
@@ -174,7 +169,8 @@ impl Cluster for SupervisedCluster {
         Box::pin(async move {
             let resource = self.resource.borrow().clone();
             let credentials = Credentials::load(&self.api, &resource, &self.files).await?;
-            pods::connect(&self.api, &credentials, pod, Purpose::Snapshot).await
+            let greet = async |stream, to: &Endpoint| to.greet(stream, Purpose::Snapshot).await;
+            pods::reach(&self.api, &credentials, pod, greet).await
         })
     }
 

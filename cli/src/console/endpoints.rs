@@ -5,25 +5,22 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
-use raftery_backup::client::{Connection, Purpose, User};
+use raftery_client::{Connection, Endpoint, HttpConnection, Purpose, TlsFiles, User};
 use raftery_console::{Cluster, Finding, Level, Supervision};
 use serde::Deserialize;
-
-use crate::args::NodeArgs;
-use crate::{http, target};
 
 const REMEDY: &str = "Check its process and its network. If it is gone for good, replace it with `etcdctl member remove` and \
                       `member add`. That needs a majority; without one, see \"Recover from a lost majority\" in the manual.";
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
-/// The default interval of a backup is far shorter.
+/// Applies to a backup that doesn't say whether it is current. The default interval is far shorter.
 const LAG_SECONDS_MAX: f64 = 300.0;
 
 pub(crate) struct EndpointCluster {
     title: String,
     urls: Vec<String>,
-    files: NodeArgs,
+    files: TlsFiles,
     user: Option<User>,
-    backup: Option<http::Endpoint>,
+    backup: Option<Endpoint>,
     /// Without the state of `backup`.
     pub(crate) supervision: Supervision,
 }
@@ -36,27 +33,23 @@ struct BackupStatus {
     recoverable_until: Option<String>,
     verified_at: Option<String>,
     lag_seconds: Option<f64>,
+    /// A backup before 0.10.0 lacks it.
+    current: Option<bool>,
     errors: Vec<String>,
 }
 
 impl EndpointCluster {
-    /// Checks the URLs and the certificates.
     pub(crate) fn new(
         title: String,
         urls: Vec<String>,
-        files: NodeArgs,
+        files: TlsFiles,
         user: Option<User>,
         backup_status: Option<&str>,
     ) -> Result<Self> {
-        for url in &urls {
-            target::endpoint(url.clone(), &files)?;
-        }
-        let plain = NodeArgs::default();
         let backup = backup_status
-            .map(|address| http::with_scheme(address.trim_end_matches("/status"), &plain));
-        let backup = backup
-            .map(|url| http::Endpoint::new(url, &plain))
-            .transpose()?;
+            .map(|it| Endpoint::parse(it.trim_end_matches("/status"), &TlsFiles::default()))
+            .transpose()
+            .context("cannot use --backup-status")?;
         Ok(Self {
             title,
             urls,
@@ -94,7 +87,7 @@ impl Cluster for EndpointCluster {
 
     fn connect<'a>(&'a self, address: &'a str) -> LocalBoxFuture<'a, Result<Connection>> {
         async move {
-            target::endpoint(address.to_owned(), &self.files)?
+            Endpoint::parse(address, &self.files)?
                 .connect(Purpose::Snapshot)
                 .await
         }
@@ -109,7 +102,7 @@ impl Cluster for EndpointCluster {
             let backup = read_backup(endpoint).await.unwrap_or_else(|error| {
                 let text = format!(
                     "{}: {error:#}. Check that `raftery backup run --listen` runs there.",
-                    endpoint.url
+                    endpoint.name()
                 );
                 Finding::new(Level::Bad, "The backup does not answer", text)
             });
@@ -121,12 +114,17 @@ impl Cluster for EndpointCluster {
     }
 }
 
-async fn read_backup(endpoint: &http::Endpoint) -> Result<Finding> {
-    let url = format!("{}/status", endpoint.url);
-    let body = tokio::time::timeout(STATUS_TIMEOUT, endpoint.connect_and_get(&url))
-        .await
-        .context("no answer")??;
-    let status: BackupStatus = serde_json::from_slice(&body).context("this is no backup")?;
+async fn read_backup(endpoint: &Endpoint) -> Result<Finding> {
+    let get = async {
+        let mut connection = HttpConnection::open(endpoint.dial().await?, endpoint).await?;
+        connection.get("/status").await
+    };
+    let body = tokio::time::timeout(STATUS_TIMEOUT, get).await;
+    let status = serde_json::from_slice(&body.context("no answer")??);
+    Ok(judge_backup(status.context("this is no backup")?))
+}
+
+fn judge_backup(status: BackupStatus) -> Finding {
     let mut sentences = Vec::from_iter(status.errors.iter().map(|error| format!("{error}.")));
     let range = status.recoverable_from.zip(status.recoverable_until);
     sentences.extend(range.map(|(from, until)| format!("It restores from {from} until {until}.")));
@@ -138,14 +136,31 @@ async fn read_backup(endpoint: &http::Endpoint) -> Result<Finding> {
     let (level, title) = match status.lag_seconds {
         _ if !status.errors.is_empty() => (Level::Bad, "Failing".to_owned()),
         None => (Level::Warning, "Nothing can be restored yet".to_owned()),
-        Some(lag) => (
-            if lag > LAG_SECONDS_MAX {
-                Level::Warning
-            } else {
-                Level::Good
-            },
-            format!("{lag:.0} s behind"),
-        ),
+        Some(lag) if status.current.unwrap_or(lag <= LAG_SECONDS_MAX) => {
+            (Level::Good, format!("{lag:.0} s behind"))
+        }
+        Some(lag) => (Level::Warning, format!("Not current: {lag:.0} s behind")),
     };
-    Ok(Finding::new(level, title, sentences.join(" ")))
+    Finding::new(level, title, sentences.join(" "))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_backup_says_whether_it_is_current() {
+        for (mut status, expected) in [
+            (json!({"lagSeconds": 900, "current": true}), Level::Good),
+            (json!({"lagSeconds": 9, "current": false}), Level::Warning),
+            (json!({"lagSeconds": 900}), Level::Warning),
+            (json!({"lagSeconds": 9}), Level::Good),
+        ] {
+            status["errors"] = json!([]);
+            let finding = judge_backup(BackupStatus::deserialize(&status).unwrap());
+            assert_eq!(finding.level, expected, "{status}");
+        }
+    }
 }

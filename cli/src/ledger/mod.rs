@@ -4,6 +4,7 @@ mod columns;
 mod export;
 mod parquet_file;
 mod scores;
+mod source;
 mod tail;
 mod verify;
 mod why;
@@ -14,24 +15,25 @@ use raftery_export::MongodbTls;
 use raftery_ledger::{LedgerPage, MemberJson};
 
 use crate::args::{LedgerArgs, LedgerCommand};
-use crate::http::Endpoint;
-use crate::node::Node;
+use crate::progress::Progress;
 
 /// Runs the command. Returns false if `verify` found differences, which are then printed already.
-pub(crate) async fn run(args: LedgerArgs) -> Result<bool> {
-    let (endpoint, fallback) = Endpoint::with_fallback(&args.node)?;
-    let node = Node::find(endpoint, fallback).await?;
+pub(crate) async fn run(args: LedgerArgs, program: &'static str) -> Result<bool> {
+    let node = Progress::during(async |shown| source::find(&args, program, shown).await).await?;
     let output = args.output;
     match args.command {
-        LedgerCommand::Tail { batches, follow } => {
+        LedgerCommand::Tail {
+            batches, follow, ..
+        } => {
             tail::run(&node, output, batches, follow).await?;
         }
-        LedgerCommand::Scores => scores::run(&node, output).await?,
-        LedgerCommand::Why { member, limit } => why::run(&node, output, &member, limit).await?,
+        LedgerCommand::Scores(_) => scores::run(&node, output).await?,
+        LedgerCommand::Why { member, limit, .. } => why::run(&node, output, &member, limit).await?,
         LedgerCommand::Verify {
             mongodb_uri_file,
             mongodb_ca_file,
             mongodb_cert_key_file,
+            ..
         } => {
             let tls = MongodbTls {
                 is_required: false,
@@ -45,6 +47,7 @@ pub(crate) async fn run(args: LedgerArgs) -> Result<bool> {
             table,
             from,
             file,
+            ..
         } => export::run(&node, format, table, from, file.as_deref()).await?,
     }
     Ok(true)

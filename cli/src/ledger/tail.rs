@@ -40,6 +40,9 @@ pub(super) async fn run(node: &Node, output: Output, batches: usize, follow: boo
                 if !is_failing {
                     eprintln!("raftery: {error:#}; retrying");
                 }
+                if let Some(name) = node.change().await {
+                    eprintln!("raftery: continuing with {name}");
+                }
                 page.rows.clear();
                 is_failing = true;
             }

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use raftery_backup::client::{Authorized, Endpoints, Session};
+use raftery_client::{Authorized, Endpoints, Session};
 use raftery_proto::etcdserverpb as pb;
 use raftery_proto::etcdserverpb::kv_client::KvClient;
 use raftery_proto::etcdserverpb::lease_client::LeaseClient;

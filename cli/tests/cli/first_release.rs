@@ -22,7 +22,7 @@ use crate::mock::serve;
 use crate::verify::server::MongoServer;
 
 /// Answers like the node that wrote the sample.
-async fn page(query: Query<HashMap<String, u64>>) -> Json<Value> {
+pub(crate) async fn page(query: Query<HashMap<String, u64>>) -> Json<Value> {
     let mut page = sample::json()["ledger"].take();
     let rows = page["rows"].as_array_mut().unwrap();
     match query.get("last") {

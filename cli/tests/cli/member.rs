@@ -126,6 +126,11 @@ impl Imported {
         self.0.lock().expect("no holder panics").1.clone()
     }
 
+    /// Acts as if an import of other data had turned authentication on.
+    pub(crate) fn open_with_other_data(&self) {
+        self.1.store(true, Ordering::SeqCst);
+    }
+
     /// Returns a member that is unavailable once the cluster has `keys_max` keys.
     pub(crate) fn member(&self, keys_max: usize) -> Router {
         let cluster = self.clone();

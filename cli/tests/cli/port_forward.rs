@@ -1,4 +1,4 @@
-//! Runs `raftery import`, `snapshot save` and `backup` through a stand-in for the API server and kubelet.
+//! Runs `raftery import`, `snapshot save`, `backup` and `ledger` through a stand-in for the API server and kubelet.
 
 use std::fs;
 use std::process::Stdio;
@@ -24,6 +24,7 @@ use tokio_tungstenite::tungstenite::protocol::Role;
 use tower::ServiceExt;
 
 use crate::backup::await_note;
+use crate::first_release::page;
 use crate::member::{Imported, large_snapshot, refusing_reads, sending, snapshot};
 use crate::mock::{
     CLUSTERS, certificates_for, complaint, failure, printed, raftery, raftery_with, serve,
@@ -177,6 +178,37 @@ async fn a_restore_finds_a_pod_that_works() -> Result<()> {
     assert!(error.contains("it has no backup"), "{error}");
     let output = raftery(&api, &["backup", "restore", "demo", &url, "--start-empty"]).await?;
     assert!(printed(output)?.ends_with("serves clients without data.\n"));
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_ledger_comes_from_a_pod_that_works() -> Result<()> {
+    let own = certificates_for(SERVICE)?;
+    let port = serve_member(Router::new().route("/ledger", get(page)), &own, true).await?;
+    let secrets = json!({"demo-client": secret(&own)});
+    let api = serve(api_server(&json!({}), secrets, port)).await?;
+    let ledger = async |line: &str| {
+        let words = Vec::from_iter(["ledger"].into_iter().chain(line.split(' ')));
+        raftery(&api, &words).await
+    };
+    for (line, expected) in [
+        ("scores demo -n shop", "FAST"),
+        ("scores", "FAST"),
+        ("tail raftcluster/demo -n 1 --namespace shop", "REASON"),
+        ("export demo --format jsonl", "points"),
+    ] {
+        let output = printed(ledger(line).await?)?;
+        assert!(output.contains(expected), "{line}: {output}");
+    }
+    for (line, expected) in [
+        ("why demo nobody", r#""nobody"; the members are"#),
+        ("why nobody", r#""nobody"; the members are"#),
+        ("scores other", "only: demo"),
+        ("scores demo --endpoint 127.0.0.1:1", "not both"),
+    ] {
+        let error = complaint(ledger(line).await?)?;
+        assert!(error.contains(expected), "{line}: {error}");
+    }
     Ok(())
 }
 

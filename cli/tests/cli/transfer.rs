@@ -3,6 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Output, Stdio};
+use std::time::Duration;
 
 use anyhow::Result;
 use axum::Router;
@@ -70,6 +71,49 @@ async fn an_importer_that_its_import_locks_out_reports_the_end() -> Result<()> {
         error.contains("has finished") && error.contains("--user"),
         "{error}"
     );
+    Ok(())
+}
+
+/// The cluster says that it waits, and then denies the first step.
+#[tokio::test]
+async fn a_restore_that_another_import_overtakes_fails() -> Result<()> {
+    let (dir, cluster) = (tempfile::tempdir()?, Imported::default());
+    let member = serve(cluster.member(9)).await?;
+    cluster.open_with_other_data();
+    let error = complaint(run(&dir, &[&member], "backup restore ./ --start-empty").await?)?;
+    assert!(error.contains("another import has finished"), "{error}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_import_whose_cluster_is_replaced_halfway_fails() -> Result<()> {
+    let (dir, cluster) = (directory(&large_snapshot())?, Imported::default());
+    let members = [&*serve(cluster.member(1)).await?];
+    tokio::spawn(async move {
+        while cluster.keys().is_empty() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        cluster.open_with_other_data();
+    });
+    let error = complaint(run(&dir, &members, "import a.db").await?)?;
+    assert!(error.contains("another import has finished"), "{error}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_wrong_guess_is_told_the_right_words() -> Result<()> {
+    let (dir, restoring) = (directory(b"")?, ["backup restore", "raftery import"]);
+    for (line, expected) in [
+        ("restore", restoring),
+        ("snapshot restore a.db --data-dir new", restoring),
+        ("ledger tail demo -n shop", ["windows", "--namespace"]),
+    ] {
+        let output = run(&dir, &[CLOSED], line).await?;
+        let error = String::from_utf8(output.stderr)?;
+        assert_eq!(output.status.code(), Some(2), "{error}");
+        assert!(expected.iter().all(|it| error.contains(it)), "{error}");
+        assert!(!error.contains("recover"), "{error}");
+    }
     Ok(())
 }
 

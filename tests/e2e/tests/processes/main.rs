@@ -14,6 +14,7 @@ mod connections;
 mod crash;
 mod data_directory;
 mod discovery;
+mod endpoints;
 mod files;
 mod first_steps;
 mod founding;

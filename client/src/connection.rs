@@ -7,9 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
 use hyper_util::rt::TokioIo;
-use raftery_proto::etcdserverpb::auth_client::AuthClient;
+use raftery_proto::etcdserverpb::StatusRequest;
 use raftery_proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use raftery_proto::etcdserverpb::{AuthStatusRequest, StatusRequest};
 use raftery_proto::imports::StepRequest;
 use raftery_proto::imports::import_client::ImportClient;
 use raftery_tls::{Http, Tls};
@@ -19,8 +18,10 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tonic::{Code, Status};
 
-use super::login::{Token, User, is_denial, with_advice};
+use crate::login::{Token, User, is_denial, with_advice};
 
+/// The largest answer. A list of a million leases fits, and a value of the largest size.
+pub const MESSAGE_BYTES_MAX: usize = 64 << 20;
 /// The time limit for the handshakes and the first answer.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 /// etcd drops clients that ping more often than every 5 s.
@@ -164,17 +165,8 @@ impl Connection {
         call(self.authorized()).await
     }
 
-    /// Returns true if the member serves clients. It answers this call only then, but needs no login for it.
-    pub async fn serves_clients(&self) -> bool {
-        let mut client = AuthClient::new(self.channel.clone());
-        let answer = client.auth_status(AuthStatusRequest {});
-        matches!(
-            tokio::time::timeout(GREETING_TIMEOUT, answer).await,
-            Ok(Ok(_))
-        )
-    }
-
-    pub(crate) fn authorized(&self) -> Authorized {
+    /// Returns the channel with the present token. A denied call on it causes no login.
+    pub fn authorized(&self) -> Authorized {
         InterceptedService::new(self.channel.clone(), self.token.clone())
     }
 }

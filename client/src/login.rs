@@ -3,6 +3,8 @@
 //! No message names the user: after a mistake, the name may contain the password.
 
 use std::error::Error;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use raftery_proto::etcdserverpb::AuthenticateRequest;
 use raftery_proto::etcdserverpb::auth_client::AuthClient;
@@ -23,8 +25,15 @@ const DENIALS: [&str; 7] = [
 ];
 
 /// A name with its password.
+///
+/// A Secret that was made from a file often ends with a line break, which the operator drops when it sets the
+/// password. But a password may also really end so. Therefore both forms are tried.
 #[derive(Clone)]
-pub struct User(AuthenticateRequest);
+pub struct User {
+    given: AuthenticateRequest,
+    /// The form that has worked comes first, so that later logins cause no failures in the members' logs.
+    prefers_trimmed: Arc<AtomicBool>,
+}
 
 /// Adds the token of a login to each call, once there is one.
 #[derive(Clone, Default)]
@@ -34,12 +43,46 @@ impl User {
     /// Keeps both for later logins.
     #[must_use]
     pub fn new(name: String, password: String) -> Self {
-        Self(AuthenticateRequest { name, password })
+        Self {
+            given: AuthenticateRequest { name, password },
+            prefers_trimmed: Arc::default(),
+        }
     }
 
     /// A wrong name or password results in the code Unauthenticated.
     pub(crate) async fn log_in(&self, channel: Channel) -> Result<Token, Status> {
-        let answer = AuthClient::new(channel).authenticate(self.0.clone()).await;
+        let is_trimmed = self.prefers_trimmed.load(Ordering::Relaxed);
+        let (first, second) = (self.request(is_trimmed), self.request(!is_trimmed));
+        let has_two_forms = first != second;
+        match Token::request(channel.clone(), first).await {
+            Err(status) if has_two_forms && status.code() == Code::Unauthenticated => {
+                let token = Token::request(channel, second).await?;
+                self.prefers_trimmed.store(!is_trimmed, Ordering::Relaxed);
+                Ok(token)
+            }
+            answer => answer,
+        }
+    }
+
+    fn request(&self, is_trimmed: bool) -> AuthenticateRequest {
+        let trim = |text: &str| {
+            text.trim_start_matches('\u{feff}')
+                .trim_end_matches(['\r', '\n'])
+                .to_owned()
+        };
+        match is_trimmed {
+            true => AuthenticateRequest {
+                name: trim(&self.given.name),
+                password: trim(&self.given.password),
+            },
+            false => self.given.clone(),
+        }
+    }
+}
+
+impl Token {
+    async fn request(channel: Channel, login: AuthenticateRequest) -> Result<Self, Status> {
+        let answer = AuthClient::new(channel).authenticate(login).await;
         let answer = answer.map_err(|status| match status.code() {
             Code::InvalidArgument | Code::FailedPrecondition | Code::Unknown
                 if status.source().is_none() =>
@@ -55,11 +98,9 @@ impl User {
         let token = AsciiMetadataValue::try_from(answer.into_inner().token);
         let mut token = token.map_err(|_| Status::unauthenticated("its token is no text"))?;
         token.set_sensitive(true);
-        Ok(Token(Some(token)))
+        Ok(Self(Some(token)))
     }
-}
 
-impl Token {
     pub(crate) fn is_set(&self) -> bool {
         self.0.is_some()
     }

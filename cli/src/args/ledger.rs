@@ -1,0 +1,184 @@
+//! The commands that read the ledger.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand, ValueEnum};
+
+use super::cluster::KubeArgs;
+use super::node::NodeArgs;
+use super::values::{self, Output};
+
+pub(super) const EXAMPLES: &str = "\
+Examples:
+  raftery ledger scores                     the scores of all members
+  raftery ledger tail -f                    new verdicts as they come
+  raftery ledger why node-2                 the verdicts behind the score of node-2
+  raftery ledger verify --mongodb-uri-file uri
+                                            compares the ledger with MongoDB
+  raftery ledger export --format csv --file rewards.csv
+
+With the name of a RaftCluster, the command finds its certificates and forwards a port itself:
+  raftery ledger scores demo -n shop
+  raftery ledger why demo demo-2 -n shop
+  raftery ledger tail demo --namespace shop -f";
+
+#[derive(Debug, Args)]
+pub(crate) struct LedgerArgs {
+    #[command(flatten)]
+    pub(crate) node: NodeArgs,
+
+    /// Output format.
+    #[arg(short, long, global = true, value_enum, default_value = "table")]
+    pub(crate) output: Output,
+
+    #[command(subcommand)]
+    pub(crate) command: LedgerCommand,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum LedgerCommand {
+    /// Shows the latest verdicts. With -f, also new ones as they come.
+    #[command(after_help = "\
+Examples:
+  raftery ledger tail                  the verdicts of the last ten windows
+  raftery ledger tail -n 1 -o json     the last window, with all measurements
+  raftery ledger tail -f               runs until it is interrupted")]
+    #[command(mut_arg("namespace", |arg| arg.short(None)))]
+    Tail {
+        #[command(flatten)]
+        target: LedgerTarget,
+        /// Number of past windows to show.
+        #[arg(short = 'n', long, value_name = "WINDOWS", default_value_t = 10, value_parser = window_count)]
+        batches: usize,
+        /// Keep running and show new windows as they come.
+        #[arg(short, long)]
+        follow: bool,
+    },
+    /// Shows fast score, slow score and last verdict of each member.
+    ///
+    /// The fast score tells whether a member is slow at the moment, from 1 (not slow) to 100. The
+    /// slow score adds up all points, from -1000 to 1000. Older points count less.
+    #[command(after_help = "\
+Examples:
+  raftery ledger scores
+  raftery ledger scores -o json
+  raftery ledger scores --endpoint https://node-1:2379 --cacert ca.crt --cert tls.crt --key tls.key")]
+    Scores(LedgerTarget),
+    /// Shows the verdicts behind a member's slow score, and how much each still counts.
+    ///
+    /// Points lose half of their weight in each half-life, which is a setting of the cluster. Equal
+    /// verdicts of consecutive windows share a line.
+    #[command(after_help = "\
+Examples:
+  raftery ledger why node-2
+  raftery ledger why 8e9e05c52164694d --limit 100")]
+    #[command(allow_missing_positional = true)]
+    Why {
+        #[command(flatten)]
+        target: LedgerTarget,
+        /// Name or ID of the member, or pod/NAME.
+        #[arg(value_parser = values::pod_name)]
+        member: String,
+        /// Maximum number of lines with verdicts, newest first.
+        #[arg(long, value_name = "LINES", default_value_t = 20)]
+        limit: usize,
+    },
+    /// Compares the ledger with MongoDB. Exits with 1 if there is a difference.
+    ///
+    /// Checks three things: that the hash of each retained batch matches the batch before it, that
+    /// MongoDB has all documents of each exported batch, unchanged, and that MongoDB has no other
+    /// documents of this cluster in the same range. Recorded gaps and expired documents are shown,
+    /// but don't count as differences.
+    #[command(after_help = "\
+Examples:
+  raftery ledger verify --mongodb-uri-file uri
+  raftery ledger verify --mongodb-uri-file uri -o json | jq .differences
+
+The file's only content is the connection string, as in the node's --ledger-mongodb-uri-file:
+  mongodb://reader:PASSWORD@mongodb:27017/raftery?tls=true
+
+A MongoDB that the operator manages needs ca.crt and client.pem from the Secret CLUSTER-mongodb-tls:
+  raftery ledger verify --mongodb-uri-file uri --mongodb-ca-file ca.crt --mongodb-cert-key-file client.pem")]
+    Verify {
+        #[command(flatten)]
+        target: LedgerTarget,
+        /// File with MongoDB's connection string.
+        #[arg(long, value_name = "FILE", env = "RAFTERY_LEDGER_MONGODB_URI_FILE")]
+        mongodb_uri_file: PathBuf,
+        /// CAs that sign MongoDB's certificate; turns on TLS [default: public CAs].
+        #[arg(long, value_name = "FILE")]
+        mongodb_ca_file: Option<PathBuf>,
+        /// File with the client certificate for MongoDB and its key; turns on TLS.
+        #[arg(long, value_name = "FILE")]
+        mongodb_cert_key_file: Option<PathBuf>,
+    },
+    /// Exports the retained batches as a table. It has the same fields as the documents in MongoDB.
+    #[command(after_help = "\
+Examples:
+  raftery ledger export --format jsonl | jq 'select(.points < 0)'
+  raftery ledger export --format csv --table intervals --file intervals.csv
+  raftery ledger export --format parquet --file rewards.parquet")]
+    Export {
+        #[command(flatten)]
+        target: LedgerTarget,
+        /// File format.
+        #[arg(long, value_enum)]
+        format: Format,
+        /// Table to export.
+        #[arg(long, value_enum, default_value = "rewards")]
+        table: Table,
+        /// Raft index of the first batch [default: the oldest].
+        #[arg(long, value_name = "INDEX", default_value_t = 0)]
+        from: u64,
+        /// Output file [default: standard output].
+        #[arg(long, value_name = "FILE")]
+        file: Option<PathBuf>,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct LedgerTarget {
+    /// The RaftCluster, as NAME or raftcluster/NAME. Without it, --endpoint names the cluster; but with
+    /// --namespace, the command takes the only RaftCluster there.
+    #[arg(value_name = "NAME", value_parser = values::cluster_name)]
+    pub(crate) cluster: Option<String>,
+    #[command(flatten)]
+    pub(crate) kube: KubeArgs,
+}
+
+impl LedgerCommand {
+    pub(crate) fn target(&self) -> &LedgerTarget {
+        match self {
+            Self::Tail { target, .. }
+            | Self::Scores(target)
+            | Self::Why { target, .. }
+            | Self::Verify { target, .. }
+            | Self::Export { target, .. } => target,
+        }
+    }
+}
+
+fn window_count(text: &str) -> Result<usize, &'static str> {
+    text.parse()
+        .map_err(|_| "it must be a number of windows. For a namespace, write --namespace")
+}
+
+/// File format of an exported table.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Format {
+    /// One JSON object per line.
+    Jsonl,
+    /// Comma-separated values, with a header line.
+    Csv,
+    /// Apache Parquet, without compression.
+    Parquet,
+}
+
+/// Table to export.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Table {
+    /// The verdicts: rewards and penalties.
+    Rewards,
+    /// The measurements of each member in each window.
+    Intervals,
+}

@@ -1,0 +1,87 @@
+//! The calls to a cluster that imports.
+
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use raftery_proto::etcdserverpb::AuthStatusRequest;
+use raftery_proto::etcdserverpb::auth_client::AuthClient;
+use raftery_proto::imports::import_client::ImportClient;
+use raftery_proto::imports::step_request::Step;
+use raftery_proto::imports::{MoveRequest, MoveState, Progress, StepRequest};
+use tonic::{Code, Response, Status};
+
+use crate::connection::describe;
+use crate::login::is_denial;
+use crate::session::{CALL_TIMEOUT, LONG_CALL_TIMEOUT, Session};
+
+/// A new cluster elects its first leader within this time.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+impl Session {
+    /// Returns `None` if the cluster serves clients, but says no more: it is too old, or wants a login.
+    pub async fn import_state(&self) -> Result<Option<MoveState>> {
+        let look = async |channel| {
+            ImportClient::new(channel)
+                .r#move(MoveRequest::default())
+                .await
+        };
+        match self.call(CALL_TIMEOUT, PATIENCE, look).await {
+            Ok(state) => Ok(Some(state.into_inner())),
+            Err(status) if status.code() != Code::Unavailable && self.serves_clients().await => {
+                Ok(None)
+            }
+            Err(status) if status.code() == Code::Unimplemented => {
+                bail!("the target must be a new cluster of Raftery 0.7.0 or later")
+            }
+            Err(status) => bail!("cannot ask the target for its state: {}", describe(&status)),
+        }
+    }
+
+    /// Calls `Import.Step` once. If the caller has given up on the previous step, this one goes to the next member.
+    ///
+    /// The last step may turn authentication on while its answer is lost. Only then does a denial mean that the import
+    /// has finished. Otherwise somebody else has opened the cluster, with any data.
+    pub async fn import_step(&self, step: StepRequest) -> Result<Progress, Status> {
+        if self.has_unanswered_step.replace(true) {
+            self.leave_member();
+        }
+        let finishing = self.finishing.get().filter(|it| Some(*it) == step.source);
+        if matches!(step.step, Some(Step::Finish(_) | Step::FinishWithUsers(_))) {
+            self.finishing.set(step.source);
+        }
+        let take = async |channel| ImportClient::new(channel).step(step.clone()).await;
+        let answer = self.try_once(LONG_CALL_TIMEOUT, take).await;
+        self.has_unanswered_step.set(false);
+        let refusal = match answer {
+            Err(status) if status.code() != Code::Unavailable => status,
+            answer => return answer.map(Response::into_inner),
+        };
+        // A refused step has had no effect.
+        self.finishing.set(finishing);
+        if !is_denial(&refusal) || !self.serves_clients().await {
+            return Err(refusal);
+        }
+        match finishing {
+            Some(source) => Ok(Progress {
+                is_finished: true,
+                revision: source.revision.saturating_add_unsigned(source.bump),
+                ..Progress::default()
+            }),
+            None => Err(Status::permission_denied(format!(
+                "another import has finished meanwhile, and the cluster serves its data. Use a new cluster, \
+                 or log in to learn whether that is the same data: {}",
+                refusal.message()
+            ))),
+        }
+    }
+
+    /// Only a cluster that serves clients answers this call, and it needs no login for it.
+    pub async fn serves_clients(&self) -> bool {
+        let ask = async |channel| {
+            AuthClient::new(channel)
+                .auth_status(AuthStatusRequest {})
+                .await
+        };
+        self.try_once(CALL_TIMEOUT, ask).await.is_ok()
+    }
+}

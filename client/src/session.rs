@@ -1,0 +1,153 @@
+//! Keeps a connection to one member of a cluster, and goes on with the next one after a failure.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use anyhow::{Result, anyhow};
+use raftery_proto::imports::Source;
+use tokio::time::{Instant, sleep};
+use tonic::{Code, Status};
+
+use crate::connection::{Authorized, Connection, describe};
+use crate::link::Link;
+use crate::members::{Members, try_each};
+
+/// The time limit for small calls.
+pub const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The same for calls that read all data. Pings find a dead member sooner.
+pub const LONG_CALL_TIMEOUT: Duration = Duration::from_secs(3_600);
+/// An election ends within this time.
+const READ_PATIENCE: Duration = Duration::from_secs(3);
+const RETRY_AFTER: Duration = Duration::from_millis(100);
+
+/// Makes calls to whichever member works. Calls may overlap.
+pub struct Session {
+    members: Rc<dyn Members>,
+    /// Counts the failures. The member follows from it.
+    turn: Cell<usize>,
+    /// Each turn has its own, so that a late answer brings no earlier connection back.
+    link: RefCell<Rc<Link>>,
+    /// Set while a step of an import waits for its answer, and after the caller has given that up.
+    pub(crate) has_unanswered_step: Cell<bool>,
+    /// The source of an import whose last step may have taken effect.
+    pub(crate) finishing: Cell<Option<Source>>,
+}
+
+impl Session {
+    /// Connects at the first call.
+    pub fn new(members: Rc<dyn Members>) -> Self {
+        Self {
+            members,
+            turn: Cell::new(0),
+            link: RefCell::default(),
+            has_unanswered_step: Cell::new(false),
+            finishing: Cell::new(None),
+        }
+    }
+
+    /// Returns a session with a connection of its own, so that a large stream delays no other call.
+    pub fn separate(&self) -> Self {
+        Self {
+            turn: self.turn.clone(),
+            ..Self::new(Rc::clone(&self.members))
+        }
+    }
+
+    /// Connects now, to the first member that answers. `on_skip` gets the failures of those before it.
+    pub async fn connect(&self, on_skip: impl FnMut(&str)) -> Result<Connection, Status> {
+        let connect = async |_| self.attempt(CALL_TIMEOUT, async |it| Ok(it.clone())).await;
+        try_each(0..self.members.count(), on_skip, connect).await
+    }
+
+    /// Returns the name of the member that gets the next call.
+    pub fn member_name(&self) -> String {
+        self.members.name(self.turn.get() % self.members.count())
+    }
+
+    /// Lets the next call go to the next member.
+    pub fn leave_member(&self) {
+        self.turn.set(self.turn.get() + 1);
+        self.link.take();
+    }
+
+    /// Makes one attempt. `Unavailable` means that another one may succeed.
+    pub async fn try_once<T>(
+        &self,
+        limit: Duration,
+        call: impl AsyncFn(Authorized) -> Result<T, Status>,
+    ) -> Result<T, Status> {
+        self.attempt(limit, async |it| it.call(self.members.user(), call).await)
+            .await
+    }
+
+    /// Tries each member once, and goes on for `patience`.
+    pub async fn call<T>(
+        &self,
+        limit: Duration,
+        patience: Duration,
+        call: impl AsyncFn(Authorized) -> Result<T, Status>,
+    ) -> Result<T, Status> {
+        let give_up_at = Instant::now() + patience;
+        let attempt = async |_| self.try_once(limit, &call).await;
+        let mut attempts = self.members.count();
+        loop {
+            let answer = try_each(0..attempts, |_| {}, &attempt).await;
+            if !is_unavailable(&answer) || Instant::now() >= give_up_at {
+                return answer;
+            }
+            sleep(RETRY_AFTER).await;
+            attempts = 1;
+        }
+    }
+
+    /// Makes a small call that outlasts an election. An error begins with "cannot", which `what` continues.
+    pub async fn read<T>(
+        &self,
+        what: &str,
+        call: impl AsyncFn(Authorized) -> Result<T, Status>,
+    ) -> Result<T> {
+        self.read_within(CALL_TIMEOUT, what, call).await
+    }
+
+    /// Like [`Session::read`], with another time limit for each attempt.
+    pub async fn read_within<T>(
+        &self,
+        limit: Duration,
+        what: &str,
+        call: impl AsyncFn(Authorized) -> Result<T, Status>,
+    ) -> Result<T> {
+        let answer = self.call(limit, READ_PATIENCE, call).await;
+        answer.map_err(|status| failure(what, &status))
+    }
+
+    async fn attempt<T>(
+        &self,
+        limit: Duration,
+        call: impl AsyncFnOnce(&mut Connection) -> Result<T, Status>,
+    ) -> Result<T, Status> {
+        let (turn, link) = (self.turn.get(), Rc::clone(&self.link.borrow()));
+        let member = turn % self.members.count();
+        let name = || self.members.name(member);
+        let connect = async || self.members.connect(member).await;
+        // Without the box, the futures of callers nest deeper than the compiler allows.
+        let answer = Box::pin(link.call(name, connect, limit, call)).await;
+        if self.turn.get() == turn && is_unavailable(&answer) {
+            self.leave_member();
+        }
+        answer
+    }
+}
+
+fn is_unavailable<T>(answer: &Result<T, Status>) -> bool {
+    matches!(answer, Err(status) if status.code() == Code::Unavailable)
+}
+
+fn failure(what: &str, status: &Status) -> anyhow::Error {
+    match status.code() {
+        Code::Unimplemented => anyhow!(
+            "cannot {what}: this needs etcd 3.4 or Raftery 0.5.0, or later ones, at a client port"
+        ),
+        _ => anyhow!("cannot {what}: {}", describe(status)),
+    }
+}
