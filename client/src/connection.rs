@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
 use hyper_util::rt::TokioIo;
-use raftery_proto::etcdserverpb::StatusRequest;
+use raftery_proto::etcdserverpb::auth_client::AuthClient;
 use raftery_proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use raftery_proto::etcdserverpb::{AuthStatusRequest, StatusRequest};
 use raftery_proto::imports::StepRequest;
 use raftery_proto::imports::import_client::ImportClient;
 use raftery_tls::{Http, Tls};
@@ -168,6 +169,14 @@ impl Connection {
     /// Returns the channel with the present token. A denied call on it causes no login.
     pub fn authorized(&self) -> Authorized {
         InterceptedService::new(self.channel.clone(), self.token.clone())
+    }
+
+    /// Returns true if the member serves clients. It answers this call only then, but needs no login for it.
+    pub async fn serves_clients(&self) -> bool {
+        let mut client = AuthClient::new(self.channel.clone());
+        within_greeting_timeout(async { Ok(client.auth_status(AuthStatusRequest {}).await?) })
+            .await
+            .is_ok()
     }
 }
 

@@ -182,7 +182,7 @@ fn relate(history: &mut History, previous: Option<&History>) {
     let is_format_1 = !has_writer && !history.objects.is_empty();
     for label in &history.labels {
         match label {
-            Label::Owner(owner) if has_writer => history.owner = Some(owner.clone()),
+            Label::Owner(owner) => history.owner = Some(owner.clone()),
             Label::Link(link) if has_writer || (is_format_1 && link.bond == Bond::Chosen) => {
                 history.links.push(*link);
             }
@@ -191,7 +191,7 @@ fn relate(history: &mut History, previous: Option<&History>) {
     }
     if let Some(previous) = previous.filter(|_| is_format_1) {
         // The previous history has an owner if an upgrade was taken back.
-        history.owner.clone_from(&previous.owner);
+        history.owner = history.owner.take().or_else(|| previous.owner.clone());
         history.links.push(infer_link(previous, history));
     }
 }

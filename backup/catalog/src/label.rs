@@ -6,7 +6,7 @@
 //!              owner-NAMESPACE=NAME
 //!              gap-ROUND-HISTORY-REVISION           a link to another history; each `Bond` has its word
 //!              seed-FROM-TO                         the restore with which the first of its ancestors began
-//!              writer-LINEAGE-SECONDS               comes last, and puts the others into effect
+//!              writer-LINEAGE-SECONDS               comes last, and puts the links into effect
 //! ```
 
 use std::fmt;

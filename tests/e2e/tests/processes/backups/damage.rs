@@ -35,7 +35,7 @@ async fn damage_each_object(mut backup: Backup) -> Result<()> {
     // These need the first base with two `changes`, and the second base with the third.
     let moments = [&moments[4], &moments[moments.len() - 1]];
     let (mut refused, mut bypassed) = (0, 0);
-    for path in backup.objects("")? {
+    for path in backup.objects_with_contents()? {
         let intact = std::fs::read(&path)?;
         for damage in [
             Damage::ChangedBytes,

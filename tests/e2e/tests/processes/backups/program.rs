@@ -133,6 +133,13 @@ impl Backup {
         Ok(paths)
     }
 
+    /// Returns all objects but the labels, which never expire and whose contents mean nothing.
+    pub(super) fn objects_with_contents(&self) -> Result<Vec<PathBuf>> {
+        let mut all = self.objects("")?;
+        all.retain(|it| it.to_string_lossy().contains(".zst"));
+        Ok(all)
+    }
+
     /// Starts `run`, and doesn't wait for it.
     pub(super) fn start(&self, cluster: &Cluster, flags: &[&str]) -> Result<Runner> {
         let address = format!("127.0.0.1:{}", free_port());

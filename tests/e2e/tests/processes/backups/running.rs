@@ -1,6 +1,5 @@
 //! A backup that runs: its status, its end, its retention, and the form of its bases.
 
-use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
 
 use anyhow::{Context, ensure};
@@ -138,8 +137,7 @@ async fn retention_bounds_the_bucket_and_keeps_a_verified_chain() -> Outcome {
 
     // Each object of two generations expires in turn, while the backup stays restorable.
     for _ in 0..2 {
-        let mut generation = BTreeSet::from_iter(backup.objects("")?);
-        generation.remove(&notes);
+        let generation = backup.objects_with_contents()?;
         let has_expired = async || {
             put(&cluster, 0..3).await?;
             let span = backup.only_span().await;

@@ -77,7 +77,8 @@ async fn a_full_disk_is_emptied_with_its_unfinished_files() -> Outcome {
     let unfinished = root.join(format!("{BASE}#1"));
     fs::create_dir(unfinished.parent().unwrap())?;
     fs::write(unfinished, "data")?;
-    volume.leave_free(0)?;
+    let filler = volume.directory().join("others");
+    assert!(std::io::copy(&mut std::io::repeat(1), &mut fs::File::create(filler)?).is_err());
     runner
         .until("the disk is full", |it| {
             it["errors"].to_string().contains("No space left")

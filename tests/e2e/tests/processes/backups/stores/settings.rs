@@ -166,7 +166,7 @@ async fn a_store_needs_a_named_and_valid_certificate() -> Outcome {
         (&misnamed, &misnamed, "SSL_CERT_FILE", "not valid for name"),
         (&expired, &expired, "SSL_CERT_FILE", "Expired"),
     ];
-    futures::future::try_join_all(cases.map(|case| check(case))).await?;
+    futures::future::try_join_all(cases.map(&check)).await?;
     Ok(())
 }
 
