@@ -318,7 +318,7 @@ fn a_later_restore_of_the_same_backup_is_above_the_writes_after_an_earlier_one()
     let raised = |second| catalog.raised_revision(at(second));
     assert_eq!((raised(0), raised(20)), (5 + BUMP, 5 + BUMP));
     assert_eq!(raised(90) - raised(60), 30 * 1_000_000);
-    assert!(catalog.raised_revision(Timestamp::MAX) < 1 << 53);
+    assert!(catalog.raised_revision(Timestamp::MAX) < 1 << 50);
 }
 
 #[test]

@@ -15,8 +15,8 @@ use crate::name::HistoryId;
 const REVISIONS_PER_SECOND: i64 = 1_000_000;
 /// A prime, so that a later bump by a round number doesn't keep the mark.
 const MARKS: i64 = 999_983;
-/// A century. With it, a wrong clock still gives a revision that a number in JSON can hold.
-const AGE_SECONDS_MAX: i64 = 100 * 365 * 86_400;
+/// Ten years. With it, a wrong clock still gives a bump that an import takes.
+const AGE_SECONDS_MAX: i64 = 10 * 365 * 86_400;
 
 /// A restore, as its raise shows it.
 pub(crate) struct Source<'a> {
