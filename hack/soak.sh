@@ -40,6 +40,7 @@ restores   backups::kills::                     figure:                 1,000 re
 large-deletes backups::following::              figure:                 a delete and an expiry of a million keys, and a delete of 100,000 in etcd, are backed up
 move-setbacks live_move::setbacks::             test.result.*ok..[1-9]  a move goes on after a delete of 100,000 keys, and after outages of both clusters
 backup-etcds backups::etcd::                    figure:                 backups of etcd 3.4 to 3.7 are restored into etcd and into Raftery
+buckets    backups::stores::                    test.result.*ok..[1-9]  backups in a directory, MinIO, Azurite and SeaweedFS; an outage of 50 s
 patroni    patroni_fails_over                   figure:                 Patroni and two PostgreSQL servers: our leader is killed ten times, then the primary
 logins     logins::                             promised|figure:        5,000 logins at once, a flood of wrong passwords, 200 declared users
 etcdctl    etcdctl_prints                       1.passed                        etcdctl, with its own test of performance
@@ -257,6 +258,11 @@ for name in $chosen; do
     mongodb-volume | ipv6 | dual-stack | dns-cache | operator-upgrade | backup-upgrade | takeover | disaster | alerts | optimized) "$name" ;;
     snapshots | backup-etcds | etcd-data | etcd-users | move-etcds)
       step "providing etcd 3.4, 3.5 and 3.6" hack/tools/older-etcds.sh
+      long_form "$name"
+      ;;
+    buckets)
+      step "installing Azurite" hack/tools/azurite.sh
+      step "installing SeaweedFS" hack/tools/conda.sh seaweedfs
       long_form "$name"
       ;;
     patroni)

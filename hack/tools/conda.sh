@@ -1,5 +1,5 @@
 #!/bin/bash
-# conda.sh crane|helm|helm3|linters|llvm|minio|nextest|prometheus|web-linters: installs these pinned programs from conda-forge into the
+# conda.sh crane|helm|helm3|linters|llvm|minio|nextest|prometheus|seaweedfs|web-linters: installs these pinned programs from conda-forge into the
 # cache, once, and prints their directory.
 set -euo pipefail
 # shellcheck source=hack/lib.sh
@@ -14,8 +14,9 @@ case ${1:-} in
   minio) packages=(minio-server=2025.01.20.14.49.07) ;;
   nextest) packages=(cargo-nextest=0.9.132) ;;
   prometheus) packages=(prometheus=2.34.0) ;;
+  seaweedfs) packages=(seaweedfs=4.18) ;;
   web-linters) packages=(biome=2.4.10 typescript=5.9.3) ;;
-  *) die "usage: conda.sh crane|helm|helm3|linters|llvm|minio|nextest|prometheus|web-linters" ;;
+  *) die "usage: conda.sh crane|helm|helm3|linters|llvm|minio|nextest|prometheus|seaweedfs|web-linters" ;;
 esac
 home=$RAFTERY_CACHE/$1-$(sha256sum <<< "${packages[*]}" | cut -c1-16)
 

@@ -16,6 +16,7 @@ mod released;
 mod running;
 mod samples;
 mod state;
+mod stores;
 mod story;
 
 use std::net::Ipv4Addr;

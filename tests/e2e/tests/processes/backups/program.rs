@@ -25,6 +25,8 @@ pub(super) struct Backup {
     /// Later ones replace earlier ones.
     pub(super) variables: Vec<(&'static str, String)>,
     pub(super) key_file: Option<PathBuf>,
+    /// Permissions hold for the commands, even if the test runs as root.
+    pub(super) is_unprivileged: bool,
     directory: TempDir,
 }
 
@@ -77,6 +79,7 @@ impl Backup {
             url,
             variables: Vec::new(),
             key_file: None,
+            is_unprivileged: false,
             directory,
         })
     }
@@ -253,11 +256,23 @@ impl Backup {
 
     fn command(&self, verb: &str, cluster: Option<&Cluster>) -> Result<Command> {
         let mut command = Command::new(environment::raftery()?);
+        if self.is_unprivileged && rustix::process::geteuid().is_root() {
+            command = Command::new("setpriv");
+            command.args(["--bounding-set=-all", "--inh-caps=-all", "--"]);
+            command.arg(environment::raftery()?);
+        }
         for (name, _) in std::env::vars_os() {
             let text = name.to_string_lossy().to_uppercase();
-            if ["ETCDCTL_", "AWS_", "RAFTERY_BACKUP_"]
-                .iter()
-                .any(|it| text.starts_with(it))
+            if [
+                "ETCDCTL_",
+                "AWS_",
+                "AZURE_",
+                "GOOGLE_",
+                "SSL_CERT_",
+                "RAFTERY_BACKUP_",
+            ]
+            .iter()
+            .any(|it| text.starts_with(it))
                 || text.ends_with("_PROXY")
             {
                 command.env_remove(name);
