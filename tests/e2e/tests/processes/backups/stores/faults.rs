@@ -47,7 +47,7 @@ async fn a_write_once_store_may_lose_each_answer() -> Outcome {
             _ => locked(),
         }
     });
-    let runner = backup.follow(&cluster, &[QUICK]).await?;
+    let runner = backup.follow(&cluster, &[QUICK, "--keep-trying"]).await?;
     put(&cluster, 0..1).await?;
     backup.wait().await?;
     runner.stop().await?;
