@@ -158,14 +158,9 @@ impl Link {
 
 impl fmt::Display for Link {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            history, revision, ..
-        } = self;
+        let Self { history, .. } = self;
         match self.bond {
             Bond::Gap => write!(f, "continues {history} after a gap"),
-            Bond::Successor if *revision > 1 => {
-                write!(f, "continues {history} from revision {revision}")
-            }
             Bond::Successor | Bond::Inferred => write!(f, "follows {history}"),
             Bond::Fork => write!(f, "doesn't continue {history}"),
             Bond::Chosen => write!(f, "was chosen over {history}"),

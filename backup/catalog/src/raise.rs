@@ -62,9 +62,11 @@ impl Catalog {
         });
         let mut sources = Vec::from_iter(marked);
         if sources.is_empty() {
-            // The programs that wrote format 1 restore without a mark.
-            let whole = below()
-                .filter(|it| it.writer().is_none() && raise.from == Some(it.highest_revision()));
+            // The programs that wrote format 1 restore without a mark, and raise by round numbers.
+            let is_round = (raise.to - self.highest_revision()) % 100_000 == 0;
+            let whole = below().filter(|it| {
+                (is_round || it.writer().is_none()) && raise.from == Some(it.highest_revision())
+            });
             sources.extend(whole.map(|history| Source {
                 history,
                 revision: history.highest_revision(),

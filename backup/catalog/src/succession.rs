@@ -30,9 +30,11 @@ pub enum Kinship {
     Continues,
     /// The cluster has gone on from that revision, but can't send the next one.
     Skips,
-    /// The cluster lacks writes of the history.
+    /// Like `Skips`, but the history's newest keys are gone. They may have been deleted, or lost.
+    Likely,
+    /// The cluster lacks writes of the history, or has none of its keys.
     Differs,
-    /// The history can't be read, or none of its keys is left.
+    /// The history can't be read.
     Unknown,
 }
 
@@ -45,6 +47,9 @@ pub enum Start {
     Write(Plan),
     /// The URL is that of an unrelated cluster, which has this history.
     Refuse(HistoryId),
+    /// The cluster has the data of this history, whose owner was left out or mistyped. Restores for that owner
+    /// would miss a history under another name.
+    WrongOwner(HistoryId),
 }
 
 /// The history that a process writes.
@@ -74,6 +79,9 @@ impl Catalog {
             .begun()
             .rfind(|it| it.lineage().is_some() && cluster.lineage == it.lineage());
         let owner = cluster.owner.as_ref().or(same.and_then(History::owner));
+        if let Some(same) = same.filter(|it| !it.may_belong_to(owner)) {
+            return Start::WrongOwner(same.id);
+        }
         let inquiry = Inquiry {
             catalog: self,
             cluster,
@@ -112,6 +120,7 @@ impl<'a> Inquiry<'a> {
             let kinship = self.kinship(history)?;
             let bond = match kinship {
                 Kinship::Continues | Kinship::Skips => Bond::Gap,
+                Kinship::Likely => Bond::Successor,
                 // Raftery never comes back empty under its old ID. Without proof, the history is kept.
                 Kinship::Unknown if self.cluster.lineage.is_some() => Bond::Successor,
                 Kinship::Unknown | Kinship::Differs => continue,
@@ -131,7 +140,15 @@ impl<'a> Inquiry<'a> {
                 });
             }
         }
-        self.restored().map_or_else(|| self.branched(), Ok)
+        let plan = self.restored().map_or_else(|| self.branched(), Ok)?;
+        let owned_parent = plan.labels.iter().find_map(|label| match label {
+            Label::Link(link) if self.owner.is_none() => self
+                .catalog
+                .history(link.history)
+                .filter(|it| it.owner().is_some()),
+            _ => None,
+        });
+        owned_parent.map_or(Ok(plan), |it| Err(Start::WrongOwner(it.id)))
     }
 
     /// Returns the histories that this cluster may have written last, newest first.
@@ -143,8 +160,12 @@ impl<'a> Inquiry<'a> {
                 matches!(link.bond, Bond::Gap | Bond::Inferred)
                     && (is_taken || covers(child, link, it))
             });
-        let is_own =
-            |it: &&History| self.cluster.may_have_written(it) && it.may_belong_to(self.owner);
+        let is_own = |it: &&History| {
+            // Without a lineage, a new owner may as well be a copy.
+            let may_adopt =
+                it.owner().is_none() && (it.writer().is_none() || it.lineage().is_some());
+            self.cluster.may_have_written(it) && (it.owner() == self.owner || may_adopt)
+        };
         self.catalog
             .histories
             .iter()
@@ -180,7 +201,7 @@ impl<'a> Inquiry<'a> {
                 .is_sole_claim(history.id, &labels[0])
                 .then_some(())?;
         } else if history.owner() != self.owner {
-            return None;
+            labels.extend(self.owner.cloned().map(Label::Owner));
         }
         labels.extend(links.iter().copied().map(Label::Link));
         Some(Plan {
@@ -219,9 +240,12 @@ impl<'a> Inquiry<'a> {
         let is_new_lineage =
             cluster.lineage.is_some() && self.same_id().all(|it| it.lineage() != cluster.lineage);
         // Only a person's recovery raises the revision as it begins a lineage.
-        if let Some(parent) = own.filter(|_| is_new_lineage)
-            && (parent.may_precede(cluster.revision)
-                || matches!(self.kinship(parent)?, Kinship::Continues | Kinship::Skips))
+        if let Some(parent) = own.filter(|it| is_new_lineage || it.owner() != self.owner)
+            && ((is_new_lineage && parent.may_precede(cluster.revision))
+                || matches!(
+                    self.kinship(parent)?,
+                    Kinship::Continues | Kinship::Skips | Kinship::Likely
+                ))
         {
             return Ok(self.begun(own, vec![self.link(parent, Bond::Successor)]));
         }

@@ -1,6 +1,6 @@
 //! Compares a restored revision with a later snapshot of a cluster, which may have compacted that revision.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 
 use anyhow::Result;
@@ -11,7 +11,7 @@ use super::survey::Survey;
 use crate::catalog::Kinship;
 use crate::workplace::Workplace;
 
-/// So many keys that have changed since are checked for their creation.
+/// So many keys that have changed since are checked for their creation and version.
 const CHANGED_KEYS_MAX: usize = 100_000;
 
 impl Fetched {
@@ -26,17 +26,24 @@ impl Fetched {
                 .put
                 .as_ref()
                 .filter(|put| put.create_revision <= self.revision)?;
-            Some(hasher.hash_one((&it.key, put.create_revision)))
+            Some((
+                hasher.hash_one((&it.key, put.create_revision)),
+                put.create_revision,
+                put.version,
+            ))
         };
-        let mut changed = HashSet::new();
+        let mut changed = HashMap::new();
         for record in snapshot.records() {
             let record = record?;
             if record.revision > self.revision && record.key.is_empty() {
                 // A restore has raised the revision.
                 return Ok(Kinship::Differs);
             }
-            if record.revision > self.revision && changed.len() < CHANGED_KEYS_MAX {
-                changed.extend(creation(&record));
+            if record.revision > self.revision
+                && changed.len() < CHANGED_KEYS_MAX
+                && let Some((key, _, version)) = creation(&record)
+            {
+                changed.entry(key).or_insert(version);
             }
         }
         let until_then = || {
@@ -45,24 +52,31 @@ impl Fetched {
         };
         let mut theirs = visible(place, until_then)?;
         let (mut next, mut lacks_any) = (theirs.next().transpose()?, false);
-        let has_proof = next.is_some() || !changed.is_empty();
+        // The newest revision that the cluster provably had, and the newest one whose key is gone.
+        let (mut proven, mut vanished) = (0, 0);
         for ours in visible(place, || self.records())? {
             let ours = ours?;
-            changed.remove(&creation(&ours).unwrap_or_default());
-            match next.as_ref() == Some(&ours) {
-                true => next = theirs.next().transpose()?,
-                false => lacks_any = true,
+            let (key, created, version) = creation(&ours).unwrap_or_default();
+            let is_same = next.as_ref() == Some(&ours);
+            match changed.remove(&key) {
+                Some(later) if later <= version => return Ok(Kinship::Differs),
+                _ if is_same => (proven, next) = (ours.revision, theirs.next().transpose()?),
+                Some(_) => proven = proven.max(created),
+                None => vanished = ours.revision,
             }
+            lacks_any |= !is_same;
         }
         Ok(
             if next.is_some() || !changed.is_empty() || (is_whole && lacks_any) {
                 Kinship::Differs
             } else if is_whole {
                 Kinship::Continues
-            } else if has_proof || !lacks_any {
+            } else if vanished <= proven {
                 Kinship::Skips
+            } else if proven > 0 {
+                Kinship::Likely
             } else {
-                Kinship::Unknown
+                Kinship::Differs
             },
         )
     }

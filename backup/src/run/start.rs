@@ -18,6 +18,8 @@ use crate::replay::fetch;
 
 /// One damaged object may look like one with another key.
 const OBJECTS_TRIED: usize = 3;
+/// A large cluster must not compact the next revisions while all its keys are compared for good measure.
+const SECOND_OPINION_TIMEOUT: Duration = Duration::from_secs(30);
 /// The first upload waits so long for the retention to make room. The rest is deleted later.
 const TIDY_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -49,6 +51,16 @@ pub(super) async fn find<'a>(
         let history = match catalog.start(&cluster, &known) {
             Start::Write(plan) => break plan,
             Start::Compare(id) => catalog.history(id).context("the history is gone")?,
+            Start::WrongOwner(other) => {
+                let owner = catalog
+                    .history(other)
+                    .and_then(History::owner)
+                    .context("the history is gone")?;
+                bail!(
+                    "this cluster has the data of the history {other}, which belongs to {owner}. If it is that owner's cluster, use \
+                     --owner {owner}. A copy needs an owner or a URL of its own"
+                )
+            }
             Start::Refuse(other) => bail!(
                 "{} has the history {other} of another cluster, which the cluster {:x} can't continue: only a restore with a \
                  raised revision does. Give this cluster a URL of its own",
@@ -126,6 +138,10 @@ async fn carry_out<'a>(
             seen.revision
         ));
         job.monitor.count_history();
+        let mut objects = catalog.histories.iter().flat_map(|it| &it.objects);
+        if !job.bucket.keys.encrypts() && objects.any(|it| it.name.is_encrypted) {
+            job.place.note("Warning: earlier histories are encrypted, but this one isn't. To encrypt it, name a key in --key-file");
+        }
         Cursor {
             revision: seen.revision,
             digest: None,
@@ -140,7 +156,7 @@ async fn carry_out<'a>(
     )))
 }
 
-/// Compares the newest revision if the cluster can still send it, and otherwise all keys.
+/// Compares the newest revision if the cluster can still send it, and all keys.
 async fn kinship(
     job: &Job<'_>,
     history: &History,
@@ -150,7 +166,19 @@ async fn kinship(
     let mut follower = Follower::new(job.cluster.separate(), history.id.cluster_id, *head);
     while !is_broken && head.digest.is_some() {
         if follower.is_confirmed() {
-            return Ok(Kinship::Continues);
+            drop(follower);
+            // A heartbeat or a script may have repeated the last write on other data.
+            let compared = timeout(
+                SECOND_OPINION_TIMEOUT,
+                compare_keys(job, history, head.revision),
+            )
+            .await;
+            let differs = matches!(compared, Ok(Ok(Kinship::Differs)));
+            return Ok(if differs {
+                Kinship::Differs
+            } else {
+                Kinship::Continues
+            });
         }
         match follower.next().await {
             Ok(_) => {}

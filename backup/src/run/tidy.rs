@@ -11,7 +11,7 @@ use crate::catalog::{Care, Catalog, Retention};
 use crate::name::HistoryId;
 
 /// An upload that hasn't advanced for so long is that of a process that was killed.
-const UPLOAD_IDLE_MAX: Duration = Duration::from_secs(900);
+const UPLOAD_IDLE_MAX: Duration = Duration::from_secs(3_600);
 const UPLOAD_IDLE_MIN: Duration = Duration::from_secs(5);
 
 /// Returns true if the listing may be out of date afterwards. A failure only shows in the monitor.

@@ -30,10 +30,13 @@ pub(super) async fn run(args: &ChooseArgs) -> Result<()> {
             failed()
         );
     }
+    let whose = history
+        .owner()
+        .map_or(String::new(), |it| format!(" with --owner {it}"));
     if rivals.is_empty() {
         return Ok(writeln!(
             io::stdout(),
-            "Restores take {} already.",
+            "Restores{whose} take {} already.",
             history.id
         )?);
     }
@@ -43,7 +46,7 @@ pub(super) async fn run(args: &ChooseArgs) -> Result<()> {
     let kept = String::from_iter(rivals.iter().map(|it| format!("\n{it}")));
     Ok(writeln!(
         io::stdout(),
-        "Restores now take {}. These stay until `backup delete` removes them:{kept}",
+        "Restores{whose} now take {}, and ask again if one of these grows. They stay until `backup delete` removes them:{kept}",
         history.id
     )?)
 }

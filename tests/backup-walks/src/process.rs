@@ -124,7 +124,7 @@ impl Process {
                     known.insert(id, kinship(turn, head(turn.world, id).ok_or(Status::Busy)?));
                 }
                 Start::Write(plan) => break plan,
-                Start::Refuse(other) => {
+                Start::Refuse(other) | Start::WrongOwner(other) => {
                     turn.world.note("refused", other);
                     return Err(Status::Refused);
                 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{FIRST, at, catalog, objects};
 use crate::name::HistoryId;
-use crate::{Catalog, Cluster, Kinship, Moment, Owner, Preference, Raise, Start};
+use crate::{BUMP, Catalog, Cluster, Kinship, Moment, Owner, Preference, Raise, Start};
 
 fn owner(name: &str) -> Option<Owner> {
     name.parse().ok()
@@ -137,6 +137,62 @@ fn an_own_backup_beats_only_a_source_that_it_descends_from() {
             own.prefer_to(source, owner("kv").as_ref()),
             expected,
             "case {case}"
+        );
+    }
+}
+
+#[test]
+fn an_owner_that_is_forgotten_or_mistyped_is_named() {
+    let catalog = first_backup(&cluster(0xa, "prod", 5));
+    let etcd = Cluster {
+        lineage: None,
+        ..cluster(0xa, "", 5)
+    };
+    for cluster in [cluster(0xa, "prdo", 5), restored(0xb, "", &catalog), etcd] {
+        assert_eq!(
+            catalog.start(&cluster, &BTreeMap::new()),
+            Start::WrongOwner(FIRST),
+            "{cluster:?}"
+        );
+    }
+}
+
+#[test]
+fn a_new_owner_takes_a_history_only_with_its_lineage() {
+    for (lineage, count, first_owner) in [(Some(1), 1, "kv"), (None, 2, "")] {
+        let named = |name| Cluster {
+            lineage,
+            ..cluster(0xa, name, 5)
+        };
+        let catalog = backed_up(&first_backup(&named("")), &named("kv"), Kinship::Continues);
+        assert_eq!(catalog.histories[0].owner(), owner(first_owner).as_ref());
+        assert_eq!(
+            chosen(&catalog, "kv", Moment::Latest).unwrap().number,
+            count
+        );
+        assert!(
+            catalog
+                .before_gaps(catalog.histories.last().unwrap())
+                .is_empty()
+        );
+    }
+}
+
+#[test]
+fn a_restore_without_a_mark_continues_by_its_revision() {
+    let (catalog, to) = (first_backup(&cluster(0xa, "kv", 5)), 5 + BUMP + 300_000);
+    for (from, expected) in [(5, Some(2)), (4, None)] {
+        let restored = Cluster {
+            raise: Some(Raise {
+                from: Some(from),
+                to,
+            }),
+            ..cluster(0xb, "kv", to)
+        };
+        let catalog = backed_up(&catalog, &restored, Kinship::Differs);
+        assert_eq!(
+            chosen(&catalog, "kv", Moment::Latest).map(|id| id.number),
+            expected
         );
     }
 }

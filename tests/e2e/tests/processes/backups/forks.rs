@@ -258,3 +258,48 @@ async fn a_clones_own_backup_beats_its_source() -> Outcome {
     );
     Ok(())
 }
+
+/// Each digit is a put of that key. The cluster loses the first puts, and then takes the second ones.
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_writes_never_pass_for_a_continuation() -> Outcome {
+    let check = async |lost: &str, later: &str, compacts: bool, bond: &str| {
+        let (mut cluster, backup) = (single().await?, Backup::in_directory()?);
+        let write = async |cluster: &Cluster, keys: &str| {
+            for key in keys.chars().filter_map(|it| it.to_digit(10)) {
+                put(cluster, key..key + 1).await?;
+            }
+            anyhow::Ok(())
+        };
+        write(&cluster, "01").await?;
+        cluster.nodes[0].kill()?;
+        copy(&cluster.nodes[0].data, &backup.path("volume"))?;
+        cluster.start().await?;
+        let runner = backup.follow(&cluster, &[QUICK]).await?;
+        write(&cluster, lost).await?;
+        runner.stop().await?;
+        cluster.nodes[0].kill()?;
+        copy(&backup.path("volume"), &cluster.nodes[0].data)?;
+        cluster.start().await?;
+        write(&cluster, later).await?;
+        if compacts {
+            put_and_compact(&cluster, 0..1).await?;
+        }
+        backup.follow(&cluster, &[QUICK]).await?.stop().await?;
+        let listing: serde_json::Value =
+            serde_json::from_str(&backup.run("list", None, &["-o", "json"]).await?.0)?;
+        ensure!(
+            listing["histories"][1]["parent"]["bond"] == bond,
+            "{lost}, {later}: {listing}"
+        );
+        Ok(())
+    };
+    tokio::try_join!(
+        // The last write is the same.
+        check("20", "30", false, "Fork"),
+        // The version of a key has fallen.
+        check("111", "0001", true, "Fork"),
+        // A new key may have been deleted since, so its history is only kept.
+        check("2", "00", true, "Successor"),
+    )?;
+    Ok(())
+}

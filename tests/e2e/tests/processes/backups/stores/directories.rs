@@ -79,6 +79,8 @@ async fn a_full_disk_is_emptied_with_its_unfinished_files() -> Outcome {
     fs::write(unfinished, "data")?;
     let filler = volume.directory().join("others");
     assert!(std::io::copy(&mut std::io::repeat(1), &mut fs::File::create(filler)?).is_err());
+    // ext4 gives some reserved blocks back later, which small objects would take minutes to fill.
+    crate::snapshots::history::write_large(&cluster.nodes[0], "large", 4).await?;
     runner
         .until("the disk is full", |it| {
             it["errors"].to_string().contains("No space left")
