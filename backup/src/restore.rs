@@ -205,6 +205,9 @@ async fn fetch_choice(
     let fetched = fetch_around_faults(bucket, place, catalog, history.clone(), moment)
         .await
         .with_context(failed)?;
+    if let Some((ours, theirs)) = bucket.owner().zip(history.owner()).filter(|(a, b)| a != b) {
+        place.note(&format!("Restoring the data of {theirs} for {ours}"));
+    }
     let is_unreachable =
         |it: &&History| it.id > history.id && it.owner() == history.owner() && !it.has_begun();
     if let Some(later) = catalog

@@ -13,7 +13,7 @@ use object_store::aws::{AmazonS3Builder, Checksum};
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::path::Path;
-use object_store::{ObjectStore, ObjectStoreExt, RetryConfig};
+use object_store::{GetOptions, ObjectStore, ObjectStoreExt, RetryConfig};
 use url::Url;
 
 use super::failure::{Cause, Failure, Result};
@@ -179,10 +179,26 @@ impl Store for Remote {
 
     async fn get(&self, path: &str, range: Option<Range<u64>>) -> Result<Bytes> {
         let key = self.key(path)?;
-        Ok(match range {
-            Some(range) => self.store.get_range(&key, range).await?,
-            None => self.store.get(&key).await?.bytes().await?,
-        })
+        let first = self
+            .store
+            .get_opts(&key, GetOptions::new().with_range(range))
+            .await?;
+        let (range, tag) = (first.range.clone(), first.meta.e_tag.clone());
+        let mut all = Vec::from(first.bytes().await?);
+        // After a broken connection, the transport returns what has arrived.
+        while let rest = (range.start + all.len() as u64..range.end)
+            && !rest.is_empty()
+        {
+            let options = GetOptions::new()
+                .with_range(Some(rest))
+                .with_if_match(tag.clone());
+            let more = self.store.get_opts(&key, options).await?.bytes().await?;
+            if more.is_empty() {
+                return Err(Cause::Unavailable.because("the store has sent only a part of it"));
+            }
+            all.extend_from_slice(&more);
+        }
+        Ok(all.into())
     }
 
     async fn put(&self, path: &str, contents: Bytes) -> Result<()> {

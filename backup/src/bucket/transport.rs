@@ -8,9 +8,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream;
-use http::header::CONTENT_LENGTH;
+use http::header::{CONTENT_LENGTH, ETAG};
 use http::request::Parts;
-use http::{Response, Uri};
+use http::{Method, Response, Uri};
 use http_body_util::BodyExt;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
@@ -130,7 +130,7 @@ impl HttpService for Transport {
 }
 
 impl Transport {
-    /// Returns a whole answer that waiting wouldn't change. The body of a refusal is only its reason.
+    /// Returns an answer that waiting wouldn't change. Only an object may be cut short. The body of a refusal is only its reason.
     pub(super) async fn send(&self, request: HttpRequest) -> Result<Response<Bytes>> {
         let (head, body) = request.into_parts();
         let body = body.collect().await;
@@ -169,11 +169,19 @@ impl Transport {
         };
         let expected = answer.content_length().unwrap_or(0).min(PART_BYTES);
         let mut body = Vec::with_capacity(expected as usize);
-        while let Some(chunk) = (timeout(self.limit, answer.chunk()).await)
-            .map_err(|_| self.stalled(server))?
-            .map_err(|error| broken(server, error))?
-        {
-            body.extend_from_slice(&chunk);
+        let is_object = head.method == Method::GET
+            && answer.status().is_success()
+            && answer.headers().contains_key(ETAG)
+            && pages::root_element(head.uri.query().unwrap_or_default()).is_none();
+        loop {
+            match timeout(self.limit, answer.chunk()).await {
+                Ok(Ok(Some(chunk))) => body.extend_from_slice(&chunk),
+                Ok(Ok(None)) => break,
+                // The request for the rest needs another signature, so the reader of the object makes it.
+                _ if is_object && !body.is_empty() => break,
+                Ok(Err(error)) => return Err(broken(server, error)),
+                Err(_) => return Err(self.stalled(server)),
+            }
         }
         Ok(Response::from(answer).map(|_| body.into()))
     }

@@ -145,8 +145,14 @@ impl Follower {
             .watch
             .as_ref()
             .is_some_and(|watch| self.has(watch.seen));
-        if has_caught_up || !revisions.is_empty() {
+        if !revisions.is_empty() {
             self.setbacks = Setbacks::default();
+        } else if has_caught_up {
+            // The repeated revision may still be on its way, and hold up the probes again.
+            self.setbacks = Setbacks {
+                failed_probes: self.setbacks.failed_probes,
+                ..Setbacks::default()
+            };
         }
         Ok(revisions)
     }
@@ -240,6 +246,9 @@ impl Follower {
         };
         self.assembler
             .on_read(seen.revision, seen.time.as_millisecond());
+        if self.has(seen) {
+            self.setbacks.failed_probes = 0;
+        }
         self.silent_probes = if delivered_at.is_some() || self.has(seen) {
             0
         } else {

@@ -14,7 +14,7 @@ use super::Settings;
 use super::monitor::{Monitor, Task};
 use super::queue::Queue;
 use crate::bucket::Bucket;
-use crate::catalog::{Care, Catalog, Cluster, History, Object};
+use crate::catalog::{Bond, Care, Catalog, Cluster, History, Label, Object};
 use crate::client::{Cursor, Session};
 use crate::format::{Header, Revision};
 use crate::name::{HistoryId, Kind, Name};
@@ -253,12 +253,19 @@ impl<'a> Recording<'a> {
         let (job, _turn) = (self.job, self.listing.lock().await);
         let (before, point) = (self.history().clone(), self.last_point.get());
         let mut catalog = job.bucket.catalog().await?;
+        // A person who deletes a chosen history takes the choice back.
+        let own = || {
+            before
+                .labels
+                .iter()
+                .filter(|it| !matches!(it, Label::Link(link) if link.bond == Bond::Chosen))
+        };
         if catalog
             .directory(self.id)
-            .is_none_or(|it| !before.labels.iter().all(|label| it.labels.contains(label)))
+            .is_none_or(|it| !own().all(|label| it.labels.contains(label)))
         {
             // Somebody has deleted the history, and it begins again.
-            for label in &before.labels {
+            for label in own() {
                 job.bucket.put_label(self.id, label).await?;
             }
             catalog = job.bucket.catalog().await?;

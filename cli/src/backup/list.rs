@@ -139,11 +139,8 @@ impl Listing {
                 history
                     .verified_at
                     .map_or("never".to_owned(), |time| format_age(time, now)),
-                history
-                    .owner
-                    .as_ref()
-                    .map_or("-".to_owned(), ToString::to_string),
             ];
+            totals.extend(history.owner.as_ref().map(ToString::to_string));
             let spans = history.spans.iter().map(|it| {
                 let revisions = format!("{}-{}", it.first_revision, it.last_revision);
                 (
@@ -180,7 +177,7 @@ impl Listing {
         };
         rows.extend(self.gaps.iter().map(gap));
         rows.sort_by_key(|(time, _)| *time);
-        let headings = [
+        let mut headings = vec![
             "HISTORY",
             "FROM",
             "UNTIL",
@@ -188,8 +185,13 @@ impl Listing {
             "SIZE",
             "ENCRYPTED",
             "VERIFIED",
-            "OWNER",
         ];
+        headings.extend(
+            self.histories
+                .iter()
+                .any(|it| it.owner.is_some())
+                .then_some("OWNER"),
+        );
         format_table(&headings, rows.into_iter().map(|(_, row)| row))
     }
 }

@@ -91,8 +91,17 @@ fn success(
         return Ok(None);
     }
     let chosen = catalog.choose_for(owner, None, Moment::Latest).ok();
-    let mut history = chosen.cloned().with_context(|| format!(
-        "a restore wouldn't know which history to take. Name an --owner, or end the fork with `raftery backup choose`:\n{catalog}"))?;
+    let is_fork = catalog
+        .candidates(owner)
+        .is_sorted_by(|a, b| a.owner() == b.owner());
+    let advice = if is_fork || owner.is_some() {
+        "End the fork with `raftery backup choose`"
+    } else {
+        "Name an --owner"
+    };
+    let mut history = chosen.cloned().with_context(|| {
+        format!("a restore wouldn't know which history to take. {advice}:\n{catalog}")
+    })?;
     let Some(revision) = args.revision else {
         history.objects.retain(|it| {
             !(matches!(it.name.kind, Kind::Point { .. }) && too_early.contains(&it.name))

@@ -23,6 +23,8 @@ const RETRY_AFTER: Duration = Duration::from_millis(200);
 const PATIENCE: Duration = Duration::from_secs(60);
 /// A connection can break without notice. The last step reads all data, so it gets more time.
 const STEP_TIMEOUT: Duration = Duration::from_secs(20);
+/// On a slow link, each step that takes too long makes the later ones smaller, down to this size.
+const STEP_BYTES_MIN: usize = 128 << 10;
 const HASHED_BYTES_PER_SECOND_MIN: u64 = 10 << 20;
 /// The answer of version 0.5.0 to a step with users.
 const UNKNOWN_STEP: &str = "the source or the step is missing";
@@ -80,11 +82,12 @@ async fn send_patiently<F: Future<Output = Result<Progress, Status>>>(
     let (mut done_bytes, mut give_up_at) = (0, Instant::now() + PATIENCE);
     // The cluster checks the users once. When it has opened, it may refuse a message of their size.
     let mut unchecked = prepared.users.as_ref();
+    let mut step_bytes = STEP_BYTES;
     loop {
         let begin = unchecked
             .cloned()
             .map_or(Step::Begin(pb::Begin {}), Step::BeginWithUsers);
-        let attempt = attempt(prepared, begin, &mut call, |progress| {
+        let attempt = attempt(prepared, begin, step_bytes, &mut call, |progress| {
             unchecked = None;
             if progress.done_bytes > done_bytes {
                 (done_bytes, give_up_at) = (progress.done_bytes, Instant::now() + PATIENCE);
@@ -92,7 +95,12 @@ async fn send_patiently<F: Future<Output = Result<Progress, Status>>>(
             on_progress(progress);
         });
         match attempt.await {
-            Err(SendError::Stalled(_)) if Instant::now() < give_up_at => sleep(RETRY_AFTER).await,
+            Err(SendError::Stalled(status)) if Instant::now() < give_up_at => {
+                if status.code() == Code::DeadlineExceeded {
+                    step_bytes = (step_bytes / 4).max(STEP_BYTES_MIN);
+                }
+                sleep(RETRY_AFTER).await;
+            }
             ended => return ended,
         }
     }
@@ -101,6 +109,7 @@ async fn send_patiently<F: Future<Output = Result<Progress, Status>>>(
 async fn attempt<F: Future<Output = Result<Progress, Status>>>(
     prepared: &Arc<Prepared>,
     mut step: Step,
+    step_bytes: usize,
     call: &mut impl FnMut(StepRequest) -> F,
     mut on_progress: impl FnMut(&Progress),
 ) -> Result<Progress, SendError> {
@@ -126,7 +135,8 @@ async fn attempt<F: Future<Output = Result<Progress, Status>>>(
         if progress.is_finished {
             return Ok(progress);
         }
-        let steps = steps.get_or_insert_with(|| read_ahead(Arc::clone(prepared), progress.newest));
+        let steps = steps
+            .get_or_insert_with(|| read_ahead(Arc::clone(prepared), progress.newest, step_bytes));
         let unfinished = || SendError::Stalled(Status::unknown("the last step had no effect"));
         step = steps.recv().await.ok_or_else(unfinished)??;
     }
@@ -152,6 +162,7 @@ fn classify(status: Status) -> SendError {
 fn read_ahead(
     prepared: Arc<Prepared>,
     after: Option<Position>,
+    step_bytes: usize,
 ) -> mpsc::Receiver<Result<Step, FileError>> {
     let (steps, receiver) = mpsc::channel(1);
     tokio::task::spawn_blocking(move || {
@@ -170,7 +181,7 @@ fn read_ahead(
                 continue;
             }
             let added = record.bytes() + RECORD_OVERHEAD_BYTES;
-            if bytes + added > STEP_BYTES
+            if bytes + added > step_bytes
                 && let Some(&pb::Record { revision, sub, .. }) = batch.records.last()
             {
                 let next = pb::Records {

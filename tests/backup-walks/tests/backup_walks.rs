@@ -1,4 +1,4 @@
-//! Runs a thousand walks, or `RAFTERY_WALKS`. `SEED=n` prints the trace of one.
+//! Runs 2,000 walks, or `RAFTERY_WALKS`. `SEED=n` prints the trace of one.
 
 use std::panic::catch_unwind;
 
@@ -20,7 +20,7 @@ fn walks_of_a_backup_break_no_rule() {
     if let Some(seed) = variable("SEED") {
         return println!("{:#?}", walk(seed, true));
     }
-    let walks = variable("RAFTERY_WALKS").unwrap_or(1_000);
+    let walks = variable("RAFTERY_WALKS").unwrap_or(2_000);
     let (mut counts, mut failed) = (Counts::new(), Vec::new());
     for seed in (1..=walks).chain(PAST_SEEDS) {
         match catch_unwind(|| walk(seed, false)) {

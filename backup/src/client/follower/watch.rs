@@ -8,6 +8,7 @@ use futures::channel::mpsc;
 use futures::stream::LocalBoxStream;
 use futures::{StreamExt, stream};
 use http_body_util::BodyExt;
+use raftery_client::{Authorized, MESSAGE_BYTES_MAX, Session};
 use raftery_proto::etcdserverpb as pb;
 use raftery_proto::etcdserverpb::watch_client::WatchClient;
 use raftery_proto::etcdserverpb::watch_request::RequestUnion;
@@ -21,8 +22,6 @@ use tower::ServiceExt;
 
 use super::cutter::Cutter;
 use crate::client::reads::{Seen, read_compact_revision, read_revision};
-use raftery_client::Authorized;
-use raftery_client::{MESSAGE_BYTES_MAX, Session};
 
 const PROBE_PERIOD: Duration = Duration::from_secs(1);
 

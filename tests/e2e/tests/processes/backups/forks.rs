@@ -79,6 +79,13 @@ async fn an_emptied_etcd_neither_hides_nor_expires_its_data() -> Outcome {
 
     backup.run("choose", None, &["--history", new]).await?;
     runner.until_current().await?;
+    // The history begins again, but without the choice.
+    std::fs::rename(backup.objects_directory().join(new), backup.path("removed"))?;
+    runner
+        .until("the fork returns", |it| it["fork"]["revision"] == revision)
+        .await?;
+    backup.run("choose", None, &["--history", new]).await?;
+    runner.until_current().await?;
     outlive_retention(&backup).await?;
     runner.stop().await?;
     assert_eq!(backup.restore(&[]).await?.1, State::default());

@@ -147,3 +147,12 @@ async fn a_transfer_that_advances_has_no_time_limit() -> Outcome {
     assert!(backup.list().await?[0].bytes > 8 << 20);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_download_continues_where_its_connection_broke() -> Outcome {
+    let ((_directory, server), cluster) = tokio::try_join!(s3(), with_large_base())?;
+    let (gate, backup) = behind_gate(&server, Backup::in_bucket(&server, "demo")?)?;
+    backup.follow(&cluster, &[QUICK]).await?.stop().await?;
+    gate.set(|_| Action::CutAfter(3 << 20));
+    Ok(check_restore(&backup, &cluster).await?)
+}

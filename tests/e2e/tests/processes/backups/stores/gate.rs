@@ -18,6 +18,8 @@ const SLOW_PAUSE: Duration = Duration::from_millis(30);
 pub(super) enum Action {
     Pass,
     PassSlowly,
+    /// The connection breaks after so many bytes of the answer.
+    CutAfter(usize),
     /// The store does the work, but the client gets a 503.
     LoseAnswer,
     Answer(u16, String),
@@ -113,6 +115,11 @@ async fn serve(
     }
     let answer = match action {
         Action::Pass | Action::PassSlowly => forward(store, &head, &body).await?,
+        Action::CutAfter(bytes) => {
+            let mut answer = forward(store, &head, &body).await?;
+            answer.truncate(bytes);
+            answer
+        }
         Action::LoseAnswer => forward(store, &head, &body)
             .await
             .map(|_| answer(503, ""))?,
