@@ -84,7 +84,8 @@ async fn an_emptied_etcd_neither_hides_nor_expires_its_data() -> Outcome {
     runner
         .until("the fork returns", |it| it["fork"]["revision"] == revision)
         .await?;
-    backup.run("choose", None, &["--history", new]).await?;
+    let choose = async || backup.run("choose", None, &["--history", new]).await;
+    wait::until("it has a base again", TIMEOUT, choose).await?;
     runner.until_current().await?;
     outlive_retention(&backup).await?;
     runner.stop().await?;
