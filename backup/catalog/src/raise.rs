@@ -45,7 +45,10 @@ impl Catalog {
 
     /// Returns `None` unless exactly one history of this backup explains a raise.
     pub(crate) fn source_of(&self, raise: Raise) -> Option<Source<'_>> {
-        let below = || self.begun().filter(|it| it.may_precede(raise.to));
+        let below = || {
+            self.begun()
+                .filter(|it| it.may_precede(raise.to) && raise.from <= Some(it.highest_revision()))
+        };
         let marked = below().filter_map(|history| {
             let fits = |newest| mark(history.id, newest) == raise.to % MARKS;
             let is_named = fits(None);
