@@ -140,9 +140,17 @@ impl Catalog {
                     .filter(has_it),
             );
         }
-        if let Some(newest) = found.last() {
+        if let Some(&newest) = found.last() {
             let same = self.before_gaps(newest);
-            found.retain(|it| !same.contains(&it.id));
+            // Two processes that follow one lineage at the same time store the same writes.
+            let is_twin = |it: &History| {
+                it.id != newest.id
+                    && it.lineage().is_some()
+                    && it.lineage() == newest.lineage()
+                    && it.overlaps(newest)
+                    && newest.parent().is_none_or(|link| link.bond != Bond::Fork)
+            };
+            found.retain(|it| !same.contains(&it.id) && !is_twin(it));
         }
         found
     }

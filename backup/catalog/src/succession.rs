@@ -179,11 +179,14 @@ impl<'a> Inquiry<'a> {
         let mut links = Vec::new();
         for history in self.catalog.candidates(self.owner) {
             let is_preferred = history.links.iter().any(|it| it.history == newer.id);
-            if older.iter().any(|it| it.id == history.id)
-                && !is_preferred
-                && matches!(self.kinship(history)?, Kinship::Continues | Kinship::Skips)
-            {
-                links.push(self.link(history, Bond::Gap));
+            if older.iter().any(|it| it.id == history.id) && !is_preferred {
+                match self.kinship(history)? {
+                    Kinship::Continues | Kinship::Skips => {
+                        links.push(self.link(history, Bond::Gap))
+                    }
+                    Kinship::Likely => links.push(self.link(history, Bond::Successor)),
+                    Kinship::Differs | Kinship::Unknown => {}
+                }
             }
         }
         Ok(links)
@@ -322,7 +325,15 @@ impl<'a> Inquiry<'a> {
         labels.extend(seed.map(Label::Seed));
         let text = labels
             .iter()
-            .fold(lineage.to_string(), |text, label| format!("{text} {label}"));
+            .fold(lineage.to_string(), |text, label| match label {
+                // Two processes of one lineage share a history, even if each has seen another end of its parent.
+                Label::Link(link)
+                    if lineage != 0 && matches!(link.bond, Bond::Gap | Bond::Successor) =>
+                {
+                    format!("{text} {}", link.history)
+                }
+                _ => format!("{text} {label}"),
+            });
         let since = since.max(0).unsigned_abs();
         labels.extend([
             Label::Claim(stable_hash(&text)),

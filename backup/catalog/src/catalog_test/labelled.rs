@@ -196,3 +196,16 @@ fn a_restore_without_a_mark_continues_by_its_revision() {
         );
     }
 }
+
+#[test]
+fn two_processes_make_the_same_claim_after_a_gap() {
+    let claim = |head, kinship| {
+        let catalog = first_backup(&cluster(0xa, "kv", head));
+        match catalog.start(&cluster(0xa, "kv", 9), &BTreeMap::from([(FIRST, kinship)])) {
+            Start::Write(plan) => (plan.id, plan.labels[0].clone()),
+            other => panic!("{other:?}"),
+        }
+    };
+    assert_eq!(claim(5, Kinship::Skips), claim(6, Kinship::Likely));
+    assert_ne!(claim(5, Kinship::Skips), claim(5, Kinship::Differs));
+}

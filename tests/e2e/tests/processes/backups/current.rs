@@ -19,12 +19,17 @@ async fn the_old_key_is_not_needed_after_a_rotation() -> Outcome {
     let old = key(&backup)?;
     backup.use_new_key()?;
     std::fs::write(backup.path("both"), key(&backup)? + &old)?;
-    let (new, since) = (
-        backup.key_file.replace(backup.path("both")),
-        Timestamp::now(),
-    );
+    let new = backup.key_file.replace(backup.path("both"));
     let runner = backup.follow(&cluster, &[QUICK]).await?;
-    runner.until_later("verifiedAt", since).await?;
+    let is_verified = |_: &_| {
+        runner
+            .process
+            .output()
+            .contains("from the base of revision 4 ")
+    };
+    runner
+        .until("the new base is verified", is_verified)
+        .await?;
     runner.stop().await?;
 
     backup.key_file = new;
