@@ -182,7 +182,7 @@ impl<'a> Inquiry<'a> {
             if older.iter().any(|it| it.id == history.id) && !is_preferred {
                 match self.kinship(history)? {
                     Kinship::Continues | Kinship::Skips => {
-                        links.push(self.link(history, Bond::Gap))
+                        links.push(self.link(history, Bond::Gap));
                     }
                     Kinship::Likely => links.push(self.link(history, Bond::Successor)),
                     Kinship::Differs | Kinship::Unknown => {}
