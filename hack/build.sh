@@ -6,6 +6,7 @@ set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 cd "$ROOT"
 own_target
+if [ "${1:-}" = --static ]; then shift; RAFTERY_BIN_DIR+=/static; fi
 [ $# -gt 0 ] || set -- raftery-node raftery-operator raftery slowfs demo connect
 # Always build with --workspace. Other selections of packages enable other features of dependencies,
 # so that everything would be built again.
