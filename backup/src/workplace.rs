@@ -75,7 +75,8 @@ impl Workplace {
     ) -> Result<T> {
         let (place, (result, ended)) = (self.clone(), oneshot::channel());
         let thread = std::thread::Builder::new().spawn(move || {
-            if place.has_low_priority {
+            // Other systems would lower the priority of the whole process.
+            if place.has_low_priority && cfg!(target_os = "linux") {
                 // A failure costs only the latency of others.
                 let _ = rustix::process::nice(10);
             }

@@ -26,6 +26,12 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_PERIOD: Duration = Duration::from_millis(100);
 
 pub(crate) async fn run(args: &PlaygroundArgs) -> Result<()> {
+    if !cfg!(target_os = "linux") {
+        bail!(
+            "the playground starts raftery-node, which runs only on Linux; run it in a Linux virtual machine. \
+             The other commands work here, with a cluster that runs elsewhere"
+        );
+    }
     let stop = signals::next()?;
     let program = member::find_program(args.node_program.as_deref())?;
     let directory = tempfile::Builder::new()
