@@ -6,8 +6,8 @@ export RAFTERY_CACHE=${RAFTERY_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/raftery}
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$RAFTERY_CACHE/target}
 
 # Go programs are stripped, so the compiler need not write debug information.
-if [[ ${GOFLAGS:-} != *-dwarf=false* ]] && command -v go > /dev/null; then
-  GOFLAGS="$(go env GOFLAGS) -gcflags=all=-dwarf=false"
+if [[ ${GOFLAGS:-} != *-dwarf=false* ]]; then
+  GOFLAGS="$(go env GOFLAGS 2> /dev/null || echo "${GOFLAGS:-}") -gcflags=all=-dwarf=false"
   export GOFLAGS
 fi
 
@@ -27,8 +27,6 @@ AETCD_VERSION=1.0.0
 AETCD_HOME=$RAFTERY_CACHE/aetcd-$AETCD_VERSION
 export RAFTERY_PYTHON=$AETCD_HOME/bin/python
 
-export MICROMAMBA_HINT="curl -Ls https://micro.mamba.pm/api/micromamba/linux-64/latest | tar -xj -C /usr/local bin/micromamba"
-
 # Several checkouts may share the cache, so each has a directory for its own outputs.
 CHECKOUT_ID=$(printf %s "$ROOT" | sha256sum | cut -c1-6)
 CHECKOUT_CACHE=$RAFTERY_CACHE/checkouts/$CHECKOUT_ID
@@ -40,10 +38,47 @@ LOG_DIR=${LOG_DIR:-$CHECKOUT_CACHE/log}
 
 export RAFTERY_DEVCLUSTER=$ROOT/hack/devcluster
 if [ "${RAFTERY_USE_KUBECONFIG:-}" = 1 ]; then export KUBECONFIG=${KUBECONFIG:-$HOME/.kube/config}; fi
-export PATH=$RAFTERY_TOOLS:$PATH
+# Links to the programs that the host lacks. See hack/tools/provide.sh.
+PROVIDED=$RAFTERY_CACHE/provided
+export PATH=$RAFTERY_TOOLS:$PROVIDED:$PATH
+# Some distributions give only root these directories.
+[[ :$PATH: == *:/usr/sbin:/sbin:* ]] || PATH+=:/usr/local/sbin:/usr/sbin:/sbin
 
 say() { printf '%s\n' "$*"; }
 die() { printf 'error: %s\n' "$*" >&2; exit 1; }
+
+# at_least WANTED FOUND: compares two versions.
+at_least() { printf '%s\n' "$1" "$2" | sort --version-sort --check=quiet; }
+
+# provide NAME...: puts these programs on PATH, from the host or else from conda-forge. Also works as a step.
+provide() { "$ROOT/hack/tools/provide.sh" "$@" && hash -r; }
+
+# Sets the array AS_ROOT to the words that run a command as root.
+find_root() {
+  if ((EUID == 0)); then
+    AS_ROOT=()
+  elif [ -n "${RAFTERY_ENTERED:-}" ]; then
+    # See hack/devcluster/as-caller.
+    AS_ROOT=(setpriv --reuid=0 --regid=0 --clear-groups --inh-caps=-all)
+  else
+    command -v sudo > /dev/null || die "the development cluster needs root, and sudo is not installed"
+    # A step would hang if it asked for a password.
+    AS_ROOT=(sudo ${RAFTERY_IN_STEP:+--non-interactive})
+  fi
+}
+
+as_root() { find_root && "${AS_ROOT[@]}" env PATH="$PATH" "$@"; }
+
+# prepare_host [cluster]: runs hack/preflight.sh at the terminal, where sudo can ask for a password. Then renews sudo's
+# timestamp until this script ends, because steps can't ask.
+prepare_host() {
+  "$ROOT/hack/preflight.sh" "$@" || return
+  if ((EUID == 0)) || [ "${RAFTERY_USE_KUBECONFIG:-}" = 1 ]; then return; fi
+  # timeout ends with 124 as long as this script runs.
+  (while timeout --foreground 30 tail --pid=$$ --follow /dev/null; (($? == 124)); do
+    sudo --non-interactive true || true
+  done &) > /dev/null 2>&1
+}
 
 # Makes sure that the target directory contains this checkout's crates. Cargo identifies crates by
 # their path within the workspace, so with a shared target directory it would mistake another
@@ -85,7 +120,7 @@ step() {
   printf '[%4ds] %s\n' $((SECONDS - STEPS_BEGAN)) "$name"
   # Job control gives the command a process group of its own, which stop_step can kill as a whole.
   set -m
-  "$@" > "$log" 2>&1 < /dev/null &
+  RAFTERY_IN_STEP=1 "$@" > "$log" 2>&1 < /dev/null &
   pid=$!
   set +m
   STEP_PID=$pid

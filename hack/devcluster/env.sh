@@ -61,6 +61,15 @@ fi
 # The hierarchy that contains every process of the cluster.
 if [ $CGROUP_VERSION = 2 ]; then PROCESS_TREE=/sys/fs/cgroup; else PROCESS_TREE=/sys/fs/cgroup/pids; fi
 
+# Prints the directory of the CNI plugins, which differs between distributions.
+cni_directory() {
+  local directory
+  for directory in /usr/lib/cni /usr/libexec/cni /opt/cni/bin; do
+    if [ -x $directory/bridge ]; then echo $directory && return; fi
+  done
+  return 1
+}
+
 node_ip() { echo "$NODE_NET.$((10 + ${1#n}))"; }
 node_ip6() { echo "$NODE_NET6:$((10 + ${1#n}))"; }
 
