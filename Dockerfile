@@ -7,16 +7,19 @@
 FROM docker.io/library/rust:1.95.0@sha256:f49565f188ee00bc2a18dd418183f2c5f23ef7d6e691890517ed341a598f67c3 AS build
 WORKDIR /src
 COPY . .
-# .cargo/config.toml selects a static target, so the binaries are in target/TRIPLE/PROFILE. The node of `make dist`
-# is faster still: it is also compiled with a recorded profile.
-RUN cargo build --profile dist --locked -p raftery-node \
- && cargo build --release --locked -p raftery-operator -p raftery-cli \
+# The images have no C library, so the programs are static. --target keeps that flag away from procedural macros. The
+# node of `make dist` is faster still: it is also compiled with a recorded profile.
+ENV RUSTFLAGS="-C target-feature=+crt-static" CARGO_INCREMENTAL=0
+RUN cargo build --locked --target host-tuple --profile dist -p raftery-node \
+ && cargo build --locked --target host-tuple --release -p raftery-operator -p raftery-cli \
  && mkdir -p /out/data \
  && cp LICENSE /out/ \
  && hack/licenses.sh /out/licenses \
  && hack/public-cas.sh /out/ca-certificates.crt \
  && strip -o /out/raftery-node target/*/dist/raftery-node \
- && for b in raftery-operator raftery; do strip -o /out/$b target/*/release/$b; done
+ && strip -o /out/raftery-operator target/*/release/raftery-operator \
+ && strip -o /out/raftery target/*/release/raftery \
+ && chmod -R u=rwX,go=rX /out
 
 FROM scratch AS operator
 ARG VERSION=unknown
@@ -45,7 +48,10 @@ COPY --from=build /out/licenses /licenses
 COPY --from=build --chmod=0755 /out/raftery-node /raftery-node
 # The pod of a backup runs this program, and trusts these CAs.
 COPY --from=build --chmod=0755 /out/raftery /raftery
-COPY --from=build --chmod=0644 /out/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
+# BuildKit applies --chmod and --chown also to the parents that it creates. So the certificates have no --chmod, which
+# would close /etc, and /var/lib is created for root first.
+COPY --from=build /out/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
+COPY --from=build /out/data /var/lib
 COPY --from=build --chown=65532:65532 /out/data /var/lib/raftery
 USER 65532:65532
 # The ports that the operator configures: clients, peers, probes, administration and metrics.

@@ -61,7 +61,7 @@ crds: ## generate the CRD in crds/ and in the chart from the Rust types
 	@hack/crds.sh
 
 image: ## build both images as docker archives, without Docker or a registry
-	@hack/preflight.sh && hack/build.sh && hack/image.sh product
+	@hack/preflight.sh build && hack/image.sh product
 
 dist: ## build the files of a release into DIST=dist, with images named after REGISTRY=registry.example/team
 	@hack/dist.sh

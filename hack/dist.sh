@@ -4,7 +4,7 @@
 #
 #   REGISTRY  where the images will be, as in registry.example/team (default: localhost)
 #   DIST      the directory for the files (default: dist in the checkout); its other files stay
-#   PROGRAMS  a directory with raftery-node, raftery-operator and raftery (default: build them)
+#   PROGRAMS  a directory with static raftery-node, raftery-operator and raftery (default: build them)
 #   PGO       0 builds the node in half the time, and a little slower; see hack/optimized-node.sh
 set -euo pipefail
 # shellcheck source=hack/release.sh
@@ -32,7 +32,7 @@ out=$work/build/out files=$work/files
 mkdir -p "$out/data" "$files"
 if [ -z "$programs" ]; then
   node=$("$ROOT/hack/optimized-node.sh")
-  others=$("$ROOT/hack/build.sh" raftery-operator raftery)
+  others=$(PROFILE=release "$ROOT/hack/build.sh" --static raftery-operator raftery)
   programs=$work/programs
   mkdir "$programs"
   ln -s "$node" "$others"/{raftery-operator,raftery} "$programs/"
@@ -44,7 +44,7 @@ strip_programs() {
     [ -x "$programs/$name" ] || die "$programs/$name is missing"
     strip -o "$out/$name" "$programs/$name"
     [[ $(readelf --program-headers "$out/$name") != *INTERP* ]] ||
-      die "$programs/$name is linked dynamically, and can't run in an image. Unset RUSTFLAGS, which overrides .cargo/config.toml"
+      die "$programs/$name is linked dynamically, and can't run in an image. Link it with: hack/build.sh --static $name"
     [[ $("$out/$name" --version) == *" $VERSION" ]] || die "$programs/$name is not version $VERSION; build it again"
   done
 }
@@ -59,8 +59,7 @@ archive() {
   "$out/raftery" completion zsh > "$top/completions/_raftery"
   cp "$ROOT/packaging/raftery-node.service" "$top/systemd/"
   cp -r "$out"/{LICENSE,licenses} "$top/"
-  tar --create --directory="$work" --sort=name --mtime="@$committed" --owner=0 --group=0 --numeric-owner \
-    --mode=u=rwX,go=rX "raftery-$suffix" | gzip --no-name > "$files/raftery-$suffix.tar.gz"
+  pack_archive "$work" "raftery-$suffix" > "$files/raftery-$suffix.tar.gz"
 }
 
 images() {
@@ -72,7 +71,6 @@ images() {
 }
 
 revision=$(git -C "$ROOT" describe --always --dirty --abbrev=40 --exclude '*' 2> /dev/null || echo unknown)
-committed=$(git -C "$ROOT" log -1 --format=%ct 2> /dev/null || date +%s)
 say "stripping the programs"
 strip_programs
 say "collecting licences"

@@ -1,6 +1,6 @@
 #!/bin/bash
 # image.sh [pause|product|mongodb|variants]...: builds images as docker archives, by default all of
-# them, and prints their directory. No Docker engine, registry or network is needed.
+# them, and prints their directory. Needs neither root, a Docker engine nor a registry.
 #
 #   pause     localhost/raftery-pause:dev
 #   product   localhost/raftery-node:dev, localhost/raftery-operator:dev
@@ -14,7 +14,7 @@
 #
 # image.sh push NAME REGISTRY TAG: pushes NAME's archive to REGISTRY/NAME:TAG.
 set -euo pipefail
-. "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
+. "$(dirname "${BASH_SOURCE[0]}")/release.sh"
 [ $# -gt 0 ] || set -- pause product mongodb variants
 
 mkdir -p "$IMAGES_DIR"
@@ -27,35 +27,28 @@ unchanged() { # name inputs-hash: returns whether the archive was built from the
   [ -e "$IMAGES_DIR/$1.tar" ] && [ "$(cat "$IMAGES_DIR/$1.inputs" 2> /dev/null)" = "$2" ]
 }
 
-build() { # name tag inputs-hash buildah-arguments...
-  local name=$1 tag=$2 inputs=$3
-  shift 3
-  local store=(--root "$work/storage" --runroot "$work/run" --storage-driver vfs)
-  buildah "${store[@]}" build --quiet --isolation chroot --timestamp 0 --tag "$tag" "$@" > /dev/null
+build() { # name tag inputs-hash dockerfile stage [ARG=VALUE...]: the files are in $work/NAME
+  local name=$1 tag=$2 inputs=$3 architecture
+  architecture=$(architecture)
   rm -f "$IMAGES_DIR/$name.tar" "$IMAGES_DIR/$name.inputs"
-  buildah "${store[@]}" push --quiet "$tag" "docker-archive:$IMAGES_DIR/$name.tar:$tag"
+  DOCKERFILE=$4 TMPDIR=$work "$ROOT/hack/scratch-image.sh" "$5" "$work/$name" "$tag" "$architecture" "$IMAGES_DIR/$name.tar" "${@:6}"
   echo "$inputs" > "$IMAGES_DIR/$name.inputs"
   say "built $tag: $IMAGES_DIR/$name.tar ($(du -h "$IMAGES_DIR/$name.tar" | cut -f1))" >&2
 }
 
-hash_of() { cat "$@" | sha256sum | cut -c1-64; }
+hash_of() { cat "$@" "$ROOT"/hack/{image,scratch-image}.sh | sha256sum | cut -c1-64; }
 
 pause() {
-  local source=$ROOT/hack/devcluster/pause.c inputs
-  inputs=$(hash_of "$source" "$0")
+  local source=$ROOT/hack/devcluster/pause inputs
+  inputs=$(hash_of "$source".{c,Dockerfile})
   if unchanged pause "$inputs"; then return; fi
   mkdir -p "$work/pause"
-  gcc -static -Os -s -o "$work/pause/pause" "$source"
-  printf 'FROM scratch\nCOPY pause /pause\nUSER 65535:65535\nENTRYPOINT ["/pause"]\n' > "$work/pause/Dockerfile"
-  build pause localhost/raftery-pause:dev "$inputs" "$work/pause"
+  cc -static -Os -s -o "$work/pause/pause" "$source.c"
+  build pause localhost/raftery-pause:dev "$inputs" "$source.Dockerfile" pause
 }
 
-require_binaries() {
-  local name
-  for name in raftery-node raftery-operator raftery; do
-    [ -x "$RAFTERY_BIN_DIR/$name" ] || die "$RAFTERY_BIN_DIR/$name is missing; run hack/build.sh first"
-  done
-}
+programs=
+build_programs() { programs=${programs:-$("$ROOT/hack/build.sh" --static raftery-node raftery-operator raftery)}; }
 
 # package TARGET TAG VERSION BINARY [CLI]: builds a target of the Dockerfile, with BINARY in place of
 # what the stage "build" would produce. A node also gets CLI, by default the program `raftery`.
@@ -64,36 +57,33 @@ package() {
   name=${name%-dev}
   revision=$(git -C "$ROOT" describe --always --dirty --abbrev=40 --exclude '*' 2> /dev/null || echo unknown)
   # Only the images of a release contain the licences of others. See hack/dist.sh.
-  mkdir -p "$work/$name/out"/{data,licenses} "$work/context"
+  mkdir -p "$work/$name/out"/{data,licenses}
   cp "$ROOT/LICENSE" "$work/$name/out/"
   strip -o "$work/$name/out/raftery-$target" "$binary"
   if [ "$target" = node ]; then
-    strip -o "$work/$name/out/raftery" "${5:-$RAFTERY_BIN_DIR/raftery}"
+    strip -o "$work/$name/out/raftery" "${5:-$programs/raftery}"
     [ -e "$work/public-cas" ] || "$ROOT/hack/public-cas.sh" "$work/public-cas"
     cp "$work/public-cas" "$work/$name/out/ca-certificates.crt"
   fi
-  inputs=$(hash_of <(find "$work/$name/out" -type f | sort | xargs -d '\n' cat) "$ROOT/Dockerfile" "$0" <(echo "$version $revision"))
+  inputs=$(hash_of <(find "$work/$name/out" -type f | sort | xargs -d '\n' cat) "$ROOT/Dockerfile" <(echo "$version $revision"))
   if unchanged "$name" "$inputs"; then return; fi
-  build "$name" "localhost/raftery-$target:$tag" "$inputs" --file "$ROOT/Dockerfile" --target "$target" \
-    --build-context "build=$work/$name" --build-arg "VERSION=$version" --build-arg "REVISION=$revision" "$work/context"
+  build "$name" "localhost/raftery-$target:$tag" "$inputs" "$ROOT/Dockerfile" "$target" "VERSION=$version" "REVISION=$revision"
 }
 
 product() {
-  local version
-  require_binaries
-  version=$(sed -n 's/^version = "\(.*\)"/\1/p' "$ROOT/Cargo.toml")
-  package node dev "$version" "$RAFTERY_BIN_DIR/raftery-node"
-  package operator dev "$version" "$RAFTERY_BIN_DIR/raftery-operator"
+  build_programs
+  package node dev "$VERSION" "$programs/raftery-node"
+  package operator dev "$VERSION" "$programs/raftery-operator"
 }
 
 failing_node() { # tag exit-code message
-  gcc -static -Os -DEXIT_CODE="$2" -DMESSAGE="\"$3\"" -o "$work/fail" "$ROOT/hack/devcluster/fail.c"
+  cc -static -Os -DEXIT_CODE="$2" -DMESSAGE="\"$3\"" -o "$work/fail" "$ROOT/hack/devcluster/fail.c"
   package node "$1" "$1" "$work/fail" "$work/fail"
 }
 
 variants() {
-  require_binaries
-  package node next next "$RAFTERY_BIN_DIR/raftery-node"
+  build_programs
+  package node next next "$programs/raftery-node"
   failing_node crash 1 'error: this image always crashes'
   failing_node old 2 'raftery-node: --config-file=/etc/raftery/node.yaml: unknown field `quota-backend-bytes`'
   "$ROOT/hack/operator-next.sh" "$work/operator-next" >&2
@@ -106,11 +96,11 @@ mongodb-any-kernel() { mongodb_image mongodb-any-kernel any-kernel 1; }
 mongodb_image() { # name tag rseq
   local source=$ROOT/hack/devcluster/mongodb root=$work/$1/root library tool inputs
   [ -x "$RAFTERY_MONGOD" ] || die "MongoDB is missing; run hack/tools/mongodb.sh first"
-  inputs=$(hash_of "$source"/*.go "$source/Dockerfile" "$RAFTERY_MONGOD" "$0")
+  inputs=$(hash_of "$source"/*.go "$source/Dockerfile" "$RAFTERY_MONGOD")
   if unchanged "$1" "$inputs"; then return; fi
-  mkdir -p "$root/usr/local/bin" "$root/tmp" "$work/$1/data/db"
-  chmod 1777 "$root/tmp"
-  (cd "$source" && CGO_ENABLED=0 go build -trimpath -ldflags '-s -w' -o "$root/usr/local/bin/docker-entrypoint.sh" .)
+  mkdir -p "$root/usr/local/bin" "$work/$1"/{tmp,data/db}
+  provide go
+  (cd "$source" && CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags '-s -w' -o "$root/usr/local/bin/docker-entrypoint.sh" .)
   ln -s docker-entrypoint.sh "$root/usr/local/bin/mongosh"
   # What the operator's setup script needs. The official image has them from Ubuntu.
   for tool in sh grep mkdir mv rm rmdir sync; do
@@ -125,15 +115,13 @@ mongodb_image() { # name tag rseq
       *) install -D "$library" "$root/usr/local/lib/${library##*/}" ;;
     esac
   done
-  cp "$source/Dockerfile" "$work/$1/"
-  build "$1" "localhost/raftery-mongodb:$2" "$inputs" --build-arg "RSEQ=$3" "$work/$1"
+  build "$1" "localhost/raftery-mongodb:$2" "$inputs" "$source/Dockerfile" mongodb "RSEQ=$3"
 }
 
 if [ "$1" = push ]; then
   [ $# = 4 ] || die "usage: image.sh push NAME REGISTRY TAG"
-  store=(--root "$work/storage" --runroot "$work/run" --storage-driver vfs)
-  buildah "${store[@]}" pull --quiet "docker-archive:$IMAGES_DIR/$2.tar" > /dev/null
-  buildah "${store[@]}" push "localhost/$2:dev" "docker://$3/$2:$4"
+  [ -f "$IMAGES_DIR/$2.tar" ] || die "$IMAGES_DIR/$2.tar is missing; run hack/image.sh first"
+  publish "$3/$2:$4" push "$IMAGES_DIR/$2.tar" "$3/$2:$4"
   exit
 fi
 for what in "$@"; do

@@ -11,9 +11,6 @@ set -euo pipefail
 registry=${REGISTRY:-} dist=${DIST:-$ROOT/dist}
 [ -n "$registry" ] || die "REGISTRY is not set. Run: make dist push REGISTRY=registry.example/team"
 check_registry "$registry"
-# crane would take a host without a dot or a port for an account on Docker Hub.
-[ "${registry%%/*}" != localhost ] ||
-  die "REGISTRY=$registry names images that are loaded, not pulled. For a registry on this machine, add its port: localhost:5000"
 again="Run: make dist REGISTRY=$registry${DIST:+ DIST=$(printf %q "$DIST")}"
 
 # Check everything before anything is pushed.
@@ -27,12 +24,6 @@ for program in raftery-node raftery-operator; do
       die "$dist was built for REGISTRY=${name%/*}, and its chart and install.yaml name that registry. $again"
   done
 done
-
-crane=$(command -v crane) || crane=$("$ROOT/hack/tools/conda.sh" crane)/crane
-publish() { # image crane-arguments...
-  say "pushing $1"
-  "$crane" "${@:2}" || die "cannot push $1. Check the address, and log in with: $crane auth login ${registry%%/*}"
-}
 
 for program in raftery-node raftery-operator; do
   image=$registry/$program:$VERSION

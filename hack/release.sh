@@ -27,5 +27,24 @@ check_registry() {
       "final slash, as in REGISTRY=registry.example/team"
 }
 
+# pack_archive DIRECTORY NAME...: prints a .tar.gz of these files in DIRECTORY. Equal files give an equal archive.
+pack_archive() {
+  local committed
+  committed=$(git -C "$ROOT" log -1 --format=%ct 2> /dev/null || date +%s)
+  tar --create --directory="$1" --sort=name --mtime="@$committed" --owner=0 --group=0 --numeric-owner \
+    --mode=u=rwX,go=rX "${@:2}" | gzip --no-name
+}
+
+# publish IMAGE CRANE-ARGUMENT...: pushes IMAGE with crane, which uses the credentials of `docker login` or `podman login`.
+publish() {
+  local crane
+  # crane would take a host without a dot or a port for an account on Docker Hub.
+  [ "${1%%/*}" != localhost ] ||
+    die "$1 names an image that is loaded, not pulled. For a registry on this machine, add its port: localhost:5000"
+  crane=$(command -v crane) || crane=$("$ROOT/hack/tools/conda.sh" crane)/crane
+  say "pushing $1"
+  "$crane" "${@:2}" || die "cannot push $1. Check the address, and log in with: $crane auth login ${1%%/*}"
+}
+
 # image_name ARCHIVE: prints the name of the image in a docker archive.
 image_name() { tar --extract --to-stdout manifest.json < "$1" | sed 's/.*"RepoTags":\["\([^"]*\)".*/\1/'; }

@@ -37,8 +37,29 @@ eventually() {
   done
 }
 
+# files_of ARCHIVE: prints MODE UID/GID PATH for each file of the image in a docker archive.
+files_of() {
+  local layer
+  for layer in $(tar -xOf "$1" manifest.json | grep -oE '[0-9a-f]{64}\.tar'); do
+    tar -xOf "$1" "$layer" | tar --list --verbose --numeric-owner
+  done | awk '{ print $1, $2, $6 }' | LC_ALL=C sort --key=3
+}
+
+# open_to_all ARCHIVE: fails unless every user can read the files of the image, enter its directories and run its
+# programs. Only the owner may write, except to /tmp.
+open_to_all() {
+  local files wrong
+  files=$(files_of "$1")
+  if wrong=$(grep -vE '^(l|[d-]rwxr-xr-x |-rw-r--r-- |drwxrwxrwt 0/0 tmp/$)' <<< "$files"); then
+    die "${1##*/} has wrong modes:"$'\n'"$wrong"
+  fi
+}
+
 has_value() { [ "$(etcdctl --endpoints="$1" get greeting --print-value-only)" = hello ]; }
 has_score() { "$1" ledger scores --endpoint="http://$ADDRESS:19371" | grep -w "$2"; }
+
+# playground_serves DIRECTORY: runs the playground of the programs in DIRECTORY, outside the checkout.
+playground_serves() { (cd "$WORK" && "$ROOT/tests/machines/playground.sh" "$1/raftery" playground); }
 
 # three_members_serve DIRECTORY: starts a cluster with the raftery-node in DIRECTORY, writes and reads a key, and asks
 # for the scores with the raftery there. The members read their settings from a file, as under systemd.
