@@ -13,28 +13,28 @@ use raftery_export::{COLLECTIONS, documents};
 use super::{LINEAGE, MongoServer, collection};
 
 const QUERIES: usize = 10;
-const QUERIES_PAGE: &str = "guides/mongodb.md";
-const SCHEMA_PAGE: &str = "reference/ledger.md";
+const QUERIES_PAGE: &str = "examples/ledger/README.md";
+const SCHEMA_PAGE: &str = "docs/reference/ledger.md";
 
 fn is_updating() -> bool {
     std::env::var_os("RAFTERY_UPDATE_DOCS").is_some()
 }
 
-fn docs(name: &str) -> PathBuf {
+fn checkout(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
-        .join("../../docs")
+        .join("../..")
         .join(name)
 }
 
-/// Asserts that a file in `docs` has this content, or writes it if the docs are being updated.
+/// Asserts that a file of the checkout has this content, or writes it if the docs are being updated.
 fn assert_content(name: &str, expected: &str) {
     if is_updating() {
-        std::fs::write(docs(name), expected).unwrap();
+        std::fs::write(checkout(name), expected).unwrap();
     }
-    let written = std::fs::read_to_string(docs(name)).unwrap();
+    let written = std::fs::read_to_string(checkout(name)).unwrap();
     assert!(
         written == expected,
-        "docs/{name} is out of date; run this test with RAFTERY_UPDATE_DOCS=1"
+        "{name} is out of date; run this test with RAFTERY_UPDATE_DOCS=1"
     );
 }
 
@@ -42,16 +42,16 @@ fn assert_content(name: &str, expected: &str) {
 async fn the_documented_queries_return_the_documented_results() {
     let server = MongoServer::start();
     for name in COLLECTIONS {
-        let file = format!("guides/mongodb/{name}.jsonl");
+        let file = format!("examples/ledger/{name}.jsonl");
         assert_content(&file, &sample_data(name));
-        let text = std::fs::read_to_string(docs(&file)).unwrap();
+        let text = std::fs::read_to_string(checkout(&file)).unwrap();
         let documents = text
             .lines()
             .map(|line| serde_json::from_str::<Document>(line).unwrap());
         let collection = collection(&server, name).await;
         collection.insert_many(documents).await.unwrap();
     }
-    let page = std::fs::read_to_string(docs(QUERIES_PAGE)).unwrap();
+    let page = std::fs::read_to_string(checkout(QUERIES_PAGE)).unwrap();
     let (before, queries) = page.split_once("### 1. ").unwrap();
     let (queries, after) = queries.split_once("\n## ").unwrap();
     let mut expected = before.to_owned();
@@ -77,7 +77,7 @@ async fn the_documented_queries_return_the_documented_results() {
 
 #[test]
 fn every_field_of_a_document_is_documented() {
-    let page = std::fs::read_to_string(docs(SCHEMA_PAGE)).unwrap();
+    let page = std::fs::read_to_string(checkout(SCHEMA_PAGE)).unwrap();
     let made = documents(LINEAGE, &sample::rows()[0]);
     let all = [made.rewards, made.intervals, made.scorings].concat();
     for field in all.iter().flat_map(|document| document.keys()) {
@@ -87,7 +87,7 @@ fn every_field_of_a_document_is_documented() {
             .find_map(|end| field.strip_suffix(end));
         let named = short.map_or_else(|| field.clone(), |kind| format!("{kind}_p50_us"));
         let is_documented = page.contains(&format!("`{named}`")) || named == "_id";
-        assert!(is_documented, "{field} isn't in docs/{SCHEMA_PAGE}");
+        assert!(is_documented, "{field} isn't in {SCHEMA_PAGE}");
     }
 }
 

@@ -154,7 +154,11 @@ async fn check_examples_are_accepted(release: &Path) -> Result<()> {
     let sandbox = Sandbox::new("e2e-released-examples").await?;
     let mut names = Vec::new();
     for example in fs::read_dir(release.join("examples"))? {
-        let text = fs::read_to_string(example?.path())?;
+        let path = example?.path();
+        if path.is_dir() {
+            continue;
+        }
+        let text = fs::read_to_string(path)?;
         let objects: Vec<Value> = serde_yaml::Deserializer::from_str(&text)
             .map(Value::deserialize)
             .collect::<Result<_, _>>()?;

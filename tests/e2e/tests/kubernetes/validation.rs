@@ -130,6 +130,9 @@ async fn every_example_is_accepted() -> Outcome {
     let copies = tempfile::tempdir()?;
     for file in std::fs::read_dir(environment::checkout("examples"))? {
         let file = file?;
+        if file.path().is_dir() {
+            continue;
+        }
         let text = std::fs::read_to_string(file.path())?;
         let mut objects: Vec<_> = text.split("\n---\n").collect();
         objects.retain(|object| !object.contains("apiVersion: cert-manager.io/"));
