@@ -1,4 +1,5 @@
-# Publishes the tag vVERSION: images for amd64 and arm64 under one name, and a release with the files of `make dist`.
+# Publishes the tag vVERSION: images for amd64 and arm64 under one name, and a release with the files of `make dist`,
+# the kubectl plugin for Linux and macOS, and its manifest for krew.
 # The repository needs the variable REGISTRY, as in registry.example/team, and the secrets REGISTRY_USER and
 # REGISTRY_PASSWORD.
 name: release
@@ -34,15 +35,47 @@ jobs:
     - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends etcd-client
     # Both runners have Helm.
     - run: make dist
-    - run: sudo tests/release/archive.sh dist
+    - run: tests/release/archive.sh dist
+    # Ubuntu gives user namespaces only to root.
+    - run: tar -xf dist/raftery-*.tar.gz -C "$RUNNER_TEMP" && sudo tests/release/name-lookup.sh "$RUNNER_TEMP"/raftery-*/bin
     - uses: actions/upload-artifact@v6
       with:
         name: ${{ matrix.architecture }}
         path: dist
         if-no-files-found: error
 
+  # The scripts in hack/ need GNU's tools, so the job "publish" packs these programs.
+  macos:
+    strategy:
+      matrix:
+        include:
+        - {target: aarch64-apple-darwin, runner: macos-15}
+        - {target: x86_64-apple-darwin, runner: macos-15-intel}
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 60
+    env:
+      TRIPLE: ${{ matrix.target }}
+      CARGO_PROFILE_RELEASE_STRIP: symbols
+    steps:
+    - uses: actions/checkout@v5
+      with:
+        persist-credentials: false
+    - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+    - run: cargo build --locked --release --target "$TRIPLE" --package raftery-cli
+    - name: Check the version, and that the playground says why it can't run
+      run: |
+        cd "target/$TRIPLE/release"
+        ./raftery --version | grep -F " ${GITHUB_REF_NAME#v}"
+        if ./raftery playground 2> said; then exit 1; fi
+        grep 'only on Linux' said
+    - uses: actions/upload-artifact@v6
+      with:
+        name: ${{ matrix.target }}
+        path: target/${{ matrix.target }}/release/raftery
+        if-no-files-found: error
+
   publish:
-    needs: build
+    needs: [build, macos]
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     permissions:
@@ -54,18 +87,22 @@ jobs:
     - uses: mamba-org/setup-micromamba@v2
       with:
         init-shell: none
+    # Cargo finds the licences of the programs for macOS.
+    - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
     # Each artifact gets a directory with its name.
     - uses: actions/download-artifact@v7
       with:
         path: built
-    - name: Collect the files of both architectures
+    - name: Collect the files of all platforms
       run: |
         for architecture in amd64 arm64; do (cd built/$architecture && sha256sum --check SHA256SUMS); done
         mkdir dist
         # The chart and install.yaml are the same for both.
         mv built/amd64/* built/arm64/*-linux-arm64.* dist/
+        hack/krew.sh "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" dist \
+          aarch64-apple-darwin=built/aarch64-apple-darwin/raftery x86_64-apple-darwin=built/x86_64-apple-darwin/raftery
         cd dist
-        sha256sum install.yaml raftery-* > SHA256SUMS
+        sha256sum install.yaml krew.yaml kubectl-raftery-* raftery-* > SHA256SUMS
     - name: Push the images
       env:
         REGISTRY_USER: ${{ secrets.REGISTRY_USER }}

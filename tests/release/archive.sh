@@ -45,13 +45,4 @@ completed=$(bash -c '. completions/raftery.bash
 say "the checksums match, and the archive is complete"
 
 three_members_serve "$PWD/bin"
-
-# Modules that /etc/nsswitch.conf names can crash static programs. This one ends any program that loads it.
-cc -shared -fPIC -x c -o "$WORK/libnss_fatal.so.2" - <<< '__attribute__((constructor)) void end(void) { __builtin_trap(); }'
-say 'hosts: fatal files' > "$WORK/nsswitch.conf"
-say "$ADDRESS member" > "$WORK/hosts"
-# shellcheck disable=SC2016 # The inner shell expands the variables.
-LD_LIBRARY_PATH=$WORK unshare --map-root-user --mount bash -ec '
-  for file in nsswitch.conf hosts; do mount --bind "$0/$file" /etc/$file; done
-  bin/raftery ledger scores --endpoint=http://member:19371' "$WORK" > "$WORK/names.log" 2>&1 ||
-  die "with a module in /etc/nsswitch.conf, raftery can't look up a name"
+playground_serves "$PWD/bin"

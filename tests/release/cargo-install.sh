@@ -15,3 +15,4 @@ CARGO_HOME=$WORK/home CARGO_TARGET_DIR=$WORK/target PROTOC=$WORK/no-protoc \
   cargo install --locked --git "file://$ROOT" --root "$WORK/root" raftery-node raftery-cli
 
 three_members_serve "$WORK/root/bin"
+playground_serves "$WORK/root/bin"

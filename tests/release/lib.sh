@@ -41,7 +41,7 @@ eventually() {
 files_of() {
   local layer
   for layer in $(tar -xOf "$1" manifest.json | grep -oE '[0-9a-f]{64}\.tar'); do
-    tar -xOf "$1" "$layer" | tar --list --verbose --numeric-owner
+    tar -xOf "$1" "$layer" | tar --ignore-zeros --list --verbose --numeric-owner
   done | awk '{ print $1, $2, $6 }' | LC_ALL=C sort --key=3
 }
 

@@ -55,4 +55,11 @@ add_checksums
 REGISTRY=$registry "$ROOT/hack/push.sh" > "$WORK/push.log" 2>&1
 serves amd64
 serves arm64
+
+# As the demo does for the cluster of a kubeconfig.
+export RAFTERY_CACHE=$WORK/cache PATH=${crane%/*}:$PATH
+install -D "$DIST/raftery-node-$VERSION-linux-amd64.image.tar" "$RAFTERY_CACHE/checkouts/$CHECKOUT_ID/images/raftery-node.tar"
+"$ROOT/hack/image.sh" push raftery-node "$registry" demo > "$WORK/push.log" 2>&1
+[ "$("$crane" export "$registry/raftery-node:demo" - | tar --extract --to-stdout raftery-node)" = "node for amd64" ] ||
+  die "image.sh pushes another image than its archive"
 say "push.sh pushes one architecture or two, and refuses wrong settings"
