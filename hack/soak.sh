@@ -238,9 +238,12 @@ optimized() {
 }
 
 cargo-install() { step "cargo install --git" tests/release/cargo-install.sh; }
+dockerfile() { step "the Dockerfile, and its images under the operator" tests/machines/dockerfile.sh; }
+macos() { step "cargo check for macOS, and krew" tests/machines/macos.sh; }
 
 others="simulator fuzz fuzz-files fuzz-json walks backup-walks founders fleet kubernetes kubernetes-etcd store store-kills cargo-install"
 others+=" mongodb-volume ipv6 dual-stack dns-cache operator-upgrade backup-upgrade takeover disaster store-move alerts optimized"
+others+=" dockerfile macos"
 names="$(awk 'NF { print $1 }' <<< "$cases") $others"
 chosen=${CASE:-$names}
 for name in $chosen; do
@@ -252,7 +255,7 @@ start_log soak
 export RAFTERY_DEVCLUSTER_NAME=soak
 trap 'stop_step; "$RAFTERY_DEVCLUSTER/down"' EXIT
 own_target
-step "checking this machine" hack/preflight.sh
+prepare_host
 step "building etcdctl and other Go programs" hack/tools/build.sh
 step "installing MongoDB" hack/tools/mongodb.sh
 step "building node and tools" hack/build.sh
@@ -261,6 +264,7 @@ for name in $chosen; do
   case $name in
     simulator | fuzz* | walks | backup-walks | founders | fleet | kubernetes* | store* | cargo-install) "$name" ;;
     mongodb-volume | ipv6 | dual-stack | dns-cache | operator-upgrade | backup-upgrade | takeover | disaster | alerts | optimized) "$name" ;;
+    dockerfile | macos) "$name" ;;
     snapshots | backup-etcds | etcd-data | etcd-users | move-etcds)
       step "providing etcd 3.4, 3.5 and 3.6" hack/tools/older-etcds.sh
       long_form "$name"

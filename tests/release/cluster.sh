@@ -1,5 +1,5 @@
 #!/bin/bash
-# cluster.sh DIST: checks that install.yaml and the images of a release give a RaftCluster that is Ready, and removes
+# cluster.sh DIST: checks that install.yaml and the images of a release give a RaftCluster that serves, and removes
 # them again. Run it with hack/devcluster/run, in a development cluster without an operator.
 set -euo pipefail
 # shellcheck source=tests/release/lib.sh
@@ -39,7 +39,17 @@ END
 eventually "the API server accepts a RaftCluster" kubectl apply --filename="$WORK/cluster.yaml"
 kubectl wait --filename="$WORK/cluster.yaml" --for=condition=Ready --timeout=300s
 
-expected=$(image_name "$dist/raftery-node-$VERSION-linux-$(architecture).image.tar")
+node=$dist/raftery-node-$VERSION-linux-$(architecture).image.tar
+expected=$(image_name "$node")
 running=$(kubectl get pods --namespace=$namespace --output='jsonpath={.items[*].spec.containers[*].image}')
 [ "$running" = "$expected $expected $expected" ] || die "the members must run $expected, but run: $running"
-say "a RaftCluster with the images of the release is Ready after $SECONDS s"
+
+# With the command line of the node's image.
+layer=$(tar -xOf "$node" manifest.json | grep -oE '[0-9a-f]{64}\.tar')
+tar -xOf "$node" "$layer" | tar --ignore-zeros --extract --directory="$WORK" raftery
+settings=$("$WORK/raftery" env release --namespace=$namespace --dir="$WORK/client")
+eval "$settings"
+eventually "the cluster accepts a put" etcdctl put greeting hello
+eventually "the cluster answers a get" etcdctl get greeting --print-value-only
+grep -qx hello "$WORK/attempt" || die "the cluster doesn't return the value of the put"
+say "a RaftCluster with the images of the release is Ready and serves after $SECONDS s"
