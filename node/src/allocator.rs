@@ -26,5 +26,5 @@ pub(crate) fn fit_to_container() -> io::Result<()> {
     if !is_tight || std::env::var_os(PURGE_DELAY).is_some() {
         return Ok(());
     }
-    Err(same_program()?.env(PURGE_DELAY, "0").exec())
+    Err(same_program().env(PURGE_DELAY, "0").exec())
 }

@@ -69,8 +69,9 @@ impl Destination {
 
 impl Write for LogWriter {
     /// Writes a line. A destination that fails doesn't keep the others from getting it.
+    ///
+    /// Never fails: the subscriber would print the error, and panic if standard error is closed.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let mut result = Ok(line.len());
         for destination in &mut self.0 {
             let written = match destination {
                 Destination::Stderr => io::stderr().write_all(line),
@@ -78,10 +79,10 @@ impl Write for LogWriter {
                 Destination::File(file) => file.write_line(line),
             };
             if let Err(error) = written {
-                result = Err(error);
+                let _ = writeln!(io::stderr(), "raftery-node: cannot write the log: {error}");
             }
         }
-        result
+        Ok(line.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -14,6 +14,7 @@ mod log;
 mod open_files;
 mod run;
 mod same_program;
+mod signals;
 mod systemd;
 
 use std::io::{self, Write};
@@ -24,8 +25,6 @@ use anyhow::Context;
 use raftery_config::{Invocation, NodeConfig};
 use rustix::process::{Signal, set_parent_process_death_signal};
 use tokio::runtime::Builder;
-use tokio::signal::unix::{SignalKind, signal};
-use tokio_util::sync::CancellationToken;
 
 use crate::error::{EXIT_USAGE, RunError};
 use crate::run::AfterStop;
@@ -112,18 +111,7 @@ fn run(config: NodeConfig) -> anyhow::Result<ExitCode> {
         .build()
         .context("cannot start the async runtime")?;
     let ended = runtime.block_on(async {
-        let mut terminate = signal(SignalKind::terminate()).context("cannot handle SIGTERM")?;
-        let mut interrupt = signal(SignalKind::interrupt()).context("cannot handle SIGINT")?;
-        let stop = CancellationToken::new();
-        let signalled = stop.clone();
-        tokio::spawn(async move {
-            let signal = tokio::select! {
-                _ = terminate.recv() => "SIGTERM",
-                _ = interrupt.recv() => "SIGINT",
-            };
-            tracing::info!(signal, "received signal");
-            signalled.cancel();
-        });
+        let stop = signals::listen()?;
         anyhow::Ok(run::run(config, stop).await)
     })?;
     // Tasks that are still blocked must not delay the exit.
@@ -131,7 +119,7 @@ fn run(config: NodeConfig) -> anyhow::Result<ExitCode> {
     Ok(match ended {
         Ok(AfterStop::Exit) => ExitCode::SUCCESS,
         Ok(AfterStop::StartAgain) => {
-            let failure = same_program().map_or_else(|error| error, |mut again| again.exec());
+            let failure = same_program().exec();
             return Err(failure).context("cannot start again; the next start recovers this member");
         }
         Err(RunError::FirstStart(error)) => refuse_settings(&error),

@@ -115,9 +115,8 @@ options! {
         segment_bytes: u64 = "BYTES",
         /// Log a warning if applying entries takes longer than this [default: 100ms].
         warning_apply_duration: TimeSpan = "TIME",
-        /// Threads that serve clients and peers. Tests and benchmarks use this to run on a small machine
-        /// as on a large one [default: 1 on up to two cores, else one for each core, at most 4].
-        #[arg(hide = true)]
+        /// Threads that serve clients and peers. The log and the store have threads of their own
+        /// [default: 1 on up to two cores, else one for each core, at most 4].
         runtime_threads: NonZeroU8 = "COUNT",
     }
     ADDRESSES {

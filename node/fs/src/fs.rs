@@ -7,6 +7,9 @@ use std::path::Path;
 
 use rustix::io::Errno;
 
+/// The free space of a file system that reports no size. Everything seems to fit, until a write fails.
+pub const UNKNOWN_FREE_BYTES: u64 = u64::MAX;
+
 /// Operations on directories and file names. A new, renamed or removed name is durable only after
 /// [`Fs::sync_dir`] of its directory.
 ///
@@ -54,7 +57,7 @@ pub trait Fs {
     /// Makes the names in a directory durable. Callers never retry it after an error.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
-    /// Returns how many bytes new files in a directory can take up in total.
+    /// Returns how many bytes new files in a directory can take up in total, or [`UNKNOWN_FREE_BYTES`].
     fn free_bytes(&self, dir: &Path) -> io::Result<u64>;
 
     /// Returns an unpredictable number, for example the salt in a segment's header.
@@ -127,5 +130,8 @@ pub trait FsFile {
 
     /// Syncs the file and drops it from the page cache, so that later reads come from the disk.
     /// Without this, a read may return bytes that an earlier process wrote but failed to sync.
+    ///
+    /// If the system can't drop the cache, the file is written again, so that the disk has what reads
+    /// return. A file that is open only for reading is then just synced.
     fn sync_and_drop_cache(&self) -> io::Result<()>;
 }

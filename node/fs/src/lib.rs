@@ -13,6 +13,6 @@ mod mem;
 mod real;
 pub mod small;
 
-pub use fs::{Fs, FsFile, is_sector_error, path_error, sector_error};
+pub use fs::{Fs, FsFile, UNKNOWN_FREE_BYTES, is_sector_error, path_error, sector_error};
 pub use mem::{CrashOutcome, MemFile, MemFs, Piece};
 pub use real::{RealFile, RealFs};

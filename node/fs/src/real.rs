@@ -11,12 +11,12 @@ use std::thread;
 use std::time::Duration;
 
 use rustix::fs::{
-    Advice, FallocateFlags, FlockOperation, IFlags, OFlags, fadvise, fallocate, flock,
+    Advice, FallocateFlags, FlockOperation, IFlags, OFlags, fadvise, fallocate, fcntl_getfl, flock,
     ioctl_getflags, ioctl_setflags, statvfs,
 };
-use rustix::io::{Errno, ReadWriteFlags, pwritev2};
+use rustix::io::{Errno, ReadWriteFlags, pwritev2, retry_on_intr};
 
-use crate::{Fs, FsFile};
+use crate::{Fs, FsFile, UNKNOWN_FREE_BYTES, is_sector_error};
 
 /// Pause before another attempt to open a file when there was no file descriptor.
 const DESCRIPTOR_RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -51,6 +51,30 @@ impl RealFile {
             Err(error) => Err(error.into()),
         }
     }
+
+    /// Writes each block over itself, so that the disk gets those that only the page cache has.
+    fn write_again(&self) -> io::Result<()> {
+        if !fcntl_getfl(&self.file)?.contains(OFlags::RDWR) {
+            return Ok(());
+        }
+        let (size, mut block) = (self.size()?, [0; DIRECT_BLOCK_BYTES]);
+        for offset in (0..size).step_by(DIRECT_BLOCK_BYTES) {
+            let left = usize::try_from(size - offset).unwrap_or(usize::MAX);
+            let block = &mut block[..left.min(DIRECT_BLOCK_BYTES)];
+            match self.read_at(offset, block) {
+                Ok(()) => self.write_at(offset, block)?,
+                // The cache doesn't have this block, and the caller's read will report it.
+                Err(error) if is_sector_error(&error) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        self.sync_data()
+    }
+}
+
+/// Returns true if the kernel, an emulator, a seccomp filter or the file system doesn't offer a call.
+fn is_unavailable(error: Errno) -> bool {
+    [Errno::NOSYS, Errno::PERM, Errno::OPNOTSUPP, Errno::INVAL].contains(&error)
 }
 
 /// Calls `open` again, for some seconds, while this process or the system has no file descriptor left.
@@ -119,8 +143,11 @@ impl Fs for RealFs {
     }
 
     fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
-        let found = statvfs(dir)?;
-        Ok(found.f_bavail.saturating_mul(found.f_frsize))
+        match statvfs(dir) {
+            Ok(found) if found.f_blocks > 0 => Ok(found.f_bavail.saturating_mul(found.f_frsize)),
+            Err(error) if !is_unavailable(error) => Err(error.into()),
+            Ok(_) | Err(_) => Ok(UNKNOWN_FREE_BYTES),
+        }
     }
 
     fn random(&self) -> io::Result<u64> {
@@ -147,9 +174,9 @@ impl FsFile for RealFile {
             && is_aligned(offset, bytes)
         {
             match direct.write_and_sync_at(offset, bytes) {
-                // The device needs larger blocks, or doesn't support this after all. Nothing was
-                // written, so fall back to a normal write and sync.
-                Err(Errno::INVAL | Errno::OPNOTSUPP) => {}
+                // The device needs larger blocks, or the system lacks the call. A normal write of
+                // all bytes and a sync are just as durable.
+                Err(error) if is_unavailable(error) => {}
                 done => return Ok(done?),
             }
         }
@@ -162,9 +189,9 @@ impl FsFile for RealFile {
         if let Ok(flags) = ioctl_getflags(&self.file) {
             let _ = ioctl_setflags(&self.file, flags | IFlags::NOCOW);
         }
-        match fallocate(&self.file, FallocateFlags::empty(), 0, len) {
-            // Some file systems can't reserve space. Callers write zeros to the whole file anyway.
-            Err(Errno::OPNOTSUPP | Errno::NOSYS) => self.file.set_len(len),
+        match retry_on_intr(|| fallocate(&self.file, FallocateFlags::empty(), 0, len)) {
+            // Some systems can't reserve space. The log writes zeros to the whole file anyway.
+            Err(error) if is_unavailable(error) => self.file.set_len(len),
             done => Ok(done?),
         }
     }
@@ -175,7 +202,10 @@ impl FsFile for RealFile {
 
     fn sync_and_drop_cache(&self) -> io::Result<()> {
         self.file.sync_data()?;
-        Ok(fadvise(&self.file, 0, None, Advice::DontNeed)?)
+        match fadvise(&self.file, 0, None, Advice::DontNeed) {
+            Err(error) if is_unavailable(error) => self.write_again(),
+            done => Ok(done?),
+        }
     }
 }
 
@@ -262,5 +292,19 @@ mod tests {
         expected[8_190..8_194].fill(3);
         expected[12_290..12_300].fill(4);
         assert!(found == expected);
+    }
+
+    #[test]
+    fn a_file_that_is_written_again_keeps_its_bytes() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("file");
+        let bytes: Vec<u8> = (0..251).cycle().take(10_000).collect();
+        let file = RealFs.create(&path).unwrap();
+        file.write_at(0, &bytes).unwrap();
+        file.file.set_modified(std::time::UNIX_EPOCH).unwrap();
+        RealFs.open_read_only(&path).unwrap().write_again().unwrap();
+        file.write_again().unwrap();
+        assert!(path.metadata().unwrap().modified().unwrap() > std::time::UNIX_EPOCH);
+        assert!(fs::read(&path).unwrap() == bytes);
     }
 }

@@ -12,7 +12,7 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::time::Duration;
 use std::{io, thread};
 
-use raftery_fs::{Fs, FsFile, RealFs};
+use raftery_fs::{Fs, FsFile, RealFs, UNKNOWN_FREE_BYTES};
 use tracing::warn;
 
 use crate::events::EventSender;
@@ -118,13 +118,13 @@ fn wait_until_full(
     Ok(())
 }
 
-/// Called before a start: releases the reserve if the disk is so full that the start might fail.
+/// Called before a start: releases the reserve if the disk may be so full that the start might fail.
 ///
 /// # Errors
 /// If the file system returns an error.
 pub fn make_room_to_start<F: Fs>(fs: &F, data_dir: &Path) -> io::Result<()> {
     match fs.free_bytes(data_dir) {
-        Ok(free) if free < START_FREE_BYTES_MIN => release_reserve(fs, data_dir),
+        Ok(..START_FREE_BYTES_MIN | UNKNOWN_FREE_BYTES) => release_reserve(fs, data_dir),
         // The directory doesn't exist before the first start.
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         Ok(_) | Err(_) => Ok(()),
@@ -144,12 +144,23 @@ fn create_reserve<F: Fs>(fs: &F, data_dir: &Path, segment_bytes: u64) -> io::Res
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => return Err(error),
     }
-    if fs.free_bytes(data_dir)? < reserve_bytes + segment_bytes {
-        return Ok(false);
-    }
-    let allocated = fs.create(&path)?.allocate(reserve_bytes);
+    let needed_bytes = reserve_bytes + segment_bytes;
+    let has_room = match fs.free_bytes(data_dir)? {
+        UNKNOWN_FREE_BYTES => {
+            let has_room = try_allocate(fs, &path, needed_bytes)?;
+            release_reserve(fs, data_dir)?;
+            has_room
+        }
+        free_bytes => free_bytes >= needed_bytes,
+    };
+    Ok(has_room && try_allocate(fs, &path, reserve_bytes)?)
+}
+
+/// Creates a file of this size. Returns false, and leaves no file, if the disk is too full.
+fn try_allocate<F: Fs>(fs: &F, path: &Path, bytes: u64) -> io::Result<bool> {
+    let allocated = fs.create(path)?.allocate(bytes);
     if allocated.is_err() {
-        fs.remove_file(&path)?;
+        fs.remove_file(path)?;
     }
     match allocated {
         Err(error) if error.kind() == io::ErrorKind::StorageFull => Ok(false),

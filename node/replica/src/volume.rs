@@ -59,9 +59,7 @@ fn smallest_volume_bytes(config: &NodeConfig) -> Option<u64> {
 /// Measures the volume on which `dir` is or will be, if it reports a size. This may block.
 pub(crate) fn measure(dir: &Path) -> Option<VolumeSpace> {
     let dir = std::path::absolute(dir).ok()?;
-    let volume = dir
-        .ancestors()
-        .find_map(|dir| rustix::fs::statvfs(dir).ok())?;
+    let volume = rustix::fs::statvfs(dir.ancestors().find(|dir| dir.exists())?).ok()?;
     let space = VolumeSpace {
         free_bytes: volume.f_bavail.saturating_mul(volume.f_frsize),
         total_bytes: volume.f_blocks.saturating_mul(volume.f_frsize),

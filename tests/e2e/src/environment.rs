@@ -32,9 +32,9 @@ pub fn seed() -> Result<u64> {
     Ok(seed)
 }
 
-/// Returns the path of raftery-node.
+/// Returns the path of raftery-node. `RAFTERY_NODE` names another one than this checkout's.
 pub fn node() -> Result<PathBuf> {
-    built("raftery-node")
+    std::env::var_os("RAFTERY_NODE").map_or_else(|| built("raftery-node"), |path| Ok(path.into()))
 }
 
 /// Returns the path of raftery-operator.

@@ -18,10 +18,12 @@ fn find_limit(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
         let (place, file_system) = mount.split_once(" - ")?;
         let mut place = place.split(' ').skip(3);
         let (root, mount_point) = (place.next()?, Path::new(place.next()?));
-        let (controller, file) = match file_system.split(' ').collect::<Vec<_>>()[..] {
-            ["cgroup2", ..] => ("", "memory.max"),
+        let (controller, files): (_, &[&str]) = match file_system.split(' ').collect::<Vec<_>>()[..]
+        {
+            // Above `memory.high`, the kernel slows the process down until it misses its heartbeats.
+            ["cgroup2", ..] => ("", &["memory.max", "memory.high"]),
             ["cgroup", _, options] if lists(options, "memory") => {
-                ("memory", "memory.limit_in_bytes")
+                ("memory", &["memory.limit_in_bytes"])
             }
             _ => return None,
         };
@@ -30,7 +32,8 @@ fn find_limit(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
             lists(controllers, controller).then_some(Path::new(group))
         })?;
         let directories = group.strip_prefix(root).ok()?.ancestors();
-        let limits = directories.filter_map(|below| read(&mount_point.join(below).join(file)));
+        let paths = directories.flat_map(|below| files.iter().map(|file| below.join(file)));
+        let limits = paths.filter_map(|path| read(&mount_point.join(path)));
         limits.filter_map(|text| text.trim().parse().ok()).min()
     };
     let lowest = mounts.lines().filter_map(limit_below).min();
@@ -73,6 +76,19 @@ mod tests {
             ("/cg/other/memory.max", "1"),
         ];
         assert_eq!(limit("0::/a/b/c", V2, &nested), Some(700));
+    }
+
+    #[test]
+    fn the_limit_at_which_version_2_throttles_counts_too() {
+        let files = [
+            ("/cg/a/memory.high", "700"),
+            ("/cg/a/b/memory.high", "max"),
+            ("/cg/a/b/memory.max", "900"),
+            ("/cg/a/c/memory.high", "600"),
+            ("/cg/a/d/memory.max", "500"),
+        ];
+        let found = ["0::/a/b", "0::/a/c", "0::/a/d"].map(|group| limit(group, V2, &files));
+        assert_eq!(found, [700, 600, 500].map(Some));
     }
 
     #[test]

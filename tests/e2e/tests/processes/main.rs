@@ -32,6 +32,7 @@ mod ledger;
 mod ledger_verified;
 mod live_move;
 mod logins;
+mod machines;
 mod membership;
 mod metrics;
 mod moved;

@@ -9,8 +9,10 @@ use raftery_e2e::bare::{Cluster, Node, add_voter};
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::{etcd, http, wait};
 use raftery_proto::admin::{AssignRequest, RecoverRequest, StatusResponse};
+use rustix::io::Errno;
 use tonic::Code;
 
+use crate::machines::refusing;
 use crate::rollback::copy_all;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -93,6 +95,21 @@ async fn a_copy_of_the_only_voter_waits_too() -> Outcome {
     copy(source, &unmanaged.nodes[0])?;
     unmanaged.start().await?;
     Ok(refuses(&unmanaged.nodes[0], old.member_id, old.lineage).await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_recovers_without_the_links_of_proc() -> Outcome {
+    let mut original = managed(1).await?;
+    let (source, mut copies) = (&mut original.nodes[0], small(1)?);
+    put(source, "key").await?;
+    copy(source, &copies.nodes[0])?;
+    copies.nodes[0].launcher = refusing(&copies, Errno::INVAL, "readlink,readlinkat").await?;
+    copies.start_blank()?;
+    let node = &mut copies.nodes[0];
+    let old = check_waits(node, source).await?;
+    recover(node, old.member_id, old.lineage).await?;
+    check_alone(node, &old, 1).await?;
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]

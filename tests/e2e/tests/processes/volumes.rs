@@ -8,6 +8,9 @@ use raftery_e2e::bare::Cluster;
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::volume::Volume;
 use raftery_e2e::wait;
+use rustix::io::Errno;
+
+use crate::machines::refusing;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
@@ -62,6 +65,23 @@ async fn half_of_a_small_volume_is_available_for_data() -> Outcome {
     .await?;
     make_room(&mut client).await?;
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_volume_of_unknown_size_can_be_emptied() -> Outcome {
+    let mut cluster = Cluster::new(1)?;
+    let volume = Volume::mount(cluster.directory(), "m1", 64 << 20)?;
+    cluster.nodes[0].launcher = refusing(&cluster, Errno::NOSYS, "statfs").await?;
+    let node = &mut cluster.nodes[0];
+    node.set_data_parent(volume.directory());
+    node.set("segment-bytes", &(2 << 20).to_string());
+    node.start()?;
+    node.serves(TIMEOUT).await?;
+    fill(&mut node.client().await?).await?;
+    node.kill()?;
+    node.start()?;
+    node.serves(TIMEOUT).await?;
+    Ok(make_room(&mut node.client().await?).await?)
 }
 
 #[tokio::test(flavor = "multi_thread")]
