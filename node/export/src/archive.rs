@@ -207,6 +207,32 @@ impl Archive {
         }
     }
 
+    /// Returns whether the server is part of neither a replica set nor a sharded cluster. A restart
+    /// of the server can change that, so the answer is not kept.
+    pub(crate) async fn is_standalone(&self) -> Result<bool, ExportError> {
+        let hello = self.database.run_command(doc! { "isMaster": 1 });
+        let hello = self.run(hello).await?;
+        let is_router = hello.get_str("msg").is_ok_and(|msg| msg == "isdbgrid");
+        Ok(!is_router && !hello.contains_key("setName"))
+    }
+
+    /// Returns the write concern with which a write returns once a majority of the servers has
+    /// journaled it.
+    pub(crate) async fn durable(&self) -> Result<WriteConcern, ExportError> {
+        // With `w: majority`, MongoDB 8.0 waits for the journal as part of replication. A standalone
+        // server skips that, and responds before the write is on its disk, despite `j: true`.
+        let servers = if self.is_standalone().await? {
+            Acknowledgment::Nodes(1)
+        } else {
+            Acknowledgment::Majority
+        };
+        Ok(WriteConcern::builder()
+            .w(servers)
+            .journal(true)
+            .w_timeout(OPERATION_TIMEOUT / 2)
+            .build())
+    }
+
     pub(crate) fn is_exclusive(&self) -> bool {
         self.is_exclusive
     }
@@ -289,15 +315,6 @@ pub(crate) fn id_range(lineage: &str, first_index: u64, last_index: u64) -> Docu
         doc! { "lineage": lineage, "index": index }
     };
     doc! { "_id": { "$gte": bound(first_index), "$lt": bound(last_index.saturating_add(1)) } }
-}
-
-/// Lets a write return once a majority of the replica set has journaled it.
-pub(crate) fn durable() -> WriteConcern {
-    WriteConcern::builder()
-        .w(Acknowledgment::Majority)
-        .journal(true)
-        .w_timeout(OPERATION_TIMEOUT / 2)
-        .build()
 }
 
 /// Returns `index` and `ordinal` of a document's `_id`. Accepts both integer types, because MongoDB

@@ -10,7 +10,7 @@ use mongodb::bson::{DateTime, Document, doc};
 use mongodb::options::{Hint, ReadConcern};
 use raftery_ledger::LedgerRow;
 
-use crate::archive::{Archive, durable, expiry_cutoff_unix_ms, id_range, index_and_ordinal};
+use crate::archive::{Archive, expiry_cutoff_unix_ms, id_range, index_and_ordinal};
 use crate::document::{INTERVALS_COLLECTION, REWARDS_COLLECTION};
 use crate::error::ExportError;
 
@@ -185,7 +185,7 @@ impl Archive {
     async fn raise(&self, lineage: &str, fields: Document) -> Result<(), ExportError> {
         let records = self.collection(LINEAGES_COLLECTION);
         let update = records.update_one(doc! { "_id": lineage }, doc! { "$max": fields });
-        let update = update.upsert(true).write_concern(durable());
+        let update = update.upsert(true).write_concern(self.durable().await?);
         self.run(update).await.map(drop)
     }
 

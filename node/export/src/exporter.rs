@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use mongodb::bson::{Bson, Document, doc};
 use mongodb::error::{Error as DriverError, ErrorKind, InsertManyError};
-use mongodb::options::ReadConcern;
+use mongodb::options::{ReadConcern, WriteConcern};
 use raftery_ledger::LedgerRow;
 
-use crate::archive::{Archive, durable, expiry_cutoff_unix_ms, index_and_ordinal};
+use crate::archive::{Archive, expiry_cutoff_unix_ms, index_and_ordinal};
 use crate::document::{
     INTERVALS_COLLECTION, REWARDS_COLLECTION, SCORINGS_COLLECTION, as_schema_2, documents,
 };
@@ -88,6 +88,7 @@ impl Exporter {
         rows: &[LedgerRow],
         expiry: Expiry,
     ) -> Result<(), ExportError> {
+        let durable = self.archive.durable().await?;
         let mut rewards = InsertBuffer::new(REWARDS_COLLECTION);
         let mut intervals = InsertBuffer::new(INTERVALS_COLLECTION);
         let mut scorings = InsertBuffer::new(SCORINGS_COLLECTION);
@@ -104,14 +105,15 @@ impl Exporter {
             ] {
                 for document in documents {
                     if let Some(full) = buffer.push(document) {
-                        self.insert(buffer.collection, &full).await?;
+                        self.insert(buffer.collection, &full, &durable).await?;
                     }
                 }
             }
         }
         for buffer in [rewards, intervals, scorings] {
             if !buffer.documents.is_empty() {
-                self.insert(buffer.collection, &buffer.documents).await?;
+                self.insert(buffer.collection, &buffer.documents, &durable)
+                    .await?;
             }
         }
         Ok(())
@@ -178,12 +180,13 @@ impl Exporter {
         &self,
         collection: &'static str,
         documents: &[Document],
+        durable: &WriteConcern,
     ) -> Result<(), ExportError> {
         let target = self.archive.collection(collection);
         let insert = target
             .insert_many(documents)
             .ordered(false)
-            .write_concern(durable());
+            .write_concern(durable.clone());
         match self.archive.with_timeout(insert).await? {
             Ok(_) => Ok(()),
             Err(error) => match error.kind.as_ref() {

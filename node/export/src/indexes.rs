@@ -193,13 +193,10 @@ impl Checker {
         if missing.is_empty() {
             return Ok(());
         }
-        let hello = self.archive.database().run_command(doc! { "isMaster": 1 });
-        let hello = self.archive.run(hello).await?;
         let target = self.archive.collection(collection);
         let mut create = target.create_indexes(missing);
         // By default a build waits for every voting member. A single server refuses the option.
-        if hello.contains_key("setName") || hello.get_str("msg").is_ok_and(|msg| msg == "isdbgrid")
-        {
+        if !self.archive.is_standalone().await? {
             create = create.commit_quorum(CommitQuorum::Majority);
         }
         let created = create.await.map(drop);

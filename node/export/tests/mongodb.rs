@@ -10,6 +10,7 @@ mod documentation;
 mod faults;
 mod first_start;
 mod indexes;
+mod journal;
 mod losses;
 mod retention;
 mod schema_2;
@@ -90,6 +91,12 @@ fn rows_of_age(from: u64, to: u64, age: Duration) -> Vec<LedgerRow> {
         Arc::make_mut(&mut row.batch).at_unix_ms = at.as_millis().try_into().unwrap();
     }
     rows
+}
+
+async fn run(server: &MongoServer, database: &str, command: Document) {
+    let client = Client::with_uri_str(server.uri()).await.unwrap();
+    let database = client.database(database);
+    database.run_command(command).await.unwrap();
 }
 
 async fn count(server: &MongoServer, name: &str, lineage: &str) -> u64 {

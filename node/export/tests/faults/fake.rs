@@ -1,5 +1,5 @@
 //! A fake server that speaks just enough of MongoDB's wire protocol to give the exporter bad
-//! responses.
+//! responses. It poses as the primary of a replica set.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -135,6 +135,7 @@ async fn serve(mut stream: TcpStream, fault: &Fault, inserts: &Inserts) -> std::
 fn hello() -> Document {
     doc! {
         "ok": 1.0,
+        "setName": "fake",
         "ismaster": true,
         "isWritablePrimary": true,
         "minWireVersion": 0,

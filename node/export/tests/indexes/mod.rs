@@ -1,19 +1,12 @@
 //! Indexes that earlier releases or administrators have made, and indexes that can't be built.
 
-use mongodb::Client;
-use mongodb::bson::{Document, doc};
+use mongodb::bson::doc;
 use raftery_export::{Archive, Exporter, REWARDS_COLLECTION};
 
 use super::{
     Duration, HOUR, LINEAGE, MongoServer, OTHER_LINEAGE, TestLoop, assert_stored_once, collection,
-    rows, rows_of_age,
+    rows, rows_of_age, run,
 };
-
-async fn run(server: &MongoServer, database: &str, command: Document) {
-    let client = Client::with_uri_str(server.uri()).await.unwrap();
-    let database = client.database(database);
-    database.run_command(command).await.unwrap();
-}
 
 async fn create_ttl_index(server: &MongoServer, name: &str) {
     let index = doc! { "name": name, "key": { "at": 1 }, "expireAfterSeconds": 3_600 };
