@@ -1,5 +1,5 @@
 #!/bin/bash
-# Compares Raftery and etcd on this machine and writes benchmarks.md and scaling.md in docs/reference. Builds both
+# Compares Raftery and etcd on this machine and writes docs/reference/benchmarks.md. Builds both
 # first; Raftery as for a release (hack/optimized-node.sh), or with OPTIMIZED=0 as for the tests, which is far quicker.
 # Arguments are passed to raftery-bench, for example:
 #
@@ -37,16 +37,18 @@ if [ "${1:-}" = report ]; then
   trap - EXIT
   exec "$RAFTERY_BIN_DIR/raftery-bench" "$@"
 fi
-step "checking this machine" hack/preflight.sh
+prepare_host
 step "building Go programs" hack/tools/build.sh
 step "building etcd" etcd_alone
 step "building Raftery and the load generator" hack/build.sh raftery-node raftery raftery-bench slowfs
 step "building the load generator in Go" go_load
+build="build of the tests"
 # The console's benchmark runs the programs of the tests.
 if [[ ${OPTIMIZED:-1} != 0 && $* != console && " $* " != *" --help "* ]]; then
   step "building the node as for a release" hack/optimized-node.sh
   RAFTERY_BENCH_NODE=$(hack/optimized-node.sh)
   export RAFTERY_BENCH_NODE
+  build="profile-guided build"
 fi
 trap - EXIT
 # Use a directory on the disk. If the directory for temporary files is in memory, a sync costs
@@ -54,13 +56,13 @@ trap - EXIT
 export TMPDIR=$CHECKOUT_CACHE/bench
 mkdir -p "$TMPDIR"
 bench=$RAFTERY_BIN_DIR/raftery-bench
-commit=$(git describe --always --dirty --exclude '*' 2> /dev/null || true)
+commit="$(git describe --always --dirty --exclude '*' 2> /dev/null || echo "an unknown commit") ($build)"
 case $* in
   '')
-    "$bench" headline --write-docs docs/reference ${commit:+--commit "$commit"}
-    exec "$bench" compare --growth --rounds 2 --seconds 4 --warm-up 1 --write-docs docs/reference ${commit:+--commit "$commit"}
+    "$bench" headline --write-docs docs/reference --commit "$commit"
+    exec "$bench" compare --growth --rounds 2 --seconds 4 --warm-up 1 --write-docs docs/reference --commit "$commit"
     ;;
   console) exec tests/console/run.sh bench ;;
-  faults* | headline* | compare*-docs*) exec "$bench" "$@" ${commit:+--commit "$commit"} ;;
+  faults* | headline* | compare*-docs*) exec "$bench" "$@" --commit "$commit" ;;
   *) exec "$bench" "$@" ;;
 esac

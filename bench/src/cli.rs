@@ -86,7 +86,7 @@ for a while (--settle). Clients are spread evenly over the members. After a fail
 a client doesn't retry it but connects to the next member at once. The exit code is 1 if an
 acknowledged put was lost, a read was stale, or a case couldn't be measured.")]
     Faults(FaultsArgs),
-    /// Write benchmarks.md, scaling.md, faults.md and their plots again from the stored results; measures nothing
+    /// Write benchmarks.md, faults.md and their plots again from the stored results; measures nothing
     Report {
         /// Directory that holds benchmarks/*.json and faults/results.json
         #[arg(value_name = "DIR", default_value = "docs/reference")]
@@ -178,7 +178,7 @@ pub(crate) struct HeadlineArgs {
     /// Write benchmarks.md to this directory
     #[arg(long, value_name = "DIR", conflicts_with_all = ["parts", "only", "threads", "callers"])]
     pub(crate) write_docs: Option<PathBuf>,
-    /// Commit of the measured build, shown in the written page
+    /// Commit and kind of the measured build, shown in the written page
     #[arg(long, value_name = "TEXT")]
     pub(crate) commit: Option<String>,
 }
@@ -225,13 +225,13 @@ pub(crate) struct CompareArgs {
     /// One round of 2 s per workload with 10,000 keys: a smoke test, not for publishing
     #[arg(long)]
     pub(crate) quick: bool,
-    /// Write scaling.md and benchmarks/*.svg to this directory
+    /// Write the section on scaling of benchmarks.md to this directory
     #[arg(long, value_name = "DIR", requires = "growth", conflicts_with_all = ["only", "quick", "tls"])]
     pub(crate) write_docs: Option<PathBuf>,
-    /// Replace the workloads of --only in this directory's scaling.md, and keep its other figures
+    /// Replace the workloads of --only in this directory's benchmarks.md, and keep its other figures
     #[arg(long, value_name = "DIR", requires = "only", conflicts_with_all = ["write_docs", "growth", "quick", "tls"])]
     pub(crate) update_docs: Option<PathBuf>,
-    /// Commit of the measured build, shown in the written page
+    /// Commit and kind of the measured build, shown in the written page
     #[arg(long, value_name = "TEXT")]
     pub(crate) commit: Option<String>,
 }
@@ -366,7 +366,7 @@ pub(crate) struct FaultsArgs {
     /// are kept
     #[arg(long, value_name = "DIR")]
     pub(crate) write_docs: Option<PathBuf>,
-    /// Commit of the measured build, shown in the written page
+    /// Commit and kind of the measured build, shown in the written page
     #[arg(long, value_name = "TEXT")]
     pub(crate) commit: Option<String>,
 }

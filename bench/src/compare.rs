@@ -121,7 +121,7 @@ pub(crate) async fn compare(mut args: CompareArgs) -> Result<ExitCode> {
     if let Some(directory) = args.write_docs.as_ref().or(args.update_docs.as_ref()) {
         report::write_docs(&results, directory)
             .with_context(|| format!("cannot write to {}", directory.display()))?;
-        println!("wrote {}", directory.join("scaling.md").display());
+        println!("wrote {}", directory.join("benchmarks.md").display());
     }
     Ok(ExitCode::SUCCESS)
 }

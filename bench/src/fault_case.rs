@@ -92,7 +92,7 @@ impl FaultCase {
         }
     }
 
-    /// Describes the fault for the documentation.
+    /// Describes the fault when its case starts.
     pub(crate) fn explanation(self) -> &'static str {
         match self {
             Self::LeaderKilled => "The leader is killed with SIGKILL and restarted 5 s later.",

@@ -87,13 +87,14 @@ impl MeasuredQuantity {
         let sum: f64 = some.iter().sum();
         match self {
             Self::NextPut | Self::Pause | Self::OtherLeader => {
-                let shown = [0.5, 0.99, 1.0].map(|share| match quantile(values, share) {
-                    Some(seconds) => format_seconds(seconds),
-                    None => "never".to_owned(),
-                });
+                let [median, min, max] =
+                    [0.5, 0.0, 1.0].map(|share| match quantile(values, share) {
+                        Some(seconds) => format_seconds(seconds),
+                        None => "never".to_owned(),
+                    });
                 match values {
-                    [_] => shown[0].clone(),
-                    _ => shown.join(" / "),
+                    [_] => median,
+                    _ => format!("{median} ({min}–{max})"),
                 }
             }
             Self::Moved => format!("{sum:.0} of {}", values.len()),
@@ -281,7 +282,7 @@ mod tests {
         let times = [Some(0.3121), Some(1.5), Some(0.2)];
         assert_eq!(
             cell(MeasuredQuantity::NextPut, &times),
-            "312 ms / 1.50 s / 1.50 s"
+            "312 ms (200 ms–1.50 s)"
         );
         assert_eq!(cell(MeasuredQuantity::OtherLeader, &[None]), "never");
         assert_eq!(

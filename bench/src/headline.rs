@@ -58,7 +58,10 @@ pub(crate) async fn headline(args: HeadlineArgs) -> Result<ExitCode> {
         value_bytes: args.size.value_bytes,
         connections: args.size.connections,
         workloads: Table::new("With Go's client", "workload"),
-        floor: Table::new("The floor", "workload"),
+        floor: Table::new(
+            "The floor: servers that do nothing, with each system's gRPC library",
+            "workload",
+        ),
         idle: Table::new("An idle member", "cluster"),
         steps: Table::new("The steps of a put", "step"),
     };

@@ -1,9 +1,8 @@
 //! Prints tables on the terminal and writes the documentation with its plots.
 
+mod benchmarks;
 pub(crate) mod faults;
-mod headline;
-mod page;
-mod plot;
+mod markdown;
 mod timeline;
 
 use std::path::{Path, PathBuf};
@@ -11,13 +10,15 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use comfy_table::presets::ASCII_FULL_CONDENSED;
 use comfy_table::{CellAlignment, Table as Grid};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use crate::fault_results::FaultResults;
 use crate::figures::Table;
 use crate::results::{self, ComparisonResults, HeadlineResults};
 
-/// Directory of the plots and of `results.json`.
-const PLOT_DIRECTORY: &str = "benchmarks";
+/// Directory of `headline.json` and `results.json`.
+const RESULTS_DIRECTORY: &str = "benchmarks";
 /// Headings of the columns with values, which follow the columns for subject and figure.
 const VALUE_COLUMNS: [&str; 3] = ["raftery", "etcd", "raftery / etcd"];
 
@@ -53,34 +54,34 @@ pub(crate) fn format_for_terminal(table: &Table) -> String {
 
 /// Returns the path of the comparison's `results.json`.
 pub(crate) fn results_file(directory: &Path) -> PathBuf {
-    directory.join(PLOT_DIRECTORY).join("results.json")
+    directory.join(RESULTS_DIRECTORY).join("results.json")
 }
 
 fn headline_file(directory: &Path) -> PathBuf {
-    directory.join(PLOT_DIRECTORY).join("headline.json")
+    directory.join(RESULTS_DIRECTORY).join("headline.json")
 }
 
-/// Writes `benchmarks.md` and `headline.json`.
+/// Writes `headline.json` and `benchmarks.md`.
 pub(crate) fn write_headline(results: &HeadlineResults, directory: &Path) -> Result<()> {
-    write_headline_page(results, directory)?;
-    let raw = serde_json::to_string_pretty(results)?;
-    Ok(std::fs::write(headline_file(directory), raw + "\n")?)
+    store(results, &headline_file(directory), directory)
 }
 
-fn write_headline_page(results: &HeadlineResults, directory: &Path) -> Result<()> {
-    std::fs::create_dir_all(directory.join(PLOT_DIRECTORY))?;
-    Ok(std::fs::write(
-        directory.join("benchmarks.md"),
-        headline::markdown(results),
-    )?)
-}
-
-/// Writes `scaling.md`, the plots and `results.json`.
+/// Writes `results.json` and `benchmarks.md`.
 pub(crate) fn write_docs(results: &ComparisonResults, directory: &Path) -> Result<()> {
-    write_page_and_plots(results, directory)?;
-    let raw = serde_json::to_string_pretty(results)?;
-    std::fs::write(results_file(directory), raw + "\n")?;
-    Ok(())
+    store(results, &results_file(directory), directory)
+}
+
+/// Stores results of one kind, and writes the page from all that the directory has.
+fn store(results: &impl Serialize, file: &Path, directory: &Path) -> Result<()> {
+    std::fs::create_dir_all(directory.join(RESULTS_DIRECTORY))?;
+    std::fs::write(file, serde_json::to_string_pretty(results)? + "\n")?;
+    let headline = read_if_stored(&headline_file(directory))?;
+    let comparison = read_if_stored(&results_file(directory))?;
+    write_page(headline.as_ref(), comparison.as_ref(), directory)
+}
+
+fn read_if_stored<T: DeserializeOwned>(file: &Path) -> Result<Option<T>> {
+    file.exists().then(|| results::read(file)).transpose()
 }
 
 /// Writes all pages and their plots again from the results that are stored beside them.
@@ -94,25 +95,23 @@ pub(crate) fn rewrite(directory: &Path) -> Result<()> {
         "no results in {}, which `make faults` writes",
         file.display()
     );
-    write_page_and_plots(&comparison, directory)
-        .and_then(|()| write_headline_page(&headline, directory))
+    write_page(Some(&headline), Some(&comparison), directory)
         .and_then(|()| faults::write_page_and_plots(&cases, directory))
         .with_context(|| format!("cannot write to {}", directory.display()))?;
     println!(
-        "wrote benchmarks.md, scaling.md and faults.md in {}",
+        "wrote benchmarks.md and faults.md in {}",
         directory.display()
     );
     Ok(())
 }
 
-fn write_page_and_plots(results: &ComparisonResults, directory: &Path) -> Result<()> {
-    let plot_directory = directory.join(PLOT_DIRECTORY);
-    std::fs::create_dir_all(&plot_directory)?;
-    let growth = results.growth.as_ref();
-    let growth = growth.map(|tables| tables.completed_by(&results.workloads));
-    let plots = plot::draw_all(&results.workloads, growth.as_ref(), &plot_directory)?;
-    let page = page::markdown(results, growth.as_ref(), &plots);
-    Ok(std::fs::write(directory.join("scaling.md"), page)?)
+fn write_page(
+    headline: Option<&HeadlineResults>,
+    comparison: Option<&ComparisonResults>,
+    directory: &Path,
+) -> Result<()> {
+    let page = benchmarks::page(headline, comparison);
+    Ok(std::fs::write(directory.join("benchmarks.md"), page)?)
 }
 
 #[cfg(test)]
@@ -129,12 +128,29 @@ mod tests {
             std::fs::copy(file(&published), file(copy.path())).unwrap();
         }
         rewrite(copy.path()).unwrap();
-        for page in ["benchmarks.md", "scaling.md", "faults.md"] {
+        for page in ["benchmarks.md", "faults.md"] {
             let read = |directory: &Path| std::fs::read_to_string(directory.join(page)).unwrap();
             assert!(
                 read(&published) == read(copy.path()),
                 "{page} differs from what its results give; run hack/bench.sh report"
             );
+        }
+    }
+
+    #[test]
+    fn each_run_adds_its_sections_and_problems_to_the_page() {
+        let published = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference");
+        let empty = tempfile::tempdir().unwrap();
+        let page =
+            |directory: &Path| std::fs::read_to_string(directory.join("benchmarks.md")).unwrap();
+        let mut headline: HeadlineResults = results::read(&headline_file(&published)).unwrap();
+        headline.floor.marks.push("2 errors".to_owned());
+        write_headline(&headline, empty.path()).unwrap();
+        assert!(!page(empty.path()).contains("## Scaling"));
+        let comparison = results::read(&results_file(&published)).unwrap();
+        write_docs(&comparison, empty.path()).unwrap();
+        for part in ["## An idle member", "## Scaling", "\n- 2 errors\n"] {
+            assert!(page(empty.path()).contains(part), "{part}");
         }
     }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use plotters::coord::Shift;
 use plotters::prelude::*;
 
-use super::plot::{AXIS_HEADROOM, DrawError, color_of};
+use crate::cluster::System;
 use crate::fault_results::{CaseResult, ContenderResult};
 use crate::figures::format_with_thousands;
 
@@ -18,6 +18,10 @@ const FAULT_COLOR: RGBColor = RGBColor(0xb0, 0x12, 0x12);
 const HEALED_COLOR: RGBColor = RGBColor(0x2d, 0x7d, 0x32);
 const LEADER_COLOR: RGBColor = RGBColor(0x30, 0x3f, 0x9f);
 const PENALTY_COLOR: RGBColor = RGBColor(0xe6, 0x7e, 0x00);
+/// The axis extends beyond the highest value by this factor, to make room for labels.
+const AXIS_HEADROOM: f64 = 1.25;
+
+type DrawError = DrawingAreaErrorKind<std::io::Error>;
 
 /// Draws the timelines of a case.
 pub(super) fn draw(file: &Path, result: &CaseResult) -> Result<(), DrawError> {
@@ -96,4 +100,11 @@ fn draw_timeline(
     let style = ("sans-serif", 14).into_font().color(&color);
     chart.draw_series([Text::new(title, (times.start, highest * 0.99), style)])?;
     Ok(())
+}
+
+fn color_of(system: System) -> RGBColor {
+    match system {
+        System::Raftery => RGBColor(0xc2, 0x4d, 0x1f),
+        System::Etcd => RGBColor(0x2f, 0x6f, 0xa8),
+    }
 }
