@@ -19,7 +19,8 @@ values() {
 described() { sed -n '/^## Values$/,/^## Values of/ s/^| `\([^`]*\)`.*/\1/p' "$chart/README.md"; }
 
 # For the Kustomize in it.
-kubectl=$(command -v kubectl) || kubectl=$("$ROOT/hack/tools/build.sh")/kubectl
+kubectl=$(command -v kubectl) || kubectl=$("$ROOT/hack/tools/conda.sh" kubernetes)/kubectl
+provide python
 
 for version in helm3 helm; do
   helm=$("$ROOT/hack/tools/conda.sh" $version)/helm

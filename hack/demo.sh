@@ -31,18 +31,20 @@ images_for_kubeconfig() {
 # Downloads and linkers leave cores idle, so the programs of others are prepared while Cargo builds.
 build_all() {
   local others
-  { hack/tools/build.sh && hack/tools/mongodb.sh && hack/image.sh pause mongodb; } > "$LOG_DIR/tools.log" 2>&1 &
+  { hack/tools/build.sh coredns && hack/tools/mongodb.sh && hack/image.sh pause mongodb; } > "$LOG_DIR/tools.log" 2>&1 &
   others=$!
   hack/build.sh raftery-node raftery-operator raftery demo || { wait; return 1; }
+  say "waiting for the tools; see $LOG_DIR/tools.log"
   wait $others || { cat "$LOG_DIR/tools.log"; return 1; }
 }
 
 if [ "${RAFTERY_USE_KUBECONFIG:-}" = 1 ]; then
   unset RAFTERY_DEVCLUSTER
-  say "Raftery demo on the cluster of your kubeconfig. The first run builds the images, which takes"
-  say "about ten minutes on two cores. Later runs take two minutes. Logs: $LOG_DIR"
+  say "Raftery demo on the cluster of your kubeconfig. The first run builds the images; later runs reuse them."
+  say "Logs: $LOG_DIR"
   say
-  step "checking this machine" hack/preflight.sh
+  prepare_host cluster
+  step "finding or installing protoc" provide protoc
   step "finding or building kubectl, helm and etcdctl" hack/tools/clients.sh
   export RAFTERY_TOOLS=$RAFTERY_CLIENTS PATH=$RAFTERY_CLIENTS:$PATH
   step "building node, operator and demo" hack/build.sh raftery-node raftery-operator raftery demo
@@ -59,15 +61,19 @@ if [ "${RAFTERY_USE_KUBECONFIG:-}" = 1 ]; then
   values+=,nodeImage.repository=$images/raftery-node,nodeImage.tag=$tag
   export RAFTERY_CHART_VALUES=${RAFTERY_CHART_VALUES:-$values}
   run=() enter= raftery=$RAFTERY_BIN_DIR/raftery console="$RAFTERY_BIN_DIR/raftery console"
-  remove="kubectl --namespace default delete raftcluster demo; helm uninstall raftery --namespace raftery-system"
+  remove="kubectl --namespace default delete raftcluster demo; $RAFTERY_CLIENTS/helm uninstall raftery --namespace raftery-system"
 else
-  say "Raftery demo. The first run builds everything, which takes about a quarter of an hour on two"
-  say "cores. Later runs take two minutes. Logs: $LOG_DIR"
+  say "Raftery demo. The first run builds everything, which takes a while; later runs reuse it."
+  say "Logs: $LOG_DIR"
   say "(To use your own cluster instead: RAFTERY_USE_KUBECONFIG=1 make demo)"
   say
-  step "checking this machine" hack/preflight.sh
+  prepare_host cluster
+  say
+  step "finding or installing Go, OpenSSL and protoc" provide go openssl protoc
   step "installing Kubernetes and MongoDB, building node, operator and tools" build_all
   step "building images" hack/image.sh product
+  # sudo asks again if the machine has slept during the build.
+  as_root true
   step "starting the development cluster with three nodes" \
     hack/devcluster/up "$IMAGES_DIR"/{raftery-node,raftery-operator,mongodb}.tar
   run=(hack/devcluster/run) enter="hack/devcluster/run " raftery="kubectl raftery" remove="make demo-down"
@@ -76,7 +82,7 @@ fi
 
 say
 status=0
-"${run[@]}" "$RAFTERY_BIN_DIR/demo" 2>&1 | tee "$LOG_DIR/demo.log" || status=${PIPESTATUS[0]}
+"${run[@]}" "$RAFTERY_BIN_DIR/demo" < /dev/null 2>&1 | tee "$LOG_DIR/demo.log" || status=${PIPESTATUS[0]}
 say
 if ((status != 0)); then
   say "The demo FAILED (exit status $status). Its output: $LOG_DIR/demo.log"

@@ -12,7 +12,7 @@ if [[ ${GOFLAGS:-} != *-dwarf=false* ]]; then
 fi
 
 # Programs of others for tests. Each state of their pinned versions and sources has a directory of its own.
-TOOLS_HASH=$(cd "$ROOT/hack/tools" && cat go.sum *.go build.sh <(grep " helm)" conda.sh) kubernetes/* <(echo "${KUBERNETES:-}") | sha256sum | cut -c1-16)
+TOOLS_HASH=$(cd "$ROOT/hack/tools" && cat go.sum *.go coredns/* build.sh <(grep -E " (helm|kubernetes)\)" conda.sh) kubernetes/* <(echo "${KUBERNETES:-}") | sha256sum | cut -c1-16)
 export RAFTERY_TOOLS=$RAFTERY_CACHE/tools/$TOOLS_HASH/bin
 # The subset that a client of an existing cluster needs. See hack/tools/clients.sh.
 RAFTERY_CLIENTS=$RAFTERY_CACHE/tools/$TOOLS_HASH/clients

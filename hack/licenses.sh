@@ -1,10 +1,12 @@
 #!/bin/bash
-# licenses.sh DIRECTORY: writes the licences of everything that is linked into the released programs: the Rust crates,
+# licenses.sh DIRECTORY [TRIPLE]: writes the licences of everything that is linked into the released programs: the Rust crates,
 # Rust's standard library and the C library. DIRECTORY/README.txt lists them. Compiles nothing.
+# TRIPLE is their target, by default this machine.
 set -euo pipefail
 # shellcheck source=hack/lib.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
-[ $# = 1 ] || die "usage: licenses.sh DIRECTORY"
+[[ $# = [12] ]] || die "usage: licenses.sh DIRECTORY [TRIPLE]"
+triple=${2:-$(host_triple)}
 mkdir -p "$1"
 out=$(realpath "$1")
 cd "$ROOT"
@@ -12,7 +14,7 @@ cd "$ROOT"
 # Prints NAME|VERSION|LICENCE|REPOSITORY for each linked crate of others. hack/build.sh builds with the features of the
 # whole workspace, so this reads the whole graph, and follows it from the released packages.
 linked_crates() {
-  cargo tree --locked --workspace --color never --edges normal,no-proc-macro --prefix depth --format '|{p}|{l}|{r}' | awk -F '|' '
+  cargo tree --locked --workspace --target "$triple" --color never --edges normal,no-proc-macro --prefix depth --format '|{p}|{l}|{r}' | awk -F '|' '
     function visit(crate, children, count, i) {
       if (seen[crate]++) return
       if (crate in line) print line[crate]
@@ -45,7 +47,7 @@ copy_texts() {
 }
 
 crates=$(linked_crates)
-sources=$(cargo metadata --locked --format-version 1 --filter-platform "$(host_triple)" |
+sources=$(cargo metadata --locked --format-version 1 --filter-platform "$triple" |
   grep -o '"manifest_path":"[^"]*"' | sed 's/^[^:]*:"//; s|/Cargo.toml"$||')
 while IFS='|' read -r name version licence _; do
   source=$(grep -F -m 1 "/$name-$version" <<< "$sources") || die "cargo metadata names no sources of $name $version"
@@ -74,4 +76,8 @@ crates/  These Rust crates:
 
 $(awk -F '|' '{ printf "%-36s %-40s %s\n", $1 " " $2, $3, $4 }' <<< "$crates")
 END
+if [[ $triple != *-linux-gnu ]]; then
+  rm -r "$out/glibc"
+  sed -i '/^glibc/,/^rust/{/^rust/!d}' "$out/README.txt"
+fi
 chmod -R u=rwX,go=rX "$out"

@@ -20,7 +20,6 @@ done < <(git ls-files --cached --others --exclude-standard | grep -vxFf hack/unl
 status=0
 "$linters/shellcheck" --external-sources "${scripts[@]}" || status=1
 "$linters/ruff" check --no-cache "${python[@]}" || status=1
-# The environment was moved after its installation, so the first line of the script `mypy` names no interpreter.
 mapfile -t typed < <(printf '%s\n' "${python[@]}" | grep -vE '^(tests|hack/chart)/')
 "$linters/python3" -m mypy --strict --cache-dir="$CHECKOUT_CACHE/mypy" "${typed[@]}" || status=1
 "$linters/actionlint" -shellcheck "$linters/shellcheck" || status=1

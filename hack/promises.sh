@@ -11,7 +11,7 @@ export RAFTERY_DEVCLUSTER_NAME=promises RAFTERY_SOAK=${LONG:-}
 trap 'stop_step; "$RAFTERY_DEVCLUSTER/down"' EXIT
 measure=(hack/nextest.sh --profile promises --run-ignored all)
 
-step "checking this machine" hack/preflight.sh
+prepare_host
 step "installing Kubernetes and Helm, building etcd" hack/tools/build.sh
 step "installing MongoDB" hack/tools/mongodb.sh
 step "building node and operator" hack/build.sh

@@ -20,17 +20,16 @@ syntax() {
 
 go_vet() {
   local module
-  for module in hack/devcluster/{mongodb,provisioner} hack/cycles; do (cd $module && go vet .); done
-  # With the settings of hack/tools/build.sh, so that nothing is compiled again.
-  CGO_ENABLED=0 go -C hack/tools vet -trimpath .
+  # With the settings of the builds, so that nothing is compiled again.
+  for module in hack/devcluster/{mongodb,provisioner} hack/cycles hack/tools; do CGO_ENABLED=0 go -C $module vet -trimpath . || return; done
   local unformatted
-  CGO_ENABLED=0 go -C bench/load vet -trimpath .
-  CGO_ENABLED=0 go -C bench/load test -trimpath .
+  CGO_ENABLED=0 go -C bench/load vet -trimpath . || return
+  CGO_ENABLED=0 go -C bench/load test -trimpath . || return
   unformatted=$(gofmt -l hack/tools hack/devcluster hack/cycles bench/load)
   [ -z "$unformatted" ] || { say "not formatted: $unformatted"; return 1; }
 }
 
-cycles() { (cd hack/cycles && go test . && go run . "$ROOT"); }
+cycles() { (cd hack/cycles && export CGO_ENABLED=0 && go test -trimpath . && go run -trimpath . "$ROOT"); }
 
 defects() {
   local patch status=0
@@ -50,6 +49,10 @@ test_groups() {
     git grep --quiet --untracked "fn \w*$name" -- '*.rs' || die ".config/nextest.toml: no test has $name in its name"
   done
 }
+
+hack/preflight.sh build
+step "finding or installing Go, protoc and Python" provide go protoc python
+hash -r
 
 failed=0
 check() { step "$@" || failed=1; }

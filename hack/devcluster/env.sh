@@ -4,7 +4,10 @@
 # Several clusters may run at the same time: one for each checkout and name. They may use the same
 # addresses, because each has its own network namespaces. Only these two variables differ.
 DC_ID=rf$(printf %s "$ROOT:${RAFTERY_DEVCLUSTER_NAME:-}" | sha256sum | cut -c1-6)
-STATE=${RAFTERY_DEVCLUSTER_STATE:-$RAFTERY_CACHE/devcluster/$DC_ID}
+# Its files belong to root, so they stay out of the cache. Only releases before 0.10.0 started a cluster there.
+STATES=/var/lib/raftery-devcluster
+if [ -d "$RAFTERY_CACHE/devcluster/$DC_ID" ]; then STATES=$RAFTERY_CACHE/devcluster; fi
+STATE=${RAFTERY_DEVCLUSTER_STATE:-$STATES/$DC_ID}
 
 NODES="n1 n2 n3"
 MACHINES="cp $NODES"
@@ -60,6 +63,36 @@ else
 fi
 # The hierarchy that contains every process of the cluster.
 if [ $CGROUP_VERSION = 2 ]; then PROCESS_TREE=/sys/fs/cgroup; else PROCESS_TREE=/sys/fs/cgroup/pids; fi
+
+require_cluster() { [ -e "$STATE/netns" ] || die "the development cluster is not running; start it with: make devcluster-up"; }
+
+# become_root ARGUMENT...: continues this script as root, by starting it again with the variables that find the cluster.
+become_root() {
+  if ((EUID == 0)); then
+    # The users of containers must be able to read what the machines create.
+    umask 022
+    return
+  fi
+  find_root
+  exec "${AS_ROOT[@]}" env -i HOME=~root PATH="$PATH" GOFLAGS="$GOFLAGS" KUBERNETES="${KUBERNETES:-}" LOCKED="${LOCKED:-}" \
+    RAFTERY_CACHE="$RAFTERY_CACHE" RAFTERY_DEVCLUSTER_NAME="${RAFTERY_DEVCLUSTER_NAME:-}" RAFTERY_DEVCLUSTER_STATE="$STATE" \
+    "$RAFTERY_DEVCLUSTER/${0##*/}" "$@"
+}
+
+# Sets the arrays AS_ROOT and AS_CALLER. Commands between them run as root. What follows AS_CALLER runs as the current
+# user again, with the current environment.
+find_root_and_back() {
+  local environment
+  find_root
+  AS_CALLER=()
+  ((EUID != 0)) || return 0
+  as_root true
+  # sudo would filter the variables, and log them if they were arguments.
+  environment=$(mktemp)
+  { export -p && umask -p; } > "$environment"
+  AS_ROOT+=(env PATH="$PATH")
+  AS_CALLER=("$RAFTERY_DEVCLUSTER/as-caller" $EUID "$(id -g)" "$(id -G | tr ' ' ,)" "$environment")
+}
 
 # Prints the directory of the CNI plugins, which differs between distributions.
 cni_directory() {
@@ -162,6 +195,28 @@ end_processes() { # machine
     sleep 0.05
   done
   die "cannot kill processes of machine $1: $(cluster_processes "$1" | tr '\n' ' ')"
+}
+
+# render MACHINE TEMPLATE: prints a file of config/ with its placeholders replaced. Reads dns_cache and snapshotter.
+render() {
+  local ranges routes ttl=2 cache=
+  ranges=$(of_family "[{\"subnet\": \"$POD_NET.${1#n}.0/24\"}]" "[{\"subnet\": \"$POD_NET6:${1#n}::/64\"}]")
+  routes=$(of_family '{"dst": "0.0.0.0/0"}' '{"dst": "::/0"}')
+  # The cache also keeps the answer that a name doesn't exist.
+  if ((dns_cache > 0)); then ttl=$dns_cache cache="cache $dns_cache"; fi
+  sed "s#@ADVERTISED_IP@#$ADVERTISED_IP#g; s#@PODS@#$PODS#g; s#@CGROUP@#/$DC_ID/$1#g; s#@USERS@#$IN_STATE/users#g
+       s#@CONFIG@#$IN_STATE/$1/config#g; s#@STATE@#$IN_STATE#g; s#@POD_RANGES@#$ranges#g
+       s#@POD_ROUTES@#$routes#g; s#@DNS_TTL@#$ttl#g; s#@DNS_CACHE@#$cache#g
+       s#@SNAPSHOTTER@#$snapshotter#g; s#@CNI@#$(cni_directory)#g" "$RAFTERY_DEVCLUSTER/config/$2"
+}
+
+load_images() { "$RAFTERY_DEVCLUSTER/images-load" "$IMAGES_DIR/pause.tar" "$@"; }
+machines_run() {
+  local m
+  for m in $MACHINES; do machine_pid "$m" > /dev/null || return 1; done
+}
+healthy() {
+  machines_run && [ "$("$RAFTERY_DEVCLUSTER/run" kubectl --request-timeout=5s get nodes --no-headers 2> /dev/null | grep -cw Ready)" = 3 ]
 }
 
 # Allows only one `up` or `down` at a time. The lock is on the directory itself, so it leaves no

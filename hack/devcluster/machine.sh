@@ -7,7 +7,7 @@ name=$1
 dir=$IN_STATE/$name
 pki=$IN_STATE/pki
 
-hostname "$name"
+echo "$name" > /proc/sys/kernel/hostname
 # Join the machine's cgroups first. They are used to freeze and kill all its processes.
 for h in $HIERARCHIES; do echo 0 > "$h/$DC_ID/$name/sys/cgroup.procs"; done
 
@@ -93,7 +93,7 @@ control_plane() {
   supervise controller-manager kube-controller-manager \
     --{kubeconfig,authentication-kubeconfig,authorization-kubeconfig}="$users/controller-manager" \
     --use-service-account-credentials --service-account-private-key-file="$pki/sa.key" \
-    --root-ca-file="$pki/ca.crt" --leader-elect=false \
+    --root-ca-file="$pki/ca.crt" --leader-elect=false --flex-volume-plugin-dir=/var/lib/kubelet/volume-plugins \
     --cluster-cidr="$PODS" --kube-api-qps=100 --kube-api-burst=200 \
     --node-monitor-period=1s --node-monitor-grace-period=8s --node-eviction-rate=10
   supervise scheduler kube-scheduler --leader-elect=false --kube-api-qps=100 --kube-api-burst=200 \

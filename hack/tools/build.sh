@@ -2,21 +2,18 @@
 # Provides the pinned programs of others that tests and demo run, in one directory of the cache, and prints that
 # directory. Does nothing if it is complete. Kubernetes and Helm come from conda-forge within seconds; Go builds
 # the rest in a few minutes. With KUBERNETES=newest, Go also builds a newer Kubernetes, in about ten minutes.
+# `build.sh coredns` adds CoreDNS, which only the development cluster needs.
 set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/../lib.sh"
 
-packaged=1.34.3
 newest=1.37.2
 kubernetes="kubectl kube-apiserver kube-controller-manager kube-proxy kube-scheduler kubelet"
 
-install_kubernetes() {
-  local prefix=$RAFTERY_TOOLS/packages name
-  say "installing Kubernetes $packaged" >&2
-  rm -rf "$prefix"
-  micromamba create --yes --quiet --override-channels --channel conda-forge --prefix "$prefix" \
-    kubernetes-{server,node,client}="$packaged" >&2
-  for name in $kubernetes; do rm -f "$name" && mv "$prefix/bin/$name" .; done
-  rm -rf "$prefix"
+# take PACKAGE PROGRAM...: makes hard links, because the cluster's machines may see nothing else of the cache.
+take() {
+  local installed name
+  installed=$("$ROOT/hack/tools/conda.sh" "$1")
+  for name in "${@:2}"; do ln -fL "$installed/$name" . 2> /dev/null || cp -f "$installed/$name" .; done
 }
 
 build_kubernetes() {
@@ -28,19 +25,28 @@ build_kubernetes() {
   for name in $kubernetes; do ln -sfn kubernetes "$name"; done
 }
 
-if [ ! -e "$RAFTERY_TOOLS/.complete" ]; then
-  mkdir -p "$RAFTERY_TOOLS"
-  cd "$RAFTERY_TOOLS"
-  # The compiler is faster if it collects garbage less often.
-  export CGO_ENABLED=0 GOGC=300
-  if [ "${KUBERNETES:-}" = newest ]; then build_kubernetes; else install_kubernetes; fi
-  cd "$ROOT/hack/tools"
-  say "building etcd and CoreDNS" >&2
-  go build -trimpath -ldflags "-s -w" -o "$RAFTERY_TOOLS/devtools" .
-  helm=$("$ROOT/hack/tools/conda.sh" helm)
-  ln -sfn "$helm/helm" "$RAFTERY_TOOLS/helm"
-  for name in coredns etcd etcdctl etcdutl etcd-concurrency etcd-observer; do ln -sfn devtools "$RAFTERY_TOOLS/$name"; done
-  touch "$RAFTERY_TOOLS/.complete"
+mkdir -p "$RAFTERY_TOOLS"
+cd "$RAFTERY_TOOLS"
+exec 9< .
+flock 9
+# The compiler is faster if it collects garbage less often.
+export CGO_ENABLED=0 GOGC=300
+if [ ! -e .complete ]; then
+  provide go
+  if [ "${KUBERNETES:-}" = newest ]; then build_kubernetes; else take kubernetes $kubernetes; fi
+  take helm helm
+  say "building etcd" >&2
+  go -C "$ROOT/hack/tools" build -trimpath -ldflags "-s -w" -o "$PWD/devtools" .
+  for name in etcd etcdctl etcdutl etcd-concurrency etcd-observer; do ln -sfn devtools $name; done
+  touch .complete
+fi
+if [ "${1:-}" = coredns ] && [ ! -e coredns ]; then
+  provide go
+  say "building CoreDNS" >&2
+  # Most of the code is the client of Kubernetes, which is nearly idle here. It compiles faster without optimisation.
+  go -C "$ROOT/hack/tools" build -trimpath -ldflags "-s -w" -o "$PWD/coredns.new" \
+    -gcflags={k8s.io/{api,client-go,kube-openapi},github.com/{coredns,google/gnostic,quic-go}}'...=-N -l -dwarf=false' ./coredns
+  mv coredns.new coredns
 fi
 # For people and shells: a path that does not change with the pins.
 ln -sfn "$TOOLS_HASH/bin" "$RAFTERY_CACHE/tools/current"

@@ -15,10 +15,11 @@ for name in kubectl helm etcdctl; do
   case $name in
     kubectl) die "kubectl is missing: install the version of your cluster" ;;
     helm)
-      helm=$("$ROOT/hack/tools/conda.sh" helm) || die "helm is missing: install Helm 3 or 4, or micromamba"
+      helm=$("$ROOT/hack/tools/conda.sh" helm) || die "helm is missing: install Helm 3 or 4"
       ln -sfn "$helm/helm" "$RAFTERY_CLIENTS/helm"
       ;;
     etcdctl)
+      provide go
       say "building etcdctl" >&2
       CGO_ENABLED=0 go build -trimpath -ldflags "-s -w" -o "$RAFTERY_CLIENTS/etcdctl" go.etcd.io/etcd/etcdctl/v3
       ;;

@@ -15,6 +15,7 @@ case ${1:-} in
   kubernetes) packages=(kubernetes-{server,node,client}"=1.34.3") ;;
   linters) packages=(actionlint=1.7.12 cargo-deny=0.19.0 mypy=2.3.0 ruff=0.16.9 shellcheck=0.11.0) ;;
   llvm) packages=(llvm-tools=22.1.2) ;;
+  macos) packages=(rust=1.96.0 rust-std-aarch64-apple-darwin=1.96.0 zig=0.15.2) ;;
   minio) packages=(minio-server=2025.01.20.14.49.07) ;;
   mongodb) packages=("mongodb=$MONGODB_VERSION") home=$MONGODB_HOME ;;
   nextest) packages=(cargo-nextest=0.9.132) ;;
@@ -24,6 +25,7 @@ case ${1:-} in
   prometheus) packages=(prometheus=2.34.0) ;;
   protoc) packages=(libprotobuf=6.33.5) ;;
   python) packages=(python=3.12) ;;
+  rust-src) packages=(rust=1.95.0 rust-src=1.95.0) ;;
   seaweedfs) packages=(seaweedfs=4.18) ;;
   web-linters) packages=(biome=2.4.10 typescript=5.9.3) ;;
   *) die "usage: conda.sh $(sed -n 's/^  \([a-z0-9.-]*\)) packages=.*/\1/p' "$0" | paste -sd '|')" ;;

@@ -14,8 +14,8 @@ unpack_3_4() {
     for package in *.deb; do dpkg-deb --extract "$package" unpacked; done
     mv unpacked/usr/bin/{etcd,etcdctl} .
   else
-    micromamba create --yes --quiet --override-channels --channel conda-forge --prefix "$PWD/unpacked" etcd=3.4.16
-    mv unpacked/bin/{etcd,etcdctl} .
+    installed=$("$ROOT/hack/tools/conda.sh" etcd3.4)
+    cp "$installed"/{etcd,etcdctl} .
   fi
   rm -rf unpacked ./*.deb
   # In 3.4, etcdctl has the commands of etcdutl.
@@ -25,6 +25,7 @@ unpack_3_4() {
 # build VERSION: `go install` refuses these modules, because they have replace directives.
 build() {
   local module=go.etcd.io/etcd
+  provide go
   go mod init older-etcd
   go get "$module"/{server,etcdctl,etcdutl}/v3@"v$1"
   CGO_ENABLED=0 GOGC=300 go build -trimpath -ldflags "-s -w" -o . "$module"/{server,etcdctl,etcdutl}/v3

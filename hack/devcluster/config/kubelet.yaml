@@ -15,6 +15,8 @@ authorization: {mode: AlwaysAllow}
 clusterDNS: ["@ADVERTISED_IP@"]
 clusterDomain: cluster.local
 resolvConf: @STATE@/resolv.conf
+# By default, this is created in the host's /usr.
+volumePluginDir: /var/lib/kubelet/volume-plugins
 # Detect a lost node within 8 s. Kubernetes' default is 40 s to 50 s.
 nodeStatusUpdateFrequency: 2s
 nodeLeaseDurationSeconds: 8
