@@ -141,13 +141,14 @@ async fn leases_are_granted_listed_and_revoked_as_in_etcd() {
         client.grant(id, 100).await.unwrap();
     }
     let all: Vec<i64> = (1_000..2_500).collect();
-    let ttls = client.keep_alive(&all).await;
-    assert!(ttls.iter().all(|ttl| (95..=100).contains(ttl)));
     let listed = client.leases.lease_leases(pb::LeaseLeasesRequest {});
     let listed = listed.await.unwrap().into_inner().leases;
     let listed: Vec<_> = listed.into_iter().map(|lease| lease.id).collect();
     assert!(listed.ends_with(&all), "{} leases", listed.len());
     assert!(listed.contains(&7));
+    // After the list: groups of renewals run side by side, and may change the order of the deadlines.
+    let ttls = client.keep_alive(&all).await;
+    assert!(ttls.iter().all(|ttl| (95..=100).contains(ttl)));
 
     let revoke = pb::LeaseRevokeRequest { id: 7 };
     let revoked = client.leases.lease_revoke(revoke).await.unwrap();
