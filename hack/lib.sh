@@ -72,7 +72,7 @@ as_root() { find_root && "${AS_ROOT[@]}" env PATH="$PATH" "$@"; }
 # prepare_host [cluster]: runs hack/preflight.sh at the terminal, where sudo can ask for a password. Then renews sudo's
 # timestamp until this script ends, because steps can't ask.
 prepare_host() {
-  "$ROOT/hack/preflight.sh" "$@" || return
+  "$ROOT/hack/preflight.sh" "${1:-tests}" || return
   if ((EUID == 0)) || [ "${RAFTERY_USE_KUBECONFIG:-}" = 1 ]; then return; fi
   # timeout ends with 124 as long as this script runs.
   (while timeout --foreground 30 tail --pid=$$ --follow /dev/null; (($? == 124)); do

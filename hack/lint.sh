@@ -11,9 +11,9 @@ scripts=() python=()
 while read -r file; do
   [ -f "$file" ] || continue
   # Scripts without a suffix are recognised by their first line.
-  case "$file $(head -c 30 "$file" | head -n 1 | tr -d '\0')" in
-    *.sh\ * | *' #!'*sh) scripts+=("$file") ;;
-    *.py\ * | *' #!'*python*) python+=("$file") ;;
+  case "$file|$(head -c 30 "$file" | head -n 1 | tr -d '\0')" in
+    *'.sh|'* | *'|#!'*sh) scripts+=("$file") ;;
+    *'.py|'* | *'|#!'*python*) python+=("$file") ;;
   esac
 done < <(git ls-files --cached --others --exclude-standard | grep -vxFf hack/unlinted.txt)
 

@@ -4,7 +4,7 @@
 #   preflight.sh build     for a build. Needs no root and changes nothing
 #   preflight.sh possible  prints one line and fails if this user can't have a development cluster. Changes nothing
 #   preflight.sh cluster   says what the development cluster changes, then installs packages and loads modules as root
-#   preflight.sh           the same, and provides the programs that tests call
+#   preflight.sh [tests]   the same, and provides the programs that tests call
 #
 # With RAFTERY_USE_KUBECONFIG=1, the last two check the kubeconfig instead, and never call sudo.
 set -euo pipefail
@@ -167,7 +167,7 @@ prepare_kubeconfig() {
     report_missing "a readable kubeconfig, because RAFTERY_USE_KUBECONFIG=1 is set (${KUBECONFIG%%:*} isn't readable)" "export KUBECONFIG=PATH"
 }
 
-case $* in
+case ${1:-tests} in
   build)
     check_build 4
     stop_if_missing
@@ -178,14 +178,14 @@ case $* in
     reason=$(obstacle)
     [ -z "$reason" ] || { say "the development cluster can't run: $reason" && exit 1; }
     ;;
-  cluster | '')
+  cluster | tests)
     check_build 15
     stop_if_missing
     find_image_packages
-    [ $# = 1 ] || find_test_packages
+    [ "$*" = cluster ] || find_test_packages
     if [ "${RAFTERY_USE_KUBECONFIG:-}" = 1 ]; then prepare_kubeconfig; else prepare_cluster; fi
     stop_if_missing
-    [ $# = 1 ] || provide go openssl procps protoc python
+    [ "$*" = cluster ] || provide go openssl procps protoc python
     ;;
-  *) die "usage: preflight.sh [build|possible|cluster]" ;;
+  *) die "usage: preflight.sh [build|possible|cluster|tests]" ;;
 esac

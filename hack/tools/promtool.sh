@@ -15,7 +15,7 @@ if [ ! -x "$home/promtool" ]; then
   cd "$work"
   # With package lists of its own, apt needs no root and changes nothing outside the cache.
   mkdir -p lists/partial cache
-  apt=(-qq -o Dir::State::Lists="$work/lists" -o Dir::Cache="$work/cache" -o APT::Sandbox::User="$(id -un)")
+  apt=(-qq -o Dir::State::Lists="$work/lists" -o Dir::Cache="$work/cache" -o APT::Sandbox::User=root)
   apt-get "${apt[@]}" update > log 2>&1 || true
   # Debian 12 has it in the package of Prometheus.
   apt-get "${apt[@]}" download promtool >> log 2>&1 || apt-get "${apt[@]}" download prometheus >> log 2>&1 ||
