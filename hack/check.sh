@@ -37,9 +37,10 @@ trap stop_step EXIT
 if [ -z "$filter" ]; then
   say "no crate differs from $base, so no test runs"
 else
+  step "finding or installing OpenSSL" provide openssl
   step "building the tests" hack/nextest.sh --no-run
   say "selecting $filter"
-  step "quick tests" hack/nextest.sh --profile check --filterset "$filter" --no-tests=warn
+  step "quick tests" hack/nextest.sh --profile check --run-ignored all --filterset "$filter" --no-tests=warn
   grep Summary "$STEP_LOG"
 fi
 say "checked in $SECONDS s"

@@ -4,7 +4,6 @@ import base64
 import contextlib
 import json
 import os
-import shutil
 import urllib.error
 import urllib.request
 
@@ -36,7 +35,7 @@ def started(machine):
     machine.start("chromedriver", "chromedriver", f"--port={address.split(':')[1]}", variables={"TMPDIR": "."})
     wait_for("chromedriver", lambda: post(f"http://{address}/status", None, "GET")["value"]["ready"])
     flags = [*FLAGS, f"--user-data-dir={machine.work}/chromium", *(["--no-sandbox"] if os.geteuid() == 0 else [])]
-    wishes = {"goog:chromeOptions": {"binary": shutil.which("chromium"), "args": flags}, "goog:loggingPrefs": {"browser": "ALL"}}
+    wishes = {"goog:chromeOptions": {"binary": os.environ["RAFTERY_BROWSER"], "args": flags}, "goog:loggingPrefs": {"browser": "ALL"}}
     session = post(f"http://{address}/session", {"capabilities": {"alwaysMatch": wishes}})["value"]["sessionId"]
     browser = Browser(f"http://{address}/session/{session}")
     try:

@@ -8,7 +8,9 @@
 set -euo pipefail
 # shellcheck source=hack/lib.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../../hack/lib.sh"
-"$ROOT/hack/tools/browser.sh"
+RAFTERY_BROWSER=$("$ROOT/hack/tools/browser.sh")
+export RAFTERY_BROWSER
+provide openssl python
 script=pages
 case ${1:-} in screenshots | bench) script=$1 && shift ;; esac
 PATH=${PROGRAMS:-$RAFTERY_BIN_DIR}:$PATH PYTHONPATH=$ROOT/tests/monitoring exec python3 -B "$ROOT/tests/console/$script.py" "$@"

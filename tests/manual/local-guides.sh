@@ -1,6 +1,6 @@
 #!/bin/bash
 # Follows the parts of the guides that need no Kubernetes, with the programs of hack/build.sh and the real etcd.
-# The guides use etcd's usual ports, so this script gives itself a network and processes of its own. Needs root.
+# The guides use etcd's usual ports, so this script gives itself a network and processes of its own.
 set -euo pipefail
 # shellcheck source=hack/lib.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../../hack/lib.sh"
@@ -9,7 +9,8 @@ set -euo pipefail
 
 # The guides wait in loops without an end. All their processes end with process 1.
 if [ $$ != 1 ]; then
-  exec timeout --signal=KILL 5m unshare --net --pid --fork --kill-child --mount-proc "${BASH_SOURCE[0]}"
+  ((EUID == 0)) || mapped=1
+  exec timeout --signal=KILL 5m unshare ${mapped:+--map-root-user} --net --pid --fork --kill-child --mount-proc "${BASH_SOURCE[0]}"
 fi
 ip link set lo up
 

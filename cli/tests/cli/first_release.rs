@@ -64,6 +64,7 @@ fn extends(new: &Value, old: &Value) -> bool {
 }
 
 #[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
 async fn old_documents_are_verified_and_no_output_has_changed() {
     let server = MongoServer::start();
     sample::load(&server.uri()).await;

@@ -210,6 +210,7 @@ impl Setup {
 }
 
 #[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
 async fn a_consistent_ledger_is_verified_and_gaps_are_shown() {
     let setup = Setup::new().await;
     let (code, verified) = setup.verify().await;
@@ -230,6 +231,7 @@ async fn a_consistent_ledger_is_verified_and_gaps_are_shown() {
 }
 
 #[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
 async fn dropped_documents_count_as_expired_but_hide_no_gap() {
     let setup = Setup::new().await;
     let records = setup.collection(LINEAGES_COLLECTION).await;
@@ -250,6 +252,7 @@ async fn dropped_documents_count_as_expired_but_hide_no_gap() {
 }
 
 #[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
 async fn every_difference_is_listed_and_the_exit_code_is_1() {
     let setup = Setup::new().await;
     let rewards = setup.collection("rewards").await;
@@ -306,6 +309,7 @@ async fn every_difference_is_listed_and_the_exit_code_is_1() {
 }
 
 #[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
 async fn why_accepts_name_or_id_and_rejects_unknown_members() {
     let setup = Setup::new().await;
     let (code, by_name) = setup.raftery(&["why", "node-1", "-o", "json"]).await;

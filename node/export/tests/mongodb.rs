@@ -150,6 +150,7 @@ async fn assert_stored_once(server: &MongoServer, count: i64) {
 }
 
 #[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
 async fn exporting_twice_leaves_no_duplicates() {
     let server = MongoServer::start();
     let exporter = Exporter::connect(&server.uri(), LINEAGE, None)
@@ -166,6 +167,7 @@ async fn exporting_twice_leaves_no_duplicates() {
 }
 
 #[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
 async fn batches_of_different_lineages_do_not_collide() {
     let server = MongoServer::start();
     for lineage in [LINEAGE, OTHER_LINEAGE] {
@@ -178,6 +180,7 @@ async fn batches_of_different_lineages_do_not_collide() {
 }
 
 #[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
 async fn a_foreign_document_under_our_id_is_an_error() {
     let server = MongoServer::start();
     let exporter = Exporter::connect(&server.uri(), LINEAGE, None)
@@ -213,6 +216,7 @@ async fn a_foreign_document_under_our_id_is_an_error() {
 }
 
 #[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
 async fn the_database_is_the_one_that_the_uri_names() {
     let server = MongoServer::start();
     let uri = format!(
@@ -268,6 +272,7 @@ async fn errors_name_the_cause_and_never_the_password() {
 }
 
 #[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
 async fn a_wrong_password_and_a_stopped_server_give_different_errors() {
     let mut server = MongoServer::start();
     let client = Client::with_uri_str(server.uri()).await.unwrap();
@@ -291,6 +296,7 @@ async fn a_wrong_password_and_a_stopped_server_give_different_errors() {
 }
 
 #[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
 async fn a_server_that_hangs_causes_an_error_in_time() {
     let mut server = MongoServer::start();
     let exporter = Exporter::connect(&server.uri(), LINEAGE, None)
@@ -471,6 +477,7 @@ impl TestLoop {
 }
 
 #[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
 async fn killing_the_server_during_the_export_loses_nothing() {
     let mut server = MongoServer::start();
     let mut export = TestLoop::start(&server.uri());
@@ -492,6 +499,7 @@ async fn killing_the_server_during_the_export_loses_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
 async fn only_the_leader_exports_and_a_deposed_one_stops() {
     let server = MongoServer::start();
     let mut export = TestLoop::start(&server.uri());
@@ -516,6 +524,7 @@ async fn only_the_leader_exports_and_a_deposed_one_stops() {
 }
 
 #[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
 async fn a_wrong_address_is_reported_until_the_file_is_corrected() {
     let server = MongoServer::start();
     let wrong = format!("mongodb://127.0.0.1:{}/", free_port());

@@ -116,6 +116,7 @@ impl Files {
 }
 
 #[tokio::test]
+#[ignore = "needs openssl; `make test` runs it"]
 async fn keys_work_without_their_public_half() {
     let files = Files::new();
     for curve in [P256, P384] {
@@ -133,6 +134,7 @@ async fn keys_work_without_their_public_half() {
 }
 
 #[tokio::test]
+#[ignore = "needs openssl; `make test` runs it"]
 async fn keys_work_under_the_label_of_another_format() {
     let files = Files::new();
     for (key, label) in [(P256, "EC PRIVATE"), (RSA_2048, "RSA PRIVATE")] {
@@ -147,6 +149,7 @@ async fn keys_work_under_the_label_of_another_format() {
 }
 
 #[tokio::test]
+#[ignore = "needs openssl; `make test` runs it"]
 async fn certificates_that_go_accepts_work_if_a_trusted_ca_signed_them() {
     let files = Files::new();
     files.root("other", P256);
@@ -164,6 +167,7 @@ async fn certificates_that_go_accepts_work_if_a_trusted_ca_signed_them() {
 }
 
 #[tokio::test]
+#[ignore = "needs openssl; `make test` runs it"]
 async fn relaxed_certificates_keep_their_other_restrictions() {
     let files = Files::new();
     let for_servers = "extendedKeyUsage=serverAuth\n";
@@ -184,6 +188,7 @@ async fn relaxed_certificates_keep_their_other_restrictions() {
 }
 
 #[test]
+#[ignore = "needs openssl; `make test` runs it"]
 fn the_signature_still_covers_a_dropped_extension() {
     let files = Files::new();
     files.issue("a", "ca", POLICY);
@@ -213,6 +218,7 @@ fn the_signature_still_covers_a_dropped_extension() {
 }
 
 #[test]
+#[ignore = "needs openssl; `make test` runs it"]
 fn an_unusable_key_is_refused_with_the_cause() {
     let files = Files::new();
     for (key, expected) in [
@@ -243,6 +249,7 @@ fn an_unusable_key_is_refused_with_the_cause() {
 }
 
 #[tokio::test]
+#[ignore = "needs openssl; `make test` runs it"]
 async fn an_unusable_chain_is_refused_with_the_cause() {
     let files = Files::new();
     files.root("small", RSA_1024);

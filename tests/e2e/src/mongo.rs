@@ -46,6 +46,7 @@ impl MongodbServer {
         command
             .arg("--port")
             .arg(self.port.to_string())
+            .arg("--nounixsocket")
             .arg("--dbpath")
             .arg(&self.directory)
             .args(["--wiredTigerCacheSizeGB", "0.25"]);

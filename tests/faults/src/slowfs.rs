@@ -6,11 +6,12 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use rustix::mount::{UnmountFlags, unmount};
+use rustix::io::Errno;
+use rustix::mount::UnmountFlags;
 
 /// A mounted `slowfs`. It stores its files in another directory, on a real disk.
 ///
-/// It needs `/dev/fuse` and the permission to mount. It is unmounted when this is dropped. If the
+/// It needs `/dev/fuse` and either root or `fusermount3`. It is unmounted when this is dropped. If the
 /// parent process ends without running destructors, `slowfs` notices the end of its input and
 /// unmounts.
 ///
@@ -106,6 +107,21 @@ impl SlowFs {
     }
 }
 
+/// Unmounts lazily: open files stay usable until they are closed or `slowfs` exits.
+pub fn unmount(mountpoint: &Path) -> Result<()> {
+    match rustix::mount::unmount(mountpoint, UnmountFlags::DETACH) {
+        Err(Errno::PERM) => {}
+        done => return Ok(done?),
+    }
+    let status = Command::new("fusermount3")
+        .args(["-u", "-z", "--"])
+        .arg(mountpoint)
+        .status()
+        .context("cannot start fusermount3")?;
+    ensure!(status.success(), "fusermount3 failed: {status}");
+    Ok(())
+}
+
 impl Drop for SlowFs {
     fn drop(&mut self) {
         // Kill `slowfs` even if its disk is frozen: requests that wait for the file system then
@@ -117,7 +133,7 @@ impl Drop for SlowFs {
                 self.program.id()
             );
         }
-        if let Err(error) = unmount(&self.mountpoint, UnmountFlags::DETACH) {
+        if let Err(error) = unmount(&self.mountpoint) {
             eprintln!("cannot unmount {}: {error}", self.mountpoint.display());
         }
     }

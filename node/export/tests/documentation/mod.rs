@@ -39,6 +39,7 @@ fn assert_content(name: &str, expected: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
 async fn the_documented_queries_return_the_documented_results() {
     let server = MongoServer::start();
     for name in COLLECTIONS {

@@ -76,6 +76,7 @@ async fn a_slow_server_gets_all_documents_with_majority_write_concern() {
 /// A full round has ten times the bytes after which a connection breaks. Without smaller rounds,
 /// the export would never succeed.
 #[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
 async fn a_backlog_gets_through_although_connections_keep_breaking() {
     let server = MongoServer::start();
     let uri = cut::start_proxy(server.port(), 48 << 10).await;

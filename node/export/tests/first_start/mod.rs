@@ -114,7 +114,8 @@ impl Image {
         let port = self.port;
         let entrypoint = self.home.path().join("bin/docker-entrypoint.sh");
         let mut command = self.command(entrypoint, &["bin"]);
-        command.args(["mongod", "--port", &port.to_string(), "--dbpath"]);
+        command.args(["mongod", "--nounixsocket"]);
+        command.args(["--port", &port.to_string(), "--dbpath"]);
         let log = self.home.path().join("server.log");
         let process = Process::start("MongoDB", command.arg(data), &log).unwrap();
         let listens = async || Ok(std::net::TcpStream::connect(("127.0.0.1", port))?);

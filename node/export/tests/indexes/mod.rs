@@ -44,6 +44,7 @@ async fn assert_indexes(server: &MongoServer, on_time: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
 async fn an_old_ttl_index_stays_until_its_cluster_is_upgraded() {
     let server = MongoServer::start();
     create_ttl_index(&server, "retention").await;
@@ -71,6 +72,7 @@ async fn an_old_ttl_index_stays_until_its_cluster_is_upgraded() {
 }
 
 #[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
 async fn an_administrators_ttl_index_is_kept_and_reported() {
     let server = MongoServer::start();
     create_ttl_index(&server, "at_1").await;
@@ -83,6 +85,7 @@ async fn an_administrators_ttl_index_is_kept_and_reported() {
 }
 
 #[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
 async fn an_index_that_is_refused_or_hangs_only_causes_a_warning() {
     let flags = ["--setParameter=enableTestCommands=1"];
     for (mut fault, words) in [

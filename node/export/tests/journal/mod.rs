@@ -43,6 +43,7 @@ async fn until(what: &str, holds: impl AsyncFn() -> bool) {
 }
 
 #[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
 async fn an_export_succeeds_only_after_the_journal_is_written() {
     let mut server = paused_server().await;
     let exporter = Exporter::connect(&server.uri(), LINEAGE, None)
@@ -59,6 +60,7 @@ async fn an_export_succeeds_only_after_the_journal_is_written() {
 }
 
 #[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
 async fn documents_expire_only_after_their_record_is_journaled() {
     let server = paused_server().await;
     let _export = TestLoop::leading(&server.uri(), |settings| settings.retention = Some(HOUR));

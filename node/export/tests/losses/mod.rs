@@ -9,6 +9,7 @@ use super::{Duration, LINEAGE, MongoServer, TestLoop, assert_stored_once, collec
 const CHECK_SECONDS: u64 = 12;
 
 #[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
 async fn dropped_collections_are_restored_with_their_indexes() {
     let server = MongoServer::start();
     let mut export = TestLoop::start(&server.uri());
@@ -34,6 +35,7 @@ async fn dropped_collections_are_restored_with_their_indexes() {
 }
 
 #[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
 async fn the_next_leader_completes_a_restored_backup() {
     let server = MongoServer::start();
     let mut export = TestLoop::start(&server.uri());
@@ -56,6 +58,7 @@ async fn the_next_leader_completes_a_restored_backup() {
 }
 
 #[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
 async fn a_single_missing_document_is_detected() {
     let server = MongoServer::start();
     let exporter = Exporter::connect(&server.uri(), LINEAGE, None)

@@ -36,6 +36,7 @@ async fn export_two_lineages(server: &MongoServer, options: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
 async fn a_retention_deletes_no_document_of_another_cluster() {
     let server = MongoServer::start();
     export_two_lineages(&server, "").await;
@@ -58,6 +59,7 @@ async fn a_retention_deletes_no_document_of_another_cluster() {
 }
 
 #[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
 async fn earlier_lineages_expire_in_an_exclusive_database() {
     let server = MongoServer::start();
     export_two_lineages(&server, "&appName=raftery-exclusive").await;
@@ -68,6 +70,7 @@ async fn earlier_lineages_expire_in_an_exclusive_database() {
 }
 
 #[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
 async fn expired_documents_do_not_count_as_missing() {
     let server = MongoServer::start();
     let exporter = Exporter::connect(&server.uri(), LINEAGE, Some(HOUR))

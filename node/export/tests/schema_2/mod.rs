@@ -61,6 +61,7 @@ async fn assert_sample_is_stored(server: &MongoServer) {
 }
 
 #[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
 async fn the_export_continues_and_restores_old_documents_unchanged() {
     let server = server_with_sample().await;
     let mut export = continue_export(&server, None).await;
@@ -96,6 +97,7 @@ async fn the_export_continues_and_restores_old_documents_unchanged() {
 }
 
 #[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
 async fn an_old_duplicate_counts_only_if_its_hash_matches() {
     let server = server_with_sample().await;
     let (lineage, mut rows) = ledger();
@@ -118,6 +120,7 @@ async fn an_old_duplicate_counts_only_if_its_hash_matches() {
 }
 
 #[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
 async fn old_documents_expire_and_count_as_expired() {
     let server = server_with_sample().await;
     let mut export = continue_export(&server, Some(Duration::from_secs(60))).await;

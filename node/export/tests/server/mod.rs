@@ -84,6 +84,8 @@ fn spawn(port: u16, data: &Path, flags: &[&str]) -> Child {
     let mut child = Command::new(binary())
         .args(["--port", &port.to_string()])
         .args(["--wiredTigerCacheSizeGB", "0.25"])
+        // A killed server would leave its socket in /tmp, where it stops the server of another user.
+        .arg("--nounixsocket")
         .arg("--dbpath")
         .arg(data)
         .args(flags)

@@ -48,6 +48,7 @@ fn restart_with_tls(server: &mut MongoServer, certificates: &Path, flags: &[&str
 }
 
 #[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
 async fn a_client_certificate_can_replace_user_and_password() {
     let files = tempfile::tempdir().unwrap();
     write_certificates(files.path());
@@ -82,6 +83,7 @@ async fn a_client_certificate_can_replace_user_and_password() {
 }
 
 #[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
 async fn a_private_authority_and_a_client_certificate_work_together() {
     let files = tempfile::tempdir().unwrap();
     write_certificates(files.path());
@@ -118,6 +120,7 @@ async fn a_private_authority_and_a_client_certificate_work_together() {
 }
 
 #[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
 async fn the_export_picks_up_late_and_replaced_certificates() {
     let files = tempfile::tempdir().unwrap();
     let mut server = MongoServer::start();

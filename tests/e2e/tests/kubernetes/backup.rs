@@ -33,10 +33,6 @@ type Puts = BTreeMap<String, i64>;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_same_manifest_restores_a_deleted_namespace() -> Outcome {
-    if !environment::is_devcluster() {
-        println!("skipped: only pods of the development cluster reach the test's S3 server");
-        return Ok(());
-    }
     let sandbox = crate::sandbox("e2e-disaster").await?;
     let (kube, directory) = (&sandbox.kube, tempfile::tempdir()?);
     let s3 = S3Server::start(control_plane_address().await?, directory.path()).await?;

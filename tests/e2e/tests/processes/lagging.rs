@@ -223,7 +223,10 @@ async fn disk_hangs(faulty: usize, is_leader: bool, is_syncing: bool) -> Result<
     // A process that waits for the disk can't be killed.
     disk.heal()?;
     checked.with_context(|| observed.cluster.nodes[faulty].log())?;
-    observed.check_recovery().await
+    observed.check_recovery().await?;
+    // The cluster can't delete its directory while the disk is mounted in it.
+    drop(disk);
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,7 +3,8 @@
 mod first;
 mod upgrade;
 
-use std::fs::File;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixListener};
 use std::path::Path;
 use std::time::Duration;
 
@@ -62,7 +63,7 @@ struct Sample {
     cluster: Cluster,
     expected: Expected,
     /// Peer URLs are part of the data, so only one test on this machine can use them at a time.
-    _lock: File,
+    _lock: UnixListener,
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -203,9 +204,10 @@ impl Sample {
     async fn unpack(name: &str, size: usize) -> Result<Self> {
         // The samples of one kind have the same URLs in all releases, except for the first release.
         let kind = name.rsplit('/').next().unwrap_or(name);
-        let lock = std::env::temp_dir().join(format!("raftery-sample-{kind}.lock"));
-        let lock = File::open(&lock).or_else(|_| File::create(&lock))?;
-        let lock = tokio::task::spawn_blocking(|| lock.lock().map(|()| lock)).await??;
+        // An abstract socket excludes the tests of all users, and leaves no file.
+        let lock = SocketAddr::from_abstract_name(format!("raftery-sample-{kind}"))?;
+        let bind = async || Ok(UnixListener::bind_addr(&lock)?);
+        let (lock, _) = wait::until("the URLs are free", Duration::from_mins(10), bind).await?;
         let mut cluster = Cluster::new(size)?;
         let mut tar = Command::new("tar");
         tar.args(["--extract", "--gzip", "--no-same-owner", "--file"]);

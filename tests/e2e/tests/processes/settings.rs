@@ -1,6 +1,5 @@
 //! Nodes that are started and asked as people start and ask etcd.
 
-use std::net::TcpListener;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -155,9 +154,7 @@ async fn wildcards_serve_ipv4_and_ipv6_on_all_ports() -> Outcome {
     }
     node.start()?;
     node.serves(TIMEOUT).await?;
-    // Without IPv6, this tests the fallback.
-    let ipv6 = TcpListener::bind("[::1]:0").map(|_| "[::1]");
-    for host in ipv6.into_iter().chain([LOOPBACK]) {
+    for host in ["[::1]", LOOPBACK] {
         for (_, url, _, caller) in &ports {
             // The peer port compares the caller's address with its certificate.
             let url = format!("{}/livez", with_host(url, host));

@@ -34,17 +34,12 @@ impl Dns {
         let file = tempfile::NamedTempFile::new()?;
         std::fs::write(&file, RESOLV_CONF)?;
         let mut again = Command::new("setpriv");
+        again.args(["--pdeathsig", "KILL", "unshare", "--net", "--mount"]);
+        if !rustix::process::geteuid().is_root() {
+            again.arg("--map-root-user");
+        }
         again
-            .args([
-                "--pdeathsig",
-                "KILL",
-                "unshare",
-                "--net",
-                "--mount",
-                "sh",
-                "-c",
-                ENTER,
-            ])
+            .args(["sh", "-c", ENTER])
             .args([file.path(), &std::env::current_exe()?])
             .args(["--exact", test])
             // With its own resolver, etcd asks no daemon of the machine.

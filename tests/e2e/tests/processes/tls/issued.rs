@@ -1,7 +1,5 @@
 //! Managed nodes with TLS: the certificates that they get through the admin port, and how they are reached.
 
-use std::net::TcpListener;
-
 use anyhow::{Result, ensure};
 use raftery_e2e::bare::{Cluster, LOOPBACK, Node};
 use raftery_e2e::outcome::Outcome;
@@ -83,12 +81,10 @@ async fn members_serve_clients_in_three_ways_and_publish_a_change() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn peers_verify_each_other_over_ipv6_and_ipv4_at_once() -> Outcome {
-    // Without IPv6, this tests only that wildcards fall back to IPv4.
-    let ipv6 = TcpListener::bind("[::1]:0").map_or(LOOPBACK, |_| "[::1]");
     let mut cluster = Cluster::with_tls(3)?;
-    for (index, host) in [ipv6, ipv6, "localhost"].into_iter().enumerate() {
+    for (index, host) in ["[::1]", "[::1]", "localhost"].into_iter().enumerate() {
         let mut profile = cluster.nodes[index].peer_profile();
-        let hosts = [ipv6.trim_matches(['[', ']']), "localhost"];
+        let hosts = ["::1", "localhost"];
         profile.hosts = hosts.map(str::to_owned).into();
         let credentials = cluster.pki().peer.issue(&profile)?;
         cluster.nodes[index].set_credentials("peer-", &credentials);

@@ -28,7 +28,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use fuser::{Config, MountOption, Session};
-use rustix::mount::{UnmountFlags, unmount};
+use raftery_rig::slowfs::unmount;
 
 use crate::faults::Faults;
 use crate::passthrough::Passthrough;
@@ -73,8 +73,7 @@ fn run() -> Result<()> {
         }
     }
     faults.heal();
-    // Unmount lazily: open files stay usable until they are closed or this process exits.
-    unmount(&mountpoint, UnmountFlags::DETACH).context("cannot unmount")?;
+    unmount(&mountpoint).context("cannot unmount")?;
     drop(serving);
     result
 }

@@ -25,7 +25,8 @@ async fn foreign_files_are_no_obstacle_and_stay() -> Outcome {
     let root = backup.objects_directory();
     directory_with_mode(&root.join("lost+found"), 0)?;
     backup.follow(&cluster, &[QUICK]).await?.stop().await?;
-    for place in [root.join(&backup.list().await?[0].id), root] {
+    let places = [root.join(&backup.list().await?[0].id), root.clone()];
+    for place in &places {
         directory_with_mode(&place.join("private"), 0)?;
         for name in [&b"caf\xe9"[..], b"two\nlines", b"notes#1"] {
             fs::write(place.join(OsStr::from_bytes(name)), "foreign")?;
@@ -39,7 +40,11 @@ async fn foreign_files_are_no_obstacle_and_stay() -> Outcome {
     check_restore(&backup, &cluster).await?;
     let said = delete_all(&backup).await?;
     assert!(said.contains("Kept 14 objects"), "{said}");
-    Ok(())
+    // Only root could delete the temporary directory with these in it.
+    for place in places {
+        fs::remove_dir(place.join("private"))?;
+    }
+    Ok(fs::remove_dir(root.join("lost+found"))?)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -64,7 +69,9 @@ async fn what_cannot_be_examined_is_never_empty() -> Outcome {
     symlink("unmounted", history)?;
     assert_refused(start_empty(&backup, &target).await, &["cannot list"]);
     fs::remove_file(history)?;
-    Ok(start_empty(&backup, &target).await?)
+    start_empty(&backup, &target).await?;
+    // Otherwise only root could delete the temporary directory.
+    Ok(directory_with_mode(&root.join("lost+found"), 0o700)?)
 }
 
 #[tokio::test(flavor = "multi_thread")]
