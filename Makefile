@@ -23,10 +23,10 @@ demo-down: devcluster-down ## remove the cluster that demo started
 check: ## for each commit: formatting, lints, and the quick tests of what has changed; BASE=COMMIT compares with it
 	@BASE="$(BASE)" hack/check.sh
 
-test: ## run every kind of test, from unit tests to a real Kubernetes; DEPTH=full adds those that take minutes
+test: ## run every test that this machine allows, and list the others; DEPTH=full adds those that take minutes
 	@hack/test.sh
 
-test-unit: ## run the part of the tests that needs no root
+test-unit: ## run only unit tests, simulations and deliberate defects
 	@hack/test.sh unit
 
 sim: ## simulate clusters with faults, with new seeds for FOR=180 seconds; SEED=n repeats one run
@@ -38,7 +38,7 @@ mutants: ## check that the simulator detects deliberate defects; DEFECT=VoteTwic
 soak: ## run the long tests, for hours; CASE=disks runs one of them (see hack/soak.sh)
 	@CASE="$(CASE)" FOR=$(FOR) hack/soak.sh
 
-bench: ## compare the performance of Raftery and etcd, for over an hour; writes benchmarks.md and scaling.md in docs/reference
+bench: ## compare the performance of Raftery and etcd, for over an hour; writes docs/reference/benchmarks.md
 	@hack/bench.sh
 
 promises: ## measure the promised times and sizes on a quiet machine; fails if one is missed
@@ -54,7 +54,7 @@ advisories: ## check the Rust dependencies for known vulnerabilities; needs acce
 	@hack/deny.sh advisories
 
 fix: crds ## fix formatting and regenerate files that verify checks
-	@. hack/lib.sh && cargo fmt --all && gofmt -w hack/tools hack/devcluster hack/cycles bench/load
+	@. hack/lib.sh && provide go && cargo fmt --all && gofmt -w hack/tools hack/devcluster hack/cycles bench/load
 	@cd console && "$$(../hack/tools/conda.sh web-linters)/biome" check --write
 
 crds: ## generate the CRD in crds/ and in the chart from the Rust types

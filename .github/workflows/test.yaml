@@ -1,4 +1,4 @@
-# Runs `make verify` and the tests that need no root. The other tests run in .ci/run.
+# Runs `make verify` and the unit tests, which fetch their tools themselves. The other tests run in .ci/run.
 name: test
 on:
   push:
@@ -22,14 +22,6 @@ jobs:
       with:
         persist-credentials: false
     - run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt && rustup default 1.95
-    - uses: actions/setup-go@v6
-      with:
-        go-version-file: hack/tools/go.mod
-        cache-dependency-path: hack/tools/go.sum
-    - uses: mamba-org/setup-micromamba@v2
-      with:
-        init-shell: none
-    - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends protobuf-compiler libprotobuf-dev openssl
     - run: make ${{ matrix.target }}
     - if: failure()
       uses: actions/upload-artifact@v6

@@ -42,5 +42,7 @@ timeout 60 tail --follow --sleep-interval=0.1 --pid=$playground /dev/null || die
 wait $playground || die "'$*' ended with status $?"
 wait
 [ ! -e "$data" ] || die "the playground has left $data"
-if grep -sqF -f - /proc/[0-9]*/cmdline <<< "$data"; then die "a member in $data still runs"; fi
+# Listed before grep starts, which would find itself.
+command_lines=(/proc/[0-9]*/cmdline)
+if grep -sqF "$data" "${command_lines[@]}"; then die "a member in $data still runs"; fi
 echo "the playground serves a put, and ends cleanly"

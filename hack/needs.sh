@@ -1,0 +1,59 @@
+# shellcheck shell=bash
+# Sourced by hack/test.sh: what tests need of a machine, beyond the programs that go into the cache.
+
+# NEED BINARY PREFIX...: the tests of this binary whose names start with a PREFIX. hack/test.sh fails if a PREFIX names
+# no test. `CASE=minimal-debian make soak` fails if a test that needs root is missing here.
+# shellcheck disable=SC2034 # hack/test.sh reads it.
+NEEDS="\
+fuse       processes  blackbox::disks:: blackbox::mixed:: behaviour::a_leader_whose_disk shares::slow_reads::
+fuse       processes  space::a_leader_with_a_full_disk space::writes_are_refused space::deletes_and_a_compaction
+fuse       processes  lagging::watches_and_sessions_leave_a_member_whose_disk_hangs
+ext4       processes  lagging::watches_and_sessions_leave_a_member_with_a_full_disk
+ext4       processes  full_disks:: volumes::half_of_a_small_volume volumes::a_full_volume
+ext4       processes  backups::current::a_shorter_retention_frees backups::stores::directories::a_full_disk
+ext4       mongodb    volume::
+btrfs      processes  volumes::a_full_btrfs
+cgroup     processes  shares::memory::
+mounts     processes  machines::a_mount_
+network    processes  discovery::
+ipv6       processes  settings::wildcards_serve_ipv4_and_ipv6 tls::issued::peers_verify_each_other_over_ipv6
+files      processes  connections::idle_connections tls::flood::others_are_served
+devcluster kubernetes alone:: store:: backup::the_same_manifest"
+
+# probe NEED: fails if this user doesn't have it. The last line of the output then says why.
+probe() (
+  scratch=$(mktemp -d)
+  trap 'rm -rf "$scratch"' EXIT
+  cd "$scratch" && mkdir storage mountpoint || exit
+  case $1 in
+    fuse) "$RAFTERY_BIN_DIR/slowfs" "$PWD"/{storage,mountpoint} || die "FUSE needs access to /dev/fuse, and root or fusermount3" ;;
+    ext4 | btrfs)
+      ((EUID == 0)) || die "only root can mount $1 on a loop device"
+      truncate --size=200M image
+      "mkfs.$1" -q image || die "mkfs.$1 is missing, or fails"
+      unshare --mount mount -o loop image mountpoint || die "this machine can't mount $1 on a loop device"
+      ;;
+    cgroup) [ -w "$(memory_cgroup)" ] || die "you can't create a cgroup with a memory limit" ;;
+    mounts) unshare --map-root-user --mount mount -t tmpfs none /proc || die "you can't mount in a user namespace" ;;
+    network)
+      command -v ip || die "a network namespace needs the program ip, of iproute2"
+      ((EUID == 0)) || mapped=1
+      unshare ${mapped:+--map-root-user} --net --pid --fork --mount-proc ip link set lo up ||
+        die "you can't create namespaces for a network and its processes"
+      ;;
+    ipv6) grep -E '^0{31}1 ' /proc/net/if_inet6 || die "the loopback interface has no IPv6 address" ;;
+    files) (($(ulimit -Hn) >= 16384)) || die "the hard limit on open files is below 16384" ;;
+    static) cc -static -x c - <<< 'int main(void) { return 0; }' || die "static glibc is missing (Fedora, RHEL: glibc-static)" ;;
+    browser) "$ROOT/hack/tools/browser.sh" ;;
+    *) die "hack/needs.sh has no probe for $1" ;;
+  esac
+)
+
+# The parent that tests/e2e/tests/processes/shares/control_group.rs chooses.
+memory_cgroup() {
+  local group
+  if [ -d /sys/fs/cgroup/memory ]; then say /sys/fs/cgroup/memory && return; fi
+  group=/sys/fs/cgroup$(sed -n 's/^0:://p' /proc/self/cgroup)
+  until [ -z "$group" ] || grep -qsw memory "$group/cgroup.subtree_control"; do group=${group%/*}; done
+  say "$group"
+}
