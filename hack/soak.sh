@@ -244,6 +244,9 @@ macos() { step "cargo check for macOS, and krew" tests/machines/macos.sh; }
 others="simulator fuzz fuzz-files fuzz-json walks backup-walks founders fleet kubernetes kubernetes-etcd store store-kills cargo-install"
 others+=" mongodb-volume ipv6 dual-stack dns-cache operator-upgrade backup-upgrade takeover disaster store-move alerts optimized"
 others+=" dockerfile macos"
+others+=" guest arm64"
+others+=" sudo-demo"
+others+=" minimal-debian workflows"
 names="$(awk 'NF { print $1 }' <<< "$cases") $others"
 chosen=${CASE:-$names}
 for name in $chosen; do
@@ -264,7 +267,10 @@ for name in $chosen; do
   case $name in
     simulator | fuzz* | walks | backup-walks | founders | fleet | kubernetes* | store* | cargo-install) "$name" ;;
     mongodb-volume | ipv6 | dual-stack | dns-cache | operator-upgrade | backup-upgrade | takeover | disaster | alerts | optimized) "$name" ;;
+    minimal-debian | workflows) step "without root: $name" "tests/machines/$name.sh"; grep -E '^(figure|ok|skipped): ' "$STEP_LOG" ;;
     dockerfile | macos) "$name" ;;
+    sudo-demo) step "make demo as a user with sudo" tests/machines/sudo-demo.sh ;;
+    guest | arm64) step "on an emulated machine: $name" "tests/machines/$name.sh"; grep -E "^ok: |^skipped: |Summary" "$STEP_LOG" ;;
     snapshots | backup-etcds | etcd-data | etcd-users | move-etcds)
       step "providing etcd 3.4, 3.5 and 3.6" hack/tools/older-etcds.sh
       long_form "$name"
