@@ -3,17 +3,20 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 # Targets share the build and its outputs: in `make -j dist push`, push must wait.
 .NOTPARALLEL:
-.PHONY: help demo demo-down check test test-unit sim mutants soak bench promises faults verify advisories fix crds image dist push devcluster-up devcluster-down
+.PHONY: help run demo demo-down check test test-unit sim mutants soak bench promises faults verify advisories fix crds image dist push devcluster-up devcluster-down
 
 help: ## list all commands
 	@echo "Raftery: an etcd-compatible Raft cluster for Kubernetes that judges its own members."
 	@echo
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 	@echo
-	@echo "Start with 'make demo', as root on Linux. It runs a real Kubernetes cluster in namespaces of"
-	@echo "its own, and reports missing requirements and how to install them. Afterwards, use"
+	@echo "Start with 'make run', which needs no root. 'make demo' runs a real Kubernetes cluster in"
+	@echo "namespaces of its own, through sudo, after saying what it will change. Afterwards, use"
 	@echo "'hack/devcluster/run CMD' to run kubectl, helm, etcdctl or a shell inside the cluster's network."
 	@echo "Set RAFTERY_USE_KUBECONFIG=1 to use the cluster of KUBECONFIG instead."
+
+run: ## build and start the playground: three members and the console; ARGS=--help lists its options
+	@exec hack/run.sh $(ARGS)
 
 demo: ## run a RaftCluster on a real Kubernetes and watch a failed member being replaced
 	@hack/demo.sh

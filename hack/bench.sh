@@ -28,6 +28,14 @@ etcd_alone() {
   CGO_ENABLED=0 go build -trimpath -ldflags "-s -w" -o "$RAFTERY_TOOLS/etcd-alone" go.etcd.io/etcd/server/v3
 }
 
+# The daily build doesn't optimise the load generator and the command line.
+programs() {
+  local optimized
+  hack/build.sh raftery-node slowfs
+  optimized=$(PROFILE=release hack/build.sh raftery raftery-bench)
+  cp --remove-destination "$optimized"/{raftery,raftery-bench} "$RAFTERY_BIN_DIR"
+}
+
 go_load() {
   CGO_ENABLED=0 go -C bench/load build -trimpath -o "$RAFTERY_BIN_DIR/raftery-load" .
 }
@@ -40,7 +48,7 @@ fi
 prepare_host
 step "building Go programs" hack/tools/build.sh
 step "building etcd" etcd_alone
-step "building Raftery and the load generator" hack/build.sh raftery-node raftery raftery-bench slowfs
+step "building Raftery and the load generator" programs
 step "building the load generator in Go" go_load
 build="build of the tests"
 # The console's benchmark runs the programs of the tests.

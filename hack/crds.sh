@@ -6,8 +6,8 @@ set -euo pipefail
 cd "$ROOT"
 own_target
 files=(crds/raftclusters.raftery.dev.yaml charts/raftery/files/raftclusters.raftery.dev.yaml)
-cargo build --quiet --release --locked --workspace --bin crdgen
-crdgen=("$CARGO_TARGET_DIR/$(host_triple)/release/crdgen")
+cargo build --quiet --locked --workspace --bin crdgen
+crdgen=("$CARGO_TARGET_DIR/$(host_triple)/debug/crdgen")
 if [ "${1:-}" = --check ]; then
   "${crdgen[@]}" --check "${files[@]}"
 else

@@ -88,7 +88,7 @@ own_target() {
   local mark=$CARGO_TARGET_DIR/checkout
   if [ "$(cat "$mark" 2> /dev/null)" = "$ROOT" ]; then return; fi
   mkdir -p "$CARGO_TARGET_DIR"
-  rm -rf "$CARGO_TARGET_DIR"/release/.fingerprint/raftery-* "$CARGO_TARGET_DIR"/*/release/.fingerprint/raftery-*
+  rm -rf "$CARGO_TARGET_DIR"/{debug,release}/.fingerprint/raftery-* "$CARGO_TARGET_DIR"/*/{debug,release}/.fingerprint/raftery-*
   printf '%s\n' "$ROOT" > "$mark"
 }
 
@@ -160,3 +160,19 @@ start_log() {
 }
 
 host_triple() { rustc -vV | sed -n 's/^host: //p'; }
+
+# The linker is named without its path, so that checkouts can share compiled libraries.
+export PATH=$ROOT/hack/bin:$PATH "CARGO_TARGET_${HOSTTYPE^^}_UNKNOWN_LINUX_GNU_LINKER=raftery-linker"
+
+# static_twin PROGRAM: prints the path of what hack/bin/raftery-linker has linked beside a program in Cargo's directory.
+static_twin() {
+  local name=${1##*/} log
+  for log in "${1%/*}/deps/${name//-/_}"-*.static.log; do
+    cmp --silent "$1" "${log%.static.log}" || continue
+    if [ -e "${log%.log}" ]; then say "${log%.log}" && return; fi
+    tail -n 5 "$log" | cut -c1-200 >&2
+    # Then Cargo links it again the next time.
+    rm "${log%.static.log}"
+  done
+  die "cannot link $name statically, as images and releases need it. Install static glibc (Fedora, RHEL: glibc-static)"
+}

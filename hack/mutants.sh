@@ -48,4 +48,4 @@ cd "$copy"
 # Not in the shared target directory, where other builds would use these artifacts.
 export CARGO_TARGET_DIR=$CHECKOUT_CACHE/defects/target
 # Without --locked, because the patches add dependencies on raftery-defects.
-cargo test --release -p raftery-sim -p raftery-walks -p raftery-backup-walks --test mutants -- --nocapture
+cargo test -p raftery-sim -p raftery-walks -p raftery-backup-walks --test mutants -- --nocapture

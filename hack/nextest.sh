@@ -6,6 +6,7 @@ set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 cd "$ROOT"
 own_target
+provide protoc
 nextest=$(hack/tools/conda.sh nextest)/cargo-nextest
 # Always all packages. Another selection enables other features of dependencies, so that they would be built again.
-exec "$nextest" nextest run --release --locked --workspace "$@"
+exec "$nextest" nextest run --locked --workspace "$@"

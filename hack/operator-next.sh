@@ -20,8 +20,8 @@ git apply -p2 --directory=operator-next "$ROOT/tests/e2e/operator-next.patch"
 sed -i "s/^name = \"raftery-operator\"/name = \"$package\"/" operator-next/Cargo.toml
 printf '\n[lib]\nname = "raftery_operator"\n' >> operator-next/Cargo.toml
 sed -i 's/^members = \[/&"operator-next",/' Cargo.toml
-printf '\n[profile.release.package.%s]\nopt-level = 0\ndebug = false\n' $package >> Cargo.toml
 
 # With --workspace for the same features as in hack/build.sh. Without --locked, because the package is new.
-cargo build --release --offline --workspace --bin $package
-strip -o "$output" "$CARGO_TARGET_DIR/$(host_triple)/release/$package"
+cargo build --offline --workspace --bin $package
+program=$(static_twin "$CARGO_TARGET_DIR/$(host_triple)/debug/$package")
+strip -o "$output" "$program"

@@ -14,15 +14,14 @@ mkdir -p "$home"
 exec 9> "$home/lock"
 flock 9
 
-# build NAME [RUSTFLAG]: builds $home/NAME/raftery-node. The flag is added to the usual ones.
+# build NAME [RUSTFLAG]: builds a static $home/NAME/raftery-node. The flag is added to the usual ones.
 build() {
-  local variables=() flags=()
-  if [ -n "${RUSTFLAGS:-}" ]; then
-    variables=("RUSTFLAGS=$RUSTFLAGS ${2:-}")
-  elif [ -n "${2:-}" ]; then
-    flags=(--config "target.$(host_triple).rustflags=['$2']")
-  fi
-  env "${variables[@]}" cargo build --profile dist --locked --package raftery-node --target-dir "$home/$1" "${flags[@]}" >&2
+  local flags
+  read -ra flags <<< "${RUSTFLAGS:-} -Ctarget-feature=+crt-static"
+  flags+=("${@:2}")
+  # In this form, a flag may contain spaces.
+  CARGO_ENCODED_RUSTFLAGS=$(IFS=$'\x1f' && say "${flags[*]}") \
+    cargo build --profile dist --locked --package raftery-node --target-dir "$home/$1" >&2
   cp "$home/$1/$(host_triple)/dist/raftery-node" "$home/$1/"
 }
 
@@ -52,7 +51,7 @@ if [ "$(cat "$home/inputs" 2> /dev/null)" != "$inputs" ]; then
   # Cargo wouldn't notice that a recording has changed.
   rm -rf "$home"/{inputs,recording,guided}
   if ((PGO)); then
-    bench=$(hack/build.sh raftery-bench)/raftery-bench
+    bench=$(PROFILE=release hack/build.sh raftery-bench)/raftery-bench
     say "building raftery-node to record a profile (1 of 2)" >&2
     build recorder "-Cprofile-generate=$home/recording"
     "$bench" train --raftery-node "$home/recorder/raftery-node" --dir "$home" >&2

@@ -5,8 +5,8 @@ set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 cd "$ROOT"
 own_target
-cargo build --release --locked --quiet --workspace --bin sim
+cargo build --locked --quiet --workspace --bin sim
 arguments=()
 if [ -n "${SEED:-}" ]; then arguments+=(--seed "$SEED"); else arguments+=(--seconds "${FOR:-180}"); fi
 if [ -n "${EVENTS:-}" ]; then arguments+=(--events "$EVENTS"); fi
-exec "$CARGO_TARGET_DIR/$(host_triple)/release/sim" "${arguments[@]}"
+exec "$CARGO_TARGET_DIR/$(host_triple)/debug/sim" "${arguments[@]}"

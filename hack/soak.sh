@@ -45,7 +45,7 @@ patroni    patroni_fails_over                   figure:                 Patroni 
 logins     logins::                             promised|figure:        5,000 logins at once, a flood of wrong passwords, 200 declared users
 etcdctl    etcdctl_prints                       1.passed                        etcdctl, with its own test of performance
 "
-cargo_tests=(cargo test --release --locked --workspace --no-fail-fast)
+cargo_tests=(cargo test --locked --workspace --no-fail-fast)
 processes=("${cargo_tests[@]}" --test processes)
 
 # long_form NAME: runs one of the cases above.

@@ -54,6 +54,12 @@ hack/preflight.sh build
 step "finding or installing Go, protoc and Python" provide go protoc python
 hash -r
 
+# A feature that only a dev-dependency enables would make the tests compile the node a second time.
+same_features() {
+  features() { cargo tree --locked --workspace --prefix none --format '{p} {f}' "$@" | sed 's/ (\*)$//' | sort -u; }
+  diff <(features --edges no-dev) <(features) || die "only tests get these (>). Make them normal dependencies of a crate in tests/"
+}
+
 failed=0
 check() { step "$@" || failed=1; }
 check "shell scripts" syntax
@@ -61,11 +67,12 @@ check "shellcheck, ruff, mypy, actionlint, biome and tsc" hack/lint.sh
 check "patches with deliberate defects apply" defects
 check "the patch for operator-next applies" git apply --check tests/e2e/operator-next.patch
 check "the tests that nextest.toml names exist" test_groups
+check "programs and tests share their libraries" same_features
 check "rustfmt" cargo fmt --all --check
 check "no import cycles within a crate" cycles
-check "clippy" cargo clippy --release --locked --workspace --all-targets -- -D warnings
+check "clippy" cargo clippy --locked --workspace --all-targets -- -D warnings
 # --all-targets excludes tests that only run when they are named.
-check "clippy for other tests" cargo clippy --release --locked --workspace --test processes --test kubernetes --test mutants -- -D warnings
+check "clippy for other tests" cargo clippy --locked --workspace --test processes --test kubernetes --test mutants -- -D warnings
 check "links of the manual" tests/manual/links.py
 if [ "${1:-}" != quick ]; then
   check "Go" go_vet

@@ -1,17 +1,8 @@
-//! Build script of the node and the command line: static programs look up names in files and DNS alone.
-//!
-//! For other sources in /etc/nsswitch.conf, glibc loads modules of the host, and `myhostname` crashes a static
-//! program. The call is made in C, because Rust would need `unsafe`.
+//! Build script of the node and the command line: adds `name_lookup.c` to static programs.
 
 use std::path::PathBuf;
 
-const SOURCE: &str = r#"
-#include <nss.h>
-__attribute__((constructor)) static void use_no_modules(void) {
-    __nss_configure_lookup("hosts", "files dns");
-    __nss_configure_lookup("passwd", "files");
-}
-"#;
+const SOURCE: &str = include_str!("name_lookup.c");
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     // Without such a line, every change in the package runs this script again.

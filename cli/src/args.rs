@@ -24,7 +24,7 @@ pub(crate) use self::backup::{
     RunArgs, VerifyArgs, WaitArgs,
 };
 pub(crate) use self::cluster::{ClusterCommand, EnvArgs, KubeArgs, RecoverArgs, ReportArgs};
-pub(crate) use self::console::{ConsoleArgs, PlaygroundArgs, SubjectArgs, UsageArgs};
+pub(crate) use self::console::{ConsoleArgs, SubjectArgs, UsageArgs};
 pub(crate) use self::ledger::{Format, LedgerArgs, LedgerCommand, LedgerTarget, Table};
 pub(crate) use self::login::LoginArgs;
 pub(crate) use self::moving::MoveArgs;
@@ -147,7 +147,7 @@ Examples:
     )]
     Snapshot(SnapshotCommand),
     Console(Box<ConsoleArgs>),
-    Playground(PlaygroundArgs),
+    Playground(raftery_playground::PlaygroundArgs),
     Usage(Box<UsageArgs>),
     Backup(BackupArgs),
     Move(Box<MoveArgs>),

@@ -1,15 +1,12 @@
 //! `raftery console`, and the way to the cluster that its options name.
 
-pub(crate) mod endpoints;
-
 use std::rc::Rc;
 
 use anyhow::{Result, ensure};
 use raftery_client::Endpoint;
-use raftery_console::{Cluster, Console, Mongodb};
+use raftery_console::{Cluster, Console, EndpointCluster, Mongodb};
 use raftery_export::MongodbTls;
 
-use self::endpoints::EndpointCluster;
 use crate::args::{ConsoleArgs, SubjectArgs};
 use crate::cluster::supervised::SupervisedCluster;
 use crate::progress::Progress;

@@ -25,10 +25,8 @@ mod moving;
 mod node;
 mod output;
 mod part_file;
-mod playground;
 mod progress;
 mod renamed;
-mod signals;
 mod snapshot;
 mod target;
 mod usage;
@@ -37,6 +35,7 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use anyhow::Context;
+use raftery_client::signals;
 use tokio::task::LocalSet;
 
 use args::{Cli, Command};
@@ -60,7 +59,8 @@ fn main() -> ExitCode {
         Err(error) if is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
             let message = output::printable_lines(&format!("{error:#}"));
-            eprintln!("{program}: {message}");
+            // After a hang-up there is no terminal.
+            let _ = writeln!(io::stderr(), "{program}: {message}");
             ExitCode::from(EXIT_FAILURE)
         }
     }
@@ -76,7 +76,7 @@ async fn run(command: Command, program: &'static str) -> anyhow::Result<bool> {
         Command::Move(args) => moving::run(&args).await,
         Command::Env(args) => cluster::env::run(args).await.map(|()| true),
         Command::Console(args) => console::run(*args, program).await.map(|()| true),
-        Command::Playground(args) => playground::run(&args).await.map(|()| true),
+        Command::Playground(args) => raftery_playground::run(&args).await.map(|()| true),
         Command::Usage(args) => usage::run(&args, program).await.map(|()| true),
         Command::Ledger(args) => ledger::run(args, program).await,
         Command::Completion { shell } => {

@@ -3,9 +3,8 @@
 use std::io::{self, Write};
 
 use anyhow::Result;
-use comfy_table::presets::NOTHING;
-pub(crate) use raftery_console::text::escape_key;
 use raftery_console::text::is_control;
+pub(crate) use raftery_console::text::{escape_key, format_table, printable, printable_lines};
 use raftery_ledger::VerdictJson;
 use serde::Serialize;
 use serde_json::Value;
@@ -49,16 +48,6 @@ pub(crate) fn format<T: Serialize>(
     })
 }
 
-/// Text from a cluster, such as the log of a container, must not control the terminal.
-pub(crate) fn printable(text: &str) -> String {
-    text.replace(is_control, " ")
-}
-
-/// Like [`printable`], but keeps line breaks.
-pub(crate) fn printable_lines(text: &str) -> String {
-    text.replace(|c| c != '\n' && is_control(c), " ")
-}
-
 /// serde_json escapes only the control characters below the space.
 fn escape_controls(json: &str) -> String {
     let mut escaped = String::with_capacity(json.len());
@@ -70,21 +59,6 @@ fn escape_controls(json: &str) -> String {
         }
     }
     escaped
-}
-
-/// Formats a table in the style of kubectl.
-pub(crate) fn format_table(
-    headings: &[&str],
-    rows: impl IntoIterator<Item = Vec<String>>,
-) -> String {
-    let mut table = comfy_table::Table::new();
-    table.load_style(NOTHING).set_header(headings);
-    table.add_rows(rows);
-    let text = table.to_string();
-    let lines = text
-        .lines()
-        .map(|line| line.strip_prefix(' ').unwrap_or(line).trim_end());
-    lines.collect::<Vec<_>>().join("\n")
 }
 
 /// Formats a size in the units of Kubernetes, with at most one decimal: `1.5Gi`.

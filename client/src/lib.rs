@@ -17,6 +17,7 @@ mod link;
 mod login;
 mod members;
 mod session;
+pub mod signals;
 mod snapshot;
 
 pub use self::connection::{Authorized, Connection, MESSAGE_BYTES_MAX, Purpose, describe};

@@ -2,10 +2,34 @@
 
 use std::fmt::Write;
 
+use comfy_table::presets::NOTHING;
+
 /// Returns a key as text. Control characters, and bytes that are no UTF-8, become `\xNN`. A backslash is doubled.
 #[must_use]
 pub fn escape_key(key: &[u8]) -> String {
     escape(key, is_control)
+}
+
+/// Text from a cluster, such as the log of a container, must not control the terminal.
+pub fn printable(text: &str) -> String {
+    text.replace(is_control, " ")
+}
+
+/// Like [`printable`], but keeps line breaks.
+pub fn printable_lines(text: &str) -> String {
+    text.replace(|c| c != '\n' && is_control(c), " ")
+}
+
+/// Formats a table in the style of kubectl.
+pub fn format_table(headings: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
+    let mut table = comfy_table::Table::new();
+    table.load_style(NOTHING).set_header(headings);
+    table.add_rows(rows);
+    let text = table.to_string();
+    let lines = text
+        .lines()
+        .map(|line| line.strip_prefix(' ').unwrap_or(line).trim_end());
+    lines.collect::<Vec<_>>().join("\n")
 }
 
 /// Reverses [`escape_key`]. Any other backslash stands for itself.

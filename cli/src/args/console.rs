@@ -1,4 +1,4 @@
-//! The commands that look into a running cluster, and the playground.
+//! The commands that look into a running cluster.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -61,27 +61,6 @@ pub(crate) struct UsageArgs {
     /// Output format.
     #[arg(short, long, value_enum, default_value = "table")]
     pub(crate) output: Output,
-}
-
-/// Runs three members, a light load and the console on this machine, without root or Kubernetes.
-///
-/// Type `slow`, `freeze` or `kill` to harm the leader, and watch it be penalised and lose leadership. Ctrl-C ends the
-/// members and deletes their data.
-#[derive(Debug, Args)]
-#[command(after_help = "\
-Examples:
-  raftery playground
-  raftery playground --no-load --port 8080    an empty cluster for your own clients")]
-pub(crate) struct PlaygroundArgs {
-    /// Port of 127.0.0.1 for the console [default: any free one].
-    #[arg(long, default_value_t = 0, hide_default_value = true)]
-    pub(crate) port: u16,
-    /// The program raftery-node [default: the one beside this program, or on the PATH].
-    #[arg(long, value_name = "FILE")]
-    pub(crate) node_program: Option<PathBuf>,
-    /// Leave the cluster empty and idle.
-    #[arg(long)]
-    pub(crate) no_load: bool,
 }
 
 /// A RaftCluster, or endpoints.

@@ -24,6 +24,7 @@ mod expiry;
 mod export_loop;
 mod exporter;
 mod indexes;
+mod own_thread;
 mod space;
 mod tls;
 mod upkeep;
@@ -40,4 +41,5 @@ pub use export_loop::{
     BatchSource, Batches, CursorError, ExportLoop, ExportSettings, ExportStatus, ReadError,
 };
 pub use exporter::Exporter;
+pub use own_thread::export_on_own_thread;
 pub use tls::MongodbTls;

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use raftery_export::{
-    BatchSource, Batches, CursorError, ExportLoop, ExportSettings, ExportStatus, ReadError,
+    BatchSource, Batches, CursorError, ExportSettings, ExportStatus, ReadError,
+    export_on_own_thread,
 };
 use raftery_fs::RealFs;
 use raftery_ledger::{Ledger, LedgerRow, Rows};
@@ -135,7 +136,7 @@ pub(crate) fn start(
         logged_gap: AtomicU64::new(0),
     };
     let (leads, is_leading) = watch::channel(false);
-    let (export, status) = ExportLoop::new(settings, source, is_leading);
+    let (export, status) = export_on_own_thread(settings, source, is_leading);
     let task = tokio::spawn(async move {
         let follow_role = async {
             // This loop ends with the driver. Dropping `leads` then ends the export, too.
@@ -145,7 +146,7 @@ pub(crate) fn start(
             }
             drop(leads);
         };
-        tokio::join!(follow_role, export.run());
+        tokio::join!(follow_role, export);
     });
     (ExportHandle { status }, task)
 }

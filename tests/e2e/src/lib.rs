@@ -22,7 +22,7 @@
 
 #![allow(missing_docs, reason = "only the tests and the demo use this crate")]
 
-pub use raftery_rig::{http, ports, process, procfs, proxy, slowfs, volume, wait};
+pub use raftery_rig::{http, linear, ports, process, procfs, proxy, report, slowfs, volume, wait};
 
 pub mod admin;
 pub mod api_server;
@@ -33,7 +33,6 @@ pub mod clients;
 pub mod environment;
 pub mod etcd;
 pub mod kube;
-pub mod linear;
 pub mod machines;
 pub mod members;
 pub mod mongo;
@@ -43,7 +42,6 @@ pub mod peer_proxy;
 pub mod pki;
 pub mod pods;
 pub mod recorder;
-pub mod report;
 pub mod s3;
 pub mod side_by_side;
 pub mod undo;

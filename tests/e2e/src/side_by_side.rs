@@ -10,7 +10,6 @@
 mod calls;
 mod json_bridge;
 mod system;
-mod text;
 mod watch_stream;
 
 use std::fmt::Debug;
@@ -132,7 +131,7 @@ impl SideBySide {
     /// Compares answers.
     pub fn check_same<T: Debug>(&mut self, what: &str, answers: &Answers<T>) {
         let [etcd, raftery] = self.describe(answers);
-        if let Some(difference) = text::difference(&etcd, &raftery) {
+        if let Some(difference) = raftery_rig::answers::difference(&etcd, &raftery) {
             self.report(what, &difference);
         }
     }

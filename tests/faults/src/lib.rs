@@ -13,15 +13,19 @@
 //! - [`procfs`]: CPU time and memory of processes.
 //! - [`wait`]: waits for a condition. [`http`]: reads a server's HTTP endpoints.
 //! - [`certificates`]: CAs and certificates in files.
+//! - [`linear`]: checks a history for linearizability. [`answers`]: compares two systems' answers. [`report`]: times.
 
 #![allow(missing_docs, reason = "only tests and benchmarks use this crate")]
 
+pub mod answers;
 pub mod certificates;
 pub mod http;
+pub mod linear;
 pub mod ports;
 pub mod process;
 pub mod procfs;
 pub mod proxy;
+pub mod report;
 pub mod slowfs;
 pub mod volume;
 pub mod wait;

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use raftery_proto::etcdserverpb::{MemberListRequest, StatusRequest};
+use raftery_rig::answers::{self, Names};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
 use super::calls::Call;
 use super::json_bridge::{self, Bridge};
-use super::text::{self, Names};
 use crate::bare::{Cluster, Program};
 use crate::etcd::Etcdctl;
 use crate::wait;
@@ -193,7 +193,7 @@ impl System {
 
     /// Returns the text by which an answer is compared.
     pub(super) fn describe<T: Debug>(&self, answer: &Result<T, Status>) -> String {
-        let text = text::describe(answer, self.members[self.asked].id);
+        let text = answers::describe(answer, self.members[self.asked].id);
         let names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
         names.replace_in(&text)
     }

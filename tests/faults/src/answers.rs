@@ -13,32 +13,32 @@ const LINES_MAX: usize = 20;
 
 /// Names for IDs and URLs.
 #[derive(Default)]
-pub(super) struct Names {
+pub struct Names {
     /// Texts and their names, the longest text first.
     names: Vec<(String, String)>,
 }
 
 impl Names {
-    pub(super) fn add(&mut self, text: String, name: &str) {
+    pub fn add(&mut self, text: String, name: &str) {
         self.names.push((text, name.to_owned()));
         self.names.sort_by_key(|(text, _)| Reverse(text.len()));
     }
 
     /// Names an ID, which occurs as a decimal and as a hexadecimal number.
-    pub(super) fn add_id(&mut self, id: u64, name: &str) {
+    pub fn add_id(&mut self, id: u64, name: &str) {
         for text in [format!("{id}"), format!("{id:016x}"), format!("{id:x}")] {
             self.add(text, name);
         }
     }
 
-    pub(super) fn replace_in(&self, text: &str) -> String {
+    pub fn replace_in(&self, text: &str) -> String {
         let replace = |text: String, (known, name): &(String, String)| text.replace(known, name);
         self.names.iter().fold(text.to_owned(), replace)
     }
 }
 
 /// Returns an answer with one field per line. `asked` is the ID of the member that gave it.
-pub(super) fn describe<T: Debug>(answer: &Result<T, Status>, asked: u64) -> String {
+pub fn describe<T: Debug>(answer: &Result<T, Status>, asked: u64) -> String {
     match answer {
         Ok(answer) => {
             let text = format!("{answer:#?}");
@@ -73,7 +73,7 @@ fn describe_line(line: &str, asked: u64) -> String {
 }
 
 /// Returns the lines from the first to the last that differ, or `None` if the texts are equal.
-pub(super) fn difference(etcd: &str, raftery: &str) -> Option<String> {
+pub fn difference(etcd: &str, raftery: &str) -> Option<String> {
     if etcd == raftery {
         return None;
     }

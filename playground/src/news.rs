@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use raftery_console::{Level, MemberRow, Overview};
-
-use crate::output;
+use raftery_console::{Level, MemberRow, Overview, text};
 
 /// The last sentence about each subject.
 #[derive(Default)]
@@ -61,7 +59,7 @@ pub(super) fn table(overview: &Overview) -> String {
             verdict.unwrap_or_default(),
         ]
     };
-    output::format_table(
+    text::format_table(
         &[
             "NAME",
             "ROLE",

@@ -6,8 +6,9 @@ use anyhow::{Context, Result};
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use raftery_client::{Connection, Endpoint, HttpConnection, Purpose, TlsFiles, User};
-use raftery_console::{Cluster, Finding, Level, Supervision};
 use serde::Deserialize;
+
+use crate::cluster::{Cluster, Finding, Level, Supervision};
 
 const REMEDY: &str = "Check its process and its network. If it is gone for good, replace it with `etcdctl member remove` and \
                       `member add`. That needs a majority; without one, see \"Recover from a lost majority\" in the manual.";
@@ -15,14 +16,15 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Applies to a backup that doesn't say whether it is current. The default interval is far shorter.
 const LAG_SECONDS_MAX: f64 = 300.0;
 
-pub(crate) struct EndpointCluster {
+/// A cluster without an operator.
+pub struct EndpointCluster {
     title: String,
     urls: Vec<String>,
     files: TlsFiles,
     user: Option<User>,
     backup: Option<Endpoint>,
     /// Without the state of `backup`.
-    pub(crate) supervision: Supervision,
+    pub supervision: Supervision,
 }
 
 /// The parts of a backup's `/status` that the console shows.
@@ -39,7 +41,11 @@ struct BackupStatus {
 }
 
 impl EndpointCluster {
-    pub(crate) fn new(
+    /// `backup_status` is the address of `raftery backup run --listen`.
+    ///
+    /// # Errors
+    /// If that is no URL.
+    pub fn new(
         title: String,
         urls: Vec<String>,
         files: TlsFiles,

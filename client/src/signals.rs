@@ -11,7 +11,7 @@ use tokio::signal::unix::{SignalKind, signal};
 const ECHO_WITHIN: Duration = Duration::from_secs(1);
 
 /// Returns the next signal as a word for messages. It counts from this call on, not from the first poll.
-pub(crate) fn next() -> Result<impl Future<Output = &'static str>> {
+pub fn next() -> Result<impl Future<Output = &'static str>> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     let mut hangup = (!ignores_hangups())
@@ -35,7 +35,7 @@ fn ignores_hangups() -> bool {
 }
 
 /// Drops `work` at a signal, which removes its incomplete files.
-pub(crate) async fn cancelling<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
+pub async fn cancelling<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     let signal = next()?;
     tokio::select! {
         result = work => result,
@@ -44,7 +44,7 @@ pub(crate) async fn cancelling<T>(work: impl Future<Output = Result<T>>) -> Resu
 }
 
 /// Passes the first signal to `work`, which then ends in order. A second one drops it, and `loss` is the error.
-pub(crate) async fn stopping<T>(
+pub async fn stopping<T>(
     loss: &str,
     work: impl AsyncFnOnce(LocalBoxFuture<'static, ()>) -> Result<T>,
 ) -> Result<T> {

@@ -1,5 +1,6 @@
 //! `raftery playground`: three members on this machine, a light load, the console, and faults on request.
 
+mod args;
 mod commands;
 mod load;
 mod member;
@@ -10,22 +11,24 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use raftery_client::{Endpoint, Endpoints, TlsFiles};
-use raftery_console::{Console, Finding, Level};
+use raftery_client::{Endpoint, Endpoints, TlsFiles, signals};
+use raftery_console::{Console, EndpointCluster, Finding, Level, text};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, interval, sleep};
 
+pub use self::args::PlaygroundArgs;
 use self::commands::{Command, HELP};
 use self::member::{Fault, Member};
 use self::news::News;
-use crate::args::PlaygroundArgs;
-use crate::console::endpoints::EndpointCluster;
-use crate::{output, signals};
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_PERIOD: Duration = Duration::from_millis(100);
 
-pub(crate) async fn run(args: &PlaygroundArgs) -> Result<()> {
+/// Runs until `quit` or a signal, in a `LocalSet`.
+///
+/// # Errors
+/// If the members or the console can't start.
+pub async fn run(args: &PlaygroundArgs) -> Result<()> {
     if !cfg!(target_os = "linux") {
         bail!(
             "the playground starts raftery-node, which runs only on Linux; run it in a Linux virtual machine. \
@@ -201,5 +204,5 @@ fn tell(text: &str) -> io::Result<()> {
 }
 
 fn say(text: &str) -> io::Result<()> {
-    writeln!(io::stdout(), "{}", output::printable_lines(text))
+    writeln!(io::stdout(), "{}", text::printable_lines(text))
 }
