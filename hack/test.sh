@@ -195,6 +195,7 @@ start_mutants
 check "micromamba is downloaded" tests/machines/micromamba.sh
 check "missing requirements are reported" tests/machines/preflight.sh
 check_with devcluster "only the cluster's changes of the host count" tests/machines/hoststate.sh
+check_with static "only images need static glibc" tests/machines/linker.sh
 check_with static "every user can use the images" tests/release/image-modes.sh
 check "the archives and the manifest for krew" tests/release/krew.sh
 check "the release is pushed to a registry" tests/release/push.sh

@@ -14,7 +14,7 @@ def surface(release: Release) -> set[str]:
     return {
         *options.node(release),
         *options.program(release, "raftery-operator", "operator"),
-        *options.program(release, "raftery", "cli"),
+        *options.program(release, "raftery", "cli", "playground"),
         *serving.node(release),
         *serving.operator(release),
         *serving.backup(release),

@@ -50,9 +50,9 @@ def names(code: list[str]) -> set[str]:
     return {word.replace("_", "-") for word in words if not word.startswith(("test_", "test-"))}
 
 
-def program(release: Release, name: str, directory: str) -> Iterator[str]:
-    """Lists the operator or the command-line tool, whose source is in `directory`."""
-    code = release.code(f"{directory}/src/**/*.rs")
+def program(release: Release, name: str, *directories: str) -> Iterator[str]:
+    """Lists the operator or the command-line tool, whose source is in `directories`."""
+    code = release.code(*(f"{directory}/src/**/*.rs" for directory in directories))
     for variable in find(r'(?:\benv = |env::var(?:_os)?\()"(\w+)"', code):
         yield f"{name} variable {variable}"
     # These are attributes that hide or rename something, with the first line of what they describe.

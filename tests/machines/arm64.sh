@@ -15,7 +15,6 @@ trap 'rm -rf "$work"' EXIT
 # The standard library is built too, so that the user's toolchain needs no second target.
 rust=$(hack/tools/conda.sh rust-src)
 RUSTC=$rust/rustc RUSTC_BOOTSTRAP=1 RUSTFLAGS="-C target-feature=+crt-static -C linker=aarch64-linux-gnu-gcc" \
-  CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false CARGO_PROFILE_DEV_DEBUG_ASSERTIONS=false \
   "$rust/cargo" build -Zbuild-std --locked --target $triple --target-dir "$target" --package raftery-node --bin raftery-node
 
 # run_tests FILTER [OPTION...]: runs tests whose nodes are emulated with these options.
