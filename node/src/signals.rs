@@ -1,4 +1,4 @@
-//! What signals do to the node.
+//! Stops the node at SIGTERM and SIGINT, and ignores SIGHUP, SIGUSR1 and SIGUSR2.
 
 use anyhow::Context;
 use tokio::signal::unix::{SignalKind, signal};
