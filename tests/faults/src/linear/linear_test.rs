@@ -254,6 +254,19 @@ fn revisions_that_go_back_in_time_or_have_two_writes_are_found() {
 }
 
 #[test]
+fn many_simultaneous_reads_leave_no_search_undecided() {
+    let mut operations = vec![(0, 1, Action::Put(1), written(2))];
+    operations.extend([(2, 3, Action::Get, got(1, 2, 2)); 60]);
+    operations.push((4, 5, Action::Put(2), written(3)));
+    operations.push((6, 7, Action::Get, got(1, 2, 3)));
+    let error = search_only(&history(&operations)).unwrap_err();
+    assert!(
+        matches!(error, Violation::NotLinearizable { .. }),
+        "{error}"
+    );
+}
+
+#[test]
 fn a_search_beyond_its_time_says_undecided() {
     let simulation = Simulation {
         clients: 8,

@@ -9,6 +9,9 @@
 //! Values are unique and never return. So a value must not be replaced before all steps that read
 //! it are ordered. This rule ends most wrong paths immediately, especially those that order an
 //! unanswered write too early.
+//!
+//! A read changes nothing, so one that may come next is ordered at once. Otherwise the search would
+//! try every subset of simultaneous reads when it turns back.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::{Duration, Instant};
@@ -143,10 +146,15 @@ pub(super) fn check(key: &str, steps: &[Step<'_>], limit: Duration) -> Result<()
         // The candidate that is pushed last is tried first. Choose the one that ended first,
         // because it most likely took effect first.
         candidates.sort_by_key(|index| std::cmp::Reverse(steps[*index].returned));
-        for index in candidates {
-            let Some(next) = configuration.with(index, steps, &readers) else {
-                continue;
-            };
+        let with = |index: &usize| configuration.with(*index, steps, &readers);
+        let read = (candidates.iter())
+            .filter(|index| steps[**index].effect.writes().is_none())
+            .find_map(with);
+        let successors = match read {
+            Some(read) => vec![read],
+            None => candidates.iter().filter_map(with).collect(),
+        };
+        for next in successors {
             if tried.insert(next.clone()) {
                 if next.len() > best.len() {
                     best = next.clone();
