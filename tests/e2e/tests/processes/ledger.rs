@@ -57,6 +57,9 @@ async fn rewards_and_intervals_equal_the_ledger_after_mongodb_was_gone_and_leade
         "the leader, {}, is killed",
         cluster.nodes[leader].name
     ));
+    // A calm leader holds its windows until the next write, and they would be lost with it.
+    let mut client = cluster.nodes[leader].client().await?;
+    client.put("windows", "written", None).await?;
     cluster.nodes[leader].kill()?;
     tokio::time::sleep(OUTAGE / 4).await;
     cluster.nodes[leader].start()?;
