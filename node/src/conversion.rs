@@ -25,7 +25,7 @@ pub(crate) fn convert_old_data(config: &NodeConfig) -> Result<(), RunError> {
             && peer_urls.all(|url| url.starts_with("https://")),
         promise_time: PROMISE_MAX,
     };
-    conversion.run(&RealFs).map_err(RunError::Convert)?;
+    conversion.run(&RealFs)?;
     Ok(())
 }
 

@@ -1,5 +1,6 @@
 //! Why the node stopped, and the exit code for each reason.
 
+use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 
 use raftery_api::ListenError;
@@ -8,6 +9,7 @@ use raftery_replica::error::StartError;
 use raftery_state::StateError;
 use raftery_store::StoreIoError;
 use raftery_wal::WalError;
+use rustix::io::Errno;
 
 use crate::discovery::DiscoveryError;
 use crate::import::ImportStartError;
@@ -36,7 +38,7 @@ pub(crate) enum RunError {
         source: std::io::Error,
     },
     /// The cause names the path; see [`raftery_fs::path_error`].
-    #[error("cannot use the data directory")]
+    #[error("cannot use the data directory{}", advice(.0))]
     DataDir(#[source] std::io::Error),
     #[error(
         "found etcd's data ({}), but no member/snap/db in --data-dir that this node could import; nothing \
@@ -108,8 +110,40 @@ impl RunError {
     }
 }
 
+/// The search for old data is the first access to the log, so its errors may have nothing to do with a conversion.
+impl From<ConvertError> for RunError {
+    fn from(error: ConvertError) -> Self {
+        match error {
+            ConvertError::Io(error) => Self::DataDir(error),
+            other => Self::Convert(other),
+        }
+    }
+}
+
+fn advice(error: &io::Error) -> &'static str {
+    match error.kind() {
+        ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => {
+            " (let this user write it, or choose another with --data-dir)"
+        }
+        _ => "",
+    }
+}
+
+/// A directory is opened for its sync. If no descriptor is left for that, the disk isn't at fault.
+fn lacks_descriptors(error: &io::Error) -> bool {
+    matches!(
+        Errno::from_io_error(error),
+        Some(Errno::MFILE | Errno::NFILE)
+    )
+}
+
 fn start_exit_code(error: &StartError) -> u8 {
     match error {
+        StartError::State(StateError::Store(StoreIoError::Sync { cause, .. }))
+            if lacks_descriptors(cause) =>
+        {
+            1
+        }
         StartError::Wal(error) => wal_exit_code(error),
         StartError::State(StateError::Store(StoreIoError::Sync { .. } | StoreIoError::Failed)) => {
             11
@@ -133,6 +167,7 @@ fn start_exit_code(error: &StartError) -> u8 {
 fn wal_exit_code(error: &WalError) -> u8 {
     match error {
         WalError::Io { .. } => 1,
+        WalError::Sync { cause, .. } if lacks_descriptors(cause) => 1,
         WalError::Sync { .. } | WalError::Failed => 11,
         WalError::Unsupported { .. } => EXIT_UNKNOWN_VERSION,
         _ => 12,
@@ -158,6 +193,25 @@ mod tests {
             text.contains("version is 99") && text.contains("upgrade"),
             "{text}"
         );
+    }
+
+    #[test]
+    fn a_lack_of_descriptors_is_not_blamed_on_the_disk() {
+        for (errno, code) in [(Errno::MFILE, 1), (Errno::NFILE, 1), (Errno::IO, 11)] {
+            let (path, cause) = (PathBuf::new(), errno.into());
+            let log = StartError::Wal(WalError::Sync { path, cause });
+            let (path, cause) = (PathBuf::new(), errno.into());
+            let store = StartError::State(StoreIoError::Sync { path, cause }.into());
+            for error in [log, store] {
+                assert_eq!(RunError::from(error).exit_code(), code);
+            }
+        }
+    }
+
+    #[test]
+    fn an_unreadable_log_is_not_called_old() {
+        let error = RunError::from(ConvertError::Io(Errno::ACCESS.into())).to_string();
+        assert!(error.starts_with("cannot use the data directory (let this user"));
     }
 
     #[test]

@@ -172,8 +172,13 @@ impl Member {
         let log = fs::read_to_string(&self.log_file).unwrap_or_default();
         let lines = Vec::from_iter(log.lines());
         let last = lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..].join("\n");
+        // With this code, the node refuses its flags.
+        let advice = match status.code() {
+            Some(2) => " It must have the version of this program.",
+            _ => "",
+        };
         bail!(
-            "{} has ended with {status}. It must have the version of this program. Its log ends with:\n{last}",
+            "{} has ended with {status}.{advice} Its log ends with:\n{last}",
             self.name
         )
     }

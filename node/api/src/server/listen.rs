@@ -36,7 +36,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A socket can't be bound, for example because another process uses the address.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot listen on {address} for the {purpose} port")]
+#[error("cannot listen on {address} for the {purpose} port (--listen-{purpose}-urls)")]
 pub struct ListenError {
     purpose: &'static str,
     address: String,
