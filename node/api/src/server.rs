@@ -1,5 +1,6 @@
 //! Sockets, TLS, connections, limits and framing. Nothing here knows a service.
 
+mod authority;
 mod caller_address;
 mod connection;
 pub(crate) mod deadline;

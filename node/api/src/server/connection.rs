@@ -20,6 +20,7 @@ use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 
 use crate::server::Services;
+use crate::server::authority::{AuthorityRepair, Next};
 use crate::server::caller_address::CallerAddress;
 use crate::server::gathered::Gathered;
 use crate::server::handshakes::Handshakes;
@@ -206,8 +207,10 @@ const HTTP2_PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// bytes or more would be a buffer of its own.
 struct Connection {
     stream: Stream,
-    /// What [`Connection::open`] has read and the HTTP library hasn't.
+    /// What is read already and waits for the HTTP library. At first, that is what [`Connection::open`] has read.
     first: Bytes,
+    /// Only with HTTP/2. Nearly all connections lose it with their first request.
+    repair: Option<Box<AuthorityRepair>>,
     /// Limits how often a client of the client port may send pings.
     pings: Option<PingLimit>,
     http1: Option<Http1Link>,
@@ -230,10 +233,27 @@ impl Connection {
         Ok(Self {
             stream,
             first: Bytes::copy_from_slice(&first[..length]),
+            repair: (first == *HTTP2_PREFACE).then(Box::default),
             pings: None,
             http1: None,
             gathered: Gathered::new(),
         })
+    }
+
+    fn poll_stream(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let filled = buf.filled().len();
+        ready!(Pin::new(&mut self.stream).poll_read(cx, buf))?;
+        if let Some(pings) = &mut self.pings
+            && pings.exceeds(&buf.filled()[filled..])
+        {
+            // The connection ends in any case, so it doesn't matter whether the client gets the reason.
+            let sent = self.gathered.poll_send(&mut self.stream, cx);
+            if let (Poll::Ready(Ok(())), Some(goaway)) = (sent, pings.goaway()) {
+                let _ = Pin::new(&mut self.stream).poll_write(cx, &goaway);
+            }
+            return Poll::Ready(Err(io::Error::other("too many pings")));
+        }
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -243,24 +263,32 @@ impl AsyncRead for Connection {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if !self.first.is_empty() {
-            let length = self.first.len().min(buf.remaining());
-            buf.put_slice(&self.first.split_to(length));
-            return Poll::Ready(Ok(()));
-        }
-        let filled = buf.filled().len();
         let connection = &mut *self;
-        ready!(Pin::new(&mut connection.stream).poll_read(cx, buf))?;
-        if let Some(pings) = &mut connection.pings
-            && pings.exceeds(&buf.filled()[filled..])
-        {
-            // The connection ends in any case, so it doesn't matter whether the client gets the reason.
-            let sent = connection.gathered.poll_send(&mut connection.stream, cx);
-            if let (Poll::Ready(Ok(())), Some(goaway)) = (sent, pings.goaway()) {
-                let _ = Pin::new(&mut connection.stream).poll_write(cx, &goaway);
+        while connection.first.is_empty() {
+            let Some(repair) = &mut connection.repair else {
+                return connection.poll_stream(cx, buf);
+            };
+            match repair.advance()? {
+                Next::Pass(bytes) => connection.first = bytes,
+                Next::Finish(bytes) => (connection.first, connection.repair) = (bytes, None),
+                Next::Yield => {
+                    cx.waker().wake_by_ref();
+                    return Poll::Pending;
+                }
+                Next::Read => {
+                    // The library's buffer only lends its room.
+                    let filled = buf.filled().len();
+                    ready!(connection.poll_stream(cx, buf))?;
+                    match (&buf.filled()[filled..], &mut connection.repair) {
+                        ([], _) | (_, None) => return Poll::Ready(Ok(())),
+                        (read, Some(repair)) => repair.push(read),
+                    }
+                    buf.set_filled(filled);
+                }
             }
-            return Poll::Ready(Err(io::Error::other("too many pings")));
         }
+        let length = connection.first.len().min(buf.remaining());
+        buf.put_slice(&connection.first.split_to(length));
         Poll::Ready(Ok(()))
     }
 }

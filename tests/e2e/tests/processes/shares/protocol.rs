@@ -1,4 +1,4 @@
-//! What HTTP/2 and gRPC promise to clients: GOAWAY and deadlines.
+//! What HTTP/2 and gRPC promise to clients: GOAWAY, deadlines, and any `:authority`.
 
 use std::time::Duration;
 
@@ -8,6 +8,7 @@ use etcd_client::GetOptions;
 use raftery_e2e::bare::Cluster;
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::wait;
+use raftery_proto::etcdserverpb::PutRequest;
 use raftery_proto::v3lockpb::LockRequest;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -16,10 +17,13 @@ use tonic::Code;
 use super::raw_client::{RawClient, connect_socket, frame, read};
 use super::{ORDINARY_TIMEOUT, greed};
 
+const DATA: u8 = 0;
 const HEADERS: u8 = 1;
+const RESET: u8 = 3;
 const SETTINGS: u8 = 4;
 const PING: u8 = 6;
 const GOAWAY: u8 = 7;
+const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
 
 fn http2_frame(kind: u8, flags: u8, stream: u8, payload: &[u8]) -> Vec<u8> {
@@ -97,5 +101,55 @@ async fn calls_and_streams_end_at_their_deadline() -> Outcome {
         Ok(())
     })
     .await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn calls_are_served_whatever_their_authority_is() -> Outcome {
+    let cluster = Cluster::started(1).await?;
+    let mut client = cluster.nodes[0].client().await?;
+    client.put("ready", "", None).await?;
+    for authority in [
+        "127.0.0.1:2379",
+        "127.0.0.1:2379,127.0.0.2:2379",
+        "tmp%2Fetcd.sock",
+        "http://127.0.0.1:2379",
+        "#initially=[127.0.0.1:2379]",
+    ] {
+        let mut socket = connect_socket(&cluster.nodes[0]).await?;
+        socket
+            .write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
+            .await?;
+        socket.write_all(&http2_frame(SETTINGS, 0, 0, &[])).await?;
+        let path = greed::PUT.as_bytes();
+        let start = [&[0x83, 0x86, 0x04, path.len() as u8][..], path].concat();
+        // The first call adds the authority to HPACK's table, and the second one refers to it.
+        let added = [&[0x41, authority.len() as u8][..], authority.as_bytes()].concat();
+        let put = frame(&PutRequest {
+            key: authority.into(),
+            ..Default::default()
+        });
+        for (stream, field) in [(1, added), (3, vec![0xbe])] {
+            let call = [
+                http2_frame(
+                    HEADERS,
+                    END_HEADERS,
+                    stream,
+                    &[&start[..], &field[..]].concat(),
+                ),
+                http2_frame(DATA, END_STREAM, stream, &put),
+            ];
+            socket.write_all(&call.concat()).await?;
+            loop {
+                let next = tokio::time::timeout(ORDINARY_TIMEOUT, read_frame(&mut socket));
+                match next.await??.0 {
+                    DATA => break,
+                    kind => assert!(kind != RESET && kind != GOAWAY, "{authority}: {kind}"),
+                }
+            }
+        }
+        let written = client.get(authority, None).await?;
+        assert_eq!(written.kvs()[0].version(), 2, "{authority}");
+    }
     Ok(())
 }
