@@ -7,7 +7,9 @@ use futures::{Stream, StreamExt, stream};
 use raftery_proto::etcdserverpb as pb;
 use raftery_proto::etcdserverpb::lease_server::Lease;
 use raftery_replica::client::Client;
+use raftery_replica::error::RequestError;
 use raftery_replica::handle::Header;
+use raftery_state::auth::AuthError;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{client_of, open};
@@ -31,15 +33,15 @@ fn current_header(header: &Header) -> Option<pb::ResponseHeader> {
     Some(convert::header(header, header.revision))
 }
 
-/// Renews the leases of several requests. An error ends their stream.
+/// Renews the leases of several requests. An error ends their stream, after the answers to all that succeeded.
 async fn keep_alive(client: Client, requests: Vec<KeepAliveRequest>) -> Vec<KeepAliveResponse> {
     // As in etcd, the header is older than the renewal. Otherwise a client could see a renewal succeed at a
     // revision at which the lease was already revoked.
     let header = current_header(&client.handle().header());
     // Nothing follows a request that can't be read. Its error ends the stream.
-    let failure = requests.iter().find_map(|request| request.clone().err());
+    let mut failure = requests.iter().find_map(|request| request.clone().err());
     let requests = requests.into_iter().map_while(Result::ok);
-    let leases: Vec<i64> = requests.map(|request| request.id).collect();
+    let mut leases: Vec<i64> = requests.map(|request| request.id).collect();
     let response = |(id, ttl_s): (i64, u64)| {
         Ok(pb::LeaseKeepAliveResponse {
             header,
@@ -47,7 +49,19 @@ async fn keep_alive(client: Client, requests: Vec<KeepAliveRequest>) -> Vec<Keep
             ttl: ttl_s.cast_signed(),
         })
     };
-    match client.renew_leases(leases.clone()).await {
+    let mut renewed = client.renew_leases(leases.clone()).await;
+    // Clients send the same leases together again and again, so a forbidden one must not hold up the others.
+    if matches!(
+        renewed,
+        Err(RequestError::Auth(AuthError::PermissionDenied))
+    ) {
+        leases = client.permitted_leases(leases).await;
+        if !leases.is_empty() {
+            failure = renewed.err().map(Status::from);
+            renewed = client.renew_leases(leases.clone()).await;
+        }
+    }
+    match renewed {
         Ok(ttls) => (leases.into_iter().zip(ttls).map(response))
             .chain(failure.map(Err))
             .collect(),

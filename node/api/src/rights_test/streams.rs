@@ -217,6 +217,23 @@ async fn a_keep_alive_ends_at_its_next_renewal() {
 }
 
 #[tokio::test]
+async fn a_forbidden_lease_holds_up_no_permitted_one() {
+    let users = Users::start().await;
+    for (lease, key) in [(1, "a/1"), (2, "b/2"), (3, "a/3")] {
+        users.lease(lease, &[key]).await;
+    }
+    let (requests, mut responses) = users.alice.open_both_ways("Lease/LeaseKeepAlive").await;
+    for id in [2, 3, 2, 1] {
+        requests.send(&pb::LeaseKeepAliveRequest { id });
+    }
+    for id in [3, 1] {
+        let renewed: pb::LeaseKeepAliveResponse = responses.next().await.unwrap();
+        assert_eq!((renewed.id, renewed.ttl > 0), (id, true));
+    }
+    assert_eq!(responses.next::<()>().await.unwrap_err().message(), DENIED);
+}
+
+#[tokio::test]
 async fn a_stream_of_a_range_ends_early() {
     for_each_loss(async |users, loss| {
         users.put_large_values().await;

@@ -1,5 +1,6 @@
 //! Checks the rights of a client, and changes users and roles with them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use raftery_state::auth::{Auth, AuthChange, AuthError, Need};
@@ -41,6 +42,23 @@ impl Client {
             self.handle().linearizable_barrier().await?;
         }
         self.check_with_leases(need).await
+    }
+
+    /// Returns those of `leases` that the client may use by what this member has applied, in the same order.
+    pub async fn permitted_leases(&self, mut leases: Vec<i64>) -> Vec<i64> {
+        let distinct: BTreeSet<i64> = leases.iter().copied().collect();
+        for lease in distinct {
+            if self
+                .check_with_leases(Need::UseLeases(&[lease]))
+                .await
+                .is_err()
+            {
+                leases.retain(|other| *other != lease);
+            }
+            // Each check may visit many keys.
+            tokio::task::yield_now().await;
+        }
+        leases
     }
 
     /// Like [`Client::authorize`], without the keys of leases.
