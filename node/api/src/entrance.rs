@@ -28,6 +28,7 @@ use raftery_replica::accounts::Account;
 use raftery_replica::caller::Caller;
 use raftery_replica::client::{Client, Clients};
 use raftery_replica::error::RequestError;
+use raftery_replica::grpc_status::for_resuming;
 use raftery_replica::handle::Handle;
 use raftery_replica::memory::{MemoryPlan, STREAM_BYTES};
 use raftery_replica::pool::{Held, Pool};
@@ -190,7 +191,7 @@ impl Entrance {
         };
         let place = match self.places.take_free_call() {
             Some(free) => Either::Left(free),
-            None => Either::Right(calls.take_now(self.caller, 1)?),
+            None => Either::Right(self.take_from(calls, terms.method)?),
         };
         let call = self.admit(request, terms, login)?;
         Ok(Box::pin(call.map_ok(|answer| holding(Some(place), answer))))
@@ -269,7 +270,9 @@ impl Entrance {
             };
         }
         let is_gzip = gzip::take_encoding(request.headers_mut())?;
-        let place = method.is_long().then(|| self.take_place(&mut request));
+        let place = method
+            .is_long()
+            .then(|| self.take_place(method, &mut request));
         let place = place.transpose()?;
         let bytes_max = port.bytes_max(method);
         if method.is_long() {
@@ -293,11 +296,23 @@ impl Entrance {
     }
 
     /// Takes a place for a long stream among those of its connection, and among those of the member.
-    fn take_place(&self, request: &mut Request<Body>) -> Result<Held, Status> {
-        self.places.take(request).inspect_err(|_| {
+    fn take_place(&self, method: &Method, request: &mut Request<Body>) -> Result<Held, Status> {
+        self.places.take(request).map_err(|refusal| {
             self.port.streams.refuse();
+            match method.resumes_streams() {
+                true => Status::unavailable(refusal.message()),
+                false => refusal,
+            }
         })?;
-        Ok(self.port.streams.take_now(self.caller, 1)?)
+        self.take_from(&self.port.streams, method)
+    }
+
+    fn take_from(&self, places: &Arc<Pool>, method: &Method) -> Result<Held, Status> {
+        let place = places.take_now(self.caller, 1);
+        place.map_err(|refusal| match method.resumes_streams() {
+            true => for_resuming(refusal.into()),
+            false => refusal.into(),
+        })
     }
 }
 

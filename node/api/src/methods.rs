@@ -180,6 +180,11 @@ impl Method {
         matches!(self.kind, Waiting | Following | TwoWay)
     }
 
+    /// Returns true if clients need this call to resume a stream by themselves.
+    pub(crate) fn resumes_streams(&self) -> bool {
+        self.kind == TwoWay || self.path == "/etcdserverpb.Auth/Authenticate"
+    }
+
     /// Returns true if a member that lags behind its cluster must not answer.
     pub(crate) fn needs_data(&self) -> bool {
         matches!(self.service, Kv | Watch | Lease | Lock | Election)

@@ -13,6 +13,9 @@ use crate::error::RequestError;
 /// request had no effect there.
 pub const NOT_LEADER: &str = "etcdserver: not leader";
 
+/// etcd's text for a passing refusal.
+const TOO_MANY_REQUESTS: &str = "too many requests";
+
 impl From<RequestError> for Status {
     fn from(error: RequestError) -> Self {
         to_status(&error)
@@ -64,7 +67,7 @@ pub fn to_status(error: &RequestError) -> Status {
         }
         RequestError::NoSpace => (Code::ResourceExhausted, "mvcc: database space exceeded"),
         RequestError::Corrupt => (Code::DataLoss, "corrupt cluster"),
-        RequestError::TooManyRequests => (Code::ResourceExhausted, "too many requests"),
+        RequestError::TooManyRequests => (Code::ResourceExhausted, TOO_MANY_REQUESTS),
         RequestError::NoLeader => (Code::Unavailable, "no leader"),
         RequestError::LeaderChanged => (Code::Unavailable, "leader changed"),
         RequestError::TimedOut => (Code::Unavailable, "request timed out"),
@@ -108,6 +111,19 @@ pub fn to_status(error: &RequestError) -> Status {
         }
     };
     etcd_status(code, text)
+}
+
+/// Returns the status for a call that clients need to resume a stream: the stream itself, or a login.
+///
+/// Go's client gives a watch up after `ResourceExhausted`. It also does so if a login fails with one of etcd's texts,
+/// whatever the code is. So `too many requests` gets another code and another text. Other errors stay as they are.
+#[must_use]
+pub fn for_resuming(status: Status) -> Status {
+    if status.message().strip_prefix("etcdserver: ") != Some(TOO_MANY_REQUESTS) {
+        return status;
+    }
+    let message = format!("{}; try again", status.message());
+    Status::with_metadata(Code::Unavailable, message, status.metadata().clone())
 }
 
 fn auth_code(error: AuthError) -> Code {
@@ -542,6 +558,25 @@ mod tests {
             assert_eq!(status.code(), code, "{error:?}");
             assert_eq!(status.message(), format!("etcdserver: {text}"), "{error:?}");
         }
+    }
+
+    #[test]
+    fn only_passing_refusals_change_for_resumed_streams() {
+        let resumed = |error: RequestError| for_resuming(error.into());
+        for error in [
+            RequestError::TooManyRequests,
+            RequestError::PoolFull("logins"),
+        ] {
+            let status = resumed(error);
+            assert_eq!(status.code(), Code::Unavailable);
+            assert_eq!(status.message(), "etcdserver: too many requests; try again");
+        }
+        let status = resumed(RequestError::PoolFull("logins"));
+        assert_eq!(status.metadata().get("raftery-pool").unwrap(), "logins");
+        assert_eq!(
+            resumed(RequestError::NoSpace).code(),
+            Code::ResourceExhausted
+        );
     }
 
     #[test]

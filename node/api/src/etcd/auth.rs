@@ -9,6 +9,7 @@ use raftery_proto::etcdserverpb as pb;
 use raftery_proto::etcdserverpb::auth_server::Auth;
 use raftery_replica::client::Client;
 use raftery_replica::error::RequestError;
+use raftery_replica::grpc_status::for_resuming;
 use raftery_replica::handle::Header;
 use raftery_replica::identity::random_token_key;
 use raftery_state::auth::{Access, AuthChange, AuthError, Need, Permission, ROOT};
@@ -70,7 +71,8 @@ impl Auth for AuthService {
         let token = self
             .0
             .log_in(&request.name, request.password.as_ref())
-            .await?;
+            .await
+            .map_err(|error| for_resuming(error.into()))?;
         let header = current_header(&client.handle().header());
         Ok(Response::new(pb::AuthenticateResponse { header, token }))
     }

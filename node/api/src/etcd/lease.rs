@@ -8,6 +8,7 @@ use raftery_proto::etcdserverpb as pb;
 use raftery_proto::etcdserverpb::lease_server::Lease;
 use raftery_replica::client::Client;
 use raftery_replica::error::RequestError;
+use raftery_replica::grpc_status::for_resuming;
 use raftery_replica::handle::Header;
 use raftery_state::auth::AuthError;
 use tonic::{Request, Response, Status, Streaming};
@@ -65,7 +66,7 @@ async fn keep_alive(client: Client, requests: Vec<KeepAliveRequest>) -> Vec<Keep
         Ok(ttls) => (leases.into_iter().zip(ttls).map(response))
             .chain(failure.map(Err))
             .collect(),
-        Err(error) => vec![Err(error.into())],
+        Err(error) => vec![Err(for_resuming(error.into()))],
     }
 }
 

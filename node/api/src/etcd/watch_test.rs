@@ -195,7 +195,7 @@ async fn a_stream_without_room_on_its_connection_is_refused() {
             Err(status) => break status,
         }
     };
-    assert_eq!(refused.code(), Code::ResourceExhausted);
+    assert_eq!(refused.code(), Code::Unavailable);
     assert!(streams.len() > 1_000);
     drop(streams);
     let mut watch = WatchClient::new(channel);

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use futures::stream;
 use http_body_util::BodyExt;
 use raftery_replica::caller::Caller;
+use raftery_replica::grpc_status::for_resuming;
 use raftery_replica::metrics::Metrics;
 use raftery_replica::pool::{Held, InTransit, Pool};
 use tonic::Status;
@@ -106,7 +107,7 @@ impl Messages {
             if messages.arrived.is_empty() && !messages.receive().await? {
                 return Ok(None);
             }
-            let Message { frame, memory } = messages.next().await?;
+            let Message { frame, memory } = messages.next().await.map_err(for_resuming)?;
             Ok::<_, Status>(Some((frame, (messages, memory))))
         };
         Body::from_stream(stream::try_unfold((self, None), next))

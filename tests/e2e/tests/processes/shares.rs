@@ -1,6 +1,7 @@
 //! No client starves another, and no client makes a member run out of memory.
 
 mod control_group;
+mod full_pool;
 mod greed;
 mod memory;
 mod protocol;

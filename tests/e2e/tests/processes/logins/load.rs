@@ -23,6 +23,11 @@ const FLOOD_CALLS: usize = 20;
 /// The pause of a flooding caller after each answer. Without it, the test would mostly measure its own client.
 const FLOOD_PAUSE: Duration = Duration::from_millis(500);
 const NEWCOMERS: usize = 10;
+/// With another code, or with a text of etcd, Go's client would end the watch for which it logs in.
+const REFUSED: (Code, &str) = (
+    Code::Unavailable,
+    "etcdserver: too many requests; try again",
+);
 
 /// The answers to some logins.
 #[derive(Default, Debug)]
@@ -39,7 +44,7 @@ impl Answers {
         match member.log_in(name, password).await {
             Ok(_) => self.accepted += 1,
             Err(status) if status.message() == LOGIN_FAILED => self.wrong += 1,
-            Err(status) if status.code() == Code::ResourceExhausted => self.refused += 1,
+            Err(status) if (status.code(), status.message()) == REFUSED => self.refused += 1,
             Err(status) => bail!("a login ended with {status}"),
         }
         self.longest = self.longest.max(began.elapsed());
