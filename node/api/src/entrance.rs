@@ -278,6 +278,9 @@ impl Entrance {
         if method.is_long() {
             client = client.for_stream().with_account(Arc::clone(account));
         }
+        if method.kind == Kind::TwoWay {
+            request = login::extending_token(&port.logins, method, request);
+        }
         let request = request.map(|body| {
             let body = counting(Arc::clone(account), body);
             port.reception

@@ -37,8 +37,13 @@ struct Users {
 
 impl Users {
     async fn start() -> Self {
+        Self::with_token_ttl(AuthConfig::default().token_ttl).await
+    }
+
+    async fn with_token_ttl(token_ttl: Duration) -> Self {
         let auth = AuthConfig {
             bcrypt_cost: 4,
+            token_ttl,
             ..AuthConfig::default()
         };
         let config = NodeConfig {

@@ -143,6 +143,14 @@ impl Logins {
         }
     }
 
+    /// Counts a message on a stream as a use of the simple token with which the stream was opened. A token that has
+    /// ended stays invalid.
+    pub fn extend(&self, token: &[u8]) {
+        if self.tokens.jwt.is_none() {
+            (self.handle).with_auth(|auth| self.tokens.recall(token, auth, now_ms()));
+        }
+    }
+
     /// Catches up with the cluster, and reads a token that was [`Reading::Ahead`]. Returns `None` if
     /// authentication is off.
     ///

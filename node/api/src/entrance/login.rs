@@ -1,7 +1,11 @@
 //! Establishes the login of a call: by its token, or else by the certificate of its connection.
 
+use std::sync::Arc;
+
+use axum::body::Body;
 use axum::http::header::AUTHORIZATION;
-use axum::http::{HeaderMap, HeaderName};
+use axum::http::{HeaderMap, HeaderName, Request};
+use http_body_util::BodyExt;
 use raftery_login::{Logins, Reading};
 use raftery_replica::error::RequestError;
 use raftery_state::auth::Login;
@@ -39,6 +43,24 @@ pub(super) async fn establish(
         .read_latest(token(method, headers).unwrap_or_default())
         .await?;
     Ok(login.unwrap_or_else(|| certificate.clone()))
+}
+
+/// Lets each message of a stream extend its token, as a call does.
+pub(super) fn extending_token(
+    logins: &Arc<Logins>,
+    method: &Method,
+    request: Request<Body>,
+) -> Request<Body> {
+    let Some(token) = token(method, request.headers()).map(<[u8]>::to_vec) else {
+        return request;
+    };
+    let logins = Arc::clone(logins);
+    request.map(|body| {
+        Body::new(body.map_frame(move |frame| {
+            logins.extend(&token);
+            frame
+        }))
+    })
 }
 
 fn token<'a>(method: &Method, headers: &'a HeaderMap) -> Option<&'a [u8]> {

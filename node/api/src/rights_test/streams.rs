@@ -4,7 +4,7 @@ use raftery_proto::etcdserverpb as pb;
 use raftery_proto::v3electionpb::{LeaderRequest, LeaderResponse};
 use raftery_proto::v3lockpb::{LockRequest, LockResponse};
 use raftery_state::auth::{Access, AuthChange, PasswordHash, ROOT};
-use tokio::time::{Duration, sleep, timeout};
+use tokio::time::{Duration, Instant, sleep, timeout};
 use tonic::Code;
 
 use super::caller::Caller;
@@ -231,6 +231,40 @@ async fn a_forbidden_lease_holds_up_no_permitted_one() {
         assert_eq!((renewed.id, renewed.ttl > 0), (id, true));
     }
     assert_eq!(responses.next::<()>().await.unwrap_err().message(), DENIED);
+}
+
+#[tokio::test]
+async fn renewals_on_a_stream_extend_its_token() {
+    const TTL: Duration = Duration::from_secs(2);
+    let users = Users::with_token_ttl(TTL).await;
+    users.lease(1, &[]).await;
+    // On a machine that stalls for the whole time to live, a token ends rightly. The test then starts anew.
+    'attempt: loop {
+        let mut used = Instant::now();
+        let alice = users.alice.log_in("alice").await;
+        let (requests, mut responses) = alice.open_both_ways("Lease/LeaseKeepAlive").await;
+        let opened = Instant::now();
+        while opened.elapsed() < TTL + TTL / 4 {
+            sleep(TTL / 20).await;
+            let before = std::mem::replace(&mut used, Instant::now());
+            requests.send(&pb::LeaseKeepAliveRequest { id: 1 });
+            let renewed = responses.next::<()>().await;
+            if before.elapsed() >= TTL {
+                continue 'attempt;
+            }
+            renewed.unwrap();
+        }
+        let error = alice.error("KV/Range", range("a/key", "")).await;
+        if used.elapsed() < TTL {
+            assert_eq!(error, "");
+            // Bob has only logged in.
+            assert_eq!(
+                users.bob.error("KV/Range", range("b/key", "")).await,
+                INVALID_TOKEN
+            );
+            return;
+        }
+    }
 }
 
 #[tokio::test]
