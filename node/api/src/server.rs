@@ -8,6 +8,7 @@ pub(crate) mod framing;
 mod gathered;
 pub(crate) mod gzip;
 mod handshakes;
+mod head_timer;
 pub(crate) mod http1;
 pub(crate) mod listen;
 mod listener;

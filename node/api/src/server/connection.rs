@@ -21,9 +21,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::server::Services;
 use crate::server::authority::{AuthorityRepair, Next};
-use crate::server::caller_address::CallerAddress;
 use crate::server::gathered::Gathered;
 use crate::server::handshakes::Handshakes;
+use crate::server::head_timer::{HeadTimer, IDLE_TIME_MAX};
 use crate::server::http1::Http1Link;
 use crate::server::listener::Accepted;
 use crate::server::pings::PingLimit;
@@ -38,8 +38,6 @@ const DISTRUST_GRACE_PERIOD: Duration = Duration::from_secs(5);
 const SEND_AWAY_AFTER: Duration = Duration::from_secs(1);
 /// Time in which a client must complete its TLS handshake and show which version of HTTP it speaks.
 const OPENING_TIME_MAX: Duration = Duration::from_secs(10);
-/// With HTTP/1.1, time from one answer to the end of the next request's head.
-const HTTP1_IDLE_MAX: Duration = Duration::from_secs(10);
 /// Buffer of an HTTP/1.1 connection, which limits the head of a request.
 const HTTP1_BUFFER_BYTES: usize = 64 << 10;
 /// Flow-control window of a connection, and of each of its requests.
@@ -66,8 +64,9 @@ pub(crate) fn http_server(config: &NodeConfig) -> HttpServer {
     let mut server = HttpServer::new(TokioExecutor::new());
     server
         .http1()
+        // Connections of HTTP/1 replace this timer with a `HeadTimer`.
         .timer(TokioTimer::new())
-        .header_read_timeout(HTTP1_IDLE_MAX)
+        .header_read_timeout(IDLE_TIME_MAX)
         // Otherwise a large chunk is copied into a buffer that no pool counts and that never shrinks.
         .writev(true)
         .max_buf_size(HTTP1_BUFFER_BYTES);
@@ -116,7 +115,7 @@ impl<S: Services> Server<S> {
         let Some((connection, client)) = opened else {
             return;
         };
-        let served = pin!(self.serve_requests(connection, client, place.address, &stop));
+        let served = pin!(self.serve_requests(connection, client, &place, &stop));
         if self.keeps_connections {
             place.finish_opening();
             served.await;
@@ -155,10 +154,10 @@ impl<S: Services> Server<S> {
         &self,
         mut connection: Connection,
         client: Option<Remote>,
-        address: CallerAddress,
+        place: &Arc<Place>,
         stop: &CancellationToken,
     ) {
-        let close = stop.child_token();
+        let (address, close) = (place.address, stop.child_token());
         let verified = self.handshakes.as_ref().zip(client.clone());
         let _watching =
             verified.map(|(tls, client)| tls.watch_trust(client, address, close.clone()));
@@ -169,6 +168,12 @@ impl<S: Services> Server<S> {
         let link = (connection.first != HTTP2_PREFACE[..])
             .then(|| Http1Link::new(self.handshakes.is_some(), close.clone()));
         connection.http1.clone_from(&link);
+        let mut http = self.http.clone();
+        if link.is_some() {
+            let timer = HeadTimer::new(Arc::clone(place));
+            http.http1().timer(timer.clone());
+            connection.head_timer = Some(timer);
+        }
         let (opened_at, send_away) = (Instant::now(), close.clone());
         let service = service_fn(move |mut request: Request<Incoming>| {
             if services.sends_away(request.uri().path()) && opened_at.elapsed() > SEND_AWAY_AFTER {
@@ -179,10 +184,7 @@ impl<S: Services> Server<S> {
             }
             services.call(request.map(Body::new))
         });
-        let mut served = pin!(
-            self.http
-                .serve_connection(TokioIo::new(connection), service)
-        );
+        let mut served = pin!(http.serve_connection(TokioIo::new(connection), service));
         // Errors only say how the client has left.
         tokio::select! {
             _ = &mut served => return,
@@ -214,6 +216,7 @@ struct Connection {
     /// Limits how often a client of the client port may send pings.
     pings: Option<PingLimit>,
     http1: Option<Http1Link>,
+    head_timer: Option<HeadTimer>,
     /// Only HTTP/2 uses it.
     gathered: Gathered,
 }
@@ -236,13 +239,27 @@ impl Connection {
             repair: (first == *HTTP2_PREFACE).then(Box::default),
             pings: None,
             http1: None,
+            head_timer: None,
             gathered: Gathered::new(),
         })
+    }
+
+    fn note_read(&self) {
+        if let Some(timer) = &self.head_timer {
+            timer.note_read();
+        }
+    }
+
+    fn note_write(&self) {
+        if let Some(timer) = &self.head_timer {
+            timer.note_write();
+        }
     }
 
     fn poll_stream(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let filled = buf.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(cx, buf))?;
+        self.note_read();
         if let Some(pings) = &mut self.pings
             && pings.exceeds(&buf.filled()[filled..])
         {
@@ -287,6 +304,7 @@ impl AsyncRead for Connection {
                 }
             }
         }
+        connection.note_read();
         let length = connection.first.len().min(buf.remaining());
         buf.put_slice(&connection.first.split_to(length));
         Poll::Ready(Ok(()))
@@ -299,6 +317,7 @@ impl AsyncWrite for Connection {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        self.note_write();
         let Self {
             stream,
             gathered,
@@ -321,6 +340,7 @@ impl AsyncWrite for Connection {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.note_write();
         let Self { stream, http1, .. } = &mut *self;
         let Some(link) = http1 else {
             let first = slices.iter().find(|slice| !slice.is_empty());

@@ -187,7 +187,7 @@ impl<S: Services> Acceptor<S> {
     /// Accepts and serves connections until `stop` is cancelled. Returns when all have ended.
     ///
     /// At the limit, new connections are closed at once: their clients then try another member. Idle ones
-    /// stay, since clients would only connect again.
+    /// of HTTP/2 stay, since clients would only connect again.
     async fn accept(
         self,
         socket: Listener,
@@ -217,6 +217,10 @@ impl<S: Services> Acceptor<S> {
                     continue;
                 }
             };
+            if places.close_idle(client) {
+                // Lets the idle connection close.
+                tokio::task::yield_now().await;
+            }
             if let Some(address) = places.make_room(client) {
                 report(&format!(
                     "{address} has too many unfinished connections; its oldest ones are closed first"

@@ -1,12 +1,14 @@
 //! Limits the connections of a port, in total and from one address.
 //!
 //! A connection is *opening* until it has completed its TLS handshake and begun to speak HTTP. Anyone can
-//! have such connections, so they give way to new ones before the places run out.
+//! have such connections, so they give way to new ones before the places run out. So do HTTP/1 connections
+//! that are *idle* between two requests.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use crate::server::caller_address::CallerAddress;
@@ -18,6 +20,8 @@ const OPENING_PER_FREE_PLACE_MAX: u64 = 4;
 /// Limit on the opening connections of a port with TLS. Each one holds buffers, and in a longer queue all
 /// handshakes could run out of time.
 const TLS_OPENING_MAX: u64 = 1_024;
+/// Idle connections give way once no more than this fraction (1/8) of the places is free.
+const NEARLY_FULL_FRACTION: u64 = 8;
 
 /// The lock by which the connections of one address take turns.
 pub(crate) type Turns = Arc<tokio::sync::Mutex<()>>;
@@ -58,6 +62,8 @@ struct Client {
     connections: u64,
     /// The signals that close the opening connections, by the numbers of their places.
     opening: BTreeMap<u64, CancellationToken>,
+    /// Dropping one of these closes an idle connection. The one that has been idle longest comes first.
+    idle: BTreeMap<u64, oneshot::Sender<()>>,
     turns: Turns,
 }
 
@@ -69,6 +75,30 @@ impl Places {
             has_tls,
             taken: Mutex::default(),
         })
+    }
+
+    /// Closes the connection that has been idle longest if few places are left, and returns true then. If only
+    /// `address` has few left, it is one of its own.
+    pub(crate) fn close_idle(&self, address: CallerAddress) -> bool {
+        let is_nearly_full = |used: u64, max: u64| used + max / NEARLY_FULL_FRACTION >= max;
+        let mut taken = self.taken();
+        let own = taken
+            .by_address
+            .get(&address)
+            .map_or(0, |it| it.connections);
+        let client = if is_nearly_full(own, self.connections_per_address_max()) {
+            taken.by_address.get_mut(&address)
+        } else if is_nearly_full(self.connections(), self.connections_max) {
+            let clients = taken.by_address.values_mut();
+            clients.min_by_key(|it| it.idle.keys().next().copied().unwrap_or(u64::MAX))
+        } else {
+            None
+        };
+        let is_closed = client.and_then(|it| it.idle.pop_first()).is_some();
+        if is_closed {
+            self.port.displaced_connections.inc();
+        }
+        is_closed
     }
 
     /// Closes an opening connection if few places are left for `address` or too many handshakes wait, and
@@ -164,7 +194,23 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    /// From now on, other connections can't displace this one.
+    /// Lets the connection give way to new ones until the result is dropped.
+    pub(crate) fn begin_idle(&self) -> IdlePlace {
+        let (close, displaced) = oneshot::channel();
+        let taken = &mut *self.places.taken();
+        taken.last_number += 1;
+        if let Some(client) = taken.by_address.get_mut(&self.address) {
+            client.idle.insert(taken.last_number, close);
+        }
+        IdlePlace {
+            places: Arc::clone(&self.places),
+            number: taken.last_number,
+            address: self.address,
+            displaced,
+        }
+    }
+
+    /// From now on, other connections can displace this one only while it is idle.
     pub(crate) fn finish_opening(&self) {
         let mut taken = self.places.taken();
         if let Some(client) = taken.by_address.get_mut(&self.address)
@@ -186,6 +232,23 @@ impl Drop for Place {
             if client.connections == 0 {
                 by_address.remove(&self.address);
             }
+        }
+    }
+}
+
+/// The place of a connection that waits for its next request.
+pub(crate) struct IdlePlace {
+    places: Arc<Places>,
+    number: u64,
+    address: CallerAddress,
+    /// Completes when the connection must close to make room for others.
+    pub(crate) displaced: oneshot::Receiver<()>,
+}
+
+impl Drop for IdlePlace {
+    fn drop(&mut self) {
+        if let Some(client) = self.places.taken().by_address.get_mut(&self.address) {
+            client.idle.remove(&self.number);
         }
     }
 }
@@ -249,6 +312,30 @@ mod tests {
             assert_eq!(places.taken().opening, 1);
             assert_eq!(places.port.opening_connections.get(), 1);
         }
+    }
+
+    #[test]
+    fn idle_connections_give_way_only_when_few_places_are_left() {
+        let places = Places::new(PortMetrics::new("client", &Metrics::new()), 16, false);
+        let [first, second, new] = [1, 2, 3].map(CallerAddress::User);
+        let take = |address| places.take(address).expect("free");
+        let mut taken = vec![take(first), take(second), take(second), take(first)];
+        let mut idle: Vec<_> = taken.iter().map(Place::begin_idle).collect();
+        // This one gets a request.
+        drop(idle.remove(0));
+        let mut closed = || {
+            let gone = Err(oneshot::error::TryRecvError::Closed);
+            Vec::from_iter(idle.iter_mut().map(|it| it.displaced.try_recv() == gone))
+        };
+        assert!(!places.close_idle(first));
+
+        taken.extend([first; 9].map(take));
+        assert!(!places.close_idle(new) && places.close_idle(first));
+        assert_eq!(closed(), [false, false, true], "one of its own");
+        taken.push(take(new));
+        assert!(places.close_idle(new));
+        assert_eq!(closed(), [true, false, true], "the oldest");
+        assert_eq!(places.port.displaced_connections.get(), 2);
     }
 
     #[test]

@@ -7,6 +7,7 @@ pub(crate) struct PortMetrics {
     pub(crate) connections: Gauge,
     pub(crate) opening_connections: Gauge,
     pub(crate) refused_connections: Counter,
+    pub(crate) displaced_connections: Counter,
     pub(crate) refused_handshakes: Counter,
 }
 
@@ -23,6 +24,11 @@ impl PortMetrics {
             refused_connections: metrics.labelled(
                 "raftery_connections_refused",
                 "Number of connections that were refused because too many others were open, by port",
+                labels,
+            ),
+            displaced_connections: metrics.labelled(
+                "raftery_connections_displaced",
+                "Number of idle HTTP/1 connections that were closed because few places were left, by port",
                 labels,
             ),
             refused_handshakes: metrics.labelled(

@@ -186,6 +186,52 @@ async fn a_member_without_file_descriptors_accepts_connections_when_it_has_some_
     Ok(())
 }
 
+/// Sends a request of HTTP/1.1, and reads its answer.
+async fn ask_version(stream: &mut TcpStream) -> Result<()> {
+    stream
+        .write_all(b"GET /version HTTP/1.1\r\nHost: x\r\n\r\n")
+        .await?;
+    let mut answer = Vec::new();
+    while !answer.contains(&b'}') {
+        let read = tokio::time::timeout(TIMEOUT, stream.read_buf(&mut answer)).await??;
+        ensure!(read > 0, "the connection is closed");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_http1_connection_outlasts_an_unfinished_head() -> Outcome {
+    let cluster = Cluster::started(1).await?;
+    let [(_, port), ..] = ports(&cluster.nodes[0])?;
+    let mut streams = connect(port, 1, 2, b"").await?;
+    for stream in &mut streams {
+        ask_version(stream).await?;
+    }
+    streams[1].write_all(b"GET /version HT").await?;
+    // The connection may end with a reset.
+    let _ = tokio::time::timeout(TIMEOUT, streams[1].read_to_end(&mut Vec::new())).await?;
+    ask_version(&mut streams[0]).await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn idle_http1_connections_give_way_to_new_ones() -> Outcome {
+    let mut cluster = Cluster::new(1)?;
+    // The port has 64 places.
+    cluster.nodes[0].open_files_max = Some(512);
+    cluster.start().await?;
+    let [(_, port), ..] = ports(&cluster.nodes[0])?;
+    let mut idle = Vec::new();
+    for _ in 0..200 {
+        let mut streams = connect(port, 2, 1, b"").await?;
+        ask_version(&mut streams[0]).await?;
+        idle.append(&mut streams);
+    }
+    assert!(ask_version(&mut idle[0]).await.is_err());
+    ask_version(&mut idle[190]).await?;
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_raises_its_soft_limit_on_open_files() -> Outcome {
     let mut cluster = Cluster::new(1)?;

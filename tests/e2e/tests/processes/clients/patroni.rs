@@ -10,11 +10,12 @@ use raftery_e2e::outcome::Outcome;
 use raftery_e2e::ports::free_port;
 use raftery_e2e::process::{self, Process};
 use raftery_e2e::wait;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::process::Command;
 
-const KILLS: usize = 10;
 const PASSWORD: &str = "a password of Patroni";
+/// For so many of Patroni's rounds nothing is disturbed.
+const QUIET_ROUNDS: usize = 10;
 const TIMEOUT: Duration = Duration::from_secs(180);
 /// Patroni logs this each time that it has renewed the primary's lease.
 const RENEWED: &str = "the leader with the lock";
@@ -22,12 +23,25 @@ const RENEWED: &str = "the leader with the lock";
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Patroni and PostgreSQL: CASE=patroni make soak"]
 async fn patroni_fails_over_only_when_its_primary_dies() -> Outcome {
+    // The shortest lease that Patroni permits.
+    let dcs = json!({"ttl": 20, "loop_wait": 2, "retry_timeout": 9, "synchronous_mode": true});
+    kill_leaders_then_primary(&dcs, 10).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Patroni and PostgreSQL: CASE=patroni make soak"]
+async fn patroni_fails_over_with_its_default_timings() -> Outcome {
+    kill_leaders_then_primary(&json!({"synchronous_mode": true}), 2).await
+}
+
+/// `dcs` has the settings that all of Patroni's servers share.
+async fn kill_leaders_then_primary(dcs: &Value, kills: usize) -> Outcome {
     let mut cluster = Cluster::with_tls(3)?;
     cluster.start().await?;
     create_user(&cluster).await?;
-    let mut primary = Server::start(&cluster, "primary")?;
+    let mut primary = Server::start(&cluster, "primary", dcs)?;
     primary.wait_for("select not pg_is_in_recovery()").await?;
-    let standby = Server::start(&cluster, "standby")?;
+    let standby = Server::start(&cluster, "standby", dcs)?;
     primary
         .wait_for("select sync_state = 'sync' from pg_stat_replication")
         .await?;
@@ -36,8 +50,20 @@ async fn patroni_fails_over_only_when_its_primary_dies() -> Outcome {
         .await?;
     let started = primary.query("select pg_postmaster_start_time()").await?;
 
+    let (renewals, logged) = (primary.renewals(), primary.process.output().len());
+    wait::until("the primary renews its lease", TIMEOUT, async || {
+        ensure!(primary.renewals() >= renewals + QUIET_ROUNDS);
+        Ok(())
+    })
+    .await?;
+    let log = primary.process.output();
+    assert!(
+        !log[logged..].contains("Request to server"),
+        "a request has failed: {log}"
+    );
+
     let mut rows = Rows::default();
-    for _ in 0..KILLS {
+    for _ in 0..kills {
         let (leader, _) = cluster.leader(TIMEOUT).await?;
         cluster.nodes[leader].kill()?;
         // The member stays down for three of Patroni's rounds, the first of which may have begun already.
@@ -96,7 +122,7 @@ async fn patroni_fails_over_only_when_its_primary_dies() -> Outcome {
     );
     let rows = rows.acknowledged.len();
     println!(
-        "figure: no demotion in {KILLS} changes of leader; failover after {failover:.1?} with all {rows} rows"
+        "figure: no demotion in {kills} changes of leader; failover after {failover:.1?} with all {rows} rows"
     );
     Ok(())
 }
@@ -154,7 +180,7 @@ struct Server {
 }
 
 impl Server {
-    fn start(cluster: &Cluster, name: &str) -> Result<Self> {
+    fn start(cluster: &Cluster, name: &str, dcs: &Value) -> Result<Self> {
         let programs = std::env::var_os("RAFTERY_PATRONI");
         let programs =
             PathBuf::from(programs.context("set RAFTERY_PATRONI=$(hack/tools/patroni.sh)")?);
@@ -173,8 +199,7 @@ impl Server {
                 "hosts": hosts, "protocol": "https", "cacert": files.ca, "cert": files.cert, "key": files.key,
                 "username": "patroni", "password": PASSWORD,
             },
-            // The shortest lease that Patroni permits.
-            "bootstrap": {"dcs": {"ttl": 20, "loop_wait": 2, "retry_timeout": 9, "synchronous_mode": true}},
+            "bootstrap": {"dcs": dcs},
             "postgresql": {
                 "listen": database, "connect_address": database, "bin_dir": programs,
                 "data_dir": home.join("data"), "pgpass": home.join("pgpass"),
