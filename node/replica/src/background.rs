@@ -80,6 +80,8 @@ pub(crate) async fn report_space(running: Arc<RunningMember>, quota: Quota) {
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let (id, shared) = (running.me.id, &running.shared);
     let (mut bytes, mut resized_at) = (0, Instant::now());
+    // Whether this task has seen the reason of the alarm. Otherwise a refused write has raised it.
+    let mut is_measured = false;
     loop {
         ticks.tick().await;
         if running.driver.inputs.is_closed() {
@@ -94,7 +96,10 @@ pub(crate) async fn report_space(running: Arc<RunningMember>, quota: Quota) {
         let expects_room = !has_alarm
             && resized_at.elapsed() < running.request_timeout
             && quota.is_compaction_due(shared, bytes);
-        let has_space = (bytes < quota.alarm_bytes() || expects_room) && !shared.refuses_new_data();
+        let is_full = (bytes >= quota.alarm_bytes() && !expects_room) || shared.refuses_new_data();
+        is_measured = is_full || (is_measured && has_alarm);
+        let is_refusing = has_alarm && !is_measured && quota.is_tight(bytes);
+        let has_space = !is_full && !is_refusing;
         if has_space != has_alarm {
             continue; // The other members know it already.
         }
@@ -102,8 +107,11 @@ pub(crate) async fn report_space(running: Arc<RunningMember>, quota: Quota) {
             id: id.0,
             has_space,
         };
-        if let Err(error) = running.proposer.replicate(&report).await {
-            debug!(%error, has_space, "cannot report whether there is space yet; will retry");
+        match running.proposer.replicate(&report).await {
+            Ok(_) => is_measured = is_full,
+            Err(error) => {
+                debug!(%error, has_space, "cannot report whether there is space yet; will retry");
+            }
         }
     }
 }

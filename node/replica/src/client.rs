@@ -55,6 +55,8 @@ struct Shared {
     /// Has a permit for each write with `ignore_value` that may be under way.
     keeping_values: Arc<Semaphore>,
     long_txns: LongTxns,
+    /// Locked while a refused write raises the alarm NOSPACE.
+    reporting_space: Arc<Mutex<()>>,
 }
 
 impl Clients {
@@ -63,6 +65,7 @@ impl Clients {
     pub fn new(handle: Handle) -> Self {
         Self(Arc::new(Shared {
             exporting: Arc::default(),
+            reporting_space: Arc::default(),
             keeping_values: Arc::new(Semaphore::new(KEEPING_WRITES_MAX)),
             long_txns: LongTxns::new(handle.config(), handle.metrics()),
             handle,

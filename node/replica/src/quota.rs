@@ -8,6 +8,8 @@ use crate::shared_status::SharedStatus;
 
 /// The alarm is raised at most this fraction (1/16) below the quota, even if requests may be larger.
 const ALARM_FRACTION: u64 = 16;
+/// The store counts some bytes for each key of a request. Those of the largest transaction fit into this.
+const REQUEST_OVERHEAD_BYTES: u64 = 64 << 10;
 /// A compaction must free this fraction (1/10) of the quota. It is due when less than that is left.
 const COMPACTION_FRACTION: u64 = 10;
 
@@ -28,8 +30,20 @@ impl Quota {
         }
     }
 
-    /// Returns the size of the store from which on a member reports NOSPACE: the largest writes no longer
-    /// fit then. A store whose writes are refused never reaches the quota itself.
+    /// Returns true if a store of `bytes` has room for `added_bytes`.
+    pub(crate) fn fits(self, bytes: u64, added_bytes: u64) -> bool {
+        bytes + added_bytes <= self.bytes
+    }
+
+    /// Returns true if writes may be refused because a store of `bytes` is too full. The first refusal then raises
+    /// NOSPACE, and the alarm lasts as long as this holds. A write of more than half of the quota is too large itself.
+    pub(crate) fn is_tight(self, bytes: u64) -> bool {
+        let largest = (self.request_bytes_max + REQUEST_OVERHEAD_BYTES).min(self.bytes / 2);
+        !self.fits(bytes, largest)
+    }
+
+    /// Returns the size of the store from which on a member reports NOSPACE although it has refused nothing: the
+    /// largest writes no longer fit then. A store whose writes are refused never reaches the quota itself.
     pub(crate) fn alarm_bytes(self) -> u64 {
         self.bytes - self.request_bytes_max.min(self.bytes / ALARM_FRACTION)
     }
@@ -96,6 +110,22 @@ mod tests {
         assert_eq!(quota(300).bytes_to_free(700, 300), Some(200));
         assert_eq!(quota(300).bytes_to_free(699, 300), None);
         assert_eq!(quota(5_000).bytes_to_free(499, 0), None);
+    }
+
+    #[test]
+    fn a_store_that_refuses_a_write_is_tight() {
+        for bytes in [1 << 20, 16 << 20, 2 << 30] {
+            let quota = Quota {
+                bytes,
+                request_bytes_max: 3 << 19,
+                compacts: false,
+            };
+            for added in [1, 64 << 10, quota.request_bytes_max.min(bytes / 2)] {
+                let refusing = bytes - added + 1;
+                assert!(!quota.fits(refusing, added) && quota.is_tight(refusing));
+            }
+            assert!(!quota.is_tight(bytes / 2));
+        }
     }
 
     #[test]
