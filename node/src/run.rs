@@ -204,7 +204,7 @@ fn serve(
     let clients = raftery_api::client_service_router(handle.clone(), tls.clone(), jwt);
     let http = clients.for_http_port();
     let http_urls = &config.listen_client_http_urls;
-    let connections_max = open_files::connections_per_port(4 + u64::from(!http_urls.is_empty()));
+    let connections_max = open_files::connections_per_port(config);
     let connections_max = connections_max.min(MemoryPlan::new(config).connections_max());
     let port = |purpose, urls, tls, services| Port {
         purpose,
