@@ -1,12 +1,14 @@
 //! Fault injection on one machine: processes, network links and disks that fail on demand. The
 //! end-to-end tests and the benchmarks share this crate.
 //!
-//! It knows nothing about nodes, so that etcd can be given the same faults. It has few
-//! dependencies, so that the benchmarks needn't compile Kubernetes clients.
+//! Except for [`proxy::ConnectionKind`], it knows nothing about nodes, so that etcd can be given the
+//! same faults. It has few dependencies, so that the benchmarks needn't compile Kubernetes
+//! clients.
 //!
 //! - [`process`]: child processes that are killed when the test or benchmark ends. [`ports`]: free
 //!   ports for them.
-//! - [`proxy`]: network links that can be slow, lossy, held or cut, in one or both directions.
+//! - [`proxy`]: network links that can be slow, lossy, held or cut, in one or both directions;
+//!   a bandwidth for each node; connections that hang.
 //! - [`slowfs`]: disks that can be slow, fail, fill up or freeze. They are served by the program
 //!   `slowfs`.
 //! - [`volume`]: disks of a fixed size.
