@@ -6,12 +6,25 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
 /// A process that hasn't exited this long after SIGTERM is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval between the checks whether a stopping process has exited.
 const STOP_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// How long a process gets to obey SIGSTOP. A thread that waits for a frozen disk never does.
+const FREEZE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Call this after SIGSTOP. On a busy machine, threads of the process go on for a while, and may answer a request.
+pub fn wait_until_frozen(child: &Child) {
+    let (pid, began) = (Pid::from_child(child), Instant::now());
+    let changes = WaitIdOptions::STOPPED | WaitIdOptions::EXITED;
+    let options = changes | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+    while matches!(waitid(WaitId::Pid(pid), options), Ok(None)) && began.elapsed() < FREEZE_TIMEOUT
+    {
+        std::thread::sleep(Duration::from_millis(1));
+    }
+}
 
 /// A running process whose output goes to a log file. Dropping it kills the process.
 pub struct Process {
@@ -85,6 +98,9 @@ impl Process {
         if self.exit_status()?.is_none() {
             kill_process(Pid::from_child(&self.child), signal)
                 .with_context(|| format!("cannot send a signal to {}", self.name))?;
+            if signal == Signal::STOP {
+                wait_until_frozen(&self.child);
+            }
         }
         Ok(())
     }

@@ -6,6 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use raftery_rig::ports::free_port;
+use raftery_rig::process::wait_until_frozen;
 
 /// Timeout until the server accepts connections.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -45,6 +46,7 @@ impl MongoServer {
     /// Pauses the process. Its connections stay open.
     pub(crate) fn freeze(&mut self) {
         self.signal("-STOP");
+        wait_until_frozen(&self.child);
     }
 
     /// Resumes the process.
