@@ -8,6 +8,8 @@ use raftery_e2e::outcome::Outcome;
 use raftery_e2e::side_by_side::{SideBySide, System};
 use raftery_e2e::wait;
 use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
 use super::exchange::{Exchange, comparable, url};
 
@@ -54,14 +56,16 @@ async fn watches(system: &System) -> Result<Vec<Value>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watch_outlives_idle_connections_and_ends_with_the_member() -> Outcome {
+async fn a_watch_outlives_unfinished_requests_and_ends_with_the_member() -> Outcome {
     let mut cluster = Cluster::started(1).await?;
     let url = &cluster.nodes[0].client_url();
     let mut watch = Exchange::post(url, "watch", WATCH).await?;
     assert_eq!(watch.message().await?["result"]["created"], true);
-    // The member closes this later connection once it has been idle for too long.
-    let mut idle = Exchange::post(url, "maintenance/defragment", "").await?;
-    assert_eq!(tokio::time::timeout(TIMEOUT, idle.line()).await??, "{}");
+    // The member closes this later connection once its head has been unfinished for too long.
+    let mut slow = TcpStream::connect(url.trim_start_matches("http://")).await?;
+    slow.write_all(b"POST /v3/kv/range HTTP/1.1\r\nHost: a\r\n")
+        .await?;
+    tokio::time::timeout(TIMEOUT, slow.read_to_end(&mut Vec::new())).await??;
     put(url, 3).await?;
     assert_eq!(
         watch.message().await?["result"]["events"][0]["kv"]["value"],
