@@ -22,7 +22,7 @@ pub(crate) fn start(config: &LogConfig) -> anyhow::Result<()> {
     // malformed request was reset.
     let filter = match config.level {
         LogLevel::Debug => {
-            "info,raftery_node=debug,raftery_api=debug,raftery_replica=debug,raftery_export=debug,raftery_wal=debug,h2::server=debug"
+            "info,raftery_node=debug,raftery_api=debug,raftery_replica=debug,raftery_driver=debug,raftery_export=debug,raftery_wal=debug,h2::server=debug"
         }
         LogLevel::Info => "info",
         LogLevel::Warn => "warn",

@@ -13,7 +13,7 @@ use raftery_raft::{LogIndex, MemberId};
 use raftery_replica::RunningMember;
 use raftery_replica::grpc_status::to_status;
 use raftery_replica::handle::Handle;
-use raftery_replica::transport::{RefusedCalls, membership_codec, names_url, next_frame};
+use raftery_replica::transport::{Lane, RefusedCalls, membership_codec, names_url, next_frame};
 use raftery_state::command::Command;
 use raftery_tls::Remote;
 use tokio_stream::wrappers::ReceiverStream;
@@ -41,6 +41,28 @@ impl PeerService {
     fn running(&self) -> Result<&Arc<RunningMember>, Status> {
         let running = self.handle.running_cell().get();
         running.ok_or_else(|| Status::unavailable("this node has no identity yet"))
+    }
+
+    async fn accept(
+        &self,
+        lane: Lane,
+        request: Request<Streaming<proto::PeerFrame>>,
+    ) -> Result<Response<NoticeStream>, Status> {
+        let arrival = request.extensions().get().cloned().unwrap_or_default();
+        let (mut frames, remote) = split(request);
+        let first = next_frame(&mut frames)
+            .await?
+            .and_then(|frame| frame.handshake);
+        let hello = first.ok_or_else(|| missing_first_field("handshake"))?;
+        let running = self.running()?;
+        if hello.cluster_id != running.me.cluster_id {
+            self.bootstrap.on_other_cluster();
+        }
+        let streams = &running.peer_streams;
+        let notices = streams
+            .accept_on(lane, hello, remote, frames, arrival)
+            .await?;
+        Ok(Response::new(Box::pin(ReceiverStream::new(notices))))
     }
 
     fn check_unmanaged(&self) -> Result<(), Status> {
@@ -102,18 +124,16 @@ impl peer_server::Peer for PeerService {
         &self,
         request: Request<Streaming<proto::PeerFrame>>,
     ) -> Result<Response<NoticeStream>, Status> {
-        let (mut frames, remote) = split(request);
-        let first = next_frame(&mut frames)
-            .await?
-            .and_then(|frame| frame.handshake);
-        let hello = first.ok_or_else(|| missing_first_field("handshake"))?;
-        let running = self.running()?;
-        if hello.cluster_id != running.me.cluster_id {
-            self.bootstrap.on_other_cluster();
-        }
-        let streams = &running.peer_streams;
-        let notices = streams.accept(hello, remote, frames).await?;
-        Ok(Response::new(Box::pin(ReceiverStream::new(notices))))
+        self.accept(Lane::Data, request).await
+    }
+
+    type ControlStream = NoticeStream;
+
+    async fn control(
+        &self,
+        request: Request<Streaming<proto::PeerFrame>>,
+    ) -> Result<Response<NoticeStream>, Status> {
+        self.accept(Lane::Control, request).await
     }
 
     async fn forward(

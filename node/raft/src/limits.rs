@@ -8,6 +8,10 @@ use std::time::Duration;
 /// Maximum bytes of entries in one append message.
 pub const MESSAGE_BYTES_MAX: usize = 1 << 20;
 
+/// An unanswered probe up to this size is sent again after an answered heartbeat. A larger one is
+/// followed by empty appends, because its copies would fill a slow link.
+pub(crate) const REPEATED_PROBE_BYTES_MAX: usize = 2 << 10;
+
 /// Maximum number of unanswered append messages to one follower. A follower whose disk needs a
 /// second for each sync answers after about two seconds, and a busy leader sends this many appends
 /// in that time. With a lower limit, clients of that follower would wait for its disk although

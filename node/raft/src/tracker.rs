@@ -30,6 +30,8 @@ pub(crate) struct Progress {
     pub(crate) commit_sent: LogIndex,
     /// When an append was last sent to the member.
     pub(crate) appended_at: Option<Instant>,
+    /// Size of the last append that was sent in state `Probe`, apart from empty repetitions.
+    pub(crate) probe_bytes: usize,
     /// The host is reading old entries from disk for this member. Until it is done, the member gets
     /// no appends.
     pub(crate) is_reading: bool,
@@ -38,8 +40,8 @@ pub(crate) struct Progress {
 #[derive(Debug)]
 pub(crate) enum ProgressState {
     /// The leader doesn't know where the two logs match, and sends one append at a time. `waiting`:
-    /// an append was sent and not answered yet. The next one follows after the answer. It also
-    /// follows after an answered heartbeat, because the append may have been lost.
+    /// an append was sent and not answered yet. The next one follows after the answer. A small
+    /// or empty one also follows after an answered heartbeat, because the append may have been lost.
     Probe { waiting: bool },
     /// Entries are sent immediately, without waiting for answers.
     Replicate { inflight: Inflights },
@@ -61,6 +63,7 @@ impl Progress {
             heartbeat_answered: 0,
             commit_sent: LogIndex(0),
             appended_at: None,
+            probe_bytes: 0,
             is_reading: false,
         }
     }

@@ -3,6 +3,9 @@
 //! learners that have caught up, if they were added as voters, and raises the cluster version once all
 //! members support a newer one.
 
+pub(crate) mod auto_compaction;
+pub(crate) mod lease_expiry;
+
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,11 +17,11 @@ use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
 use crate::availability::Availability;
-use crate::driver::Input;
-use crate::quota::Quota;
+use crate::data::volume;
+use crate::limits::quota::Quota;
 use crate::running::RunningMember;
 use crate::shared_status::SharedStatus;
-use crate::volume;
+use crate::tasks::driver::Input;
 
 /// How often the leader checks whether there is background work.
 const LEADER_WORK_PERIOD: Duration = Duration::from_millis(500);

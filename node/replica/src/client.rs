@@ -25,9 +25,9 @@ pub use self::leases::GrantedLease;
 use self::long_txns::LongTxns;
 pub use self::reading::{EncodePair, LargeRange, LargeTxn, LeaseStatus, RangeStream, ReadAnswer};
 pub use self::watching::{WatchReceiver, WatchSender};
-use crate::accounts::Account;
 use crate::error::RequestError;
 use crate::handle::{Handle, Header};
+use crate::limits::accounts::Account;
 use crate::running::RunningMember;
 
 /// The most writes with `ignore_value` that a member has under way. Further ones wait.

@@ -4,6 +4,7 @@
 use std::io;
 use std::path::PathBuf;
 
+use raftery_driver::{Refusal, WriteError};
 use raftery_raft::{LogId, MemberId, ProposeError};
 use raftery_state::auth::AuthError;
 use raftery_state::command::TooLarge;
@@ -103,7 +104,7 @@ pub enum RequestError {
     /// A step of an import was refused.
     #[error(transparent)]
     Import(#[from] ImportError),
-    /// The node's data is a copy from other addresses; see [`crate::moved`].
+    /// The node's data is a copy from other addresses; see [`crate::data::moved`].
     #[error("this member's data is a copy from another address, and waits to be recovered")]
     Moved,
     /// This member is a learner. Learners serve only serializable reads and their status.
@@ -156,6 +157,26 @@ impl From<ReadError> for RequestError {
         match error {
             ReadError::Refused(refusal) => refusal.into(),
             ReadError::Io(error) => Self::Unreadable(error.to_string()),
+        }
+    }
+}
+
+impl From<Refusal> for RequestError {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::NotLeader => Self::NotLeader { leader: None },
+            Refusal::TooManyRequests => Self::TooManyRequests,
+            Refusal::NoSpace => Self::NoSpace,
+        }
+    }
+}
+
+impl From<WriteError> for RequestError {
+    fn from(error: WriteError) -> Self {
+        match error {
+            WriteError::Refused(refusal) => refusal.into(),
+            WriteError::Raft(error) => error.into(),
+            WriteError::FateUnknown => Self::LeaderChanged,
         }
     }
 }

@@ -34,14 +34,14 @@ pub use self::membership::MembershipChange;
 pub use self::moving::MoveState;
 pub use self::overview::Overview;
 pub use self::views::{LedgerPart, LedgerRows, LedgerStatus, MemberProgress, StoreStatus};
-use crate::accounts::Accounts;
-use crate::driver::Input;
+use crate::data::identity::{AssignError, Assignment};
+use crate::data::moved::MovedMember;
 use crate::error::RequestError;
-use crate::identity::{AssignError, Assignment};
+use crate::limits::accounts::Accounts;
 use crate::metrics::{Counter, Metrics};
-use crate::moved::MovedMember;
-use crate::requests::ClientRequest;
+use crate::requests::{ClientRequest, Reply};
 use crate::running::RunningMember;
+use crate::tasks::driver::Input;
 use crate::transport::names_member;
 
 /// If the driver's loop hasn't run for this long, it counts as stuck.
@@ -200,7 +200,7 @@ impl Handle {
     /// If no leader confirms the commit index in time.
     pub async fn linearizable_barrier(&self) -> Result<(), RequestError> {
         let running = self.running()?;
-        let (reply, answer) = oneshot::channel();
+        let (reply, answer) = Reply::channel();
         running.send_to_driver(ClientRequest::Read(reply)).await?;
         match tokio::time::timeout(running.request_timeout, answer).await {
             Ok(Ok(())) => Ok(()),

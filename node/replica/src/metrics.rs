@@ -1,6 +1,9 @@
 //! The registry of a node's metrics. Each component registers its own. Where etcd has the same metric, its name,
 //! labels and buckets are etcd's, so that its dashboards and alerts work. The other names begin with `raftery_`.
 
+pub mod steps;
+pub(crate) mod verdict_metrics;
+
 use std::any::Any;
 use std::collections::HashMap;
 use std::fmt::Write as _;

@@ -1,7 +1,11 @@
 //! Requests of clients to the driver, and the channels for their answers.
 
+pub(crate) mod lease_renewals;
+pub(crate) mod proposer;
+
 use bytes::Bytes;
-use raftery_raft::{LogId, LogIndex, MemberId, Term};
+use raftery_driver::{Clients, Proposal, Waiter};
+use raftery_raft::{Instant, LogId, LogIndex, MemberId, Term};
 use raftery_state::command::Outcome;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -11,9 +15,39 @@ use crate::error::RequestError;
 /// The answer to a proposal: the index of its entry, and the result of applying it on this member.
 pub(crate) type ProposalResult = Result<(LogIndex, Outcome), RequestError>;
 /// Sends the answer to a proposal.
-pub(crate) type ProposalReply = oneshot::Sender<ProposalResult>;
-/// Signals to a client's request that its linearizable read may proceed.
-pub(crate) type ReadReply = oneshot::Sender<()>;
+pub(crate) type ProposalReply = Reply<ProposalResult>;
+
+/// The server answers its clients through channels.
+#[derive(Debug)]
+pub(crate) struct Replies;
+
+impl Clients for Replies {
+    type Writer = ProposalReply;
+    type Reader = Reply<()>;
+    type Renewer = Reply<Vec<u64>>;
+}
+
+/// Sends one answer to a request.
+#[derive(Debug)]
+pub(crate) struct Reply<T>(oneshot::Sender<T>);
+
+impl<T> Reply<T> {
+    pub(crate) fn channel() -> (Self, oneshot::Receiver<T>) {
+        let (sender, receiver) = oneshot::channel();
+        (Self(sender), receiver)
+    }
+
+    /// Does nothing if the client has left.
+    pub(crate) fn send(self, answer: T) {
+        let _ = self.0.send(answer);
+    }
+}
+
+impl<T: std::fmt::Debug> Waiter for Reply<T> {
+    fn is_waiting(&self) -> bool {
+        !self.0.is_closed()
+    }
+}
 
 /// Identifies a stream that a peer has opened.
 #[derive(Clone, Debug)]
@@ -29,15 +63,13 @@ pub(crate) struct StreamId {
 pub(crate) enum ClientRequest {
     /// Append a command to the log, through the leader if another member leads. Answered once the entry
     /// is applied on this member.
-    Propose {
-        /// The encoded command.
-        data: Bytes,
-        /// Whether a follower may forward the command to the leader. Otherwise it refuses the command.
-        is_forwarded: bool,
-        /// The number that identifies this proposal.
-        request: u64,
-        /// Receives the answer.
-        reply: ProposalReply,
+    Propose(Proposal<ProposalReply>),
+    /// Renew leases. Answered with their times to live.
+    Renew {
+        /// When the request came.
+        arrived: Instant,
+        leases: Vec<i64>,
+        reply: Reply<Vec<u64>>,
     },
     /// Append commands that another member forwarded for its clients.
     Forwarded {
@@ -58,5 +90,5 @@ pub(crate) enum ClientRequest {
         reply: oneshot::Sender<Option<LogId>>,
     },
     /// Wait until a linearizable read may proceed.
-    Read(ReadReply),
+    Read(Reply<()>),
 }

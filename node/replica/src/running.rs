@@ -9,18 +9,18 @@ use raftery_raft::{ConfChange, LogIndex, MemberId, RoleKind, Status};
 use tokio::sync::{oneshot, watch};
 use tonic::transport::Channel;
 
-use crate::answers::AnswerBudget;
 use crate::clock;
-use crate::driver::{DriverHandle, Input};
+use crate::data::identity::LocalMember;
+use crate::data::state_lock::{self, State, StateLock};
 use crate::error::RequestError;
-use crate::export::ExportHandle;
-use crate::identity::LocalMember;
-use crate::lease_renewals::LeaseRenewer;
-use crate::peer_versions::PeerVersions;
-use crate::proposer::Proposer;
+use crate::limits::answers::AnswerBudget;
 use crate::requests::ClientRequest;
+use crate::requests::lease_renewals::LeaseRenewer;
+use crate::requests::proposer::Proposer;
 use crate::shared_status::SharedStatus;
-use crate::state_lock::{self, State, StateLock};
+use crate::tasks::driver::{DriverHandle, Input};
+use crate::tasks::export::ExportHandle;
+use crate::transport::peer_versions::PeerVersions;
 use crate::transport::{PeerConnector, PeerStreams, SnapshotReceivers};
 use crate::watch::WatchOpener;
 

@@ -2,59 +2,63 @@
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::time::Duration;
 
 use raftery_config::{ClusterStart, NodeConfig};
+use raftery_driver::{Driver, DriverConfig, DriverParts, request_timeout};
 use raftery_export::{ExportSettings, MongodbTls};
 use raftery_fs::RealFs;
 use raftery_raft::{
     HardState, LogId, LogIndex, PROMISE_MAX, Raft, RaftConfig, RecoveredState, Status,
 };
-use raftery_state::{ClusterVersion, LeaseClock, LogRetention, StateError};
+use raftery_state::{ClusterVersion, LogRetention, StateError};
 use raftery_store::StoreOptions;
 use raftery_wal::{Wal, WalError, WalEvent, WalOptions, WalWriter};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
-use crate::answers::AnswerBudget;
-use crate::apply::ApplyTask;
-use crate::boot_id_key::BootIdKey;
-use crate::boots::{Boot, PeerBoots};
-use crate::driver::DriverMetrics;
-use crate::driver::{
-    Driver, DriverConfig, DriverHandle, DriverParts, ExitReason, Inbox, OldEntryReader,
-};
+use crate::background;
+use crate::background::auto_compaction;
+use crate::background::lease_expiry::revoke_expired_leases;
+use crate::clock;
+use crate::data::boot_id_key::BootIdKey;
+use crate::data::boots;
+use crate::data::boots::{Boot, PeerBoots};
+use crate::data::identity::lineage_name;
+use crate::data::identity::{LocalMember, random_id};
+use crate::data::moved::MovedMember;
+use crate::data::new_lineage::begin_lineage_if_forced;
+use crate::data::playground;
+use crate::data::recovery::{apply_committed, recover_if_requested};
+use crate::data::reserve::{self, Reserve};
+use crate::data::state_lock::{State, StateLock};
+use crate::data::volume;
+pub use crate::data::volume::wal_dir;
 use crate::error::StartError;
 use crate::events::EventSender;
-use crate::export::ExportHandle;
-use crate::identity::lineage_name;
-use crate::identity::{LocalMember, random_id};
-use crate::lease_expiry::revoke_expired_leases;
-use crate::lease_renewals::{LeaseRenewer, renew_leases};
-use crate::maintenance::StoreMaintenance;
+use crate::limits::answers::AnswerBudget;
+use crate::limits::quota::Quota;
 use crate::metrics::Metrics;
-use crate::moved::MovedMember;
-use crate::new_lineage::begin_lineage_if_forced;
-use crate::peer_versions::PeerVersions;
-use crate::playground;
-use crate::proposer::{ProposalMetrics, Proposer};
-use crate::quota::Quota;
-use crate::recovery::{apply_committed, recover_if_requested};
-use crate::reserve::{self, Reserve};
+use crate::metrics::steps::Step;
+use crate::metrics::verdict_metrics::VerdictMetrics;
+use crate::requests::lease_renewals::LeaseRenewer;
+use crate::requests::proposer::{ProposalMetrics, Proposer};
 use crate::running::RunningMember;
 use crate::shared_status::SharedStatus;
-use crate::state_lock::{State, StateLock};
-use crate::steps::Step;
+use crate::tasks::apply::ApplyTask;
+use crate::tasks::driver::{
+    DriverHandle, DriverMetrics, DriverTask, ExitReason, Inbox, OldEntryReader, Outputs,
+};
+use crate::tasks::export;
+use crate::tasks::export::ExportHandle;
+use crate::tasks::maintenance::StoreMaintenance;
+use crate::transport::peer_versions::PeerVersions;
 use crate::transport::{Links, refused_snapshots};
 use crate::transport::{
     PeerConnector, PeerGate, PeerStreams, SnapshotReceiveLock, SnapshotReceivers, SnapshotSender,
     Transport,
 };
-use crate::verdict_metrics::VerdictMetrics;
-pub use crate::volume::wal_dir;
 use crate::watch::WatchTask;
-use crate::{auto_compaction, background, boots, clock, export, volume};
 
 /// The most events of peers that wait for the driver. Beyond that, the streams of peers have to wait.
 const PEER_QUEUE_LEN_MAX: usize = 4_096;
@@ -188,12 +192,7 @@ pub fn start(
         last_turn_ms: Arc::clone(&last_turn_ms),
     };
 
-    let shared = Arc::new(SharedStatus::default());
-    shared.set_cluster_version(state.cluster.settings.cluster_version);
-    shared.set_file_bytes(state.store.disk_bytes());
-    shared.set_ended_lineages(state.cluster.origin.ended_lineages.clone());
-    shared.set_members(state.cluster.members.clone());
-    shared.set_auth(&state.cluster.auth);
+    let shared = Arc::new(SharedStatus::new(&state, raft.last_index()));
     let lease_clock_ms = state.cluster.leases.clock_ms();
     let state = Arc::new(StateLock::new(state));
     let peer_versions = Arc::new(PeerVersions::default());
@@ -207,7 +206,7 @@ pub fn start(
         applied: applied_out,
         shared: Arc::clone(&shared),
         warning_duration: config.warning_apply_duration,
-        slow_applies: crate::apply::slow_applies(metrics),
+        slow_applies: crate::tasks::apply::slow_applies(metrics),
     };
     let apply_task = tokio::spawn(Step::new(metrics, "apply").run(apply.run(committed_in)));
     let maintenance = StoreMaintenance::spawn(
@@ -227,7 +226,6 @@ pub fn start(
         Arc::clone(&boots),
         connector.clone().measured_as(links.step.clone()),
     );
-    shared.set_last_index(raft.last_index());
     let writer = WalWriter::spawn_slowed(wal, playground::sync_delay(config), {
         let events: EventSender<WalEvent> = EventSender::new(&driver_handle.inputs);
         move |event| {
@@ -235,10 +233,8 @@ pub fn start(
             let _ = events.send(event);
         }
     });
-    let parts = DriverParts {
-        raft,
+    let outputs = Outputs {
         wal: writer,
-        retention: LogRetention::new(volume::log_retention(config)),
         old_entries: OldEntryReader::spawn(
             &wal_dir(config),
             EventSender::new(&driver_handle.inputs),
@@ -258,13 +254,15 @@ pub fn start(
             state: Arc::clone(&state),
             events: EventSender::new(&driver_handle.inputs),
         },
+        status: status_out,
+        last_turn_ms,
+    };
+    let parts = DriverParts {
+        raft,
+        retention: LogRetention::new(volume::log_retention(config)),
         applied,
-        lease_clock: LeaseClock::new(
-            clock::now(),
-            applied,
-            lease_clock_ms,
-            config.election_timeout,
-        ),
+        lease_clock_ms,
+        first_renewal: random_id()?,
     };
     let timers = DriverConfig {
         heartbeat_interval: config.heartbeat_interval,
@@ -276,7 +274,7 @@ pub fn start(
         peers: peers_in,
         clients: clients_in,
     };
-    let driver = Driver::new(parts, timers, inbox, status_out, last_turn_ms);
+    let driver = DriverTask::new(Driver::new(clock::now(), timers, parts), inbox, outputs);
     let driver_task = tokio::spawn(Step::new(metrics, "driver").run(driver.run()));
 
     let proposer = Arc::new(Proposer {
@@ -284,8 +282,7 @@ pub fn start(
         is_managed: config.start == ClusterStart::Managed,
         clients: driver_handle.clients.clone(),
         shared: Arc::clone(&shared),
-        // The same timeout for requests as in etcd: 5 s, and time for two elections.
-        request_timeout: Duration::from_secs(5) + config.election_timeout * 2,
+        request_timeout: request_timeout(config.election_timeout),
         next_number: AtomicU64::new(random_id()?),
         metrics: ProposalMetrics::new(metrics),
     });
@@ -332,8 +329,7 @@ pub fn start(
         reserve_bytes: reserve::reserve_bytes(config.segment_bytes),
         receiving: SnapshotReceiveLock::default(),
     };
-    let (lease_renewer, renewals) = LeaseRenewer::new();
-    let renew_leases = renew_leases(Arc::clone(&proposer), renewals);
+    let lease_renewer = LeaseRenewer(Arc::clone(&proposer));
     let running = Arc::new(RunningMember {
         me,
         driver: driver_handle,
@@ -372,7 +368,7 @@ pub fn start(
         .chain([tokio::spawn(check_urls), tokio::spawn(measure)])
         .chain([tokio::spawn(leader_work), tokio::spawn(space_reports)])
         .chain([tokio::spawn(leader), tokio::spawn(watch_task)])
-        .chain([tokio::spawn(renew_leases), tokio::spawn(revoke_leases)])
+        .chain([tokio::spawn(revoke_leases)])
         .collect();
     Ok((
         running,

@@ -1,8 +1,10 @@
-//! The connections between members. This member has one task and one outgoing stream for each other
-//! member. Messages are sent in batches from a bounded queue. If the queue is full, messages are
-//! dropped: Raft handles their loss, and no sender has to wait.
+//! The connections between members. This member has one task and two outgoing streams for each other member,
+//! each on a connection of its own: one for data, and one for control messages ([`Lane`]). Messages are sent in
+//! batches from bounded queues. If a queue is full, messages are dropped: Raft handles their loss, and no sender
+//! has to wait.
 
 mod access;
+mod arrival;
 pub mod codec;
 mod connector;
 mod event;
@@ -11,14 +13,19 @@ mod incoming;
 mod links;
 pub mod membership_codec;
 mod peer;
+pub(crate) mod peer_versions;
 mod refusals;
 mod snapshot;
 mod snapshot_sender;
+mod stream;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
+use raftery_driver::{FollowerReport, Outgoing, VerdictNotice};
+pub use raftery_driver::{Lane, Refusal};
 use raftery_proto::peer as proto;
 use raftery_raft::{INFLIGHT_MESSAGES_MAX, MemberId, PeerMessage, Term};
 use raftery_state::Members;
@@ -28,6 +35,7 @@ use tonic::Status;
 
 pub(crate) use self::access::names_member;
 pub use self::access::names_url;
+pub use self::arrival::Arrival;
 pub(crate) use self::connector::causes;
 pub use self::connector::{PeerConnector, failure_reason};
 pub use self::event::PeerEvent;
@@ -39,18 +47,16 @@ pub use self::refusals::RefusedCalls;
 pub(crate) use self::snapshot::refused_snapshots;
 pub use self::snapshot::{ReceivedState, SnapshotEvent, SnapshotReceiveLock, SnapshotReceivers};
 pub use self::snapshot_sender::SnapshotSender;
-use crate::boots::PeerBoots;
-use crate::error::RequestError;
-use crate::identity::LocalMember;
-use crate::peer_versions::PeerVersions;
-use crate::reports::{FollowerReport, VerdictNotice};
+use crate::data::boots::PeerBoots;
+use crate::data::identity::LocalMember;
 use crate::shared_status::SharedStatus;
+use crate::transport::peer_versions::PeerVersions;
 
 /// The most messages that wait for one peer. Further messages are dropped. The queue has room for all
 /// append messages that may be in flight, and for as many others.
 const OUTGOING_QUEUE_LEN_MAX: usize = 2 * INFLIGHT_MESSAGES_MAX;
-/// The largest frame that is accepted from a peer. A frame is sent as soon as it exceeds 1 MiB, so only
-/// a large single message or entry makes a frame larger than that.
+/// The largest frame that is accepted from a peer. Only a large single message makes a frame larger
+/// than 64 KiB.
 pub const FRAME_BYTES_MAX: usize = 16 << 20;
 /// The largest entry that is accepted from a peer. It exceeds the limits of commands and of ledger
 /// batches.
@@ -68,40 +74,6 @@ type NoticeSender = mpsc::Sender<Result<proto::PeerNotice, Status>>;
 
 /// Sends notices on a stream, as long as the stream is open.
 pub type WeakNoticeSender = mpsc::WeakSender<Result<proto::PeerNotice, Status>>;
-
-/// An item in the queue of messages to a peer.
-#[derive(Debug)]
-enum Outgoing {
-    /// A Raft message, and the verdict that is sent with it.
-    Raft(PeerMessage, Option<VerdictNotice>),
-    /// This member's measurements, for the leader.
-    Report(Box<FollowerReport>),
-    /// A command of this member's client that the leader may append in the given term.
-    Command(Bytes, Term),
-    /// The command with this number wasn't appended.
-    Refusal(u64, Refusal),
-}
-
-/// The reason why a member didn't append a command that was forwarded to it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Refusal {
-    /// The member isn't the leader, or is transferring leadership.
-    NotLeader,
-    /// Too many requests are waiting.
-    TooManyRequests,
-    /// The leader's disk or those of a majority are full.
-    NoSpace,
-}
-
-impl From<Refusal> for RequestError {
-    fn from(refusal: Refusal) -> Self {
-        match refusal {
-            Refusal::NotLeader => Self::NotLeader { leader: None },
-            Refusal::TooManyRequests => Self::TooManyRequests,
-            Refusal::NoSpace => Self::NoSpace,
-        }
-    }
-}
 
 /// Sends messages to the other members. The driver owns this value.
 #[derive(Debug)]
@@ -124,8 +96,20 @@ pub struct Transport {
 #[derive(Debug)]
 struct PeerLink {
     urls: Vec<String>,
-    queue: mpsc::Sender<Outgoing>,
+    data: mpsc::Sender<Outgoing>,
+    control: mpsc::Sender<Outgoing>,
+    is_control_open: Arc<AtomicBool>,
     task: JoinHandle<()>,
+}
+
+impl PeerLink {
+    fn queue(&self, outgoing: Outgoing) -> bool {
+        let queue = match outgoing.lane() {
+            Lane::Control if self.is_control_open.load(Ordering::Relaxed) => &self.control,
+            Lane::Control | Lane::Data => &self.data,
+        };
+        queue.try_send(outgoing).is_ok()
+    }
 }
 
 impl Transport {
@@ -176,7 +160,8 @@ impl Transport {
         self.queue(member, Outgoing::Refusal(request, refusal));
     }
 
-    fn queue(&self, to: MemberId, outgoing: Outgoing) -> bool {
+    /// Queues a message. Returns false if it was dropped, and so certainly not sent.
+    pub(crate) fn queue(&self, to: MemberId, outgoing: Outgoing) -> bool {
         let queued = match (self.stream_of_unknown_sender(to), outgoing) {
             (Some(notices), Outgoing::Raft(message, _)) => {
                 let answer = proto::PeerNotice {
@@ -185,9 +170,7 @@ impl Transport {
                 };
                 notices.try_send(Ok(answer)).is_ok()
             }
-            (_, outgoing) => {
-                (self.peers.get(&to)).is_some_and(|link| link.queue.try_send(outgoing).is_ok())
-            }
+            (_, outgoing) => (self.peers.get(&to)).is_some_and(|link| link.queue(outgoing)),
         };
         if !queued {
             self.links.dropped_messages.inc();
@@ -250,7 +233,9 @@ impl Transport {
         if id == self.me.id || is_known || urls.is_empty() || self.removed.contains(&id) {
             return;
         }
-        let (queue, receiver) = mpsc::channel(OUTGOING_QUEUE_LEN_MAX);
+        let (data, data_in) = mpsc::channel(OUTGOING_QUEUE_LEN_MAX);
+        let (control, control_in) = mpsc::channel(OUTGOING_QUEUE_LEN_MAX);
+        let is_control_open = Arc::default();
         let peer = PeerTask {
             me: Arc::clone(&self.me),
             id,
@@ -261,13 +246,16 @@ impl Transport {
             boots: Arc::clone(&self.boots),
             connector: self.connector.clone(),
             link: self.links.add(id),
+            is_control_open: Arc::clone(&is_control_open),
         };
-        let task = tokio::spawn(self.links.step.clone().run(peer.run(receiver)));
+        let task = tokio::spawn(self.links.step.clone().run(peer.run(data_in, control_in)));
         self.peers.insert(
             id,
             PeerLink {
                 urls: urls.to_vec(),
-                queue,
+                data,
+                control,
+                is_control_open,
                 task,
             },
         );
@@ -283,6 +271,6 @@ impl Transport {
                 let _ = task.await;
             }
         };
-        let _ = tokio::time::timeout(peer::FLUSH_TIMEOUT, all).await;
+        let _ = tokio::time::timeout(stream::FLUSH_TIMEOUT, all).await;
     }
 }

@@ -34,13 +34,13 @@ use self::history::{HistoryReader, ReadPart};
 use self::metrics::WatchMetrics;
 use self::queue::{Claim, StreamQueue};
 pub use self::queue::{WatchRequests, WatchResponses};
-use crate::accounts::Account;
-use crate::answers::AnswerBudget;
-use crate::caller::Caller;
+use crate::data::state_lock::{self, StateLock};
+use crate::limits::accounts::Account;
+use crate::limits::answers::AnswerBudget;
+use crate::limits::caller::Caller;
+use crate::limits::pool::Pool;
 use crate::metrics::Metrics;
-use crate::pool::Pool;
 use crate::shared_status::SharedStatus;
-use crate::state_lock::{self, StateLock};
 
 /// How many new writes are visited while the state is locked. The watchers of a revision with more writes
 /// read it from the history.

@@ -13,6 +13,7 @@ use std::cell::Cell;
 macro_rules! defects {
     (
         node { $($(#[$node_doc:meta])* $node:ident,)* }
+        cloud { $($(#[$cloud_doc:meta])* $cloud:ident,)* }
         planner { $($(#[$planner_doc:meta])* $planner:ident,)* }
         backup { $($(#[$backup_doc:meta])* $backup:ident,)* }
     ) => {
@@ -20,6 +21,7 @@ macro_rules! defects {
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
         pub enum Defect {
             $($(#[$node_doc])* $node,)*
+            $($(#[$cloud_doc])* $cloud,)*
             $($(#[$planner_doc])* $planner,)*
             $($(#[$backup_doc])* $backup,)*
         }
@@ -27,6 +29,8 @@ macro_rules! defects {
         impl Defect {
             /// The defects that the simulator must detect.
             pub const NODE: &[Self] = &[$(Self::$node),*];
+            /// The defects that the simulator must detect in a cloud, by a lack of progress.
+            pub const CLOUD: &[Self] = &[$(Self::$cloud),*];
             /// The defects that the planner's random walks must detect.
             pub const PLANNER: &[Self] = &[$(Self::$planner),*];
             /// The defects that the walks of a backup must detect.
@@ -136,6 +140,25 @@ defects! { node {
     DropTombstone,
     /// The store's recovery accepts an entry that a crash left incomplete.
     RecoverHalfEntry,
+} cloud {
+    /// The confirmation of a read round doesn't count after half an election timeout.
+    ForgetLateRounds,
+    /// Heartbeats, votes and read confirmations queue behind entries.
+    ControlBehindData,
+    /// Writes are admitted without regard to the time that they will queue.
+    AdmitAtOnce,
+    /// Waiting writes of all connections share one queue.
+    NoTurns,
+    /// A write times out although the queue in which it waits moves.
+    TimeLimitFromStart,
+    /// A renewal is answered only after the client's own member has applied it.
+    RenewAfterOwnApply,
+    /// A leader counts as stalled while a long entry is on its way.
+    StallWhileSending,
+    /// A connection that hangs is never replaced.
+    KeepDeadConnection,
+    /// Each answered heartbeat makes the leader send a probe's entries again.
+    RepeatProbe,
 } planner {
     /// A disk is wiped if the leader does not list its member.
     WipeUnlisted,
@@ -234,6 +257,7 @@ pub fn selected(defects: &[Defect]) -> Vec<Defect> {
     let find = |name| {
         let mut all = Defect::NODE
             .iter()
+            .chain(Defect::CLOUD)
             .chain(Defect::PLANNER)
             .chain(Defect::BACKUP)
             .copied();

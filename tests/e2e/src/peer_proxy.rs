@@ -224,6 +224,20 @@ impl Peer for PeerService {
         )))
     }
 
+    type ControlStream = AnswerStream<PeerNotice>;
+
+    async fn control(
+        &self,
+        request: Request<Streaming<PeerFrame>>,
+    ) -> Result<Response<Self::ControlStream>, Status> {
+        let Self(proxy) = self;
+        let frames = until_error(request.into_inner()).take_until(Box::pin(proxy.next_cut()));
+        let answers = proxy.client()?.control(frames).await?.into_inner();
+        Ok(Response::new(Box::pin(
+            answers.take_until(Box::pin(proxy.next_cut())),
+        )))
+    }
+
     async fn forward(
         &self,
         request: Request<ForwardRequest>,

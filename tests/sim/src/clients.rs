@@ -22,8 +22,10 @@ use crate::users::{User, UserChange};
 const VALUE_BYTES: usize = 64;
 /// Maximum size of the occasional large value, which fills several sectors.
 const LARGE_BYTES_MAX: u64 = 3000;
-/// A client gives up after this many attempts.
-const ATTEMPTS_MAX: u64 = 4;
+/// The numbers that each write has for its attempts.
+const ATTEMPT_NUMBERS: u64 = 10_000;
+/// The members' own commands have numbers from here on.
+pub(crate) const FIRST_OWN_REQUEST: u64 = 1 << 60;
 /// The number of leases that clients renew at the same time.
 const HELD_LEASES: usize = 3;
 /// Their time to live in seconds.
@@ -74,6 +76,8 @@ pub(crate) struct Write {
     pub(crate) user: Option<User>,
     /// When the client sent it, in simulated time. Entries don't contain this.
     pub(crate) asked_at: Instant,
+    /// The size of the value of a greedy client; 0 for other clients. Entries don't tell this.
+    greedy_bytes: usize,
     /// Number of the attempt, starting at 0.
     attempt: u64,
 }
@@ -89,23 +93,25 @@ impl RequestId {
             return None;
         };
         let request = command::decode_client_request_id(data).ok()?.request;
-        (request != 0).then_some(Self(request))
+        (1..FIRST_OWN_REQUEST)
+            .contains(&request)
+            .then_some(Self(request))
     }
 
     pub(crate) fn write(self) -> WriteId {
-        WriteId(self.0 / ATTEMPTS_MAX)
+        WriteId(self.0 / ATTEMPT_NUMBERS)
     }
 }
 
 impl Write {
     pub(crate) fn request(self) -> RequestId {
-        RequestId(self.id.0 * ATTEMPTS_MAX + self.attempt)
+        RequestId(self.id.0 * ATTEMPT_NUMBERS + self.attempt)
     }
 
     /// Returns the next attempt; `None` after the last one.
-    pub(crate) fn again(self) -> Option<Self> {
+    pub(crate) fn again(self, attempts_max: u64) -> Option<Self> {
         let attempt = self.attempt + 1;
-        (attempt < ATTEMPTS_MAX).then_some(Self { attempt, ..self })
+        (attempt < attempts_max.min(ATTEMPT_NUMBERS)).then_some(Self { attempt, ..self })
     }
 
     /// Encodes the write as the command of a client of `origin`. `now` is the simulated time.
@@ -118,6 +124,11 @@ impl Write {
         command::encode_as(waiter, login.as_ref(), &self.command(now))
     }
 
+    /// Returns the number of the client's connection.
+    pub(crate) fn caller(self) -> u64 {
+        1 + u64::from(self.greedy_bytes > 0)
+    }
+
     /// Whether the write asks for the previous value. Only the member whose client waits reads it.
     pub(crate) fn prev_kv(self) -> bool {
         self.id.0.is_multiple_of(4)
@@ -127,7 +138,10 @@ impl Write {
         let prev_kv = self.prev_kv();
         let put = |key: Key| PutOp {
             key: key.name(),
-            value: self.id.value(),
+            value: match self.greedy_bytes {
+                0 => self.id.value(),
+                bytes => vec![b'g'; bytes].into(),
+            },
             prev_kv,
             ..PutOp::default()
         };
@@ -189,7 +203,8 @@ impl Write {
             operation,
             user: User::of(&login),
             asked_at: Instant::default(),
-            attempt: request.0 % ATTEMPTS_MAX,
+            greedy_bytes: 0,
+            attempt: request.0 % ATTEMPT_NUMBERS,
         })
     }
 }
@@ -367,6 +382,7 @@ impl Clients {
             operation,
             user: (self.granting_steps > 0).then_some(User::ROOT),
             asked_at,
+            greedy_bytes: 0,
             attempt: 0,
         }
     }
@@ -377,6 +393,18 @@ impl Clients {
 
     pub(crate) fn attach(&mut self, now: Instant, key: Key, lease: i64) -> Write {
         self.write(now, Operation::Attach(key, lease))
+    }
+
+    pub(crate) fn put(&mut self, now: Instant, key: Key) -> Write {
+        self.write(now, Operation::Put(key))
+    }
+
+    /// Returns a write with a value of this size. Its comparison fails, so that only links and logs carry it.
+    pub(crate) fn greedy(&mut self, now: Instant, key: Key, greedy_bytes: usize) -> Write {
+        Write {
+            greedy_bytes,
+            ..self.write(now, Operation::Swap(key, Some(WriteId(u64::MAX))))
+        }
     }
 
     pub(crate) fn next_read(&mut self) -> ReadId {

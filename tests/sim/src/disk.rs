@@ -116,6 +116,8 @@ pub(crate) struct Disk {
     queue: VecDeque<PersistBatch>,
     /// The highest batch of the current sync.
     syncing: Option<PersistSeq>,
+    /// The bytes of the entries in the current sync.
+    pub(crate) syncing_bytes: usize,
     /// The contents that the disk must have.
     pub(crate) expected: ExpectedDisk,
     /// Until this time, every sync is slow.
@@ -172,6 +174,7 @@ impl Disk {
             readers: BTreeMap::new(),
             queue: VecDeque::new(),
             syncing: None,
+            syncing_bytes: 0,
             expected,
             slow_until: Instant::default(),
             full_until: None,
@@ -332,12 +335,15 @@ impl Disk {
         if self.syncing.is_some() || self.queue.is_empty() {
             return Ok(false);
         }
+        self.syncing_bytes = 0;
         while let Some(batch) = self.queue.front() {
             if !wal.has_room_for(batch)? {
                 break;
             }
             wal.append(batch)?;
             self.syncing = Some(batch.seq);
+            let sizes = batch.entries.iter().map(|entry| entry.payload.len());
+            self.syncing_bytes += sizes.sum::<usize>();
             self.queue.pop_front();
         }
         Ok(self.syncing.is_some())

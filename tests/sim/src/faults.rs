@@ -64,7 +64,7 @@ faults! {
     broken_streams: "streams that broke while commands were under way",
     late_commands: "commands that arrived on an old stream",
     slow_installs: "delayed installations of snapshots",
-    lapsed_leases: "reads whose lease expired before they were answered",
+    lapsed_leases: "reads that a leader answered after its lease had expired",
     mid_work: "crashes between two file operations",
     in_recovery: "crashes during recovery",
     failed_syncs: "failed syncs",
@@ -97,6 +97,14 @@ faults! {
     figure_eights: "leaders isolated right after replicating entries of an earlier term",
     last_wishes: "leaders isolated for good after requesting that nobody campaigns for an hour",
     lagging_stores: "crashes of members with a lagging store right after a cut of the log",
+    wide_networks: "clouds with long round trips",
+    narrow_members: "clouds in which one member has little bandwidth",
+    greedy_clients: "greedy clients",
+    stutters: "short suspensions in a cloud",
+    hung_connections: "connections that hung",
+    replaced_connections: "silent connections that were replaced",
+    lost_machines: "leaders that lost power in a cloud",
+    moved_holders: "holders of leases that moved to another member",
 }
 
 /// How often faults happen in one run. Drawn at random, so that different kinds of faults are

@@ -1,11 +1,8 @@
 //! The simulator: a cluster on simulated time, network and disks.
 //!
-//! Every member consists of a real [`raftery_raft::Raft`], a real [`raftery_wal::Wal`] and a real
-//! [`raftery_state::State`]. They are connected by the same loop that the server runs
-//! ([`raftery_raft::dispatch`]). Entries are the server's commands; clients write a few registers as
-//! keys. The server's rules also decide what stays in the log ([`raftery_state::LogRetention`], with
-//! tiny limits, so that lagging members need old entries from the disk, or snapshots), and which
-//! commands are sent again ([`raftery_state::EntryWaiters`]).
+//! Every member consists of a real [`raftery_driver::Driver`] with its Raft and its scoring, a real
+//! [`raftery_wal::Wal`] and a real [`raftery_state::State`]. Entries are the server's commands; clients write a few
+//! registers as keys. The log's limits are tiny, so that lagging members need old entries from the disk, or snapshots.
 //!
 //! Simulated are:
 //! - the clocks, which drift, and the processes, which are suspended, some together with their clock
@@ -24,7 +21,7 @@
 //! ```text
 //!          ┌─────────── events in the order of simulated time ───────────┐
 //!          ▼                                                             │
-//!   World ── input ──► Raft ── dispatch ──► effects ──► disk, network, state
+//!   World ── input ──► Driver ─ end_turn ─► effects ──► disk, network, state
 //!                        │                     │
 //!                check_invariants      observations ──► invariants/*, one property per file
 //! ```
@@ -32,6 +29,10 @@
 //! A run has two phases. In the first one, faults come and go while clients write and read. Then
 //! all faults end, and the members must agree on a log that contains every acknowledged write. A
 //! write is acknowledged when the member that its client talks to has applied it.
+//!
+//! Seeds from [`FIRST_CLOUD_SEED`] on run in a *cloud* instead, with the product's default settings. Its links are
+//! ordered streams with delay, bandwidth and queues, and its clients are greedy or quiet. Beside the same properties,
+//! it checks progress while the fault lasts (`world/cloud`).
 //!
 //! [`run`] returns a [`Report`], or the first [`Violation`] with its seed. `make sim SEED=17`
 //! repeats a run and prints each event. `make sim` searches for seeds that violate a property.
@@ -41,12 +42,12 @@
 
 mod clients;
 mod clock;
+mod cloud;
 mod disk;
 mod expected_disk;
 mod faults;
 mod invariants;
 mod key;
-mod lease_work;
 mod member;
 mod model;
 mod network;
@@ -59,6 +60,6 @@ mod users;
 mod world;
 
 pub use faults::FaultCounts;
-pub use report::{NO_PANIC, Options, Reads, Report, Violation};
+pub use report::{FIRST_CLOUD_SEED, NO_PANIC, Options, Reads, Report, Violation};
 pub use trace::Listener;
 pub use world::{run, run_traced};

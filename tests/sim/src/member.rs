@@ -1,22 +1,63 @@
-//! A member with its Raft value, disk, clock and replicated state.
+//! A member with its driver, disk, clock and replicated state.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
+use raftery_driver::availability::Availability;
+use raftery_driver::{Clients, Committed, Waiter};
 use raftery_fs::MemFs;
 use raftery_raft::{
-    Entry, Instant, LogId, LogIndex, MemberId, OldEntries, PeerMessage, PersistBatch, Raft,
-    ReadGrant, ReadId, ReadyHandler, RoleKind, SnapshotMeta, Status,
+    Entry, Instant, LogId, LogIndex, MemberId, PersistBatch, Raft, ReadId, RoleKind, Status, Term,
 };
-use raftery_state::{CommandStreams, EntryWaiters, LeaseClock, LogRetention, State};
+use raftery_state::{LeaseExpiry, Members, Settings, State};
 
 use crate::clients::Write;
 use crate::clock::Clock;
 use crate::disk::Disk;
 use crate::key::Key;
-use crate::lease_work::LeaseWork;
 use crate::queue::Event;
 use crate::store_maintenance::StoreMaintenance;
 use crate::streams::{CommandStream, Received, Receiving, Sending};
+
+/// The product's driver, with simulated clients.
+pub(crate) type Driver = raftery_driver::Driver<Simulated>;
+
+#[derive(Debug)]
+pub(crate) struct Simulated;
+
+impl Clients for Simulated {
+    type Writer = Patient<Writer>;
+    type Reader = Patient<(ReadId, Key)>;
+    /// The number of a lease's holder.
+    type Renewer = Patient<usize>;
+}
+
+/// A client that never leaves.
+#[derive(Debug)]
+pub(crate) struct Patient<T>(pub(crate) T);
+
+impl<T: std::fmt::Debug> Waiter for Patient<T> {
+    fn is_waiting(&self) -> bool {
+        true
+    }
+}
+
+/// The party that waits for an entry.
+#[derive(Debug)]
+pub(crate) enum Writer {
+    Client(Write),
+    /// The leader's work that revokes expired leases.
+    Expiry,
+    /// The operator, which only looks at the outcome.
+    Operator,
+}
+
+/// The applied state that a member has reported to its driver.
+#[derive(Debug, Default)]
+struct Reported {
+    members: Members,
+    settings: Settings,
+    scores_index: u64,
+}
 
 /// A member, running or not.
 #[derive(Debug)]
@@ -37,28 +78,26 @@ pub(crate) struct Member {
 /// The state of a running member that a crash loses.
 #[derive(Debug)]
 pub(crate) struct Running {
-    pub(crate) raft: Raft,
+    pub(crate) driver: Driver,
+    /// Whether the driver has got an input since its last turn.
+    pub(crate) needs_turn: bool,
     pub(crate) state: State<MemFs>,
-    /// Decides which entries stay in the log.
-    pub(crate) retention: LogRetention,
+    reported: Reported,
+    pub(crate) availability: Availability,
     /// The last entry before the log, and the log as it was passed to the disk.
     pub(crate) base: LogId,
     pub(crate) log: Vec<Entry>,
     /// The last published status. Role, term, leader and membership are current.
     pub(crate) status: Option<Status>,
-    /// Clients that wait for their writes to be committed.
-    pub(crate) waiters: EntryWaiters<Write>,
-    pub(crate) leases: LeaseWork,
-    /// The streams on which other members forward commands to this one.
-    pub(crate) streams_from: CommandStreams,
+    pub(crate) expiry: LeaseExpiry,
+    /// When the member last looked for expired leases.
+    pub(crate) expiry_checked_at: Instant,
+    /// The term in which a command that revokes expired leases is under way.
+    pub(crate) revokes_in: Option<Term>,
     /// The streams on which this member forwards commands.
     pub(crate) streams_to: BTreeMap<MemberId, CommandStream>,
-    /// Reads that clients requested from this member.
-    pub(crate) requested_reads: HashMap<ReadId, Key>,
-    /// Reads that wait until their index is applied.
-    pub(crate) reads: Vec<ReadGrant>,
     /// Committed entries that aren't applied yet, with the clients that wait for them.
-    pub(crate) to_apply: VecDeque<(Entry, Option<Write>)>,
+    pub(crate) to_apply: VecDeque<Committed<Patient<Writer>>>,
     /// The store's current maintenance task.
     pub(crate) maintenance: StoreMaintenance,
     /// Snapshots that are being sent to other members.
@@ -79,30 +118,20 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    pub(crate) fn new(
-        now: Instant,
-        raft: Raft,
-        state: State<MemFs>,
-        retention: LogRetention,
-        base: LogId,
-        log: Vec<Entry>,
-    ) -> Self {
-        let applied = state.applied();
-        let clock_ms = state.cluster.leases.clock_ms();
-        let lease_clock = LeaseClock::new(now, applied, clock_ms, raft.timers().election_timeout);
+    pub(crate) fn new(driver: Driver, state: State<MemFs>, base: LogId, log: Vec<Entry>) -> Self {
         Self {
-            leases: LeaseWork::new(lease_clock),
-            raft,
+            driver,
+            needs_turn: true,
             state,
-            retention,
+            reported: Reported::default(),
+            availability: Availability::default(),
             base,
             log,
             status: None,
-            waiters: EntryWaiters::new(applied),
-            streams_from: CommandStreams::default(),
+            expiry: LeaseExpiry::default(),
+            expiry_checked_at: Instant::default(),
+            revokes_in: None,
             streams_to: BTreeMap::new(),
-            requested_reads: HashMap::new(),
-            reads: Vec::new(),
             to_apply: VecDeque::new(),
             maintenance: StoreMaintenance::default(),
             sending: BTreeMap::new(),
@@ -114,6 +143,28 @@ impl Running {
             clock_stopped_at: None,
             handles_reads_first: false,
         }
+    }
+
+    pub(crate) fn raft(&self) -> &Raft {
+        self.driver.raft()
+    }
+
+    /// Tells the driver what has changed in the applied state, like the server's apply task.
+    pub(crate) fn report_changes(&mut self, now: Instant) {
+        let (cluster, reported) = (&self.state.cluster, &mut self.reported);
+        if cluster.members != reported.members {
+            reported.members.clone_from(&cluster.members);
+            self.driver.on_members_changed(&cluster.members);
+        }
+        if cluster.settings != reported.settings {
+            reported.settings = cluster.settings;
+            self.driver.on_settings_changed(cluster.settings);
+        }
+        if cluster.ledger.last_index() != reported.scores_index {
+            reported.scores_index = cluster.ledger.last_index();
+            (self.driver).on_scores_changed(now, &cluster.ledger.scores().collect());
+        }
+        self.needs_turn = true;
     }
 
     pub(crate) fn is_suspended(&self) -> bool {
@@ -132,7 +183,6 @@ impl Running {
     /// Applies a batch, which replaces the log from its first entry on. Returns the ID of the entry
     /// before it.
     pub(crate) fn write(&mut self, batch: &PersistBatch) -> LogId {
-        self.retention.on_written(batch);
         if let Some(base) = batch.base {
             self.base = base;
             self.log.clear();
@@ -163,56 +213,5 @@ impl Member {
     /// Whether the member will never run again.
     pub(crate) fn is_unusable(&self) -> bool {
         self.is_removed || self.is_log_lost
-    }
-}
-
-/// An effect that Raft requested.
-#[derive(Debug)]
-pub(crate) enum Effect {
-    Persist(PersistBatch),
-    Send(PeerMessage),
-    Apply(Vec<Entry>),
-    Install(SnapshotMeta),
-    ReadOldEntries(MemberId, OldEntries),
-    SendSnapshot(MemberId),
-    ServeRead(ReadGrant),
-    Status(Status),
-}
-
-/// Collects the effects from the loop that the server uses as well.
-#[derive(Debug, Default)]
-pub(crate) struct Effects(pub(crate) Vec<Effect>);
-
-impl ReadyHandler for Effects {
-    fn persist(&mut self, batch: PersistBatch) {
-        self.0.push(Effect::Persist(batch));
-    }
-
-    fn send(&mut self, message: PeerMessage) {
-        self.0.push(Effect::Send(message));
-    }
-
-    fn apply(&mut self, entries: Vec<Entry>) {
-        self.0.push(Effect::Apply(entries));
-    }
-
-    fn install(&mut self, meta: SnapshotMeta) {
-        self.0.push(Effect::Install(meta));
-    }
-
-    fn read_old_entries(&mut self, to: MemberId, entries: OldEntries) {
-        self.0.push(Effect::ReadOldEntries(to, entries));
-    }
-
-    fn send_snapshot(&mut self, to: MemberId) {
-        self.0.push(Effect::SendSnapshot(to));
-    }
-
-    fn serve_read(&mut self, grant: ReadGrant) {
-        self.0.push(Effect::ServeRead(grant));
-    }
-
-    fn on_raft_status_changed(&mut self, status: Status) {
-        self.0.push(Effect::Status(status));
     }
 }

@@ -161,6 +161,7 @@ impl Model {
                     lease.deadline = self.lease_clock + 100 + lease.ttl;
                 }
             }
+            Some(Command::RenewLeases { .. }) => self.renew(entry),
             Some(Command::ExpireLeases { leases }) => {
                 for lease in leases {
                     let known = self.leases.get(&lease);

@@ -2,10 +2,12 @@
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
+use std::time::Duration;
 
 use raftery_raft::{Entry, Instant, LogId, MemberId, PeerMessage, ReadId};
 
 use crate::clients::Write;
+use crate::cloud::Step;
 use crate::key::Key;
 use crate::streams::Forwarding;
 
@@ -19,10 +21,14 @@ pub(crate) enum Event {
         process: u64,
         message: PeerMessage,
     },
-    /// Raft's next deadline.
+    /// The driver's next deadline.
     Tick { member: MemberId, process: u64 },
     /// A sync of the log ends.
-    Synced { member: MemberId, process: u64 },
+    Synced {
+        member: MemberId,
+        process: u64,
+        took: Duration,
+    },
     /// No batches came for a while, so the log is sealed.
     Seal { member: MemberId, process: u64 },
     /// The member applies the committed entries that wait for it.
@@ -74,6 +80,8 @@ pub(crate) enum Event {
         process: u64,
         step: Forwarding,
     },
+    /// Something happens to the links or the clients of a cloud.
+    Cloud(Step),
     /// The operator's next step.
     Operate,
     /// A random member crashes.
@@ -124,6 +132,7 @@ impl Event {
             | Self::Propose { .. }
             | Self::ReadIndex { .. }
             | Self::Forwarding { .. }
+            | Self::Cloud(_)
             | Self::Start { .. }
             | Self::Heal
             | Self::Resume { .. }
@@ -155,6 +164,7 @@ impl Event {
             | Self::Propose { .. }
             | Self::ReadIndex { .. }
             | Self::Forwarding { .. }
+            | Self::Cloud(_)
             | Self::Start { .. }
             | Self::Heal
             | Self::Resume { .. }
@@ -184,6 +194,7 @@ impl Event {
             | Self::Propose { member, .. }
             | Self::ReadIndex { member, .. }
             | Self::Forwarding { member, .. } => Some(*member),
+            Self::Cloud(step) => step.member(),
             Self::Write
             | Self::Read
             | Self::Operate

@@ -6,6 +6,9 @@ use raftery_raft::{ConfChange, Entry, MemberChange, Payload};
 
 use crate::FaultCounts;
 
+/// Runs with seeds from here on take place in a cloud.
+pub const FIRST_CLOUD_SEED: u64 = 1_000_000_000_000_000;
+
 /// The options of a run. The seed determines everything else.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
@@ -29,6 +32,10 @@ impl Options {
             reads: Reads::Correct,
             has_users: seed % 3 == 1,
         }
+    }
+
+    pub(crate) fn is_in_cloud(self) -> bool {
+        self.seed >= FIRST_CLOUD_SEED
     }
 }
 
@@ -79,7 +86,7 @@ pub struct Report {
     pub lease_restarts: u64,
     /// Runs that ended with an outage that a lease had to survive.
     pub outages: u64,
-    /// Commands that leaders appended for clients of other members.
+    /// Commands that members got from other members.
     pub forwarded: u64,
     /// Writes that were sent again because they were certainly lost.
     pub repeated: u64,
@@ -87,7 +94,7 @@ pub struct Report {
     pub unknown: u64,
     /// Answered reads.
     pub reads: u64,
-    /// Reads based on a lease.
+    /// Read rounds that a lease has confirmed.
     pub lease_reads: u64,
     /// Elected leaders.
     pub elections: u64,
@@ -111,6 +118,10 @@ pub struct Report {
     pub installed: u64,
     /// Requests of leaders that another member campaigns.
     pub transfers: u64,
+    /// Windows in which a leader has judged the members.
+    pub windows: u64,
+    /// Writes that waited for their turn.
+    pub queued: u64,
     /// Number of faults of each kind.
     pub faults: FaultCounts,
 }
@@ -150,6 +161,8 @@ impl Report {
         self.snapshots += other.snapshots;
         self.installed += other.installed;
         self.transfers += other.transfers;
+        self.windows += other.windows;
+        self.queued += other.queued;
         self.faults.add(&other.faults);
     }
 
@@ -195,11 +208,13 @@ impl Report {
             ("leaders that died with a holder", self.buried),
             ("commands that restart leases", self.lease_restarts),
             ("outages that a lease survived", self.outages),
-            ("writes appended for other members", self.forwarded),
+            ("writes forwarded by other members", self.forwarded),
             ("writes sent again", self.repeated),
             ("writes with an unknown outcome", self.unknown),
             ("reads", self.reads),
-            ("reads on a lease", self.lease_reads),
+            ("read rounds on a lease", self.lease_reads),
+            ("judged windows", self.windows),
+            ("writes that waited for their turn", self.queued),
             ("elections", self.elections),
             ("transfers", self.transfers),
             ("membership changes", self.changes),

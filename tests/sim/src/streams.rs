@@ -3,11 +3,10 @@
 use std::fmt;
 
 use bytes::Bytes;
+use raftery_driver::Outgoing;
 use raftery_fs::MemFs;
 use raftery_raft::{Instant, LogId, MemberId, SnapshotMeta, Term};
 use raftery_store::{ReceivedSnapshot, Snapshot, SnapshotReceiver};
-
-use crate::clients::RequestId;
 
 /// The sender's state of a transfer.
 pub(crate) struct Sending {
@@ -70,8 +69,8 @@ pub(crate) enum Forwarding {
         term: Term,
         data: Bytes,
     },
-    /// The sender learns that `by` didn't append a command.
-    Refused { by: MemberId, request: RequestId },
+    /// A refusal, a report or the result of renewals arrives.
+    Told { by: MemberId, message: Outgoing },
 }
 
 impl fmt::Debug for Sending {

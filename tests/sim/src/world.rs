@@ -1,6 +1,7 @@
 //! The simulated world: processes all events in the order of simulated time.
 
 mod clients;
+mod cloud;
 mod crash;
 mod effects;
 mod events;
@@ -23,6 +24,7 @@ use fastrand::Rng;
 use raftery_raft::{Instant, MemberId, Status};
 
 use crate::clients::Clients;
+use crate::cloud::Cloud;
 use crate::disk::DiskError;
 use crate::faults::FaultRates;
 use crate::invariants::{Invariants, Observation};
@@ -64,6 +66,8 @@ struct World<'a> {
     now: Instant,
     queue: Queue,
     network: Network,
+    /// Takes the place of `network` and of the random faults in some runs.
+    cloud: Option<Cloud>,
     fault_rates: FaultRates,
     settings: Settings,
     /// The intended number of voters.
@@ -74,6 +78,8 @@ struct World<'a> {
     scenario: Option<Scenario>,
     conditions: Conditions,
     clients: Clients,
+    /// The number of commands that members have proposed without a client.
+    own_requests: u64,
     invariants: Invariants,
     report: Report,
 }
@@ -81,12 +87,19 @@ struct World<'a> {
 impl<'a> World<'a> {
     fn new(options: Options, trace: Trace<'a>) -> Self {
         let mut rng = Rng::with_seed(options.seed);
-        let fault_rates = FaultRates::random(&mut rng);
-        let settings = Settings::random(&mut rng, options.reads);
-        let size = match options.seed % 8 {
-            0 | 2 | 4 | 6 => 3,
-            1 | 3 | 5 => 5,
-            _ => 7,
+        let cloud = options.is_in_cloud().then(|| Cloud::random(&mut rng));
+        let (fault_rates, settings) = match cloud {
+            Some(_) => (FaultRates::calm(), Settings::usual(&mut rng)),
+            None => (
+                FaultRates::random(&mut rng),
+                Settings::random(&mut rng, options.reads),
+            ),
+        };
+        let size = match (&cloud, options.seed % 8) {
+            (Some(cloud), _) => cloud.weather.size(),
+            (None, 0 | 2 | 4 | 6) => 3,
+            (None, 1 | 3 | 5) => 5,
+            (None, _) => 7,
         };
         Self {
             options,
@@ -95,6 +108,7 @@ impl<'a> World<'a> {
             now: Instant::default(),
             queue: Queue::default(),
             network: Network::default(),
+            cloud,
             fault_rates,
             settings,
             size,
@@ -103,6 +117,7 @@ impl<'a> World<'a> {
             scenario: None,
             conditions: Conditions::default(),
             clients: Clients::new(),
+            own_requests: 0,
             invariants: Invariants::default(),
             report: Report::default(),
         }
@@ -141,6 +156,10 @@ impl<'a> World<'a> {
 
     fn run_phases(&mut self) -> Result<(), BrokenProperty> {
         self.create_cluster()?;
+        if self.cloud.is_some() {
+            self.run_in_cloud()?;
+            return self.converge();
+        }
         for event in [
             Event::Write,
             Event::Read,
@@ -157,6 +176,20 @@ impl<'a> World<'a> {
         while !self.is_healing() {
             self.next_event()?;
         }
+        self.converge()?;
+        if self.bury_final_holder()? {
+            self.report.buried += 1;
+            return Ok(());
+        }
+        if self.outlast_final_outage()? {
+            self.report.outages += 1;
+            return Ok(());
+        }
+        self.isolate_final_leader()
+    }
+
+    /// Ends all faults, and checks that the members come to agree.
+    fn converge(&mut self) -> Result<(), BrokenProperty> {
         self.heal_everything()?;
         let end = self.now + HEALING_MAX;
         let mut led_at = self.now;
@@ -191,15 +224,7 @@ impl<'a> World<'a> {
                 })?;
             }
         }
-        if self.bury_final_holder()? {
-            self.report.buried += 1;
-            return Ok(());
-        }
-        if self.outlast_final_outage()? {
-            self.report.outages += 1;
-            return Ok(());
-        }
-        self.isolate_final_leader()
+        Ok(())
     }
 
     /// Ends all faults and starts all members that are down.
@@ -219,7 +244,7 @@ impl<'a> World<'a> {
     }
 
     fn is_healing(&self) -> bool {
-        self.report.events >= self.options.events
+        self.cloud.is_some() || self.report.events >= self.options.events
     }
 
     /// Whether every usable member has applied the leader's whole log, and the leader knows that it
@@ -229,7 +254,7 @@ impl<'a> World<'a> {
             return false;
         };
         let leader = self.members[&leader].running.as_ref();
-        let leader = leader.expect("a leader runs").raft.status();
+        let leader = leader.expect("a leader runs").raft().status();
         let is_done = leader.has_committed_in_term
             && leader.commit == leader.last_index
             && leader.applied == leader.commit;

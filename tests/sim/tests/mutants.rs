@@ -9,12 +9,14 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use raftery_defects::{Defect, selected, with};
-use raftery_sim::{NO_PANIC, Options, Violation, run};
+use raftery_sim::{FIRST_CLOUD_SEED, NO_PANIC, Options, Violation, run};
 
 const EVENTS: u64 = 10_000;
 const THREADS: usize = 2;
 /// Most defects take fewer than 200 seeds, the rarest one about 7,000.
 const SEEDS_MAX: u64 = 15_000;
+/// A run in a cloud takes much longer.
+const CLOUD_SEEDS_MAX: u64 = 1_000;
 
 /// The result of the search for one defect.
 struct Search {
@@ -30,16 +32,23 @@ struct Search {
 fn search(defect: Defect) -> Search {
     let begun = Instant::now();
     let (mut seeds, mut panics, mut found) = (0, 0, None);
-    while found.is_none() && seeds < SEEDS_MAX {
+    let (first, seeds_max) = if Defect::CLOUD.contains(&defect) {
+        (FIRST_CLOUD_SEED, CLOUD_SEEDS_MAX)
+    } else {
+        (0, SEEDS_MAX)
+    };
+    while found.is_none() && seeds < seeds_max {
         seeds += 1;
         let options = Options {
             // Refused writes would only make the other defects rarer.
             has_users: matches!(defect, Defect::ApplyWithoutRight | Defect::ForgetUsers),
-            ..Options::new(seeds, EVENTS)
+            ..Options::new(first + seeds, EVENTS)
         };
         match with(defect, || run(options)) {
             Ok(_) => {}
             Err(violation) if violation.property == NO_PANIC => panics += 1,
+            // A violation that the seed also has without the defect proves nothing.
+            Err(_) if run(options).is_err() => {}
             Err(violation) => found = Some(violation),
         }
     }
@@ -63,7 +72,7 @@ fn without_a_defect_nothing_is_found() {
 
 #[test]
 fn every_defect_is_found_by_a_property() {
-    let wanted = selected(Defect::NODE);
+    let wanted = selected(&[Defect::NODE, Defect::CLOUD].concat());
     panic::set_hook(Box::new(|_| {}));
     let (next, searches) = (AtomicUsize::new(0), Mutex::new(BTreeMap::new()));
     thread::scope(|scope| {

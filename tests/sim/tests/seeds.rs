@@ -1,9 +1,10 @@
 //! Checks that a number of runs violate no property and that every kind of fault happens in them.
 //! Also repeats the seeds that once found a bug, and checks that stale reads are found.
 
-use raftery_sim::{Options, Reads, Report, run};
+use raftery_sim::{FIRST_CLOUD_SEED, Options, Reads, Report, run};
 
 const SEEDS: std::ops::RangeInclusive<u64> = 1..=400;
+const CLOUD_SEEDS: u64 = 60;
 const EVENTS: u64 = 10_000;
 const ACKNOWLEDGED_MIN: u64 = 300;
 
@@ -24,6 +25,9 @@ fn every_property_holds_in_every_run_and_every_fault_happens() {
         sum.acknowledged >= runs * ACKNOWLEDGED_MIN,
         "too few writes"
     );
+    for seed in (FIRST_CLOUD_SEED + 1..).take(CLOUD_SEEDS as usize) {
+        sum.add(&run_seed(seed));
+    }
     let missing: Vec<_> = sum.missing().collect();
     assert!(missing.is_empty(), "never happened: {missing:?}");
 }
@@ -57,6 +61,7 @@ fn the_same_seed_does_the_same_again() {
     let tell = |seed| format!("{:?}", run_seed(seed));
     assert_eq!(tell(17), tell(17));
     assert_ne!(tell(17), tell(18));
+    assert_eq!(tell(FIRST_CLOUD_SEED), tell(FIRST_CLOUD_SEED));
 }
 
 #[test]

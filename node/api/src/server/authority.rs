@@ -33,12 +33,12 @@ pub(super) struct AuthorityRepair {
     turn_bytes: usize,
 }
 
-/// What the connection does next.
+/// The next action of the connection.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) enum Next {
-    /// Gives these bytes to the library.
+    /// Passes these bytes to the library.
     Pass(Bytes),
-    /// Gives these bytes to the library, and all further ones directly.
+    /// Passes these bytes to the library, and all further ones directly.
     Finish(Bytes),
     Read,
     Yield,

@@ -209,7 +209,7 @@ const HTTP2_PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// bytes or more would be a buffer of its own.
 struct Connection {
     stream: Stream,
-    /// What is read already and waits for the HTTP library. At first, that is what [`Connection::open`] has read.
+    /// Bytes that are read already and wait for the HTTP library, beginning with those of [`Connection::open`].
     first: Bytes,
     /// Only with HTTP/2. Nearly all connections lose it with their first request.
     repair: Option<Box<AuthorityRepair>>,

@@ -16,6 +16,7 @@ use hyper::body::Frame;
 use raftery_replica::caller::Caller;
 use raftery_replica::metrics::Metrics;
 use raftery_replica::pool::{Held, Pool};
+use raftery_replica::transport::Arrival;
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -56,15 +57,22 @@ pub(crate) fn late() -> Status {
 }
 
 /// Fails a unary request if its body isn't complete after [`REQUEST_ARRIVAL_MAX`], or if there is no memory
-/// for it. Streams of requests stay as they are: their handlers limit the time between two frames.
+/// for it. Streams of requests stay as they are: their handlers limit the time without an [`Arrival`].
 pub(crate) async fn limit_arrival(
     State(memory): State<RequestMemory>,
-    request: Request,
+    mut request: Request,
 ) -> Request {
-    const STREAMS: [&str; 2] = ["/Deliver", "/InstallSnapshot"];
+    const STREAMS: [&str; 3] = ["/Deliver", "/Control", "/InstallSnapshot"];
     let path = request.uri().path();
     if STREAMS.iter().any(|method| path.ends_with(method)) {
-        return request;
+        let arrival = Arrival::default();
+        request.extensions_mut().insert(arrival.clone());
+        return request.map(|body| {
+            Body::new(body.map_frame(move |frame| {
+                arrival.count_piece();
+                frame
+            }))
+        });
     }
     request.map(|body| with_limits(body, memory))
 }

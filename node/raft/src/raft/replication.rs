@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{Outbox, Raft};
-use crate::limits::MESSAGE_BYTES_MAX;
+use crate::limits::{MESSAGE_BYTES_MAX, REPEATED_PROBE_BYTES_MAX};
 use crate::log::Log;
 use crate::role::Role;
 use crate::tracker::{Progress, ProgressState};
@@ -137,22 +137,28 @@ impl Raft {
             .appended_at
             .is_some_and(|at| self.now.since(at) >= self.timers.heartbeat_interval);
         if has_waited {
-            match &mut progress.state {
-                // The append or its answer may have been lost.
-                ProgressState::Probe { waiting } => *waiting = false,
-                // The last appends may have been lost, and no further ones would reveal that. An
-                // empty append does, because the member then rejects it.
-                ProgressState::Replicate { .. } if progress.matched < self.log.last_index() => {
-                    let mut sender = AppendSender {
-                        log: &self.log,
-                        term: self.term,
-                        now: self.now,
-                        outbox: &mut self.outbox,
-                        old_entries: &mut self.old_entries,
-                    };
-                    sender.send_append(from, progress, Vec::new());
+            let needs_snapshot = progress.next <= self.log.base().index;
+            let is_cheap = progress.probe_bytes <= REPEATED_PROBE_BYTES_MAX;
+            let may_be_lost = match &mut progress.state {
+                ProgressState::Probe { waiting } if needs_snapshot || is_cheap => {
+                    *waiting = false;
+                    false
                 }
-                ProgressState::Replicate { .. } | ProgressState::Snapshot { .. } => {}
+                ProgressState::Probe { waiting } => *waiting,
+                ProgressState::Replicate { .. } => progress.matched < self.log.last_index(),
+                ProgressState::Snapshot { .. } => false,
+            };
+            // The last appends or their answers may have been lost, or the heartbeat has only overtaken
+            // them. An empty append tells which, and adds no second copy to a slow link.
+            if may_be_lost {
+                let mut sender = AppendSender {
+                    log: &self.log,
+                    term: self.term,
+                    now: self.now,
+                    outbox: &mut self.outbox,
+                    old_entries: &mut self.old_entries,
+                };
+                sender.send_append(from, progress, Vec::new());
             }
         }
         self.confirm_reads();
@@ -205,6 +211,7 @@ impl AppendSender<'_> {
         match &mut progress.state {
             ProgressState::Probe { waiting } => {
                 if !std::mem::replace(waiting, true) {
+                    progress.probe_bytes = entries.iter().map(Entry::cost).sum();
                     self.send_append(to, progress, entries);
                 }
                 false

@@ -200,3 +200,27 @@ fn appends_to_a_silent_member_are_limited_by_bytes() {
     let more = bytes_to_b(&ready);
     assert!((LARGE..=4 * LARGE).contains(&more), "{more} bytes");
 }
+
+#[test]
+fn a_large_probe_is_followed_by_empty_appends() {
+    let mut raft = leader();
+    raft.take_ready();
+    let large = Payload::Data(Bytes::from(vec![1; 100 << 10]));
+    raft.propose(at(20), large).expect("leads");
+    let mut appended = Vec::new();
+    for number in 1..=3 {
+        let due = raft.next_deadline();
+        raft.tick(due);
+        raft.take_ready();
+        let promise = Duration::ZERO;
+        let answer = MessageBody::HeartbeatResponse { number, promise };
+        raft.step(due, message(B, A, 2, answer)).expect("good");
+        for sent in raft.take_ready().unwrap_or_default().messages {
+            if let MessageBody::Append { entries, .. } = sent.body {
+                appended.push(entries.len());
+            }
+        }
+    }
+    // The first probe held only the leader's blank entry, so it is repeated, with the large one.
+    assert_eq!(appended, [2, 0, 0]);
+}

@@ -15,10 +15,10 @@ use tokio::sync::oneshot;
 use tracing::{info, warn};
 
 use super::Client;
+use crate::data::state_lock::State;
 use crate::error::RequestError;
 use crate::handle::Header;
 use crate::running::RunningMember;
-use crate::state_lock::State;
 use crate::user_table;
 
 /// Clients of other languages accept messages of 4 MiB.

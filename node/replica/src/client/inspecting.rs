@@ -6,9 +6,9 @@ use raftery_state::auth::{Auth, Need};
 use raftery_store::{Children, Contest, KeyRange, KeyVersions, LockScan, UsageScan};
 
 use super::{Client, reading};
+use crate::data::state_lock::State;
 use crate::error::RequestError;
 use crate::running::RunningMember;
-use crate::state_lock::State;
 use crate::watch::LaggingStream;
 
 /// A lease, with its times in seconds.

@@ -7,9 +7,9 @@ use raftery_state::command::{self, Command, Outcome};
 use super::Client;
 use super::quota::LEASE_BYTES;
 use super::reading::{self, LeaseStatus};
-use crate::answers::ReservedMemory;
 use crate::error::RequestError;
 use crate::handle::Header;
+use crate::limits::answers::ReservedMemory;
 use crate::running::RunningMember;
 
 /// A lease that was granted.

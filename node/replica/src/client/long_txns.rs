@@ -7,10 +7,10 @@ use raftery_config::NodeConfig;
 use raftery_store::TxnOp;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::caller::Caller;
 use crate::error::RequestError;
+use crate::limits::caller::Caller;
+use crate::limits::pool::Pool;
 use crate::metrics::Metrics;
-use crate::pool::Pool;
 use crate::running::RunningMember;
 
 const POOL: &str = "long_txns";

@@ -7,7 +7,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::Client;
 use crate::error::RequestError;
-use crate::quota::Quota;
+use crate::limits::quota::Quota;
 use crate::running::RunningMember;
 
 /// The room that a new lease needs in the quota, as in etcd.

@@ -16,12 +16,12 @@ use raftery_store::{
 use tokio::sync::OwnedSemaphorePermit;
 
 pub use self::range_stream::RangeStream;
-use crate::answers::{AnswerBudget, ReservedMemory};
-use crate::caller::Caller;
+use crate::data::state_lock::State;
 use crate::error::RequestError;
-use crate::pieces::Pieces;
+use crate::limits::answers::{AnswerBudget, ReservedMemory};
+use crate::limits::caller::Caller;
+use crate::limits::pieces::Pieces;
 use crate::running::RunningMember;
-use crate::state_lock::State;
 
 /// How many keys a read may visit on the thread that also sends heartbeats. Each may need the disk.
 const FIRST_STEP_VISITS: usize = 100;

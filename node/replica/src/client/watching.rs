@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use super::Client;
 use crate::error::RequestError;
-use crate::pool::Transfer;
+use crate::limits::pool::Transfer;
 use crate::watch::{WatchRequests, WatchResponses};
 
 /// The ranges of the requested watchers that have no response yet, oldest first.

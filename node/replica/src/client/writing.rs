@@ -8,10 +8,10 @@ use raftery_store::{StoreError, WriteOp, WriteResult};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{Client, reading};
-use crate::answers::{ReservedMemory, SMALL_ANSWER_BYTES_MAX, UNRESERVED_BYTES_MAX};
-use crate::caller::Caller;
 use crate::error::RequestError;
 use crate::handle::Header;
+use crate::limits::answers::{ReservedMemory, SMALL_ANSWER_BYTES_MAX, UNRESERVED_BYTES_MAX};
+use crate::limits::caller::Caller;
 use crate::running::RunningMember;
 
 impl Client {

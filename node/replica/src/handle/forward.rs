@@ -5,8 +5,9 @@ use raftery_raft::{LogIndex, MemberId};
 use raftery_tls::HandshakeError;
 
 use crate::error::RequestError;
+use crate::grpc_status;
 use crate::running::RunningMember;
-use crate::{grpc_status, transport};
+use crate::transport;
 
 /// Sends `request` to the leader and returns the log index from its response.
 pub(super) async fn forward(

@@ -10,9 +10,9 @@ use raftery_store::WritePosition;
 use tracing::{info, warn};
 
 use super::Handle;
+use crate::data::state_lock::State;
 use crate::error::RequestError;
 use crate::running::RunningMember;
-use crate::state_lock::State;
 
 /// How far an import has come, as this member has applied it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

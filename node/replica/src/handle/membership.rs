@@ -4,6 +4,7 @@ mod additions;
 
 use std::time::Duration;
 
+use raftery_driver::followers;
 use raftery_proto::peer as proto;
 use raftery_raft::{
     ConfChange, ConfChangeError, LogIndex, MemberChange, MemberId, RoleKind, Status,
@@ -18,9 +19,9 @@ use self::additions::check_addition;
 use super::Handle;
 use super::forward::forward;
 use crate::clock;
-use crate::driver::{Input, followers};
 use crate::error::RequestError;
 use crate::running::RunningMember;
+use crate::tasks::driver::Input;
 use crate::transport::membership_codec;
 
 /// How long a stopping leader tries to hand over leadership.

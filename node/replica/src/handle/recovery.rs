@@ -4,9 +4,9 @@ use raftery_raft::MemberId;
 use tracing::warn;
 
 use super::Handle;
-use crate::driver::Input;
-use crate::moved::MovedMember;
-use crate::recovery::{RecoverError, record_request};
+use crate::data::moved::MovedMember;
+use crate::data::recovery::{RecoverError, record_request};
+use crate::tasks::driver::Input;
 
 impl Handle {
     /// Records that no member runs, because the data is a copy. Only the first call counts.

@@ -12,11 +12,11 @@ use raftery_store::OperationCounts;
 
 use super::Handle;
 use crate::clock;
-use crate::export::ExportHandle;
-use crate::identity::lineage_name;
+use crate::data::identity::lineage_name;
+use crate::data::state_lock::read_rows;
+use crate::data::volume::VolumeSpace;
 use crate::running::RunningMember;
-use crate::state_lock::read_rows;
-use crate::volume::VolumeSpace;
+use crate::tasks::export::ExportHandle;
 
 /// A follower that lacks at most this many entries counts as caught up.
 const CAUGHT_UP_LAG_MAX: u64 = 1_000;

@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use raftery_behaviour::{self as behaviour, LeaderRating, Link, Percentiles, Report};
+use raftery_driver::{FollowerReport, Refusal};
 use raftery_proto::peer as proto;
 use raftery_raft::{
     Entry, Heartbeat, LogId, LogIndex, MemberId, MessageBody, Payload, PeerMessage, ReadId, Term,
 };
 
-use super::Refusal;
 use super::membership_codec::{CodecError, decode_change, encode_change};
-use crate::reports::FollowerReport;
 
 /// Encodes a follower's report to its leader.
 #[must_use]

@@ -10,14 +10,17 @@ use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
 use super::FRAME_BYTES_MAX;
-use crate::steps::Step;
+use crate::metrics::steps::Step;
 
-/// The longest time for establishing a TCP connection, and again for the TLS handshake.
-pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The longest time for establishing a TCP connection, and again for the TLS handshake, unless the election timeout
+/// is longer.
+const CONNECT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 /// The interval between HTTP/2 keep-alive pings on an idle connection.
 const KEEP_ALIVE: Duration = Duration::from_secs(1);
-/// The connection is closed if a keep-alive ping isn't answered within this time.
-const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A connection is closed if a keep-alive ping isn't answered within so many connect timeouts.
+const KEEP_ALIVE_TIMEOUTS: u32 = 2;
+/// The same for a snapshot, where the ping waits behind up to 1 MiB.
+const SNAPSHOT_KEEP_ALIVE_TIMEOUTS: u32 = 30;
 
 /// Opens connections to peers. The scheme of a URL decides whether TLS is used.
 #[derive(Clone, Debug)]
@@ -26,6 +29,7 @@ pub struct PeerConnector {
     allows_plaintext: bool,
     /// The name that the certificates of all peers must have. `None`: the host of each URL.
     server_name: Option<String>,
+    connect_timeout: Duration,
     step: Step,
 }
 
@@ -39,6 +43,7 @@ impl PeerConnector {
             allows_plaintext: config.start != ClusterStart::Managed
                 || config.listen_peer_urls.iter().any(|url| !url.is_https()),
             server_name: None,
+            connect_timeout: config.election_timeout.max(CONNECT_TIMEOUT_MIN),
             step: Step::default(),
         }
     }
@@ -61,20 +66,44 @@ impl PeerConnector {
     /// # Errors
     /// If the URL is malformed, or its scheme doesn't fit this node's flags.
     pub fn client(&self, url: &str) -> Result<PeerClient<Channel>, Status> {
+        self.client_with(url, Some(KEEP_ALIVE_TIMEOUTS))
+    }
+
+    pub(super) fn for_snapshot(&self, url: &str) -> Result<PeerClient<Channel>, Status> {
+        self.client_with(url, Some(SNAPSHOT_KEEP_ALIVE_TIMEOUTS))
+    }
+
+    /// Returns a client without HTTP/2's pings, which can't tell a slow link from a dead one. The stream has its own.
+    pub(super) fn for_stream(&self, url: &str) -> Result<PeerClient<Channel>, Status> {
+        self.client_with(url, None)
+    }
+
+    pub(super) fn connect_timeout(&self) -> Duration {
+        self.connect_timeout
+    }
+
+    fn client_with(
+        &self,
+        url: &str,
+        keep_alive_timeouts: Option<u32>,
+    ) -> Result<PeerClient<Channel>, Status> {
         let unusable = |why: &str| Status::unavailable(format!("cannot use peer URL {url}: {why}"));
         let socket = socket_of(url);
         let target = socket.map_or_else(
             || url.to_owned(),
             |path| format!("unix://{}", path.display()),
         );
-        let endpoint = Endpoint::from_shared(target)
+        let mut endpoint = Endpoint::from_shared(target)
             .map_err(|_| unusable("it is malformed"))?
             .executor(self.step.clone())
-            .connect_timeout(CONNECT_TIMEOUT)
-            .tcp_nodelay(true)
-            .http2_keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
-            .keep_alive_while_idle(true);
+            .connect_timeout(self.connect_timeout)
+            .tcp_nodelay(true);
+        if let Some(timeouts) = keep_alive_timeouts {
+            endpoint = endpoint
+                .http2_keep_alive_interval(KEEP_ALIVE)
+                .keep_alive_timeout(self.connect_timeout * timeouts)
+                .keep_alive_while_idle(true);
+        }
         let needs_tls = has_tls(url) || endpoint.uri().scheme_str() == Some("https");
         let name = self.server_name.as_deref();
         let channel = match (needs_tls, &self.tls) {
@@ -125,6 +154,7 @@ mod tests {
             tls: None,
             allows_plaintext,
             server_name: None,
+            connect_timeout: CONNECT_TIMEOUT_MIN,
             step: Step::default(),
         };
         assert!(connector(true).client("http://a:2380").is_ok());

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use raftery_driver::{FollowerReport, Refusal};
 use raftery_raft::{DiskRollback, LogId, MemberId, PeerMessage};
 use tokio::sync::oneshot;
 
-use super::{Refusal, WeakNoticeSender};
-use crate::reports::FollowerReport;
+use super::WeakNoticeSender;
 
 /// Messages of peers, and events of the connections to them.
 #[derive(Debug)]
@@ -46,6 +46,8 @@ pub enum PeerEvent {
         /// The round-trip time of the ping.
         took: Duration,
     },
+    /// A peer has told that data of this member is still arriving.
+    DataArriving,
     /// A peer has reported whether its disk is full.
     DiskSpace {
         /// The peer whose disk space has been reported.
@@ -66,6 +68,15 @@ pub enum PeerEvent {
         by: MemberId,
         /// The numbers of the commands, and the reasons.
         refusals: Vec<(u64, Refusal)>,
+    },
+    /// A peer has applied renewals that this member had forwarded.
+    Renewed {
+        /// The peer that has applied them.
+        by: MemberId,
+        /// The number of the command.
+        request: u64,
+        /// The time to live of each lease in seconds.
+        ttls: Vec<u64>,
     },
     /// Commands that a peer had forwarded to this member didn't fit into the queue of client requests.
     Overflowed {

@@ -14,10 +14,10 @@ use tonic::Status;
 use super::access::{Circumstances, Identification, may_forward_if_managed, names_member};
 use super::refusals::RefusedCalls;
 use crate::clock;
-use crate::identity::LocalMember;
+use crate::data::identity::LocalMember;
 use crate::metrics::Metrics;
-use crate::peer_versions::PeerVersions;
 use crate::shared_status::SharedStatus;
+use crate::transport::peer_versions::PeerVersions;
 
 /// Checks calls of peers. A caller without a [`Remote`] has used a port that asks for no certificates.
 #[derive(Debug)]

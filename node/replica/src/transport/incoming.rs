@@ -5,16 +5,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use prost::Message;
+use raftery_driver::{Lane, PING_INTERVAL};
 use raftery_proto::peer::{self as proto, peer_notice};
 use raftery_raft::{MemberId, PeerMessage, Status as RaftStatus, Term};
 use raftery_state::{ClusterVersion, command};
 use raftery_tls::Remote;
 use tokio::sync::mpsc::{self, error::TrySendError};
 use tokio::sync::{oneshot, watch};
+use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status, Streaming};
 use tracing::{debug, info};
 
+use super::arrival::Arrival;
 use super::gate::{Caller, PeerGate};
 use super::links::Links;
 use super::membership_codec::CodecError;
@@ -22,13 +25,13 @@ use super::refusals::old_release_reason;
 use super::{
     ENTRY_BYTES_MAX, FRAME_MESSAGES_MAX, NoticeSender, PROTOCOL_VERSIONS, PeerEvent, codec,
 };
-use crate::boots::{Boot, PeerBoots};
-use crate::identity::LocalMember;
+use crate::data::boots::{Boot, PeerBoots};
+use crate::data::identity::LocalMember;
+use crate::metrics::verdict_metrics::VerdictMetrics;
 use crate::requests::{ClientRequest, StreamId};
 use crate::shared_status::SharedStatus;
-use crate::verdict_metrics::VerdictMetrics;
 
-/// The longest time between two frames of a peer. Peers send several pings a second. Without this limit,
+/// The longest time without bytes from a peer. Peers send several pings a second. Without this limit,
 /// a stream would stay open for ever if the peer's machine loses power.
 const PEER_SILENCE_MAX: Duration = Duration::from_secs(10);
 /// The most notices (answers on the peer's stream) that wait to be sent. Further notices are dropped.
@@ -69,6 +72,21 @@ impl PeerStreams {
         remote: Option<Remote>,
         frames: Streaming<proto::PeerFrame>,
     ) -> Result<NoticeReceiver, Status> {
+        (self.accept_on(Lane::Data, hello, remote, frames, Arrival::default())).await
+    }
+
+    /// Like [`PeerStreams::accept`], for either kind of stream. `arrival` follows the bytes of `frames`.
+    ///
+    /// # Errors
+    /// As [`PeerStreams::accept`].
+    pub async fn accept_on(
+        self: &Arc<Self>,
+        lane: Lane,
+        hello: proto::Handshake,
+        remote: Option<Remote>,
+        frames: Streaming<proto::PeerFrame>,
+        arrival: Arrival,
+    ) -> Result<NoticeReceiver, Status> {
         let (notices, answers) = mpsc::channel(NOTICES_QUEUED_MAX);
         if hello.cluster_id == self.me.cluster_id
             && self.shared.ended_lineages().contains(&hello.lineage)
@@ -94,19 +112,24 @@ impl PeerStreams {
             superseded: CancellationToken::new(),
         };
         let Boot { number: boot, id } = self.me.boot;
-        let answer = proto::PeerNotice {
-            start: Some(proto::Start { boot, id }),
-            leader_log_end: self.supersede_streams(from, stream.number).await?,
-            ..self.check_disk(&hello)
+        let answer = match lane {
+            Lane::Data => proto::PeerNotice {
+                start: Some(proto::Start { boot, id }),
+                leader_log_end: self.supersede_streams(from, stream.number).await?,
+                ..self.check_disk(&hello)
+            },
+            // The peer acknowledges entries on its data stream meanwhile, so its `last_index` proves nothing.
+            Lane::Control => self.build_notice(peer_notice::Kind::Accepted),
         };
         let _ = notices.send(Ok(answer)).await;
         let incoming = IncomingStream {
             streams: Arc::clone(self),
             caller,
+            lane,
             stream,
             notices,
         };
-        tokio::spawn(self.links.step.clone().run(incoming.run(frames)));
+        tokio::spawn(self.links.step.clone().run(incoming.run(frames, arrival)));
         Ok(answers)
     }
 
@@ -207,6 +230,7 @@ impl PeerStreams {
         proto::PeerNotice {
             kind: kind.into(),
             cluster_version_max: self.me.cluster_version_max.0,
+            has_control: true,
             ..Default::default()
         }
     }
@@ -239,7 +263,11 @@ fn shorten_reason(reason: &str) -> &str {
 /// If the stream breaks, or the peer sends nothing for too long.
 pub async fn next_frame<T>(frames: &mut Streaming<T>) -> Result<Option<T>, Status> {
     let frame = tokio::time::timeout(PEER_SILENCE_MAX, frames.message()).await;
-    frame.map_err(|_| Status::deadline_exceeded(format!("no frame within {PEER_SILENCE_MAX:?}")))?
+    frame.map_err(|_| silence_status())?
+}
+
+fn silence_status() -> Status {
+    Status::deadline_exceeded(format!("no frame within {PEER_SILENCE_MAX:?}"))
 }
 
 /// Decodes a message that has arrived on the stream of `from`.
@@ -280,16 +308,39 @@ fn too_large_status(what: &str, bytes: usize, bytes_max: usize) -> Status {
 struct IncomingStream {
     streams: Arc<PeerStreams>,
     caller: Caller,
+    lane: Lane,
     stream: StreamId,
     notices: NoticeSender,
 }
 
 impl IncomingStream {
-    async fn run(mut self, mut frames: Streaming<proto::PeerFrame>) {
+    async fn run(mut self, mut frames: Streaming<proto::PeerFrame>, arrival: Arrival) {
         let mut link = None;
+        let mut ticks = tokio::time::interval(PING_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // The pieces that had arrived at the last tick, and whether a ping has come since.
+        let (mut pieces, mut has_ping) = (0, false);
+        let mut silence = Duration::ZERO;
         loop {
             let next = tokio::select! {
-                next = next_frame(&mut frames) => next,
+                next = frames.message() => {
+                    silence = Duration::ZERO;
+                    next
+                }
+                _ = ticks.tick() => {
+                    silence += PING_INTERVAL;
+                    if std::mem::replace(&mut pieces, arrival.pieces()) < pieces {
+                        silence = Duration::ZERO;
+                        if !has_ping && self.lane == Lane::Data {
+                            self.tell_data_is_arriving();
+                        }
+                    }
+                    has_ping = false;
+                    if silence < PEER_SILENCE_MAX {
+                        continue;
+                    }
+                    Err(silence_status())
+                }
                 () = self.stream.superseded.cancelled() => {
                     // Commands have arrived on this stream after a newer one was opened. Another caller
                     // may have opened that one in the peer's name, so let the peer connect again.
@@ -298,6 +349,7 @@ impl IncomingStream {
             };
             match next {
                 Ok(Some(frame)) => {
+                    has_ping |= frame.ping != 0;
                     if let Some(removed) = self.streams.removal_notice(self.caller.id) {
                         let _ = self.notices.send(Ok(removed)).await;
                         return;
@@ -328,6 +380,14 @@ impl IncomingStream {
         }
     }
 
+    /// Pings wait behind data, so the peer needs another sign of life.
+    fn tell_data_is_arriving(&self) {
+        let _ = self.notices.try_send(Ok(proto::PeerNotice {
+            is_data_arriving: true,
+            ..Default::default()
+        }));
+    }
+
     async fn refuse(&self, error: Status) {
         let reason = format!("stream of member {}: {}", self.caller.id, error.message());
         self.streams.gate.refused.record(&reason);
@@ -340,11 +400,17 @@ impl IncomingStream {
     }
 
     async fn handle_frame(&self, frame: proto::PeerFrame) -> Result<(), Status> {
-        let messages = frame.messages.len() + frame.commands.len() + frame.refusals.len();
+        let messages = frame.messages.len()
+            + frame.commands.len()
+            + frame.refusals.len()
+            + frame.renewed.len();
         if messages > FRAME_MESSAGES_MAX {
             return Err(Status::invalid_argument(format!(
                 "frame has {messages} messages; the limit is {FRAME_MESSAGES_MAX}"
             )));
+        }
+        if self.lane == Lane::Control && !frame.commands.is_empty() {
+            return Err(Status::invalid_argument("commands on the control stream"));
         }
         // If this member's log lags, it may not know yet that the sender is a member. It needs the
         // sender's Raft messages to catch up, but must ignore everything else from it.
@@ -378,6 +444,12 @@ impl IncomingStream {
             let refusals: Result<Vec<_>, _> = refusals.collect();
             let refusals = refusals.map_err(|e| Status::invalid_argument(e.to_string()))?;
             self.report(PeerEvent::Refused { by: id, refusals }).await;
+        }
+        if is_member {
+            for proto::Renewed { request, ttls_s } in frame.renewed {
+                let (by, ttls) = (id, ttls_s);
+                self.report(PeerEvent::Renewed { by, request, ttls }).await;
+            }
         }
         if !frame.commands.is_empty() && self.caller.is_identified() {
             self.propose_forwarded(frame.commands).await?;

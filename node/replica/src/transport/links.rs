@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use raftery_raft::MemberId;
 
+use crate::metrics::steps::Step;
 use crate::metrics::{Counter, Family, Gauge, Histogram, Labels, Metrics, exponential_buckets};
-use crate::steps::Step;
 
 /// Round trips count as present for so long. A member sends four pings a second.
 const ROUND_TRIP_AGE_MAX: Duration = Duration::from_secs(2);

@@ -1,46 +1,41 @@
-//! The task that sends messages to one peer and keeps the stream to it open.
+//! The task that sends messages to one peer and keeps the streams to it open.
+//!
+//! The control stream exists only while the data stream does. So no acknowledgement can overtake a handshake, whose
+//! `last_index` would then look like that of a disk that was rolled back.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use prost::Message;
+use futures::future::Either;
+use raftery_driver::{Lane, Outgoing, Refusal};
 use raftery_proto::peer::{self as proto, peer_notice};
-use raftery_raft::{DiskRollback, Instant, LogIndex, MemberId, Term};
+use raftery_raft::{DiskRollback, LogIndex, MemberId, Term};
 use raftery_state::{ClusterVersion, command};
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::MissedTickBehavior;
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming};
 use tracing::{debug, info};
 
-use super::connector::{CONNECT_TIMEOUT, PeerConnector, failure_reason};
+use super::connector::PeerConnector;
 use super::incoming::decode_message;
 use super::links::Link;
 use super::refusals::old_release_reason;
-use super::{FRAME_MESSAGES_MAX, Outgoing, PROTOCOL_VERSIONS, PeerEvent, Refusal, codec};
-use crate::boots::{Boot, PeerBoots};
+use super::stream::{FLUSH_TIMEOUT, PeerStream, StreamEnd};
+use super::{PROTOCOL_VERSIONS, PeerEvent, codec};
 use crate::clock;
-use crate::identity::LocalMember;
-use crate::log_limit::LogLimit;
-use crate::peer_versions::PeerVersions;
-use crate::reports::VerdictNotice;
+use crate::data::boots::{Boot, PeerBoots};
+use crate::data::identity::LocalMember;
+use crate::limits::log_limit::LogLimit;
 use crate::shared_status::SharedStatus;
+use crate::transport::peer_versions::PeerVersions;
 
-/// How long a stopping node tries to send the queued messages.
-pub(super) const FLUSH_TIMEOUT: Duration = Duration::from_millis(200);
 /// How long to wait before connecting to the peer again. The time is short, because a restarted peer is
 /// needed at once.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 /// A stream that has worked for this long is replaced without a pause. The peer is probably still there:
 /// connections are closed when a CA is replaced, for instance.
 const HEALTHY_STREAM_MIN: Duration = Duration::from_secs(1);
-/// A frame is sent as soon as its entries exceed this size.
-const FRAME_BYTES_SOFT: usize = 1 << 20;
-/// The interval between pings that measure the round-trip time.
-const PING_INTERVAL: Duration = Duration::from_millis(250);
-/// The most frames between this task and the connection. The number is small, because queued frames
-/// can't be dropped any more.
-const FRAMES_IN_FLIGHT: usize = 4;
+
+type Queue = mpsc::Receiver<Outgoing>;
 
 /// The task for one peer.
 #[derive(Debug)]
@@ -54,48 +49,23 @@ pub(super) struct PeerTask {
     pub(super) boots: Arc<PeerBoots>,
     pub(super) connector: PeerConnector,
     pub(super) link: Arc<Link>,
-}
-
-/// Measures the round-trip time of the last ping.
-#[derive(Default)]
-struct Ping {
-    number: u64,
-    sent: Option<Instant>,
-}
-
-impl Ping {
-    fn next(&mut self) -> u64 {
-        self.number += 1;
-        self.sent = Some(clock::now());
-        self.number
-    }
-
-    /// Returns the round-trip time if `number` is that of the last ping.
-    fn take_round_trip_time(&mut self, number: u64) -> Option<Duration> {
-        let sent = self.sent.filter(|_| number == self.number)?;
-        self.sent = None;
-        Some(clock::now().since(sent))
-    }
-}
-
-/// The reason why a stream ended.
-enum StreamEnd {
-    /// The queue was closed, so the task must end.
-    QueueClosed,
-    /// The stream broke, for this reason. The task connects again.
-    Broken(String),
+    /// Whether control messages go into their own queue.
+    pub(super) is_control_open: Arc<AtomicBool>,
 }
 
 impl PeerTask {
     /// Sends queued messages until the queue is closed. Connects again whenever the stream breaks.
-    pub(super) async fn run(self, mut queue: mpsc::Receiver<Outgoing>) {
+    pub(super) async fn run(self, mut queue: Queue, mut control: Queue) {
         let mut was_connected = true;
         // Log each new reason at `info`, and repeated ones at `debug`. A refusal must be visible even if
         // the peer was unreachable before.
         let mut log_limit = LogLimit::default();
         for url in self.urls.iter().cycle() {
             let began = clock::now();
-            match self.stream(url, &mut queue, &mut was_connected).await {
+            match self
+                .stream(url, &mut queue, &mut control, &mut was_connected)
+                .await
+            {
                 // The peer was removed, or another task connects to its new URL.
                 StreamEnd::QueueClosed => return,
                 StreamEnd::Broken(reason) => {
@@ -126,7 +96,7 @@ impl PeerTask {
 
     /// Empties the queue and refuses the commands in it. They were certainly not sent, so their clients
     /// try again. Returns all other messages, and whether the queue was closed.
-    async fn refuse_commands(&self, queue: &mut mpsc::Receiver<Outgoing>) -> (Vec<Outgoing>, bool) {
+    async fn refuse_commands(&self, queue: &mut Queue) -> (Vec<Outgoing>, bool) {
         let (mut refusals, mut others) = (Vec::new(), Vec::new());
         let end = loop {
             match queue.try_recv() {
@@ -154,34 +124,16 @@ impl PeerTask {
     async fn stream(
         &self,
         url: &str,
-        queue: &mut mpsc::Receiver<Outgoing>,
+        queue: &mut Queue,
+        control: &mut Queue,
         was_connected: &mut bool,
     ) -> StreamEnd {
-        let mut client = match self.connector.client(url) {
-            Ok(client) => client,
-            Err(status) => return StreamEnd::Broken(failure_reason(&status)),
+        let opened = PeerStream::open(&self.connector, url, Lane::Data, self.handshake()).await;
+        let (mut stream, answer) = match opened {
+            Ok(opened) => opened,
+            Err(reason) => return StreamEnd::Broken(reason),
         };
-        let (frames, stream) = mpsc::channel(FRAMES_IN_FLIGHT);
-        let hello = proto::PeerFrame {
-            handshake: Some(self.handshake()),
-            ..Default::default()
-        };
-        if frames.send(hello).await.is_err() {
-            return StreamEnd::Broken("stream closed".to_owned());
-        }
-        let connect = async {
-            let opened = client.deliver(ReceiverStream::new(stream)).await?;
-            let mut notices = opened.into_inner();
-            Ok::<_, Status>((notices.message().await?, notices))
-        };
-        let (answer, mut notices) = match tokio::time::timeout(CONNECT_TIMEOUT * 3, connect).await {
-            Ok(Ok(opened)) => opened,
-            Ok(Err(status)) => return StreamEnd::Broken(failure_reason(&status)),
-            Err(_) => return StreamEnd::Broken("no answer to the handshake".to_owned()),
-        };
-        let Some(answer) = answer else {
-            return StreamEnd::Broken("closed by the peer".to_owned());
-        };
+        let has_control = answer.has_control;
         if let Err(reason) = self.check_version(&answer) {
             return StreamEnd::Broken(reason);
         }
@@ -215,7 +167,9 @@ impl PeerTask {
                     info!(peer = %self.id, url, "connected to peer");
                 }
                 self.link.is_active.set(1);
-                self.send_queue(first, queue, frames, &mut notices).await
+                stream.send_first(first);
+                let control = has_control.then_some(control);
+                self.send_queues(url, &mut stream, queue, control).await
             }
             Err(reason) => StreamEnd::Broken(reason),
         };
@@ -230,71 +184,93 @@ impl PeerTask {
         end
     }
 
-    /// Sends the messages in `first`, and then those from the queue.
-    async fn send_queue(
+    /// Sends on the open data stream, and on a control stream if there is a queue for it, until the former ends.
+    async fn send_queues(
         &self,
-        first: Vec<Outgoing>,
-        queue: &mut mpsc::Receiver<Outgoing>,
-        frames: mpsc::Sender<proto::PeerFrame>,
-        notices: &mut Streaming<proto::PeerNotice>,
+        url: &str,
+        data: &mut PeerStream,
+        queue: &mut Queue,
+        control: Option<&mut Queue>,
     ) -> StreamEnd {
-        for frame in pack_into_frames(first.into_iter()) {
-            self.link.sent_bytes.inc_by(frame.encoded_len() as u64);
-            if frames.send(frame).await.is_err() {
-                return StreamEnd::Broken("stream closed".to_owned());
+        let data = std::pin::pin!(self.send_queue(Lane::Data, data, queue));
+        let Some(control) = control else {
+            return data.await;
+        };
+        let control = std::pin::pin!(self.keep_control_open(url, control));
+        let end = match futures::future::select(data, control).await {
+            Either::Left((StreamEnd::QueueClosed, control)) => {
+                let _ = tokio::time::timeout(FLUSH_TIMEOUT, control).await;
+                StreamEnd::QueueClosed
+            }
+            Either::Left((broken, _)) => broken,
+            Either::Right(((), data)) => data.await,
+        };
+        self.is_control_open.store(false, Ordering::Relaxed);
+        end
+    }
+
+    /// Sends control messages until their queue is closed. While their stream is broken, they use the data stream.
+    async fn keep_control_open(&self, url: &str, queue: &mut Queue) {
+        let log_limit = LogLimit::default();
+        while !queue.is_closed() {
+            let opened = PeerStream::open(&self.connector, url, Lane::Control, self.handshake());
+            let end = match opened.await {
+                Ok((mut stream, answer)) if answer.kind() == peer_notice::Kind::Accepted => {
+                    // These were meant for an earlier stream. Raft repeats what still matters.
+                    while queue.try_recv().is_ok() {}
+                    self.is_control_open.store(true, Ordering::Relaxed);
+                    let end = self.send_queue(Lane::Control, &mut stream, queue).await;
+                    self.is_control_open.store(false, Ordering::Relaxed);
+                    end
+                }
+                // The data stream gets the same answer, and acts on it.
+                Ok(_) => StreamEnd::Broken("refused by the peer".to_owned()),
+                Err(reason) => StreamEnd::Broken(reason),
+            };
+            let StreamEnd::Broken(reason) = end else {
+                return;
+            };
+            // If the peer is gone, the data stream ends meanwhile.
+            tokio::time::sleep(RECONNECT_PAUSE).await;
+            self.link.failures.inc();
+            if log_limit.allows(&reason) {
+                info!(peer = %self.id, url, reason, "control connection to peer lost; connecting again");
             }
         }
-        let mut waiting = Vec::with_capacity(FRAME_MESSAGES_MAX);
-        let mut pings = tokio::time::interval(PING_INTERVAL);
-        pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut ping = Ping::default();
-        let mut is_full = None;
+    }
+
+    /// Sends the messages of a queue, and handles the peer's notices.
+    async fn send_queue(
+        &self,
+        lane: Lane,
+        stream: &mut PeerStream,
+        queue: &mut Queue,
+    ) -> StreamEnd {
+        let (id, mut is_full) = (self.id, None);
         loop {
-            tokio::select! {
-                _ = pings.tick() => {
-                    let frame = proto::PeerFrame {
-                        ping: ping.next(),
-                        ..Default::default()
-                    };
-                    // If there is no room, skip this ping: it would measure the queue and not the
-                    // network.
-                    let _ = frames.try_send(frame);
-                }
-                notice = notices.message() => match notice {
-                    Ok(Some(notice)) => {
-                        if let Some(took) = ping.take_round_trip_time(notice.ping) {
-                            self.link.on_round_trip(took);
-                            let id = self.id;
-                            // If the driver's queue is full, drop the event: it would measure the queue
-                            // and not the network.
-                            let _ = self.events.try_send(PeerEvent::PingAnswered { id, took });
-                            if is_full.replace(notice.is_full) != Some(notice.is_full) {
-                                let is_full = notice.is_full;
-                                self.report(PeerEvent::DiskSpace { id, is_full }).await;
-                            }
-                        }
-                        if let Err(reason) = self.on_notice(notice).await {
-                            return StreamEnd::Broken(reason);
-                        }
-                    }
-                    Ok(None) => return StreamEnd::Broken("closed by the peer".to_owned()),
-                    Err(status) => return StreamEnd::Broken(failure_reason(&status)),
-                },
-                received = queue.recv_many(&mut waiting, FRAME_MESSAGES_MAX) => {
-                    if received == 0 {
-                        // Closing this side of the stream lets the last frames out before the stream
-                        // ends.
-                        drop(frames);
-                        let _ = tokio::time::timeout(FLUSH_TIMEOUT, notices.message()).await;
-                        return StreamEnd::QueueClosed;
-                    }
-                    for frame in pack_into_frames(waiting.drain(..)) {
-                        self.link.sent_bytes.inc_by(frame.encoded_len() as u64);
-                        if frames.send(frame).await.is_err() {
-                            return StreamEnd::Broken("stream closed".to_owned());
-                        }
+            let (notice, round_trip) = match stream.next_notice(queue, &self.link).await {
+                Ok(next) => next,
+                Err(end) => return end,
+            };
+            // Pings behind data measure the queue and not the network. So would events that wait for the driver.
+            let measures = lane == Lane::Control || !self.is_control_open.load(Ordering::Relaxed);
+            match round_trip {
+                Some(took) if measures => {
+                    self.link.on_round_trip(took);
+                    let _ = self.events.try_send(PeerEvent::PingAnswered { id, took });
+                    if is_full.replace(notice.is_full) != Some(notice.is_full) {
+                        let is_full = notice.is_full;
+                        self.report(PeerEvent::DiskSpace { id, is_full }).await;
                     }
                 }
+                Some(_) => is_full = None,
+                None => {}
+            }
+            if notice.is_data_arriving {
+                let _ = self.events.try_send(PeerEvent::DataArriving);
+            }
+            if let Err(reason) = self.on_notice(notice).await {
+                return StreamEnd::Broken(reason);
             }
         }
     }
@@ -389,63 +365,5 @@ impl PeerTask {
             cluster_version_max: self.me.cluster_version_max.0,
             start: self.me.boot.id,
         }
-    }
-}
-
-/// Packs messages into frames that are well below the size limit.
-fn pack_into_frames(messages: impl Iterator<Item = Outgoing>) -> Vec<proto::PeerFrame> {
-    let mut frames = vec![proto::PeerFrame::default()];
-    let (mut bytes, mut count) = (0, 0);
-    for outgoing in messages {
-        if bytes > FRAME_BYTES_SOFT || count == FRAME_MESSAGES_MAX {
-            frames.push(proto::PeerFrame::default());
-            (bytes, count) = (0, 0);
-        }
-        count += 1;
-        bytes += approximate_bytes(&outgoing);
-        let frame = frames.last_mut().expect("there is always one frame");
-        match outgoing {
-            Outgoing::Raft(message, notice) => {
-                frame.messages.push(codec::encode_message(message));
-                if let Some(notice) = notice {
-                    frame.verdict = Some(encode_verdict(&notice));
-                }
-            }
-            Outgoing::Report(report) => frame.report = Some(codec::encode_report(*report)),
-            Outgoing::Command(data, Term(term)) => {
-                frame.commands.push(proto::Command { term, data });
-            }
-            Outgoing::Refusal(request, reason) => frame.refusals.push(proto::Refusal {
-                request,
-                reason: codec::encode_refusal(reason).into(),
-            }),
-        }
-    }
-    frames
-}
-
-/// Returns the approximate encoded size of a queued message.
-fn approximate_bytes(outgoing: &Outgoing) -> usize {
-    const OVERHEAD_BYTES: usize = 32;
-    let payload = match outgoing {
-        Outgoing::Raft(message, _) => match &message.body {
-            raftery_raft::MessageBody::Append { entries, .. } => entries
-                .iter()
-                .map(|entry| OVERHEAD_BYTES + entry.payload.len())
-                .sum(),
-            _ => 0,
-        },
-        Outgoing::Command(command, _) => command.len(),
-        Outgoing::Report(_) | Outgoing::Refusal(..) => 0,
-    };
-    OVERHEAD_BYTES + payload
-}
-
-fn encode_verdict(notice: &VerdictNotice) -> proto::Verdict {
-    proto::Verdict {
-        term: notice.term.0,
-        window: notice.window.0,
-        points: notice.verdict.points,
-        reason: notice.verdict.reason.name().to_owned(),
     }
 }

@@ -4,7 +4,7 @@ use raftery_raft::MemberId;
 use tonic::Status;
 use tracing::warn;
 
-use crate::log_limit::LogLimit;
+use crate::limits::log_limit::LogLimit;
 use crate::metrics::{Counter, Metrics};
 
 /// Counts and logs refused calls.

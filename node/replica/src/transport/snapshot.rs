@@ -26,10 +26,10 @@ use tonic::{Status, Streaming};
 use tracing::warn;
 
 use super::{codec, membership_codec};
+use crate::data::state_lock::StateLock;
 use crate::events::EventSender;
 use crate::metrics::{Counter, Metrics};
 use crate::shared_status::SharedStatus;
-use crate::state_lock::StateLock;
 
 /// How long the receiver waits for a chunk of the snapshot. The connection isn't closed if the sender's
 /// machine loses power.

@@ -16,15 +16,15 @@ use tracing::{info, warn};
 use super::connector::{PeerConnector, failure_reason};
 use super::snapshot::SnapshotEvent;
 use super::{codec, membership_codec};
+use crate::data::identity::LocalMember;
+use crate::data::state_lock::StateLock;
 use crate::events::EventSender;
-use crate::identity::LocalMember;
-use crate::state_lock::StateLock;
 
-/// The size of a snapshot chunk.
-const CHUNK_BYTES: usize = 1 << 20;
+/// The size of a snapshot chunk. The receiver waits only 30 s for each.
+const CHUNK_BYTES: usize = 256 << 10;
 /// The most chunks that are read from the disk in advance.
-const CHUNKS_IN_FLIGHT: usize = 4;
-/// How often sending a snapshot is tried before Raft learns that it failed.
+const CHUNKS_IN_FLIGHT: usize = 8;
+/// How often sending a snapshot is tried without progress before Raft learns that it failed.
 const ATTEMPTS_MAX: u32 = 5;
 /// How long to wait before an interrupted transfer is resumed.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -101,9 +101,14 @@ impl SnapshotSender {
         info!(peer = %to, last = %meta.last, bytes = snapshot.size(), "sending a snapshot");
         let hello = self.hello(to, term, &meta, &snapshot);
         let mut failure = SendError::NoAddress;
-        let urls = urls.iter().cycle();
-        for (attempt, url) in (1..=ATTEMPTS_MAX).zip(urls) {
-            match self.stream(url, hello.clone(), &snapshot).await {
+        let (mut attempt, mut received) = (0, 0);
+        for url in urls.iter().cycle() {
+            let before = received;
+            let sent = self
+                .stream(url, hello.clone(), &snapshot, &mut received)
+                .await;
+            attempt = if received > before { 1 } else { attempt + 1 };
+            match sent {
                 Ok(()) => {
                     info!(peer = %to, last = %meta.last, "snapshot sent");
                     return Ok(meta.last);
@@ -114,6 +119,9 @@ impl SnapshotSender {
                 }
             }
             tokio::time::sleep(RETRY_AFTER).await;
+            if attempt == ATTEMPTS_MAX {
+                break;
+            }
         }
         Err(failure)
     }
@@ -138,11 +146,13 @@ impl SnapshotSender {
         }
     }
 
+    /// Sends what the receiver lacks. Raises `received` to the bytes that it had before.
     async fn stream(
         &self,
         url: &str,
         hello: proto::SnapshotHello,
         snapshot: &Arc<Snapshot<RealFs>>,
+        received: &mut u64,
     ) -> Result<(), SendError> {
         let (frames, stream) = mpsc::channel(CHUNKS_IN_FLIGHT);
         let hello = proto::SnapshotFrame {
@@ -150,11 +160,12 @@ impl SnapshotSender {
             chunk: None,
         };
         frames.send(hello).await.map_err(|_| SendError::Closed)?;
-        let mut client = self.connector.client(url)?;
+        let mut client = self.connector.for_snapshot(url)?;
         let opened = client.install_snapshot(ReceiverStream::new(stream));
         let opened = tokio::time::timeout(ANSWER_TIMEOUT, opened).await;
         let mut progress = opened.map_err(|_| SendError::Silence)??.into_inner();
         let mut offset = next_progress(&mut progress).await?.received;
+        *received = offset.max(*received);
         loop {
             let snapshot = Arc::clone(snapshot);
             let read =

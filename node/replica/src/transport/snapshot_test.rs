@@ -5,7 +5,7 @@ use tokio::sync::mpsc::{Receiver, Sender, UnboundedReceiver};
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::*;
-use crate::state_lock::State;
+use crate::data::state_lock::State;
 
 const CHUNK: usize = 16;
 /// Longer than any test runs.

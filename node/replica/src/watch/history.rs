@@ -10,10 +10,10 @@ use raftery_watch::{CatchUp, EventList, HistoryPart, event_bytes};
 
 use super::disk_pace::DiskPace;
 use super::queue::{BLOCK_BYTES, EVENT_COPIES, Room};
-use crate::answers::AnswerBudget;
+use crate::data::state_lock::{self, State, StateLock};
+use crate::limits::answers::AnswerBudget;
+use crate::limits::pool::{Held, Pool};
 use crate::metrics::Metrics;
-use crate::pool::{Held, Pool};
-use crate::state_lock::{self, State, StateLock};
 
 /// How many writes may be visited on the thread that also sends heartbeats. Each may need the disk.
 const FIRST_STEP_VISITS: usize = 100;

@@ -10,10 +10,10 @@ use raftery_watch::{StreamId, WatchContent, WatchRequest, WatchResponse};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 
 use super::{StreamRequest, WatchInput};
-use crate::accounts::Account;
-use crate::caller::Caller;
 use crate::error::RequestError;
-use crate::pool::{Held, Pool, Transfer};
+use crate::limits::accounts::Account;
+use crate::limits::caller::Caller;
+use crate::limits::pool::{Held, Pool, Transfer};
 
 /// The most memory that unread responses of a stream take. Beyond that, its watchers read the history
 /// later. A single response may be larger.

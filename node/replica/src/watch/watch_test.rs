@@ -9,8 +9,8 @@ use raftery_store::{AppliedId, DeleteRangeOp, KeyRange, PutOp, StoreOptions, Wri
 use raftery_watch::{EventList, NO_WATCH_ID, WatchContent, WatchOptions};
 
 use super::*;
-use crate::pool::{InTransit, STALL_MAX};
-use crate::state_lock::State;
+use crate::data::state_lock::State;
+use crate::limits::pool::{InTransit, STALL_MAX};
 
 /// Longer than any response takes.
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -130,6 +130,7 @@ async fn check(node: &Node) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_are_refused_while_a_majority_is_full_and_no_member_ends() -> Outcome {
+    const FIRST_BYTES: usize = 8 << 20;
     const VALUE_BYTES: usize = 1 << 20;
     let mut cluster = Cluster::new(3)?;
     let mut disks = disks(&mut cluster)?;
@@ -137,6 +138,7 @@ async fn writes_are_refused_while_a_majority_is_full_and_no_member_ends() -> Out
         // The leader must keep its place while its followers are frozen.
         node.set("election-timeout", "3000");
         node.set("adaptive-timers", "false");
+        node.set("max-request-bytes", &(2 * FIRST_BYTES).to_string());
     }
     start_and_set_space_aside(&mut cluster).await?;
     let (leader, _) = cluster.leader(TIMEOUT).await?;
@@ -152,32 +154,24 @@ async fn writes_are_refused_while_a_majority_is_full_and_no_member_ends() -> Out
     }
     let before = processes(&mut cluster)?;
 
-    // Write more than fits into the followers' logs. The first puts arrive at once, before the leader
-    // knows of the full disks.
-    let value = "x".repeat(VALUE_BYTES);
-    let at_once = (0..8).map(|index| {
-        let (mut client, value) = (client.clone(), value.clone());
-        async move {
-            client
-                .put(format!("big-at-once-{index}"), value, None)
-                .await
-        }
+    // Write more than fits into the followers' logs. The leader admits only one large put until the
+    // followers answer, so the first is large enough by itself.
+    let mut first_client = client.clone();
+    let first = tokio::spawn(async move {
+        let value = "x".repeat(FIRST_BYTES);
+        first_client.put("big-first", value, None).await
     });
-    let admin = cluster.nodes[leader].admin()?;
-    let last = admin.status().await?.last_index + 8;
-    let at_once = tokio::spawn(futures::future::join_all(at_once));
-    wait::until("the leader has appended the puts", TIMEOUT, async || {
-        let index = admin.status().await?.last_index;
-        ensure!(index >= last, "its log ends at {index}");
+    wait::until("the leader has proposed the put", TIMEOUT, async || {
+        let pending = cluster.nodes[leader].metric("etcd_server_proposals_pending");
+        ensure!(pending.await? > 0, "nothing is pending");
         Ok(())
     })
     .await?;
     for index in followers {
         cluster.nodes[index].thaw()?;
     }
-    let at_once = at_once.await?;
-    let mut accepted = at_once.iter().filter(|put| put.is_ok()).count();
-    assert!(accepted > 4, "only {accepted} puts were accepted");
+    first.await??;
+    let (value, mut accepted) = ("x".repeat(VALUE_BYTES), 1);
     let error = loop {
         match client.put(format!("big-{accepted}"), &*value, None).await {
             Ok(_) => accepted += 1,
@@ -185,8 +179,8 @@ async fn writes_are_refused_while_a_majority_is_full_and_no_member_ends() -> Out
         }
         assert!(accepted < 300, "300 MiB were accepted");
     };
-    assert_eq!(message(&error)?, NO_SPACE, "after {accepted} MiB");
-    println!("refused after {accepted} MiB");
+    assert_eq!(message(&error)?, NO_SPACE, "after {accepted} puts");
+    println!("refused after {accepted} puts");
     assert_eq!(processes(&mut cluster)?, before, "a node was restarted");
 
     // Members with full disks can be restarted.

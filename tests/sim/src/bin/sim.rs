@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use raftery_sim::{Options, Report, Violation, run, run_traced};
+use raftery_sim::{FIRST_CLOUD_SEED, Options, Report, Violation, run, run_traced};
 
 const HELP: &str = "\
 Searches for seeds that violate a property, or repeats a run and prints its events.
@@ -17,10 +17,13 @@ Searches for seeds that violate a property, or repeats a run and prints its even
   sim --seeds 10000 --from 1   the given seeds
   sim --seed 17                one seed, printing each event (--quiet: only the result)
 
+Seeds from 1000000000000000 on run in a cloud, with slow links and greedy clients. A search
+for new seeds spends half of its time on those.
+
 --events N sets the length of the phase with faults (default 10000). The exit code is 1 if a
-property was violated, or if a kind of fault never happened in 400 runs or more.";
+property was violated, or if a kind of fault never happened in 1,000 new runs or more.";
 /// After this many runs, every kind of fault should have happened.
-const RUNS_FOR_ALL: u64 = 400;
+const RUNS_FOR_ALL: u64 = 1_000;
 const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 /// The search ends after this many violations.
 const VIOLATIONS_MAX: usize = 20;
@@ -130,7 +133,7 @@ fn search(search: &Search) -> ExitCode {
         println!("VIOLATED: {violation}");
     }
     let missing: Vec<_> = report.missing().collect();
-    let is_missing = *runs >= RUNS_FOR_ALL && !missing.is_empty();
+    let is_missing = search.until.is_some() && *runs >= RUNS_FOR_ALL && !missing.is_empty();
     if is_missing {
         println!("NEVER HAPPENED: {missing:?}");
     }
@@ -142,6 +145,8 @@ fn search(search: &Search) -> ExitCode {
 }
 
 fn work(search: &Search) {
+    // The time that this thread has spent outside of clouds, and in them.
+    let mut spent = [Duration::ZERO; 2];
     while !search.stops.load(Ordering::Relaxed)
         && search.until.is_none_or(|until| Instant::now() < until)
     {
@@ -149,7 +154,11 @@ fn work(search: &Search) {
         if seed >= search.end {
             return;
         }
+        let is_cloud = search.until.is_some() && spent[1] < spent[0];
+        let seed = seed + u64::from(is_cloud) * FIRST_CLOUD_SEED;
+        let begun = Instant::now();
         let result = run(Options::new(seed, search.events));
+        spent[usize::from(is_cloud)] += begun.elapsed();
         let mut sum = search.sum.lock().expect("no thread panics");
         sum.runs += 1;
         match result {

@@ -1,5 +1,6 @@
 //! Executes the requests of clients.
 
+use raftery_driver::{Proposal, RETRY_AFTER, WriteError};
 use raftery_raft::{LogId, MemberId, ReadGrant, ReadId, Status};
 use raftery_state::ClusterVersion;
 use raftery_state::command::Outcome;
@@ -11,8 +12,11 @@ use crate::clients::Write;
 use crate::faults::micros;
 use crate::invariants::Observation;
 use crate::key::Key;
-use crate::lease_work::FIRST_QUESTION;
+use crate::member::{Patient, Writer};
 use crate::queue::Event;
+
+/// A client gives up after this many attempts, except in a cloud.
+const ATTEMPTS_MAX: u64 = 4;
 
 impl World<'_> {
     /// A client writes to a random member that knows a leader, often to one that considers itself
@@ -92,128 +96,118 @@ impl World<'_> {
         }
     }
 
-    /// A client's write arrives. The member appends it, or forwards it to the leader.
+    /// A client's write arrives.
     pub(super) fn propose(&mut self, id: MemberId, write: Write) -> Result<(), BrokenProperty> {
-        let now = self.local_time(id);
-        let data = write.encode(self.now, id);
-        let data = data.expect("commands always encode");
-        let running = self.running(id);
-        let status = running.status.as_ref().expect("the first effect");
-        let (leader, term) = (status.leader, status.term);
-        let sent_to = match leader {
-            Some(leader) if leader != id => {
-                let is_sent = self.forward(id, leader, term, data);
-                is_sent.then_some((leader, term))
-            }
-            Some(_) | None => {
-                let lease_clock = &mut running.leases.clock;
-                let proposed = lease_clock.propose(now, &mut running.raft, data);
-                running.raft.check_invariants();
-                proposed.ok().map(|entry| (id, entry.term))
-            }
+        self.print(format_args!("{id} proposes {write}"));
+        let proposal = Proposal {
+            data: write.encode(self.now, id).expect("commands always encode"),
+            request: write.request().0,
+            may_forward: true,
+            caller: write.caller(),
+            client: Patient(Writer::Client(write)),
         };
-        if let Some(leader) = sent_to {
-            let (to, term) = leader;
-            self.print(format_args!(
-                "{id} sends {write} to {to}, leader of term {term}"
-            ));
-            let request = write.request().0;
-            self.running(id)
-                .waiters
-                .wait_for_command(request, leader, write);
-        } else {
-            self.not_done(id, write)?;
-        }
-        self.execute_effects(id)
+        self.input(id, |driver, now| driver.propose(now, proposal))
+            .map(drop)
     }
 
-    /// A client's read arrives. After an error, the client doesn't retry.
+    /// No entry will answer a write. If it is certainly lost, its client tries again, up to a number of times.
+    pub(super) fn fail(
+        &mut self,
+        id: MemberId,
+        writer: &Writer,
+        error: &WriteError,
+    ) -> Result<(), BrokenProperty> {
+        let write = match writer {
+            Writer::Client(write) => *write,
+            Writer::Expiry => {
+                self.running(id).revokes_in = None;
+                return Ok(());
+            }
+            Writer::Operator => return Ok(()),
+        };
+        self.print(format_args!("{id}: {write} fails: {error:?}"));
+        if *error == WriteError::FateUnknown {
+            self.report.unknown += 1;
+            return Ok(());
+        }
+        let request = write.request();
+        self.invariants.observe(&Observation::NotDone { request })?;
+        let (attempts_max, pause) = match self.cloud {
+            Some(_) => (u64::MAX, RETRY_AFTER),
+            None => (ATTEMPTS_MAX, micros(&mut self.rng, 10_000, 500_000)),
+        };
+        if let Some(write) = write.again(attempts_max) {
+            self.report.repeated += 1;
+            let event = Event::Propose {
+                member: id,
+                process: self.members[&id].process,
+                write,
+            };
+            self.schedule_in(pause, event);
+        }
+        Ok(())
+    }
+
+    /// A client's read arrives.
     pub(super) fn read_index(
         &mut self,
         id: MemberId,
         read: ReadId,
         key: Key,
     ) -> Result<(), BrokenProperty> {
-        let now = self.local_time(id);
-        let member = self.members.get_mut(&id).expect("installed");
-        let running = member.running.as_mut().expect("it runs");
-        if running.raft.read_index(now, read).is_ok() {
-            running.requested_reads.insert(read, key);
-        }
-        running.raft.check_invariants();
-        self.execute_effects(id)
+        self.input(id, |driver, _| driver.read(Patient((read, key))))
+            .map(drop)
     }
 
-    /// Raft allows a read once the granted index is applied.
-    pub(super) fn serve_read(
+    /// Raft has confirmed a read round.
+    pub(super) fn on_confirmed(
         &mut self,
         id: MemberId,
         grant: ReadGrant,
     ) -> Result<(), BrokenProperty> {
-        let now = self.local_time(id);
-        let member = self.members.get_mut(&id).expect("installed");
-        let running = member.running.as_mut().expect("it runs");
-        running.leases.clock.on_confirmed(now, grant.index);
-        if grant.id.0 >= FIRST_QUESTION.0 {
+        if grant.valid_until.is_none() {
             return Ok(());
         }
-        running.reads.push(grant);
+        self.report.lease_reads += 1;
         // If clocks stand still, promises expire before the lease does. Only the answers count then.
-        if grant.valid_until.is_some() && !self.settings.may_clocks_stop {
-            let term = running.raft.status().term;
-            self.invariants.observe(&Observation::ReadGranted {
-                member: id,
-                read: grant.id,
-                term,
-            })?;
+        if self.settings.may_clocks_stop {
+            return Ok(());
         }
-        self.serve_reads(id)
+        let term = self.running(id).raft().term();
+        self.invariants.observe(&Observation::ReadGranted {
+            member: id,
+            read: grant.id,
+            term,
+        })
     }
 
-    /// Answers the reads whose index is applied.
-    pub(super) fn serve_reads(&mut self, id: MemberId) -> Result<(), BrokenProperty> {
+    /// Answers a read from the applied state.
+    pub(super) fn serve_read(
+        &mut self,
+        id: MemberId,
+        read: ReadId,
+        key: Key,
+    ) -> Result<(), BrokenProperty> {
         let now = self.local_time(id);
-        let member = self.members.get_mut(&id).expect("installed");
-        let running = member.running.as_mut().expect("it runs");
-        let mut place = 0;
-        while let Some(grant) = running.reads.get(place).copied() {
-            let at = running.state.applied().index;
-            if grant.index > at {
-                place += 1;
-                continue;
-            }
-            running.reads.swap_remove(place);
-            let read = grant.id;
-            let Some(key) = running.requested_reads.remove(&read) else {
-                return Err((
-                    "reads",
-                    format!("{id} answers read {read} twice, or without a request"),
-                ));
-            };
-            // Like the server, answer even if the lease has expired since: see its `serve_read`.
-            if grant.valid_until.is_some() {
-                self.report.lease_reads += 1;
-                let until = running.raft.lease_until();
-                if until.is_none_or(|until| until <= now) {
-                    self.report.faults.lapsed_leases += 1;
-                }
-            }
-            let value = key.read(&running.state.store);
-            let value = value.map_err(|error| ("reads", error.to_string()))?;
-            self.clients.read(key, value);
-            self.trace.print(
-                self.now,
-                format_args!("{id} answers read {read} of {}: {value:?} at {at}", key.0),
-            );
-            self.invariants.observe(&Observation::ReadAnswered {
-                member: id,
-                read,
-                key,
-                at,
-                value,
-            })?;
-        }
-        Ok(())
+        let running = self.running(id);
+        let at = running.state.applied().index;
+        let value = key.read(&running.state.store);
+        let value = value.map_err(|error| ("reads", error.to_string()))?;
+        let has_lapsed = running.raft().lease_until().is_some_and(|it| it <= now);
+        self.faults().lapsed_leases += u64::from(has_lapsed);
+        self.clients.read(key, value);
+        self.on_call_ended(read.0);
+        self.print(format_args!(
+            "{id} answers read {read} of {}: {value:?} at {at}",
+            key.0
+        ));
+        self.invariants.observe(&Observation::ReadAnswered {
+            member: id,
+            read,
+            key,
+            at,
+            value,
+        })
     }
 
     /// Tells the client that its write was applied, as entry `id`.
@@ -235,6 +229,7 @@ impl World<'_> {
             Outcome::Denied(_) => self.clients.denied += 1,
             _ => self.clients.written(&write, took_effect, revision),
         }
+        self.on_call_ended(write.id.0);
         self.print(format_args!("{write} is done at {id}: {took_effect}"));
         self.invariants.observe(&Observation::WriteAnswered {
             write: write.id,

@@ -219,7 +219,7 @@ impl World<'_> {
         if reads_first {
             held.sort_by_key(|event| !event.is_read());
         } else if self.rng.bool() {
-            self.input(id, |raft, now| raft.tick(now))?;
+            self.input(id, |driver, now| driver.tick(now))?;
         }
         for event in held {
             self.handle(event)?;

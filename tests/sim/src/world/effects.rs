@@ -1,72 +1,142 @@
 //! Executes the effects that members request.
 
-use raftery_raft::{Entry, MemberId, MessageBody, PeerMessage, RoleKind, Status, dispatch};
-use raftery_state::ApplyOptions;
+use raftery_driver::{Committed, Effect, Facts, Observed, Outgoing, Refusal};
+use raftery_raft::{MemberId, MessageBody, Payload, PeerMessage, PersistBatch, RoleKind, Status};
+use raftery_state::command::{self, Outcome};
+use raftery_state::{ApplyOptions, LogCut};
 
 use super::{BrokenProperty, World};
 use crate::faults::{FaultRates, happens, micros};
 use crate::invariants::{Observation, Promise};
-use crate::member::{Effect, Effects};
+use crate::member::{Patient, Simulated, Writer};
 use crate::queue::Event;
 
 /// Members compare their states after each entry whose index is a multiple of this number.
 const COMPARED_EVERY: u64 = 128;
 
 impl World<'_> {
-    /// Executes all effects of a member, with the loop that the server uses, and schedules its next
-    /// tick.
+    /// Ends a member's turn, executes its effects, and schedules its next tick.
     pub(super) fn execute_effects(&mut self, id: MemberId) -> Result<(), BrokenProperty> {
+        let mut effects = Vec::new();
         loop {
+            let now = self.local_time(id);
             let member = self.members.get_mut(&id).expect("installed");
             let Some(running) = &mut member.running else {
                 return Ok(());
             };
-            let mut effects = Effects::default();
-            dispatch(&mut running.raft, &mut effects);
-            if effects.0.is_empty() {
-                break;
+            let cluster = &running.state.cluster;
+            let facts = Facts {
+                wall_clock_ms: u64::try_from(self.now.0.as_millis()).unwrap_or(u64::MAX),
+                cluster_version: cluster.settings.cluster_version,
+                first_lease_deadline_ms: cluster.leases.first_deadline_ms(),
+                is_receiving_snapshot: running.receiving.is_some(),
+            };
+            running.needs_turn = false;
+            running.driver.end_turn(now, facts);
+            // The check reads the whole log, which is long in a cloud.
+            if self.cloud.is_none() || self.report.events.is_multiple_of(COMPARED_EVERY) {
+                running.raft().check_invariants();
             }
-            running.raft.check_invariants();
-            for effect in effects.0 {
+            running.driver.take_effects(&mut effects);
+            for effect in effects.drain(..) {
                 self.execute(id, effect)?;
                 if self.members[&id].running.is_none() {
                     return Ok(()); // an error of the disk ended the process
                 }
             }
+            if !self.running(id).needs_turn {
+                break;
+            }
         }
-        self.fail_unanswered(id)?;
         self.schedule_tick(id);
         Ok(())
     }
 
-    fn execute(&mut self, id: MemberId, effect: Effect) -> Result<(), BrokenProperty> {
+    fn execute(&mut self, id: MemberId, effect: Effect<Simulated>) -> Result<(), BrokenProperty> {
         match effect {
-            Effect::Persist(batch) => {
-                let now = self.local_time(id);
+            Effect::Persist(batch) => return self.persist(id, batch),
+            Effect::CutLog(LogCut { evicted, base }) => {
+                self.report.cuts += 1;
                 let member = self.members.get_mut(&id).expect("installed");
-                let running = member.running.as_mut().expect("it runs");
-                let before = running.write(&batch);
-                running.leases.clock.on_written(now, &batch.entries);
-                self.invariants.observe(&Observation::Written {
-                    member: id,
-                    hard_state: &batch.hard_state,
-                    before,
-                    entries: &batch.entries,
-                })?;
-                member.disk.queue(batch);
-                self.begin_sync(id).map(drop)
+                if let Err(error) = member.disk.cut(evicted, base) {
+                    return self.disk_failed(id, error);
+                }
             }
-            Effect::Send(message) => self.send(id, message),
-            Effect::Apply(entries) => self.take_committed(id, entries),
-            Effect::Install(meta) => self.install_snapshot(id, &meta),
-            Effect::ReadOldEntries(to, wanted) => self.read_old_entries(id, to, wanted),
-            Effect::SendSnapshot(to) => self.send_snapshot(id, to),
-            Effect::ServeRead(grant) => self.serve_read(id, grant),
-            Effect::Status(status) => self.publish_status(id, status),
+            Effect::Send(to, outgoing) => return self.send(id, to, outgoing),
+            Effect::Apply(entries) => return self.take_committed(id, entries),
+            Effect::Install(meta) => return self.install_snapshot(id, &meta),
+            Effect::ReadOldEntries(to, wanted) => return self.read_old_entries(id, to, wanted),
+            Effect::SendSnapshot(to, term) => return self.send_snapshot(id, to, term),
+            Effect::Fail(Patient(writer), error) => return self.fail(id, &writer, &error),
+            Effect::ServeRead(Patient((read, key))) => return self.serve_read(id, read, key),
+            Effect::Renewed(Patient(holder), ttls) => return self.on_renewed(holder, ttls[0]),
+            Effect::Status(status) => return self.publish_status(id, *status),
+            Effect::Availability(availability) => {
+                self.print(format_args!("{id} is {availability:?}"));
+                self.running(id).availability = availability;
+            }
+            Effect::Observed(Observed::Confirmed(grant)) => return self.on_confirmed(id, grant),
+            Effect::Observed(Observed::LeasesRestarted) => self.report.lease_restarts += 1,
+            Effect::Observed(Observed::Judged(_)) => self.report.windows += 1,
+            Effect::Observed(Observed::WriteQueued) => self.report.queued += 1,
+            Effect::ReleaseReserve
+            | Effect::Observed(
+                Observed::LeaderChanged | Observed::SteppedDown | Observed::Timers(_),
+            ) => {}
         }
+        Ok(())
     }
 
-    fn send(&mut self, id: MemberId, message: PeerMessage) -> Result<(), BrokenProperty> {
+    fn persist(&mut self, id: MemberId, batch: PersistBatch) -> Result<(), BrokenProperty> {
+        let member = self.members.get_mut(&id).expect("installed");
+        let before = member.running.as_mut().expect("it runs").write(&batch);
+        self.invariants.observe(&Observation::Written {
+            member: id,
+            hard_state: &batch.hard_state,
+            before,
+            entries: &batch.entries,
+        })?;
+        member.disk.queue(batch);
+        self.begin_sync(id).map(drop)
+    }
+
+    fn send(
+        &mut self,
+        id: MemberId,
+        to: MemberId,
+        outgoing: Outgoing,
+    ) -> Result<(), BrokenProperty> {
+        let mut command = None;
+        match &outgoing {
+            Outgoing::Raft(message, _) => self.observe_message(id, message)?,
+            Outgoing::Command(data, _) => command = command::decode_client_request_id(data).ok(),
+            Outgoing::Report(_) | Outgoing::Refusal(..) | Outgoing::Renewed(..) => {}
+        }
+        let is_sent = match outgoing {
+            _ if self.cloud.is_some() => self.send_on_link(id, to, outgoing),
+            Outgoing::Raft(message, _) => {
+                self.route(id, message);
+                true
+            }
+            Outgoing::Command(data, term) => self.forward(id, to, term, data),
+            Outgoing::Report(_) | Outgoing::Refusal(..) | Outgoing::Renewed(..) => {
+                self.tell(id, to, outgoing)
+            }
+        };
+        if let Some(command) = command.filter(|_| !is_sent) {
+            let now = self.local_time(id);
+            let running = self.running(id);
+            (running.driver).on_refused(now, to, command.request, Refusal::NotLeader);
+            running.needs_turn = true;
+        }
+        Ok(())
+    }
+
+    fn observe_message(
+        &mut self,
+        id: MemberId,
+        message: &PeerMessage,
+    ) -> Result<(), BrokenProperty> {
         let member = &self.members[&id];
         let promise = match &message.body {
             MessageBody::VoteResponse { granted: true } => Some(Promise::Vote {
@@ -90,6 +160,11 @@ impl World<'_> {
             if promise.is_zero());
         self.report.faults.uncounted += u64::from(is_uncounted);
         self.report.transfers += u64::from(message.body == MessageBody::TimeoutNow);
+        Ok(())
+    }
+
+    /// Passes a message to the network that loses, delays and duplicates messages.
+    fn route(&mut self, id: MemberId, message: PeerMessage) {
         let calm = FaultRates::calm();
         let fault_rates = if self.conditions.are_faults_paused {
             &calm
@@ -113,7 +188,7 @@ impl World<'_> {
             self.report.faults.misdelivered += u64::from(to != message.to);
         }
         let Some(receiver) = self.members.get(&to) else {
-            return Ok(());
+            return;
         };
         let (member, process) = (to, receiver.process);
         let deliver = |message| Event::Deliver {
@@ -129,7 +204,6 @@ impl World<'_> {
                 self.queue.put(second, deliver(message));
             }
         }
-        Ok(())
     }
 
     /// Writes the queued batches. If that begins a sync, schedules its end.
@@ -143,7 +217,9 @@ impl World<'_> {
             }
         };
         if begins {
-            let takes = if self.now < member.disk.slow_until {
+            let takes = if let Some(cloud) = &self.cloud {
+                cloud.sync_time(&mut self.rng, member.disk.syncing_bytes)
+            } else if self.now < member.disk.slow_until {
                 micros(&mut self.rng, 20_000, 200_000)
             } else if happens(&mut self.rng, self.fault_rates.slow_syncs) {
                 self.report.faults.slow_syncs += 1;
@@ -157,6 +233,7 @@ impl World<'_> {
                 Event::Synced {
                     member: id,
                     process,
+                    took: takes,
                 },
             );
         }
@@ -164,8 +241,12 @@ impl World<'_> {
     }
 
     /// Passes committed entries to the replicated state, which may lag.
-    fn take_committed(&mut self, id: MemberId, entries: Vec<Entry>) -> Result<(), BrokenProperty> {
-        let now = self.local_time(id);
+    fn take_committed(
+        &mut self,
+        id: MemberId,
+        committed: Vec<Committed<Patient<Writer>>>,
+    ) -> Result<(), BrokenProperty> {
+        let entries: Vec<_> = committed.iter().map(|it| it.entry.clone()).collect();
         let member = self.members.get_mut(&id).expect("it runs");
         let process = member.process;
         let running = member.running.as_mut().expect("it runs");
@@ -180,11 +261,7 @@ impl World<'_> {
             at: self.now,
         })?;
         let lags = !running.to_apply.is_empty();
-        for entry in entries {
-            running.leases.clock.on_committed(now, &entry);
-            let client = running.waiters.on_committed(id, &entry);
-            running.to_apply.push_back((entry, client));
-        }
+        running.to_apply.extend(committed);
         if lags {
             return Ok(());
         }
@@ -218,7 +295,7 @@ impl World<'_> {
         let running = member.running.as_mut().expect("it runs");
         let mut done = Vec::new();
         // A snapshot may have replaced the entries.
-        while let Some((entry, client)) = running.to_apply.pop_front() {
+        while let Some(Committed { entry, client }) = running.to_apply.pop_front() {
             let options = ApplyOptions {
                 is_awaited: client.is_some(),
                 may_take_long: true,
@@ -226,7 +303,7 @@ impl World<'_> {
             let outcome = match running.state.apply(&entry, options) {
                 Ok(outcome) => outcome,
                 Err(error) if error.is_out_of_space() => {
-                    running.to_apply.push_front((entry, client));
+                    running.to_apply.push_front(Committed { entry, client });
                     self.report.faults.late_applies += 1;
                     let pause = micros(&mut self.rng, 20_000, 200_000);
                     let process = member.process;
@@ -239,8 +316,17 @@ impl World<'_> {
                 }
                 Err(error) => return self.disk_failed(id, error),
             };
-            if let (Some(write), Some(outcome)) = (client, outcome) {
-                done.push((write, entry.id, outcome));
+            if let (Some(Outcome::Renewed(ttls)), Payload::Data(data)) = (&outcome, &entry.payload)
+                && let Ok(request) = command::decode_client_request_id(data)
+            {
+                running.driver.on_renewed(now, request, ttls.clone());
+            }
+            match (client, outcome) {
+                (Some(Patient(Writer::Client(write))), Some(outcome)) => {
+                    done.push((write, entry.id, outcome));
+                }
+                (Some(Patient(Writer::Expiry)), _) => running.revokes_in = None,
+                _ => {}
             }
             if entry.id.index.0.is_multiple_of(COMPARED_EVERY) {
                 let state = &running.state;
@@ -253,11 +339,12 @@ impl World<'_> {
             _ => {}
         }
         let applied = running.state.applied().index;
-        running.raft.on_applied(now, applied);
+        running.report_changes(now);
+        running.driver.on_applied(now, applied);
         for (write, entry, outcome) in done {
             self.acknowledge(write, entry, &outcome)?;
         }
-        self.serve_reads(id)
+        Ok(())
     }
 
     fn publish_status(&mut self, id: MemberId, status: Status) -> Result<(), BrokenProperty> {
@@ -280,9 +367,6 @@ impl World<'_> {
             .as_ref()
             .is_some_and(|before| before.role == RoleKind::Leader && before.term == status.term);
         let (is_elected, term) = (status.role == RoleKind::Leader && !led, status.term);
-        if status.leader.is_some() {
-            running.leases.clock.on_leader_known(term);
-        }
         running.status = Some(status);
         if is_elected {
             self.report.elections += 1;
@@ -299,7 +383,10 @@ impl World<'_> {
         let Some(running) = &mut member.running else {
             return;
         };
-        let due = clock.when(running.raft.next_deadline()).max(self.now);
+        let now = clock.read(self.now);
+        let due = clock
+            .when(now + running.driver.sleep_time(now))
+            .max(self.now);
         if running.tick_at.is_none_or(|at| due < at) {
             running.tick_at = Some(due);
             self.queue.put(

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use raftery_defects::are_assertions_off;
-use raftery_raft::{Instant, MemberId, PeerMessage, Raft, StepError};
+use raftery_raft::{Instant, MemberId, PeerMessage, StepError};
 
 use super::scenario::Clients;
 use super::{BrokenProperty, World};
 use crate::faults::{around, happens, micros};
+use crate::member::Driver;
 use crate::queue::Event;
 use crate::trace::Line;
 
@@ -59,7 +60,12 @@ impl World<'_> {
                 message,
             } => self.deliver(member, process, message),
             Event::Tick { member, process } => self.tick(member, process),
-            Event::Synced { member, process } => self.synced(member, process),
+            Event::Synced {
+                member,
+                process,
+                took,
+            } => self.synced(member, process, took),
+            Event::Cloud(step) => self.on_cloud(step),
             Event::Seal {
                 member: id,
                 process,
@@ -94,7 +100,9 @@ impl World<'_> {
                 to,
                 entries,
             } if self.is_current(member, process) => self
-                .input(member, |raft, now| raft.on_old_entries(now, to, entries))
+                .input(member, |driver, now| {
+                    driver.on_old_entries(now, to, entries);
+                })
                 .map(drop),
             Event::Install { member, process } if self.is_current(member, process) => {
                 self.install_received(member)
@@ -204,6 +212,7 @@ impl World<'_> {
             | Event::Propose { .. }
             | Event::ReadIndex { .. }
             | Event::Forwarding { .. }
+            | Event::Cloud(_)
             | Event::Start { .. }
             | Event::Heal
             | Event::Resume { .. }
@@ -223,15 +232,18 @@ impl World<'_> {
     pub(super) fn input<T>(
         &mut self,
         id: MemberId,
-        input: impl FnOnce(&mut Raft, Instant) -> T,
+        input: impl FnOnce(&mut Driver, Instant) -> T,
     ) -> Result<Option<T>, BrokenProperty> {
         let member = self.members.get_mut(&id).expect("installed");
         let now = member.clock.read(self.now);
         let Some(running) = &mut member.running else {
             return Ok(None);
         };
-        let result = input(&mut running.raft, now);
-        running.raft.check_invariants();
+        // The server also looks at the timers in each turn, but may be suspended right afterwards.
+        if self.cloud.is_some() {
+            running.driver.tick(now);
+        }
+        let result = input(&mut running.driver, now);
         self.execute_effects(id)?;
         Ok(Some(result))
     }
@@ -249,7 +261,7 @@ impl World<'_> {
         }
         let is_later_life = self.members[&id].process != process;
         self.faults().across_restarts += u64::from(is_later_life);
-        match self.input(id, |raft, now| raft.step(now, message))? {
+        match self.input(id, |driver, now| driver.on_message(now, message))? {
             None | Some(Ok(())) => Ok(()),
             Some(Err(StepError::WrongReceiver { .. })) if !is_ours => Ok(()),
             Some(Err(StepError::Removed { .. })) => {
@@ -271,14 +283,14 @@ impl World<'_> {
         match &mut member.running {
             Some(running) if member.process == process && running.tick_at == Some(self.now) => {
                 running.tick_at = None;
-                self.input(id, |raft, now| raft.tick(now))?;
-                self.work_on_leases(id)
+                self.input(id, |driver, now| driver.tick(now))?;
+                self.work_as_leader(id)
             }
             Some(_) | None => Ok(()),
         }
     }
 
-    fn synced(&mut self, id: MemberId, process: u64) -> Result<(), BrokenProperty> {
+    fn synced(&mut self, id: MemberId, process: u64, took: Duration) -> Result<(), BrokenProperty> {
         if !self.is_current(id, process) {
             return Ok(());
         }
@@ -290,7 +302,7 @@ impl World<'_> {
         match member.disk.end_sync() {
             Ok(None) => {}
             Ok(Some(seq)) => {
-                self.input(id, |raft, now| raft.on_persisted(now, seq))?;
+                self.input(id, |driver, now| driver.on_durable(now, seq, took))?;
                 self.check_repair(id);
             }
             Err(error) => self.disk_failed(id, error)?,
@@ -312,7 +324,7 @@ impl World<'_> {
         if member.disk.is_repairing
             && let Some(running) = &member.running
         {
-            member.disk.is_repairing = running.raft.status().repairing;
+            member.disk.is_repairing = running.raft().status().repairing;
             self.report.faults.repaired += u64::from(!member.disk.is_repairing);
         }
     }

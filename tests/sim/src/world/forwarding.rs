@@ -4,14 +4,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use raftery_driver::Outgoing;
 use raftery_raft::{MemberId, Term};
-use raftery_state::Fate;
-use raftery_state::command::{self, ClientRequestId};
+use raftery_state::command;
 
 use super::{BrokenProperty, World};
-use crate::clients::{RequestId, Write};
 use crate::faults::{happens, micros};
-use crate::invariants::Observation;
 use crate::member::Member;
 use crate::queue::Event;
 use crate::streams::{CommandStream, Forwarding};
@@ -149,15 +147,15 @@ impl World<'_> {
                 stream,
                 leads_at,
             } => {
+                let start = self.members[&to].process;
                 let running = self.running(id);
                 running.streams_to.insert(to, stream);
-                if let Some(end) = leads_at {
-                    running.waiters.on_connected(to, end);
-                }
+                running.driver.on_connected(to, start, leads_at);
             }
             Forwarding::Broken { to } => {
+                let now = self.local_time(id);
                 let running = self.running(id);
-                running.waiters.on_disconnected(to);
+                running.driver.on_disconnected(now, to);
                 running.streams_to.insert(to, CommandStream::Connecting);
                 self.connect_soon(id, to);
             }
@@ -166,14 +164,10 @@ impl World<'_> {
                 stream,
                 term,
                 data,
-            } => return self.on_command(id, from, stream, term, data),
-            Forwarding::Refused { by, request } => {
-                if let Some(write) = self.running(id).waiters.on_refused(by, request.0) {
-                    self.not_done(id, write)?;
-                }
-            }
+            } => return self.receive(id, from, stream, Outgoing::Command(data, term)),
+            Forwarding::Told { by, message } => return self.receive(id, by, 0, message),
         }
-        self.fail_unanswered(id)
+        self.execute_effects(id)
     }
 
     /// Opens a stream. The receiver learns of it at once, its answer takes a while or gets lost.
@@ -184,7 +178,7 @@ impl World<'_> {
         let opened = receiver.and_then(|receiver| {
             let process = receiver.process;
             let running = receiver.running.as_mut().filter(|r| !r.is_suspended())?;
-            let leads_at = running.streams_from.on_opened(id, number, &running.raft);
+            let leads_at = running.driver.on_stream_opened(id, number);
             Some((process, leads_at))
         });
         let is_answered = !happens(&mut self.rng, self.fault_rates.broken_streams);
@@ -215,70 +209,47 @@ impl World<'_> {
         self.schedule_forwarding(takes, id, process, step);
     }
 
-    /// A forwarded command arrives.
-    fn on_command(
+    /// Sends a refusal, a report or the result of renewals. It may get lost. Returns whether it was sent.
+    pub(super) fn tell(&mut self, id: MemberId, to: MemberId, message: Outgoing) -> bool {
+        let Some(process) = self.members.get(&to).map(|receiver| receiver.process) else {
+            return false;
+        };
+        if !self.network.is_cut(id, to) && !happens(&mut self.rng, self.fault_rates.broken_streams)
+        {
+            let takes = micros(&mut self.rng, 300, 5_000);
+            self.schedule_forwarding(takes, to, process, Forwarding::Told { by: id, message });
+        }
+        true
+    }
+
+    /// A message arrives on this `stream` of `from`.
+    pub(super) fn receive(
         &mut self,
         id: MemberId,
         from: MemberId,
         stream: u64,
-        term: Term,
-        data: Bytes,
+        message: Outgoing,
     ) -> Result<(), BrokenProperty> {
-        let checked = command::check_forwarded(from, &data);
-        checked.map_err(|error| ("valid commands are accepted", error.to_string()))?;
-        let now = self.local_time(id);
-        let running = self.running(id);
-        let is_newest = running.streams_from.is_newest(from, stream);
-        let may_append = (running.streams_from).may_append(from, stream, term, &running.raft);
-        let ClientRequestId { request, .. } =
-            command::decode_client_request_id(&data).expect("it was checked");
-        let lease_clock = &mut running.leases.clock;
-        let is_appended = may_append && lease_clock.propose(now, &mut running.raft, data).is_ok();
-        running.raft.check_invariants();
-        self.faults().late_commands += u64::from(!is_newest);
-        self.report.forwarded += u64::from(is_appended);
-        if !is_appended
-            && !self.network.is_cut(id, from)
-            && !happens(&mut self.rng, self.fault_rates.broken_streams)
-        {
-            let process = self.members[&from].process;
-            let takes = micros(&mut self.rng, 300, 5_000);
-            let request = RequestId(request);
-            let step = Forwarding::Refused { by: id, request };
-            self.schedule_forwarding(takes, from, process, step);
-        }
-        self.execute_effects(id)
-    }
-
-    /// Answers the clients of a member whose writes are lost or have an unknown outcome.
-    pub(super) fn fail_unanswered(&mut self, id: MemberId) -> Result<(), BrokenProperty> {
-        for (write, fate) in self.running(id).waiters.take_unanswered() {
-            match fate {
-                Fate::Lost => self.not_done(id, write)?,
-                Fate::Unknown => {
-                    self.report.unknown += 1;
-                    self.print(format_args!("{id} doesn't know whether {write} is done"));
-                }
+        let done = match message {
+            Outgoing::Raft(message, _) => {
+                return self.deliver(id, self.members[&id].process, message);
             }
-        }
-        Ok(())
-    }
-
-    /// A write isn't in the log and never will be. Its client tries again, up to a number of times.
-    pub(super) fn not_done(&mut self, id: MemberId, write: Write) -> Result<(), BrokenProperty> {
-        self.print(format_args!("{id}: {write} isn't done"));
-        let request = write.request();
-        self.invariants.observe(&Observation::NotDone { request })?;
-        if let Some(write) = write.again() {
-            self.report.repeated += 1;
-            let event = Event::Propose {
-                member: id,
-                process: self.members[&id].process,
-                write,
-            };
-            let pause = micros(&mut self.rng, 10_000, 500_000);
-            self.schedule_in(pause, event);
-        }
-        Ok(())
+            Outgoing::Command(data, term) => {
+                let checked = command::check_forwarded(from, &data);
+                checked.map_err(|error| ("valid commands are accepted", error.to_string()))?;
+                let is_newest = self.running(id).driver.is_newest_stream(from, stream);
+                self.faults().late_commands += u64::from(!is_newest);
+                self.report.forwarded += u64::from(is_newest);
+                self.input(id, |it, now| it.on_forwarded(now, stream, term, data))
+            }
+            Outgoing::Refusal(request, refusal) => {
+                self.input(id, |it, now| it.on_refused(now, from, request, refusal))
+            }
+            Outgoing::Renewed(request, ttls) => {
+                self.input(id, |it, now| it.on_renewed_by(now, from, request, &ttls))
+            }
+            Outgoing::Report(report) => self.input(id, |it, _| it.on_report(from, *report)),
+        };
+        done.map(drop)
     }
 }

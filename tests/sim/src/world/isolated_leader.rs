@@ -24,7 +24,7 @@ impl World<'_> {
         }
         self.print(format_args!("{leader} requests that nobody campaigns"));
         let wishes = others.iter().map(|id| (*id, REQUESTED_DELAY)).collect();
-        self.input(leader, |raft, _| raft.set_election_delays(wishes))?;
+        self.input(leader, |it, _| it.raft_mut().set_election_delays(wishes))?;
         let spread = self.now + PROPAGATION_TIME;
         while self.now < spread {
             self.next_event()?;

@@ -1,4 +1,4 @@
-//! The effects of judging members on Raft, independent of scores: changed timers, requests to delay
+//! The effects of judging members on Raft, beside those of the real scores: changed timers, requests to delay
 //! campaigns, and leaders that resign. The values are random, so that unusual ones occur as well.
 
 use std::collections::BTreeMap;
@@ -29,7 +29,7 @@ impl World<'_> {
         }
         if self.rng.u8(0..8) == 0 {
             self.faults().resignations += 1;
-            let to = self.input(id, |raft, now| raft.resign(now))?;
+            let to = self.input(id, |it, now| it.raft_mut().resign(now))?;
             self.print(format_args!("{id} resigns in favour of {to:?}"));
             return Ok(());
         }
@@ -39,7 +39,7 @@ impl World<'_> {
             wishes.insert(member, self.random_delay());
         }
         self.faults().delays += 1;
-        self.input(id, |raft, _| raft.set_election_delays(wishes))
+        self.input(id, |it, _| it.raft_mut().set_election_delays(wishes))
             .map(drop)
     }
 
@@ -50,7 +50,7 @@ impl World<'_> {
             election_timeout,
         };
         self.faults().retimed += 1;
-        self.input(id, |raft, now| raft.set_timers(now, timers))
+        self.input(id, |it, now| it.raft_mut().set_timers(now, timers))
             .map(drop)
     }
 

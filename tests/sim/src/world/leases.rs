@@ -1,28 +1,23 @@
-//! What each member does for leases: its leader advances the lease clock and revokes expired leases.
+//! The leader's work beside the driver: it opens the cluster, raises its version, and revokes expired leases.
 //! Also ends some of the runs with the death of a lease's holder.
 
 use std::time::Duration;
 
-use raftery_raft::{MemberId, ReadId, RoleKind};
-use raftery_state::command::{self, Command, NO_CLIENT};
-use raftery_state::{ClockDemand, ClusterVersion};
+use raftery_driver::Proposal;
+use raftery_raft::{MemberId, RoleKind};
+use raftery_state::ClusterVersion;
+use raftery_state::command::{self, ClientRequestId, Command};
 
 use super::crash::Crash;
 use super::{BrokenProperty, World};
-use crate::clients::Write;
+use crate::clients::{FIRST_OWN_REQUEST, Write};
 use crate::invariants::Observation;
 use crate::key::Key;
-use crate::lease_work::FIRST_QUESTION;
+use crate::member::{Patient, Writer};
 use crate::queue::Event;
 
 /// How often a leader looks for expired leases, as in the server.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// One in this many runs spends its first half at cluster version 1.
-const RUNS_PER_LATE_UPGRADE: u64 = 5;
-/// How often a member asks for the leader's commit index, as in the server.
-const QUESTION_INTERVAL: Duration = Duration::from_millis(333);
-/// In one of this many runs the cluster is never calm. In the others it always is, which writes least.
-const RUNS_PER_UNREST: u64 = 3;
 /// One in this many runs ends with the death of a holder.
 const RUNS_PER_DEATH: u8 = 4;
 /// The time to live of the last lease. Usually there is a new leader before it has passed.
@@ -36,54 +31,67 @@ const RETURN_TIME: Duration = Duration::from_millis(300);
 const ORDINARY_CHANGE_MAX: Duration = Duration::from_millis(1_950);
 
 impl World<'_> {
-    /// Advances the lease clock and revokes expired leases, if this member leads.
-    pub(super) fn work_on_leases(&mut self, id: MemberId) -> Result<(), BrokenProperty> {
+    /// Does what the server's background tasks do, if this member leads.
+    pub(super) fn work_as_leader(&mut self, id: MemberId) -> Result<(), BrokenProperty> {
         let now = self.local_time(id);
-        let is_upgraded = !self.options.seed.is_multiple_of(RUNS_PER_LATE_UPGRADE)
-            || self.report.events > self.options.events / 2;
+        let is_upgraded =
+            !self.settings.is_upgraded_late || self.report.events > self.options.events / 2;
         let member = self.members.get_mut(&id).expect("installed");
         let Some(running) = &mut member.running else {
             return Ok(());
         };
-        let (raft, state, work) = (&mut running.raft, &running.state, &mut running.leases);
-        let version = state.cluster.settings.cluster_version;
-        let demand = ClockDemand {
-            version,
-            first_deadline_ms: state.cluster.leases.first_deadline_ms(),
-            is_calm: !self.options.seed.is_multiple_of(RUNS_PER_UNREST),
-        };
-        self.report.lease_restarts += work.clock.tick(now, raft, demand);
-        if now.since(work.asked_at) >= QUESTION_INTERVAL {
-            work.asked_at = now;
-            // Without a leader, the next question follows.
-            let _ = raft.read_index(now, ReadId(FIRST_QUESTION.0 + self.report.events));
-        }
-        let is_pending =
-            work.revocation.term == raft.term() && work.revocation.index > state.applied().index;
-        if now.since(work.checked_at) < CHECK_INTERVAL || is_pending {
-            return self.execute_effects(id);
-        }
-        work.checked_at = now;
         let status = running.status.as_ref().expect("the first effect");
         let term = (status.role == RoleKind::Leader).then_some(status.term);
-        if term.is_some() && is_upgraded && version < ClusterVersion::HIGHEST {
+        let is_pending = term.is_some() && running.revokes_in == term;
+        if now.since(running.expiry_checked_at) < CHECK_INTERVAL || is_pending {
+            return Ok(());
+        }
+        running.expiry_checked_at = now;
+        let (expected, is_open) = (
+            status.membership.index,
+            running.state.cluster.settings.is_open,
+        );
+        if let Some(command) = running.expiry.next(now, term, &running.state) {
+            running.revokes_in = term;
+            self.report.revocations += 1;
+            self.propose_own(id, &command, Writer::Expiry)?;
+        }
+        if term.is_none() {
+            return Ok(());
+        }
+        // If these fail, the next check repeats them.
+        if !is_open && self.settings.is_scored {
+            self.propose_own(id, &Command::OpenCluster, Writer::Operator)?;
+        }
+        if is_upgraded {
             let version = ClusterVersion::HIGHEST;
-            let data = command::encode(NO_CLIENT, &Command::SetClusterVersion { version });
-            // If this fails, the next check repeats it.
-            let _ = work
-                .clock
-                .propose(now, raft, data.expect("commands always encode"));
+            self.input(id, |it, now| {
+                it.raise_cluster_version(now, version, expected);
+            })?;
         }
-        if let Some(command) = work.expiry.next(now, term, state) {
-            let data = command::encode(NO_CLIENT, &command).expect("commands always encode");
-            if let Ok(proposed) = work.clock.propose(now, raft, data) {
-                work.revocation = proposed;
-                self.report.revocations += 1;
-                self.trace
-                    .print(self.now, format_args!("{id} proposes {command:?}"));
-            }
-        }
-        self.execute_effects(id)
+        Ok(())
+    }
+
+    /// Proposes a command that no client has sent.
+    pub(super) fn propose_own(
+        &mut self,
+        id: MemberId,
+        command: &Command,
+        writer: Writer,
+    ) -> Result<(), BrokenProperty> {
+        self.print(format_args!("{id} proposes {command:?}"));
+        self.own_requests += 1;
+        let (origin, request) = (id, FIRST_OWN_REQUEST + self.own_requests);
+        let data = command::encode(ClientRequestId { origin, request }, command);
+        let proposal = Proposal {
+            data: data.expect("commands always encode"),
+            request,
+            may_forward: false,
+            caller: 0,
+            client: Patient(writer),
+        };
+        self.input(id, |driver, now| driver.propose(now, proposal))
+            .map(drop)
     }
 
     /// After all members agree, a client is granted a lease and attaches a key. Then the client and the

@@ -4,8 +4,9 @@
 use std::time::Duration;
 
 use raftery_defects::{Defect, is_on};
+use raftery_driver::SpaceUser;
 use raftery_raft::{MemberId, OldEntries};
-use raftery_state::{LogCut, log_id};
+use raftery_state::log_id;
 
 use super::{BrokenProperty, World};
 use crate::faults::micros;
@@ -49,29 +50,18 @@ impl World<'_> {
                 let durable = log_id(running.state.store.durable());
                 member.disk.expected.applied = durable;
                 let durable = if is_on(Defect::CutBeyondDurable) {
-                    running.raft.status().applied
+                    running.raft().status().applied
                 } else {
                     durable.index
                 };
                 let store = &running.state.store;
                 let (snapshot_bytes, free_bytes) = (store.logical_bytes(), store.free_bytes());
                 let free_bytes = free_bytes.unwrap_or(u64::MAX);
-                let raft = &mut running.raft;
-                let retention = &mut running.retention;
-                let cut = retention.cut(now, raft, durable, snapshot_bytes, free_bytes);
-                if let Some(LogCut { evicted, base }) = cut {
-                    self.report.cuts += 1;
-                    if let Err(error) = member.disk.cut(evicted, base) {
-                        return self.disk_failed(id, error);
-                    }
-                }
+                (running.driver).on_stored(now, durable, snapshot_bytes, free_bytes);
             }
         }
-        if is_full {
-            let LogCut { evicted, base } = running.retention.free_space(now, &mut running.raft);
-            if let Err(error) = member.disk.cut(evicted, base) {
-                return self.disk_failed(id, error);
-            }
+        if is_full || !running.driver.has_space() {
+            (running.driver).on_space_changed(now, SpaceUser::Store, !is_full);
         }
         let pause = match result {
             MaintenanceStep::Nothing | MaintenanceStep::Rewritten => {
@@ -89,8 +79,8 @@ impl World<'_> {
             },
         );
         // Batches may have waited for space.
-        self.begin_sync(id)?;
-        self.execute_effects(id)
+        self.execute_effects(id)?;
+        self.begin_sync(id).map(drop)
     }
 
     /// Reads entries that the leader no longer has in memory.

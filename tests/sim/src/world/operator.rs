@@ -1,13 +1,14 @@
 //! An operator that constantly adds, removes, demotes and renames members and moves leadership.
 
 use raftery_raft::{
-    ConfChange, ConfChangeError, LogIndex, MemberChange, MemberId, Membership, Payload,
-    ProposeError, RecoveredState,
+    ConfChange, ConfChangeError, LogIndex, MemberChange, MemberId, Membership, ProposeError,
+    RecoveredState,
 };
-use raftery_state::command::{self, ClientRequestId, Command};
+use raftery_state::command::Command;
 
 use super::start::member_record;
 use super::{BrokenProperty, World};
+use crate::member::{Patient, Writer};
 
 impl World<'_> {
     /// One step: changes the membership, hands over leadership, or renames a member.
@@ -28,7 +29,7 @@ impl World<'_> {
                 .expect("there is a voter");
             self.print(format_args!("operator: {leader} hands over to {to}"));
             return self
-                .input(leader, |raft, now| raft.transfer_leader(now, to))
+                .input(leader, |driver, now| driver.transfer_leader(now, to))
                 .map(drop);
         }
         if self.rng.u8(0..6) == 0 {
@@ -51,14 +52,7 @@ impl World<'_> {
             name: format!("name {}", self.report.events),
             client_urls: vec![format!("http://member-{id}:2379")],
         };
-        let nobody = ClientRequestId {
-            origin: MemberId(0),
-            request: 0,
-        };
-        let data = command::encode(nobody, &command).expect("commands always encode");
-        self.print(format_args!("operator: {command:?}"));
-        self.input(leader, |raft, now| raft.propose(now, Payload::Data(data)))
-            .map(drop)
+        self.propose_own(leader, &command, Writer::Operator)
     }
 
     /// Proposes the next membership change. Returns whether the leader accepted it.
@@ -80,10 +74,15 @@ impl World<'_> {
             | ConfChange::LeaveJoint => None,
         };
         let expected: LogIndex = membership.index;
-        let proposed = self.input(leader, |raft, now| {
-            raft.propose_conf_change(now, change.clone(), Some(expected))
+        let proposed = self.input(leader, |driver, now| {
+            driver.propose_change(
+                now,
+                change.clone(),
+                Some(expected),
+                Patient(Writer::Operator),
+            )
         })?;
-        let is_proposed = matches!(proposed, Some(Ok(_)));
+        let is_proposed = matches!(proposed, Some(Ok(())));
         let is_greedy = |error: &ProposeError| {
             let ProposeError::InvalidConfChange(error) = error else {
                 return false;

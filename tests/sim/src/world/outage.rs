@@ -96,7 +96,7 @@ impl World<'_> {
             .leader()
             .and_then(|id| self.members[&id].running.as_ref());
         leader.is_some_and(|leader| {
-            leader.state.applied().index == leader.raft.commit()
+            leader.state.applied().index == leader.raft().commit()
                 && leader.state.cluster.leases.get(lease).is_none()
         })
     }

@@ -283,7 +283,7 @@ impl World<'_> {
 
     fn has_lease(&self, id: MemberId) -> bool {
         let running = self.members[&id].running.as_ref();
-        let until = running.and_then(|running| running.raft.lease_until());
+        let until = running.and_then(|running| running.raft().lease_until());
         until.is_some_and(|until| self.local_time(id) < until)
     }
 
@@ -291,7 +291,7 @@ impl World<'_> {
     fn deadline(&self, id: MemberId) -> Option<Instant> {
         let member = self.members.get(&id)?;
         let running = member.running.as_ref()?;
-        Some(member.clock.when(running.raft.next_deadline()))
+        Some(member.clock.when(running.raft().next_deadline()))
     }
 
     fn role(&self, id: MemberId) -> Option<RoleKind> {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use raftery_fs::MemFs;
-use raftery_raft::{Instant, LogId, MemberId, MessageBody, PeerMessage, SnapshotMeta};
+use raftery_raft::{Instant, LogId, MemberId, MessageBody, PeerMessage, SnapshotMeta, Term};
 use raftery_store::{Snapshot, SnapshotChunk, SnapshotError, StoreIoError};
 
 use super::{BrokenProperty, World};
@@ -39,13 +39,11 @@ impl World<'_> {
         &mut self,
         id: MemberId,
         to: MemberId,
+        term: Term,
     ) -> Result<(), BrokenProperty> {
         let member = self.members.get_mut(&id).expect("installed");
         let process = member.process;
         let running = member.running.as_mut().expect("it runs");
-        if running.sending.contains_key(&to) {
-            return Ok(());
-        }
         let (meta, snapshot) = match running.state.snapshot() {
             Ok(taken) => taken,
             Err(error) if error.is_out_of_space() => {
@@ -61,7 +59,6 @@ impl World<'_> {
             Err(error) => return self.disk_failed(id, error),
         };
         let (last, size) = (meta.last, snapshot.size());
-        let term = running.status.as_ref().expect("the first effect").term;
         let sending = Sending {
             snapshot,
             meta,
@@ -300,7 +297,7 @@ impl World<'_> {
         let member = self.members.get_mut(&id).expect("it runs");
         let running = member.running.as_mut().expect("it runs");
         running.sending.remove(&to);
-        self.input(id, |raft, now| raft.on_snapshot_sent(now, to, last))
+        self.input(id, |driver, now| driver.on_snapshot_sent(now, to, last))
             .map(drop)
     }
 
@@ -322,7 +319,6 @@ impl World<'_> {
             return Err(("only received snapshots are installed", what));
         }
         running.is_install_requested = true;
-        running.waiters.on_snapshot_installed(meta.last);
         let slowly = self.rng.bool();
         self.faults().slow_installs += u64::from(slowly);
         let takes = micros(&mut self.rng, 1, if slowly { 200_000 } else { 100 });
@@ -350,7 +346,7 @@ impl World<'_> {
             Err(error) => return self.disk_failed(id, error),
         };
         let lease_clock_ms = running.state.cluster.leases.clock_ms();
-        running.leases.clock.on_installed(now, last, lease_clock_ms);
+        running.report_changes(now);
         member.disk.expected.applied = last;
         if let Err(error) = retired.remove() {
             return self.disk_failed(id, error);
@@ -360,12 +356,8 @@ impl World<'_> {
         self.invariants
             .observe(&Observation::Installed { member: id, last })?;
         self.check_state(id)?;
-        self.input(id, |raft, now| raft.on_installed(now, last))?;
-        if self.members[&id].running.is_some() {
-            self.serve_reads(id)?;
-            self.execute_effects(id)?;
-        }
-        Ok(())
+        self.input(id, |it, now| it.on_installed(now, last, lease_clock_ms))
+            .map(drop)
     }
 }
 

@@ -6,16 +6,19 @@ use fastrand::Rng;
 
 use super::{BrokenProperty, World, disk_violation};
 use crate::Reads;
+use crate::clients::FIRST_OWN_REQUEST;
 use crate::clock::Clock;
+use crate::cloud;
 use crate::disk::{Disk, Started};
 use crate::faults::micros;
 use crate::invariants::Observation;
-use crate::member::{Member, Running};
+use crate::member::{Driver, Member, Running};
 use crate::queue::Event;
 use bytes::Bytes;
+use raftery_driver::{DriverConfig, DriverParts};
 use raftery_raft::{
-    ConfChange, Entry, HardState, LogId, LogIndex, MemberId, Payload, Raft, RaftConfig,
-    RecoveredState, Term,
+    ConfChange, Entry, HardState, LogId, LogIndex, MemberId, PROMISE_MAX, Payload, Raft,
+    RaftConfig, RecoveredState, Term,
 };
 use raftery_state::{LogRetention, LogRetentionOptions, MemberRecord};
 
@@ -25,6 +28,11 @@ const ELECTION_TIMEOUT: Duration = Duration::from_millis(300);
 /// The settings of the members in one run.
 #[derive(Debug)]
 pub(super) struct Settings {
+    timers: DriverConfig,
+    /// Whether the cluster is opened, so that its leaders judge the members. Otherwise it is never calm.
+    pub(super) is_scored: bool,
+    /// Whether the run spends its first half at cluster version 1.
+    pub(super) is_upgraded_late: bool,
     /// Never changes, and is the same for all members.
     promise_max: Duration,
     pub(super) lease_reads: bool,
@@ -53,6 +61,14 @@ impl Settings {
             Reads::LeaseWithStandingClocks => (true, true),
         };
         Self {
+            timers: DriverConfig {
+                heartbeat_interval: HEARTBEAT_INTERVAL,
+                election_timeout: ELECTION_TIMEOUT,
+                // They would undo the random timers of `judging`.
+                adaptive_timers: rng.u8(0..6) == 0,
+            },
+            is_scored: rng.u8(0..3) > 0,
+            is_upgraded_late: rng.u8(0..5) == 0,
             promise_max,
             lease_reads,
             may_clocks_stop,
@@ -68,11 +84,29 @@ impl Settings {
         }
     }
 
+    /// Returns the product's defaults.
+    pub(super) fn usual(rng: &mut Rng) -> Self {
+        Self {
+            timers: DriverConfig {
+                heartbeat_interval: cloud::HEARTBEAT_INTERVAL,
+                election_timeout: cloud::ELECTION_TIMEOUT,
+                adaptive_timers: true,
+            },
+            is_scored: true,
+            is_upgraded_late: false,
+            promise_max: PROMISE_MAX,
+            lease_reads: rng.u8(0..8) == 0,
+            may_clocks_stop: false,
+            are_timers_mixed: false,
+            retention: LogRetentionOptions::default(),
+        }
+    }
+
     fn election_timeout(&self, rng: &mut Rng) -> Duration {
         if self.are_timers_mixed {
             micros(rng, 250_000, 600_000)
         } else {
-            ELECTION_TIMEOUT
+            self.timers.election_timeout
         }
     }
 }
@@ -169,19 +203,29 @@ impl World<'_> {
         let (base, log) = (recovered.base, recovered.entries.clone());
         let (hard_state, applied) = (recovered.hard_state, recovered.applied);
         let now = member.clock.read(self.now);
+        let timers = DriverConfig {
+            election_timeout: self.settings.election_timeout(&mut self.rng),
+            ..self.settings.timers
+        };
         let config = RaftConfig {
             id,
-            heartbeat_interval: HEARTBEAT_INTERVAL,
-            election_timeout: self.settings.election_timeout(&mut self.rng),
+            heartbeat_interval: timers.heartbeat_interval,
+            election_timeout: timers.election_timeout,
             promise_max: self.settings.promise_max,
             lease_reads: self.settings.lease_reads,
             seed: self.rng.u64(..),
         };
         member.process += 1;
         let process = member.process;
-        let raft = Raft::new(now, config, recovered);
-        let retention = LogRetention::new(self.settings.retention);
-        let running = Running::new(now, raft, state, retention, base, log.clone());
+        let parts = DriverParts {
+            raft: Raft::new(now, config, recovered),
+            retention: LogRetention::new(self.settings.retention),
+            applied: state.applied(),
+            lease_clock_ms: state.cluster.leases.clock_ms(),
+            first_renewal: 2 * FIRST_OWN_REQUEST + (process << 32),
+        };
+        let mut running = Running::new(Driver::new(now, timers, parts), state, base, log.clone());
+        running.report_changes(now);
         member.running = Some(running);
         let last = log.last().map_or(base, |entry| entry.id);
         self.print(format_args!(

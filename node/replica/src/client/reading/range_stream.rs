@@ -11,11 +11,11 @@ use super::{
     FIRST_STEP_VISITS, STEP_VISITS, UNRESERVED_BYTES_MAX, check, pairs_bytes, run_blocking,
     run_in_steps,
 };
-use crate::answers::ReservedMemory;
-use crate::caller::Caller;
 use crate::client::Client;
 use crate::error::RequestError;
 use crate::handle::Header;
+use crate::limits::answers::ReservedMemory;
+use crate::limits::caller::Caller;
 use crate::running::RunningMember;
 
 /// The size of a chunk. Its last value may exceed it.

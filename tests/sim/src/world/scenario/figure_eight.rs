@@ -114,7 +114,7 @@ fn lead(world: &mut World<'_>, first: MemberId, second: MemberId, third: MemberI
 /// Whether the first one knows the end of the third one's log.
 fn has_answer(world: &World<'_>, first: MemberId, third: MemberId) -> bool {
     let running = world.members[&first].running.as_ref();
-    let status = running.map(|running| running.raft.status());
+    let status = running.map(|running| running.raft().status());
     status.is_some_and(|status| {
         let progress = status.progress.get(&third);
         progress.is_some_and(|progress| progress.matched == last(world, third))

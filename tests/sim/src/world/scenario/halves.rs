@@ -98,7 +98,7 @@ fn is_near(world: &World<'_>, id: MemberId, leader: MemberId) -> bool {
 pub(super) fn last(world: &World<'_>, id: MemberId) -> LogIndex {
     let member = world.members.get(&id);
     let running = member.and_then(|member| member.running.as_ref());
-    running.map_or(LogIndex(0), |running| running.raft.last_index())
+    running.map_or(LogIndex(0), |running| running.raft().last_index())
 }
 
 /// Returns the index since which a member has a joint configuration; `None` if it has none.

@@ -22,7 +22,7 @@ impl HandOver {
         };
         let to = world.rng.choice(others).expect("others follow");
         world.conditions.last_transfer_from = None;
-        world.input(leader, |raft, now| raft.transfer_leader(now, to))?;
+        world.input(leader, |driver, now| driver.transfer_leader(now, to))?;
         let plot = Plot::HandOver(Self { leader });
         Ok(Some((plot, Duration::from_millis(300))))
     }

@@ -59,7 +59,10 @@ impl RottenWitness {
     fn is_ripe(&self, world: &World<'_>) -> Option<bool> {
         let running = |id: MemberId| world.members[&id].running.as_ref();
         let (leader, witness) = (running(self.leader)?, running(self.witness)?);
-        let (commit, lacks) = (leader.raft.commit(), running(self.away)?.raft.last_index());
+        let (commit, lacks) = (
+            leader.raft().commit(),
+            running(self.away)?.raft().last_index(),
+        );
         let disk = &world.members[&self.witness].disk;
         let vouches = commit > lacks && disk.expected.last() >= commit;
         let rests = disk.is_sealed();

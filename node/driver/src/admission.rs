@@ -1,0 +1,178 @@
+//! Admits writes by the time that they will queue on the way to a majority.
+//!
+//! No write overtakes an entry of the log. So a member keeps only as many bytes under way as commit in a short
+//! time ([`window`]). Other writes wait here, where connections take turns: a greedy client waits, and a quiet
+//! one hardly does. A follower admits what it forwards. A leader admits what it appends, and counts each follower
+//! as one connection.
+//!
+//! Small and large writes have a window each, so that neither kind waits here for the other.
+
+mod turns;
+mod window;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use raftery_raft::{Instant, MemberId};
+use raftery_state::command::ClientRequestId;
+
+use self::turns::Turns;
+use self::window::{Ticket, Window};
+
+/// Writes up to this size are small.
+const SMALL_BYTES_MAX: usize = 16 << 10;
+/// A follower may always have so many large writes under way: one travels to the leader while the leader
+/// replicates the other.
+const FORWARDED_LARGE_MIN: usize = 2;
+
+/// Those who take turns.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Source {
+    /// A connection of a client, or the member itself.
+    Caller(u64),
+    /// A follower.
+    Peer(MemberId),
+}
+
+/// The writes `T` that wait, and those that are under way.
+///
+/// Invariants: `bytes` and `count` of each class are the sums over its `flights`.
+#[derive(Debug)]
+pub(crate) struct Admission<T> {
+    /// Small and large writes.
+    classes: [Class<T>; 2],
+    /// The writes that were admitted and aren't committed.
+    flights: BTreeMap<(MemberId, u64), Ticket>,
+    window: Window,
+}
+
+#[derive(Debug)]
+struct Class<T> {
+    waiting: Turns<Source, T>,
+    bytes: usize,
+    count: usize,
+}
+
+impl<T> Admission<T> {
+    pub(crate) fn new() -> Self {
+        let class = || Class {
+            waiting: Turns::new(),
+            bytes: 0,
+            count: 0,
+        };
+        Self {
+            classes: [class(), class()],
+            flights: BTreeMap::new(),
+            window: Window::default(),
+        }
+    }
+
+    /// Returns true if a write of this size need not wait.
+    pub(crate) fn is_free(&self, bytes: usize, is_follower: bool) -> bool {
+        let class = class_of(bytes);
+        self.classes[class].waiting.is_empty() && self.has_room(class, is_follower)
+    }
+
+    pub(crate) fn wait(&mut self, source: Source, bytes: usize, write: T) {
+        self.classes[class_of(bytes)].waiting.push(source, write);
+    }
+
+    /// Returns a write whose turn has come.
+    pub(crate) fn next(&mut self, is_follower: bool) -> Option<T> {
+        let is_due = |class: &usize| {
+            !self.classes[*class].waiting.is_empty() && self.has_room(*class, is_follower)
+        };
+        let class = (0..self.classes.len()).find(is_due)?;
+        self.classes[class].waiting.pop()
+    }
+
+    /// Removes and returns the waiting writes for which `is_over` returns true.
+    pub(crate) fn take_waiting(&mut self, is_over: impl Fn(&T) -> bool) -> Vec<T> {
+        let classes = self.classes.iter_mut();
+        classes
+            .flat_map(|class| class.waiting.extract(&is_over))
+            .collect()
+    }
+
+    /// Called when a write was appended or forwarded.
+    pub(crate) fn on_admitted(&mut self, now: Instant, id: ClientRequestId, bytes: usize) {
+        // Only a faulty peer repeats a number.
+        self.forget(id);
+        let class = &mut self.classes[class_of(bytes)];
+        class.bytes += bytes;
+        class.count += 1;
+        let ticket = self.window.on_admitted(now, bytes);
+        self.flights.insert((id.origin, id.request), ticket);
+    }
+
+    pub(crate) fn has_flights(&self) -> bool {
+        !self.flights.is_empty()
+    }
+
+    pub(crate) fn on_committed(&mut self, now: Instant, id: ClientRequestId) {
+        if let Some(ticket) = self.land(id) {
+            self.window.on_committed(now, &ticket);
+        }
+    }
+
+    /// Called if a write will not be committed, or if this member won't learn of it.
+    pub(crate) fn forget(&mut self, id: ClientRequestId) {
+        if let Some(ticket) = self.land(id) {
+            self.window.on_lost(&ticket);
+        }
+    }
+
+    /// Forgets the writes that were admitted at `until` or before.
+    pub(crate) fn forget_until(&mut self, until: Instant) {
+        let old = self
+            .flights
+            .iter()
+            .filter(|(_, it)| it.admitted_at <= until);
+        for (origin, request) in old.map(|(id, _)| *id).collect::<Vec<_>>() {
+            self.forget(ClientRequestId { origin, request });
+        }
+    }
+
+    /// Called when a read round was confirmed after this time.
+    pub(crate) fn on_round_trip(&mut self, now: Instant, took: Duration) {
+        self.window.on_round_trip(now, took);
+    }
+
+    /// Called when this member's log was synced in this time.
+    pub(crate) fn on_sync(&mut self, now: Instant, took: Duration) {
+        // The duration of a large sync follows from the window, and must not widen it in turn.
+        if self.flights.len() <= 1 || self.window.is_light() {
+            self.window.on_sync(now, took);
+        }
+    }
+
+    /// Lets the window shrink while nothing is committed. Call this several times a second.
+    pub(crate) fn age(&mut self, now: Instant) {
+        self.window.age(now);
+    }
+
+    /// Returns how many bytes of each class may be under way.
+    pub(crate) fn window_bytes(&self) -> usize {
+        self.window.bytes()
+    }
+
+    fn has_room(&self, class: usize, is_follower: bool) -> bool {
+        let Class { bytes, count, .. } = &self.classes[class];
+        *bytes < self.window.bytes() || (is_follower && *count < FORWARDED_LARGE_MIN)
+    }
+
+    fn land(&mut self, id: ClientRequestId) -> Option<Ticket> {
+        let ticket = self.flights.remove(&(id.origin, id.request))?;
+        let class = &mut self.classes[class_of(ticket.bytes)];
+        class.bytes -= ticket.bytes;
+        class.count -= 1;
+        Some(ticket)
+    }
+}
+
+fn class_of(bytes: usize) -> usize {
+    usize::from(bytes > SMALL_BYTES_MAX)
+}
+
+#[cfg(test)]
+mod admission_test;

@@ -1,0 +1,85 @@
+use std::collections::VecDeque;
+
+use super::*;
+
+const GREEDY: Source = Source::Caller(1);
+const MIB: usize = 1 << 20;
+
+fn ms(ms: u64) -> Duration {
+    Duration::from_millis(ms)
+}
+
+fn id(request: u64) -> ClientRequestId {
+    let origin = MemberId(1);
+    ClientRequestId { origin, request }
+}
+
+/// A greedy client writes values of `bytes` for a minute, through a link with this rate and round trip. Returns the
+/// share of the rate that it got in the second half, and the longest time for which a write was under way then.
+fn flood(bytes: usize, bytes_per_second: usize, round_trip: Duration) -> (f64, Duration) {
+    let transfer = Duration::from_secs_f64(bytes as f64 / bytes_per_second as f64);
+    let (mut admission, mut under_way) = (Admission::<()>::new(), VecDeque::new());
+    let (mut now, mut free_at) = (Instant::default(), Instant::default());
+    let (mut request, mut busy, mut longest) = (0, Duration::ZERO, Duration::ZERO);
+    while now.0 < ms(60_000) {
+        admission.on_round_trip(now, round_trip);
+        while admission.is_free(bytes, false) {
+            request += 1;
+            admission.on_admitted(now, id(request), bytes);
+            free_at = free_at.max(now) + transfer;
+            under_way.push_back((request, now, free_at + round_trip));
+        }
+        let (request, began, ends) = under_way.pop_front().unwrap();
+        now = ends;
+        admission.on_committed(now, id(request));
+        if now.0 > ms(30_000) {
+            busy += transfer;
+            longest = longest.max(now.since(began));
+        }
+    }
+    (busy.div_duration_f64(ms(30_000)), longest)
+}
+
+#[test]
+fn links_are_used_and_their_queues_stay_short() {
+    for (bytes, rate, round_trip_ms, longest_ms) in [
+        (MIB, 6 * MIB, 1, 200),
+        (256 << 10, MIB / 2, 1, 550),
+        (1_000, MIB / 2, 1, 200),
+        (1_000, 64 << 10, 1, 800),
+        (4_000, 6 * MIB, 100, 400),
+        (MIB, 6 * MIB, 600, 1_700),
+    ] {
+        let (share, longest) = flood(bytes, rate, ms(round_trip_ms));
+        let case =
+            format!("{bytes} bytes at {rate}/s and {round_trip_ms} ms: {share}, {longest:?}");
+        assert!(share > 0.9 && longest < ms(longest_ms), "{case}");
+    }
+}
+
+#[test]
+fn a_quiet_connection_waits_for_one_turn() {
+    let mut admission = Admission::new();
+    admission.on_admitted(Instant::default(), id(0), MIB);
+    for write in ["a", "b", "c"] {
+        admission.wait(GREEDY, MIB, write);
+    }
+    admission.wait(Source::Caller(2), MIB, "quiet");
+    assert_eq!(admission.next(false), None);
+    assert!(admission.is_free(100, false), "small writes don't wait");
+    assert_eq!(admission.take_waiting(|write| *write == "b"), ["b"]);
+    admission.forget(id(0));
+    let order: Vec<_> = std::iter::from_fn(|| admission.next(false)).collect();
+    assert_eq!(order, ["a", "quiet", "c"]);
+}
+
+#[test]
+fn an_idle_window_shrinks_again() {
+    let mut admission = Admission::<()>::new();
+    let smallest = admission.window_bytes();
+    admission.on_admitted(Instant(ms(0)), id(0), MIB);
+    admission.on_committed(Instant(ms(1)), id(0));
+    assert_eq!(admission.window_bytes(), 8 * MIB);
+    (1..30).for_each(|tenth| admission.age(Instant(ms(tenth * 100))));
+    assert_eq!(admission.window_bytes(), smallest);
+}

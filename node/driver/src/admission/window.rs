@@ -1,0 +1,134 @@
+//! Measures how many bytes of writes may be under way: as many as commit in twice the time of a commit without
+//! a queue, and [`QUEUE_TIME`] more.
+//!
+//! Each commit gives a rate: the bytes that were committed while this write was under way, divided by that time.
+//! The best recent one counts, so that a hiccup shrinks nothing. If commits take no longer than without a queue,
+//! the window at least doubles with each of them. So distance and slow syncs cost no throughput.
+//!
+//! The time without a queue must not come from writes that have queued. Otherwise queue and window would widen
+//! each other. It is the longer of two times: a read round and a sync; and a commit while little is under way.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use raftery_raft::Instant;
+
+/// How long a write queues behind others at least, before the window stops growing. A shorter time would let
+/// pauses of the process limit the throughput. Quiet clients wait for this time beside a greedy one.
+const QUEUE_TIME: Duration = Duration::from_millis(100);
+/// The window after a start and in an idle cluster. A burst of this size passes at once.
+const BYTES_MIN: usize = 16 << 10;
+/// As much as Raft has in flight to a follower.
+const BYTES_MAX: usize = raftery_raft::INFLIGHT_BYTES_MAX;
+/// How far the window may exceed what was really committed. Links often pass a burst faster than their rate.
+const GROWTH_MAX: f64 = 8.0;
+/// Commits count as without a queue if at most so many bytes were under way with them.
+const LIGHT_BYTES_MAX: usize = 2 * BYTES_MIN;
+/// A rate counts for one to two of these periods, or of the time that the window holds if that is longer.
+const RATE_PERIOD: Duration = Duration::from_secs(1);
+/// A shortest time counts for one to two of these periods, and for as long as there is no other.
+const TIME_PERIOD: Duration = Duration::from_secs(5);
+
+/// Invariants: `committed <= admitted`. The difference is under way.
+#[derive(Debug, Default)]
+pub(super) struct Window {
+    admitted: usize,
+    committed: usize,
+    /// When the last write was committed, or when one was admitted while none was under way.
+    progressed_at: Instant,
+    sizes: Highest<usize>,
+    round_trips: Highest<Reverse<Duration>>,
+    syncs: Highest<Reverse<Duration>>,
+    light_commits: Highest<Reverse<Duration>>,
+}
+
+/// A write that is under way, and the state of the window when it was admitted.
+#[derive(Debug)]
+pub(super) struct Ticket {
+    pub(super) bytes: usize,
+    pub(super) admitted_at: Instant,
+    committed: usize,
+    progressed_at: Instant,
+}
+
+impl Window {
+    pub(super) fn bytes(&self) -> usize {
+        self.sizes.get().unwrap_or(0).clamp(BYTES_MIN, BYTES_MAX)
+    }
+
+    pub(super) fn is_light(&self) -> bool {
+        self.admitted - self.committed <= LIGHT_BYTES_MAX
+    }
+
+    pub(super) fn on_admitted(&mut self, now: Instant, bytes: usize) -> Ticket {
+        if self.admitted == self.committed {
+            self.progressed_at = now;
+        }
+        self.admitted += bytes;
+        Ticket {
+            bytes,
+            admitted_at: now,
+            committed: self.committed,
+            progressed_at: self.progressed_at,
+        }
+    }
+
+    pub(super) fn on_committed(&mut self, now: Instant, ticket: &Ticket) {
+        self.committed += ticket.bytes;
+        self.progressed_at = now;
+        if self.admitted - ticket.committed <= LIGHT_BYTES_MAX {
+            let took = Reverse(now.since(ticket.admitted_at));
+            self.light_commits.add(now, TIME_PERIOD, took);
+        }
+        // Earlier writes began to travel before this one was admitted, so the time counts from the last progress.
+        let (held, took) = (self.held_time(), now.since(ticket.progressed_at));
+        let factor = held.div_duration_f64(took).min(GROWTH_MAX);
+        let size = (self.committed - ticket.committed) as f64 * factor;
+        self.sizes.add(now, held.max(RATE_PERIOD), size as usize);
+    }
+
+    pub(super) fn on_lost(&mut self, ticket: &Ticket) {
+        self.admitted -= ticket.bytes;
+    }
+
+    pub(super) fn on_round_trip(&mut self, now: Instant, took: Duration) {
+        self.round_trips.add(now, TIME_PERIOD, Reverse(took));
+    }
+
+    pub(super) fn on_sync(&mut self, now: Instant, took: Duration) {
+        self.syncs.add(now, TIME_PERIOD, Reverse(took));
+    }
+
+    pub(super) fn age(&mut self, now: Instant) {
+        self.sizes.add(now, self.held_time().max(RATE_PERIOD), 0);
+    }
+
+    /// Returns the time whose commits fit into the window.
+    fn held_time(&self) -> Duration {
+        let shortest = |times: &Highest<Reverse<Duration>>| times.get().unwrap_or_default().0;
+        let path = shortest(&self.round_trips) + shortest(&self.syncs);
+        path.max(shortest(&self.light_commits)) * 2 + QUEUE_TIME
+    }
+}
+
+/// The highest value of the present period and of the last one that had any.
+#[derive(Debug, Default)]
+struct Highest<T> {
+    began: Instant,
+    present: Option<T>,
+    before: Option<T>,
+}
+
+impl<T: Copy + Ord> Highest<T> {
+    fn add(&mut self, now: Instant, period: Duration, value: T) {
+        if now.since(self.began) >= period {
+            self.began = now;
+            self.before = self.present.take();
+        }
+        self.present = self.present.max(Some(value));
+    }
+
+    fn get(&self) -> Option<T> {
+        self.present.max(self.before)
+    }
+}

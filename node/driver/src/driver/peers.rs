@@ -1,0 +1,133 @@
+//! Inputs from peers, and from the connections to them.
+
+use std::time::Duration;
+
+use raftery_behaviour::Event;
+use raftery_raft::{DiskRollback, Instant, LogId, MemberId, PeerMessage, StepError};
+
+use super::Driver;
+use crate::clients::{Clients, WriteError};
+use crate::effect::Effect;
+use crate::link::Refusal;
+use crate::reports::FollowerReport;
+
+impl<C: Clients> Driver<C> {
+    /// Called when a Raft message has arrived.
+    ///
+    /// # Errors
+    /// If Raft refuses the message.
+    pub fn on_message(&mut self, now: Instant, message: PeerMessage) -> Result<(), StepError> {
+        self.work.behaviour.on_receive(now, &message);
+        self.raft.step(now, message)
+    }
+
+    /// Called when `from` has opened a data stream to this member. A later stream has a higher number. Commands
+    /// from its earlier streams are refused from now on. Returns the last entry of the log if this member leads.
+    pub fn on_stream_opened(&mut self, from: MemberId, stream: u64) -> Option<LogId> {
+        self.streams.on_opened(from, stream, &self.raft)
+    }
+
+    /// Returns true if `from` hasn't opened a later stream.
+    #[must_use]
+    pub fn is_newest_stream(&self, from: MemberId, stream: u64) -> bool {
+        self.streams.is_newest(from, stream)
+    }
+
+    /// Called when `peer` has accepted this member's data stream, before anything is sent on it. `start` identifies
+    /// the peer's process. `leader_log_end` is its result of [`Driver::on_stream_opened`].
+    pub fn on_connected(&mut self, peer: MemberId, start: u64, leader_log_end: Option<LogId>) {
+        self.claims.on_accepted(peer);
+        if let Some(end) = leader_log_end {
+            self.work.entries.on_connected(peer, end);
+        }
+        self.work.behaviour.on_peer_connected(peer, start);
+        self.work.lease_clock.on_peer_connected();
+    }
+
+    /// Called when the data stream to `peer` has broken, before the next one is opened.
+    pub fn on_disconnected(&mut self, now: Instant, peer: MemberId) {
+        self.claims.on_disconnected(peer);
+        self.work.entries.on_disconnected(peer);
+        if self.work.leader == Some(peer) {
+            self.work.admission.forget_until(now);
+        }
+    }
+
+    /// Called when `peer` has answered a ping after the time `took`.
+    pub fn on_ping_answered(&mut self, peer: MemberId, took: Duration) {
+        self.work.behaviour.on_ping_answered(peer, took);
+    }
+
+    /// Called when a peer tells that data is still arriving. A leader that only waits for that hasn't stalled.
+    pub fn on_data_arriving(&mut self, now: Instant) {
+        if self.work.applied >= self.raft.commit() {
+            self.raft.on_apply_progress(now);
+        }
+    }
+
+    /// Called when `peer` has reported whether its disk is full.
+    pub fn on_peer_space(&mut self, peer: MemberId, is_full: bool) {
+        if !is_full {
+            self.space.full_peers.remove(&peer);
+        } else if self.space.full_peers.insert(peer) {
+            self.work.behaviour.on_event(peer, Event::DiskFilled);
+        }
+    }
+
+    /// Called when a follower's report has arrived.
+    pub fn on_report(&mut self, from: MemberId, report: FollowerReport) {
+        self.work.behaviour.on_report(from, report);
+    }
+
+    /// Called when a command that was meant for `by` was refused by it, or was never sent.
+    pub fn on_refused(&mut self, now: Instant, by: MemberId, request: u64, refusal: Refusal) {
+        if self.work.leader == Some(by) {
+            let id = self.own_id(request);
+            self.work.admission.forget(id);
+        }
+        if let Some(awaiting) = self.work.entries.on_refused(by, request) {
+            self.work.fail(now, awaiting, WriteError::Refused(refusal));
+        }
+    }
+
+    /// Called when `by` tells the result of renewals that this member has forwarded. Only the leader is believed.
+    pub fn on_renewed_by(&mut self, now: Instant, by: MemberId, request: u64, ttls: &[u64]) {
+        if self.work.leader == Some(by) {
+            self.answer_renewals(now, request, ttls);
+        }
+    }
+
+    pub(super) fn answer_renewals(&mut self, now: Instant, request: u64, ttls: &[u64]) {
+        let work = &mut self.work;
+        let answer = |client, ttls| work.effects.push(Effect::Renewed(client, ttls));
+        work.renewals.on_renewed(now, request, ttls, answer);
+    }
+
+    /// Called when `by` claims that this member's disk was rolled back. The proof of a later start must be checked.
+    pub fn on_rollback_claimed(&mut self, now: Instant, by: MemberId, evidence: DiskRollback) {
+        match evidence {
+            DiskRollback::LogEndsEarly { term, .. } => {
+                self.claims.on_rolled_back(by, term, evidence);
+            }
+            DiskRollback::BootCounterWentBack | DiskRollback::KnownBeforeStart => {
+                self.raft.on_rolled_back(now, evidence);
+            }
+        }
+    }
+
+    /// Called when `by` claims that this member was removed. Returns true if that is to be believed.
+    #[must_use]
+    pub fn on_removal_claimed(&mut self, now: Instant, by: MemberId) -> bool {
+        let members = self.raft.membership().members();
+        let others = members.filter(|id| *id != self.work.me).collect();
+        self.claims.on_removed(now, by, &others)
+    }
+
+    /// If the leader claims that this member has lost acknowledged entries, records the rollback in
+    /// Raft.
+    pub(super) fn check_claims(&mut self, now: Instant) {
+        if let Some(evidence) = self.claims.rollback(self.work.term, self.work.leader) {
+            self.raft.on_rolled_back(now, evidence);
+        }
+    }
+}

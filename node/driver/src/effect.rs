@@ -1,0 +1,71 @@
+//! The actions that the driver asks of its host.
+
+use raftery_raft::{
+    Entry, MemberId, OldEntries, PersistBatch, ReadGrant, SnapshotMeta, Status, Term, Timers,
+};
+use raftery_state::LogCut;
+
+use crate::availability::Availability;
+use crate::clients::{Clients, WriteError};
+use crate::link::Outgoing;
+
+/// Work for the host, which executes effects in their order.
+#[derive(Debug)]
+pub enum Effect<C: Clients> {
+    /// Write a batch to the log, then call `on_durable`.
+    Persist(PersistBatch),
+    /// Drop old entries from the log.
+    CutLog(LogCut),
+    /// Give up the disk space that is kept in reserve.
+    ReleaseReserve,
+    /// Queue a message for a peer. If a command is certainly not sent, call `on_refused`.
+    Send(MemberId, Outgoing),
+    /// Apply entries and answer their clients. Then call `on_renewed` for renewals, and `on_applied`.
+    Apply(Vec<Committed<C::Writer>>),
+    /// Replace the state by the snapshot that was just received, then call `on_installed`.
+    Install(SnapshotMeta),
+    /// Read entries from the disk for a member that lags, then call `on_old_entries`.
+    ReadOldEntries(MemberId, OldEntries),
+    /// Send a member a snapshot as the leader of this term, then call `on_snapshot_sent`.
+    SendSnapshot(MemberId, Term),
+    /// Tell a client that no applied entry will answer it.
+    Fail(C::Writer, WriteError),
+    /// Let a client read from the applied state.
+    ServeRead(C::Reader),
+    /// Tell a client the time to live of each of its leases in seconds; 0 for leases that don't exist.
+    Renewed(C::Renewer, Vec<u64>),
+    /// Raft's role, term, leader or membership has changed.
+    Status(Box<Status>),
+    /// The member's availability has changed.
+    Availability(Availability),
+    /// Something to count or to check.
+    Observed(Observed),
+}
+
+/// A committed entry, with the client that waits for it if this member has one.
+#[derive(Debug)]
+pub struct Committed<W> {
+    /// The entry.
+    pub entry: Entry,
+    /// The client.
+    pub client: Option<W>,
+}
+
+/// Events that need no action.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Observed {
+    /// Another leader has become known.
+    LeaderChanged,
+    /// This leader has stepped down because its disk stalled.
+    SteppedDown,
+    /// The timers have adapted to measured delays.
+    Timers(Timers),
+    /// This leader has given itself so many points.
+    Judged(i32),
+    /// A read round was confirmed.
+    Confirmed(ReadGrant),
+    /// This leader has given each lease its whole time again.
+    LeasesRestarted,
+    /// A write has to wait for its turn.
+    WriteQueued,
+}

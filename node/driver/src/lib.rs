@@ -1,0 +1,36 @@
+//! Every decision of a running member, as one plain value around Raft: batching and admission of writes,
+//! forwarding, read rounds, renewals of leases, timers, judging, hand-over and availability.
+//!
+//! This crate never reads a clock, a disk or a socket, and it never waits. The server (`raftery-replica`) and the
+//! simulator are its two *hosts*. Both run this loop:
+//!
+//! ```text
+//! sleep for Driver::sleep_time, or until an input arrives
+//! pass the inputs that wait, each with the present time:  tick, on_message, propose, read, renew, on_durable, ...
+//! Driver::end_turn
+//! execute Driver::take_effects:                           write, send, apply, answer, ...
+//! ```
+
+mod admission;
+pub mod availability;
+mod behaviour;
+mod claims;
+mod clients;
+mod driver;
+mod effect;
+mod group_commit;
+mod link;
+mod read_waiters;
+mod renewals;
+mod reports;
+mod stall;
+mod successors;
+
+pub use self::clients::{
+    Clients, Proposal, RETRY_AFTER, Waiter, WriteError, request_timeout, write_deadline,
+};
+pub use self::driver::{Driver, DriverConfig, DriverParts, Facts, SpaceUser};
+pub use self::effect::{Committed, Effect, Observed};
+pub use self::link::{Lane, Liveness, Outgoing, PING_INTERVAL, Refusal};
+pub use self::reports::{FollowerReport, VerdictNotice};
+pub use self::successors::followers;

@@ -1,0 +1,12 @@
+//! The member's data directory: its identity, its state, its space, and how it is recovered.
+
+pub(crate) mod boot_id_key;
+pub(crate) mod boots;
+pub mod identity;
+pub mod moved;
+pub(crate) mod new_lineage;
+pub(crate) mod playground;
+pub mod recovery;
+pub mod reserve;
+pub(crate) mod state_lock;
+pub mod volume;

@@ -1,0 +1,217 @@
+//! A member continues alone: after `--force-new-cluster`, or when the operator [asks](crate::data::recovery).
+//!
+//! It begins a new lineage. Members of the old one can't connect to it, so they can't form a quorum with
+//! it, whatever their disks contain. Their IDs count as removed, and they end when they call it.
+
+use std::io;
+
+use raftery_config::NodeConfig;
+use raftery_fs::{Fs, RealFs, small};
+use raftery_raft::{ConfChange, Entry, HardState, LogId, MemberId, Membership, Payload, Term};
+use raftery_state::command::{self, Command, NO_CLIENT};
+use raftery_state::{ClusterVersion, CommandError, StateError};
+use raftery_wal::{RecoveredState, Wal};
+use tracing::warn;
+
+use crate::data::identity::random_id;
+use crate::error::StartError;
+
+/// Contains the lineage that `--force-new-cluster` has begun and its bump, as long as the node is started
+/// with this flag. Otherwise each start with the flag would remove the members that have joined since.
+const FORCED_LINEAGE_FILE: &str = "forced-lineage";
+
+/// Begins a new lineage with this member alone if the node was started with `--force-new-cluster` and
+/// hasn't done so yet. `membership` is that of the last applied entry.
+///
+/// # Errors
+/// If the files can't be written, or if this member was removed from its cluster.
+pub(crate) fn begin_lineage_if_forced(
+    config: &NodeConfig,
+    wal: Wal<RealFs>,
+    recovered: RecoveredState,
+    membership: Membership,
+) -> Result<(Wal<RealFs>, RecoveredState), StartError> {
+    let path = config.data_dir.join(FORCED_LINEAGE_FILE);
+    if !config.force_new_cluster {
+        return match RealFs.remove_file(&path) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                Err(raftery_fs::path_error("remove", &path)(error).into())
+            }
+            Ok(()) | Err(_) => Ok((wal, recovered)),
+        };
+    }
+    let present = recovered.identity.lineage;
+    let bump = config.import.bump_revision;
+    let recorded = small::read(&RealFs, &path)?.unwrap_or_default();
+    if let Some(earlier_bump) = recorded.strip_prefix(&present.to_le_bytes()) {
+        if bump == 0 || earlier_bump == bump.to_le_bytes() {
+            warn!(
+                "--force-new-cluster had its effect at an earlier start; remove it from the settings"
+            );
+            return Ok((wal, recovered));
+        }
+        // Somebody has corrected the bump. It takes another lineage, which would remove later members.
+        if membership.members().count() > 1 {
+            return Err(StartError::BumpTooLate);
+        }
+    }
+    let lineage = random_id()?;
+    let alone = continue_alone(recovered, lineage, membership)?;
+    let ending = ending_commands(config, present, bump);
+    let contents = append_committed(alone, ending).map_err(StateError::from)?;
+    small::replace(
+        &RealFs,
+        &path,
+        &[lineage, bump].map(u64::to_le_bytes).concat(),
+    )?;
+    let wal = wal.replace(&contents).map_err(StartError::Wal)?;
+    warn!(
+        member = %contents.identity.member_id,
+        lineage = format!("{lineage:x}"),
+        "--force-new-cluster: this member continues alone. Delete the data of the other members before they \
+         are started again"
+    );
+    Ok((wal, contents))
+}
+
+/// Returns the log with which a member continues alone. Each of its entries counts as committed, since a
+/// majority may have acknowledged it. Entries that remove all other members follow.
+pub(crate) fn continue_alone(
+    recovered: RecoveredState,
+    lineage: u64,
+    mut membership: Membership,
+) -> Result<RecoveredState, StartError> {
+    let mut entries = recovered.entries;
+    let me = recovered.identity.member_id;
+    let mut skips_changes = false;
+    for entry in &mut entries {
+        if let Payload::ConfChange(change) = &entry.payload
+            && entry.id.index > membership.index
+        {
+            let mut changed = membership.clone();
+            changed.apply_conf_change(entry.id.index, change);
+            // This may be the only disk that is left. Don't complete its removal, nor changes that build on it.
+            skips_changes |=
+                changed.removed.contains(&me) && entry.id.index > recovered.hard_state.commit;
+            if skips_changes {
+                entry.payload = Payload::Blank;
+            } else {
+                membership = changed;
+            }
+        }
+    }
+    let mut last = entries.last().map_or(recovered.base, |entry| entry.id);
+    last.term = Term(recovered.hard_state.term.0 + 1);
+    for change in changes_to_be_alone(me, &membership)? {
+        last.index = last.index.next();
+        entries.push(Entry {
+            id: last,
+            payload: Payload::ConfChange(change),
+        });
+    }
+    let mut identity = recovered.identity;
+    identity.lineage = lineage;
+    let hard_state = HardState {
+        term: last.term,
+        vote: None,
+        commit: last.index,
+        // The history that this disk has forgotten ends with the old lineage.
+        is_rolled_back: false,
+        ..recovered.hard_state
+    };
+    Ok(RecoveredState {
+        identity,
+        hard_state,
+        entries,
+        repair_until: None,
+        ..recovered
+    })
+}
+
+/// Returns false if the log or the applied `membership` leave no place for this member.
+pub(crate) fn can_continue_alone(log: &RecoveredState, membership: &Membership) -> bool {
+    continue_alone(log.clone(), 0, membership.clone()).is_ok()
+}
+
+/// Returns the commands that give a member that continues alone the name and the URLs in `config`. They
+/// follow the removal of the others, so no URL is taken.
+pub(crate) fn address_commands(config: &NodeConfig, MemberId(id): MemberId) -> Vec<Command> {
+    vec![
+        Command::UpdateMember {
+            id,
+            peer_urls: config.initial_advertise_peer_urls.clone(),
+        },
+        Command::Publish {
+            id,
+            name: config.name.clone(),
+            client_urls: config.advertise_client_urls.clone(),
+        },
+    ]
+}
+
+/// Returns the commands that end `lineage` and raise the revision. No other member is left that could lack
+/// their cluster version.
+pub(crate) fn ending_commands(config: &NodeConfig, lineage: u64, bump: u64) -> Vec<Command> {
+    let version = ClusterVersion::IMPORTS;
+    if config
+        .cluster_version_max
+        .is_some_and(|max| max < version.0)
+    {
+        return Vec::new();
+    }
+    vec![
+        Command::SetClusterVersion { version },
+        Command::EndLineage { lineage, bump },
+    ]
+}
+
+/// Appends committed entries to the log of a member that continues alone.
+pub(crate) fn append_committed(
+    mut alone: RecoveredState,
+    commands: Vec<Command>,
+) -> Result<RecoveredState, CommandError> {
+    for command in commands {
+        let HardState { term, commit, .. } = &mut alone.hard_state;
+        *commit = commit.next();
+        alone.entries.push(Entry {
+            id: LogId {
+                term: *term,
+                index: *commit,
+            },
+            payload: Payload::Data(command::encode(NO_CLIENT, &command)?),
+        });
+    }
+    Ok(alone)
+}
+
+/// Returns the membership changes after which `me` is the only member.
+fn changes_to_be_alone(
+    me: MemberId,
+    membership: &Membership,
+) -> Result<Vec<ConfChange>, StartError> {
+    let mut membership = membership.clone();
+    let mut changes = Vec::new();
+    if membership.is_joint() {
+        let stays = membership.voters.contains(&me) || membership.learners_next.contains(&me);
+        if membership.outgoing.contains(&me) && !stays {
+            changes.push(ConfChange::Promote { id: me });
+        }
+        changes.push(ConfChange::LeaveJoint);
+        for change in &changes {
+            membership.apply_conf_change(membership.index, change);
+        }
+    }
+    if !membership.contains(me) {
+        return Err(StartError::NotMember(me));
+    }
+    if !membership.is_voter(me) {
+        changes.push(ConfChange::Promote { id: me });
+    }
+    let others = membership.members().filter(|id| *id != me);
+    changes.extend(others.map(|id| ConfChange::Remove { id }));
+    Ok(changes)
+}
+
+#[cfg(test)]
+#[path = "new_lineage_test.rs"]
+mod new_lineage_test;

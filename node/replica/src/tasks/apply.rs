@@ -1,0 +1,442 @@
+//! The apply task. It is the only writer of the replicated state.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use raftery_behaviour::Score;
+use raftery_driver::{Committed, Waiter};
+use raftery_raft::{LogId, LogIndex, Payload};
+use raftery_state::command::{self, ClientRequestId, Outcome};
+use raftery_state::{Alarms, ApplyOptions, ClusterState, Members, Settings, StateError};
+use raftery_store::WriteLock;
+use tokio::sync::{mpsc, watch};
+use tracing::{info, warn};
+
+use crate::data::state_lock::{self, LOCK_TIME_MAX, State, StateLock};
+use crate::events::EventSender;
+use crate::metrics::{Counter, Metrics};
+use crate::requests::ProposalReply;
+use crate::shared_status::SharedStatus;
+use crate::transport::ReceivedState;
+
+/// The most entries that are applied under one write lock. Readers can lock the state in between.
+const ENTRIES_PER_LOCK: usize = 256;
+/// How often this task yields to other tasks when the state is locked, before a separate thread waits
+/// for the lock.
+const LOCK_ATTEMPTS_MAX: usize = 16;
+/// How long to wait before retrying a write after the disk was full.
+const SPACE_RETRY_AFTER: Duration = Duration::from_secs(1);
+
+type CommittedEntry = Committed<ProposalReply>;
+
+/// Events that this task sends to the driver.
+#[derive(Debug)]
+pub(crate) enum ApplyEvent {
+    /// Entries up to this one are applied.
+    Applied(LogIndex),
+    /// A command has renewed leases. These are their times to live.
+    Renewed(ClientRequestId, Vec<u64>),
+    /// A large entry isn't applied yet, but the work on it goes on.
+    Progressed,
+    /// A snapshot has replaced the state.
+    Installed {
+        /// The last entry that the snapshot contains.
+        last: LogId,
+        /// The lease clock in the new state.
+        lease_clock_ms: u64,
+    },
+    /// The disk ran out of space for applied entries, or has space again.
+    SpaceChanged {
+        /// Whether the disk has space.
+        has_space: bool,
+    },
+    /// The record of at least one member changed.
+    MembersChanged(Members),
+    /// The cluster's settings changed.
+    SettingsChanged(Settings),
+    /// The scores changed because another window was judged.
+    ScoresChanged(BTreeMap<raftery_behaviour::MemberId, Score>),
+}
+
+/// Work for the apply task, in log order.
+#[derive(Debug)]
+pub(crate) enum ApplyWork {
+    /// Committed entries.
+    Entries(Vec<CommittedEntry>),
+    /// Replace the state by a received snapshot.
+    Install(Box<ReceivedState>),
+}
+
+/// The task that applies committed entries to the replicated state.
+#[derive(Debug)]
+pub(crate) struct ApplyTask {
+    /// The replicated state. The store's maintenance also locks it for writing, to record what is
+    /// durable.
+    pub state: Arc<StateLock>,
+    /// Sends events to the driver.
+    pub driver: EventSender<ApplyEvent>,
+    /// The status that every request reads; this task updates the values that applied entries change.
+    pub shared: Arc<SharedStatus>,
+    /// Publishes the applied index to tasks other than the driver.
+    pub applied: watch::Sender<LogIndex>,
+    /// A warning is logged if applying some entries takes longer.
+    pub warning_duration: Duration,
+    /// Counts these warnings.
+    pub slow_applies: Counter,
+}
+
+pub(crate) fn slow_applies(metrics: &Metrics) -> Counter {
+    metrics.get(
+        "etcd_server_slow_apply",
+        "Number of times that applying entries took longer than --warning-apply-duration",
+    )
+}
+
+impl ApplyTask {
+    /// Applies committed entries until the driver has ended and its queue is empty. If the disk is full,
+    /// applied entries stay in memory as long as the store can buffer them. After that, this task waits:
+    /// it never skips an entry that is in the log.
+    ///
+    /// # Errors
+    /// If an entry can't be decoded or the store can't be written. The process must exit then.
+    pub(crate) async fn run(
+        self,
+        mut committed: mpsc::UnboundedReceiver<ApplyWork>,
+    ) -> Result<(), StateError> {
+        let apply = Arc::new(self);
+        let mut work = ApplyProgress::default();
+        apply.publish_changes(
+            &*state_lock::lock_for_reading(&apply.state).await,
+            &mut work.reported,
+        );
+        loop {
+            let next = if work.reported.is_full {
+                tokio::time::timeout(SPACE_RETRY_AFTER, committed.recv()).await
+            } else {
+                Ok(committed.recv().await)
+            };
+            match next {
+                Ok(Some(ApplyWork::Entries(batch))) => {
+                    work.waiting = batch.into();
+                    apply.apply_entries(&mut work).await?;
+                    if !committed.is_empty() {
+                        // Heartbeats must not wait until a backlog is applied.
+                        tokio::task::yield_now().await;
+                    }
+                }
+                Ok(Some(ApplyWork::Install(received))) => {
+                    let installed = |apply: &Self, work: &mut ApplyProgress| {
+                        apply.install(*received, &mut work.reported)
+                    };
+                    apply.run_blocking(&mut work, installed).await?;
+                }
+                Ok(None) => return Ok(()),
+                // No new work has arrived: check whether the disk has space for what is buffered.
+                Err(_) => drop(apply.apply_some(&mut work).await?),
+            }
+        }
+    }
+
+    async fn apply_entries(self: &Arc<Self>, work: &mut ApplyProgress) -> Result<(), StateError> {
+        while !work.waiting.is_empty() {
+            let before = work.waiting.len();
+            let AppliedChunk {
+                applied, answers, ..
+            } = self.apply_some(work).await?;
+            if work.waiting.len() == before {
+                if self.driver.is_closed() {
+                    // The driver has ended. The remaining entries are in the log and are applied after
+                    // the next start.
+                    return Ok(());
+                }
+                tokio::time::sleep(SPACE_RETRY_AFTER).await;
+                continue;
+            }
+            // Notify the driver before the clients, since a client may read as soon as it has its
+            // answer. The driver may have ended already, for instance because this leader removed
+            // itself; the remaining entries are applied nevertheless.
+            let _ = self.driver.send(ApplyEvent::Applied(applied));
+            self.applied.send_replace(applied);
+            for (reply, answer) in answers {
+                reply.send(Ok(answer));
+            }
+            if !work.waiting.is_empty() {
+                // Heartbeats must not wait until a long batch is applied.
+                tokio::task::yield_now().await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies some of the waiting entries and flushes the store. Applies none if the disk is full.
+    /// Heartbeats are sent and received on this thread, so it must not block: entries that take long are
+    /// applied on another thread, one at a time. That thread also takes over if the state stays locked.
+    async fn apply_some(
+        self: &Arc<Self>,
+        work: &mut ApplyProgress,
+    ) -> Result<AppliedChunk, StateError> {
+        let before = work.waiting.len();
+        for _ in 0..LOCK_ATTEMPTS_MAX {
+            match self.try_apply_some(work)? {
+                Some(chunk) if chunk.is_next_long && work.waiting.len() == before => break,
+                Some(chunk) => return Ok(chunk),
+                None => tokio::task::yield_now().await,
+            }
+        }
+        self.run_blocking(work, |apply, work| {
+            let before = work.waiting.len();
+            let chunk = apply.apply_chunk(&mut *apply.state.write(), work, false)?;
+            if chunk.is_next_long && work.waiting.len() == before {
+                // Ignore an error: the driver has ended.
+                let on_progress = || _ = apply.driver.send(ApplyEvent::Progressed);
+                return apply
+                    .state
+                    .write_in_steps(&on_progress, |state| apply.apply_chunk(state, work, true));
+            }
+            Ok(chunk)
+        })
+        .await
+    }
+
+    /// Applies some of the waiting entries on this thread. Returns `None` if the state is locked.
+    fn try_apply_some(&self, work: &mut ApplyProgress) -> Result<Option<AppliedChunk>, StateError> {
+        let state = self.state.try_write();
+        let chunk = state.map(|mut state| self.apply_chunk(&mut *state, work, false));
+        chunk.transpose()
+    }
+
+    /// Runs `run` on a thread that may block.
+    async fn run_blocking<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: &mut ApplyProgress,
+        run: impl FnOnce(&Self, &mut ApplyProgress) -> Result<T, StateError> + Send + 'static,
+    ) -> Result<T, StateError> {
+        let apply = Arc::clone(self);
+        let mut moved = std::mem::take(work);
+        let done = tokio::task::spawn_blocking(move || {
+            let done = run(&apply, &mut moved);
+            (moved, done)
+        });
+        let (moved, done) = match done.await {
+            Ok(done) => done,
+            Err(error) => match error.try_into_panic() {
+                Ok(panic) => std::panic::resume_unwind(panic),
+                // The runtime is shutting down.
+                Err(_) => return Err(StateError::Stopped),
+            },
+        };
+        *work = moved;
+        done
+    }
+
+    fn apply_chunk(
+        &self,
+        mut state: impl WriteLock<Target = State>,
+        work: &mut ApplyProgress,
+        may_take_long: bool,
+    ) -> Result<AppliedChunk, StateError> {
+        let started = Instant::now();
+        let ApplyProgress { waiting, reported } = work;
+        let waiting_before = waiting.len();
+        let mut answers = Vec::new();
+        let mut result = Ok(());
+        let mut is_next_long = false;
+        let count_max = if may_take_long { 1 } else { ENTRIES_PER_LOCK };
+        for _ in 0..count_max {
+            let Some(Committed { entry, client }) = waiting.front() else {
+                break;
+            };
+            let options = ApplyOptions {
+                // No answer is needed for a client that has given up waiting.
+                is_awaited: client.as_ref().is_some_and(Waiter::is_waiting),
+                may_take_long,
+            };
+            let outcome = match State::apply_locked(&mut state, entry, options) {
+                Ok(Some(outcome)) => outcome,
+                Ok(None) => {
+                    is_next_long = true;
+                    break;
+                }
+                Err(error) => {
+                    result = Err(error);
+                    break;
+                }
+            };
+            let index = entry.id.index;
+            if let (Outcome::Renewed(ttls), Payload::Data(data)) = (&outcome, &entry.payload)
+                && let Ok(id) = command::decode_client_request_id(data)
+            {
+                // Ignore an error: the driver has ended.
+                let _ = self.driver.send(ApplyEvent::Renewed(id, ttls.clone()));
+            }
+            if let Some(reply) = waiting.pop_front().and_then(|next| next.client) {
+                answers.push((reply, (index, outcome)));
+            }
+            if started.elapsed() > LOCK_TIME_MAX {
+                break;
+            }
+        }
+        let result = result.and_then(|()| Ok(state.store.flush()?));
+        self.report_space(result, reported)?;
+        self.publish_changes(&state, reported);
+        let (took, entries) = (started.elapsed(), waiting_before - waiting.len());
+        if took > self.warning_duration && entries > 0 {
+            let last = state.applied().index;
+            self.slow_applies.inc();
+            warn!(%last, entries, ?took, "applying entries took longer than --warning-apply-duration");
+        }
+        Ok(AppliedChunk {
+            applied: state.applied().index,
+            answers,
+            is_next_long,
+        })
+    }
+
+    /// Tells the driver when the disk becomes full and when it has space again. `result` is true if the
+    /// store has written everything to the file system.
+    fn report_space(
+        &self,
+        result: Result<bool, StateError>,
+        reported: &mut ReportedValues,
+    ) -> Result<(), StateError> {
+        let is_full = match result {
+            Ok(true) => false,
+            // False means that the data waits for a sync in progress, which doesn't tell whether the
+            // disk has space.
+            Ok(false) => return Ok(()),
+            Err(error) if error.is_out_of_space() => {
+                if !reported.is_full {
+                    warn!(%error, "disk full: applied entries wait in memory");
+                }
+                true
+            }
+            Err(error) => return Err(error),
+        };
+        if is_full != reported.is_full {
+            reported.is_full = is_full;
+            // Ignore an error: the driver has ended.
+            let _ = self.driver.send(ApplyEvent::SpaceChanged {
+                has_space: !is_full,
+            });
+        }
+        Ok(())
+    }
+
+    fn install(
+        &self,
+        received: ReceivedState,
+        reported: &mut ReportedValues,
+    ) -> Result<(), StateError> {
+        let mut state = self.state.write();
+        let retired = state.install(received.state)?;
+        let last = state.applied();
+        info!(%last, revision = state.store.revision(), "installed the leader's snapshot");
+        self.publish_changes(&state, reported);
+        let lease_clock_ms = state.cluster.leases.clock_ms();
+        drop(state);
+        let _ = self.driver.send(ApplyEvent::Installed {
+            last,
+            lease_clock_ms,
+        });
+        self.applied.send_replace(last.index);
+        // Readers may still use the files of the replaced state. Files that can't be removed now are
+        // removed at the next start.
+        tokio::task::spawn_blocking(move || {
+            if let Err(error) = retired.remove() {
+                warn!(%error, "cannot remove the files of the replaced state; they will be removed at the next start");
+            }
+        });
+        Ok(())
+    }
+
+    /// Publishes the changes of the state to the driver and to requests.
+    fn publish_changes(&self, state: &State, reported: &mut ReportedValues) {
+        let ClusterState {
+            members,
+            settings,
+            ledger,
+            alarms,
+            leases,
+            origin,
+            ..
+        } = &state.cluster;
+        self.shared.set_auth(&state.cluster.auth);
+        self.shared.set_live_bytes(state.store.live_bytes());
+        self.shared.set_applied(
+            settings.is_open,
+            state.store.revision(),
+            state.store.logical_bytes(),
+        );
+        if self.shared.is_importing() || state.cluster.is_importing() {
+            let holds = state.cluster.holds_clients();
+            let is_taken_back = state.cluster.is_move_taken_back();
+            self.shared.set_taken_back(is_taken_back);
+            let replace = |old: &mut bool| std::mem::replace(old, holds) != holds;
+            self.shared.holds_clients().send_if_modified(replace);
+            self.shared.set_importing(state.cluster.is_importing());
+        }
+        if origin.ended_lineages != reported.ended_lineages {
+            reported.ended_lineages.clone_from(&origin.ended_lineages);
+            self.shared
+                .set_ended_lineages(origin.ended_lineages.clone());
+        }
+        self.shared.set_leases(leases);
+        if settings.cluster_version > self.shared.cluster_version() {
+            info!(version = %settings.cluster_version, "cluster version raised");
+            self.shared.set_cluster_version(settings.cluster_version);
+        }
+        if *alarms != reported.alarms {
+            reported.alarms.clone_from(alarms);
+            self.shared.set_alarms(alarms.clone());
+            info!(alarms = ?alarms.active(), "the list of active alarms has changed");
+        }
+        // Ignore errors: the driver may have ended.
+        if *members != reported.members {
+            reported.members.clone_from(members);
+            self.shared.set_members(members.clone());
+            let _ = self
+                .driver
+                .send(ApplyEvent::MembersChanged(members.clone()));
+        }
+        if *settings != reported.settings {
+            reported.settings = *settings;
+            let _ = self.driver.send(ApplyEvent::SettingsChanged(*settings));
+        }
+        if ledger.last_index() != reported.scores_index {
+            reported.scores_index = ledger.last_index();
+            let _ = self
+                .driver
+                .send(ApplyEvent::ScoresChanged(ledger.scores().collect()));
+        }
+    }
+}
+
+/// The entries that wait to be applied, and what this task has reported to the driver.
+#[derive(Default)]
+struct ApplyProgress {
+    waiting: VecDeque<CommittedEntry>,
+    reported: ReportedValues,
+}
+
+/// The result of applying some entries.
+struct AppliedChunk {
+    applied: LogIndex,
+    /// Answers for clients, to be sent after the state is unlocked.
+    answers: Vec<(ProposalReply, (LogIndex, Outcome))>,
+    /// Whether the next entry takes so long that it must be applied on another thread.
+    is_next_long: bool,
+}
+
+/// The values that were last reported to the driver.
+#[derive(Default)]
+struct ReportedValues {
+    members: Members,
+    settings: Settings,
+    alarms: Alarms,
+    ended_lineages: Vec<u64>,
+    /// The Raft index of the ledger batch whose scores were reported last.
+    scores_index: u64,
+    /// Whether the disk was full.
+    is_full: bool,
+}

@@ -1,0 +1,75 @@
+//! Executes the driver's effects: passes them on to the tasks of this member. Never waits.
+
+use raftery_driver::{Effect, Observed, Outgoing, Refusal};
+use raftery_raft::MemberId;
+use raftery_state::{LogCut, applied_id, command};
+use tracing::info;
+
+use super::DriverTask;
+use crate::clock;
+use crate::requests::Replies;
+use crate::tasks::apply::ApplyWork;
+
+impl DriverTask {
+    pub(super) fn execute_effects(&mut self) {
+        self.outputs.shared.set_driver_values(&self.driver);
+        let mut effects = std::mem::take(&mut self.effects);
+        self.driver.take_effects(&mut effects);
+        while !effects.is_empty() {
+            for effect in effects.drain(..) {
+                self.execute(effect);
+            }
+            self.driver.take_effects(&mut effects);
+        }
+        self.effects = effects;
+    }
+
+    fn execute(&mut self, effect: Effect<Replies>) {
+        let outputs = &mut self.outputs;
+        match effect {
+            Effect::Persist(batch) => outputs.wal.append(batch),
+            Effect::CutLog(LogCut { evicted, base }) => outputs.wal.compact(evicted, base),
+            Effect::ReleaseReserve => outputs.reserve.release(),
+            Effect::Send(to, outgoing) => self.send(to, outgoing),
+            // An error means that the apply task has failed. The process exits then.
+            Effect::Apply(committed) => _ = outputs.apply.send(ApplyWork::Entries(committed)),
+            Effect::Install(meta) => {
+                let received = self.received.take();
+                let received =
+                    received.expect("Raft only installs a snapshot that was just received");
+                debug_assert_eq!(received.state.at(), applied_id(meta.last));
+                let _ = outputs.apply.send(ApplyWork::Install(received));
+            }
+            Effect::ReadOldEntries(to, entries) => outputs.old_entries.read(to, entries),
+            Effect::SendSnapshot(to, term) => {
+                outputs.snapshots.send(to, term, outputs.transport.urls(to));
+            }
+            Effect::Fail(client, error) => client.send(Err(error.into())),
+            Effect::ServeRead(client) => client.send(()),
+            Effect::Renewed(client, ttls) => client.send(ttls),
+            Effect::Status(status) => {
+                outputs.transport.set_removed(&status.membership.removed);
+                outputs.shared.set_raft(&status);
+                self.changed_status = Some(status);
+            }
+            Effect::Availability(availability) => outputs.shared.set_availability(availability),
+            Effect::Observed(Observed::LeasesRestarted) => info!(
+                leases = outputs.shared.lease_count(),
+                "each lease has its whole time again after a start or an outage"
+            ),
+            Effect::Observed(observed) => outputs.metrics.count(observed),
+        }
+    }
+
+    fn send(&mut self, to: MemberId, outgoing: Outgoing) {
+        let command = match &outgoing {
+            Outgoing::Command(data, _) => command::decode_client_request_id(data).ok(),
+            _ => None,
+        };
+        if !self.outputs.transport.queue(to, outgoing)
+            && let Some(id) = command
+        {
+            (self.driver).on_refused(clock::now(), to, id.request, Refusal::NotLeader);
+        }
+    }
+}

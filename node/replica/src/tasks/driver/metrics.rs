@@ -1,0 +1,80 @@
+//! The metrics of the driver.
+
+use raftery_driver::Observed;
+use raftery_raft::Timers;
+
+use crate::metrics::verdict_metrics::VerdictMetrics;
+use crate::metrics::{Counter, FloatGauge, Gauge, Histogram, Metrics};
+
+#[derive(Debug)]
+pub(crate) struct DriverMetrics {
+    leader_changes: Counter,
+    pub(super) wal_sync_seconds: Histogram,
+    pub(super) malformed_messages: Counter,
+    disk_step_downs: Counter,
+    verdicts: VerdictMetrics,
+    heartbeat_interval: FloatGauge,
+    election_timeout: FloatGauge,
+    write_window: Gauge,
+    queued_writes: Counter,
+}
+
+impl DriverMetrics {
+    pub(crate) fn new(metrics: &Metrics) -> Self {
+        Self {
+            leader_changes: metrics.get(
+                "etcd_server_leader_changes_seen",
+                "Number of leader changes seen",
+            ),
+            wal_sync_seconds: metrics.disk_seconds(
+                "etcd_disk_wal_fsync_duration_seconds",
+                "Duration of the syncs of the write-ahead log",
+            ),
+            malformed_messages: metrics.get(
+                "raftery_peer_messages_malformed",
+                "Number of messages from members that violate the protocol",
+            ),
+            disk_step_downs: metrics.get(
+                "raftery_resignations",
+                "Number of times that this member stepped down as leader because its disk stalled",
+            ),
+            verdicts: VerdictMetrics::new(metrics),
+            heartbeat_interval: metrics.get(
+                "raftery_heartbeat_interval_seconds",
+                "Interval between this member's heartbeats when it leads",
+            ),
+            election_timeout: metrics.get(
+                "raftery_election_timeout_seconds",
+                "Shortest time without a heartbeat after which this member starts an election",
+            ),
+            write_window: metrics.get(
+                "raftery_write_window_bytes",
+                "Bytes of small writes, and again of large ones, that this member lets travel to a majority at a time",
+            ),
+            queued_writes: metrics.get(
+                "raftery_writes_queued",
+                "Number of writes that waited for their turn because the window was full",
+            ),
+        }
+    }
+
+    pub(super) fn count(&self, observed: Observed) {
+        match observed {
+            Observed::LeaderChanged => _ = self.leader_changes.inc(),
+            Observed::SteppedDown => _ = self.disk_step_downs.inc(),
+            Observed::Timers(timers) => self.set_timers(timers),
+            Observed::Judged(points) => self.verdicts.record(points),
+            Observed::WriteQueued => _ = self.queued_writes.inc(),
+            Observed::Confirmed(_) | Observed::LeasesRestarted => {}
+        }
+    }
+
+    pub(super) fn set_write_window(&self, bytes: usize) {
+        (self.write_window).set(i64::try_from(bytes).unwrap_or(i64::MAX));
+    }
+
+    pub(super) fn set_timers(&self, timers: Timers) {
+        (self.heartbeat_interval).set(timers.heartbeat_interval.as_secs_f64());
+        (self.election_timeout).set(timers.election_timeout.as_secs_f64());
+    }
+}

@@ -1,0 +1,152 @@
+//! Connects the ledger's MongoDB export to this member. The exporter reads batches from the applied
+//! state and records its progress in the log. It runs while this member leads.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use raftery_export::{
+    BatchSource, Batches, CursorError, ExportSettings, ExportStatus, ReadError,
+    export_on_own_thread,
+};
+use raftery_fs::RealFs;
+use raftery_ledger::{Ledger, LedgerRow, Rows};
+use raftery_raft::{LogIndex, RoleKind, Status};
+use raftery_state::LocatedRows;
+use raftery_state::command::Command;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tracing::warn;
+
+use crate::data::state_lock::{self, StateLock, read_rows};
+use crate::requests::proposer::Proposer;
+
+/// The state of the MongoDB export.
+#[derive(Clone, Debug)]
+pub struct ExportHandle {
+    status: watch::Receiver<ExportStatus>,
+}
+
+impl ExportHandle {
+    /// Returns the reason why the export fails at the moment.
+    #[must_use]
+    pub fn error(&self) -> Option<String> {
+        self.status.borrow().last_error.clone()
+    }
+
+    /// Returns what needs attention although the export works.
+    #[must_use]
+    pub fn warning(&self) -> Option<String> {
+        self.status.borrow().warning.clone()
+    }
+}
+
+#[derive(Debug)]
+struct AppliedLedger {
+    state: Arc<StateLock>,
+    applied: watch::Receiver<LogIndex>,
+    proposer: Arc<Proposer>,
+    /// The first index of the gap that was last logged; 0 if none was.
+    logged_gap: AtomicU64,
+}
+
+impl AppliedLedger {
+    /// Logs the newest gap once: batches that were dropped before they were exported.
+    fn log_gap(&self, ledger: &Ledger) {
+        if let Some(gap) = ledger.gaps().last()
+            && gap.last_index > ledger.exported_index()
+            && self.logged_gap.swap(gap.first_index, Ordering::Relaxed) != gap.first_index
+        {
+            warn!(
+                first = gap.first_index,
+                last = gap.last_index,
+                batches = gap.batches,
+                "ledger batches were dropped before their export, because MongoDB was unavailable for \
+                 longer than the retention time"
+            );
+        }
+    }
+
+    async fn locate_rows(&self, which: impl FnOnce(&Ledger) -> Rows + Send) -> LocatedRows<RealFs> {
+        let state = state_lock::lock_for_reading(&self.state).await;
+        state.locate(which(&state.cluster.ledger))
+    }
+}
+
+async fn read_ledger_rows(rows: LocatedRows<RealFs>) -> Result<Vec<LedgerRow>, ReadError> {
+    let read = read_rows(rows).await;
+    let decoded = read.map_err(|error| ReadError(error.to_string()))?;
+    Ok(decoded.rows)
+}
+
+impl BatchSource for AppliedLedger {
+    async fn next_batches(&self, max: usize) -> Result<Batches, ReadError> {
+        let mut applied = self.applied.clone();
+        loop {
+            applied.mark_unchanged();
+            let next = {
+                let state = state_lock::lock_for_reading(&self.state).await;
+                let ledger = &state.cluster.ledger;
+                self.log_gap(ledger);
+                let rows = ledger.batches_after(ledger.exported_index(), max);
+                (ledger.pending() > 0).then(|| (state.locate(rows), ledger.pending()))
+            };
+            if let Some((rows, pending)) = next {
+                let rows = read_ledger_rows(rows).await?;
+                return Ok(Batches { rows, pending });
+            }
+            if applied.changed().await.is_err() {
+                // The node is stopping and will cancel this task.
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
+    async fn mark_exported(&self, index: u64) -> Result<(), CursorError> {
+        let command = Command::LedgerExported { index };
+        let marked = self.proposer.replicate(&command).await;
+        marked
+            .map(|_| ())
+            .map_err(|error| CursorError(error.to_string()))
+    }
+
+    async fn loss_check_samples(&self, since_unix_ms: u64) -> Result<Vec<LedgerRow>, ReadError> {
+        let rows = self.locate_rows(|ledger| ledger.loss_check_samples(since_unix_ms));
+        read_ledger_rows(rows.await).await
+    }
+
+    async fn exported_after(&self, index: u64, max: usize) -> Result<Vec<LedgerRow>, ReadError> {
+        let rows = self.locate_rows(|ledger| ledger.exported_after(index, max));
+        read_ledger_rows(rows.await).await
+    }
+}
+
+/// Starts the task that exports the ledger while this member leads.
+#[must_use]
+pub(crate) fn start(
+    settings: ExportSettings,
+    mut raft: watch::Receiver<Status>,
+    proposer: Arc<Proposer>,
+    state: Arc<StateLock>,
+    applied: watch::Receiver<LogIndex>,
+) -> (ExportHandle, JoinHandle<()>) {
+    let source = AppliedLedger {
+        state,
+        applied,
+        proposer,
+        logged_gap: AtomicU64::new(0),
+    };
+    let (leads, is_leading) = watch::channel(false);
+    let (export, status) = export_on_own_thread(settings, source, is_leading);
+    let task = tokio::spawn(async move {
+        let follow_role = async {
+            // This loop ends with the driver. Dropping `leads` then ends the export, too.
+            while raft.changed().await.is_ok() {
+                let leading = raft.borrow_and_update().role == RoleKind::Leader;
+                leads.send_if_modified(|was| std::mem::replace(was, leading) != leading);
+            }
+            drop(leads);
+        };
+        tokio::join!(follow_role, export);
+    });
+    (ExportHandle { status }, task)
+}
