@@ -20,6 +20,7 @@ reads      large_reads::                        promised                the larg
 disks      nothing_is_lost_on_full_disks        hash                            an hour on nearly full disks, members killed and replaced
 steady     keys_that_come_and_go                figure:                 lasting keys beside 400,000 that come and go, and four times as many
 lagging    watches_and_sessions_leave           promised                kube-apiserver and a Go session while one member's disk fills or hangs
+slow-links slow_links::                         figure:                 greedy writers on narrow links, a distant and a lagging follower, connections that hang
 leases     leases_survive                       promised                10,000 leases, 50 changes of leader
 watcher    reads_nothing                        promised                a watcher that reads nothing for two minutes
 watchers   idle_watchers                        promised                100,000 idle watchers, ten times

@@ -44,6 +44,7 @@ mod releases;
 mod rollback;
 mod settings;
 mod shares;
+mod slow_links;
 mod snapshots;
 mod space;
 mod starts;
