@@ -22,6 +22,7 @@ const connectTimeout = 5 * time.Second
 type settings struct {
 	endpoints, workload, pids                    string
 	callers, connections, keys, valueBytes, rate int
+	greedyPuts                                   int
 	warmUp, measured                             time.Duration
 	tls                                          transport.TLSInfo
 }
@@ -36,18 +37,20 @@ var workloads = map[string]workload{
 	"one-put":        alone(put),
 	"one-keep-alive": oneKeepAlive,
 	"kubernetes":     kubernetes,
+	"quiet":          quiet,
 }
 
 func main() {
 	var s settings
 	flag.StringVar(&s.endpoints, "endpoints", "", "client `URLs` of the members, with commas")
-	flag.StringVar(&s.workload, "workload", "put", "put, get, watch, one-put, one-keep-alive or kubernetes")
+	flag.StringVar(&s.workload, "workload", "put", "put, get, watch, one-put, one-keep-alive, kubernetes or quiet")
 	flag.StringVar(&s.pids, "pids", "", "process `IDs` of the servers, with commas; their CPU time is reported")
 	flag.IntVar(&s.callers, "callers", 256, "concurrent callers of put and get")
 	flag.IntVar(&s.connections, "connections", 16, "clients, each with a connection to one member")
 	flag.IntVar(&s.keys, "keys", 100_000, "keys from bench/00000000 on; get needs them to exist")
 	flag.IntVar(&s.valueBytes, "value-bytes", 256, "size of each value, except in kubernetes")
-	flag.IntVar(&s.rate, "rate", 1000, "requests a second in kubernetes")
+	flag.IntVar(&s.rate, "rate", 1000, "requests a second in kubernetes and quiet")
+	flag.IntVar(&s.greedyPuts, "greedy-puts", 0, "puts of -value-bytes that one more client keeps under way in quiet")
 	flag.DurationVar(&s.warmUp, "warm-up", 2*time.Second, "time before the measurement")
 	flag.DurationVar(&s.measured, "measured", 8*time.Second, "duration of the measurement")
 	flag.StringVar(&s.tls.CertFile, "cert-file", "", "the client's certificate")
@@ -115,7 +118,8 @@ func connect(s settings) ([]*clientv3.Client, error) {
 		client, err := clientv3.New(config)
 		if err == nil {
 			ctx, cancel := context.WithTimeout(context.Background(), connectTimeout)
-			_, err = client.Get(ctx, keyPrefix)
+			// A member whose linearizable reads fail can still be measured.
+			_, err = client.Get(ctx, keyPrefix, clientv3.WithSerializable())
 			cancel()
 		}
 		if err != nil {

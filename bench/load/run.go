@@ -42,6 +42,8 @@ type run struct {
 	// Both are set by begin, before any caller runs.
 	from, until time.Time
 	operations  atomic.Int64
+	// Only the workload `quiet` sets this.
+	quiet *quietLoad
 
 	mutex      sync.Mutex
 	latencies  []time.Duration
@@ -60,6 +62,8 @@ type outcome struct {
 	Elections        int     `json:"elections"`
 	Errors           int     `json:"errors"`
 	FirstError       string  `json:"first_error"`
+
+	Quiet *quietOutcome `json:"quiet,omitempty"`
 }
 
 func newRun(s settings, clients []*clientv3.Client) *run {
@@ -141,6 +145,7 @@ func (r *run) measure() (outcome, error) {
 		Elections:        max(len(r.terms)-1, 0),
 		Errors:           r.errors,
 		FirstError:       r.firstError,
+		Quiet:            r.quiet.figures(),
 	}, errors.Join(err1, err2, err3, err4)
 }
 

@@ -77,14 +77,17 @@ nothing. Set RAFTERY_BACKUP_KEY_FILE to measure an encrypted backup.")]
 Examples:
   raftery-bench faults --case leader-killed --times 3   time until puts succeed again, all systems
   raftery-bench faults --systems raftery --case jitter --minutes 1
+  raftery-bench faults --case greedy-large --rounds 1   quiet clients beside a greedy writer
   raftery-bench faults --times 100 --write-docs docs/reference   all cases: many hours
 
 Traffic between members passes through proxies, and data directories are on a FUSE file system, so
 /dev/fuse and the permission to mount are required. Each case starts a new cluster of each system.
 Before each fault, all members must answer and agree on a leader; then the cluster runs undisturbed
 for a while (--settle). Clients are spread evenly over the members. After a failed or timed-out put,
-a client doesn't retry it but connects to the next member at once. The exit code is 1 if an
-acknowledged put was lost, a read was stale, or a case couldn't be measured.")]
+a client doesn't retry it but connects to the next member at once. The cases with a greedy writer
+or a wide network measure quiet clients instead: they use etcd's Go client and stay with their
+members. The exit code is 1 if an acknowledged put was lost, a read was stale, or a case couldn't be
+measured.")]
     Faults(FaultsArgs),
     /// Write benchmarks.md, faults.md and their plots again from the stored results; measures nothing
     Report {
@@ -334,6 +337,10 @@ pub(crate) struct FaultsArgs {
     /// Path of slowfs, the file system that injects disk faults [default: $RAFTERY_BIN_DIR/slowfs]
     #[arg(long, value_name = "PATH")]
     pub(crate) slowfs: Option<PathBuf>,
+    /// Path of the program in bench/load, for cases that measure quiet clients [default:
+    /// $RAFTERY_BIN_DIR/raftery-load]
+    #[arg(long, value_name = "PATH")]
+    pub(crate) go_load: Option<PathBuf>,
     /// Run only these cases
     #[arg(long, value_name = "CASES", value_delimiter = ',', value_enum)]
     pub(crate) case: Vec<FaultCase>,
@@ -343,17 +350,20 @@ pub(crate) struct FaultsArgs {
     /// Repetitions in cases that measure the time until puts succeed again
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(crate) times: u32,
-    /// Repetitions in cases that measure throughput under a fault
+    /// Repetitions in cases that measure throughput or quiet clients under a fault
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(crate) rounds: u32,
     /// Duration in minutes of cases in which the leader should stay the same
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(crate) minutes: u32,
+    /// Measured time in cases that measure quiet clients, in seconds
+    #[arg(long, default_value = "30", value_parser = parse_seconds)]
+    pub(crate) seconds: Duration,
     /// Seconds that a healthy cluster runs undisturbed before each fault [default: 15 for Raftery,
     /// whose timeouts adapt to measured latencies; 5 for etcd]
     #[arg(long, value_name = "SECONDS", value_parser = parse_seconds)]
     pub(crate) settle: Option<Duration>,
-    /// Puts per second, except in cases that measure throughput
+    /// Puts per second, except in cases that measure throughput or quiet clients
     #[arg(long, value_name = "N", default_value_t = 500, value_parser = clap::value_parser!(u32).range(10..=2000))]
     pub(crate) rate: u32,
     /// Number of concurrent callers in cases that measure throughput, each with one put at a time

@@ -1,8 +1,9 @@
 //! The fault cases: which fault is injected, and what is measured.
 
+use std::num::NonZeroU64;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use clap::ValueEnum;
 use raftery_rig::proxy::{Link, Shape};
 use raftery_rig::slowfs::Fault;
@@ -16,6 +17,9 @@ use crate::cluster::Cluster;
 const SLOW_LINK_LATENCY: Duration = Duration::from_millis(1);
 /// Minimum delay of each fsync on a slow follower.
 const SLOW_SYNC_DELAY_MIN: Duration = Duration::from_millis(5);
+/// 100 Mbit/s.
+const LIMITED_BYTES_PER_SECOND: u64 = 100_000_000 / 8;
+const NARROW_BYTES_PER_SECOND: u64 = 1 << 20;
 
 /// A fault that is injected into a running cluster.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, ValueEnum, Serialize, Deserialize)]
@@ -57,6 +61,27 @@ pub(crate) enum FaultCase {
     FollowerSlow,
     /// Syncs of all disks take 50 ms longer
     DisksSlow,
+    /// Each member has 100 Mbit/s, and one client keeps 16 puts of 1 MiB under way
+    GreedyLarge,
+    /// Each member has 100 Mbit/s, and one client keeps 1,000 puts of 4 KiB under way
+    GreedySmall,
+    /// Each member has 1 MiB/s, and one client keeps 16 puts of 256 KiB under way
+    GreedyLargeNarrow,
+    /// Each member has 1 MiB/s, and one client keeps 1,000 puts of 4 KiB under way
+    GreedySmallNarrow,
+    /// All members are a round trip of 100 ms apart
+    WideNetwork,
+    /// One follower is a round trip of 600 ms away from the other members
+    FollowerDistant,
+}
+
+/// A client that keeps more puts under way than the links carry.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Greed {
+    /// Bandwidth of each member, in each direction.
+    pub(crate) bytes_per_second: u64,
+    pub(crate) puts: u32,
+    pub(crate) value_bytes: u32,
 }
 
 /// The figure that a case measures.
@@ -68,6 +93,8 @@ pub(crate) enum MeasurementKind {
     Throughput,
     /// Whether the leader stays the same for minutes under the fault.
     Stability,
+    /// The latency and failures of clients with few, small calls.
+    QuietClients,
 }
 
 impl FaultCase {
@@ -89,6 +116,12 @@ impl FaultCase {
             Self::LeaderSyncFails => "Leader's syncs fail",
             Self::FollowerSlow => "A follower ten times slower",
             Self::DisksSlow => "Every disk slow",
+            Self::GreedyLarge => "Greedy writer of large values, 100 Mbit/s",
+            Self::GreedySmall => "Greedy writer of small values, 100 Mbit/s",
+            Self::GreedyLargeNarrow => "Greedy writer of large values, 1 MiB/s",
+            Self::GreedySmallNarrow => "Greedy writer of small values, 1 MiB/s",
+            Self::WideNetwork => "Round trips of 100 ms",
+            Self::FollowerDistant => "A follower 600 ms away",
         }
     }
 
@@ -148,6 +181,26 @@ impl FaultCase {
                  times the usual round trip."
             }
             Self::DisksSlow => "Every fsync and fdatasync of every member takes 50 ms longer.",
+            Self::GreedyLarge => {
+                "Each member has 100 Mbit/s in each direction. One connection to the leader keeps \
+                 16 puts of 1 MiB under way."
+            }
+            Self::GreedySmall => {
+                "Each member has 100 Mbit/s in each direction. One connection to the leader keeps \
+                 1,000 puts of 4 KiB under way."
+            }
+            Self::GreedyLargeNarrow => {
+                "Each member has 1 MiB/s in each direction. One connection to the leader keeps \
+                 16 puts of 256 KiB under way."
+            }
+            Self::GreedySmallNarrow => {
+                "Each member has 1 MiB/s in each direction. One connection to the leader keeps \
+                 1,000 puts of 4 KiB under way."
+            }
+            Self::WideNetwork => "Every link has a latency of 50 ms in each direction.",
+            Self::FollowerDistant => {
+                "The links of one follower have a latency of 300 ms in each direction."
+            }
         }
     }
 
@@ -167,7 +220,29 @@ impl FaultCase {
             | Self::LeaderSync1000
             | Self::FollowerSlow
             | Self::DisksSlow => MeasurementKind::Throughput,
+            Self::GreedyLarge
+            | Self::GreedySmall
+            | Self::GreedyLargeNarrow
+            | Self::GreedySmallNarrow
+            | Self::WideNetwork
+            | Self::FollowerDistant => MeasurementKind::QuietClients,
         }
+    }
+
+    /// Returns the greedy client, if the case has one.
+    pub(crate) fn greed(self) -> Option<Greed> {
+        let (bytes_per_second, puts, value_bytes) = match self {
+            Self::GreedyLarge => (LIMITED_BYTES_PER_SECOND, 16, 1 << 20),
+            Self::GreedySmall => (LIMITED_BYTES_PER_SECOND, 1000, 4 << 10),
+            Self::GreedyLargeNarrow => (NARROW_BYTES_PER_SECOND, 16, 256 << 10),
+            Self::GreedySmallNarrow => (NARROW_BYTES_PER_SECOND, 1000, 4 << 10),
+            _ => return None,
+        };
+        Some(Greed {
+            bytes_per_second,
+            puts,
+            value_bytes,
+        })
     }
 
     /// File name of the plot.
@@ -234,6 +309,27 @@ impl FaultCase {
             }
             Self::DisksSlow => (0..cluster.members().len())
                 .try_for_each(|member| delay_syncs(cluster, member, Duration::from_millis(50))),
+            Self::GreedyLarge
+            | Self::GreedySmall
+            | Self::GreedyLargeNarrow
+            | Self::GreedySmallNarrow => {
+                let greed = self.greed().context("the case has no bandwidth")?;
+                let bandwidth = NonZeroU64::new(greed.bytes_per_second);
+                for member in 0..cluster.members().len() {
+                    cluster.network()?.limit_bandwidth(member, bandwidth);
+                }
+                Ok(())
+            }
+            Self::WideNetwork => {
+                let one_way = Link::delayed(Duration::from_millis(50));
+                cluster.network()?.set_all(one_way);
+                Ok(())
+            }
+            Self::FollowerDistant => {
+                let one_way = Link::delayed(Duration::from_millis(300));
+                cluster.network()?.isolate(follower, one_way);
+                Ok(())
+            }
         }
     }
 

@@ -23,6 +23,10 @@ pub(crate) const ADAPTATION_TIME: Duration = Duration::from_secs(15);
 pub(crate) const FAULT_DURATION_MAX: Duration = Duration::from_secs(10);
 /// Minimum duration of a fault.
 pub(crate) const FAULT_DURATION_MIN: Duration = Duration::from_secs(5);
+/// Calls per second of all quiet clients together.
+pub(crate) const QUIET_RATE: u32 = 30;
+/// Time in which a greedy client fills the queues, before the calls of quiet clients count.
+pub(crate) const QUIET_WARM_UP: Duration = Duration::from_secs(3);
 
 /// A measured quantity, which has a row in the tables.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -55,6 +59,16 @@ pub(crate) enum MeasuredQuantity {
     LeaderChanges,
     /// Increase of the Raft term.
     Terms,
+    /// 99th percentile of the quiet clients' puts, in seconds. A failed call counts as its deadline.
+    QuietPutP99,
+    /// The same for their linearizable gets.
+    QuietGetP99,
+    /// Number of the quiet clients' calls that failed or timed out.
+    FailedCalls,
+    /// Number of leases that their clients gave up.
+    LostLeases,
+    /// The greedy client's throughput divided by what the leader can send to each follower.
+    GreedyShare,
 }
 
 impl MeasuredQuantity {
@@ -74,6 +88,11 @@ impl MeasuredQuantity {
             Self::Share => "puts/s compared with before",
             Self::LeaderChanges => "leader changes",
             Self::Terms => "new terms",
+            Self::QuietPutP99 => "quiet puts, p99",
+            Self::QuietGetP99 => "quiet gets, p99",
+            Self::FailedCalls => "failed quiet calls",
+            Self::LostLeases => "lost leases",
+            Self::GreedyShare => "greedy writer's share of the links",
         }
     }
 
@@ -102,9 +121,15 @@ impl MeasuredQuantity {
             Self::Healthy | Self::Faulty => {
                 format_spread(&some, |v| format_with_thousands(v.round() as u64))
             }
-            Self::HealthyLatency | Self::FaultyLatency => format_spread(&some, format_seconds),
-            Self::Share => format_spread(&some, |v| format!("{:.0} %", v * 100.0)),
-            Self::LeaderChanges | Self::Terms => format_spread(&some, |v| format!("{v:.0}")),
+            Self::HealthyLatency | Self::FaultyLatency | Self::QuietPutP99 | Self::QuietGetP99 => {
+                format_spread(&some, format_seconds)
+            }
+            Self::Share | Self::GreedyShare => {
+                format_spread(&some, |v| format!("{:.0} %", v * 100.0))
+            }
+            Self::LeaderChanges | Self::Terms | Self::FailedCalls | Self::LostLeases => {
+                format_spread(&some, |v| format!("{v:.0}"))
+            }
         }
     }
 }

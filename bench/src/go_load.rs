@@ -1,12 +1,13 @@
 //! Runs the program in `bench/load`, which puts a load on a cluster through etcd's Go client.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use tokio::process::Command;
 
 use crate::certificates::Certificates;
@@ -54,34 +55,20 @@ impl GoLoad {
         let name = workload.to_possible_value().context("a hidden workload")?;
         let pids: Vec<_> = target.process_ids.iter().map(u32::to_string).collect();
         let tls = target.certificates.map(|all| &all.client_arguments[..]);
-        let output = Command::new(&self.program)
-            .args([
-                format!("-workload={}", name.get_name()),
-                format!("-endpoints={}", target.endpoints.join(",")),
-                format!("-pids={}", pids.join(",")),
-                format!("-connections={}", self.size.connections),
-                format!("-keys={}", self.size.keys),
-                format!("-value-bytes={}", self.size.value_bytes),
-                format!("-callers={}", self.callers),
-                format!("-warm-up={}ms", self.size.warm_up.as_millis()),
-                format!("-measured={}ms", self.measured.as_millis()),
-            ])
-            .args(rate.map(|rate| format!("-rate={rate}")))
-            .args(tls.unwrap_or_default())
-            .stdin(Stdio::null())
-            .kill_on_drop(true)
-            .output()
-            .await
-            .with_context(|| format!("cannot run {}", self.program.display()))?;
-        let errors = String::from_utf8_lossy(&output.stderr);
-        ensure!(
-            output.status.success(),
-            "{}: {}",
-            output.status,
-            errors.trim()
-        );
-        let outcome: Outcome = serde_json::from_slice(&output.stdout)
-            .with_context(|| format!("{} printed no result", self.program.display()))?;
+        let mut arguments = vec![
+            format!("-workload={}", name.get_name()),
+            format!("-endpoints={}", target.endpoints.join(",")),
+            format!("-pids={}", pids.join(",")),
+            format!("-connections={}", self.size.connections),
+            format!("-keys={}", self.size.keys),
+            format!("-value-bytes={}", self.size.value_bytes),
+            format!("-callers={}", self.callers),
+            format!("-warm-up={}ms", self.size.warm_up.as_millis()),
+            format!("-measured={}ms", self.measured.as_millis()),
+        ];
+        arguments.extend(rate.map(|rate| format!("-rate={rate}")));
+        arguments.extend_from_slice(tls.unwrap_or_default());
+        let outcome: Outcome = execute(&self.program, &arguments).await?;
         ensure!(
             outcome.operations > 0,
             "no operation of `{}` succeeded: {}",
@@ -90,6 +77,29 @@ impl GoLoad {
         );
         Ok(outcome)
     }
+}
+
+/// Runs the program, and returns what it has printed.
+pub(crate) async fn execute<T: DeserializeOwned>(
+    program: &Path,
+    arguments: &[String],
+) -> Result<T> {
+    let output = Command::new(program)
+        .args(arguments)
+        .stdin(Stdio::null())
+        .kill_on_drop(true)
+        .output()
+        .await
+        .with_context(|| format!("cannot run {}", program.display()))?;
+    let errors = String::from_utf8_lossy(&output.stderr);
+    ensure!(
+        output.status.success(),
+        "{}: {}",
+        output.status,
+        errors.trim()
+    );
+    serde_json::from_slice(&output.stdout)
+        .with_context(|| format!("{} printed no result", program.display()))
 }
 
 impl Outcome {

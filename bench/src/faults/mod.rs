@@ -23,7 +23,7 @@ use crate::cli::FaultsArgs;
 use crate::cluster::System;
 use crate::contender::Contender;
 use crate::fault_case::{FaultCase, MeasurementKind};
-use crate::fault_results::{CaseResult, ContenderResult, FaultResults};
+use crate::fault_results::{CaseResult, ContenderResult, FaultResults, QUIET_RATE};
 use crate::machine::{Machine, today};
 use crate::programs::Programs;
 use crate::progress::Progress;
@@ -36,6 +36,8 @@ use trial::Trial;
 struct FaultSuite {
     programs: Programs,
     slowfs: PathBuf,
+    /// The load generator in Go, if a selected case needs it.
+    go_load: Option<PathBuf>,
     progress: Progress,
     settings: FaultSettings,
     contenders: Vec<Contender>,
@@ -55,13 +57,20 @@ pub(crate) async fn faults(args: FaultsArgs) -> Result<ExitCode> {
         }
     }
     let machine = Machine::this(programs.directory())?;
+    let cases = selected_or_all(&args.case);
+    let needs_go = cases
+        .iter()
+        .any(|case| case.measurement_kind() == MeasurementKind::QuietClients);
+    let go_load = needs_go.then(|| programs.go_load(args.go_load.as_deref()));
     let suite = FaultSuite {
         slowfs: programs.slowfs(args.slowfs.as_deref())?,
+        go_load: go_load.transpose()?,
         progress: Progress::start(),
         settings: FaultSettings {
             times: args.times,
             rounds: args.rounds,
             stability_time: Duration::from_secs(u64::from(args.minutes) * 60),
+            quiet_time: args.seconds,
             settle_time: args.settle,
             per_second: args.rate,
             callers: args.callers,
@@ -79,7 +88,7 @@ pub(crate) async fn faults(args: FaultsArgs) -> Result<ExitCode> {
         machine.describe()
     ));
     let mut is_good = true;
-    for case in selected_or_all(&args.case) {
+    for case in cases {
         let result = suite.run_case(case).await;
         println!("\n{}\n", report::faults::format_for_terminal(&result));
         is_good &= result
@@ -152,10 +161,13 @@ impl FaultSuite {
             case,
             contender,
         );
-        trial.await?.run(outcome).await
+        trial.await?.run(self.go_load.as_deref(), outcome).await
     }
 
     fn describe_load(&self, measure: MeasurementKind) -> String {
+        if measure == MeasurementKind::QuietClients {
+            return format!("{QUIET_RATE} quiet calls/s through Go's client");
+        }
         let (demand, deadline) = self.settings.put_load(measure);
         let demand = match demand {
             PutLoad::Constant(per_second) => format!("{per_second} puts/s"),
@@ -182,6 +194,11 @@ impl FaultSuite {
             MeasurementKind::Throughput => format!(
                 "repetitions: {}; undisturbed before each fault: {settles}",
                 self.settings.rounds
+            ),
+            MeasurementKind::QuietClients => format!(
+                "repetitions: {} of {} s; undisturbed before each fault: {settles}",
+                self.settings.rounds,
+                self.settings.quiet_time.as_secs_f64()
             ),
             MeasurementKind::Stability => format!(
                 "{} min; undisturbed before the fault: {settles}",

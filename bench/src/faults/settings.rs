@@ -16,10 +16,12 @@ const DEFAULT_PUT_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct FaultSettings {
     /// Repetitions of cases that measure recovery.
     pub(crate) times: u32,
-    /// Repetitions of cases that measure throughput.
+    /// Repetitions of cases that measure throughput or quiet clients.
     pub(crate) rounds: u32,
     /// Duration of the fault in cases that measure stability.
     pub(crate) stability_time: Duration,
+    /// Measured time in cases that measure quiet clients.
+    pub(crate) quiet_time: Duration,
     /// Time for which a healthy cluster runs undisturbed before a fault. `None` means the
     /// contender's default.
     pub(crate) settle_time: Option<Duration>,
@@ -40,6 +42,8 @@ impl FaultSettings {
             MeasurementKind::Recovery => (PutLoad::Constant(self.per_second), RECOVERY_PUT_TIMEOUT),
             MeasurementKind::Stability => (PutLoad::Constant(self.per_second), DEFAULT_PUT_TIMEOUT),
             MeasurementKind::Throughput => (PutLoad::Callers(self.callers), DEFAULT_PUT_TIMEOUT),
+            // Go's client makes all calls.
+            MeasurementKind::QuietClients => (PutLoad::Callers(0), DEFAULT_PUT_TIMEOUT),
         }
     }
 

@@ -1,5 +1,7 @@
 //! Runs one fault case on one cluster, repeatedly.
 
+mod quiet_clients;
+
 use crate::fault_results::{
     ADAPTATION_TIME, FAULT_DURATION_MAX, FAULT_DURATION_MIN, THROUGHPUT_MEASURED_TIME,
 };
@@ -94,10 +96,15 @@ impl<'a> Trial<'a> {
     }
 
     /// Runs all repetitions. After an error, `outcome` still contains the repetitions before it.
-    pub(crate) async fn run(mut self, outcome: &mut ContenderResult) -> Result<()> {
+    /// Only cases that measure quiet clients need `go_load`, the path of the load generator in Go.
+    pub(crate) async fn run(
+        mut self,
+        go_load: Option<&Path>,
+        outcome: &mut ContenderResult,
+    ) -> Result<()> {
         let repetitions = match self.case.measurement_kind() {
             MeasurementKind::Recovery => self.settings.times,
-            MeasurementKind::Throughput => self.settings.rounds,
+            MeasurementKind::Throughput | MeasurementKind::QuietClients => self.settings.rounds,
             MeasurementKind::Stability => 1,
         };
         for repetition in 1..=repetitions {
@@ -105,6 +112,10 @@ impl<'a> Trial<'a> {
                 MeasurementKind::Recovery => self.measure_recovery(outcome).await,
                 MeasurementKind::Throughput => self.measure_throughput(outcome).await,
                 MeasurementKind::Stability => self.measure_stability(outcome).await,
+                MeasurementKind::QuietClients => {
+                    let program = go_load.context("the load generator in Go is missing")?;
+                    self.measure_quiet_clients(program, outcome).await
+                }
             };
             let summary = summary.with_context(|| format!("repetition {repetition}"))?;
             self.progress.print(&format!(

@@ -12,7 +12,8 @@ use super::{markdown, timeline};
 use crate::contender::Contender;
 use crate::fault_case::MeasurementKind;
 use crate::fault_results::{
-    ADAPTATION_TIME, FAULT_DURATION_MAX, FAULT_DURATION_MIN, THROUGHPUT_MEASURED_TIME,
+    ADAPTATION_TIME, FAULT_DURATION_MAX, FAULT_DURATION_MIN, QUIET_WARM_UP,
+    THROUGHPUT_MEASURED_TIME,
 };
 use crate::fault_results::{CaseResult, FaultResults, MeasuredQuantity};
 use crate::figures::Spread;
@@ -54,7 +55,11 @@ pub(crate) fn write_docs(results: &FaultResults, directory: &Path) -> Result<()>
 pub(super) fn write_page_and_plots(results: &FaultResults, directory: &Path) -> Result<()> {
     let plots = directory.join(PLOT_DIRECTORY);
     std::fs::create_dir_all(&plots)?;
-    for result in &results.cases {
+    for result in results
+        .cases
+        .iter()
+        .filter(|result| !has_quiet_clients(result))
+    {
         let file = result.case.plot_file();
         timeline::draw(&plots.join(&file), result)
             .map_err(|error| anyhow!("cannot draw {file}: {error}"))?;
@@ -148,7 +153,7 @@ of 100 % or more. The slow follower also has slower links. With every disk slow,
 The median latency of a put in that time:
 
 {latency}
-## How the cases ran
+{quiet}## How the cases ran
 
 {runs}
 [results.json]({PLOT_DIRECTORY}/results.json) has all values.
@@ -167,8 +172,38 @@ The median latency of a put in that time:
         adaptation = ADAPTATION_TIME.as_secs(),
         share = table(results, Throughput, Share),
         latency = table(results, Throughput, FaultyLatency),
+quiet = quiet_clients(results),
         runs = runs(results),
         problems = markdown::problems(problems),
+    )
+}
+
+fn has_quiet_clients(result: &CaseResult) -> bool {
+    result.case.measurement_kind() == MeasurementKind::QuietClients
+}
+
+/// Formats a section with a table for each case that measures quiet clients, if any was measured.
+fn quiet_clients(results: &FaultResults) -> String {
+    let mut tables = String::new();
+    for result in results.cases.iter().filter(|one| has_quiet_clients(one)) {
+        let (title, explanation) = (result.case.title(), result.case.explanation());
+        let table = markdown::table(&head(result), 1, rows(result));
+        tables += &format!("### {title}\n\n{explanation}\n\n{table}\n");
+    }
+    if tables.is_empty() {
+        return tables;
+    }
+    format!(
+        "## Narrow and long links
+
+These cases use etcd's Go client, and have no plots. Each member has one quiet client, which stays with it. That client renews a lease of
+10 s, and sends small puts and linearizable gets with a deadline of 5 s. A failed call counts as its deadline. The first {warm_up} s are a warm-up.
+
+All connections between a member and its peers share its bandwidth in turns. Clients' connections have no limit. The leader sends each value
+to two followers, so the links allow a greedy writer half of that bandwidth. It can exceed 100 % while one follower falls behind.
+
+{tables}",
+        warm_up = QUIET_WARM_UP.as_secs(),
     )
 }
 
@@ -276,6 +311,29 @@ mod tests {
             shown.contains("300 ms") && shown.ends_with("were lost"),
             "{shown}"
         );
+    }
+
+    #[test]
+    fn quiet_clients_have_a_section_only_once_they_are_measured() {
+        let mut results = FaultResults::default();
+        results.put(result());
+        assert!(!page(&results).contains("## Narrow and long links"));
+        let mut ours = ContenderResult::new(Contender::Raftery);
+        ours.add(MeasuredQuantity::QuietGetP99, Some(0.02));
+        ours.add(MeasuredQuantity::GreedyShare, Some(0.9));
+        results.put(CaseResult {
+            case: FaultCase::GreedyLarge,
+            outcomes: vec![ours],
+            ..result()
+        });
+        let text = page(&results);
+        for expected in [
+            "\n\n## Narrow and long links\n",
+            "\n| quiet gets, p99 | 20 ms |\n",
+            " | 90 % |\n\n## How the cases ran\n",
+        ] {
+            assert!(text.contains(expected), "{expected} isn't in:\n{text}");
+        }
     }
 
     #[test]
