@@ -123,6 +123,20 @@ impl History {
         })
     }
 
+    /// Returns the revision after which a process that begins this history must store all changes. Without one,
+    /// the process writes [`Label::Start`] and lists again.
+    ///
+    /// Two processes may begin at once, and either may end at any time. If the one with the later revision doesn't
+    /// see the other's label, then the other has yet to take its base. So no changes are missing after any base.
+    #[must_use]
+    pub fn start(&self) -> Option<i64> {
+        let starts = self.labels.iter().filter_map(|label| match *label {
+            Label::Start(revision) => Some(revision),
+            _ => None,
+        });
+        starts.min()
+    }
+
     /// Returns false if it has never had a base, so that none of its writes was ever restorable.
     #[must_use]
     pub fn has_begun(&self) -> bool {

@@ -6,7 +6,8 @@
 //!              owner-NAMESPACE=NAME
 //!              gap-ROUND-HISTORY-REVISION           a link to another history; each `Bond` has its word
 //!              seed-FROM-TO                         the restore with which the first of its ancestors began
-//!              writer-LINEAGE-SECONDS               comes last, and puts the links into effect
+//!              writer-LINEAGE-SECONDS               follows these, and puts the links into effect
+//!              start-REVISION                       each process that begins the history stores the changes after it
 //! ```
 
 use std::fmt;
@@ -75,6 +76,7 @@ pub enum Label {
         /// When the cluster was first backed up, in seconds since 1970.
         since: u64,
     },
+    Start(i64),
 }
 
 const BONDS: [(Bond, &str); 5] = [
@@ -88,6 +90,9 @@ const BONDS: [(Bond, &str); 5] = [
 impl Label {
     /// The contents of each label. Tools that copy buckets may drop empty objects.
     pub const TEXT: &str = "A label of a Raftery backup, format 2.\n";
+
+    /// A claim that no process makes. It contests a directory, so that the next history begins in another one.
+    pub const ABANDONED: Self = Self::Claim(0);
 
     /// Returns the name of this label of a history, below the backup's URL.
     #[must_use]
@@ -112,6 +117,7 @@ impl Label {
                 lineage: hex(lineage)?,
                 since: since.parse().ok()?,
             },
+            ("start", [revision]) => Self::Start(revision.parse().ok()?),
             (_, [round, number, cluster, revision]) => Self::Link(Link {
                 history: format!("{number}-{cluster}").parse().ok()?,
                 revision: revision.parse().ok()?,
@@ -140,6 +146,7 @@ impl fmt::Display for Label {
             }
             Self::Seed(raise) => write!(f, "seed-{}-{}", raise.from.unwrap_or(0), raise.to),
             Self::Writer { lineage, since } => write!(f, "writer-{lineage:016x}-{since}"),
+            Self::Start(revision) => write!(f, "start-{revision}"),
         }
     }
 }
@@ -211,6 +218,7 @@ mod tests {
             "owner-my-shop=kv.1",
             "seed-0-1000000007",
             "writer-0000000000000000-9",
+            "start-17",
         ];
         for file in links.iter().map(String::as_str).chain(others) {
             assert_eq!(parse(file).unwrap().1.to_string(), file);

@@ -392,7 +392,7 @@ impl Facts {
             ),
             (
                 "histories_begun",
-                "Histories that this process has begun. All but a backup's first follow a gap",
+                "Histories that this process has begun",
                 self.histories_begun,
             ),
         ] {

@@ -24,7 +24,7 @@ const SECOND_OPINION_TIMEOUT: Duration = Duration::from_secs(30);
 const TIDY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// `broken` is a history with the revision after which the cluster couldn't continue it. Returns `None` if another
-/// process has claimed the same directory.
+/// process has claimed the same directory, or if the cluster no longer has the revision at which that one starts.
 pub(super) async fn find<'a>(
     job: &'a Job<'a>,
     broken: Option<(HistoryId, i64)>,
@@ -86,6 +86,11 @@ pub(super) async fn find<'a>(
         known.insert(history.id, kinship);
     };
     let head = heads.get(&plan.id).copied();
+    let start = catalog.directory(plan.id).and_then(History::start);
+    if head.is_none() && start.is_some_and(|it| broken == Some((plan.id, it))) {
+        job.bucket.put_label(plan.id, &Label::ABANDONED).await?;
+        return Ok(None);
+    }
     carry_out(job, catalog, cluster, &plan, head).await
 }
 
@@ -112,12 +117,23 @@ async fn carry_out<'a>(
     if is_stale {
         catalog = job.bucket.catalog().await?;
     }
-    let history = catalog.directory(id).with_context(|| {
+    if head.is_none() && catalog.directory(id).and_then(History::start).is_none() {
+        // The comparisons may have taken longer than the cluster keeps its revisions.
+        let seen = job.cluster.revision().await?;
+        if seen.cluster_id != cluster.id || seen.revision < cluster.revision {
+            return Ok(None);
+        }
+        let start = Label::Start(seen.revision);
+        job.bucket.put_label(id, &start).await?;
+        catalog = job.bucket.catalog().await?;
+    }
+    let unlisted = || {
         format!(
             "the listing of {} lacks the history {id}, which was just written",
             job.bucket.url()
         )
-    })?;
+    };
+    let history = catalog.directory(id).with_context(unlisted)?;
     let stored = if let Some(head) = head {
         job.place.note(&format!(
             "Continuing the history {id} after revision {}",
@@ -125,17 +141,12 @@ async fn carry_out<'a>(
         ));
         head
     } else {
-        // The comparisons may have taken longer than the cluster keeps its revisions.
-        let seen = job.cluster.revision().await?;
-        if seen.cluster_id != cluster.id || seen.revision < cluster.revision {
-            return Ok(None);
-        }
+        let revision = history.start().with_context(unlisted)?;
         let parent = history
             .parent()
             .map_or(String::new(), |link| format!(". It {link}"));
         job.place.note(&format!(
-            "Beginning the history {id} at revision {}{parent}",
-            seen.revision
+            "Beginning the history {id} at revision {revision}{parent}"
         ));
         job.monitor.count_history();
         let mut objects = catalog.histories.iter().flat_map(|it| &it.objects);
@@ -143,7 +154,7 @@ async fn carry_out<'a>(
             job.place.note("Warning: earlier histories are encrypted, but this one isn't. To encrypt it, name a key in --key-file");
         }
         Cursor {
-            revision: seen.revision,
+            revision,
             digest: None,
         }
     };

@@ -140,3 +140,33 @@ async fn a_shorter_retention_frees_a_full_disk() -> Outcome {
     assert!(backup.restore(&[]).await?.1 == State::of_cluster(&cluster).await?);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_processes_that_begin_at_once_leave_no_hole() -> Outcome {
+    for is_compacted in [false, true] {
+        let (cluster, backup) = (single().await?, Backup::in_directory()?);
+        back_up(&backup, &cluster, 0..3).await?;
+        // The uploads of the first process arrive only after the second one has begun.
+        let mut under_way = Vec::new();
+        for path in backup.objects_with_contents()? {
+            under_way.push((path.clone(), std::fs::read(&path)?));
+            std::fs::remove_file(path)?;
+        }
+        let revision = put(&cluster, 3..6).await?;
+        if is_compacted {
+            let mut client = cluster.nodes[0].client().await?;
+            client.compact(revision, None).await?;
+        }
+        back_up(&backup, &cluster, 6..9).await?;
+        for (path, bytes) in under_way {
+            std::fs::write(path, bytes)?;
+        }
+
+        let histories = backup.list().await?;
+        for history in &histories {
+            backup.verify(&["--history", &history.id]).await?;
+        }
+        assert_eq!(histories.len(), 1 + usize::from(is_compacted));
+    }
+    Ok(())
+}
