@@ -7,6 +7,7 @@
 //!
 //! Small and large writes have a window each, so that neither kind waits here for the other.
 
+mod stragglers;
 mod turns;
 mod window;
 
@@ -16,6 +17,7 @@ use std::time::Duration;
 use raftery_raft::{Instant, MemberId};
 use raftery_state::command::ClientRequestId;
 
+pub(crate) use self::stragglers::{Look, Stragglers};
 use self::turns::Turns;
 use self::window::{Ticket, Window};
 
@@ -24,6 +26,8 @@ const SMALL_BYTES_MAX: usize = 16 << 10;
 /// A follower may always have so many large writes under way: one travels to the leader while the leader
 /// replicates the other.
 const FORWARDED_LARGE_MIN: usize = 2;
+/// A limit on the rate holds up the next write for at most this time, far less than a write's time limit.
+const HOLD_SECONDS_MAX: f64 = 2.0;
 
 /// Those who take turns.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -51,6 +55,8 @@ struct Class<T> {
     waiting: Turns<Source, T>,
     bytes: usize,
     count: usize,
+    /// The bytes that a limit on the rate still allows. A large write leaves a debt.
+    credit: f64,
 }
 
 impl<T> Admission<T> {
@@ -59,6 +65,7 @@ impl<T> Admission<T> {
             waiting: Turns::new(),
             bytes: 0,
             count: 0,
+            credit: f64::INFINITY,
         };
         Self {
             classes: [class(), class()],
@@ -74,7 +81,9 @@ impl<T> Admission<T> {
     }
 
     pub(crate) fn wait(&mut self, source: Source, bytes: usize, write: T) {
-        self.classes[class_of(bytes)].waiting.push(source, write);
+        self.classes[class_of(bytes)]
+            .waiting
+            .push(source, bytes, write);
     }
 
     /// Returns a write whose turn has come.
@@ -101,6 +110,7 @@ impl<T> Admission<T> {
         let class = &mut self.classes[class_of(bytes)];
         class.bytes += bytes;
         class.count += 1;
+        class.credit -= bytes as f64;
         let ticket = self.window.on_admitted(now, bytes);
         self.flights.insert((id.origin, id.request), ticket);
     }
@@ -156,9 +166,26 @@ impl<T> Admission<T> {
         self.window.bytes()
     }
 
+    /// Returns how many bytes are committed in a second, if writes queue. Without a queue they fill less than half
+    /// of a window.
+    pub(crate) fn full_rate(&self) -> Option<f64> {
+        let is_full = (self.classes.iter()).any(|it| it.bytes >= self.window.bytes() * 2 / 3);
+        self.window.rate().filter(|_| is_full)
+    }
+
+    /// Limits each class to so many bytes a second until the next call. `elapsed` is the time since the last one.
+    pub(crate) fn limit_rate(&mut self, rate: Option<f64>, elapsed: Duration) {
+        for Class { credit, .. } in &mut self.classes {
+            *credit = rate.map_or(f64::INFINITY, |rate| {
+                credit.clamp(-rate * HOLD_SECONDS_MAX, 0.0) + rate * elapsed.as_secs_f64()
+            });
+        }
+    }
+
     fn has_room(&self, class: usize, is_follower: bool) -> bool {
-        let Class { bytes, count, .. } = &self.classes[class];
-        *bytes < self.window.bytes() || (is_follower && *count < FORWARDED_LARGE_MIN)
+        let class = &self.classes[class];
+        (class.bytes < self.window.bytes() && class.credit > 0.0)
+            || (is_follower && class.count < FORWARDED_LARGE_MIN)
     }
 
     fn land(&mut self, id: ClientRequestId) -> Option<Ticket> {

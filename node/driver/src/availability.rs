@@ -110,6 +110,11 @@ impl Pace {
         self.target = self.target.map(|(index, _)| (index, self.clock));
     }
 
+    /// The next entries are arriving. The limit on the lag still holds.
+    pub(crate) fn on_receiving(&mut self) {
+        self.progressed_at = self.clock;
+    }
+
     /// Returns true if the leader should be asked for the commit index now.
     pub(crate) fn take_question(&mut self, has_leader: bool) -> bool {
         let answered_at = self.confirmed.map(|(_, at)| at);

@@ -17,6 +17,7 @@ use raftery_state::{ClusterVersion, CommandStreams, LeaseClock, LogRetention, Se
 use self::disk_space::DiskSpace;
 pub use self::disk_space::SpaceUser;
 use self::ready::{Awaiting, Pending, Work};
+use crate::admission::Stragglers;
 use crate::availability::Availability;
 use crate::behaviour::BehaviourTracker;
 use crate::claims::PeerClaims;
@@ -90,6 +91,7 @@ pub struct Driver<C: Clients> {
     group_commit: GroupCommit<Pending<C::Writer>>,
     /// The bytes of forwarded commands that wait for their turn.
     queued_for_peers: usize,
+    stragglers: Stragglers,
     last_turn: Instant,
     next_renewal: u64,
     /// Whether the leader promotes this member by itself once it has caught up.
@@ -131,6 +133,7 @@ impl<C: Clients> Driver<C> {
             streams: CommandStreams::default(),
             group_commit: GroupCommit::new(),
             queued_for_peers: 0,
+            stragglers: Stragglers::default(),
             last_turn: Instant::default(),
             next_renewal: first_renewal,
             is_added_as_voter: false,
@@ -255,6 +258,8 @@ impl<C: Clients> Driver<C> {
         if now.since(self.swept_at) < SWEEP_INTERVAL {
             return;
         }
+        let rate = self.rate_beside_stragglers(now);
+        (self.work.admission).limit_rate(rate, now.since(self.swept_at));
         self.swept_at = now;
         let timeout = request_timeout(self.config.election_timeout);
         let work = &mut self.work;

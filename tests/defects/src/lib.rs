@@ -149,6 +149,8 @@ defects! { node {
     AdmitAtOnce,
     /// Waiting writes of all connections share one queue.
     NoTurns,
+    /// A greedy writer keeps the links full while a member needs them to catch up.
+    StarveStraggler,
     /// A write times out although the queue in which it waits moves.
     TimeLimitFromStart,
     /// A renewal is answered only after the client's own member has applied it.

@@ -83,3 +83,31 @@ fn an_idle_window_shrinks_again() {
     (1..30).for_each(|tenth| admission.age(Instant(ms(tenth * 100))));
     assert_eq!(admission.window_bytes(), smallest);
 }
+
+#[test]
+fn tiny_writes_of_one_connection_share_a_turn() {
+    let mut admission = Admission::new();
+    for _ in 0..3 {
+        admission.wait(GREEDY, SMALL_BYTES_MAX, 'G');
+        admission.wait(Source::Caller(2), 100, 'q');
+    }
+    let order: String = std::iter::from_fn(|| admission.next(false)).collect();
+    assert_eq!(order, "GqqqGG");
+}
+
+#[test]
+fn a_steady_load_on_a_long_link_is_no_queue() {
+    let mut admission = Admission::<()>::new();
+    for request in 0..200 {
+        let now = Instant(ms(request * 100));
+        admission.on_round_trip(now, ms(600));
+        admission.on_committed(now, id(request));
+        admission.on_admitted(now, id(request + 6), 10_000);
+    }
+    assert_eq!(admission.full_rate(), None);
+    admission.on_admitted(Instant(ms(20_000)), id(0), MIB);
+    assert_eq!(
+        admission.full_rate().map(|it| (it / 1e3).round()),
+        Some(100.0)
+    );
+}

@@ -56,6 +56,12 @@ impl Window {
         self.sizes.get().unwrap_or(0).clamp(BYTES_MIN, BYTES_MAX)
     }
 
+    /// Returns the best recent rate of commits, in bytes a second.
+    pub(super) fn rate(&self) -> Option<f64> {
+        let size = self.sizes.get().filter(|size| *size > 0)?;
+        Some(size as f64 / self.held_time().as_secs_f64())
+    }
+
     pub(super) fn is_light(&self) -> bool {
         self.admitted - self.committed <= LIGHT_BYTES_MAX
     }

@@ -131,3 +131,14 @@ fn pauses_and_large_entries_send_nobody_away() {
         assert_eq!(member.run(1, 0), Serving);
     }
 }
+
+#[test]
+fn an_arriving_entry_is_progress_until_the_lag_is_long() {
+    let mut member = Member::serving();
+    let mut receive = |_| {
+        member.pace.on_receiving();
+        member.run(10, 0)
+    };
+    assert!((0..11).map(&mut receive).all(|it| it == Serving));
+    assert_eq!([0, 1].map(receive)[1], Behind);
+}

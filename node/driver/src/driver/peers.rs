@@ -37,6 +37,7 @@ impl<C: Clients> Driver<C> {
     /// the peer's process. `leader_log_end` is its result of [`Driver::on_stream_opened`].
     pub fn on_connected(&mut self, peer: MemberId, start: u64, leader_log_end: Option<LogId>) {
         self.claims.on_accepted(peer);
+        self.stragglers.on_interrupted(peer);
         if let Some(end) = leader_log_end {
             self.work.entries.on_connected(peer, end);
         }
@@ -62,6 +63,14 @@ impl<C: Clients> Driver<C> {
     pub fn on_data_arriving(&mut self, now: Instant) {
         if self.work.applied >= self.raft.commit() {
             self.raft.on_apply_progress(now);
+        }
+    }
+
+    /// Called while a large message of `from` arrives. A follower that only waits for that isn't stuck.
+    pub fn on_receiving(&mut self, from: MemberId) {
+        let is_idle = self.work.applied >= self.raft.commit() && self.has_space();
+        if is_idle && self.work.leader == Some(from) {
+            self.work.pace.on_receiving();
         }
     }
 

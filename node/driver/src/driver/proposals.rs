@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raftery_raft::{
-    ConfChange, Instant, LogIndex, MemberId, Payload, ProposeError, Term, UNCOMMITTED_BYTES_MAX,
+    ConfChange, Instant, LogIndex, MemberId, Payload, PeerState, ProposeError, Term,
+    UNCOMMITTED_BYTES_MAX,
 };
 use raftery_state::command::{self, ClientRequestId, ClockUse, Command, NO_CLIENT};
 use raftery_state::{ClockDemand, ClusterVersion};
@@ -16,7 +17,7 @@ use tracing::{debug, info};
 
 use super::ready::{Awaiting, Origin, Pending};
 use super::{Driver, Facts};
-use crate::admission::Source;
+use crate::admission::{Look, Source, Stragglers};
 use crate::clients::{Clients, Proposal, Waiter, WriteError};
 use crate::effect::Observed;
 use crate::link::{Outgoing, Refusal};
@@ -179,6 +180,28 @@ impl<C: Clients> Driver<C> {
         {
             self.work.admission.forget_until(Instant(until));
         }
+    }
+
+    /// Returns the bytes of writes a second that leave room for members to catch up, if any needs that.
+    pub(super) fn rate_beside_stragglers(&mut self, now: Instant) -> Option<f64> {
+        if !self.work.is_leader() {
+            self.stragglers = Stragglers::default();
+            return None;
+        }
+        let is_recent = |at| now.since(at) < self.config.election_timeout;
+        let peers = self.raft.status().progress.into_iter();
+        let answering = peers.filter(|(id, peer)| {
+            // The others have no clients that wait.
+            peer.last_heard.is_some_and(is_recent)
+                && self.raft.membership().voters.contains(id)
+                && !matches!(peer.state, PeerState::Snapshot { .. })
+        });
+        let answering = Vec::from_iter(answering.map(|(id, peer)| (id, peer.matched)));
+        let look = Look {
+            commit: self.raft.commit(),
+            full_rate: self.work.admission.full_rate(),
+        };
+        self.stragglers.update(now, look, &answering)
     }
 
     fn on_dequeued(&mut self, pending: &Pending<C::Writer>) {

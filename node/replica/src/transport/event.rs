@@ -48,6 +48,8 @@ pub enum PeerEvent {
     },
     /// A peer has told that data of this member is still arriving.
     DataArriving,
+    /// More bytes of a large frame have arrived from this peer.
+    Receiving(MemberId),
     /// A peer has reported whether its disk is full.
     DiskSpace {
         /// The peer whose disk space has been reported.

@@ -382,6 +382,7 @@ impl IncomingStream {
 
     /// Pings wait behind data, so the peer needs another sign of life.
     fn tell_data_is_arriving(&self) {
+        let _ = (self.streams.events).try_send(PeerEvent::Receiving(self.caller.id));
         let _ = self.notices.try_send(Ok(proto::PeerNotice {
             is_data_arriving: true,
             ..Default::default()

@@ -154,6 +154,7 @@ impl DriverTask {
             }
             PeerEvent::PingAnswered { id, took } => driver.on_ping_answered(id, took),
             PeerEvent::DataArriving => driver.on_data_arriving(now),
+            PeerEvent::Receiving(from) => driver.on_receiving(from),
             PeerEvent::DiskSpace { id, is_full } => driver.on_peer_space(id, is_full),
             PeerEvent::Report { id, report } => driver.on_report(id, *report),
             PeerEvent::Refused { by, refusals } => {

@@ -167,6 +167,7 @@ impl World<'_> {
         let (now, connection) = (self.now, self.cloud().connection(address));
         if connection.is_some_and(|it| now.since(it.answered_at) > PING_INTERVAL.mul_f64(1.5)) {
             self.answer(address, None);
+            self.input(to, |it, _| it.on_receiving(from))?;
         }
         Ok(())
     }
