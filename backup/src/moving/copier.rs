@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use raftery_etcd_file::{EtcdFile, Record};
-use raftery_import::{RECORD_OVERHEAD_BYTES, STEP_BYTES, encode};
+use raftery_import::{RECORD_OVERHEAD_BYTES, encode};
 use tokio::time::{Instant, timeout};
 
 use super::outage::outlast;
@@ -209,9 +209,11 @@ impl<'a> Copier<'a> {
                 continue;
             }
             let added = record.bytes() + RECORD_OVERHEAD_BYTES;
-            if bytes + added > STEP_BYTES && !batch.is_empty() {
+            if bytes + added > self.target.step_size.bytes() && !batch.is_empty() {
+                let began = Instant::now();
                 self.ask_target(async || self.target.write(&batch, 0).await)
                     .await?;
+                self.target.step_size.on_answered(bytes, began.elapsed());
                 batch.clear();
                 report(done);
                 bytes = 0;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
 use raftery_etcd_file::Lease;
-use raftery_import::LEASES_PER_STEP;
+use raftery_import::{LEASES_PER_STEP, StepSize};
 use raftery_proto::imports::import_client::ImportClient;
 use raftery_proto::imports::move_request::Step;
 use raftery_proto::imports::move_state::Phase;
@@ -24,6 +24,7 @@ const PATIENCE: Duration = Duration::from_secs(15);
 
 pub(super) struct Target {
     session: Session,
+    pub(super) step_size: StepSize,
     source_id: Cell<u64>,
     /// The last answer.
     state: RefCell<MoveState>,
@@ -39,6 +40,7 @@ impl Target {
         let session = Session::new(Rc::clone(&plan.target));
         Ok(session.import_state().await?.map(|state| Self {
             session,
+            step_size: StepSize::default(),
             source_id: Cell::new(state.source_id),
             has_held: Cell::new(matches!(state.phase(), Phase::Holding | Phase::Sealed)),
             is_unsealed: Cell::new(false),

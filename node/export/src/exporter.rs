@@ -20,7 +20,8 @@ use crate::tls::MongodbTls;
 const INSERT_DOCUMENTS_MAX: usize = 1_000;
 /// The most bytes in an insert of several documents. Far below MongoDB's limit of 48 MB for a
 /// message, to save memory on both sides.
-const INSERT_BYTES_MAX: usize = 1 << 20;
+/// At 1 Mbit/s, they take a fifth of an operation's time limit.
+const INSERT_BYTES_MAX: usize = 256 << 10;
 /// MongoDB's error code for a duplicate key.
 const DUPLICATE_KEY: i32 = 11_000;
 

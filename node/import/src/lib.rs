@@ -9,8 +9,10 @@
 mod packed;
 mod prepare;
 mod send;
+mod step_size;
 mod users;
 
 pub use self::packed::{UnpackError, Unpacker};
 pub use self::prepare::{Options, PrepareError, Prepared};
-pub use self::send::{LEASES_PER_STEP, RECORD_OVERHEAD_BYTES, STEP_BYTES, SendError, encode, send};
+pub use self::send::{LEASES_PER_STEP, RECORD_OVERHEAD_BYTES, SendError, encode, send};
+pub use self::step_size::{STEP_BYTES, StepSize};

@@ -11,9 +11,8 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 
 use crate::prepare::Prepared;
+use crate::step_size::StepSize;
 
-/// The size of a step, unless one record is larger.
-pub const STEP_BYTES: usize = 2 << 20;
 /// What a record takes in a step besides its key and value, at most.
 pub const RECORD_OVERHEAD_BYTES: usize = 64;
 /// The most leases in one step.
@@ -23,8 +22,6 @@ const RETRY_AFTER: Duration = Duration::from_millis(200);
 const PATIENCE: Duration = Duration::from_secs(60);
 /// A connection can break without notice. The last step reads all data, so it gets more time.
 const STEP_TIMEOUT: Duration = Duration::from_secs(20);
-/// On a slow link, each step that takes too long makes the later ones smaller, down to this size.
-const STEP_BYTES_MIN: usize = 128 << 10;
 const HASHED_BYTES_PER_SECOND_MIN: u64 = 10 << 20;
 /// The answer of version 0.5.0 to a step with users.
 const UNKNOWN_STEP: &str = "the source or the step is missing";
@@ -82,12 +79,11 @@ async fn send_patiently<F: Future<Output = Result<Progress, Status>>>(
     let (mut done_bytes, mut give_up_at) = (0, Instant::now() + PATIENCE);
     // The cluster checks the users once. When it has opened, it may refuse a message of their size.
     let mut unchecked = prepared.users.as_ref();
-    let mut step_bytes = STEP_BYTES;
     loop {
         let begin = unchecked
             .cloned()
             .map_or(Step::Begin(pb::Begin {}), Step::BeginWithUsers);
-        let attempt = attempt(prepared, begin, step_bytes, &mut call, |progress| {
+        let attempt = attempt(prepared, begin, &mut call, |progress| {
             unchecked = None;
             if progress.done_bytes > done_bytes {
                 (done_bytes, give_up_at) = (progress.done_bytes, Instant::now() + PATIENCE);
@@ -95,12 +91,7 @@ async fn send_patiently<F: Future<Output = Result<Progress, Status>>>(
             on_progress(progress);
         });
         match attempt.await {
-            Err(SendError::Stalled(status)) if Instant::now() < give_up_at => {
-                if status.code() == Code::DeadlineExceeded {
-                    step_bytes = (step_bytes / 4).max(STEP_BYTES_MIN);
-                }
-                sleep(RETRY_AFTER).await;
-            }
+            Err(SendError::Stalled(_)) if Instant::now() < give_up_at => sleep(RETRY_AFTER).await,
             ended => return ended,
         }
     }
@@ -109,12 +100,11 @@ async fn send_patiently<F: Future<Output = Result<Progress, Status>>>(
 async fn attempt<F: Future<Output = Result<Progress, Status>>>(
     prepared: &Arc<Prepared>,
     mut step: Step,
-    step_bytes: usize,
     call: &mut impl FnMut(StepRequest) -> F,
     mut on_progress: impl FnMut(&Progress),
 ) -> Result<Progress, SendError> {
     let source = prepared.source;
-    let mut steps = None;
+    let (mut steps, size) = (None, Arc::new(StepSize::default()));
     loop {
         let limit = match step {
             Step::Finish(_) | Step::FinishWithUsers(_) => {
@@ -124,6 +114,7 @@ async fn attempt<F: Future<Output = Result<Progress, Status>>>(
                 STEP_TIMEOUT
             }
         };
+        let (began, bytes) = (Instant::now(), step_bytes(&step));
         let request = StepRequest {
             source: Some(source),
             step: Some(step),
@@ -131,15 +122,25 @@ async fn attempt<F: Future<Output = Result<Progress, Status>>>(
         let answer = timeout(limit, call(request)).await;
         let answer = answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer")));
         let progress = answer.map_err(classify)?;
+        size.on_answered(bytes, began.elapsed());
         on_progress(&progress);
         if progress.is_finished {
             return Ok(progress);
         }
-        let steps = steps
-            .get_or_insert_with(|| read_ahead(Arc::clone(prepared), progress.newest, step_bytes));
+        let steps = steps.get_or_insert_with(|| {
+            read_ahead(Arc::clone(prepared), progress.newest, Arc::clone(&size))
+        });
         let unfinished = || SendError::Stalled(Status::unknown("the last step had no effect"));
         step = steps.recv().await.ok_or_else(unfinished)??;
     }
+}
+
+fn step_bytes(step: &Step) -> usize {
+    let Step::Records(batch) = step else {
+        return 0;
+    };
+    let bytes = |it: &pb::Record| it.key.len() + it.value.len() + RECORD_OVERHEAD_BYTES;
+    batch.records.iter().map(bytes).sum()
 }
 
 fn classify(status: Status) -> SendError {
@@ -162,7 +163,7 @@ fn classify(status: Status) -> SendError {
 fn read_ahead(
     prepared: Arc<Prepared>,
     after: Option<Position>,
-    step_bytes: usize,
+    size: Arc<StepSize>,
 ) -> mpsc::Receiver<Result<Step, FileError>> {
     let (steps, receiver) = mpsc::channel(1);
     tokio::task::spawn_blocking(move || {
@@ -181,7 +182,7 @@ fn read_ahead(
                 continue;
             }
             let added = record.bytes() + RECORD_OVERHEAD_BYTES;
-            if bytes + added > step_bytes
+            if bytes + added > size.bytes()
                 && let Some(&pb::Record { revision, sub, .. }) = batch.records.last()
             {
                 let next = pb::Records {

@@ -12,8 +12,8 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 use tracing::info;
 
-/// Time in which a peer must answer a request.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time for DNS, TCP, TLS and a request. The connection's own limits notice a dead peer sooner.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Calls peers in the name of this node.
 #[derive(Debug)]

@@ -15,8 +15,8 @@ use tokio::net::TcpStream;
 use crate::api::BackupFork;
 use crate::error::format_error_chain;
 
-/// The pod answers from memory. The healing of members waits at most this long for it.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+/// The pod answers from memory, after two round trips. The healing of members waits at most this long for it.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 /// The recovery point may be two intervals and this much old.
 const LAG_TOLERANCE: Duration = Duration::from_secs(60);

@@ -24,13 +24,15 @@ use crate::resources::{ADMIN_PORT, admin_host, operator_profile};
 
 /// Time limit for a status request, which a node answers from memory.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(1500);
-/// Time limit for a node that has just exceeded `STATUS_TIMEOUT`. Each step of its replacement would
+/// The same on a new connection, where TCP and TLS take two more round trips.
+const FIRST_STATUS_TIMEOUT: Duration = Duration::from_millis(2500);
+/// Time limit for a node that has just exceeded one of these. Each step of its replacement would
 /// otherwise wait for it again.
 const SILENT_STATUS_TIMEOUT: Duration = Duration::from_millis(300);
 /// After this time, such a node gets the full limit again. It may only be far away.
 const SILENCE_REMEMBERED: Duration = Duration::from_secs(4);
-/// It must exceed `STATUS_TIMEOUT`. Otherwise a frozen node would seem to fail the handshake.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// It must exceed `FIRST_STATUS_TIMEOUT`. Otherwise a frozen node would seem to fail the handshake.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time limit for a request that changes the cluster. A node answers after the change is committed.
 /// It answers a leadership transfer after the new leader is elected.
 pub(crate) const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -133,8 +135,10 @@ impl NodeClient {
         let was_silent = last_timeout.is_some_and(|at| at.elapsed() < SILENCE_REMEMBERED);
         let limit = if was_silent {
             SILENT_STATUS_TIMEOUT
-        } else {
+        } else if lock(&self.connections).contains_key(&pod.name_any()) {
             STATUS_TIMEOUT
+        } else {
+            FIRST_STATUS_TIMEOUT
         };
         let asked = self.call(pod, limit, |mut node| async move {
             let answer = node.status(admin::StatusRequest {}).await?.into_inner();
@@ -272,6 +276,16 @@ mod tests {
             };
             assert_eq!(ask(&own, node).await, NoStatus::Refused);
         }
+    }
+
+    #[tokio::test]
+    async fn a_distant_node_is_not_silent() {
+        let node = |listener: TcpListener| async move {
+            // It refuses the operator after three round trips of 600 ms.
+            tokio::time::sleep(Duration::from_millis(1800)).await;
+            while listener.accept().await.is_ok() {}
+        };
+        assert_eq!(ask(&new_ca(), node).await, NoStatus::Refused);
     }
 
     #[test]

@@ -1,12 +1,7 @@
 //! Whether this node can serve clients. All health checks build on this.
 
-use std::time::Duration;
-
 use raftery_replica::availability::Availability;
 use raftery_replica::handle::Handle;
-
-/// Time in which a health check's linearizable read must succeed.
-const HEALTH_READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why a node can't serve clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -64,12 +59,13 @@ pub(super) fn no_member(handle: &Handle) -> CannotServe {
 /// Confirms with a quorum that a linearizable read is possible. Otherwise returns the reason as text for
 /// users.
 pub(super) async fn linearizable_read(handle: &Handle) -> Result<(), String> {
-    match tokio::time::timeout(HEALTH_READ_TIMEOUT, handle.linearizable_barrier()).await {
+    let limit = handle.health_read_timeout();
+    match tokio::time::timeout(limit, handle.linearizable_barrier()).await {
         Ok(Ok(())) => Ok(()),
         Ok(Err(error)) => Err(error.to_string()),
         Err(_) => Err(format!(
             "a linearizable read took more than {} ms",
-            HEALTH_READ_TIMEOUT.as_millis()
+            limit.as_millis()
         )),
     }
 }

@@ -280,7 +280,7 @@ impl Handle {
         let Ok(running) = self.running() else {
             return;
         };
-        // A transfer takes a fraction of this time, if the election timeout suits the network.
+        // A transfer takes a fraction of this time, besides its round trips.
         let attempt_timeout = self.shared.config.election_timeout / 4;
         let deadline = Instant::now() + HAND_OVER_TIMEOUT;
         while running.is_leader() {
@@ -290,7 +290,8 @@ impl Handle {
             }
             // Try each voter: one that is down or has just started can't take over.
             for to in targets {
-                let until = deadline.min(Instant::now() + attempt_timeout);
+                let round_trips = self.round_trip(to).unwrap_or_default() * 4;
+                let until = deadline.min(Instant::now() + attempt_timeout + round_trips);
                 match timeout_at(until, self.transfer_leader(Some(to))).await {
                     Ok(Ok(to)) => {
                         info!(%to, "transferred leadership before stopping");

@@ -20,6 +20,7 @@ use crate::tasks::export::ExportHandle;
 
 /// A follower that lacks at most this many entries counts as caught up.
 const CAUGHT_UP_LAG_MAX: u64 = 1_000;
+const HEALTH_READ_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// The progress of another member, as the leader sees it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -187,6 +188,17 @@ impl Handle {
             .peer_streams
             .links
             .round_trip(member)
+    }
+
+    /// Returns how long a check of health waits for a linearizable read. At a follower, that takes two round trips.
+    #[must_use]
+    pub fn health_read_timeout(&self) -> Duration {
+        let voters = self.status().map(|it| it.membership.voters.clone());
+        let round_trips = voters
+            .iter()
+            .flatten()
+            .filter_map(|id| self.round_trip(*id));
+        HEALTH_READ_TIMEOUT_MIN + round_trips.max().unwrap_or_default() * 3
     }
 
     /// Returns the present cluster version.

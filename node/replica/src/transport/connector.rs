@@ -12,12 +12,13 @@ use tonic::transport::{Channel, Endpoint};
 use super::FRAME_BYTES_MAX;
 use crate::metrics::steps::Step;
 
-/// The longest time for establishing a TCP connection, and again for the TLS handshake, unless the election timeout
-/// is longer.
-const CONNECT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+/// The time limits of connections follow from the election timeout, or from this time if it is longer.
+const TIMEOUT_MIN: Duration = Duration::from_secs(1);
+/// As in etcd, a TCP connection gets so much more time. The TLS handshake gets the same again.
+const DIAL_MARGIN: Duration = Duration::from_secs(1);
 /// The interval between HTTP/2 keep-alive pings on an idle connection.
 const KEEP_ALIVE: Duration = Duration::from_secs(1);
-/// A connection is closed if a keep-alive ping isn't answered within so many connect timeouts.
+/// A connection is closed if a keep-alive ping isn't answered within so many timeouts.
 const KEEP_ALIVE_TIMEOUTS: u32 = 2;
 /// The same for a snapshot, where the ping waits behind up to 1 MiB.
 const SNAPSHOT_KEEP_ALIVE_TIMEOUTS: u32 = 30;
@@ -29,7 +30,7 @@ pub struct PeerConnector {
     allows_plaintext: bool,
     /// The name that the certificates of all peers must have. `None`: the host of each URL.
     server_name: Option<String>,
-    connect_timeout: Duration,
+    timeout: Duration,
     step: Step,
 }
 
@@ -43,7 +44,7 @@ impl PeerConnector {
             allows_plaintext: config.start != ClusterStart::Managed
                 || config.listen_peer_urls.iter().any(|url| !url.is_https()),
             server_name: None,
-            connect_timeout: config.election_timeout.max(CONNECT_TIMEOUT_MIN),
+            timeout: config.election_timeout.max(TIMEOUT_MIN),
             step: Step::default(),
         }
     }
@@ -79,7 +80,11 @@ impl PeerConnector {
     }
 
     pub(super) fn connect_timeout(&self) -> Duration {
-        self.connect_timeout
+        self.timeout + DIAL_MARGIN
+    }
+
+    pub(super) fn timeout(&self) -> Duration {
+        self.timeout
     }
 
     fn client_with(
@@ -96,12 +101,12 @@ impl PeerConnector {
         let mut endpoint = Endpoint::from_shared(target)
             .map_err(|_| unusable("it is malformed"))?
             .executor(self.step.clone())
-            .connect_timeout(self.connect_timeout)
+            .connect_timeout(self.connect_timeout())
             .tcp_nodelay(true);
         if let Some(timeouts) = keep_alive_timeouts {
             endpoint = endpoint
                 .http2_keep_alive_interval(KEEP_ALIVE)
-                .keep_alive_timeout(self.connect_timeout * timeouts)
+                .keep_alive_timeout(self.timeout * timeouts)
                 .keep_alive_while_idle(true);
         }
         let needs_tls = has_tls(url) || endpoint.uri().scheme_str() == Some("https");
@@ -154,7 +159,7 @@ mod tests {
             tls: None,
             allows_plaintext,
             server_name: None,
-            connect_timeout: CONNECT_TIMEOUT_MIN,
+            timeout: TIMEOUT_MIN,
             step: Step::default(),
         };
         assert!(connector(true).client("http://a:2380").is_ok());

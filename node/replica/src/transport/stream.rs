@@ -92,7 +92,7 @@ impl PeerStream {
             unsent: VecDeque::new(),
             taken: Vec::with_capacity(FRAME_MESSAGES_MAX),
             ticks,
-            liveness: Liveness::new(connector.connect_timeout() * factor),
+            liveness: Liveness::new(connector.timeout() * factor),
             last_ping: 0,
             pings: VecDeque::new(),
         };

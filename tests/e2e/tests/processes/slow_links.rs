@@ -12,7 +12,7 @@ use raftery_e2e::bare::{Cluster, Node};
 use raftery_e2e::environment::is_soak;
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::proxy::{ConnectionKind, Link, Network};
-use raftery_e2e::wait;
+use raftery_e2e::{http, wait};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 const MEMBERS: usize = 3;
@@ -163,6 +163,62 @@ async fn a_distant_follower_serves_puts_and_gets() -> Outcome {
     let one_way = Link::delayed(Duration::from_millis(300));
     proxied.network.isolate(proxied.follower, one_way);
     call_quietly(&proxied.cluster.nodes[proxied.follower], end_after(5, 60)).await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn all_members_of_a_wide_network_are_ready() -> Outcome {
+    let proxied = Proxied::start(Cluster::new(MEMBERS)?).await?;
+    let one_way = Link::delayed(Duration::from_millis(300));
+    proxied.network.set_all(one_way);
+    for node in &proxied.cluster.nodes {
+        let url = format!("{}/readyz?verbose", node.client_url());
+        let is_ready = async || {
+            let (status, page) = http::get_with(&url, None).await?;
+            ensure!(status == 200, "{}: {page}", node.name);
+            Ok(())
+        };
+        wait::until("the member is ready", TIMEOUT, is_ready).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_distant_founder_joins_with_tls() -> Outcome {
+    let mut cluster = Cluster::with_tls(MEMBERS)?;
+    for node in &mut cluster.nodes {
+        // The address of the proxies.
+        node.set_peer_host("127.0.0.1");
+    }
+    cluster.renew_certificates()?;
+    let (network, proxy_ports) = Network::between(cluster.node_addresses()).await?;
+    cluster.advertise(&proxy_ports);
+    // A round trip of 600 ms, and a queue.
+    network.isolate(2, Link::delayed(Duration::from_millis(550)));
+    cluster.nodes.iter_mut().try_for_each(Node::start)?;
+    cluster.wait_until_all_ready(TIMEOUT).await?;
+    put_and_get(&mut cluster.nodes[2].client().await?, "far", "away").await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_keeps_its_clients_while_a_value_arrives() -> Outcome {
+    let proxied = Proxied::start(Cluster::new(MEMBERS)?).await?;
+    let nodes = &proxied.cluster.nodes;
+    let bandwidth = NonZeroU64::new(125_000);
+    proxied.network.limit_bandwidth(proxied.follower, bandwidth);
+    let mut writer = nodes[proxied.leader].client().await?;
+    writer.put("large", vec![b'x'; 750_000], None).await?;
+
+    let mut reader = nodes[proxied.follower].client().await?;
+    let local = GetOptions::new().with_serializable();
+    let arrival = async {
+        while reader.get("large", Some(local.clone())).await?.count() == 0 {
+            sleep(PAUSE).await;
+        }
+        anyhow::Ok(())
+    };
+    timeout(TIMEOUT, arrival).await??;
     Ok(())
 }
 

@@ -1,18 +1,15 @@
 //! Describes a member, and how it sees the others.
 
-use std::time::Duration;
-
 use raftery_config::VERSION;
 use raftery_proto::insight as pb;
 use raftery_replica::availability::Availability;
 use raftery_replica::error::RequestError;
 use raftery_replica::handle::Handle;
 
-/// A member answers after this time even if no majority has confirmed its leader.
-const QUORUM_WAIT: Duration = Duration::from_secs(1);
-
+/// Answers even if no majority confirms the leader.
 pub(super) async fn describe(handle: &Handle) -> Result<pb::MemberResponse, RequestError> {
-    let confirmed = tokio::time::timeout(QUORUM_WAIT, handle.linearizable_barrier());
+    let confirmed =
+        tokio::time::timeout(handle.health_read_timeout(), handle.linearizable_barrier());
     let has_quorum = handle.has_leader() && matches!(confirmed.await, Ok(Ok(())));
     let raft = handle.status().ok_or_else(|| handle.not_running())?;
     let (overview, progress) = (handle.local_overview()?, handle.progress());

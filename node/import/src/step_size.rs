@@ -1,0 +1,56 @@
+//! Fits the size of steps to the links, so that each ends well within a member's time limit for a write.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+/// The largest step, unless one record is larger.
+pub const STEP_BYTES: usize = 2 << 20;
+const STEP_BYTES_MIN: usize = 128 << 10;
+const STEP_TIME: Duration = Duration::from_secs(3);
+/// Links often pass a burst faster than their rate.
+const GROWTH_MAX: f64 = 4.0;
+
+/// The size of the next step. It begins small: a step that times out still travels, and its repetition queues behind it.
+#[derive(Debug, Default)]
+pub struct StepSize(AtomicUsize);
+
+impl StepSize {
+    /// Returns the most bytes of records.
+    pub fn bytes(&self) -> usize {
+        (self.0.load(Ordering::Relaxed)).clamp(STEP_BYTES_MIN, STEP_BYTES)
+    }
+
+    /// Called when a step of this size was answered.
+    pub fn on_answered(&self, bytes: usize, took: Duration) {
+        let fitting = (bytes as f64 * STEP_TIME.div_duration_f64(took).min(GROWTH_MAX)) as usize;
+        if took > STEP_TIME || fitting > self.bytes() {
+            self.0.store(fitting, Ordering::Relaxed);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the longest of ten steps, in seconds.
+    fn send(size: &StepSize, bytes_per_second: f64, latency_s: f64) -> f64 {
+        let step = |_| {
+            let took = latency_s + size.bytes() as f64 / bytes_per_second;
+            size.on_answered(size.bytes(), Duration::from_secs_f64(took));
+            took
+        };
+        (0..10).map(step).fold(0.0, f64::max)
+    }
+
+    #[test]
+    fn steps_follow_the_bandwidth_and_not_the_distance() {
+        let size = StepSize::default();
+        assert!(send(&size, 62_500.0, 0.0) < 3.1);
+        assert!(send(&size, 10e6, 1.2) < 3.1);
+        size.on_answered(100, Duration::from_secs(1));
+        assert_eq!(size.bytes(), STEP_BYTES);
+        send(&size, 100_000.0, 0.0);
+        assert!(send(&size, 100_000.0, 0.0) < 3.1);
+    }
+}
