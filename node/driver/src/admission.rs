@@ -26,8 +26,6 @@ const SMALL_BYTES_MAX: usize = 16 << 10;
 /// A follower may always have so many large writes under way: one travels to the leader while the leader
 /// replicates the other.
 const FORWARDED_LARGE_MIN: usize = 2;
-/// A limit on the rate holds up the next write for at most this time, far less than a write's time limit.
-const HOLD_SECONDS_MAX: f64 = 2.0;
 
 /// Those who take turns.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -174,10 +172,11 @@ impl<T> Admission<T> {
     }
 
     /// Limits each class to so many bytes a second until the next call. `elapsed` is the time since the last one.
-    pub(crate) fn limit_rate(&mut self, rate: Option<f64>, elapsed: Duration) {
+    /// No write holds up the next for longer than `hold`.
+    pub(crate) fn limit_rate(&mut self, rate: Option<f64>, elapsed: Duration, hold: Duration) {
         for Class { credit, .. } in &mut self.classes {
             *credit = rate.map_or(f64::INFINITY, |rate| {
-                credit.clamp(-rate * HOLD_SECONDS_MAX, 0.0) + rate * elapsed.as_secs_f64()
+                credit.clamp(-rate * hold.as_secs_f64(), 0.0) + rate * elapsed.as_secs_f64()
             });
         }
     }

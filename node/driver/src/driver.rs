@@ -258,8 +258,7 @@ impl<C: Clients> Driver<C> {
         if now.since(self.swept_at) < SWEEP_INTERVAL {
             return;
         }
-        let rate = self.rate_beside_stragglers(now);
-        (self.work.admission).limit_rate(rate, now.since(self.swept_at));
+        self.make_room_for_stragglers(now, now.since(self.swept_at));
         self.swept_at = now;
         let timeout = request_timeout(self.config.election_timeout);
         let work = &mut self.work;

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::limits::{INFLIGHT_BYTES_MAX, INFLIGHT_MESSAGES_MAX};
+use crate::limits::{INFLIGHT_BYTES_MAX, INFLIGHT_MESSAGES_MAX, REPEATED_PROBE_BYTES_MAX};
 use crate::{Instant, LogIndex};
 
 /// The leader's view of another member's log, and how it sends entries to the member.
@@ -152,7 +152,9 @@ impl Progress {
                     self.commit_sent = LogIndex(0);
                 }
                 self.next = rejected.min(may_match.next()).max(self.matched.next());
-                *waiting = false;
+                // A restarted member asks at each heartbeat that overtakes the probe. Copies would fill a slow link.
+                *waiting &=
+                    self.next.prev() == rejected && self.probe_bytes > REPEATED_PROBE_BYTES_MAX;
             }
             ProgressState::Snapshot { .. } => {}
         }

@@ -161,6 +161,8 @@ defects! { node {
     KeepDeadConnection,
     /// Each answered heartbeat makes the leader send a probe's entries again.
     RepeatProbe,
+    /// So does each question of a restarted member whether its log matches.
+    RepeatProbeAfterRestart,
 } planner {
     /// A disk is wiped if the leader does not list its member.
     WipeUnlisted,

@@ -33,6 +33,8 @@ pub(crate) struct Cloud {
     pub(crate) greedy_bytes: usize,
     /// The longest time that a quiet client has waited.
     pub(crate) longest_wait: Duration,
+    /// A member that has yet to serve after its restart, and the time of that.
+    pub(crate) restarted: Option<(MemberId, Instant)>,
     /// Whether clients still make calls.
     pub(crate) has_clients: bool,
 }
@@ -120,6 +122,7 @@ impl Cloud {
             holders: Vec::new(),
             greedy_bytes: 0,
             longest_wait: Duration::ZERO,
+            restarted: None,
             has_clients: false,
         }
     }

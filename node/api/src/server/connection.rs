@@ -14,6 +14,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use raftery_config::NodeConfig;
+use raftery_replica::handle::Handle;
 use raftery_tls::{Remote, TlsStream};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio_util::either::Either;
@@ -191,7 +192,12 @@ impl<S: Services> Server<S> {
             () = close.cancelled() => served.as_mut().graceful_shutdown(),
         }
         let grace_period = if stop.is_cancelled() {
-            SHUTDOWN_GRACE_PERIOD
+            // A new leader commits its first entry, and then the forwarded requests.
+            let round_trip = self
+                .services
+                .client_handle()
+                .map(Handle::longest_round_trip);
+            SHUTDOWN_GRACE_PERIOD + round_trip.unwrap_or_default() * 4
         } else {
             DISTRUST_GRACE_PERIOD
         };

@@ -1,12 +1,12 @@
-//! Decides when a leader leaves bandwidth to a member that has missed entries.
+//! Decides when a leader leaves bandwidth to a member that has fallen behind.
 //!
 //! Followers share the leader's link. While writes fill it, a straggler receives only as much as is added, and its
 //! lag never shrinks. So the leader admits less until the straggler has caught up.
 //!
-//! A member that is only slow must not slow the cluster. So a member gets this help once after each interruption,
-//! and for a limited time.
+//! A member that is too slow must not set the cluster's pace. So a member gets this help for a limited time, and
+//! again only if its lag has shrunk.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use raftery_raft::{Instant, LogIndex, MemberId};
@@ -16,7 +16,7 @@ const LOOKS: usize = 10;
 /// The share of the earlier rate that writes keep.
 const RATE_SHARE: f64 = 0.25;
 const HELP_TIME_MAX: Duration = Duration::from_secs(20);
-/// After a help, none begins for so many times its duration. That limits the cost of a member that flaps.
+/// After a help, a member gets none for so many times its duration. That limits the cost of one that flaps.
 const PAUSE_FACTOR: u32 = 3;
 
 /// The leader's state. It is taken about ten times a second.
@@ -27,21 +27,27 @@ pub(crate) struct Look {
     pub(crate) full_rate: Option<f64>,
 }
 
-/// What a leader has seen of its followers' lag.
+/// A leader's record of its followers' lag.
 #[derive(Debug, Default)]
 pub(crate) struct Stragglers {
-    /// The members that have caught up since their last interruption, or have used up their help.
-    settled: BTreeSet<MemberId>,
+    members: BTreeMap<MemberId, Member>,
     looks: VecDeque<Look>,
-    /// When the present help began, and its limit on writes.
-    help: Option<(Instant, f64)>,
+    /// The limit on writes, while any member is helped.
+    rate: Option<f64>,
+}
+
+#[derive(Debug, Default)]
+struct Member {
+    /// The entries that it lacked when its last help began. `None` if it has caught up or was interrupted since.
+    last_lag: Option<u64>,
+    helped_since: Option<Instant>,
     paused_until: Instant,
 }
 
 impl Stragglers {
     /// Called when entries for a member may have been lost.
-    pub(crate) fn on_interrupted(&mut self, member: MemberId) {
-        self.settled.remove(&member);
+    pub(crate) fn on_interrupted(&mut self, id: MemberId) {
+        self.members.entry(id).or_default().last_lag = None;
     }
 
     /// `answering` has the last index of each member that answers. Returns the limit on writes, in bytes a second.
@@ -56,19 +62,46 @@ impl Stragglers {
             return None;
         }
         let due = self.looks.pop_front()?.commit;
-        let is_over = (self.help).is_some_and(|(began, _)| now.since(began) >= HELP_TIME_MAX);
-        let settled = (answering.iter())
-            .filter(|(id, matched)| is_over || *matched >= due || self.settled.contains(id));
-        self.settled = settled.map(|(id, _)| *id).collect();
-        if self.settled.len() == answering.len() {
-            let (began, _) = self.help.take()?;
-            self.paused_until = now + now.since(began) * PAUSE_FACTOR;
-        } else if self.help.is_none() && now >= self.paused_until {
-            let rates = || self.looks.iter().filter_map(|it| it.full_rate);
-            let rate = rates().fold(0.0, f64::max) * RATE_SHARE;
-            self.help = (rates().count() > LOOKS / 2).then_some((now, rate));
+        let rates = || self.looks.iter().filter_map(|it| it.full_rate);
+        let share = || rates().fold(0.0, f64::max) * RATE_SHARE;
+        let rate = (self.rate).or_else(|| (rates().count() > LOOKS / 2).then(share));
+        self.members.retain(|id, member| {
+            let answers = answering.iter().any(|(other, _)| other == id);
+            if !answers {
+                member.last_lag = None;
+                member.end_help(now);
+            }
+            answers || now < member.paused_until
+        });
+        for (id, matched) in answering {
+            let member = self.members.entry(*id).or_default();
+            member.update(now, due.0.saturating_sub(matched.0), rate.is_some());
         }
-        self.help.map(|(_, rate)| rate)
+        self.rate = rate.filter(|_| self.members.values().any(|it| it.helped_since.is_some()));
+        self.rate
+    }
+}
+
+impl Member {
+    fn update(&mut self, now: Instant, lag: u64, are_links_full: bool) {
+        let is_gaining = self.last_lag.is_none_or(|last| lag < last);
+        match self.helped_since {
+            _ if lag == 0 => {
+                self.last_lag = None;
+                self.end_help(now);
+            }
+            Some(since) if now.since(since) >= HELP_TIME_MAX => self.end_help(now),
+            None if are_links_full && is_gaining && now >= self.paused_until => {
+                (self.helped_since, self.last_lag) = (Some(now), Some(lag));
+            }
+            Some(_) | None => {}
+        }
+    }
+
+    fn end_help(&mut self, now: Instant) {
+        if let Some(since) = self.helped_since.take() {
+            self.paused_until = now + now.since(since) * PAUSE_FACTOR;
+        }
     }
 }
 
@@ -77,6 +110,7 @@ mod tests {
     use super::*;
 
     const FOLLOWER: MemberId = MemberId(2);
+    const OTHER: MemberId = MemberId(3);
     const FULL: Option<f64> = Some(1_000.0);
 
     /// Commits one entry in each tenth of a second.
@@ -86,11 +120,16 @@ mod tests {
     impl Leader {
         /// Returns for how many seconds writes were limited, while the follower lagged by so many entries.
         fn run(&mut self, seconds: u64, lag: u64, full_rate: Option<f64>) -> usize {
+            self.run_both(seconds, [lag, 0], full_rate)
+        }
+
+        fn run_both(&mut self, seconds: u64, lags: [u64; 2], full_rate: Option<f64>) -> usize {
             let limited = (0..seconds * 10).filter_map(|_| {
                 self.1 += 1;
                 let now = Instant(Duration::from_millis(self.1 * 100));
                 let commit = LogIndex(1_000 + self.1);
-                let answering = [(FOLLOWER, LogIndex(commit.0 - lag))];
+                let [first, second] = lags.map(|lag| LogIndex(commit.0 - lag));
+                let answering = [(FOLLOWER, first), (OTHER, second)];
                 self.0.update(now, Look { commit, full_rate }, &answering)
             });
             limited.count().div_ceil(10)
@@ -98,21 +137,21 @@ mod tests {
     }
 
     #[test]
-    fn only_an_interrupted_member_on_full_links_limits_writes() {
+    fn only_a_lagging_member_on_full_links_limits_writes() {
         let mut leader = Leader::default();
         assert_eq!(leader.run(5, 6, FULL), 0, "it is distant");
-        assert_eq!(leader.run(60, 50, FULL), 0, "it is slow");
-        leader.run(1, 50, None);
-        leader.0.on_interrupted(FOLLOWER);
+        leader.run(1, 6, None);
         assert_eq!(leader.run(5, 50, None), 0, "the links have room");
         assert_eq!(leader.run(5, 50, FULL), 5);
         assert_eq!(leader.run(5, 0, FULL), 0);
+        assert_eq!(leader.run_both(5, [0, 50], FULL), 5, "a rolling restart");
     }
 
     #[test]
     fn a_member_that_never_catches_up_costs_a_limited_time() {
         let mut leader = Leader::default();
         assert_eq!(leader.run(600, 50, FULL), 20);
+        assert_eq!(leader.run(600, 40, FULL), 20, "it has gained");
         let flap = |_| {
             leader.0.on_interrupted(FOLLOWER);
             leader.run(5, 50, FULL)

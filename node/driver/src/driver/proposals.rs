@@ -18,7 +18,7 @@ use tracing::{debug, info};
 use super::ready::{Awaiting, Origin, Pending};
 use super::{Driver, Facts};
 use crate::admission::{Look, Source, Stragglers};
-use crate::clients::{Clients, Proposal, Waiter, WriteError};
+use crate::clients::{Clients, Proposal, Waiter, WriteError, request_timeout};
 use crate::effect::Observed;
 use crate::link::{Outgoing, Refusal};
 
@@ -182,18 +182,25 @@ impl<C: Clients> Driver<C> {
         }
     }
 
+    pub(super) fn make_room_for_stragglers(&mut self, now: Instant, elapsed: Duration) {
+        // No write may time out for it. A forwarded one can wait for two turns within its time limit.
+        let share = if self.queued_for_peers > 0 { 0.3 } else { 0.7 };
+        let hold = request_timeout(self.config.election_timeout).mul_f64(share);
+        let rate = self.rate_beside_stragglers(now);
+        self.work.admission.limit_rate(rate, elapsed, hold);
+    }
+
     /// Returns the bytes of writes a second that leave room for members to catch up, if any needs that.
-    pub(super) fn rate_beside_stragglers(&mut self, now: Instant) -> Option<f64> {
+    fn rate_beside_stragglers(&mut self, now: Instant) -> Option<f64> {
         if !self.work.is_leader() {
             self.stragglers = Stragglers::default();
             return None;
         }
         let is_recent = |at| now.since(at) < self.config.election_timeout;
         let peers = self.raft.status().progress.into_iter();
-        let answering = peers.filter(|(id, peer)| {
-            // The others have no clients that wait.
+        let answering = peers.filter(|(_, peer)| {
+            // A snapshot takes longer than any help.
             peer.last_heard.is_some_and(is_recent)
-                && self.raft.membership().voters.contains(id)
                 && !matches!(peer.state, PeerState::Snapshot { .. })
         });
         let answering = Vec::from_iter(answering.map(|(id, peer)| (id, peer.matched)));

@@ -193,12 +193,18 @@ impl Handle {
     /// Returns how long a check of health waits for a linearizable read. At a follower, that takes two round trips.
     #[must_use]
     pub fn health_read_timeout(&self) -> Duration {
+        HEALTH_READ_TIMEOUT_MIN + self.longest_round_trip() * 3
+    }
+
+    /// Returns the round trip to the most distant voter.
+    #[must_use]
+    pub fn longest_round_trip(&self) -> Duration {
         let voters = self.status().map(|it| it.membership.voters.clone());
         let round_trips = voters
             .iter()
             .flatten()
             .filter_map(|id| self.round_trip(*id));
-        HEALTH_READ_TIMEOUT_MIN + round_trips.max().unwrap_or_default() * 3
+        round_trips.max().unwrap_or_default()
     }
 
     /// Returns the present cluster version.

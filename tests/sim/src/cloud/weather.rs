@@ -47,6 +47,8 @@ pub(crate) enum Trouble {
     Hang(MemberId, Lane),
     /// The leader's machine loses power.
     PowerLoss,
+    /// A follower is killed, and starts again after this time.
+    Restart(Duration),
 }
 
 impl Weather {
@@ -90,6 +92,7 @@ impl Weather {
             1 => Some(Trouble::Hang(member(rng), Lane::Data)),
             2 => Some(Trouble::Hang(member(rng), Lane::Control)),
             3 | 4 if narrow.is_none() => Some(Trouble::PowerLoss),
+            5 | 6 if narrow.is_none() => Some(Trouble::Restart(millis(rng, 200.0, 2_000.0))),
             _ => None,
         };
         weather
@@ -137,9 +140,12 @@ impl Weather {
     /// Returns the time within which each call of a quiet client must end. It doesn't depend on how many writes
     /// the greedy client has under way.
     pub(crate) fn wait_max(&self, leader: Option<MemberId>) -> Duration {
-        // A member that has missed entries keeps lagging by that time while a greedy client fills the links.
+        // A member that has missed entries must receive them beside those of a greedy client.
         let lag = match (self.trouble, self.greedy) {
             (Some(Trouble::Hang(..)), Some(_)) => 2 * SILENCE,
+            (Some(Trouble::Restart(away)), _) => {
+                (away + self.longest_round_trip() * 4) * 2 + SILENCE
+            }
             _ => Duration::ZERO,
         };
         self.renewal_max(leader) + lag
@@ -152,6 +158,8 @@ impl Weather {
         let path = self.longest_round_trip() + self.sync * 2;
         let trouble = match self.trouble {
             None => Duration::ZERO,
+            // The holder of a lease moves.
+            Some(Trouble::Restart(_)) => Duration::from_secs(1),
             // It may cause an election.
             Some(Trouble::Stutter(..)) => Duration::from_secs(2),
             // The silence of a connection, and then elections.

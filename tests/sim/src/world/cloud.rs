@@ -1,6 +1,7 @@
 //! A run in a cloud. Its fault lasts, and the members must make progress meanwhile:
 //!
 //! - each call of a quiet client ends within a time that follows from the links
+//! - a restarted member serves within that time
 //! - a greedy client waits, but isn't failed
 //! - a lease that is renewed lives
 //! - load alone causes no election, and breaks no connection
@@ -68,7 +69,9 @@ impl World<'_> {
         ));
         // A member that has lost power starts again.
         self.heal_everything()?;
-        self.connect_all();
+        if self.cloud().weather.trouble == Some(Trouble::PowerLoss) {
+            self.connect_all();
+        }
         Ok(())
     }
 
@@ -84,12 +87,12 @@ impl World<'_> {
             Step::Call | Step::Renew | Step::Trouble if !self.cloud().has_clients => {}
             Step::Call => return self.call(),
             Step::Renew => return self.renew(),
-            Step::Trouble => self.make_trouble(),
+            Step::Trouble => return self.make_trouble(),
         }
         Ok(())
     }
 
-    fn make_trouble(&mut self) {
+    fn make_trouble(&mut self) -> Result<(), BrokenProperty> {
         match self.cloud().weather.trouble {
             None => {}
             Some(Trouble::Stutter(id, lasts)) => {
@@ -100,25 +103,35 @@ impl World<'_> {
             }
             Some(Trouble::Hang(id, lane)) => self.hang(id, lane),
             Some(Trouble::PowerLoss) => {
-                let Some(leader) = self.leader() else {
-                    return;
-                };
-                self.faults().lost_machines += 1;
-                let how = Crash {
-                    loses_all: true,
-                    damages_sector: false,
-                    away: 3_600_000_000..3_600_000_001,
-                };
-                self.crash_with(leader, how);
-                let cloud = self.cloud();
-                cloud
-                    .connections
-                    .retain(|((from, _), _), _| *from != leader);
-                cloud.calls.retain(|_, call| call.member != leader);
-                self.hang(leader, Lane::Data);
-                self.hang(leader, Lane::Control);
+                if let Some(leader) = self.leader() {
+                    self.faults().lost_machines += 1;
+                    self.take_down(leader, Duration::from_hours(1));
+                    self.hang(leader, Lane::Data);
+                    self.hang(leader, Lane::Control);
+                }
+            }
+            Some(Trouble::Restart(away)) => {
+                let mut ids = self.members.keys().copied();
+                let id = ids.find(|id| !self.leads(*id)).expect("there are several");
+                self.take_down(id, away);
+                self.cloud().restarted = Some((id, self.now + away));
+                return self.reset_connections(id, away);
             }
         }
+        Ok(())
+    }
+
+    fn take_down(&mut self, id: MemberId, away: Duration) {
+        let micros = away.as_micros() as u64;
+        let how = Crash {
+            loses_all: true,
+            damages_sector: false,
+            away: micros..micros + 1,
+        };
+        self.crash_with(id, how);
+        let cloud = self.cloud();
+        cloud.connections.retain(|((from, _), _), _| *from != id);
+        cloud.calls.retain(|_, call| call.member != id);
     }
 
     fn serves(&self, id: MemberId) -> bool {

@@ -50,6 +50,7 @@ impl World<'_> {
     /// Each quiet client makes a put and a get, unless its member refuses calls.
     pub(super) fn call(&mut self) -> Result<(), BrokenProperty> {
         self.check_calls()?;
+        self.check_restarted()?;
         let ids = self.members.keys().copied().filter(|id| self.serves(*id));
         for member in ids.collect::<Vec<_>>() {
             let (key, process) = (Key::random(&mut self.rng), self.members[&member].process);
@@ -134,6 +135,22 @@ impl World<'_> {
         let weather = &self.cloud.as_ref().expect("this run is in a cloud").weather;
         let has_led = |id: &MemberId| weather.trouble.is_some() || self.leads(*id);
         (weather, weather.narrow_member().filter(has_led))
+    }
+
+    fn check_restarted(&mut self) -> Result<(), BrokenProperty> {
+        let Some((id, started)) = self.cloud().restarted else {
+            return Ok(());
+        };
+        let wait_max = self.cloud().weather.wait_max(None);
+        if self.serves(id) {
+            self.cloud().restarted = None;
+        } else if self.now > started + wait_max {
+            return Err((
+                "a restarted member serves",
+                format!("{id} doesn't after {wait_max:?}"),
+            ));
+        }
+        Ok(())
     }
 
     fn check_calls(&mut self) -> Result<(), BrokenProperty> {

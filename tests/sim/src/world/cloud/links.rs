@@ -228,6 +228,22 @@ impl World<'_> {
         Ok(())
     }
 
+    /// Tells the peers of a killed member that their connections are closed. Both sides dial once it is back.
+    pub(super) fn reset_connections(
+        &mut self,
+        id: MemberId,
+        away: Duration,
+    ) -> Result<(), BrokenProperty> {
+        self.cloud().connections.retain(|((_, to), _), _| *to != id);
+        for peer in Vec::from_iter(self.members.keys().copied().filter(|it| *it != id)) {
+            self.input(peer, |it, now| it.on_disconnected(now, id))?;
+            for pair in [(id, peer), (peer, id)] {
+                self.schedule_step(away + RECONNECT_PAUSE, Step::Dial(pair, Lane::Data));
+            }
+        }
+        Ok(())
+    }
+
     /// Lets the present connections of one kind hang, from and to a member.
     pub(super) fn hang(&mut self, id: MemberId, lane: Lane) {
         self.print(format_args!("the {lane:?} connections of {id} hang"));
