@@ -199,7 +199,7 @@ impl Handle {
     /// Returns the round trip to the most distant voter.
     #[must_use]
     pub fn longest_round_trip(&self) -> Duration {
-        let voters = self.status().map(|it| it.membership.voters.clone());
+        let voters = self.status().map(|it| it.membership.voters);
         let round_trips = voters
             .iter()
             .flatten()
