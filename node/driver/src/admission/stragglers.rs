@@ -1,10 +1,10 @@
-//! Decides when a leader leaves bandwidth to a member that has fallen behind.
+//! Decides when a leader leaves bandwidth to a member that has missed entries.
 //!
 //! Followers share the leader's link. While writes fill it, a straggler receives only as much as is added, and its
 //! lag never shrinks. So the leader admits less until the straggler has caught up.
 //!
-//! A member that is too slow must not set the cluster's pace. So a member gets this help for a limited time, and
-//! again only if its lag has shrunk.
+//! A member that is only slow must not slow the cluster. So a member gets this help only after an interruption, for a
+//! limited time, and again only if its lag has shrunk.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -38,7 +38,7 @@ pub(crate) struct Stragglers {
 
 #[derive(Debug, Default)]
 struct Member {
-    /// The entries that it lacked when its last help began. `None` if it has caught up or was interrupted since.
+    /// The entries that it lacked when its last help began; 0 once it has caught up, `None` after an interruption.
     last_lag: Option<u64>,
     helped_since: Option<Instant>,
     paused_until: Instant,
@@ -87,7 +87,7 @@ impl Member {
         let is_gaining = self.last_lag.is_none_or(|last| lag < last);
         match self.helped_since {
             _ if lag == 0 => {
-                self.last_lag = None;
+                self.last_lag = Some(0);
                 self.end_help(now);
             }
             Some(since) if now.since(since) >= HELP_TIME_MAX => self.end_help(now),
@@ -137,13 +137,16 @@ mod tests {
     }
 
     #[test]
-    fn only_a_lagging_member_on_full_links_limits_writes() {
+    fn only_an_interrupted_member_on_full_links_limits_writes() {
         let mut leader = Leader::default();
         assert_eq!(leader.run(5, 6, FULL), 0, "it is distant");
-        leader.run(1, 6, None);
+        assert_eq!(leader.run(60, 50, FULL), 0, "it is slow");
+        leader.run(1, 50, None);
+        leader.0.on_interrupted(FOLLOWER);
         assert_eq!(leader.run(5, 50, None), 0, "the links have room");
         assert_eq!(leader.run(5, 50, FULL), 5);
         assert_eq!(leader.run(5, 0, FULL), 0);
+        leader.0.on_interrupted(OTHER);
         assert_eq!(leader.run_both(5, [0, 50], FULL), 5, "a rolling restart");
     }
 
