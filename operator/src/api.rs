@@ -33,6 +33,7 @@ mod patterns;
 mod pod_template;
 mod recovery;
 mod scoring;
+mod shed_clients;
 mod size;
 pub(crate) mod status;
 mod storage;
@@ -52,7 +53,9 @@ pub(crate) use duration::DurationText;
 pub(crate) use invalid::InvalidSpec;
 pub(crate) use ledger::{CaSecretRef, ManagedMongodb, SecretKeyRef};
 pub(crate) use levers::TAKE_OVER_ANNOTATION;
-pub(crate) use member::{MemberPhase, MemberRole, MemberStatus, SlowStatus, SwapStatus};
+pub(crate) use member::{
+    MemberPhase, MemberRole, MemberStatus, SheddingReason, SheddingStatus, SlowStatus, SwapStatus,
+};
 pub(crate) use metadata::{Annotations, Labels};
 pub(crate) use monitoring::MonitoringDefaults;
 pub(crate) use notes::{Contender, OperatorNotes, Release};
@@ -63,5 +66,5 @@ pub(crate) use size::{Size, parse_bytes, parse_millis, with_unit};
 pub(crate) use status::{Handled, RaftClusterStatus};
 pub(crate) use storage::{QUOTA_BYTES_DEFAULT, WhenDeleted, fitting_quota};
 pub(crate) use version::{
-    OPERATOR_VERSION, V0_2, V0_3, V0_4, V0_5, V0_6, V0_7, is_at_least, minor,
+    OPERATOR_VERSION, V0_2, V0_3, V0_4, V0_5, V0_6, V0_7, V0_10, is_at_least, minor,
 };

@@ -7,7 +7,7 @@ use raftery_plan::certificates::{ClientSecret, Holder};
 use raftery_plan::{ClusterView, Step};
 use tracing::warn;
 
-use crate::api::{BackupJob, DesiredCluster, ImportPhase, RaftClusterStatus};
+use crate::api::{BackupJob, DesiredCluster, ImportPhase, RaftClusterStatus, SheddingReason};
 use crate::kubernetes::WatchedCluster;
 use crate::observe::{BackupReport, Passwords, Snapshot};
 use crate::resources::own_url_in_pod;
@@ -108,7 +108,44 @@ pub(crate) fn of_status(previous: &RaftClusterStatus, next: &RaftClusterStatus) 
     {
         events.push(warning("DeprecatedFields", note));
     }
+    if let Some(audition) = next.notes().audition
+        && previous.notes().audition.as_ref() != Some(&audition)
+    {
+        events.push(if audition.is_equal {
+            normal("DataEqual", &audition.summary)
+        } else {
+            warning("DataNotCompared", &audition.summary)
+        });
+    }
+    events.extend(of_shedding(previous, next));
     events
+}
+
+/// A member that is only behind gets no event, because that is normal after a restart.
+fn of_shedding(previous: &RaftClusterStatus, next: &RaftClusterStatus) -> Vec<Event> {
+    let changes = next.members.iter().filter_map(|member| {
+        let known = previous
+            .members
+            .iter()
+            .find(|known| known.id == member.id)?;
+        let was_slow = known
+            .shedding
+            .as_ref()
+            .is_some_and(|it| it.reason == SheddingReason::Slow);
+        let who = format!("{} (member {})", member.name, member.id);
+        match &member.shedding {
+            Some(now) if now.reason == SheddingReason::Slow && !was_slow => {
+                let note = format!("{who} sends its clients away: {}", now.message);
+                Some(warning("SheddingClients", &note))
+            }
+            None if was_slow => Some(normal(
+                "SheddingEnded",
+                &format!("{who} no longer sends its clients away"),
+            )),
+            Some(_) | None => None,
+        }
+    });
+    changes.collect()
 }
 
 /// Reports the end of the restore of `spec.bootstrap.backup`.
@@ -296,6 +333,28 @@ mod tests {
     }
 
     #[test]
+    fn a_new_image_that_passes_is_reported_once() {
+        for (template, reason) in [
+            ("image-good", "DataEqual"),
+            ("image-mute", "DataNotCompared"),
+        ] {
+            let mut model = Model::founded(3);
+            model.set_template(template);
+            let (mut status, mut reasons) = (RaftClusterStatus::default(), Vec::new());
+            for _ in 0..150 {
+                let previous = status.clone();
+                status.set_notes(model.turn().notes);
+                reasons.extend(
+                    of_status(&previous, &status)
+                        .into_iter()
+                        .map(|it| it.reason),
+                );
+            }
+            assert_eq!(reasons, [reason]);
+        }
+    }
+
+    #[test]
     fn a_later_change_of_the_bootstrap_causes_a_warning() {
         for (before, after) in [(false, false), (false, true), (true, false), (true, true)] {
             let mut model = Model::new(3);
@@ -325,7 +384,7 @@ mod tests {
         let healthy = RaftClusterStatus::default();
         let events = of_slowness(&view, &healthy, &slow);
         assert_eq!((events.len(), &*events[0].reason), (1, "MemberSlow"));
-        assert!(events[0].note.as_ref().unwrap().contains("fast score"));
+        assert!(events[0].note.as_ref().unwrap().contains("Slowness"));
         assert!(of_slowness(&view, &slow, &slow).is_empty());
         assert_eq!(
             of_slowness(&view, &slow, &healthy)[0].reason,

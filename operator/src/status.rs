@@ -203,6 +203,9 @@ pub(crate) fn is_worth_writing(
             member.fast_score = None;
             member.rank = None;
             member.last_verdict = None;
+            if let Some(shedding) = &mut member.shedding {
+                shedding.message.clear();
+            }
         }
         status
     };

@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 
 use crate::api::{
     CaSecretRef, ClientAccess, DurationText, InvalidSpec, OptionsSpec, PodTemplate, SecretKeyRef,
-    V0_2, V0_3, V0_4, is_at_least,
+    V0_2, V0_3, V0_4, V0_10, is_at_least,
 };
 
 /// Length of a hash: long enough to distinguish templates, short enough to read.
@@ -77,6 +77,16 @@ impl Inputs {
                 "spec.options.poolMemoryBytes",
                 options.pool_memory_bytes.is_some(),
                 V0_2,
+            ),
+            (
+                "spec.options.shedClients",
+                options.shed_clients.is_some(),
+                V0_10,
+            ),
+            (
+                "spec.options.leaderPlacement",
+                options.leader_placement.is_some(),
+                V0_10,
             ),
         ] {
             if is_set && !is_at_least(version, first) {

@@ -16,6 +16,7 @@ ROOT = Path(__file__).resolve().parents[2]
 FILES = sorted((ROOT / "charts/raftery/files/monitoring").glob("*.yaml"))
 RULES = {text.split()[0]: text for path in FILES for text in path.read_text().split("- alert: ")[1:]}
 MEMBERS = "demo-0", "demo-1", "demo-2"
+PENALTIES = 'raftery_verdicts_total kind="penalty"'
 
 MEMBER = {
     "up": 1,
@@ -28,6 +29,9 @@ MEMBER = {
     'raftery_alarm alarm="CORRUPT"': 0,
     "raftery_fast_score": 1,
     "raftery_score": 900,
+    PENALTIES: 180,
+    "raftery_shedding_clients": 0,
+    "raftery_shedding_delay_seconds": 0,
     "etcd_server_quota_backend_bytes": 1000,
     "raftery_store_live_bytes": 300,
     # The leader compacts at 90 % of the quota.
@@ -89,7 +93,9 @@ def restart(at):
         "etcd_server_has_leader": [0],
         "raftery_caught_up": [0, 0],
         "raftery_fast_score": [100, 100, 40],
-        "raftery_score": [-900, -800, -700, -600, -500, -400],
+        "raftery_score": [-900, -800, -700, -600, -500, -400, -300, -200, -100],
+        PENALTIES: [0],
+        "raftery_shedding_clients": [1, 1],
         "raftery_ledger_pending": [43200],
     }
     return {name: series(name, after.get(name, [])) for name in MEMBER}
@@ -100,9 +106,12 @@ FAULTS = [
     ("RafteryMemberDown", 11, {"demo-1": dict.fromkeys(MEMBER) | {"up": 0}}),
     ("RafteryMemberDown", 11, {"demo-1": dict.fromkeys(MEMBER)}),
     ("RafteryNoLeader", 2, everywhere({"etcd_server_has_leader": 0})),
-    ("RafteryMemberBehind", 16, {"demo-1": {"raftery_caught_up": 0, "etcd_server_has_leader": 0}}),
+    ("RafteryMemberBehind", 16, {"demo-1": {"raftery_caught_up": 0, "etcd_server_has_leader": 0, "raftery_shedding_clients": 1}}),
     ("RafteryDataCorrupt", 1, everywhere({'raftery_alarm alarm="CORRUPT"': 1})),
-    ("RafteryMemberSlow", 6, {"demo-1": {"raftery_fast_score": lambda minute: 30 if minute % 4 == 3 else 100}}),
+    ("RafteryMemberSlow", 6, {"demo-1": {
+        "raftery_fast_score": lambda minute: 30 if minute % 4 == 3 else 100, "raftery_score": -50, PENALTIES: lambda minute: 20 * minute,
+    }}),
+    ("RafteryMemberShedding", 11, {"demo-1": {"raftery_shedding_clients": 1, "raftery_shedding_delay_seconds": 0.3}}),
     ("RafteryScoreLow", 16, {"demo-1": {"raftery_score": -500}}),
     ("RafteryQuotaNearlyFull", 11, everywhere({"raftery_store_live_bytes": 760})),
     ("RafteryQuotaNearlyFull", 11, everywhere({"etcd_mvcc_db_total_size_in_bytes": 960})),
@@ -145,6 +154,8 @@ HARMLESS = [
         ("BackupCurrent", "Current", during(20, 23, None, 1)),
         ("BackupCurrent", "Starting", during(20, 23, -1)),
     )),
+    ("a distant member with rare penalties", 20, {"demo-1": {"raftery_fast_score": 100, PENALTIES: lambda minute: minute}}),
+    ("a distant member that restarts", 30, {"demo-1": restart(10) | {"raftery_fast_score": during(10, 12, None, 100)}}),
     ("an election", 10, everywhere({"etcd_server_has_leader": during(5, 5, 0, 1)})),
     ("a founding", 10, everywhere({"etcd_server_has_leader": 0, "raftery_term": 0, "raftery_caught_up": 0})
      | conditions(("Writable", "Bootstrapping", 0), ("MonitoringReady", "CertificateMissing", 0))),

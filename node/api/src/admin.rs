@@ -187,6 +187,23 @@ impl Admin for AdminService {
         Ok(Response::new(pb::EndLineageResponse {}))
     }
 
+    async fn compare(
+        &self,
+        request: Request<pb::CompareRequest>,
+    ) -> Result<Response<pb::CompareResponse>, Status> {
+        let ids = request.into_inner().member_ids;
+        if ids.iter().all(|id| *id == self.handle.header().member_id) {
+            return Err(Status::invalid_argument(
+                "member_ids must name another member",
+            ));
+        }
+        let others = ids.into_iter().map(MemberId).collect();
+        self.handle
+            .start_comparison(others)
+            .map_err(admin_error_status)?;
+        Ok(Response::new(pb::CompareResponse {}))
+    }
+
     async fn add_learner(
         &self,
         request: Request<pb::AddLearnerRequest>,
@@ -278,11 +295,13 @@ impl Admin for AdminService {
         request: Request<pb::TransferRequest>,
     ) -> Result<Response<pb::TransferResponse>, Status> {
         let raft = self.leader_status()?;
-        let to = Some(request.into_inner().to)
-            .filter(|to| *to != 0)
-            .map(MemberId);
+        let pb::TransferRequest { to, is_automatic } = request.into_inner();
+        let to = Some(to).filter(|to| *to != 0).map(MemberId);
         let leader = if to == Some(raft.id) {
             raft.id
+        } else if is_automatic {
+            let passed = self.handle.pass_leadership(to).await;
+            passed.map_err(admin_error_status)?
         } else {
             self.handle
                 .transfer_leader(to)

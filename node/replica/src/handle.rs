@@ -28,7 +28,7 @@ use raftery_tls::Certificate;
 use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
-pub use self::comparing::ComparedData;
+pub use self::comparing::{ComparedData, Comparison};
 pub use self::importing::ImportProgress;
 pub use self::membership::MembershipChange;
 pub use self::moving::MoveState;
@@ -84,6 +84,8 @@ struct Shared {
     assignments: Assignments,
     /// Locked while the store is hashed: only one hash is computed at a time.
     hashing: Arc<Mutex<()>>,
+    /// Set once the operator has asked for a comparison.
+    comparison: OnceLock<tokio::sync::watch::Receiver<Comparison>>,
 }
 
 /// Sends an assigned identity to the blank node, with a channel for the result.
@@ -124,6 +126,7 @@ impl Handle {
                 restart: CancellationToken::new(),
                 assignments,
                 hashing: Arc::default(),
+                comparison: OnceLock::new(),
             }),
         }
     }

@@ -27,6 +27,7 @@ pub(crate) enum Fault {
     DiskDamaged,
     RolledBack,
     ClaimDeleted,
+    Outvoted,
     Silent,
     MachineLost,
     VolumeUnavailable,
@@ -39,6 +40,7 @@ impl fmt::Display for Fault {
             Self::DiskDamaged => "its disk is damaged",
             Self::RolledBack => "its disk was reset to an earlier state",
             Self::ClaimDeleted => "its volume claim is being deleted",
+            Self::Outvoted => "its data differs from that of the majority",
             Self::Silent => "it does not respond",
             Self::MachineLost => "its Kubernetes node is lost",
             Self::VolumeUnavailable => "its volume cannot be mounted",
@@ -137,7 +139,9 @@ impl<'a> ClusterView<'a> {
                 self.fault_at(ordinal, unreachable, silent.min(unreachable))
             }
         };
-        fault.or(self.is_claim_deleted(placed).then_some(Fault::ClaimDeleted))
+        fault
+            .or(self.is_claim_deleted(placed).then_some(Fault::ClaimDeleted))
+            .or(self.is_outvoted(placed).then_some(Fault::Outvoted))
     }
 
     /// A container can outlive its kubelet. Its pod is then never ready again.

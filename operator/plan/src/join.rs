@@ -3,7 +3,7 @@
 use crate::decision::{Decision, Obstacle};
 use crate::step::Step;
 use crate::view::{ClusterView, PlacedMember, Presence};
-use crate::{disks, gates, replace, size};
+use crate::{audition, disks, gates, replace, size};
 
 pub(crate) fn plan(view: &ClusterView<'_>) -> Option<Decision> {
     if let Some(learner) = view.learner() {
@@ -52,6 +52,9 @@ fn advance_learner<'a>(view: &ClusterView<'a>, learner: PlacedMember<'a>) -> Opt
     if !view.is_up_to_date(learner) {
         return Some(wait(view, ordinal));
     }
+    if let Some(wait) = audition::wait_for(view, learner) {
+        return Some(wait);
+    }
     // Raft only swaps a minority of the voters. Smaller clusters grow first and shrink afterwards.
     let is_complete = view.voter_count() >= view.spec.replicas.max(3);
     if let Some(voter) = replace::outgoing(view).filter(|_| is_complete) {
@@ -88,6 +91,10 @@ fn why_drop<'a>(view: &ClusterView<'a>, learner: PlacedMember<'a>) -> Option<Str
         (
             view.responds(ordinal) && view.has_lost_its_data(learner),
             "it has lost its data",
+        ),
+        (
+            view.difference(learner).is_some(),
+            "its data differs from that of the voters",
         ),
         (
             hangs && (!view.may_be_converting(ordinal) || view.fault(learner).is_some()),

@@ -2,20 +2,21 @@
 
 use crate::decision::Decision;
 use crate::gates;
+use crate::spec::TransferRequest;
 use crate::step::Step;
 use crate::view::{ClusterView, PlacedMember};
 
 /// Carries out the annotation `raftery.dev/transfer`, once. A request that cannot be carried out
 /// now is declined, so that it does not take effect at an unexpected time.
 pub(crate) fn requested_transfer(view: &ClusterView<'_>) -> Option<Decision> {
-    let request = view.spec.transfer.as_ref()?;
-    if view.notes.handled.transfer.as_ref() == Some(&request.value) {
-        return None;
-    }
+    let request = open_request(view)?;
     let why_not = match view.voters().find(|placed| placed.member.id == request.to) {
         None => "it is not a voter".to_owned(),
         Some(to) if view.is_leader(to) => "it already leads".to_owned(),
-        Some(to) if view.is_well(to) => return Some(transfer(to, "a user asked for it")),
+        Some(to) if view.difference(to).is_some() => {
+            "its data differs from that of the others".to_owned()
+        }
+        Some(to) if view.is_well(to) => return Some(transfer(view, to, "a user asked for it")),
         Some(to) => view.wait_for(to.ordinal).summary,
     };
     let summary = format!(
@@ -23,6 +24,21 @@ pub(crate) fn requested_transfer(view: &ClusterView<'_>) -> Option<Decision> {
         request.to
     );
     Some(Decision::step(Step::DeclineTransfer, summary))
+}
+
+/// New members copy the leader, so a member with other data must not lead.
+pub(crate) fn transfer_from_differing_leader(view: &ClusterView<'_>) -> Option<Decision> {
+    let leader = view.member_at(view.leader?.ordinal)?;
+    view.difference(leader)?;
+    view.voters()
+        .any(|other| view.is_well(other) && view.difference(other).is_none())
+        .then(|| {
+            hand_over(
+                view,
+                leader,
+                "the leader's data differs from that of the others",
+            )
+        })
 }
 
 /// Returns `removal` if the cluster can spare this voter and it does not lead. Otherwise returns
@@ -39,7 +55,8 @@ pub(crate) fn prepare_removal<'a>(
     }
 }
 
-/// Moves leadership away from `leader`. Prefers voters that will be neither removed nor restarted.
+/// Moves leadership away from `leader`. Prefers voters that are fit to lead, and then those that will be
+/// neither removed nor restarted.
 pub(crate) fn hand_over<'a>(
     view: &ClusterView<'a>,
     leader: PlacedMember<'a>,
@@ -57,22 +74,35 @@ pub(crate) fn hand_over<'a>(
             .pod(other.ordinal)
             .is_some_and(|pod| pod.template != view.spec.template);
         (
+            view.difference(*other).is_some(),
             is_replaced,
+            other.member.scores().is_slow_now() || view.slow_since(*other).is_some(),
+            view.awaits_audition(*other),
             other.ordinal >= view.spec.replicas,
             is_outdated,
             ranks.get(&other.member.id),
         )
     });
     match best {
-        Some(to) => transfer(to, why),
+        Some(to) => transfer(view, to, why),
         None => Decision::wait("waiting for a voter that can take over leadership"),
     }
 }
 
-pub(crate) fn transfer(to: PlacedMember<'_>, why: &str) -> Decision {
+pub(crate) fn transfer(view: &ClusterView<'_>, to: PlacedMember<'_>, why: &str) -> Decision {
     let (id, ordinal) = (to.member.id, to.ordinal);
+    let is_requested = open_request(view).is_some_and(|request| request.to == id);
     Decision::step(
-        Step::Transfer { id, ordinal },
+        Step::Transfer {
+            id,
+            ordinal,
+            is_requested,
+        },
         format!("transfer leadership to {to}: {why}"),
     )
+}
+
+fn open_request<'a>(view: &ClusterView<'a>) -> Option<&'a TransferRequest> {
+    let request = view.spec.transfer.as_ref();
+    request.filter(|request| view.notes.handled.transfer.as_ref() != Some(&request.value))
 }

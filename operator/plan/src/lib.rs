@@ -6,6 +6,7 @@
 //! The planner has no I/O and does not depend on Kubernetes' types. `tests/walks` tests it against
 //! a model of Kubernetes.
 
+mod audition;
 pub mod backup_stop;
 pub mod certificates;
 mod clients;
@@ -44,11 +45,11 @@ pub use clients::{Refusal, format_bytes};
 pub use decision::Obstacle;
 pub use fence::{Fence, PendingRecovery};
 pub use ids::{ClusterId, Incarnation, Lineage, MemberId, ParseIdError};
-pub use notes::{FailedRollout, HandledRequests, MemberNote, Notes, Slowness};
+pub use notes::{Audition, FailedRollout, HandledRequests, MemberNote, Notes, Slowness};
 pub use observed::{
-    Alarm, AuthReport, Blocker, Claim, ClaimTemplate, Container, Disk, Exit, Identity, Import,
-    LedgerExport, Machine, MachineState, Member, Moved, NodeReport, ObjectVersion, Observed,
-    Ordinal, Pod, Role, Space, StatefulSet, WaitingFor,
+    Alarm, AuthReport, Blocker, Claim, ClaimTemplate, Comparison, Container, Disk, Exit, Identity,
+    Import, LedgerExport, Machine, MachineState, Member, Moved, NodeReport, ObjectVersion,
+    Observed, Ordinal, Pod, Role, Shedding, Space, StatefulSet, WaitingFor,
 };
 pub use plan::{Plan, PlanState, Workload, plan};
 pub use spec::{FailSlow, RecoverRequest, Spec, TransferRequest};

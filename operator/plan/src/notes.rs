@@ -34,6 +34,9 @@ pub struct Notes {
     pub proven_template: Option<String>,
     /// The template of the spec, if it was tried and taken back.
     pub failed_rollout: Option<FailedRollout>,
+    /// How the last new image passed the comparison of the data.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub audition: Option<Audition>,
     /// The annotations that were handled last.
     pub handled: HandledRequests,
     /// Set from the decision to recover from a lost quorum until the last old disk is gone.
@@ -101,6 +104,40 @@ pub struct MemberNote {
     /// When the member was slow.
     #[serde(default, skip_serializing_if = "Slowness::is_empty")]
     pub slowness: Slowness,
+    /// When this learner had first caught up.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) caught_up_at: Option<Timestamp>,
+    /// When this slow member was kept, because its successor was slow, too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) spared_at: Option<Timestamp>,
+    /// The process that was asked to compare its data.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) compared: Option<Since<String>>,
+    /// It outlasts the process that found it: another template does not repair a disk.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) difference: Option<Difference>,
+}
+
+/// A member has other data than those that it was compared with.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Difference {
+    /// Hash of the template that it ran.
+    pub(crate) template: String,
+    pub(crate) evidence: String,
+    /// Members that agree with each other.
+    pub(crate) witnesses: Vec<MemberId>,
+}
+
+/// A new image may reach the other pods.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Audition {
+    /// Hash of the template.
+    pub template: String,
+    /// False if the data could not be compared.
+    pub is_equal: bool,
+    /// The canary and the evidence, for users.
+    pub summary: String,
 }
 
 /// A pod template that does not work.

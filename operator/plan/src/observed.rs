@@ -26,6 +26,8 @@ pub struct Observed {
     /// Hashes of the pod templates that the operator can write again, because their ConfigMaps
     /// exist. It can always write the template of the spec.
     pub templates: BTreeSet<String>,
+    /// The image of each of these templates.
+    pub images: BTreeMap<String, String>,
     /// Every ordinal that has a pod or a volume claim.
     pub ordinals: BTreeMap<u32, Ordinal>,
 }
@@ -267,6 +269,10 @@ pub struct Identity {
     pub alarms: Vec<Alarm>,
     /// `None` if the node is too old to report its space and its alarms.
     pub space: Option<Space>,
+    /// How its data compares with that of other members.
+    pub comparison: Comparison,
+    /// Set while it sends its clients to other members.
+    pub shedding: Option<Shedding>,
 }
 
 impl Identity {
@@ -295,6 +301,35 @@ impl Identity {
         let disk = self.space.and_then(|space| space.disk);
         disk.is_some_and(|disk| disk.is_full)
     }
+}
+
+/// What a node's process has found out about its data. Each text is the evidence, for users.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Comparison {
+    /// The node is too old to compare.
+    Unsupported,
+    /// This process has not been asked.
+    NotAsked,
+    /// No other member could be compared so far.
+    Unknown(String),
+    /// Another member has the same data.
+    Equal(String),
+    /// All that could be compared have other data. The IDs are the largest group of them that agrees.
+    Different(String, Vec<MemberId>),
+}
+
+/// Why a member sends its clients to other members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shedding {
+    /// It cannot keep up with the log.
+    Behind,
+    /// Its clients wait far longer than those of the others.
+    Slow {
+        /// The wait at this member.
+        delay: Duration,
+        /// The wait at the others.
+        usual: Duration,
+    },
 }
 
 /// The progress of an import. It is finished once the cluster is open.

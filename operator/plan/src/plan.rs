@@ -12,17 +12,19 @@ use crate::spec::Spec;
 use crate::step::Step;
 use crate::view::ClusterView;
 use crate::{
-    disks, fail_slow, founding, join, leadership, moved, recovery, replace, rollout, size, stop,
-    takeover, volumes,
+    audition, disks, fail_slow, founding, join, leadership, moved, recovery, replace, rollout,
+    size, stop, takeover, volumes,
 };
 
 type Part = fn(&ClusterView<'_>) -> Option<Decision>;
 
 /// The parts that plan for a cluster with a leader, the most urgent first. The first step wins. If
 /// no part has a step, the plan reports the first wait.
-const WITH_LEADER: [Part; 17] = [
+const WITH_LEADER: [Part; 20] = [
     takeover::mark_old_claims,
     replace::plan,
+    leadership::transfer_from_differing_leader,
+    audition::report_difference,
     rollout::report_failing_pod,
     join::plan,
     disks::clean_up,
@@ -33,6 +35,7 @@ const WITH_LEADER: [Part; 17] = [
     leadership::requested_transfer,
     fail_slow::transfer_from_slow_leader,
     size::shrink,
+    audition::compare,
     rollout::restart_voter,
     rollout::update_settings,
     volumes::plan,

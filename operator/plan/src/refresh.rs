@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use crate::notes::{FailedRollout, MemberNote, Recovery, Since, Slowness};
+use crate::notes::{FailedRollout, MemberNote, Recovery, Since};
 use crate::observed::MachineState;
 use crate::step::Step;
 use crate::view::{ClusterView, PlacedMember};
-use crate::volumes;
+use crate::{fail_slow, replace, volumes};
 
 /// How long a replacement counts against `spec.healing.maxReplacementsPerHour`.
 const REPLACEMENT_LIMIT_PERIOD: Duration = Duration::from_secs(3600);
@@ -111,14 +111,24 @@ impl<'a> ClusterView<'a> {
                     notes.replacements.remove(index);
                 }
             }
-            Step::Transfer { id, .. } if request.is_none_or(|request| request.to != *id) => {}
-            Step::Transfer { .. } | Step::DeclineTransfer => {
+            Step::Compare { ordinal, .. } => {
+                let process = self.process(*ordinal);
+                let mut members = self.notes.members.iter_mut();
+                if let Some(note) = members.find(|note| note.ordinal == *ordinal) {
+                    Since::update(&mut note.compared, process, self.now);
+                }
+            }
+            Step::Transfer {
+                is_requested: true, ..
+            }
+            | Step::DeclineTransfer => {
                 notes.handled.transfer = request.map(|request| request.value.clone());
             }
             Step::AddLearner { .. }
             | Step::Promote { .. }
             | Step::Remove { .. }
             | Step::Swap { .. }
+            | Step::Transfer { .. }
             | Step::EndLineage { .. }
             | Step::Open
             | Step::AwaitImport
@@ -145,10 +155,6 @@ impl<'a> ClusterView<'a> {
         let silent_since = known.and_then(|note| note.silent_since);
         let is_heard = self.is_heard(placed);
         let is_silent = !is_heard && self.is_silent(placed.ordinal, silent_since.is_some());
-        let mut slowness = known.map_or_else(Slowness::default, |note| note.slowness);
-        if is_heard && !placed.member.is_learner && self.are_scores_reliable() {
-            slowness = slowness.after_score(placed.member.scores(), self.now);
-        }
         let old_restarts = self.pod(placed.ordinal).map_or(0, |pod| match known {
             Some(note) if !(is_heard && self.has_settled(pod)) => {
                 note.old_restarts.min(pod.restarts)
@@ -163,7 +169,19 @@ impl<'a> ClusterView<'a> {
             unreachable_since: (!is_heard).then(|| unreachable_since.unwrap_or(self.now)),
             silent_since: is_silent.then(|| silent_since.unwrap_or(self.now)),
             replacing_since: known.and_then(|note| note.replacing_since),
-            slowness,
+            slowness: self.refreshed_slowness(placed),
+            caught_up_at: known
+                .and_then(|note| note.caught_up_at)
+                .or_else(|| self.is_up_to_date(placed).then_some(self.now))
+                .filter(|_| placed.member.is_learner && !self.is_dead(placed)),
+            spared_at: known
+                .and_then(|note| note.spared_at)
+                .filter(|at| self.time_since(*at) < fail_slow::SPARED_FOR)
+                .or_else(|| replace::is_in_vain(self, placed).then_some(self.now)),
+            compared: known
+                .and_then(|note| note.compared.clone())
+                .filter(|asked| self.process(placed.ordinal).as_ref() == Some(&asked.value)),
+            difference: self.refreshed_difference(placed),
         }
     }
 
@@ -171,6 +189,8 @@ impl<'a> ClusterView<'a> {
         let wanted = &self.spec.template;
         let proven = self.find_proven_template();
         if proven != self.notes.proven_template {
+            let passed = self.voters().find_map(|voter| self.audition(voter));
+            self.notes.audition = passed.filter(|_| proven.as_ref() == Some(wanted));
             let previous = std::mem::replace(&mut self.notes.proven_template, proven);
             self.notes.previous_template = previous.filter(|_| self.leader.is_some());
         }
@@ -189,7 +209,14 @@ impl<'a> ClusterView<'a> {
         });
         let missing = self.missing_canary().map(|_| wanted.clone());
         Since::update(&mut self.notes.pod_missing, missing, self.now);
-        if self.is_on_trial()
+        if has_fallback && let Some((ordinal, difference)) = self.differing_canary() {
+            self.notes.failed_rollout = Some(FailedRollout {
+                template: wanted.clone(),
+                reason: difference.describe(&self.spec.pod_name(ordinal)),
+                // Another try would cost the next disk.
+                claim: None,
+            });
+        } else if self.is_on_trial()
             && let Some(ordinal) = self.failed_canary()
         {
             self.notes.failed_rollout = Some(FailedRollout {

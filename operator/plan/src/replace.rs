@@ -64,9 +64,9 @@ pub(crate) fn swap<'a>(
     voter: PlacedMember<'a>,
     learner: PlacedMember<'a>,
 ) -> Decision {
-    if reason(view, voter) == Some(Reason::Slow) && !view.are_scores_reliable() {
+    if reason(view, voter) == Some(Reason::Slow) && view.is_learner_slow(learner) != Some(false) {
         return Decision::wait(format!(
-            "waiting for reliable scores to tell whether {voter} is still slow"
+            "waiting for reliable scores to tell whether {voter} is slower than {learner}"
         ));
     }
     let step = Step::Swap {
@@ -77,6 +77,13 @@ pub(crate) fn swap<'a>(
     };
     let swap = Decision::step(step, format!("let {learner} vote in place of {voter}"));
     leadership::prepare_removal(view, voter, swap)
+}
+
+/// Returns whether this voter is being replaced for its slowness by a learner that is slow, too.
+pub(crate) fn is_in_vain<'a>(view: &ClusterView<'a>, voter: PlacedMember<'a>) -> bool {
+    view.learner().and_then(|it| view.is_learner_slow(it)) == Some(true)
+        && outgoing(view).is_some_and(|it| it.member.id == voter.member.id)
+        && reason(view, voter) == Some(Reason::Slow)
 }
 
 /// Removes a member from the Raft configuration, without any checks.
@@ -108,7 +115,11 @@ fn plan_voter<'a>(view: &ClusterView<'a>, voter: PlacedMember<'a>) -> Option<Dec
     let (id, ordinal) = (voter.member.id, voter.ordinal);
     let Some(reason) = reason(view, voter) else {
         return is_started(view, voter).then(|| {
-            let summary = format!("keep {voter}: the reason to replace it no longer holds");
+            let why = view
+                .slow_since(voter)
+                .and_then(|_| fail_slow::why_not_replace(view, voter));
+            let why = why.unwrap_or("the reason to replace it no longer holds");
+            let summary = format!("keep {voter}: {why}");
             Decision::step(Step::CancelReplacement { id, ordinal }, summary)
         });
     };
@@ -164,6 +175,7 @@ fn may_leave_at_once<'a>(view: &ClusterView<'a>, voter: PlacedMember<'a>) -> boo
     let is_given_up = view.spec.replace == Some(voter.member.id) || view.is_claim_deleted(voter);
     view.voter_count() > view.spec.replicas
         || view.has_lost_its_data(voter)
+        || view.is_outvoted(voter)
         || (is_given_up && view.is_dead(voter))
 }
 

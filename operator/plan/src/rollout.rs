@@ -6,7 +6,7 @@ use crate::decision::{Decision, Obstacle};
 use crate::observed::{Container, Exit, Pod};
 use crate::step::{Grace, Step};
 use crate::view::{ClusterView, PlacedMember};
-use crate::{gates, leadership};
+use crate::{audition, gates, leadership};
 
 /// A new pod often waits for a moment, for example until its volume is provisioned.
 const NORMAL_WAIT: Duration = Duration::from_secs(10);
@@ -211,9 +211,16 @@ fn wait_before_restart<'a>(
     if !is_founded || view.learner().is_some() || view.voter_count() < view.spec.replicas.min(3) {
         return Some(Decision::wait("other members must join first"));
     }
-    let (unproven, _) = view.canaries().find(|(ordinal, pod)| {
+    // Another rollout would only spread the doubt. Going back is always possible.
+    if view.is_on_trial() && view.voters().any(|it| view.difference(it).is_some()) {
+        return Some(Decision::wait("the members have different data"));
+    }
+    let unproven = view.canaries().find(|(ordinal, pod)| {
         !view.has_settled(pod) && (view.is_on_trial() || view.member_at(*ordinal).is_some())
-    })?;
+    });
+    let Some((unproven, _)) = unproven else {
+        return view.voters().find_map(|it| audition::wait_for(view, it));
+    };
     Some(Decision::wait(format!(
         "{} has just started",
         view.spec.pod_name(unproven)

@@ -74,7 +74,10 @@ pub(crate) fn shrink(view: &ClusterView<'_>) -> Option<Decision> {
     let voter = surplus.max_by_key(|voter| (view.is_dead(*voter), voter.ordinal))?;
     // An additional voter stays until the one that it stands in for has left.
     let is_needed = view.voter_count() <= view.spec.replicas + replace::started_count(view);
-    if is_needed && !view.is_dead(voter) {
+    // It may have the only right copy.
+    let is_witness =
+        view.difference(voter).is_none() && view.voters().any(|it| view.difference(it).is_some());
+    if (is_needed || is_witness) && !view.is_dead(voter) {
         return None;
     }
     let removal = replace::remove(view, voter, "fewer members are desired");

@@ -76,8 +76,14 @@ pub enum Step {
         promote: MemberId,
         config_index: u64,
     },
-    /// Transfer leadership to this voter.
-    Transfer { id: MemberId, ordinal: u32 },
+    /// Transfer leadership to this voter. The members respect a choice that a person has requested.
+    Transfer {
+        id: MemberId,
+        ordinal: u32,
+        is_requested: bool,
+    },
+    /// Let a member compare its data with that of these others.
+    Compare { ordinal: u32, with: Vec<MemberId> },
     /// Let the cluster accept clients.
     Open,
     /// Let the cluster wait for an import, whose end opens it.
@@ -136,6 +142,7 @@ impl Step {
             Self::Remove { .. } => "Remove",
             Self::Swap { .. } => "Swap",
             Self::Transfer { .. } => "Transfer",
+            Self::Compare { .. } => "Compare",
             Self::Open => "Open",
             Self::AwaitImport => "AwaitImport",
             Self::Configure { .. } => "Configure",
@@ -161,6 +168,7 @@ impl Step {
             | Self::Remove { ordinal, .. }
             | Self::Swap { ordinal, .. }
             | Self::Transfer { ordinal, .. }
+            | Self::Compare { ordinal, .. }
             | Self::MarkClaim { ordinal, .. }
             | Self::DeleteClaim { ordinal, .. }
             | Self::EvictPod { ordinal, .. }

@@ -63,6 +63,10 @@ impl<'a> ClusterView<'a> {
 
     fn has_running_canary(&self) -> bool {
         self.canaries()
+            .filter(|(ordinal, _)| {
+                self.member_at(*ordinal)
+                    .is_none_or(|it| !self.awaits_audition(it))
+            })
             .any(|(ordinal, pod)| self.responds(ordinal) && self.has_settled(pod))
     }
 
@@ -86,6 +90,7 @@ impl<'a> ClusterView<'a> {
         let pod = self.pod(voter.ordinal);
         pod.is_some_and(|pod| pod.template == self.spec.template && self.has_settled(pod))
             && self.is_well(voter)
+            && !self.awaits_audition(voter)
     }
 
     /// Returns the template to fall back to. A template loses this place when no member runs with
@@ -189,6 +194,9 @@ impl<'a> ClusterView<'a> {
 
     /// Returns the ordinal of a canary that has had its chance and does not work.
     pub(crate) fn failed_canary(&self) -> Option<u32> {
+        if let Some((ordinal, _)) = self.differing_canary() {
+            return Some(ordinal);
+        }
         let missing = self.notes.pod_missing.as_ref();
         if missing.is_some_and(|missing| self.time_since(missing.since) >= self.spec.patience()) {
             return self.missing_canary();
@@ -255,19 +263,22 @@ impl<'a> ClusterView<'a> {
     }
 
     pub(crate) fn has_settled(&self, pod: &Pod) -> bool {
+        self.uptime(pod) >= self.settling_time(pod)
+    }
+
+    pub(crate) fn settling_time(&self, pod: &Pod) -> Duration {
         let has_crashed = pod
             .last_exit
             .as_ref()
             .is_some_and(|exit| !exit.is_shutdown());
-        self.uptime(pod)
-            >= if has_crashed {
-                PROVEN_AFTER_RESTART
-            } else if self.is_on_trial() && self.leader.is_some() {
-                // A minute by default, because some failures take a while to show.
-                PROVEN_AFTER.max(self.spec.patience() / 5)
-            } else {
-                PROVEN_AFTER
-            }
+        if has_crashed {
+            PROVEN_AFTER_RESTART
+        } else if self.is_on_trial() && self.leader.is_some() {
+            // A minute by default, because some failures take a while to show.
+            PROVEN_AFTER.max(self.spec.patience() / 5)
+        } else {
+            PROVEN_AFTER
+        }
     }
 
     fn holds_spec_template(&self) -> bool {

@@ -60,6 +60,7 @@ impl Writer<'_> {
             | Step::DeclineTransfer
             | Step::StartRecovery { .. }
             | Step::DeclineRecovery
+            | Step::Compare { .. }
             | Step::Transfer { .. } => true,
             Step::EvictPod { .. } => set.is_ok() && budget.is_ok(),
             // After a conflict, the budget will be right in a moment. A refusal may last.
@@ -134,6 +135,7 @@ impl Writer<'_> {
                 objects.orphan::<StatefulSet>(&goal.name, version).await?;
             }
             Step::AssignIdentity { ordinal, .. }
+            | Step::Compare { ordinal, .. }
             | Step::Recover { ordinal, .. }
             | Step::EndLineage { ordinal, .. } => {
                 self.call(*ordinal, step).await?;
@@ -251,8 +253,18 @@ impl Writer<'_> {
                 };
                 node.swap(with_deadline(request)).await.map(drop)
             }
-            Step::Transfer { id, .. } => {
-                let request = admin::TransferRequest { to: id.0 };
+            Step::Compare { ref with, .. } => {
+                let member_ids = with.iter().map(|id| id.0).collect();
+                let request = admin::CompareRequest { member_ids };
+                node.compare(with_deadline(request)).await.map(drop)
+            }
+            Step::Transfer {
+                id, is_requested, ..
+            } => {
+                let request = admin::TransferRequest {
+                    to: id.0,
+                    is_automatic: !is_requested,
+                };
                 node.transfer(with_deadline(request)).await.map(drop)
             }
             Step::AwaitImport => {

@@ -51,11 +51,11 @@ pub(crate) struct MemberStatus {
     /// Why the member does not work. Absent if it does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) problem: Option<String>,
-    /// Long-term score, -1000 (worst) to 1000 (best): the sum of the member's verdicts, in which
+    /// Score, -1000 (worst) to 1000 (best): the sum of the member's verdicts, in which
     /// old verdicts fade. The scores, the rank and the last verdict are refreshed every 30 seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) score: Option<i64>,
-    /// Fast score: whether the member is slow at the moment, 1 (no) to 100 (yes). A member with 80
+    /// Slowness: whether the member is slow at the moment, 1 (no) to 100 (yes). A member with 80
     /// or more should not lead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) fast_score: Option<i64>,
@@ -71,6 +71,27 @@ pub(crate) struct MemberStatus {
     /// When the member was slow. Absent if it was not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) slow: Option<SlowStatus>,
+    /// Why the member sends its clients to other members. Absent if it does not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) shedding: Option<SheddingStatus>,
+}
+
+/// Why a member sends its clients to other members.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct SheddingStatus {
+    /// Slow or Behind.
+    pub(crate) reason: SheddingReason,
+    /// The evidence. It is refreshed every 30 seconds.
+    pub(crate) message: String,
+}
+
+/// The kind of trouble that a member's clients would feel.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub(crate) enum SheddingReason {
+    /// They wait far longer than at the other members.
+    Slow,
+    /// The member cannot keep up with the log.
+    Behind,
 }
 
 /// Raft role of a member.
@@ -110,7 +131,8 @@ pub(crate) struct SlowStatus {
     /// The same as slowSince.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) since: Option<Time>,
-    /// The last 30 minutes, the newest last: `#` if the fast score was 80 or more, otherwise `.`.
+    /// The last 30 minutes, the newest last: `#` if the member had a Slowness of 80 or more and kept
+    /// being penalised, otherwise `.`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schemars(length(max = 30))]
     pub(crate) minutes: String,

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::compaction::AutoCompaction;
 use super::duration::DurationText;
 use super::invalid::{InvalidSpec, require};
+use super::shed_clients::ShedClients;
 use super::size::{GIB, KIB, MIB, Size};
 use super::storage::{SEGMENTS_PER_VOLUME, StorageSpec};
 
@@ -94,6 +95,16 @@ pub(crate) struct OptionsSpec {
     /// false.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) lease_reads: Option<bool>,
+    /// What a member does while its clients wait far longer than those of the others. goaway asks them
+    /// to connect again, which moves clients of the Service. hold also lets new connections wait, which
+    /// moves clients that list all members, but stops those that know no other. off does neither.
+    /// Default: goaway. Needs version 0.10 or later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) shed_clients: Option<ShedClients>,
+    /// Whether a leader with slow links or a starved CPU hands over to a better voter. Default: true.
+    /// Needs version 0.10 or later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) leader_placement: Option<bool>,
 }
 
 impl OptionsSpec {

@@ -29,10 +29,10 @@ pub(crate) struct ScoringSpec {
     /// A member that takes no longer than this is never considered slow. Default: 5ms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) floor: Option<DurationText>,
-    /// Time after which a verdict counts half in the long-term score. Default: 10m.
+    /// Time after which a verdict counts half in the Score. Default: 10m.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) half_life: Option<DurationText>,
-    /// Time in which the fast score recovers from its worst value (100) to its best (1).
+    /// Time in which the Slowness recovers from its worst value (100) to its best (1).
     /// Default: 1m.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) recovery: Option<DurationText>,

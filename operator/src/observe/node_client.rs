@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
+use raftery_plan::Container;
 use raftery_proto::admin::{self, admin_client::AdminClient};
 use raftery_tls::{Source, Tls};
 use tokio::net::TcpStream;
@@ -16,7 +17,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 use tracing::debug;
 
-use super::pod::ip_of;
+use super::pod::{ip_of, observed_pod};
 use crate::api::DesiredCluster;
 use crate::authorities::Generations;
 use crate::error::format_error_chain;
@@ -31,6 +32,8 @@ const FIRST_STATUS_TIMEOUT: Duration = Duration::from_millis(2500);
 const SILENT_STATUS_TIMEOUT: Duration = Duration::from_millis(300);
 /// After this time, such a node gets the full limit again. It may only be far away.
 const SILENCE_REMEMBERED: Duration = Duration::from_secs(4);
+/// The same while its kubelet does not find it ready either.
+const UNREADY_SILENCE_REMEMBERED: Duration = Duration::from_secs(10);
 /// It must exceed `FIRST_STATUS_TIMEOUT`. Otherwise a frozen node would seem to fail the handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time limit for a request that changes the cluster. A node answers after the change is committed.
@@ -44,8 +47,8 @@ pub(crate) struct NodeClient {
     server_name: String,
     /// By the name of the pod. A handshake costs much more than a status request.
     connections: Mutex<HashMap<String, Connection>>,
-    /// When each pod last exceeded `STATUS_TIMEOUT`.
-    timed_out: Mutex<HashMap<String, Instant>>,
+    /// When each pod last exceeded its full time limit, and the state of its container then.
+    timed_out: Mutex<HashMap<String, (Instant, Container)>>,
 }
 
 struct Connection {
@@ -131,15 +134,8 @@ impl NodeClient {
     }
 
     async fn ask_for_status(&self, pod: &Pod) -> Result<admin::StatusResponse, Status> {
-        let last_timeout = lock(&self.timed_out).get(&pod.name_any()).copied();
-        let was_silent = last_timeout.is_some_and(|at| at.elapsed() < SILENCE_REMEMBERED);
-        let limit = if was_silent {
-            SILENT_STATUS_TIMEOUT
-        } else if lock(&self.connections).contains_key(&pod.name_any()) {
-            STATUS_TIMEOUT
-        } else {
-            FIRST_STATUS_TIMEOUT
-        };
+        let seen = observed_pod(pod);
+        let limit = self.status_timeout(&pod.name_any(), &seen);
         let asked = self.call(pod, limit, |mut node| async move {
             let answer = node.status(admin::StatusRequest {}).await?.into_inner();
             // Kubernetes reuses IP addresses.
@@ -149,10 +145,31 @@ impl NodeClient {
             Ok(answer)
         });
         asked.await.inspect_err(|status| {
-            if !was_silent && status.code() == Code::DeadlineExceeded {
-                lock(&self.timed_out).insert(pod.name_any(), Instant::now());
+            if limit > SILENT_STATUS_TIMEOUT && status.code() == Code::DeadlineExceeded {
+                lock(&self.timed_out).insert(pod.name_any(), (Instant::now(), seen.container));
             }
         })
+    }
+
+    /// The whole reconciliation waits for the answer, and the address of a pod that has ended drops packets.
+    fn status_timeout(&self, name: &str, pod: &raftery_plan::Pod) -> Duration {
+        let remembered = if pod.ready {
+            SILENCE_REMEMBERED
+        } else {
+            UNREADY_SILENCE_REMEMBERED
+        };
+        let was_silent = (lock(&self.timed_out).get(name)).is_some_and(|(at, container)| {
+            at.elapsed() < remembered && *container == pod.container
+        });
+        let is_down =
+            pod.terminating || matches!(pod.container, Container::Exited | Container::Waiting(..));
+        if lock(&self.connections).contains_key(name) {
+            STATUS_TIMEOUT
+        } else if was_silent || is_down {
+            SILENT_STATUS_TIMEOUT
+        } else {
+            FIRST_STATUS_TIMEOUT
+        }
     }
 
     fn channel(&self, pod: &Pod) -> Result<Channel, Status> {
@@ -286,6 +303,21 @@ mod tests {
             while listener.accept().await.is_ok() {}
         };
         assert_eq!(ask(&new_ca(), node).await, NoStatus::Refused);
+    }
+
+    #[test]
+    fn only_a_node_that_may_run_is_waited_for() {
+        let (client, mut pod) = (NodeClient::default(), observed_pod(&Pod::default()));
+        lock(&client.timed_out).insert("demo-0".to_owned(), (Instant::now(), Container::Creating));
+        for (container, terminating, limit) in [
+            (Container::Creating, false, SILENT_STATUS_TIMEOUT),
+            (Container::Starting, false, FIRST_STATUS_TIMEOUT),
+            (Container::Starting, true, SILENT_STATUS_TIMEOUT),
+            (Container::Exited, false, SILENT_STATUS_TIMEOUT),
+        ] {
+            (pod.container, pod.terminating) = (container, terminating);
+            assert_eq!(client.status_timeout("demo-0", &pod), limit, "{pod:?}");
+        }
     }
 
     #[test]

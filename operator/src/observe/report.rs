@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use raftery_behaviour::Scoring;
 use raftery_plan::{
-    Alarm, AuthReport, ClusterId, Disk, Identity, Import, Incarnation, LedgerExport, Lineage,
-    Member, MemberId, Moved, NodeReport, Role, Space,
+    Alarm, AuthReport, ClusterId, Comparison, Disk, Identity, Import, Incarnation, LedgerExport,
+    Lineage, Member, MemberId, Moved, NodeReport, Role, Shedding, Space,
 };
 use raftery_proto::admin;
 
@@ -44,6 +44,10 @@ pub(super) fn from_wire(
         moved,
         alarms,
         space,
+        comparison: answer
+            .comparison
+            .map_or(Comparison::Unsupported, comparison),
+        shedding: answer.shedding.map(shedding),
         cluster_id: ClusterId::from_wire(answer.cluster_id)?,
         lineage: Lineage::from_wire(answer.lineage)?,
         member_id: MemberId::from_wire(answer.member_id)?,
@@ -87,6 +91,29 @@ pub(super) fn from_wire(
         incarnation,
         identity: Some(identity),
     })
+}
+
+fn comparison(found: admin::Comparison) -> Comparison {
+    use admin::comparison::Outcome;
+    match found.outcome() {
+        Outcome::Unspecified => Comparison::NotAsked,
+        Outcome::Unknown => Comparison::Unknown(found.evidence),
+        Outcome::Equal => Comparison::Equal(found.evidence),
+        Outcome::Different => {
+            let witnesses = found.witness_ids.into_iter().map(MemberId).collect();
+            Comparison::Different(found.evidence, witnesses)
+        }
+    }
+}
+
+fn shedding(waits: admin::Shedding) -> Shedding {
+    match waits.delay_micros {
+        0 => Shedding::Behind,
+        delay => Shedding::Slow {
+            delay: Duration::from_micros(delay),
+            usual: Duration::from_micros(waits.usual_micros),
+        },
+    }
 }
 
 fn moved(answer: &admin::StatusResponse, peer_url: &str) -> Option<Moved> {

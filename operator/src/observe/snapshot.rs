@@ -53,6 +53,9 @@ impl Snapshot {
             .as_deref()
             .and_then(fence_of);
         snapshot.observed.templates = snapshot.children.templates.keys().cloned().collect();
+        snapshot.observed.images = (snapshot.children.templates.iter())
+            .map(|(hash, template)| (hash.clone(), template.inputs.image.clone()))
+            .collect();
         snapshot.observed.statefulset = snapshot.observe_statefulset(objects, desired).await;
         snapshot.observe_ordinals(objects, desired).await?;
         Ok(snapshot)

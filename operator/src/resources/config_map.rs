@@ -76,6 +76,8 @@ fn node_yaml(inputs: &Inputs) -> String {
         heartbeat_interval: interval(&options.heartbeat_interval),
         election_timeout: interval(&options.election_timeout),
         adaptive_timers: options.adaptive_timers,
+        leader_placement: options.leader_placement,
+        shed_clients: options.shed_clients.map(|mode| mode.0),
         log_level: options
             .log_level
             .as_ref()

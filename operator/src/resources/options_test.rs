@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raftery_config::{AutoCompaction, NodeConfig, Options};
+use raftery_config::{AutoCompaction, NodeConfig, Options, ShedClients};
 use serde_json::{Value, json};
 
 use super::config_map;
@@ -39,7 +39,7 @@ fn every_option_reaches_the_node() {
         "maxRequestBytes": "10Mi", "maxResponseBytes": "2Gi", "maxTxnOps": 500, "maxTxnKeys": 7,
         "maxConcurrentStreams": 64, "watchProgressNotifyInterval": "5s", "corruptCheckTime": "1.5h",
         "grpcKeepaliveMinTime": "1s", "grpcKeepaliveInterval": "30s", "poolMemoryBytes": "16Mi",
-        "segmentBytes": "10M", "leaseReads": true,
+        "segmentBytes": "10M", "leaseReads": true, "shedClients": "hold", "leaderPlacement": false,
     });
     let config =
         node_config(json!({"options": options, "plainMetrics": true, "ledgerDropsOldest": true}));
@@ -57,6 +57,8 @@ fn every_option_reaches_the_node() {
         segment_bytes: 9_998_336,
         is_segment_size_given: true,
         lease_reads: true,
+        shed_clients: ShedClients::Hold,
+        leader_placement: false,
         probe_metrics: true,
         ledger_drop_oldest: true,
         ..node_config(json!({}))
@@ -88,6 +90,16 @@ fn the_way_for_clients_leaves_peers_and_admin_alone() {
 fn a_field_that_the_version_lacks_names_the_version() {
     for (mut inputs, too_old, first) in [
         (json!({"plainMetrics": true}), "0.2.9", "0.3.0"),
+        (
+            json!({"options": {"shedClients": false}}),
+            "0.9.0",
+            "0.10.0",
+        ),
+        (
+            json!({"options": {"leaderPlacement": true}}),
+            "0.9.0",
+            "0.10.0",
+        ),
         (json!({"ledgerDropsOldest": true}), "0.2.0", "0.3.0"),
         (json!({"options": {"maxTxnKeys": 1}}), "0.1.0", "0.2.0"),
         (

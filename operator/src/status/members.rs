@@ -4,13 +4,14 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
-use raftery_plan::{MachineState, MemberNote, Ordinal, PlanState, Slowness};
+use raftery_plan::{MachineState, MemberNote, Ordinal, PlanState, Shedding, Slowness};
 
 use super::conditions::ConditionValue;
 use super::inputs::StatusInputs;
 use super::storage::disk_free_bytes;
 use crate::api::{
-    MemberPhase, MemberRole, MemberStatus, RaftClusterStatus, SlowStatus, SwapStatus,
+    MemberPhase, MemberRole, MemberStatus, RaftClusterStatus, SheddingReason, SheddingStatus,
+    SlowStatus, SwapStatus,
 };
 use crate::observe::{claim_capacity, node_name};
 
@@ -76,6 +77,11 @@ pub(super) fn member_status(
             .or_else(|| known?.last_verdict.clone()),
         slow_since: note.slowness.since.map(stored_time),
         slow: slow_status(&note.slowness),
+        shedding: match view.identities().find(|(_, own)| own.member_id == note.id) {
+            Some((_, own)) => own.shedding.map(shedding_status),
+            // A slow member also misses some of the operator's requests.
+            None => view.pod(ordinal).and_then(|_| known?.shedding.clone()),
+        },
     }
 }
 
@@ -127,9 +133,23 @@ pub(super) fn node_lost(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
     ))
 }
 
+fn shedding_status(shedding: Shedding) -> SheddingStatus {
+    let (reason, message) = match shedding {
+        Shedding::Behind => (
+            SheddingReason::Behind,
+            "it cannot keep up with the leader".to_owned(),
+        ),
+        Shedding::Slow { delay, usual } => (
+            SheddingReason::Slow,
+            format!("clients wait {delay:.1?} at this member, and {usual:.1?} at the others"),
+        ),
+    };
+    SheddingStatus { reason, message }
+}
+
 fn slow_status(slowness: &Slowness) -> Option<SlowStatus> {
     let (minutes, until) = slowness.history().unzip();
-    (*slowness != Slowness::default()).then(|| SlowStatus {
+    (until.is_some() || slowness.since.is_some()).then(|| SlowStatus {
         since: slowness.since.map(stored_time),
         minutes: minutes.unwrap_or_default(),
         until: until.map(Time),
@@ -256,6 +276,37 @@ mod tests {
             json!({"id": member["id"], "ordinal": 2, "extra": 3, "since": time})
         );
         assert_eq!(status["replacements"], json!([time]));
+    }
+
+    #[test]
+    fn shedding_is_reported_once_with_its_evidence() {
+        let model = Model::founded(3);
+        let mut status = status_with(
+            &model,
+            model.observe(),
+            model.notes.clone(),
+            &RaftClusterStatus::default(),
+        );
+        let (delay, usual) = (Duration::from_millis(300), Duration::from_millis(2));
+        let slow = Some(Shedding::Slow { delay, usual });
+        let mut notes = Vec::new();
+        for (responds, shedding) in [(true, slow), (false, None), (true, slow), (true, None)] {
+            let mut observed = model.observe();
+            let node = &mut observed.ordinals.get_mut(&1).unwrap().node;
+            node.as_mut().unwrap().identity.as_mut().unwrap().shedding = shedding;
+            node.take_if(|_| !responds);
+            let next = status_with(&model, observed, model.notes.clone(), &status);
+            let events = crate::events::of_status(&status, &next).into_iter();
+            notes.extend(
+                events
+                    .filter(|it| it.reason.contains("Shedding"))
+                    .filter_map(|it| it.note),
+            );
+            status = next;
+        }
+        assert_eq!(notes.len(), 2, "{notes:?}");
+        assert!(notes[0].contains("300.0ms at this member, and 2.0ms"));
+        assert!(notes[1].contains("no longer"));
     }
 
     #[test]

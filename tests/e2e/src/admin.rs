@@ -53,7 +53,13 @@ impl Admin {
 
     /// Transfers leadership to a member. Must be sent to the leader.
     pub async fn transfer(&self, to: u64) -> Result<()> {
-        let request = limited(TransferRequest { to }, CHANGE_TIMEOUT);
+        let request = limited(
+            TransferRequest {
+                to,
+                is_automatic: false,
+            },
+            CHANGE_TIMEOUT,
+        );
         self.client().transfer(request).await?;
         Ok(())
     }

@@ -150,6 +150,7 @@ impl PortForward {
 pub struct Sandbox {
     /// The namespace.
     pub kube: Kube,
+    awaits_deletion: bool,
 }
 
 impl Sandbox {
@@ -165,7 +166,18 @@ impl Sandbox {
             async || kube.kubectl(&["get", "serviceaccount", "default"]).await,
         )
         .await?;
-        Ok(Self { kube })
+        Ok(Self {
+            kube,
+            awaits_deletion: true,
+        })
+    }
+
+    /// Lets the next test start while this namespace is being deleted. Between tests that run alone,
+    /// the machine would otherwise be idle.
+    #[must_use]
+    pub fn deleted_in_background(mut self) -> Self {
+        self.awaits_deletion = false;
+        self
     }
 
     /// Prints the state that helps to understand a failed test.
@@ -217,6 +229,7 @@ impl Drop for Sandbox {
         if let Ok(kubectl) = environment::tool("kubectl") {
             let _ = Command::new(kubectl)
                 .args(["delete", "namespace", &self.kube.namespace, "--timeout=60s"])
+                .arg(format!("--wait={}", self.awaits_deletion))
                 .output();
         }
     }

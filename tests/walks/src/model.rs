@@ -1,6 +1,7 @@
 //! The state of the model, and the faults that tests can cause.
 
 mod copies;
+mod images;
 mod kubernetes;
 mod lineages;
 mod observe;
@@ -14,18 +15,19 @@ use std::time::Duration;
 use jiff::Timestamp;
 use raftery_behaviour::Scoring;
 use raftery_plan::{
-    Blocker, ClusterId, FailSlow, FailSlowVeto, Fence, Import, Incarnation, Lineage, MemberId,
-    Notes, Plan, PlanState, Spec,
+    Blocker, ClusterId, Comparison, FailSlow, FailSlowVeto, Fence, Import, Incarnation, Lineage,
+    MemberId, Notes, Plan, PlanState, Spec,
 };
 
 use copies::Copy;
+pub(crate) use images::NEW_IMAGES;
 pub(crate) use kubernetes::{BAD_TEMPLATES, MISSING_CLASS};
 use raft::Raft;
 pub use rules::BROKEN_RULE;
 
 /// One RaftCluster `demo` with its Kubernetes cluster.
 ///
-/// The name of a pod template tells how it behaves: see [`BAD_TEMPLATES`]. All others work.
+/// The name of a pod template tells how it behaves: see [`BAD_TEMPLATES`] and `NEW_IMAGES`. All others work.
 #[derive(Clone, Debug)]
 pub struct Model {
     pub now: Timestamp,
@@ -98,6 +100,8 @@ pub struct Pod {
     pub machine: Option<usize>,
     /// The process hangs until it is restarted.
     pub frozen: bool,
+    /// The members with which the process compares its data, and its result.
+    comparison: Option<(Vec<MemberId>, Comparison)>,
     /// The label that the fence demands.
     label: Option<Lineage>,
     /// When the container was, or will be, started.
@@ -115,6 +119,8 @@ pub struct Claim {
     pub flaw: Option<Flaw>,
     /// The node runs and votes, but cannot keep up. Another disk would be as full.
     pub is_full: bool,
+    /// Its member should not lead, but earns its rewards.
+    pub is_distant: bool,
     pub copy: Option<Box<Copy>>,
 }
 
@@ -230,6 +236,7 @@ impl Model {
         self.run_controllers();
         self.run_kubelets();
         self.run_raft();
+        self.judge_absences(seconds.cast_signed());
     }
 
     pub fn edit(&mut self, change: impl FnOnce(&mut Spec)) {
@@ -297,6 +304,9 @@ impl Model {
             claim.incarnation = Incarnation(self.rng.u64(1..));
             claim.flaw.take_if(|flaw| *flaw == Flaw::RolledBack);
         }
+        self.pods
+            .entry(ordinal)
+            .and_modify(|pod| pod.comparison = None);
         self.run_raft();
     }
 

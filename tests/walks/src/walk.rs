@@ -221,6 +221,7 @@ impl Walk<'_> {
             }
             self.model.pass(1);
             self.retry_rollout();
+            self.resolve_difference(&plan);
         }
         self.model.require(false, rule);
     }
@@ -243,6 +244,9 @@ impl Walk<'_> {
         ));
         if let Some(step) = &plan.step {
             self.count(step.kind());
+            if plan.summary.contains("differs from that of the majority") {
+                self.count("Outvoted");
+            }
         }
         if plan.state == PlanState::Stopped {
             self.count("Stopped");

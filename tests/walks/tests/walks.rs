@@ -9,7 +9,7 @@ use raftery_walks::{Counts, walk};
 const EXPECTED: &str = "StartReplacement CancelReplacement Swap Remove Transfer DeclineTransfer Configure \
     DeleteClaim EvictPod DeletePod NameTaken QuorumLost OperatorRefused MembersUnreachable RolloutFailed \
     PodFailing PodUnschedulable VolumeUnavailable NodeLost Recover RecreateStatefulSet Stopped DiskFull \
-    AwaitImport StartRecovery DeclineRecovery EndLineage StepBeforeStop";
+    AwaitImport StartRecovery DeclineRecovery EndLineage StepBeforeStop Compare Outvoted";
 
 /// Walks beyond the first million steps that have found a fault. A change of the model may blunt them.
 const PAST_SEEDS: [u64; 2] = [6548, 7190];

@@ -49,15 +49,30 @@ groups:
 - name: raftery-scores
   rules:
   - alert: RafteryMemberSlow
-    # With the median, a few good windows don't restart the wait.
-    expr: quantile_over_time(0.5, raftery_fast_score[5m]) >= 80
+    # With the median, a few good windows don't restart the wait. A distant member gets no penalties, but may have
+    # a low score from a restart.
+    expr: >-
+      quantile_over_time(0.5, raftery_fast_score[5m]) >= 80
+      and raftery_score <= -50
+      and ignoring (kind) increase(raftery_verdicts_total{kind="penalty"}[3m]) > 0
     for: 5m
     labels: {severity: warning}
     annotations:
       summary: A member is much slower than the others.
       description: >-
-        Member {{ $labels.instance }} of {{ $labels.raftcluster }} has a fast score of {{ $value | humanize }}.
+        Member {{ $labels.instance }} of {{ $labels.raftcluster }} has a Slowness of {{ $value | humanize }}.
         `raftery ledger why` shows the measurements.
+      runbook_url: docs/guides/troubleshoot.md#the-cluster-is-slow
+  - alert: RafteryMemberShedding
+    # A member that is behind has an alert of its own.
+    expr: raftery_shedding_delay_seconds and raftery_shedding_clients == 1 and raftery_caught_up == 1
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: A slow member sends its clients away.
+      description: >-
+        Clients wait {{ $value | humanizeDuration }} at member {{ $labels.instance }} of {{ $labels.raftcluster }},
+        far longer than at the others.
       runbook_url: docs/guides/troubleshoot.md#the-cluster-is-slow
   - alert: RafteryScoreLow
     expr: raftery_score <= -500
@@ -66,7 +81,7 @@ groups:
     annotations:
       summary: A member keeps being penalised.
       description: >-
-        Member {{ $labels.instance }} of {{ $labels.raftcluster }} has a slow score of {{ $value | humanize }}:
+        Member {{ $labels.instance }} of {{ $labels.raftcluster }} has a Score of {{ $value | humanize }}:
         it has often been slow, away or restarted.
       runbook_url: docs/healing.md#slow-members
 

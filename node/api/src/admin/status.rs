@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use raftery_config::VERSION;
 use raftery_proto::admin as pb;
 use raftery_raft::{DiskRollback, MemberId, Membership, RoleKind, Status as Raft};
-use raftery_replica::availability::Availability;
-use raftery_replica::handle::{Handle, LedgerStatus};
+use raftery_replica::availability::{Availability, Shedding};
+use raftery_replica::handle::{Comparison, Handle, LedgerStatus};
 use raftery_replica::moved::MovedMember;
 use raftery_replica::volume::VolumeSpace;
 use raftery_state::{Alarm, AlarmKind, Alarms, ClusterVersion, MemberRecord, Members};
@@ -68,6 +68,8 @@ pub(super) async fn status_response(handle: &Handle) -> pb::StatusResponse {
     response.disk = encode_disk(handle.volume(), handle.lacks_disk_space());
     response.store_file_bytes = handle.store_file_bytes();
     response.behind = handle.availability() == Availability::Behind;
+    response.shedding = handle.shedding().map(encode_shedding);
+    response.comparison = Some(encode_comparison(handle.comparison()));
     response.cluster_version = handle.cluster_version().0;
     response.auth = Some(auth_status(&handle.auth()));
     let supported = handle.cluster_version_of(raft.id);
@@ -144,6 +146,33 @@ fn moved_response(
         alarms: encode_alarms(&cluster.alarms),
         disk: encode_disk(moved.volume, false),
         ..node
+    }
+}
+
+fn encode_shedding(shedding: Shedding) -> pb::Shedding {
+    match shedding {
+        Shedding::Behind => pb::Shedding::default(),
+        Shedding::Slow(felt) => pb::Shedding {
+            delay_micros: felt.delay_micros,
+            usual_micros: felt.usual_micros,
+        },
+    }
+}
+
+fn encode_comparison(comparison: Option<Comparison>) -> pb::Comparison {
+    use pb::comparison::Outcome;
+    let (outcome, evidence, witnesses) = match comparison {
+        None => return pb::Comparison::default(),
+        Some(Comparison::Unknown(evidence)) => (Outcome::Unknown, evidence, Vec::new()),
+        Some(Comparison::Equal(evidence)) => (Outcome::Equal, evidence, Vec::new()),
+        Some(Comparison::Different(evidence, witnesses)) => {
+            (Outcome::Different, evidence, witnesses)
+        }
+    };
+    pb::Comparison {
+        outcome: outcome.into(),
+        evidence,
+        witness_ids: witnesses.iter().map(|id| id.0).collect(),
     }
 }
 

@@ -3,6 +3,8 @@
 //! The leader asks each member for the hash of its keys at the same revision. Members that are behind, have
 //! compacted more or don't answer are left out.
 
+mod audition;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -15,6 +17,7 @@ use tokio::time::{MissedTickBehavior, timeout};
 use tonic::Status;
 use tracing::{debug, error, info, warn};
 
+pub use self::audition::Comparison;
 use super::Handle;
 use crate::error::RequestError;
 use crate::running::RunningMember;

@@ -1,5 +1,8 @@
 //! Decides whether a member that responds is persistently slow, from its scores over the last half
-//! hour.
+//! hour. Only a member that keeps being penalised counts: the score of one that was away, or is far
+//! away, rises.
+
+use std::time::Duration;
 
 use jiff::Timestamp;
 use raftery_behaviour::Score;
@@ -9,7 +12,7 @@ use serde::{Deserialize, Serialize};
 const HISTORY_MINUTES: u32 = 30;
 /// A member with this many slow minutes in the history counts as slow.
 const SLOW_MINUTES_MIN: u32 = 10;
-/// A member with this long-term score or less counts as slow at once.
+/// A member with this long-term score or less needs only one slow minute.
 const SLOW_SCORE: i32 = -500;
 /// A slow member has recovered once its long-term score is above this value and its fast score is
 /// good. The gap to [`SLOW_SCORE`] prevents repeated events about a member close to the limit.
@@ -27,6 +30,9 @@ pub struct Slowness {
     /// Since when the member counts as slow.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<Timestamp>,
+    /// An earlier long-term score of a member that looks defective.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    trend: Option<(Timestamp, i32)>,
 }
 
 /// A history with one bit per minute. The lowest bit is the newest minute.
@@ -64,15 +70,28 @@ impl Slowness {
         (!self.minutes.is_empty()).then(|| (marks.collect(), newest))
     }
 
-    /// Returns the history after the member had this score at `now`.
-    pub(crate) fn after_score(self, score: Score, now: Timestamp) -> Self {
+    pub(crate) fn without_trend(self) -> Self {
+        Self {
+            trend: None,
+            ..self
+        }
+    }
+
+    /// Returns the history after the member had this score at `now`. It is compared with one that is
+    /// at least `trend_time` old.
+    pub(crate) fn after_score(self, score: Score, trend_time: Duration, now: Timestamp) -> Self {
+        let mut trend = self.trend;
+        let earlier = trend.take_if(|(at, _)| now.duration_since(*at).unsigned_abs() >= trend_time);
+        let is_penalised =
+            score.is_defective() && earlier.is_some_and(|(_, points)| score.slow() <= points);
         let minute = now.as_second().div_euclid(60);
         // If the clock went back, the history stays where it is.
         let mut minutes = self
             .minutes
             .shifted(minute.saturating_sub(self.newest_minute));
-        minutes.0 |= u32::from(score.is_slow_now());
-        let is_slow = minutes.count() >= SLOW_MINUTES_MIN || score.slow() <= SLOW_SCORE;
+        minutes.0 |= u32::from(is_penalised);
+        let is_slow =
+            is_penalised && (minutes.count() >= SLOW_MINUTES_MIN || score.slow() <= SLOW_SCORE);
         let since = if has_recovered(score) {
             None
         } else if is_slow {
@@ -87,30 +106,37 @@ impl Slowness {
             minutes,
             newest_minute: if minutes.is_empty() { 0 } else { minute },
             since,
+            trend: score
+                .is_defective()
+                .then(|| trend.unwrap_or((now, score.slow()))),
         }
     }
 }
 
-/// Returns whether a slow member with this score has recovered.
+/// Returns whether a slow member with this score has recovered. A distant one keeps its fast score.
 pub(crate) fn has_recovered(score: Score) -> bool {
-    score.can_take_over() && score.slow() > RECOVERED_SCORE
+    score.slow() >= 0 || (score.can_take_over() && score.slow() > RECOVERED_SCORE)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Duration;
+
+    const TREND: Duration = Duration::from_secs(15);
 
     fn start() -> Timestamp {
         "2026-01-01T00:00:00Z".parse().unwrap()
     }
 
-    /// Returns the history after one observation per minute, with these fast scores.
+    /// Returns the history after two observations per minute, with these fast scores.
     fn after(fast: impl IntoIterator<Item = i64>) -> Slowness {
         let observations = fast.into_iter().zip(0u64..);
         observations.fold(Slowness::default(), |slowness, (fast, minute)| {
             let now = start() + Duration::from_secs(60 * minute);
-            slowness.after_score(Score::from_points(fast, 0), now)
+            let score = Score::from_points(fast, -100);
+            slowness
+                .after_score(score, TREND, now)
+                .after_score(score, TREND, now + TREND)
         })
     }
 
@@ -128,17 +154,25 @@ mod tests {
 
     #[test]
     fn many_observations_in_one_minute_count_once() {
-        let slow = Score::from_points(100, 0);
+        let slow = Score::from_points(100, -100);
         let slowness = (0..59).fold(Slowness::default(), |slowness, second| {
-            slowness.after_score(slow, start() + Duration::from_secs(second))
+            slowness.after_score(slow, TREND, start() + Duration::from_secs(second))
         });
         assert_eq!((slowness.minutes.count(), slowness.since), (1, None));
     }
 
     #[test]
-    fn a_bad_long_term_score_makes_a_member_slow_at_once() {
-        for (slow, is_slow) in [(-499, false), (-500, true)] {
-            let slowness = Slowness::default().after_score(Score::from_points(1, slow), start());
+    fn a_bad_score_that_does_not_rise_is_enough() {
+        for (fast, earlier, slow, is_slow) in [
+            (100, -400, -499, false),
+            (100, -400, -500, true),
+            (100, -1000, -1000, true),
+            (100, -1000, -970, false),
+            (79, -400, -500, false),
+        ] {
+            let slowness = Slowness::default()
+                .after_score(Score::from_points(100, earlier), TREND, start())
+                .after_score(Score::from_points(fast, slow), TREND, start() + TREND);
             assert_eq!(slowness.since.is_some(), is_slow, "{slow}");
         }
     }
@@ -147,13 +181,14 @@ mod tests {
     fn a_member_recovers_when_both_scores_are_good_and_its_history_is_cleared() {
         let failing = after([90; 10]);
         for (fast, slow, recovers) in [
-            (79, 0, false),
-            (21, 0, false),
+            (100, 0, true),
+            (79, -1, false),
+            (21, -1, false),
             (20, -250, false),
             (20, -249, true),
         ] {
             let now = start() + Duration::from_secs(600);
-            let later = failing.after_score(Score::from_points(fast, slow), now);
+            let later = failing.after_score(Score::from_points(fast, slow), TREND, now);
             assert_eq!(later.since.is_none(), recovers, "{fast}, {slow}");
             if recovers {
                 assert_eq!(
@@ -168,10 +203,10 @@ mod tests {
     #[test]
     fn a_clock_that_jumps_keeps_the_history_valid() {
         let failing = after([90; 5]);
-        let slow = Score::from_points(90, 0);
-        let earlier = failing.after_score(slow, Timestamp::UNIX_EPOCH);
+        let slow = Score::from_points(90, -100);
+        let earlier = failing.after_score(slow, TREND, Timestamp::UNIX_EPOCH);
         assert_eq!(earlier.minutes.count(), 5);
-        let later = failing.after_score(slow, start() + Duration::from_secs(1_000_000_000));
+        let later = failing.after_score(slow, TREND, start() + Duration::from_secs(1_000_000_000));
         assert_eq!(later.minutes.count(), 1);
     }
 }

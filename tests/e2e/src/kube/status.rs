@@ -43,6 +43,7 @@ pub struct Member {
     /// Size of the member's volume.
     pub capacity: String,
     pub problem: String,
+    pub shedding: serde_json::Value,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]

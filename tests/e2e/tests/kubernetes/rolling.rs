@@ -6,7 +6,7 @@ use raftery_e2e::outcome::Outcome;
 use raftery_e2e::wait;
 use serde_json::json;
 
-use crate::clusters::{self, VERSION, config_maps, identities};
+use crate::clusters::{self, VERSION, config_maps, identities, wait_for_event};
 use crate::watched::Watched;
 use crate::{READY_LIMIT, REPLACED_LIMIT};
 
@@ -26,7 +26,7 @@ async fn changed_settings_restart_each_member_once_and_no_leader() -> Outcome {
     demo.patch(&json!({
         "image": NEXT_IMAGE,
         "version": VERSION,
-        "options": { "heartbeatInterval": "150ms" },
+        "options": { "heartbeatInterval": "150ms", "shedClients": false, "leaderPlacement": false },
         "podTemplate": null,
     }))
     .await?;
@@ -47,6 +47,7 @@ async fn changed_settings_restart_each_member_once_and_no_leader() -> Outcome {
         Ok(())
     })
     .await?;
+    wait_for_event(&demo, "DataEqual", "its hash at revision").await?;
     let history = watched.finish(3).await?.history;
     assert_eq!(history.pods.len(), 3 + 3, "each pod is recreated once");
     assert!(history.deleted_leaders.is_empty(), "{history:x?}");

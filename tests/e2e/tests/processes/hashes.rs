@@ -1,6 +1,8 @@
 //! Tests of HashKV: members have the same hash as each other, and as an etcd that received the same
 //! requests.
 
+mod audition;
+
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};

@@ -152,6 +152,7 @@ impl Model {
             identity: None,
             flaw: None,
             is_full: false,
+            is_distant: false,
             copy: None,
         });
         if set.seen_template == "forbidden" {
@@ -170,6 +171,7 @@ impl Model {
             },
             machine: None,
             frozen: false,
+            comparison: None,
             label: None,
             run_at: self.now,
             ends_at: None,
@@ -313,7 +315,7 @@ impl Pod {
             ran,
         });
         self.object.container = Container::Exited;
-        self.frozen = false;
+        (self.frozen, self.comparison) = (false, None);
         self.run_at = now + RESTART_DELAY;
     }
 }

@@ -36,6 +36,7 @@ impl Model {
                 },
             }),
             templates: self.config_maps.clone(),
+            images: self.images(),
             ordinals: (0..10)
                 .filter(exists)
                 .map(|ordinal| (ordinal, self.observe_ordinal(ordinal, &members)))
@@ -131,6 +132,8 @@ impl Model {
             },
             last_entry: (term, heard.as_second().unsigned_abs()),
             moved: None,
+            comparison: self.comparison(ordinal),
+            shedding: None,
             alarms: self.alarms(),
             space: Some(Space {
                 data_bytes: raft.alarm.map_or(0, |_| QUOTA_BYTES),
@@ -166,7 +169,17 @@ impl Model {
         listed
             .map(|(id, member)| {
                 let is_slow = self.flaw(member.ordinal) == Some(Flaw::Slow);
-                let (score, fast_score) = if is_slow { (-600, 100) } else { (500, 1) };
+                let is_distant = self
+                    .claims
+                    .get(&member.ordinal)
+                    .is_some_and(|it| it.is_distant);
+                let was_away = member.debt > 100 && self.time_since(member.away).as_secs() <= 12;
+                let score = if is_slow { -600 } else { 500 - member.debt };
+                let fast_score = if is_slow || is_distant || was_away {
+                    100
+                } else {
+                    1
+                };
                 let (heard, term) = member.heard;
                 Member {
                     id: *id,

@@ -54,6 +54,10 @@ pub struct Member {
     pub(super) away: Timestamp,
     /// Since it was last heard, something happened to it that another disk can cure.
     pub(super) is_suspect: bool,
+    /// Stands for the hash of its keys; 0 is right.
+    pub hash: u64,
+    /// The points that it has lost by being away, and not regained yet.
+    pub(super) debt: i64,
 }
 
 impl Model {
@@ -141,8 +145,16 @@ impl Model {
                 }
             });
         }
+        self.run_images();
         self.probe_readiness();
         self.check_service();
+    }
+
+    pub(super) fn judge_absences(&mut self, seconds: i64) {
+        for member in self.raft.members.values_mut().filter(|it| !it.is_learner) {
+            let points = if member.away == self.now { 20 } else { -2 };
+            member.debt = (member.debt + points * seconds).clamp(0, 1500);
+        }
     }
 
     pub(super) fn remove_member(&mut self, id: MemberId) {

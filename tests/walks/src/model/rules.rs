@@ -70,7 +70,18 @@ impl Model {
                 .member_at(ordinal)
                 .into_iter()
                 .for_each(|id| self.check_disturbance(id)),
-            Some(Step::Swap { id, .. }) => self.check_disturbance(id),
+            Some(Step::Swap { id, promote, .. }) => {
+                self.check_disturbance(id);
+                let is_slow = |id| self.flaw(self.raft.members[&id].ordinal) == Some(Flaw::Slow);
+                let is_only_slow = is_slow(id)
+                    && self.is_live(id)
+                    && !self.is_given_up(id)
+                    && self.spec.storage_class.is_none();
+                self.require(
+                    !(is_only_slow && is_slow(promote)),
+                    "a slow member is not swapped for a slow one",
+                );
+            }
             Some(Step::Remove { id, .. }) if self.is_voter(id) => {
                 self.check_disturbance(id);
                 let size = match self.spec.replicas {
@@ -80,7 +91,7 @@ impl Model {
                 let is_surplus = self.voters().count() > size as usize;
                 let may_go = self.has_lost_data(id) || (self.is_given_up(id) && !self.is_live(id));
                 self.require(
-                    is_surplus || may_go,
+                    is_surplus || may_go || self.differs_from_majority(id),
                     "a new member joins before a usable disk is given up",
                 );
             }
@@ -121,6 +132,7 @@ impl Model {
 
     /// Checks the template in a plan that was made from current objects.
     pub(crate) fn check_template(&self, plan: &Plan) {
+        self.check_image(plan);
         let Some(Workload { template, .. }) = &plan.workload else {
             return;
         };
@@ -256,6 +268,7 @@ impl Model {
         self.has_lost_data(id)
             || self.is_given_up(id)
             || must_move
+            || self.differs_from_majority(id)
             || is_slow
             || (member.is_suspect && has_lasted)
     }

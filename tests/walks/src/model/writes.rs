@@ -112,6 +112,7 @@ impl Model {
                 let set = self.statefulset.as_ref();
                 set.is_some_and(|set| set.uid.to_string() == version.uid)
             }
+            Step::Compare { ordinal, .. } => self.is_serving(*ordinal),
             Step::AddLearner { config_index, .. } => is_current(config_index),
             Step::Promote {
                 id, config_index, ..
@@ -213,6 +214,7 @@ impl Model {
                 (self.raft.leader, self.raft.unlisted) = (Some(id), None);
                 self.raft.term += 1;
             }
+            Step::Compare { ordinal, ref with } => self.start_comparison(ordinal, with),
             Step::Open => self.raft.open = true,
             Step::AwaitImport if self.raft.open => {}
             Step::AwaitImport => {
@@ -248,6 +250,8 @@ impl Model {
             heard: (self.now, 0),
             away: self.now,
             is_suspect: false,
+            hash: self.raft.leader.map_or(0, |id| self.raft.members[&id].hash),
+            debt: 0,
         };
         self.raft.members.insert(id, member);
         self.raft.config_index += 1;

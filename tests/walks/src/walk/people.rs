@@ -1,6 +1,10 @@
-//! What people do in some walks: they import a snapshot, stop the cluster, or recover from a lost quorum.
+//! What people do in some walks: they import a snapshot, try new images, stop the cluster, or recover
+//! from a lost quorum.
+
+use raftery_plan::Plan;
 
 use super::Walk;
+use crate::model::NEW_IMAGES;
 
 /// Has its own random numbers, so that it does not change the other walks.
 pub(super) struct Person {
@@ -8,6 +12,7 @@ pub(super) struct Person {
     pub(super) imports: bool,
     recovers: bool,
     stops: bool,
+    upgrades: bool,
 }
 
 impl Person {
@@ -17,11 +22,32 @@ impl Person {
             imports: seed % 5 == 2,
             recovers: seed % 4 == 1,
             stops: seed % 7 == 3,
+            upgrades: seed.is_multiple_of(3),
         }
     }
 }
 
 impl Walk<'_> {
+    /// Does what the status advises about different data.
+    pub(super) fn resolve_difference(&mut self, plan: &Plan) {
+        let model = &mut self.model;
+        if !plan.summary.contains("had other data") {
+            return;
+        }
+        let advice = plan.advice.as_deref().unwrap_or_default();
+        if let Some(ordinal) = (0..10).find(|at| advice.contains(&format!("replace demo-{at}"))) {
+            if model
+                .spec
+                .replace
+                .is_none_or(|id| !model.raft.members.contains_key(&id))
+            {
+                model.spec.replace = model.member_at(ordinal);
+            }
+        } else if plan.summary.starts_with("the last change") {
+            model.set_template(&format!("corrected-{}", model.spec.generation));
+        }
+    }
+
     pub(super) fn let_person_act(&mut self) {
         let (Person { rng, .. }, model) = (&mut self.person, &mut self.model);
         let (chance, choice) = (rng.u8(..200), rng.usize(..10));
@@ -35,6 +61,9 @@ impl Walk<'_> {
                 if self.person.stops && model.claims.values().any(|it| it.object.terminating) =>
             {
                 model.edit(|spec| spec.replicas = 0);
+            }
+            140..144 if self.person.upgrades => {
+                model.set_template(NEW_IMAGES[choice.saturating_sub(5)]);
             }
             _ if !self.person.recovers => {}
             2 => model.spec.recover = None,

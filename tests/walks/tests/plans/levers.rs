@@ -1,4 +1,4 @@
-use raftery_plan::{Obstacle, PlanState, TransferRequest};
+use raftery_plan::{Obstacle, PlanState, Step, TransferRequest};
 use raftery_walks::Model;
 
 use crate::{assert_stalled, assert_steady, steps};
@@ -46,6 +46,13 @@ fn a_transfer_happens_now_or_never() {
         })
     };
     model.spec.transfer = request("first");
+    assert!(matches!(
+        model.plan().step,
+        Some(Step::Transfer {
+            is_requested: true,
+            ..
+        })
+    ));
     assert_eq!(steps(&mut model, 5), "Transfer");
     assert_eq!(model.leader_ordinal(), Some(2));
     model.freeze(2);

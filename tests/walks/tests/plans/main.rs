@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
+mod audition;
 mod backup_stop;
 mod certificates;
 mod founding;

@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use raftery_plan::{FailSlow, FailSlowVeto};
+use raftery_plan::{FailSlow, FailSlowVeto, Step};
 use raftery_walks::{Flaw, Model};
 
 use crate::{assert_steady, disks, identity, plan_with, run_until, steps};
@@ -17,7 +17,8 @@ type Change = fn(&mut Model);
 #[test]
 fn a_slow_leader_gets_a_minute_to_hand_over() {
     let mut model = with_slow(0, FailSlow::Transfer);
-    assert_eq!(steps(&mut model, 60), "");
+    // It takes 15 s to see that its score does not rise.
+    assert_eq!(steps(&mut model, 15 + 60), "");
     for best in [1, 2] {
         let plan = plan_with(&model, |observed| {
             let mut members = identity(observed, 0).members.iter_mut();
@@ -26,10 +27,7 @@ fn a_slow_leader_gets_a_minute_to_hand_over() {
                 .unwrap()
                 .score = 900;
         });
-        assert!(
-            plan.summary.contains("fast score 100, score -600"),
-            "{plan}"
-        );
+        assert!(plan.summary.contains("Slowness 100, Score -600"), "{plan}");
         assert_eq!(plan.step.unwrap().ordinal(), Some(best));
     }
     assert_eq!(steps(&mut model, 600), "Transfer");
@@ -133,4 +131,65 @@ fn a_replacement_without_room_blocks_no_rollout() {
     model.set_template("t2");
     model.run(200);
     assert!(model.plan().is_rolled_out, "{}", model.plan());
+}
+
+#[test]
+fn absence_and_distance_make_no_member_slow() {
+    for is_distant in [false, true] {
+        let mut model = Model::founded(3);
+        model.spec.fail_slow = FailSlow::Replace;
+        model.claims.get_mut(&1).unwrap().is_distant = is_distant;
+        model.start_time = Duration::from_secs(100);
+        for _ in 0..3 {
+            model.delete_pod(1);
+            for _ in 0..700 {
+                assert_eq!(model.turn().step, None);
+                let slowness = model.notes.members[1].slowness;
+                assert_eq!((slowness.since, slowness.history()), (None, None));
+            }
+        }
+    }
+}
+
+#[test]
+fn a_slow_member_stays_if_its_successor_is_slow() {
+    let mut model = with_slow(1, FailSlow::Replace);
+    let before = disks(&model);
+    run_until(&mut model, "AddLearner");
+    model.set_flaw(3, Some(Flaw::Slow));
+    let plan = run_until(&mut model, "CancelReplacement");
+    assert!(
+        plan.summary.contains("a new member was slow, too"),
+        "{plan}"
+    );
+    model.run(600);
+    assert_steady(&model);
+    assert_eq!(disks(&model), before);
+
+    model.pass(6 * 3600);
+    run_until(&mut model, "AddLearner");
+    model.claims.get_mut(&3).unwrap().is_distant = true;
+    run_until(&mut model, "Swap");
+}
+
+#[test]
+fn leadership_goes_to_a_distant_member_last() {
+    let mut model = Model::founded(3);
+    model.raft.leader = model.member_at(2);
+    model.claims.get_mut(&0).unwrap().is_distant = true;
+    model.edit(|spec| spec.replicas = 1);
+    let step = run_until(&mut model, "Transfer").step;
+    assert!(
+        matches!(
+            step,
+            Some(Step::Transfer {
+                ordinal: 1,
+                is_requested: false,
+                ..
+            })
+        ),
+        "{step:?}"
+    );
+    model.run(60);
+    assert_steady(&model);
 }

@@ -18,7 +18,9 @@ const OUTAGE: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disk_lost_during_an_api_outage_is_replaced_once() -> Outcome {
-    let sandbox = crate::sandbox("e2e-api-server").await?;
+    let sandbox = crate::sandbox("e2e-api-server")
+        .await?
+        .deleted_in_background();
     // Shorter than the outage, but enough for the kubelet to restart the container afterwards.
     let spec = json!({ "healing": { "unresponsiveAfter": "45s" } });
     let demo = clusters::create(&sandbox.kube, "demo", &spec).await?;
@@ -37,7 +39,9 @@ async fn a_disk_lost_during_an_api_outage_is_replaced_once() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_second_replica_finishes_a_replacement() -> Outcome {
-    let sandbox = crate::sandbox("e2e-takeover").await?;
+    let sandbox = crate::sandbox("e2e-takeover")
+        .await?
+        .deleted_in_background();
     let demo = clusters::create(&sandbox.kube, "demo", &json!({})).await?;
     let watched = Watched::start(&demo).await?;
     let progress = Progress::default();

@@ -22,7 +22,7 @@ const PUTS_PER_SECOND: u32 = 200;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn drains_and_a_reboot_cost_no_member_and_no_disk() -> Outcome {
-    let sandbox = crate::sandbox("e2e-drains").await?;
+    let sandbox = crate::sandbox("e2e-drains").await?.deleted_in_background();
     let mut spec = spread("demo");
     spec["healing"] = json!({ "unresponsiveAfter": format!("{}s", UNRESPONSIVE_AFTER.as_secs()) });
     let demo = clusters::create(&sandbox.kube, "demo", &spec).await?;

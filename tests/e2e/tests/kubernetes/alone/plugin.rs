@@ -17,7 +17,7 @@ const MIRROR: &str = "localhost/mirror/raftery-node";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_plugin_changes_the_registry_and_notices_no_operator() -> Outcome {
-    let sandbox = crate::sandbox("e2e-plugin").await?;
+    let sandbox = crate::sandbox("e2e-plugin").await?.deleted_in_background();
     // The plugin has nothing to advise only if the cluster survives the loss of a machine.
     let demo = clusters::create(&sandbox.kube, "demo", &spread("demo")).await?;
     // From now on, the cluster keeps its image.

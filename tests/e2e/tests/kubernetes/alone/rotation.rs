@@ -16,7 +16,9 @@ const CLOSING_TIME: Duration = Duration::from_secs(7);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rotating_certificates_and_cas_fails_no_request() -> Outcome {
-    let sandbox = crate::sandbox("e2e-rotation").await?;
+    let sandbox = crate::sandbox("e2e-rotation")
+        .await?
+        .deleted_in_background();
     let spec = json!({ "tls": { "caOverlap": "5s" } });
     let demo = clusters::create(&sandbox.kube, "demo", &spec).await?;
     clusters::etcdctl(&demo).await?;

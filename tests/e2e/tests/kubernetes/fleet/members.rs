@@ -135,6 +135,7 @@ serve_and_refuse! {
     remove(RemoveRequest) -> ChangeResponse;
     swap(SwapRequest) -> ChangeResponse;
     transfer(TransferRequest) -> TransferResponse;
+    compare(CompareRequest) -> CompareResponse;
     open(OpenRequest) -> OpenResponse;
     configure(ConfigureRequest) -> ConfigureResponse;
     ledger(LedgerRequest) -> LedgerResponse;

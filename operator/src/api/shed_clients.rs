@@ -1,0 +1,58 @@
+//! `spec.options.shedClients`: how a slow member gets its clients to use other members.
+
+use std::borrow::Cow;
+
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// The value of the node's flag.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(try_from = "Value")]
+pub(crate) struct ShedClients(pub(crate) raftery_config::ShedClients);
+
+impl TryFrom<Value> for ShedClients {
+    type Error = &'static str;
+
+    fn try_from(value: Value) -> Result<Self, Self::Error> {
+        let text = value
+            .as_str()
+            .map_or_else(|| value.to_string(), str::to_owned);
+        text.parse()
+            .map(Self)
+            .map_err(|_| "spec.options.shedClients must be off, goaway or hold")
+    }
+}
+
+impl JsonSchema for ShedClients {
+    fn schema_name() -> Cow<'static, str> {
+        "ShedClients".into()
+    }
+
+    fn inline_schema() -> bool {
+        true
+    }
+
+    /// It has no type, because YAML turns an unquoted `off` into false.
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({
+            "x-kubernetes-preserve-unknown-fields": true,
+            "enum": ["off", "goaway", "hold", "Off", "GoAway", "Hold", false],
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn spellings_of_one_value_have_one_hash() {
+        for value in [json!("off"), json!("Off"), json!(false)] {
+            assert_eq!(json!(ShedClients::deserialize(value).unwrap()), "off");
+        }
+        assert!(ShedClients::deserialize(json!(true)).is_err());
+    }
+}
