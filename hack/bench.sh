@@ -12,6 +12,7 @@
 #   hack/bench.sh backup
 #   hack/bench.sh console                                                      # the times of its pages, in Chromium
 #   hack/bench.sh faults --case leader-killed --times 3
+#   hack/bench.sh faults --case bad-member --at-once 6
 #   hack/bench.sh compare --only put --rounds 5 --update-docs docs/reference   # renews one workload on the page
 #   hack/bench.sh report                                                       # the pages, from the stored results
 set -euo pipefail

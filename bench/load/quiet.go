@@ -105,17 +105,26 @@ func (q *quietLoad) putGreedily(r *run, client *clientv3.Client, key string) {
 }
 
 func (q *quietLoad) call(r *run, client *clientv3.Client, isPut bool) (*pb.ResponseHeader, error) {
-	ctx, cancel := context.WithTimeout(r.ctx, quietTimeout)
-	defer cancel()
-	operation, latencies := clientv3.OpGet(quietKey), &q.gets
+	latencies := &q.gets
 	if isPut {
-		operation, latencies = clientv3.OpPut(quietKey, r.value(quietValueBytes)), &q.puts
+		latencies = &q.puts
 	}
 	sent := time.Now()
-	answer, err := client.Do(ctx, operation)
+	header, err := r.putOrGet(client, isPut, quietValueBytes)
 	if r.isMeasured(sent) {
 		q.record(latencies, time.Since(sent), err)
 	}
+	return header, err
+}
+
+func (r *run) putOrGet(client *clientv3.Client, isPut bool, valueBytes int) (*pb.ResponseHeader, error) {
+	ctx, cancel := context.WithTimeout(r.ctx, quietTimeout)
+	defer cancel()
+	operation := clientv3.OpGet(quietKey)
+	if isPut {
+		operation = clientv3.OpPut(quietKey, r.value(valueBytes))
+	}
+	answer, err := client.Do(ctx, operation)
 	switch {
 	case err != nil:
 		return nil, err

@@ -50,6 +50,8 @@ type run struct {
 	terms      map[uint64]bool
 	errors     int
 	firstError string
+	// Only the workload `balanced` adds to this.
+	calls []call
 }
 
 type outcome struct {
@@ -64,6 +66,7 @@ type outcome struct {
 	FirstError       string  `json:"first_error"`
 
 	Quiet *quietOutcome `json:"quiet,omitempty"`
+	Calls []call        `json:"calls,omitempty"`
 }
 
 func newRun(s settings, clients []*clientv3.Client) *run {
@@ -146,6 +149,7 @@ func (r *run) measure() (outcome, error) {
 		Errors:           r.errors,
 		FirstError:       r.firstError,
 		Quiet:            r.quiet.figures(),
+		Calls:            r.calls,
 	}, errors.Join(err1, err2, err3, err4)
 }
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
+use crate::case_choice::CaseChoice;
 use crate::contender::Contender;
-use crate::fault_case::FaultCase;
 use crate::go_workload::GoWorkload;
 use crate::workload::Workload;
 
@@ -78,6 +78,7 @@ Examples:
   raftery-bench faults --case leader-killed --times 3   time until puts succeed again, all systems
   raftery-bench faults --systems raftery --case jitter --minutes 1
   raftery-bench faults --case greedy-large --rounds 1   quiet clients beside a greedy writer
+  raftery-bench faults --case bad-member --at-once 6    Go's client while one member stays bad
   raftery-bench faults --times 100 --write-docs docs/reference   all cases: many hours
 
 Traffic between members passes through proxies, and data directories are on a FUSE file system, so
@@ -86,8 +87,9 @@ Before each fault, all members must answer and agree on a leader; then the clust
 for a while (--settle). Clients are spread evenly over the members. After a failed or timed-out put,
 a client doesn't retry it but connects to the next member at once. The cases with a greedy writer
 or a wide network measure quiet clients instead: they use etcd's Go client and stay with their
-members. The exit code is 1 if an acknowledged put was lost, a read was stale, or a case couldn't be
-measured.")]
+members. In the cases of bad-member, Go's client knows all members, Raftery runs with
+--shed-clients=hold, and each cluster is measured once, under a load that no option changes. The exit
+code is 1 if an acknowledged put was lost, a read was stale, or a case couldn't be measured.")]
     Faults(FaultsArgs),
     /// Write benchmarks.md, faults.md and their plots again from the stored results; measures nothing
     Report {
@@ -337,16 +339,25 @@ pub(crate) struct FaultsArgs {
     /// Path of slowfs, the file system that injects disk faults [default: $RAFTERY_BIN_DIR/slowfs]
     #[arg(long, value_name = "PATH")]
     pub(crate) slowfs: Option<PathBuf>,
-    /// Path of the program in bench/load, for cases that measure quiet clients [default:
+    /// Path of the program in bench/load, for quiet clients and bad-member [default:
     /// $RAFTERY_BIN_DIR/raftery-load]
     #[arg(long, value_name = "PATH")]
     pub(crate) go_load: Option<PathBuf>,
     /// Run only these cases
     #[arg(long, value_name = "CASES", value_delimiter = ',', value_enum)]
-    pub(crate) case: Vec<FaultCase>,
+    pub(crate) case: Vec<CaseChoice>,
     /// Measure only these systems
     #[arg(long, value_name = "SYSTEMS", value_delimiter = ',', value_enum)]
     pub(crate) systems: Vec<Contender>,
+    /// Sizes of the clusters in the cases of bad-member
+    #[arg(long, value_name = "N,...", value_delimiter = ',', default_value = "3,5", value_parser = clap::value_parser!(u8).range(3..=9))]
+    pub(crate) members: Vec<u8>,
+    /// Number of clusters that run at the same time in the cases of bad-member; the page states it
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=72))]
+    pub(crate) at_once: u8,
+    /// Keep the members' logs, the ledger and all calls of the cases of bad-member in this directory
+    #[arg(long, value_name = "DIR")]
+    pub(crate) keep_logs: Option<PathBuf>,
     /// Repetitions in cases that measure the time until puts succeed again
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(crate) times: u32,
@@ -356,11 +367,12 @@ pub(crate) struct FaultsArgs {
     /// Duration in minutes of cases in which the leader should stay the same
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(crate) minutes: u32,
-    /// Measured time in cases that measure quiet clients, in seconds
+    /// Measured time in cases that measure quiet clients, and before and under the fault of
+    /// bad-member, in seconds
     #[arg(long, default_value = "30", value_parser = parse_seconds)]
     pub(crate) seconds: Duration,
     /// Seconds that a healthy cluster runs undisturbed before each fault [default: 15 for Raftery,
-    /// whose timeouts adapt to measured latencies; 5 for etcd]
+    /// whose timeouts adapt to measured latencies; 5 for etcd, except in bad-member]
     #[arg(long, value_name = "SECONDS", value_parser = parse_seconds)]
     pub(crate) settle: Option<Duration>,
     /// Puts per second, except in cases that measure throughput or quiet clients
@@ -397,6 +409,7 @@ mod tests {
     use clap::CommandFactory;
 
     use super::*;
+    use crate::fault_case::FaultCase;
 
     #[test]
     fn the_definition_is_sound() {
@@ -445,8 +458,11 @@ mod tests {
             panic!("it was faults");
         };
         assert_eq!(
-            faults.case,
-            [FaultCase::LeaderKilled, FaultCase::LeaderSync50]
+            CaseChoice::resolve(&faults.case),
+            (
+                vec![FaultCase::LeaderKilled, FaultCase::LeaderSync50],
+                vec![]
+            )
         );
         assert_eq!(faults.systems, [Contender::EtcdTuned]);
         assert_eq!((faults.times, faults.minutes, faults.settle), (20, 5, None));

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::System;
 
 /// A system with its settings, as compared in the tables.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Contender {
     /// Raftery with its default settings

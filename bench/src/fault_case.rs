@@ -57,7 +57,7 @@ pub(crate) enum FaultCase {
     LeaderDiskFrozen,
     /// Syncs of the leader's disk fail
     LeaderSyncFails,
-    /// One follower has a disk and network links that are ten times slower
+    /// One follower has a disk and network links that are ten times slower; runs only if named
     FollowerSlow,
     /// Syncs of all disks take 50 ms longer
     DisksSlow,

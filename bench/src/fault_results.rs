@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
+use crate::bad_member::CellResult;
 use crate::fault_case::FaultCase;
 use crate::figures::format_with_thousands;
 
@@ -142,7 +143,7 @@ fn format_spread(values: &[f64], show: impl Fn(f64) -> String) -> String {
 
 /// Returns the smallest value that this share of all values doesn't exceed. `None` counts as longer
 /// than any value.
-fn quantile(values: &[Option<f64>], share: f64) -> Option<f64> {
+pub(crate) fn quantile(values: &[Option<f64>], share: f64) -> Option<f64> {
     let mut sorted: Vec<f64> = values.iter().map(|v| v.unwrap_or(f64::INFINITY)).collect();
     sorted.sort_by(f64::total_cmp);
     let rank = (share * sorted.len() as f64).ceil() as usize;
@@ -150,7 +151,7 @@ fn quantile(values: &[Option<f64>], share: f64) -> Option<f64> {
     value.filter(|value| value.is_finite())
 }
 
-fn format_seconds(seconds: f64) -> String {
+pub(crate) fn format_seconds(seconds: f64) -> String {
     match seconds {
         short if short < 0.01 => format!("{:.1} ms", short * 1000.0),
         short if short < 1.0 => format!("{:.0} ms", short * 1000.0),
@@ -260,6 +261,9 @@ pub(crate) struct FaultResults {
     pub(crate) machine: String,
     /// Sorted in the order of `FaultCase`.
     pub(crate) cases: Vec<CaseResult>,
+    /// Sorted by cell.
+    #[serde(default)]
+    pub(crate) bad_members: Vec<CellResult>,
 }
 
 impl FaultResults {
@@ -282,6 +286,13 @@ impl FaultResults {
         self.cases.retain(|known| known.case != result.case);
         self.cases.push(result);
         self.cases.sort_by_key(|result| result.case);
+    }
+
+    /// Like `put`, for one cell of the table of bad members.
+    pub(crate) fn put_cell(&mut self, result: CellResult) {
+        self.bad_members.retain(|known| known.cell != result.cell);
+        self.bad_members.push(result);
+        self.bad_members.sort_by_key(|result| result.cell);
     }
 }
 

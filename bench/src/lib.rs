@@ -7,7 +7,9 @@
 //! compete with the measured servers for the cores.
 
 mod backup;
+mod bad_member;
 mod build_cost;
+mod case_choice;
 mod certificates;
 mod cli;
 mod cluster;

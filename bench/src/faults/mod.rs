@@ -1,16 +1,20 @@
 //! `faults`: injects the same faults into Raftery and etcd under the same load.
 //!
 //! - [`trial`] runs a fault case on one cluster, repeatedly. [`crate::fault_case`] lists the cases.
+//! - [`wave`] runs the cases of [`crate::bad_member`], on several clusters at once.
 //! - [`clients`] put keys. [`readers`] detect stale reads. [`watch`] observes the leader.
 //! - [`record`] derives figures from the results of the puts. [`crate::fault_results`] stores these
 //!   figures in `results.json` and formats them for tables.
 
+mod ailments;
+mod calls;
 mod clients;
 pub(crate) mod leader_polls;
 mod readers;
 mod record;
 mod settings;
 pub(crate) mod trial;
+mod wave;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -18,7 +22,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::ValueEnum;
+use rustix::process::{Resource, getrlimit, setrlimit};
 
+use crate::bad_member::{BadMemberCase, Cell, CellResult};
+use crate::case_choice::CaseChoice;
 use crate::cli::FaultsArgs;
 use crate::cluster::System;
 use crate::contender::Contender;
@@ -31,6 +38,7 @@ use crate::report;
 use clients::PutLoad;
 use settings::FaultSettings;
 use trial::Trial;
+use wave::Wave;
 
 /// Settings and programs that all fault cases share.
 struct FaultSuite {
@@ -43,6 +51,9 @@ struct FaultSuite {
     contenders: Vec<Contender>,
     versions: Vec<String>,
     commit: Option<String>,
+    machine: String,
+    /// The directory of the page, if it is to be written.
+    docs: Option<PathBuf>,
 }
 
 /// Runs the selected fault cases and prints their tables. Fails if a case couldn't be measured, if
@@ -57,10 +68,11 @@ pub(crate) async fn faults(args: FaultsArgs) -> Result<ExitCode> {
         }
     }
     let machine = Machine::this(programs.directory())?;
-    let cases = selected_or_all(&args.case);
-    let needs_go = cases
-        .iter()
-        .any(|case| case.measurement_kind() == MeasurementKind::QuietClients);
+    let (cases, bad_members) = CaseChoice::resolve(&args.case);
+    let needs_go = !bad_members.is_empty()
+        || cases
+            .iter()
+            .any(|case| case.measurement_kind() == MeasurementKind::QuietClients);
     let go_load = needs_go.then(|| programs.go_load(args.go_load.as_deref()));
     let suite = FaultSuite {
         slowfs: programs.slowfs(args.slowfs.as_deref())?,
@@ -81,6 +93,8 @@ pub(crate) async fn faults(args: FaultsArgs) -> Result<ExitCode> {
         contenders,
         versions,
         commit: args.commit.clone(),
+        machine: machine.describe(),
+        docs: args.write_docs.clone(),
     };
     suite.progress.print(&format!(
         "{} on {}",
@@ -95,15 +109,10 @@ pub(crate) async fn faults(args: FaultsArgs) -> Result<ExitCode> {
             .outcomes
             .iter()
             .all(|outcome| outcome.notes.is_empty());
-        if let Some(directory) = &args.write_docs {
-            let mut results = FaultResults::read(&report::faults::results_file(directory))?;
-            results.machine = machine.describe();
-            results.put(result);
-            report::faults::write_docs(&results, directory)
-                .with_context(|| format!("cannot write to {}", directory.display()))?;
-            let page = directory.join("faults.md");
-            suite.progress.print(&format!("wrote {}", page.display()));
-        }
+        suite.publish(|results| results.put(result))?;
+    }
+    if !bad_members.is_empty() {
+        is_good &= suite.run_bad_members(&bad_members, &args).await?;
     }
     Ok(match is_good {
         true => ExitCode::SUCCESS,
@@ -162,6 +171,73 @@ impl FaultSuite {
             contender,
         );
         trial.await?.run(self.go_load.as_deref(), outcome).await
+    }
+
+    /// Returns whether all cells could be measured. The systems of a row are neighbours in the order,
+    /// so that they meet the same noise.
+    async fn run_bad_members(&self, cases: &[BadMemberCase], args: &FaultsArgs) -> Result<bool> {
+        // The proxies of five members hold about 100 sockets, and many shells allow 1,024 files.
+        let mut files = getrlimit(Resource::Nofile);
+        files.current = files.maximum;
+        setrlimit(Resource::Nofile, files).context("cannot raise the limit of open files")?;
+        if let Some(logs) = &args.keep_logs {
+            std::fs::create_dir_all(logs)
+                .with_context(|| format!("cannot create {} for --keep-logs", logs.display()))?;
+        }
+        let go_load = self.go_load.as_deref();
+        let wave = Wave {
+            programs: &self.programs,
+            slowfs: &self.slowfs,
+            go_load: go_load.context("the load generator in Go is missing")?,
+            warm_up: self.settings.settle_time(Contender::Raftery),
+            measured: args.seconds,
+            logs: args.keep_logs.as_deref(),
+        };
+        let mut cells = Vec::new();
+        for &case in cases {
+            for &members in &args.members {
+                cells.extend(self.contenders.iter().map(|&contender| Cell {
+                    case,
+                    members,
+                    contender,
+                }));
+            }
+        }
+        let mut is_good = true;
+        for cells in cells.chunks(args.at_once.into()) {
+            let names: Vec<_> = cells.iter().map(|cell| cell.name()).collect();
+            self.progress.print(&names.join(", "));
+            let mut measured = Vec::new();
+            for (&cell, outcome) in cells.iter().zip(wave.measure(cells).await) {
+                is_good &= outcome.is_ok();
+                let result = CellResult {
+                    cell,
+                    date: today(),
+                    commit: self.commit.clone(),
+                    versions: self.versions.clone(),
+                    extent: wave.describe(cells.len()),
+                    outcome: outcome.map_err(|error| format!("{error:#}")),
+                };
+                println!("{}", report::bad_member::format_for_terminal(&result));
+                measured.push(result);
+            }
+            self.publish(|results| measured.into_iter().for_each(|one| results.put_cell(one)))?;
+        }
+        Ok(is_good)
+    }
+
+    fn publish(&self, add: impl FnOnce(&mut FaultResults)) -> Result<()> {
+        let Some(directory) = &self.docs else {
+            return Ok(());
+        };
+        let written = report::faults::update_docs(directory, |results| {
+            results.machine.clone_from(&self.machine);
+            add(results);
+        });
+        written.with_context(|| format!("cannot write to {}", directory.display()))?;
+        let page = directory.join("faults.md");
+        self.progress.print(&format!("wrote {}", page.display()));
+        Ok(())
     }
 
     fn describe_load(&self, measure: MeasurementKind) -> String {

@@ -25,7 +25,7 @@ use crate::progress::Progress;
 /// Number of members of each cluster.
 const MEMBER_COUNT: usize = 3;
 /// Metric of both systems that counts leader changes.
-const LEADER_CHANGES_METRIC: &str = "etcd_server_leader_changes_seen_total";
+pub(super) const LEADER_CHANGES_METRIC: &str = "etcd_server_leader_changes_seen_total";
 /// Time limit for a cluster to become healthy after a fault.
 const HEALTHY_TIMEOUT: Duration = Duration::from_secs(120);
 /// Interval at which recovery and agreement on a leader are checked.

@@ -8,7 +8,7 @@ use clap::ValueEnum;
 use comfy_table::presets::ASCII_FULL_CONDENSED;
 use comfy_table::{CellAlignment, Table as Grid};
 
-use super::{markdown, timeline};
+use super::{bad_member, markdown, timeline};
 use crate::contender::Contender;
 use crate::fault_case::MeasurementKind;
 use crate::fault_results::{
@@ -44,8 +44,18 @@ pub(crate) fn format_for_terminal(result: &CaseResult) -> String {
     text
 }
 
+/// Changes the stored results and writes the page. Runs that share the directory take turns.
+pub(crate) fn update_docs(directory: &Path, change: impl FnOnce(&mut FaultResults)) -> Result<()> {
+    std::fs::create_dir_all(directory)?;
+    let turn = std::fs::File::open(directory)?;
+    turn.lock()?;
+    let mut results = FaultResults::read(&results_file(directory))?;
+    change(&mut results);
+    write_docs(&results, directory)
+}
+
 /// Writes `faults.md`, the plots and `results.json`.
-pub(crate) fn write_docs(results: &FaultResults, directory: &Path) -> Result<()> {
+fn write_docs(results: &FaultResults, directory: &Path) -> Result<()> {
     write_page_and_plots(results, directory)?;
     let values = serde_json::to_string_pretty(results)?;
     std::fs::write(results_file(directory), values + "\n")?;
@@ -106,6 +116,11 @@ fn page(results: &FaultResults) -> String {
     };
     let problems = cases()
         .flat_map(|result| notes(result).map(|note| format!("{}, {note}", result.case.title())));
+    let cells = || results.bad_members.iter();
+    let unmeasured = cells().filter(|result| result.outcome.is_err());
+    let problems = problems.chain(unmeasured.map(bad_member::format_for_terminal));
+    let versions = cases().flat_map(|result| &result.versions);
+    let dates = cases().map(|result| &result.date);
     format!(
         "# Faults
 
@@ -117,16 +132,17 @@ Machine: {machine}.
 Figures are `median (min–max)` of the runs. **See [how the cases ran](#how-the-cases-ran):** a single run shows only large differences,
 and cases that share cores can by themselves break a timeout of 100 ms.
 
-Each case starts three members of one system, which share the machine with the load. They have their default settings; \"10/100 ms\" is
+Unless its section says otherwise, each case starts three members of one system, which share the machine with the load. They have their default settings; \"10/100 ms\" is
 etcd with `--heartbeat-interval 10 --election-timeout 100`. In every case, traffic between members passes through proxies, and data is on
 a FUSE file system. These inject [the faults](../../bench/src/fault_case.rs). A cut link holds its bytes and stays open, and clients still reach every member.
+The proxy of a member that has exited refuses connections, as its own port does.
 
 Clients are spread evenly over the members. After a failed or timed-out put, a client connects to the next member at once, without
 retrying or backing off. Before each fault the cluster runs undisturbed, because adaptive timeouts need time to settle.
 
 Each case links to a plot of its median run. Red marks the fault, green its end, blue another leader, and triangles penalties.
 
-## Recovery
+{bad_member}## Recovery
 
 This is the time from the fault to the answer of a put that was sent at least 10 ms after it. The fault lasts {shortest} s, or up to
 {longest} s while no put succeeds.
@@ -147,7 +163,7 @@ In one case, each link gets a random latency every 100 ms. The other imitates lo
 ## Slow disks
 
 This is the rate of puts during {measured} s, **starting {adaptation} s after the fault**, compared with the {measured} s before the fault. \"No loss\" is a median
-of 100 % or more. The slow follower also has slower links. With every disk slow, each sync takes 50 ms longer.
+of 100 % or more. With every disk slow, each sync takes 50 ms longer.
 
 {share}
 The median latency of a put in that time:
@@ -158,8 +174,9 @@ The median latency of a put in that time:
 {runs}
 [results.json]({PLOT_DIRECTORY}/results.json) has all values.
 {problems}",
-        programs = distinct(cases().flat_map(|result| &result.versions)),
-        dates = distinct(cases().map(|result| &result.date)),
+        programs = distinct(versions.chain(cells().flat_map(|result| &result.versions))),
+        dates = distinct(dates.chain(cells().map(|result| &result.date))),
+        bad_member = bad_member::section(&results.bad_members),
         machine = results.machine,
         shortest = FAULT_DURATION_MIN.as_secs(),
         longest = FAULT_DURATION_MAX.as_secs(),
@@ -172,7 +189,7 @@ The median latency of a put in that time:
         adaptation = ADAPTATION_TIME.as_secs(),
         share = table(results, Throughput, Share),
         latency = table(results, Throughput, FaultyLatency),
-quiet = quiet_clients(results),
+        quiet = quiet_clients(results),
         runs = runs(results),
         problems = markdown::problems(problems),
     )
@@ -250,6 +267,19 @@ fn runs(results: &FaultResults) -> String {
         let group = groups.entry((settings, result.commit.clone())).or_default();
         group.push(format!("`{}`", result.case.name()));
     }
+    let mut cells = BTreeMap::<_, Vec<_>>::new();
+    for result in &results.bad_members {
+        let way = (result.extent.clone(), result.commit.clone());
+        cells
+            .entry(way)
+            .or_default()
+            .push(format!("`{}`", result.cell.name()));
+    }
+    // Only the cells that ran unlike most are named.
+    if let Some(most) = cells.values_mut().max_by_key(|names| names.len()) {
+        *most = vec!["`bad-member`".to_owned()];
+    }
+    groups.append(&mut cells);
     let lines = groups.into_iter().map(|((settings, commit), names)| {
         vec![names.join(", "), commit.unwrap_or_default(), settings]
     });

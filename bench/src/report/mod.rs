@@ -1,5 +1,6 @@
 //! Prints tables on the terminal and writes the documentation with its plots.
 
+pub(crate) mod bad_member;
 mod benchmarks;
 pub(crate) mod faults;
 mod markdown;
@@ -91,7 +92,7 @@ pub(crate) fn rewrite(directory: &Path) -> Result<()> {
     let file = faults::results_file(directory);
     let cases = FaultResults::read(&file)?;
     ensure!(
-        !cases.cases.is_empty(),
+        !cases.cases.is_empty() || !cases.bad_members.is_empty(),
         "no results in {}, which `make faults` writes",
         file.display()
     );

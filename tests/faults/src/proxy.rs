@@ -13,59 +13,32 @@
 //!
 //! A node can also have a bandwidth that all its connections share, and single connections can hang.
 
+mod address;
 mod bandwidth;
 mod connections;
 mod forward;
+mod port;
 mod shape;
 mod sockets;
 
 use std::net::SocketAddr;
 use std::num::NonZeroU64;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, AtomicU32, Ordering};
 
 use anyhow::{Context, Result};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+pub use address::NodeAddress;
 use bandwidth::{Card, Cards};
 pub use connections::ConnectionKind;
 use connections::Connections;
 use forward::{Route, forward_connection};
+use port::Port;
 use shape::{Direction, Jitter};
 pub use shape::{JITTER_INTERVAL, Link, STALL_DELAY, Shape};
-use sockets::{find_socket_name, has_exited, has_socket_open};
-
-/// The process ID and the peer port of a node, shared with the proxy in front of it. Both may
-/// change when the node restarts.
-#[derive(Default, Debug)]
-pub struct NodeAddress {
-    process_id: AtomicU32,
-    peer_port: AtomicU16,
-}
-
-impl NodeAddress {
-    /// Process ID of the node, or 0 before its first start. The process may have exited.
-    #[must_use]
-    pub fn process_id(&self) -> u32 {
-        self.process_id.load(Ordering::Relaxed)
-    }
-
-    pub fn set_process_id(&self, id: u32) {
-        self.process_id.store(id, Ordering::Relaxed);
-    }
-
-    /// Port on which the node listens for its peers.
-    #[must_use]
-    pub fn peer_port(&self) -> u16 {
-        self.peer_port.load(Ordering::Relaxed)
-    }
-
-    pub fn set_peer_port(&self, port: u16) {
-        self.peer_port.store(port, Ordering::Relaxed);
-    }
-}
+use sockets::{find_socket_name, has_socket_open};
 
 /// The links between all nodes of a cluster. All bytes pass until a link is changed.
 pub struct Network {
@@ -99,18 +72,18 @@ impl Network {
         };
         let connections = Arc::new(Connections::default());
         let mut proxies = JoinSet::new();
-        let mut proxy_ports = Vec::new();
+        let ports = nodes.iter().cloned().map(Port::new);
+        let ports: Arc<[Port]> = ports.collect::<Result<_>>()?;
         for to in 0..size {
-            let listener = forward::listen()?;
-            proxy_ports.push(listener.local_addr()?.port());
             let proxy = Proxy {
                 to,
                 nodes: nodes.clone(),
+                ports: Arc::clone(&ports),
                 inbound: (0..size).map(|from| route(from, to)).collect(),
                 outbound: (0..size).map(|from| route(to, from)).collect(),
                 connections: Arc::clone(&connections),
             };
-            proxies.spawn(proxy.accept(listener));
+            proxies.spawn(proxy.accept(nodes[to].starts()));
         }
         let network = Self {
             links,
@@ -118,7 +91,7 @@ impl Network {
             connections,
             _proxies: proxies,
         };
-        Ok((network, proxy_ports))
+        Ok((network, ports.iter().map(|port| port.number).collect()))
     }
 
     /// Sets one direction between two nodes, given by their indices.
@@ -192,6 +165,7 @@ impl Network {
 struct Proxy {
     to: usize,
     nodes: Vec<Arc<NodeAddress>>,
+    ports: Arc<[Port]>,
     /// Routes from each other node to this one.
     inbound: Vec<Route>,
     /// Routes from this node to each other one.
@@ -200,17 +174,25 @@ struct Proxy {
 }
 
 impl Proxy {
-    async fn accept(self, listener: TcpListener) {
+    async fn accept(self, mut starts: watch::Receiver<u32>) {
+        let own = &self.ports[self.to];
         let mut tasks = JoinSet::new();
         loop {
             while tasks.try_join_next().is_some() {}
+            let accepted = tokio::select! {
+                accepted = own.accept() => accepted,
+                Ok(()) = starts.changed() => {
+                    own.open().expect("the port is reserved");
+                    continue;
+                }
+            };
             // Accepting fails if the process is out of file descriptors, or if the connection was
             // closed before it was accepted.
-            let Ok((stream, source)) = listener.accept().await else {
+            let Ok((stream, source)) = accepted else {
                 continue;
             };
-            // Nodes retry quickly while a peer is down, and finding each sender would take a core.
-            if has_exited(self.nodes[self.to].process_id()) {
+            // The node may have exited without any connection whose end would have shown it.
+            if own.close_if_exited() {
                 let _ = stream.set_zero_linger();
                 continue;
             }
@@ -222,9 +204,17 @@ impl Proxy {
             let (inbound, outbound) = (self.inbound[from].clone(), self.outbound[from].clone());
             let port = self.nodes[self.to].peer_port();
             let connection = self.connections.add([from, self.to]);
+            let ports = Arc::clone(&self.ports);
+            // A node that sees its peer's connection end may connect again at once.
+            let on_end = move || {
+                for node in [from, self.to] {
+                    ports[node].close_if_exited();
+                }
+            };
             tasks.spawn(async move {
                 // An error isn't reported, because both nodes see their connection end.
-                let _ = forward_connection(stream, port, &connection, inbound, outbound).await;
+                let _ =
+                    forward_connection(stream, port, &connection, inbound, outbound, on_end).await;
             });
         }
     }
@@ -244,6 +234,7 @@ mod tests {
     use std::time::Duration;
 
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
     use tokio::time::Instant;
 
     use super::*;
@@ -253,6 +244,7 @@ mod tests {
     /// A network in which this process is the only node, so that node 0 opens connections to node 0.
     struct OneNode {
         network: Network,
+        address: Arc<NodeAddress>,
         listener: TcpListener,
         proxy_port: u16,
     }
@@ -260,12 +252,13 @@ mod tests {
     impl OneNode {
         async fn start() -> Result<Self> {
             let listener = TcpListener::bind("127.0.0.1:0").await?;
-            let node = NodeAddress::default();
+            let node = Arc::new(NodeAddress::default());
             node.set_process_id(std::process::id());
             node.set_peer_port(listener.local_addr()?.port());
-            let (network, proxy_ports) = Network::between(vec![Arc::new(node)]).await?;
+            let (network, proxy_ports) = Network::between(vec![Arc::clone(&node)]).await?;
             Ok(Self {
                 network,
+                address: node,
                 listener,
                 proxy_port: proxy_ports[0],
             })
@@ -301,6 +294,25 @@ mod tests {
         tokio::try_join!(from.write_all(&sent), to.read_exact(&mut received))?;
         assert_eq!(sent, received);
         Ok(began.elapsed())
+    }
+
+    #[tokio::test]
+    async fn connections_are_refused_from_an_exit_until_the_restart() -> Result<()> {
+        let node = OneNode::start().await?;
+        let (mut opener, acceptor) = node.call("Control").await?;
+        // No process has this ID.
+        node.address.set_process_id(u32::MAX);
+        drop(acceptor);
+        assert!(matches!(opener.read(&mut [0]).await, Ok(0) | Err(_)));
+        let refused = TcpStream::connect(("127.0.0.1", node.proxy_port)).await;
+        assert_eq!(
+            refused.unwrap_err().kind(),
+            std::io::ErrorKind::ConnectionRefused
+        );
+        node.address.set_process_id(std::process::id());
+        let call = async || node.call("Control").await;
+        crate::wait::until("the port opens", MS * 30_000, call).await?;
+        Ok(())
     }
 
     #[tokio::test]

@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use anyhow::{Result, bail};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -21,7 +21,6 @@ const CHUNKS_MAX: usize = 512;
 /// Receive buffer of a proxy's sockets, which Linux doubles. It is small, so that bytes beyond a
 /// node's bandwidth queue in the sender.
 const RECEIVE_BUFFER_BYTES: u32 = 32 << 10;
-const BACKLOG: u32 = 1024;
 
 /// Everything that bytes pass from one node to another.
 #[derive(Clone)]
@@ -30,20 +29,15 @@ pub(super) struct Route {
     pub(super) direction: Direction,
 }
 
-/// Listens on a free port of the loopback address.
-pub(super) fn listen() -> Result<TcpListener> {
-    let socket = new_socket()?;
-    socket.bind(loopback(0))?;
-    Ok(socket.listen(BACKLOG)?)
-}
-
-/// Connects to the receiver's port, and forwards both directions until one of them ends.
+/// Connects to the receiver's port, and forwards both directions until one of them ends. Calls
+/// `on_end` before the other node can see that.
 pub(super) async fn forward_connection(
     opener: TcpStream,
     port: u16,
     connection: &Connection,
     mut inbound: Route,
     outbound: Route,
+    on_end: impl FnOnce(),
 ) -> Result<()> {
     // Without lingering, dropping a connection resets it instead of closing it gracefully.
     opener.set_zero_linger()?;
@@ -55,23 +49,25 @@ pub(super) async fn forward_connection(
     for stream in [&opener, &acceptor] {
         stream.set_nodelay(true)?;
     }
-    let (from_opener, to_opener) = opener.into_split();
-    let (from_acceptor, to_acceptor) = acceptor.into_split();
+    let (from_opener, mut to_opener) = opener.into_split();
+    let (from_acceptor, mut to_acceptor) = acceptor.into_split();
     let mut is_cut = inbound.direction.link.clone();
-    let requests = forward_direction(from_opener, to_acceptor, inbound, Some(connection));
-    let answers = forward_direction(from_acceptor, to_opener, outbound, None);
-    tokio::select! {
+    let requests = forward_direction(from_opener, &mut to_acceptor, inbound, Some(connection));
+    let answers = forward_direction(from_acceptor, &mut to_opener, outbound, None);
+    let ended = tokio::select! {
         ended = connection.run(requests) => ended,
         ended = connection.run(answers) => ended,
         _ = is_cut.wait_for(|link| *link == Link::Cut) => bail!("cut"),
-    }
+    };
+    on_end();
+    ended
 }
 
 /// Forwards bytes in one direction, as the route allows. `opened` is the connection if the sender
 /// has opened it.
 async fn forward_direction(
     mut from: OwnedReadHalf,
-    mut to: OwnedWriteHalf,
+    to: &mut OwnedWriteHalf,
     route: Route,
     opened: Option<&Connection>,
 ) -> Result<()> {
@@ -112,12 +108,12 @@ async fn forward_direction(
 
 /// The buffer is set before the socket connects, because TCP chooses its segment size by the first
 /// window.
-fn new_socket() -> Result<TcpSocket> {
+pub(super) fn new_socket() -> Result<TcpSocket> {
     let socket = TcpSocket::new_v4()?;
     socket.set_recv_buffer_size(RECEIVE_BUFFER_BYTES)?;
     Ok(socket)
 }
 
-fn loopback(port: u16) -> SocketAddr {
+pub(super) fn loopback(port: u16) -> SocketAddr {
     SocketAddr::from((Ipv4Addr::LOCALHOST, port))
 }
