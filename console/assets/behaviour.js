@@ -1,4 +1,4 @@
-// The page Behaviour: scores over time, verdicts with their evidence and their consequences, and round trips.
+// The page Behaviour: requests and scores over time, verdicts with their evidence and their consequences, and round trips.
 
 import { chart } from "./chart.js";
 import { h, note, problem, section, shown, table } from "./dom.js";
@@ -16,13 +16,15 @@ const [SLOW_RATIO, SLOW_MICROS] = [3, 5_000];
 /** An ordinary election leaves a shorter gap between two windows. */
 const OUTAGE_MS = 5_000;
 
-/** @type {Record<string, (details: Evidence["details"]) => string>} */
+/** @type {Record<string, (details: Evidence["details"], isLeader: boolean) => string>} */
 const EXPLANATIONS = {
   slow_disk: (it) => `Its disk took ${duration(it.sync_p95_us)} to sync, far longer than the other disks.`,
   slow_acknowledgements: (it) =>
-    `It took ${duration(it.append_p95_us)} to acknowledge entries, far longer than the other followers.`,
-  slow_links: (it) =>
-    `${it.slow} of its ${it.links} links were far slower than a fast one, with ${duration(it.fast_us)}. This costs no points, but it should not lead.`,
+    `It took ${duration(it.append_p95_us)} to acknowledge entries, far longer than the other followers. The cause can be its disk, its network or its CPU.`,
+  slow_links: (it, isLeader) =>
+    isLeader
+      ? `As the leader, it reached a majority far later than another voter, which needed ${duration(it.fast_us)}. Long round trips point to its network, and late heartbeats to its CPU. This costs no points, but it hands over.`
+      : `${it.slow} of its ${it.links} links were far slower than a fast one, with ${duration(it.fast_us)}. This costs no points, but it should not lead.`,
   heartbeats_missed: (it) => `It missed ${counted(it.missed ?? 0, "heartbeat")}, and answered ${it.acknowledged}.`,
   unreachable: (it) =>
     it.last_heard_ms
@@ -52,6 +54,7 @@ let chosen = null;
  */
 export function behaviourPage(overview) {
   const reading = read("behaviour", { spanMs, endMs }, endMs === null ? Math.max(400, spanMs / 7_200) : Infinity);
+  const behaviour = reading.answer && withShedding(reading.answer);
   const events = (/** @type {Behaviour} */ { events, omittedEvents, lines }) => [
     events.length > 0
       ? h("ol", { class: "events" }, events.map(eventItem))
@@ -60,14 +63,32 @@ export function behaviourPage(overview) {
       note(`${counted(omittedEvents, "older event")} are left out. Choose a shorter time to see them.`),
   ];
   return [
-    section("Scores", controls(reading.answer), h("div", { id: "canvas" }, shown(reading, scores))),
+    section(
+      "Requests and scores",
+      controls(reading.answer),
+      h("div", { id: "canvas" }, shown({ ...reading, answer: behaviour }, scores)),
+    ),
     h(
       "div",
       { class: "pair uneven" },
-      section("Verdicts and consequences", reading.answer && events(reading.answer)),
+      section("Verdicts and consequences", behaviour && events(behaviour)),
       section("Round trips", matrix(overview.members)),
     ),
   ];
+}
+
+/**
+ * The ledger has no record of shedding. Each member reports its own.
+ * @param {Behaviour} behaviour
+ * @returns {Behaviour}
+ */
+function withShedding(behaviour) {
+  const events = [...behaviour.events];
+  for (const { member, name } of behaviour.lines) {
+    for (const [atMs, untilMs, evidence] of behaviour.served.find((it) => it.member === member)?.shed ?? [])
+      events.push({ kind: "shed", member, name, index: atMs, atMs, untilMs, evidence });
+  }
+  return { ...behaviour, events: events.sort((a, b) => b.atMs - a.atMs) };
 }
 
 /**
@@ -139,6 +160,7 @@ function scores(behaviour) {
     ["penalised", "penalty"],
     ["noted", "slow, no points"],
     ["rewarded", "reward"],
+    ["shed", "sheds clients"],
     ["change", "joins or leaves"],
     ["handover", "new leader"],
   ];
@@ -185,10 +207,13 @@ function choose(event) {
 function sentence(event) {
   if (event.kind === "verdict")
     return `${words(event.reason)}${event.windows > 1 ? `, ${counted(event.windows, "window")}` : ""}`;
+  if (event.kind === "shed")
+    return `sheds clients${event.untilMs > event.atMs ? ` for ${duration(1000 * (event.untilMs - event.atMs))}` : ""}. ${event.evidence}`;
   if (event.kind !== "leader") return event.kind === "joined" ? "joins the cluster" : "leaves the cluster";
   const gap = event.gapMs >= OUTAGE_MS ? `, after about ${duration(1000 * event.gapMs)} without a leader` : "";
   if (event.previous === event.name) return `is elected again, in term ${event.term}${gap}`;
-  return `${event.isHandedOver ? "takes over from" : "is elected in place of"} ${event.previous}, in term ${event.term}${gap}`;
+  const cause = event.isHandedOver && event.cause ? `, after its ${words(event.cause)}` : "";
+  return `${event.isHandedOver ? "takes over from" : "is elected in place of"} ${event.previous}, in term ${event.term}${cause}${gap}`;
 }
 
 /**
@@ -209,7 +234,11 @@ function eventItem(event) {
         "div",
         { class: "event" },
         line,
-        h("span", { class: "badge" }, event.kind === "leader" ? "New leader" : "Members"),
+        h(
+          "span",
+          { class: "badge" },
+          event.kind === "leader" ? "New leader" : event.kind === "shed" ? "Clients" : "Members",
+        ),
       ),
     );
   }
@@ -232,7 +261,7 @@ function eventItem(event) {
  * @param {Evidence} evidence
  * @returns {Content}
  */
-function evidence(name, reason, { atMs, points, details, measures }) {
+function evidence(name, reason, { atMs, points, isLeader, details, measures }) {
   const rows = measures.map(({ name, isTime, isCause, own, othersMedian }) => {
     const show = isTime ? duration : count;
     const ratio = isCause && own && othersMedian ? ` (${rounded(own / othersMedian)}×)` : "";
@@ -240,7 +269,7 @@ function evidence(name, reason, { atMs, points, details, measures }) {
     return h("tr", { class: isCause && "cause" }, h("th", { scope: "row" }, name), values);
   });
   return [
-    h("p", {}, EXPLANATIONS[reason]?.(details) ?? JSON.stringify(details)),
+    h("p", {}, EXPLANATIONS[reason]?.(details, isLeader) ?? JSON.stringify(details)),
     rows.length > 0 && table("Evidence", ["Measurement", `>${name}`, ">Median of the others"], rows),
     note(
       `The leader judges all members once in each window. This is the worst one, at ${clock(atMs)}, with ${signed(points)} points.`,

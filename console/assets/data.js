@@ -7,6 +7,7 @@ import { read, redraw } from "./source.js";
 
 const CHILDREN_SHOWN = 15;
 const INDENT_MAX = 8;
+const FIELDS = /** @type {const} */ (["keys", "versions", "liveBytes", "totalBytes"]);
 
 /** @type {Map<string, boolean>} Whether the user has opened or closed a prefix. */
 const toggled = new Map();
@@ -43,17 +44,39 @@ export function dataPage(_overview, hex) {
   return h(
     "div",
     { key: "data", class: hex && "pair uneven with-key" },
-    section("Keys by prefix", form, shown(listing(root.hex), tree)),
+    section("Keys by prefix", form, shown(listing(root.hex, 0), tree)),
     hex && keyPanel(hex),
   );
 }
 
 /**
+ * Each prefix is read at another moment. An open one counts with its own listing, so that the rows add up.
  * @param {string} hex
+ * @param {number} depth
  * @returns {Reading<Listing>}
  */
-function listing(hex) {
-  return read("usage", { hex }, 3_000);
+function listing(hex, depth) {
+  const reading = read("usage", { hex }, 3_000);
+  const own = reading.answer;
+  if (!own) return reading;
+  const total = { ...own.total };
+  const children = own.children.map((child) => {
+    const size = (opens(child, own, depth) && listing(child.hex, depth + 1).answer?.total) || child;
+    for (const field of FIELDS) total[field] += size[field] - child[field];
+    return { ...child, ...size };
+  });
+  return { ...reading, answer: { ...own, children, total } };
+}
+
+/**
+ * A prefix without siblings opens by itself.
+ * @param {Child} child
+ * @param {Listing} parent
+ * @param {number} depth
+ * @returns {boolean}
+ */
+function opens(child, parent, depth) {
+  return child.isPrefix && (toggled.get(child.hex) ?? (parent.count === 1 && depth < INDENT_MAX));
 }
 
 /** @param {Event} event */
@@ -121,8 +144,7 @@ function rows(hex, own, total, depth) {
   const listed = unfolded.has(hex) ? own.children : own.children.slice(0, CHILDREN_SHOWN);
   /** @param {Child} child */
   const row = (child) => {
-    // A prefix without siblings opens by itself.
-    const isOpen = child.isPrefix && (toggled.get(child.hex) ?? (own.count === 1 && depth < INDENT_MAX));
+    const isOpen = opens(child, own, depth);
     const toggle = () => {
       toggled.set(child.hex, !isOpen);
       redraw();
@@ -145,7 +167,7 @@ function rows(hex, own, total, depth) {
       sizes(child, total),
     );
     if (!isOpen) return line;
-    const below = listing(child.hex);
+    const below = listing(child.hex, depth + 1);
     const message =
       (below.problem || !below.answer) &&
       h(
@@ -161,7 +183,7 @@ function rows(hex, own, total, depth) {
   };
   if (listed.length === own.count) return listed.map(row);
   const rest = { ...own.total };
-  for (const field of /** @type {const} */ (["keys", "versions", "liveBytes", "totalBytes"])) {
+  for (const field of FIELDS) {
     for (const child of listed) rest[field] -= child[field];
   }
   const unfold = () => {

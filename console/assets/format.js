@@ -52,6 +52,7 @@ export function duration(micros) {
   if (micros === null || micros === undefined) return MISSING;
   if (micros < 1e6) return `${rounded(micros / 1e3)}\u00a0ms`;
   if (micros < 120e6) return `${rounded(micros / 1e6)}\u00a0s`;
+  if (micros >= 172800e6) return `${rounded(micros / 86400e6)}\u00a0days`;
   return micros < 7200e6 ? `${rounded(micros / 60e6)}\u00a0min` : `${rounded(micros / 3600e6)}\u00a0h`;
 }
 

@@ -5,6 +5,7 @@ import { clientsPage } from "./clients.js";
 import { dataPage } from "./data.js";
 import { h, patch, shown } from "./dom.js";
 import { overviewPage, status } from "./overview.js";
+import { playPanel } from "./play.js";
 import { isServed, read, redraw, start } from "./source.js";
 
 /** @type {[string, (overview: Overview, detail: string) => Content][]} */
@@ -41,6 +42,7 @@ function draw() {
       "main",
       { key: title, class: !isServed() && "stale" },
       !isServed() && h("p", { class: "problem" }, `${GONE.title}. ${GONE.text}`),
+      reading.answer?.isPlayground && (page === overviewPage || page === behaviourPage) && playPanel(reading.answer),
       reading.answer ? page(reading.answer, detail) : shown(reading, () => null),
     ),
   ]);

@@ -1,7 +1,7 @@
 // The page Overview: whether clients can write, the members, the size, the backup, and what to do next.
 
 import { bar, h, note, records, section } from "./dom.js";
-import { bytes, count, counted, MISSING, rounded, signed, withLocalTimes, words } from "./format.js";
+import { bytes, count, counted, day, duration, MISSING, rounded, signed, withLocalTimes, words } from "./format.js";
 
 /** Each level has a sign of its own, so that colour isn't the only difference. */
 const SIGNS = { good: "✓", plain: "•", warning: "!", bad: "✕" };
@@ -11,17 +11,7 @@ const SIGNS = { good: "✓", plain: "•", warning: "!", bad: "✕" };
  * @returns {Content}
  */
 export function overviewPage({ writes, findings, members, storage, backup }) {
-  const headings = [
-    "Member",
-    "Role",
-    "State",
-    ">Score",
-    ">Fast score",
-    "Last verdict",
-    ">Lag",
-    ">Disk free",
-    "Version",
-  ];
+  const headings = ["Member", "Role", "State", ">Score", ">Slowness", "Last verdict", ">Lag"];
   const unknown = {
     level: /** @type {Level} */ ("plain"),
     title: "Unknown",
@@ -54,9 +44,18 @@ export function overviewPage({ writes, findings, members, storage, backup }) {
           )
         : note("No member has answered yet."),
       note(
-        "The score sums up rewards and penalties, from −1,000 to 1,000. The fast score says how slow a member is now, from 1 to 100; from 80 on it should not lead.",
+        "The score sums up rewards and penalties, from −1,000 to 1,000. Slowness says how slow a member is now, from 1 to 100; from 80 on it should not lead.",
       ),
     ),
+    members.length > 0 &&
+      section(
+        "Processes",
+        records(
+          "Processes",
+          ["Member", "Address", "Version", ">Uptime", ">Memory", ">Disk free", "Certificate expires"],
+          members.map((member) => [member.id, processCells(member)]),
+        ),
+      ),
     h(
       "div",
       { class: "pair" },
@@ -95,7 +94,7 @@ function withCommands(text) {
  * @returns {Content[]}
  */
 function memberCells(member) {
-  const { verdict, disk, lagEntries } = member;
+  const { verdict, lagEntries } = member;
   return [
     h("strong", { title: `member ${member.id}` }, member.name),
     member.role === "Leader" ? h("span", { class: "badge" }, member.role) : member.role,
@@ -110,8 +109,22 @@ function memberCells(member) {
         )
       : MISSING,
     lagEntries === null ? MISSING : `${count(lagEntries)} ${lagEntries === 1 ? "entry" : "entries"}`,
+  ];
+}
+
+/**
+ * @param {MemberRow} member
+ * @returns {Content[]}
+ */
+function processCells({ name, address, version, uptimeSeconds, residentBytes, disk, certificateExpiryMs: expiry }) {
+  return [
+    h("strong", {}, name),
+    h("span", { class: "client" }, address ?? MISSING),
+    version ?? MISSING,
+    duration(uptimeSeconds && 1e6 * uptimeSeconds),
+    residentBytes === null ? MISSING : bytes(residentBytes),
     disk ? `${bytes(disk[0])} of ${bytes(disk[1])}` : MISSING,
-    member.version ?? MISSING,
+    expiry === null ? MISSING : h("span", { class: expiry < Date.now() && "penalty" }, day(expiry)),
   ];
 }
 

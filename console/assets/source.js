@@ -66,7 +66,7 @@ export function read(ask, parameters, periodMs) {
  * @param {string} question
  * @returns {Promise<Reading<unknown>>}
  */
-async function send(question) {
+export async function send(question) {
   try {
     const response = await fetch("api", { method: "POST", body: question, signal: AbortSignal.timeout(TIMEOUT_MS) });
     isConnected = response.status !== 403;

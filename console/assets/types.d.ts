@@ -19,6 +19,10 @@ interface MemberRow {
   lagEntries: number | null;
   disk: [number, number] | null;
   version: string | null;
+  address: string | null;
+  uptimeSeconds: number | null;
+  residentBytes: number | null;
+  certificateExpiryMs: number | null;
   roundTrips: (number | null)[];
 }
 
@@ -37,6 +41,19 @@ interface Overview {
   storage: StorageSizes | null;
   backup: Finding | null;
   findings: Finding[];
+  isPlayground: boolean;
+}
+
+interface Played {
+  text: string;
+  faults: string[];
+}
+
+interface ServedLine {
+  member: string;
+  rate: (number | null)[];
+  p99Micros: (number | null)[];
+  shed: [number, number, string][];
 }
 
 interface ScoreLine {
@@ -58,7 +75,8 @@ interface Streak {
 
 type LedgerEvent = { member: string; name: string; atMs: number; index: number } & (
   | Streak
-  | { kind: "leader"; previous: string; term: number; isHandedOver: boolean; gapMs: number }
+  | { kind: "leader"; previous: string; term: number; isHandedOver: boolean; cause: string | null; gapMs: number }
+  | { kind: "shed"; untilMs: number; evidence: string }
   | { kind: "joined" | "left" }
 );
 
@@ -66,6 +84,7 @@ interface Behaviour {
   fromMs: number;
   toMs: number;
   lines: ScoreLine[];
+  served: ServedLine[];
   events: LedgerEvent[];
   omittedEvents: number;
   hasEarlier: boolean;
@@ -76,6 +95,7 @@ interface Behaviour {
 interface Evidence {
   atMs: number;
   points: number;
+  isLeader: boolean;
   details: Record<string, number | null>;
   measures: { name: string; isTime: boolean; isCause: boolean; own: number | null; othersMedian: number | null }[];
 }
@@ -149,6 +169,7 @@ interface Answers {
   history: KeyHistory;
   value: Value;
   clients: Clients;
+  play: Played;
 }
 
 /** The last answer to a question, and why there is no newer one. Both are missing while the first is awaited. */

@@ -18,6 +18,7 @@ pub(crate) struct Batch {
 pub(crate) struct Evidence {
     at_ms: u64,
     points: i32,
+    is_leader: bool,
     /// The figures that decided it.
     details: Document,
     measures: Vec<Measure>,
@@ -65,6 +66,13 @@ const MEASURES: [(&str, bool, &str, Reading); 7] = [
     }),
 ];
 
+/// The followers' measurements that show a leader's distance, its bandwidth and its CPU.
+const OF_LEADER: [(&str, Reading); 3] = [
+    ("Round trip to its followers", |it| it.round_trip_p95_us),
+    ("Wait for their acknowledgements", |it| it.append_p95_us),
+    ("Lateness of its heartbeats", |it| it.lateness_p95_us),
+];
+
 impl Batch {
     /// Reads a row of `GET /ledger`.
     pub(crate) fn from_json(json: &str) -> Result<Self> {
@@ -88,6 +96,21 @@ impl Batch {
     pub(crate) fn evidence(self, member: u64, reason: &str) -> Option<Evidence> {
         let mut rewards = self.rewards.into_iter();
         let (_, reward) = rewards.find(|(of, reward)| *of == member && reward.reason == reason)?;
+        let is_leader = (self.intervals.iter()).any(|(of, it)| *of == member && it.is_leader);
+        let is_misplaced = is_leader && reason == "slow_links";
+        let of_leader = OF_LEADER
+            .iter()
+            .filter(|_| is_misplaced)
+            .map(|&(name, read)| {
+                let followers = self.intervals.iter().filter(|(of, _)| *of != member);
+                Measure {
+                    name,
+                    is_time: true,
+                    is_cause: false,
+                    own: median(followers.filter_map(|(_, it)| read(it)).collect()),
+                    others_median: None,
+                }
+            });
         let measures = MEASURES.iter().filter_map(|&(name, is_time, cause, read)| {
             let of = |is_own: bool| {
                 let intervals = self
@@ -96,7 +119,7 @@ impl Batch {
                     .filter(move |(of, _)| (*of == member) == is_own);
                 intervals.filter_map(move |(_, interval)| read(interval))
             };
-            let (own, is_cause) = (of(true).next(), cause == reason);
+            let (own, is_cause) = (of(true).next(), cause == reason && !is_misplaced);
             (own.is_some() || is_cause).then(|| Measure {
                 name,
                 is_time,
@@ -108,7 +131,8 @@ impl Batch {
         Some(Evidence {
             at_ms: self.at_ms,
             points: reward.points,
-            measures: measures.collect(),
+            is_leader,
+            measures: of_leader.chain(measures).collect(),
             details: reward.details,
         })
     }

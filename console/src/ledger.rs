@@ -14,6 +14,7 @@ use serde::Serialize;
 use crate::archive::{self, Mongodb};
 use crate::evidence::{Batch, Evidence};
 use crate::members::{CALL_TIMEOUT, Members, insight};
+use crate::served::ServedLine;
 use crate::timeline::{Chart, Timeline};
 
 const POLL_PERIOD: Duration = Duration::from_millis(500);
@@ -37,6 +38,7 @@ pub(crate) struct Ledger {
 pub(crate) struct Behaviour {
     #[serde(flatten)]
     chart: Chart,
+    served: Vec<ServedLine>,
     /// There may be verdicts before the chart.
     has_earlier: bool,
     is_from_mongodb: bool,
@@ -77,6 +79,7 @@ impl Ledger {
             // The chart of a new cluster fills its width.
             range.start = range.start.max(oldest.min(end - SPAN_MS_MIN));
         }
+        let served = self.members.served.borrow().lines(&range);
         let name = |id| self.members.name(id);
         let Some(mongodb) = self
             .mongodb
@@ -86,6 +89,7 @@ impl Ledger {
             return Ok(Behaviour {
                 has_earlier: self.mongodb.is_some() || oldest < range.start,
                 chart: self.recent.borrow().chart(range, name),
+                served,
                 is_from_mongodb: false,
                 problem: self.problem.borrow().clone(),
             });
@@ -110,6 +114,7 @@ impl Ledger {
         Ok(Behaviour {
             chart: timeline.chart(range, name),
             has_earlier: true,
+            served,
             is_from_mongodb: true,
             problem: None,
         })

@@ -7,7 +7,7 @@
 //!                                       └── timeline    └> archive ──> MongoDB
 //! ```
 //!
-//! `overview` and `timeline` decide, and never wait. The browser's files are in `assets/`, and need no build. The
+//! `overview`, `timeline` and `served` decide, and never wait. The browser's files are in `assets/`, and need no build. The
 //! futures of this crate stay on one thread, in a `LocalSet`.
 
 mod archive;
@@ -20,6 +20,8 @@ mod ledger;
 mod members;
 mod overview;
 mod pages;
+mod play;
+mod served;
 mod server;
 pub mod text;
 mod timeline;
@@ -36,8 +38,9 @@ pub use self::cluster::{Cluster, Finding, Level, Supervision};
 pub use self::data::{Listing, Row, Size};
 pub use self::endpoints::EndpointCluster;
 use self::members::Members;
-pub use self::overview::{MemberRow, Overview};
+pub use self::overview::{MemberRow, Overview, Storage};
 use self::pages::Pages;
+pub use self::play::{Play, Played};
 
 /// A console that has reached its cluster.
 pub struct Console {
@@ -89,6 +92,11 @@ impl Console {
         self.pages.overview()
     }
 
+    /// Gives the page the buttons of a playground. Only the first call counts.
+    pub fn send_commands_to(&self, playground: tokio::sync::mpsc::Sender<Play>) {
+        self.pages.playground.get_or_init(|| playground);
+    }
+
     /// Follows the cluster, and serves browsers.
     pub async fn run(&self) -> Infallible {
         tokio::select! {
@@ -96,6 +104,16 @@ impl Console {
             never = server::serve(&self.listener, &self.token, &self.pages) => never,
         }
     }
+}
+
+/// Asks each member once, and returns the content of the first page.
+///
+/// # Errors
+/// If the cluster can't be reached, or refuses the user.
+pub async fn overview(cluster: Rc<dyn Cluster>) -> Result<Overview> {
+    let members = Members::reach(cluster).await?;
+    members.poll_rest().await;
+    Ok(members.sightings().overview())
 }
 
 /// Returns the sizes of the keys below a prefix, or else below the longest path that all keys share.

@@ -13,12 +13,13 @@ use futures::stream::FuturesUnordered;
 use raftery_behaviour::MemberId;
 use raftery_client::{Authorized, Connection, MESSAGE_BYTES_MAX, is_denial, try_each};
 use raftery_proto::insight::insight_client::InsightClient;
-use raftery_proto::insight::{MemberRequest, MemberResponse};
+use raftery_proto::insight::{MemberRequest, MemberResponse, ServedRequest};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 
 use crate::cluster::{Cluster, Supervision};
 use crate::overview::{Contact, Sightings};
+use crate::served::Served;
 
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// A port-forward and a login take longer than a call.
@@ -39,8 +40,9 @@ pub(crate) struct Members {
     committed_at: Cell<Instant>,
     /// Another cluster has taken the place of the first one.
     is_replaced: Cell<bool>,
-    /// Also the names of members that have left since the console started.
+    /// Also the names of members that have left.
     names: RefCell<BTreeMap<u64, String>>,
+    pub(crate) served: RefCell<Served>,
     supervision: RefCell<Supervision>,
 }
 
@@ -67,6 +69,7 @@ impl Members {
             committed_at: Cell::new(Instant::now()),
             is_replaced: Cell::new(false),
             names: RefCell::default(),
+            served: RefCell::default(),
         };
         let links = members.renew_links();
         let answers = members.poll_first(&links).await;
@@ -108,6 +111,20 @@ impl Members {
         answers
     }
 
+    /// Asks the addresses that have neither answered nor failed, such as those that the first answers have named.
+    pub(crate) async fn poll_rest(&self) {
+        let mut links = self.renew_links();
+        links.retain(|link| matches!(link.contact.borrow().view, Err(None)));
+        let poll = async |link: &Rc<Link>| {
+            if timeout(CALL_TIMEOUT, self.poll(link)).await.is_err() {
+                let contact = &mut *link.contact.borrow_mut();
+                let cause = format!("{}: no answer within {CALL_TIMEOUT:?}", contact.address);
+                contact.view = Err(Some(Status::unavailable(cause)));
+            }
+        };
+        join_all(links.iter().map(poll)).await;
+    }
+
     /// Asks each member again and again. One that hangs delays no other.
     pub(crate) async fn follow(self: &Rc<Self>) -> Infallible {
         let supervise = async {
@@ -132,6 +149,7 @@ impl Members {
                         {
                             sleep(REFUSED_PAUSE).await;
                         }
+                        members.read_served(&link).await;
                         link.is_polled.set(false);
                     });
                 }
@@ -159,10 +177,21 @@ impl Members {
         }
     }
 
-    /// Returns the name of a member, or else the start of its ID.
+    /// Returns the name of a member, or else the start of its ID. One that has left gets both if another has its name.
     pub(crate) fn name(&self, id: u64) -> String {
-        let known = self.names.borrow().get(&id).cloned();
-        known.unwrap_or_else(|| format!("member {:.8}", MemberId(id).to_string()))
+        let (names, newest, digits) = (
+            self.names.borrow(),
+            self.newest.borrow(),
+            MemberId(id).to_string(),
+        );
+        let has_left = !(newest.iter().flat_map(|view| &view.members)).any(|peer| peer.id == id);
+        match names.get(&id) {
+            Some(name) if has_left && names.values().filter(|it| *it == name).count() > 1 => {
+                format!("{name} ({digits:.4})")
+            }
+            Some(name) => name.clone(),
+            None => format!("member {digits:.8}"),
+        }
     }
 
     /// Returns the names of the members that the console can't ask.
@@ -258,6 +287,27 @@ impl Members {
         view.map(drop)
     }
 
+    /// After a failure, the next poll asks for the same samples.
+    async fn read_served(&self, link: &Link) {
+        let view = link.contact.borrow().view.clone().ok();
+        // Members before 0.10.0 have neither this field nor the call.
+        let Some(view) = view.filter(|view| view.process.is_some()) else {
+            return;
+        };
+        let after_unix_ms = self.served.borrow().newest_ms(view.id);
+        let ask = async |channel| {
+            insight(channel)
+                .served(ServedRequest { after_unix_ms })
+                .await
+        };
+        if let Ok(answer) = self.call(link, CALL_TIMEOUT, ask).await
+            // A load balancer may have chosen another member.
+            && answer.get_ref().member == view.id
+        {
+            self.served.borrow_mut().add(answer.into_inner());
+        }
+    }
+
     fn learn(&self, view: MemberResponse) -> Result<Rc<MemberResponse>, Status> {
         let (view, known) = (Rc::new(view), self.newest.borrow().clone());
         if let Some(known) = known.as_ref().filter(|known| known.lineage != view.lineage) {
@@ -283,10 +333,14 @@ impl Members {
         if known <= Some(view.commit_index) {
             self.newest.replace(Some(Rc::clone(&view)));
         }
+        let former = view
+            .former_members
+            .iter()
+            .map(|it| (it.id, it.name.clone()));
         let named = view.members.iter().filter(|peer| !peer.name.is_empty());
         self.names
             .borrow_mut()
-            .extend(named.map(|peer| (peer.id, peer.name.clone())));
+            .extend(named.map(|peer| (peer.id, peer.name.clone())).chain(former));
         Ok(view)
     }
 

@@ -1,15 +1,18 @@
 //! Decides what the first page says: whether clients can write, how each member is, and what to do next.
 
+mod conduct;
+
 use std::rc::Rc;
 use std::time::Duration;
 
-use raftery_behaviour::{FAST_SLOW_MIN, MemberId};
+use raftery_behaviour::MemberId;
 use raftery_client::is_denial;
-use raftery_proto::insight::{MemberResponse, Peer};
+use raftery_proto::insight::{MemberResponse, Peer, Shedding};
 use serde::Serialize;
 use tonic::{Code, Status};
 
 use crate::cluster::{Finding, Level, Supervision};
+use crate::{served, text};
 
 /// A leader commits verdicts in each window, or every 10 s if it is idle. Without any commit for so long, and for three
 /// windows, writes hang.
@@ -44,50 +47,96 @@ pub(crate) struct Contact {
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Overview {
-    title: String,
+    /// The name of the cluster.
+    pub title: String,
     /// Whether clients can write.
     pub writes: Finding,
     /// In the order of their names.
     pub members: Vec<MemberRow>,
-    storage: Option<Storage>,
-    backup: Option<Finding>,
+    /// `None` until a member has answered.
+    pub storage: Option<Storage>,
+    /// `None` if no backup is known.
+    pub backup: Option<Finding>,
     /// The worst first.
-    findings: Vec<Finding>,
+    pub findings: Vec<Finding>,
 }
 
 /// One member.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct MemberRow {
-    id: MemberId,
+    /// Its ID in Raft.
+    pub id: MemberId,
     /// Its name, or else its ID.
     pub name: String,
     /// `Leader`, `Follower` or `Learner`.
     pub role: &'static str,
     /// How it is. The text is the evidence.
     pub state: Finding,
-    /// Its slow score.
+    /// Its slow score, which people read as "Score".
     pub score: Option<i32>,
-    /// Its fast score.
+    /// Its fast score, which people read as "Slowness".
     pub fast_score: Option<i32>,
     /// The points and the reason of the last verdict on it.
     pub verdict: Option<(i32, String)>,
-    lag_entries: Option<u64>,
+    /// The entries of the leader that it lacks.
+    pub lag_entries: Option<u64>,
     /// The free bytes, and all bytes.
-    disk: Option<(u64, u64)>,
-    version: Option<String>,
+    pub disk: Option<(u64, u64)>,
+    /// The version of its program.
+    pub version: Option<String>,
+    /// The URL or the pod at which it has answered, or else its first client URL.
+    pub address: Option<String>,
+    /// Whether it sends its clients away; `None` if it doesn't answer.
+    pub is_shedding: Option<bool>,
+    /// The age of its process.
+    pub uptime_seconds: Option<u64>,
+    /// The memory of its process.
+    pub resident_bytes: Option<u64>,
+    /// When the first of its certificates expires, since 1970.
+    pub certificate_expiry_ms: Option<u64>,
     /// In microseconds, to each member in the order of the rows.
-    round_trips: Vec<Option<u64>>,
+    pub round_trips: Vec<Option<u64>>,
 }
 
+/// The size of the data.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Storage {
-    total_bytes: u64,
-    live_bytes: u64,
-    quota_bytes: u64,
-    keys: u64,
-    revision: i64,
+pub struct Storage {
+    /// With the history, as the quota counts it.
+    pub total_bytes: u64,
+    /// Without the history.
+    pub live_bytes: u64,
+    /// The size at which puts are refused.
+    pub quota_bytes: u64,
+    /// The keys that exist.
+    pub keys: u64,
+    /// The newest revision.
+    pub revision: i64,
+}
+
+impl Overview {
+    /// Returns roles, states and scores for a terminal.
+    #[must_use]
+    pub fn table(&self) -> String {
+        let number = |value: Option<i32>| value.map(|it| it.to_string()).unwrap_or_default();
+        let rows = self.members.iter().map(|row| {
+            let verdict =
+                (row.verdict.as_ref()).map(|(points, reason)| format!("{points:+} {reason}"));
+            vec![
+                text::printable(&row.name),
+                row.role.to_owned(),
+                row.state.title.clone(),
+                number(row.score),
+                number(row.fast_score),
+                verdict.unwrap_or_default(),
+            ]
+        });
+        text::format_table(
+            &["NAME", "ROLE", "STATE", "SCORE", "SLOWNESS", "LAST VERDICT"],
+            rows,
+        )
+    }
 }
 
 impl Sightings {
@@ -168,7 +217,8 @@ impl Sightings {
     /// Returns the view that a majority has confirmed in the highest term.
     fn confirmed(&self) -> Option<&MemberResponse> {
         self.views()
-            .filter(|view| view.has_quorum)
+            // A hand-over may begin between the confirmation and the answer.
+            .filter(|view| view.has_quorum && view.leader != 0)
             .max_by_key(|view| (view.term, view.id == view.leader))
     }
 
@@ -219,7 +269,7 @@ impl Sightings {
             let leader = view.members.iter().find(|peer| peer.id == view.leader);
             let text = format!(
                 "{} leads in term {}, and a majority confirms it.",
-                leader.map_or_else(String::new, name),
+                leader.map_or_else(|| format!("member {}", MemberId(view.leader)), name),
                 view.term
             );
             Finding::new(Level::Good, "Clients can write", text)
@@ -237,6 +287,9 @@ impl Sightings {
         };
         let standing = peer.standing.as_ref();
         let verdict = standing.and_then(|standing| standing.last_verdict.as_ref());
+        let process = own.and_then(|view| view.process);
+        let contact =
+            (self.contacts.iter()).find(|it| it.view.as_ref().is_ok_and(|view| view.id == peer.id));
         MemberRow {
             id: MemberId(peer.id),
             name: name(peer),
@@ -267,6 +320,13 @@ impl Sightings {
                 .filter(|view| view.volume_bytes > 0)
                 .map(|view| (view.volume_free_bytes, view.volume_bytes)),
             version: own.map(|view| view.version.clone()),
+            address: (contact.map(|it| &it.address))
+                .or(peer.client_urls.first())
+                .cloned(),
+            is_shedding: own.map(|view| shedding(view).is_some()),
+            uptime_seconds: process.map(|it| it.uptime_seconds),
+            resident_bytes: process.and_then(|it| it.resident_bytes),
+            certificate_expiry_ms: process.and_then(|it| it.certificate_expiry_unix_ms),
             round_trips: peers.iter().map(round_trip).collect(),
         }
     }
@@ -279,39 +339,26 @@ impl Sightings {
         let Some(own) = self.view(peer.id) else {
             return self.state_without_answer(peer, is_heard);
         };
-        let standing = peer.standing.clone().unwrap_or_default();
-        let last = standing.last_verdict.unwrap_or_default();
         if is_heard == Some(false) {
             Finding::new(
                 Level::Bad,
                 "Cut off",
-                "The leader does not hear it, although it has answered the console in the last seconds.",
+                "The leader does not hear it, although it has answered this machine in the last seconds.",
             )
         } else if self.confirmed().is_none() {
             Finding::new(Level::Warning, "No quorum", "")
+        } else if peer.is_learner && !own.is_serving {
+            conduct::joining(peer)
+        } else if let Some(shedding) = shedding(own) {
+            Finding::new(Level::Warning, "Sheds clients", served::explain(shedding))
         } else if !own.is_serving {
             Finding::new(
                 Level::Warning,
                 "Catching up",
                 "It holds or refuses the calls of clients until it has caught up.",
             )
-        } else if last.points < 0 || (standing.fast >= FAST_SLOW_MIN && last.points == 0) {
-            Finding::new(
-                Level::Warning,
-                "Penalised",
-                format!(
-                    "Its last verdict is {}. The page Behaviour has the evidence.",
-                    last.reason.replace('_', " ")
-                ),
-            )
-        } else if standing.fast >= FAST_SLOW_MIN {
-            Finding::new(
-                Level::Plain,
-                "Recovering",
-                "It was slow or away. It is well again, but should not lead yet.",
-            )
         } else {
-            Finding::new(Level::Good, "Healthy", "")
+            conduct::judge(peer, own.leader == peer.id, &own.members)
         }
     }
 
@@ -331,13 +378,13 @@ impl Sightings {
             (_, Some(status)) if is_denial(status) => plain("Refuses the login", ""),
             (_, Some(status)) if status.code() == Code::Unimplemented => plain(
                 "Older version",
-                "The console can ask only members of version 0.8.0 or later.",
+                "Only members of version 0.8.0 or later describe themselves.",
             ),
-            (true, None) => plain("Not asked", "The console has not reached it yet."),
+            (true, None) => plain("Not asked", "This machine has not reached it yet."),
             (true, Some(status)) => plain(
                 "Out of reach",
                 &format!(
-                    "The other members hear it, but the console does not: {}.",
+                    "The other members hear it, but this machine does not: {}.",
                     status.message()
                 ),
             ),
@@ -421,6 +468,10 @@ fn without_advice(cause: &str) -> String {
     format!("{}.", cause.split("; check ").next().unwrap_or(cause))
 }
 
+fn shedding(view: &MemberResponse) -> Option<Shedding> {
+    view.members.iter().find(|it| it.id == view.id)?.shedding
+}
+
 fn name(peer: &Peer) -> String {
     match peer.name.as_str() {
         "" => format!("member {}", MemberId(peer.id)),
@@ -437,7 +488,7 @@ fn advise_on_data(view: &MemberResponse) -> Vec<Finding> {
                 "A compaction frees the history. Run `etcdctl compaction REVISION`, or turn on automatic compaction."
             }
             false => {
-                "A compaction would free too little. Delete keys or raise the quota; the page Data shows what is largest."
+                "A compaction would free too little. Delete keys or raise the quota; `raftery usage` shows what is largest."
             }
         };
         let title = format!(

@@ -1,5 +1,6 @@
 //! Answers the questions of the browser.
 
+use std::cell::OnceCell;
 use std::convert::Infallible;
 use std::rc::Rc;
 
@@ -13,6 +14,7 @@ use crate::archive::Mongodb;
 use crate::ledger::Ledger;
 use crate::members::Members;
 use crate::overview::Overview;
+use crate::play::{Play, play};
 use crate::{clients, data};
 
 /// Keys are hexadecimal digits.
@@ -40,11 +42,15 @@ pub(crate) enum Question {
         revision: String,
     },
     Clients,
+    Play {
+        command: String,
+    },
 }
 
 pub(crate) struct Pages {
     members: Rc<Members>,
     ledger: Ledger,
+    pub(crate) playground: OnceCell<tokio::sync::mpsc::Sender<Play>>,
 }
 
 impl Pages {
@@ -52,6 +58,7 @@ impl Pages {
         Self {
             ledger: Ledger::read(Rc::clone(&members), mongodb).await,
             members,
+            playground: OnceCell::new(),
         }
     }
 
@@ -75,9 +82,17 @@ impl Pages {
     }
 
     async fn try_answer(&self, question: Question) -> Result<Value> {
-        let Self { members, ledger } = self;
+        let Self {
+            members,
+            ledger,
+            playground,
+        } = self;
         Ok(match question {
-            Question::Overview => to_value(self.overview()),
+            Question::Overview => to_value(self.overview()).map(|mut overview| {
+                overview["isPlayground"] = playground.get().is_some().into();
+                overview
+            }),
+            Question::Play { command } => to_value(play(playground.get(), command).await?),
             Question::Behaviour { span_ms, end_ms } => {
                 to_value(ledger.behaviour(span_ms, end_ms).await?)
             }

@@ -28,7 +28,7 @@ const LOOPBACK_HOSTS: [&str; 3] = ["127.0.0.1", "localhost", "[::1]"];
 const TEXT: &str = "text/plain; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
-const ASSETS: [(&str, &str, &str); 14] = [
+const ASSETS: [(&str, &str, &str); 15] = [
     (
         "",
         "text/html; charset=utf-8",
@@ -58,6 +58,7 @@ const ASSETS: [(&str, &str, &str); 14] = [
     ("format.js", SCRIPT, include_str!("../assets/format.js")),
     ("key.js", SCRIPT, include_str!("../assets/key.js")),
     ("overview.js", SCRIPT, include_str!("../assets/overview.js")),
+    ("play.js", SCRIPT, include_str!("../assets/play.js")),
     ("source.js", SCRIPT, include_str!("../assets/source.js")),
 ];
 

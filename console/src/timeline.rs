@@ -10,7 +10,7 @@ use raftery_proto::insight::{Verdict, Window};
 use serde::Serialize;
 
 /// The most points of a line.
-const POINTS_MAX: u64 = 360;
+pub(crate) const POINTS_MAX: u64 = 360;
 /// Only the newest events are listed.
 const EVENTS_MAX: usize = 200;
 /// Verdicts with the same reason form one streak if at most so many windows lie between them.
@@ -102,6 +102,8 @@ enum Kind {
         previous: String,
         term: u64,
         is_handed_over: bool,
+        /// The reason for which the previous leader was slow in its last window.
+        cause: Option<String>,
         /// The time between the windows of the two terms.
         gap_ms: u64,
     },
@@ -315,11 +317,19 @@ impl Step {
                     .verdicts
                     .iter()
                     .any(|verdict| verdict.reason == "took_over"),
+                cause: before.slowness_of_leader(),
                 gap_ms: self.at_ms.saturating_sub(before.at_ms + self.window_ms),
             };
             changes.push((self.leader, kind));
         }
         changes
+    }
+
+    fn slowness_of_leader(&self) -> Option<String> {
+        let (_, score) = self.scores.iter().find(|(id, _)| *id == self.leader)?;
+        let own = (self.verdicts.iter()).filter(|it| it.member == self.leader && is_slow(it));
+        let worst = own.min_by_key(|it| it.points)?;
+        score.is_slow_now().then(|| worst.reason.clone())
     }
 
     fn members(&self) -> impl Iterator<Item = u64> {

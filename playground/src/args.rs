@@ -6,7 +6,7 @@ use clap::Args;
 
 /// Runs three members, a light load and the console on this machine, without root or Kubernetes.
 ///
-/// Type `slow`, `freeze` or `kill` to harm the leader, and watch it be penalised and lose leadership. Ctrl-C ends the
+/// Type `slow`, `slow network`, `slow cpu`, `freeze` or `kill` to harm the leader, and watch it lose leadership. Ctrl-C ends the
 /// members and deletes their data.
 #[derive(Debug, Args)]
 #[command(after_help = "\

@@ -1,17 +1,19 @@
 //! The commands that one types in the playground.
 
-use anyhow::{Result, bail};
+use anyhow::{Result, anyhow, bail};
 
 use super::member::{Fault, MEMBERS};
 
 pub(super) const HELP: &str = "\
 Type a command and press Enter. Without a number from 1 to 3, a fault hits the leader.
-  slow [N]     slow down its disk
-  freeze [N]   stop its process
-  kill [N]     kill its process
-  heal [N]     end the faults of one member, or of all
-  status       show roles and scores
-  quit         end the members and delete their data, like Ctrl-C";
+  slow [N]           slow down its disk
+  slow network [N]   delay all that it exchanges with the other members
+  slow cpu [N]       let it run only a fifth of the time
+  freeze [N]         stop its process
+  kill [N]           kill its process
+  heal [N]           end the faults of one member, or of all
+  status             show roles and scores
+  quit               end the members and delete their data, like Ctrl-C";
 
 /// Members are named by their positions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -36,19 +38,27 @@ impl Command {
             ["quit" | "exit" | "q"] => Self::Quit,
             ["heal"] | ["heal", "all"] => Self::Heal(None),
             ["heal", member] => Self::Heal(Some(position(member)?)),
-            [word] | [word, "leader"] => Self::Harm(fault(word)?, None),
-            [word, member] => Self::Harm(fault(word)?, Some(position(member)?)),
-            _ => bail!("A command names one member, as in `slow 2`. Type `help` for the list."),
+            ["slow", "network" | "net", ref rest @ ..] => harm(Fault::SlowNetwork, rest)?,
+            ["slow", "cpu", ref rest @ ..] => harm(Fault::SlowCpu, rest)?,
+            ["slow", "disk", ref rest @ ..] => harm(Fault::SlowDisk, rest)?,
+            ["slow", ref rest @ ..] => harm(Fault::SlowDisk, rest).map_err(|error| {
+                anyhow!("{error} Before it, `slow` takes `disk`, `network` or `cpu`.")
+            })?,
+            ["freeze", ref rest @ ..] => harm(Fault::Frozen, rest)?,
+            ["kill", ref rest @ ..] => harm(Fault::Killed, rest)?,
+            _ => bail!(
+                "There is no command {:?}. Type `help` for the list.",
+                line.trim()
+            ),
         })
     }
 }
 
-fn fault(word: &str) -> Result<Fault> {
-    Ok(match word {
-        "slow" => Fault::Slow,
-        "freeze" => Fault::Frozen,
-        "kill" => Fault::Killed,
-        _ => bail!("There is no command {word:?}. Type `help` for the list."),
+fn harm(fault: Fault, words: &[&str]) -> Result<Command> {
+    Ok(match words {
+        [] | ["leader"] => Command::Harm(fault, None),
+        [member] => Command::Harm(fault, Some(position(member)?)),
+        _ => bail!("A command ends with one member, as in `slow cpu 2`."),
     })
 }
 
@@ -66,7 +76,10 @@ mod tests {
     #[test]
     fn commands_are_read_as_people_type_them() {
         for (line, expected) in [
-            (" Slow\r", Command::Harm(Fault::Slow, None)),
+            (" Slow\r", Command::Harm(Fault::SlowDisk, None)),
+            ("slow 2", Command::Harm(Fault::SlowDisk, Some(1))),
+            ("slow network", Command::Harm(Fault::SlowNetwork, None)),
+            ("Slow CPU node-1", Command::Harm(Fault::SlowCpu, Some(0))),
             ("kill leader", Command::Harm(Fault::Killed, None)),
             ("freeze  node-3", Command::Harm(Fault::Frozen, Some(2))),
             ("heal 1", Command::Heal(Some(0))),
@@ -74,7 +87,15 @@ mod tests {
         ] {
             assert_eq!(Command::parse(line).unwrap(), expected);
         }
-        for line in ["kill 0", "kill 4", "kill all", "stop", "kill 1 2"] {
+        for line in [
+            "kill 0",
+            "kill 4",
+            "kill all",
+            "stop",
+            "kill 1 2",
+            "slow ram",
+            "slow 1 cpu",
+        ] {
             assert!(Command::parse(line).is_err(), "{line}");
         }
     }

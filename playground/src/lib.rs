@@ -5,6 +5,7 @@ mod commands;
 mod load;
 mod member;
 mod news;
+mod relay;
 
 use std::io::{self, BufRead, IsTerminal, Write};
 use std::rc::Rc;
@@ -12,9 +13,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use raftery_client::{Endpoint, Endpoints, TlsFiles, signals};
-use raftery_console::{Console, EndpointCluster, Finding, Level, text};
+use raftery_console::{Console, EndpointCluster, Finding, Level, Played, text};
 use tokio::sync::mpsc;
-use tokio::time::{Instant, interval, sleep};
+use tokio::time::{Instant, interval, sleep, sleep_until};
 
 pub use self::args::PlaygroundArgs;
 use self::commands::{Command, HELP};
@@ -87,7 +88,8 @@ async fn play(args: &PlaygroundArgs, members: &mut [Member]) -> Result<()> {
         None,
         None,
     )?;
-    cluster.supervision.remedy = "Type `heal` in the terminal of the playground.";
+    cluster.supervision.remedy =
+        "Choose Heal all, or type `heal` in the terminal of the playground.";
     cluster.supervision.backup = Some(Finding::new(
         Level::Plain,
         "None",
@@ -109,12 +111,26 @@ async fn play(args: &PlaygroundArgs, members: &mut [Member]) -> Result<()> {
 /// Obeys the typed commands, and tells what the cluster does. Without an input, it goes on until a signal.
 async fn converse(console: &Console, members: &mut [Member]) -> Result<()> {
     let (mut lines, mut news, mut ticks) = (typed_lines(), News::default(), interval(POLL_PERIOD));
+    let (sender, mut clicks) = mpsc::channel(1);
+    console.send_commands_to(sender);
+    let (mut cpu_runs, mut cpu_turn) = (true, Instant::now());
     loop {
         let line = tokio::select! {
             Some(line) = lines.recv() => line,
-            _ = ticks.tick() => {
+            Some((line, reply)) = clicks.recv() => {
+                // The page may have been closed.
+                let _ = reply.send(obey_page(&line, console, members)?);
+                continue;
+            }
+            () = sleep_until(cpu_turn) => {
+                cpu_runs = !cpu_runs;
+                cpu_turn = Instant::now() + if cpu_runs { member::CPU_RUN } else { member::CPU_STOP };
+                members.iter().try_for_each(|member| member.throttle(cpu_runs))?;
+                continue;
+            }
+            now = ticks.tick() => {
                 let ended = members.iter_mut().filter_map(|member| member.check().err());
-                ended.map(|error| format!("{error:#}")).chain(news.since_last(&console.overview())).try_for_each(|text| tell(&text))?;
+                ended.map(|error| format!("{error:#}")).chain(news.since_last(&console.overview(), now.into())).try_for_each(|text| tell(&text))?;
                 continue;
             }
         };
@@ -127,6 +143,19 @@ async fn converse(console: &Console, members: &mut [Member]) -> Result<()> {
     }
 }
 
+/// The terminal shows the answer, too.
+fn obey_page(line: &str, console: &Console, members: &mut [Member]) -> Result<Played> {
+    let text = match Command::parse(line).and_then(|command| obey(command, console, members)) {
+        Ok(answer) => answer.unwrap_or_else(|| "Type `quit` in the terminal.".to_owned()),
+        Err(error) => format!("{error:#}"),
+    };
+    if !text.is_empty() {
+        tell(&text)?;
+    }
+    let faults = members.iter().filter_map(Member::describe_faults).collect();
+    Ok(Played { text, faults })
+}
+
 /// Returns the answer; `None` ends the playground.
 fn obey(command: Command, console: &Console, members: &mut [Member]) -> Result<Option<String>> {
     let overview = console.overview();
@@ -134,7 +163,7 @@ fn obey(command: Command, console: &Console, members: &mut [Member]) -> Result<O
         Command::Nothing => String::new(),
         Command::Help => HELP.to_owned(),
         Command::Quit => return Ok(None),
-        Command::Status => news::table(&overview),
+        Command::Status => overview.table(),
         Command::Harm(fault, position) => {
             let leader = overview
                 .members
@@ -148,9 +177,18 @@ fn obey(command: Command, console: &Console, members: &mut [Member]) -> Result<O
             member.harm(fault)?;
             let name = &member.name;
             match fault {
-                Fault::Slow => format!(
+                Fault::SlowDisk => format!(
                     "Each sync of {name}'s disk now takes {} ms. A slow leader hands over after about ten seconds.",
                     member::SYNC_DELAY_MS
+                ),
+                Fault::SlowNetwork => format!(
+                    "Messages between {name} and the other members now take {} ms. A slow leader hands over after about 15 s.",
+                    relay::DELAY.as_millis()
+                ),
+                Fault::SlowCpu => format!(
+                    "{name} now stops for {} ms after each {} ms. A slow leader hands over after about 15 s.",
+                    member::CPU_STOP.as_millis(),
+                    member::CPU_RUN.as_millis()
                 ),
                 Fault::Frozen => format!("{name} is frozen."),
                 Fault::Killed => format!("{name} is killed. It keeps its data."),
@@ -159,7 +197,7 @@ fn obey(command: Command, console: &Console, members: &mut [Member]) -> Result<O
         Command::Heal(position) => {
             let mut healed = Vec::new();
             for (at, member) in members.iter_mut().enumerate() {
-                if member.is_harmed() && position.is_none_or(|it| it == at) {
+                if member.describe_faults().is_some() && position.is_none_or(|it| it == at) {
                     member.heal()?;
                     healed.push(member.name.clone());
                 }

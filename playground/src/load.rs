@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use tonic::Status;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
-const ORDER_PERIOD: Duration = Duration::from_millis(40);
+const ORDER_PERIOD: Duration = Duration::from_millis(120);
 const ORDERS: u64 = 300;
 /// The setting changes after so many orders.
 const ORDERS_PER_SETTING: u64 = 100;
@@ -42,13 +42,18 @@ pub(super) async fn read(endpoints: &Rc<Endpoints>) -> Result<(), Status> {
 pub(super) async fn run(endpoints: &Rc<Endpoints>) -> Infallible {
     let session = Session::new(endpoints.clone());
     tokio::select! {
-        never = take_orders(&session) => never,
+        mut nevers = join_all((0..endpoints.all.len()).map(|at| take_orders(endpoints, at))) => nevers.remove(0),
         mut nevers = join_all((0..WORKERS).map(|worker| work(&session, worker))) => nevers.remove(0),
     }
 }
 
-async fn take_orders(session: &Session) -> Infallible {
-    let mut number = 0;
+/// Stays with one member, so that the console shows what the clients of each member feel.
+async fn take_orders(endpoints: &Endpoints, position: usize) -> Infallible {
+    let session = &Session::new(Rc::new(Endpoints {
+        all: vec![endpoints.all[position].clone()],
+        user: None,
+    }));
+    let mut number = position as u64;
     loop {
         let (id, region) = (
             number % ORDERS,
@@ -62,7 +67,7 @@ async fn take_orders(session: &Session) -> Infallible {
             0,
         )
         .await;
-        if number % ORDERS_PER_SETTING == 0 {
+        if number.is_multiple_of(ORDERS_PER_SETTING) {
             let settings = json!({ "currency": "EUR", "discount": number / ORDERS_PER_SETTING % 20, "open": true });
             let _ = put(
                 session,
@@ -72,7 +77,7 @@ async fn take_orders(session: &Session) -> Infallible {
             )
             .await;
         }
-        number += 1;
+        number += endpoints.all.len() as u64;
         sleep(ORDER_PERIOD).await;
     }
 }

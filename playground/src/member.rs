@@ -1,26 +1,37 @@
 //! The process of one member, and its faults.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, TcpListener};
 use std::ops::Range;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 
+use super::relay::{Host, Relay, Route};
+
 pub(super) const MEMBERS: usize = 3;
 /// This is far slower than any disk, but below the time after which a leader steps down at once.
 pub(super) const SYNC_DELAY_MS: u64 = 150;
+/// A member with a slow CPU runs and stops in turns, like a container at its limit.
+pub(super) const CPU_RUN: Duration = Duration::from_millis(20);
+pub(super) const CPU_STOP: Duration = Duration::from_millis(80);
 const PROGRAM: &str = "raftery-node";
 /// The kernel takes no ports for outgoing connections from here, so a killed member finds its ports free.
 const PORTS: Range<u16> = 15_000..19_000;
 const LOG_LINES_SHOWN: usize = 5;
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Fault {
-    Slow,
+    SlowDisk,
+    SlowNetwork,
+    SlowCpu,
     Frozen,
     Killed,
 }
@@ -33,7 +44,10 @@ pub(super) struct Member {
     delay_file: PathBuf,
     log_file: PathBuf,
     process: Option<Child>,
-    has_fault: bool,
+    route: Route,
+    /// It exists as long as the process.
+    relay: Option<Relay>,
+    faults: BTreeSet<Fault>,
 }
 
 /// Looks beside this program, and then on the PATH.
@@ -65,8 +79,10 @@ pub(super) fn find_program(named: Option<&Path>) -> Result<PathBuf> {
 impl Member {
     /// Returns the members of a new cluster. [`Member::heal`] starts each.
     pub(super) fn plan_cluster(program: &Path, directory: &Path) -> Result<Vec<Self>> {
-        let ports = free_ports(2 * MEMBERS)?;
+        let ports = free_ports(3 * MEMBERS)?;
         let (client_ports, peer_ports) = ports.split_at(MEMBERS);
+        let (peer_ports, inner_ports) = peer_ports.split_at(MEMBERS);
+        let hosts: Arc<[Host]> = (0..MEMBERS).map(|_| Host::default()).collect();
         let name = |at: usize| format!("node-{}", at + 1);
         let peers =
             Vec::from_iter((0..MEMBERS).map(|at| format!("{}={}", name(at), url(peer_ports[at]))));
@@ -89,7 +105,7 @@ impl Member {
             ]);
             command.args([
                 "--listen-peer-urls",
-                &peer_url,
+                &url(inner_ports[at]),
                 "--initial-advertise-peer-urls",
                 &peer_url,
             ]);
@@ -104,7 +120,14 @@ impl Member {
                 delay_file,
                 log_file,
                 process: None,
-                has_fault: false,
+                route: Route {
+                    hosts: Arc::clone(&hosts),
+                    position: at,
+                    advertised_port: peer_ports[at],
+                    member_port: inner_ports[at],
+                },
+                relay: None,
+                faults: BTreeSet::new(),
             }
         };
         Ok((0..MEMBERS).map(member).collect())
@@ -121,22 +144,49 @@ impl Member {
             .as_ref()
             .with_context(|| format!("{name} does not run. Type `heal` to start it."))?;
         match fault {
-            Fault::Slow => fs::write(&self.delay_file, SYNC_DELAY_MS.to_string())?,
+            Fault::SlowDisk => fs::write(&self.delay_file, SYNC_DELAY_MS.to_string())?,
+            Fault::SlowNetwork => self.route.host().is_slow.store(true, Relaxed),
+            // See `throttle`.
+            Fault::SlowCpu => {}
             Fault::Frozen => kill_process(Pid::from_child(process), Signal::STOP)?,
             Fault::Killed => self.kill(),
         }
-        self.has_fault = true;
+        self.faults.insert(fault);
         Ok(())
     }
 
-    pub(super) fn is_harmed(&self) -> bool {
-        self.has_fault || self.process.is_none()
+    /// Stops or continues the process if its CPU is slow.
+    pub(super) fn throttle(&self, runs: bool) -> Result<()> {
+        if let Some(process) = &self.process
+            && self.faults.contains(&Fault::SlowCpu)
+            && !self.faults.contains(&Fault::Frozen)
+        {
+            let signal = if runs { Signal::CONT } else { Signal::STOP };
+            kill_process(Pid::from_child(process), signal)?;
+        }
+        Ok(())
+    }
+
+    /// Returns `None` if there is nothing to heal.
+    pub(super) fn describe_faults(&self) -> Option<String> {
+        let mut faults = Vec::from_iter(self.faults.iter().map(|fault| match fault {
+            Fault::SlowDisk => "slow disk",
+            Fault::SlowNetwork => "slow network",
+            Fault::SlowCpu => "slow CPU",
+            Fault::Frozen => "frozen",
+            Fault::Killed => "killed",
+        }));
+        faults.extend(
+            (self.process.is_none() && !self.faults.contains(&Fault::Killed)).then_some("ended"),
+        );
+        (!faults.is_empty()).then(|| format!("{}: {}", self.name, faults.join(", ")))
     }
 
     /// Ends all faults. Starts the process unless it runs.
     pub(super) fn heal(&mut self) -> Result<()> {
         fs::write(&self.delay_file, "0")?;
-        self.has_fault = false;
+        self.route.host().is_slow.store(false, Relaxed);
+        self.faults.clear();
         if let Some(process) = &self.process {
             return Ok(kill_process(Pid::from_child(process), Signal::CONT)?);
         }
@@ -144,16 +194,19 @@ impl Member {
             .create(true)
             .append(true)
             .open(&self.log_file)?;
+        let port = self.route.advertised_port;
+        let relay = Relay::start(self.route.clone())
+            .with_context(|| format!("cannot listen on port {port} for {}", self.name))?;
         let started = self
             .command
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)
             .spawn();
-        self.process =
-            Some(started.with_context(|| {
-                format!("cannot start {}", self.command.get_program().display())
-            })?);
+        let process = started
+            .with_context(|| format!("cannot start {}", self.command.get_program().display()))?;
+        self.route.host().pid.store(process.id(), Relaxed);
+        (self.process, self.relay) = (Some(process), Some(relay));
         Ok(())
     }
 
@@ -168,7 +221,7 @@ impl Member {
         else {
             return Ok(());
         };
-        self.process = None;
+        (self.process, self.relay) = (None, None);
         let log = fs::read_to_string(&self.log_file).unwrap_or_default();
         let lines = Vec::from_iter(log.lines());
         let last = lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..].join("\n");
@@ -184,6 +237,7 @@ impl Member {
     }
 
     fn kill(&mut self) {
+        self.relay = None;
         if let Some(mut process) = self.process.take() {
             // Both fail only if the process has ended already.
             let _ = process.kill();

@@ -1,73 +1,104 @@
 //! Tells in the terminal what the cluster does.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
-use raftery_console::{Level, MemberRow, Overview, text};
+use raftery_console::{Level, Overview};
 
-/// The last sentence about each subject.
+/// A member's trouble is over after so long without a bad verdict.
+const CALM: Duration = Duration::from_secs(5);
+
 #[derive(Default)]
-pub(super) struct News(BTreeMap<String, String>);
+pub(super) struct News {
+    cluster: String,
+    members: BTreeMap<String, Trouble>,
+}
+
+/// All that was told about a member since it was last well.
+#[derive(Default)]
+struct Trouble {
+    reasons: BTreeSet<String>,
+    last_seen: Option<Instant>,
+    is_shedding: bool,
+}
 
 impl News {
     /// Returns a sentence for the cluster and for each member, if that has changed.
-    pub(super) fn since_last(&mut self, overview: &Overview) -> Vec<String> {
+    pub(super) fn since_last(&mut self, overview: &Overview, now: Instant) -> Vec<String> {
         let mut news = Vec::new();
         let cluster = format!("{}. {}", overview.writes.title, overview.writes.text);
-        if self.0.insert(String::new(), cluster.clone()).as_ref() != Some(&cluster) {
+        if self.cluster != cluster {
+            self.cluster.clone_from(&cluster);
             news.push(cluster);
         }
         // Without a leader, nobody is judged.
-        for row in overview
-            .members
-            .iter()
-            .filter(|_| overview.writes.level == Level::Good)
-        {
-            let Some((points, reason)) = row.verdict.as_ref().filter(|(points, _)| *points != 0)
-            else {
-                continue;
-            };
-            let subject = if *points < 0 { reason.as_str() } else { "" };
-            match self
-                .0
-                .insert(row.name.clone(), subject.to_owned())
-                .unwrap_or_default()
-            {
-                last if last == subject => {}
-                _ if *points < 0 => {
-                    news.push(format!("{} is penalised: {points} {reason}", row.name));
-                }
-                _ => news.push(format!("{} is rewarded again", row.name)),
-            }
+        if overview.writes.level != Level::Good {
+            return news;
+        }
+        for row in &overview.members {
+            let trouble = self.members.entry(row.name.clone()).or_default();
+            let verdict = (row.verdict.as_ref())
+                .and_then(|(points, reason)| trouble.on_verdict(*points, reason, now));
+            let shedding = row
+                .is_shedding
+                .filter(|it| *it != std::mem::replace(&mut trouble.is_shedding, *it));
+            let shedding = shedding.map(|begins| match begins {
+                true => format!("sheds clients. {}", row.state.text),
+                false => "keeps its clients again".to_owned(),
+            });
+            news.extend(
+                (verdict.into_iter().chain(shedding)).map(|text| format!("{} {text}", row.name)),
+            );
         }
         news
     }
 }
 
-pub(super) fn table(overview: &Overview) -> String {
-    let number = |value: Option<i32>| value.map(|it| it.to_string()).unwrap_or_default();
-    let row = |row: &MemberRow| {
-        let verdict = row
-            .verdict
-            .as_ref()
-            .map(|(points, reason)| format!("{points:+} {reason}"));
-        vec![
-            row.name.clone(),
-            row.role.to_owned(),
-            row.state.title.clone(),
-            number(row.score),
-            number(row.fast_score),
-            verdict.unwrap_or_default(),
+impl Trouble {
+    fn on_verdict(&mut self, points: i32, reason: &str, now: Instant) -> Option<String> {
+        if points >= 0 && reason != "slow_links" {
+            self.last_seen
+                .take_if(|at| points > 0 && now >= *at + CALM)?;
+            self.reasons.clear();
+            return Some("is well again".to_owned());
+        }
+        self.last_seen = Some(now);
+        // A slow disk also delays acknowledgements.
+        let is_explained = reason == "slow_acknowledgements" && self.reasons.contains("slow_disk");
+        (!is_explained && self.reasons.insert(reason.to_owned())).then(|| match points {
+            0.. => format!("answers late, which costs no points: {reason}"),
+            _ => format!("is penalised: {points} {reason}"),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_slow_disk_is_told_once() {
+        let (mut trouble, start) = (Trouble::default(), Instant::now());
+        let told = [
+            (0, 1, "led"),
+            (1, -10, "slow_disk"),
+            (2, -5, "slow_acknowledgements"),
+            (3, 1, "led"),
+            (4, -9, "slow_disk"),
+            (9, 1, "led"),
+            (10, 1, "led"),
+            (11, -8, "slow_disk"),
         ]
-    };
-    text::format_table(
-        &[
-            "NAME",
-            "ROLE",
-            "STATE",
-            "SCORE",
-            "FAST SCORE",
-            "LAST VERDICT",
-        ],
-        overview.members.iter().map(row),
-    )
+        .map(|(second, points, reason)| {
+            trouble.on_verdict(points, reason, start + Duration::from_secs(second))
+        });
+        assert_eq!(
+            Vec::from_iter(told.into_iter().flatten()),
+            [
+                "is penalised: -10 slow_disk",
+                "is well again",
+                "is penalised: -8 slow_disk"
+            ]
+        );
+    }
 }

@@ -9,6 +9,7 @@ import socket
 import sys
 import time
 import traceback
+from pathlib import Path
 from urllib.parse import urlsplit
 
 import browser as chromium
@@ -45,8 +46,11 @@ def test_a_slow_leader_is_penalised_and_replaced_on_the_open_page(machine, brows
     wait_for("a lock with its holder", lambda: "/shop/locks/billing\t127.0.0.1" in browser.text("[aria-label='Locks and elections']"))
     browser.click("nav a", "Overview")
     playground.type("heal")
+    members = chromium.post(f"{playground.endpoints.split(',')[1]}/v3/cluster/member/list", {})["members"]
+    peers = {it["name"]: it["peerURLs"][0] for it in members}
     playground.type("kill 1")
     browser.shows("node-1: does not answer")
+    assert [name for name, url in peers.items() if is_closed(url)] == ["node-1"]
     playground.type("freeze 2")
     browser.shows("Clients cannot write")
     playground.type("heal")
@@ -62,8 +66,57 @@ def test_a_slow_leader_is_penalised_and_replaced_on_the_open_page(machine, brows
     browser.shows("The console has ended")
 
 
+def drawn_p99_ms(browser):
+    """Returns the last point of each member's line, as the axis labels it."""
+    code = """
+        const [at5, at50] = [...document.querySelectorAll('.p99 .grid')].map(it => it.y1.baseVal.value);
+        const ends = [...document.querySelectorAll('.p99 .stripes')].map(it => parseFloat(it.getAttribute('d').split(' ').at(-1)));
+        return ends.map(y => Math.round(5 * 10 ** ((at5 - y) / (at5 - at50))));"""
+    return {f"node-{at + 1}": ms for at, ms in enumerate(browser.script(code)) if ms}
+
+
+def test_a_slow_network_shows_as_rise_verdict_and_recovery(machine, browser):
+    playground = Playground(machine)
+    browser.open(f"{playground.url}#behaviour")
+
+    def draws_as_slow(names):
+        # A put over the slow network takes more than 100 ms, and the next step is 250 ms.
+        expected = {name: name in names for name in everyone}
+        wait_for(f"a high p99 at {names}", lambda: {name: ms > 150 for name, ms in drawn_p99_ms(browser).items()} == expected)
+
+    everyone = ["node-1", "node-2", "node-3"]
+    draws_as_slow([])
+    browser.click(".play button", "Slow network")
+    leader = playground.prints(r"Messages between (node-\d)")
+    browser.shows(f"{leader}: slow network", ".play")
+    draws_as_slow(everyone)
+    assert f"takes over from {leader}" in browser.shows("after its slow links", ".events")
+    browser.click("li:has(.badge) ~ li button.event", f"{leader} slow links")
+    assert "Round trip to its followers" in browser.shows("As the leader", ".evidence")
+    draws_as_slow([leader])
+    browser.click(".play button", "Heal all")
+    draws_as_slow([])
+    assert browser.errors() == []
+
+
+def test_a_member_that_left_before_the_console_began_is_named(machine, _browser):
+    cluster = Cluster(machine, 3)
+    first = cluster.console()
+    wait_for("samples and verdicts", lambda: all(len(ask(first, "behaviour", spanMs=0)[it]) == 3 for it in ["served", "lines"]))
+    member = wait_for("its name", lambda: [it["id"] for it in ask(first, "overview")["members"] if it["name"] == "node-3"])[0]
+    wait_for("the removal", lambda: machine.attempt("etcdctl", f"--endpoints={cluster.url}", "member", "remove", member).returncode == 0)
+    second = cluster.console(name="second")
+    wait_for("its line", lambda: "node-3" in [it["name"] for it in ask(second, "behaviour", spanMs=300_000)["lines"]])
+    assert "read-only" in ask(second, "play", command="kill 1")["problem"]
+
+
 def test_members_end_with_a_killed_playground(machine, _browser):
     playground = Playground(machine, "--no-load")
+    pid = playground.process.pid
+    members = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
+    playground.type("freeze 1\nslow cpu 1\nslow cpu 2")
+    for count in [2, 1, 2]:
+        wait_for(f"{count} stopped members", lambda count=count: sum(") T " in Path(f"/proc/{it}/stat").read_text() for it in members) == count)
     machine.stop("playground")
     wait_for("the end of the members", lambda: all(is_closed(url) for url in playground.endpoints.split(",")))
 

@@ -18,7 +18,7 @@ def save_pages(browser, playground, state):
         browser.open("about:blank")
         browser.open(f"{playground.url}#{page}")
         if (page, state) == ("behaviour", "fault"):
-            browser.click("button.event", f"{playground.leader} slow disk")
+            browser.click("button.event", f"{playground.leader} slow links")
         if page == "data" and state != "empty":
             browser.click(".prefix", "orders/")
             browser.click(".tree a", "settings")
@@ -42,9 +42,7 @@ with Machine() as outer, chromium.started(outer) as chrome:
         played = Playground(machine)
         time.sleep(15)
         save_pages(chrome, played, "healthy")
-        played.type("slow")
-        played.prints(rf"(?s)now takes.* (?!{played.leader})node-\d leads")
-        time.sleep(10)
-        played.type(f"kill {played.leader}")
-        time.sleep(5)
+        played.type("slow network")
+        played.prints(rf"(?s)now take.* (?!{played.leader})node-\d leads")
+        time.sleep(25)
         save_pages(chrome, played, "fault")

@@ -1,4 +1,4 @@
-use raftery_proto::insight::Progress;
+use raftery_proto::insight::{Progress, Standing, Verdict};
 
 use super::*;
 
@@ -95,6 +95,53 @@ fn a_member_that_only_the_console_misses_is_not_blamed() {
         ["Healthy", "Healthy", "Does not answer"],
     );
     assert!(dead.findings[0].text.starts_with("refused."));
+}
+
+#[test]
+fn a_view_without_a_leader_confirms_nothing() {
+    let handing_over = overview(1, |view| {
+        if view.id == 2 {
+            (view.term, view.leader) = (1, 0);
+        }
+        true
+    });
+    assert_says(&handing_over, "Clients can write: m1 leads", ["Healthy"; 3]);
+}
+
+#[test]
+fn each_consequence_is_named_with_its_evidence() {
+    for (at, slow, reason, delay_micros, title, evidence) in [
+        (0, 9, "slow_links", None, "Slow leader", "40.0 ms"),
+        (1, 9, "slow_links", None, "Slow links", "not defective"),
+        (1, -99, "slow_disk", None, "Penalised", "slow disk"),
+        (1, 9, "slow_links", Some(90_000), "Sheds clients", "90 ms"),
+        (2, 0, "not_measured", None, "Joining", "lacks: 0"),
+    ] {
+        let seen = overview(1, |view| {
+            (
+                view.members[2].is_learner,
+                view.members[2].round_trip_micros,
+            ) = (true, Some(40_000));
+            let last_verdict = Some(Verdict {
+                reason: reason.to_owned(),
+                ..Verdict::default()
+            });
+            let peer = &mut view.members[at];
+            peer.standing = Some(Standing {
+                slow,
+                fast: 100,
+                last_verdict,
+            });
+            peer.shedding =
+                (delay_micros.filter(|_| peer.id == view.id)).map(|delay_micros| Shedding {
+                    delay_micros,
+                    ..Shedding::default()
+                });
+            true
+        });
+        assert_eq!(seen.members[at].state.title, title);
+        assert!(seen.findings[0].text.contains(evidence), "{seen:?}");
+    }
 }
 
 #[test]

@@ -131,7 +131,7 @@ fn a_slow_leader_and_a_replacement_become_events() {
         "1 judged_by_followers 1 -4 106",
         "3 Joined",
         "1 Left",
-        r#"2 Leader { previous: "m1", term: 2, is_handed_over: true, gap_ms: 0 }"#,
+        r#"2 Leader { previous: "m1", term: 2, is_handed_over: true, cause: None, gap_ms: 0 }"#,
         "1 slow_disk 3 -20 103",
     ];
     assert_eq!(Vec::from_iter(events), expected);

@@ -2,7 +2,9 @@
 
 mod ledger;
 mod member;
+mod recorder;
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -10,11 +12,15 @@ use raftery_proto::insight as pb;
 use raftery_proto::insight::insight_server::Insight;
 use raftery_replica::accounts::{ClientName, Statement};
 use raftery_replica::client::LeaseTimes;
+use raftery_replica::handle::Handle;
+use raftery_replica::metrics::Histogram;
 use raftery_store::Usage;
 use tonic::{Request, Response, Status};
 
+use self::recorder::Recorder;
 use super::large::respond;
 use super::{client_of, open};
+use crate::server::tls::NodeTls;
 use crate::server::unread::UnreadAnswers;
 
 /// The most children, versions, locks or lagging streams in an answer.
@@ -26,7 +32,25 @@ const WATCHED_KEY_BYTES_MAX: usize = 256;
 const CLIENTS_MAX: usize = 50;
 const RENEWERS_MAX: usize = 1_000;
 
-pub(super) struct InsightService(pub(super) UnreadAnswers);
+pub(super) struct InsightService(pub(super) UnreadAnswers, pub(super) Sources);
+
+/// The facts about a node that its [`Handle`] lacks.
+pub(crate) struct Sources {
+    tls: NodeTls,
+    recorder: Arc<Recorder>,
+}
+
+impl Sources {
+    /// Begins to record the requests that `durations` count.
+    pub(crate) fn start(
+        handle: &Handle,
+        tls: NodeTls,
+        durations: impl Iterator<Item = Histogram>,
+    ) -> Self {
+        let recorder = Recorder::start(handle.clone(), durations);
+        Self { tls, recorder }
+    }
+}
 
 #[tonic::async_trait]
 impl Insight for InsightService {
@@ -34,7 +58,8 @@ impl Insight for InsightService {
         &self,
         request: Request<pb::MemberRequest>,
     ) -> Result<Response<pb::MemberResponse>, Status> {
-        let member = member::describe(client_of(&request)?.handle()).await?;
+        let Sources { tls, recorder } = &self.1;
+        let member = member::describe(client_of(&request)?.handle(), tls, recorder).await?;
         respond(&self.0, None, move || member).await
     }
 
@@ -54,6 +79,14 @@ impl Insight for InsightService {
         let (client, request) = open(request)?;
         let json = ledger::batch_json(client.handle(), request.index).await?;
         respond(&self.0, None, move || pb::BatchResponse { json }).await
+    }
+
+    async fn served(
+        &self,
+        request: Request<pb::ServedRequest>,
+    ) -> Result<Response<pb::ServedResponse>, Status> {
+        let served = self.1.recorder.served(request.get_ref().after_unix_ms);
+        respond(&self.0, None, move || served).await
     }
 
     async fn usage(

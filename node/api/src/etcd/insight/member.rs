@@ -6,8 +6,16 @@ use raftery_replica::availability::Availability;
 use raftery_replica::error::RequestError;
 use raftery_replica::handle::Handle;
 
+use super::recorder::{Recorder, shedding, unix_ms};
+use crate::http::resident_bytes;
+use crate::server::tls::NodeTls;
+
 /// Answers even if no majority confirms the leader.
-pub(super) async fn describe(handle: &Handle) -> Result<pb::MemberResponse, RequestError> {
+pub(super) async fn describe(
+    handle: &Handle,
+    tls: &NodeTls,
+    recorder: &Recorder,
+) -> Result<pb::MemberResponse, RequestError> {
     let confirmed =
         tokio::time::timeout(handle.health_read_timeout(), handle.linearizable_barrier());
     let has_quorum = handle.has_leader() && matches!(confirmed.await, Ok(Ok(())));
@@ -31,6 +39,7 @@ pub(super) async fn describe(handle: &Handle) -> Result<pb::MemberResponse, Requ
                     reason: verdict.reason.name().to_owned(),
                 }),
             }),
+        shedding: shedding(handle).filter(|_| id == raft.id),
         round_trip_micros: handle.round_trip(id).map(|took| took.as_micros() as u64),
         progress: (progress.iter().find(|it| it.id == id && id != raft.id)).map(|it| {
             pb::Progress {
@@ -40,6 +49,13 @@ pub(super) async fn describe(handle: &Handle) -> Result<pb::MemberResponse, Requ
         }),
     });
     let alarms = overview.alarms.affecting(raft.id);
+    let process = pb::Process {
+        uptime_seconds: recorder.started.elapsed().as_secs(),
+        resident_bytes: resident_bytes().map(i64::cast_unsigned),
+        certificate_expiry_unix_ms: (tls.ports())
+            .filter_map(|port| Some(unix_ms(port.tls.status().certificate?.not_after)))
+            .min(),
+    };
     Ok(pb::MemberResponse {
         cluster_id: handle.header().cluster_id,
         lineage: handle.lineage(),
@@ -67,5 +83,7 @@ pub(super) async fn describe(handle: &Handle) -> Result<pb::MemberResponse, Requ
         }),
         members: members.collect(),
         window_ms: handle.scoring().await.window_ms,
+        process: Some(process),
+        former_members: recorder.former_members(),
     })
 }

@@ -1,0 +1,58 @@
+// The buttons of a playground. Each sends a command of its terminal.
+
+import { h, note } from "./dom.js";
+import { read, redraw, send } from "./source.js";
+
+const FAULTS = ["Slow disk", "Slow network", "Slow CPU", "Freeze", "Kill"];
+/** An answer is shown only for so long, since a command in the terminal may make it untrue. */
+const SAID_MS = 15_000;
+
+let target = "Leader";
+let said = { text: "", untilMs: 0 };
+
+/**
+ * @param {Overview} overview
+ * @returns {Tag}
+ */
+export function playPanel({ members }) {
+  const faults = read("play", { command: "" }, 400).answer?.faults ?? [];
+  const targets = ["Leader", ...members.map((member) => member.name)].map((name) => {
+    const onclick = () => {
+      target = name;
+      redraw();
+    };
+    return h("button", { key: name, type: "button", "aria-pressed": String(name === target), onclick }, name);
+  });
+  const harms = FAULTS.map((text) => button(text, `${text} ${target}`));
+  return h(
+    "section",
+    { class: "play" },
+    h(
+      "div",
+      { class: "controls" },
+      h("h2", {}, "Playground"),
+      h("div", { class: "buttons", role: "group", "aria-label": "Member to harm" }, targets),
+      h("div", { class: "buttons", role: "group", "aria-label": "Fault" }, harms),
+      button("Heal all", "heal"),
+    ),
+    h(
+      "div",
+      { role: "status" },
+      note([h("strong", {}, `${faults.join("; ") || "No faults"}. `), Date.now() < said.untilMs && said.text]),
+    ),
+  );
+}
+
+/**
+ * @param {string} text
+ * @param {string} command
+ * @returns {Tag}
+ */
+function button(text, command) {
+  const onclick = async () => {
+    const { answer, problem } = /** @type {Reading<Played>} */ (await send(JSON.stringify({ ask: "play", command })));
+    said = { text: answer?.text ?? problem ?? "", untilMs: Date.now() + SAID_MS };
+    redraw();
+  };
+  return h("button", { key: text, type: "button", onclick }, text);
+}
