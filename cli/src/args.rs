@@ -4,10 +4,12 @@ mod amounts;
 mod backup;
 mod cluster;
 mod console;
+mod groups;
 mod ledger;
 mod login;
 mod moving;
 mod node;
+mod subject;
 mod time;
 mod transfer;
 mod values;
@@ -29,6 +31,7 @@ pub(crate) use self::ledger::{Format, LedgerArgs, LedgerCommand, LedgerTarget, T
 pub(crate) use self::login::LoginArgs;
 pub(crate) use self::moving::MoveArgs;
 pub(crate) use self::node::NodeArgs;
+pub(crate) use self::subject::{DirectArgs, IncidentArgs};
 pub(crate) use self::transfer::{ImportArgs, SnapshotCommand, SnapshotStatusArgs, TargetArgs};
 pub(crate) use self::values::Output;
 
@@ -38,6 +41,8 @@ Examples:
   raftery console demo            a page with members, verdicts, data and clients
   raftery status                  members, conditions and what to do next
   raftery status -A               all RaftClusters, one line each
+  raftery status 127.0.0.1:2379   a cluster without Kubernetes
+  raftery report --since 2h       one archive about an incident
   raftery plan demo -n shop       what the operator does or waits for
   raftery replace demo-1          gives up the disk of demo-1 and adds a new member
   raftery snapshot save demo db   saves all data to the file db, in etcd's format
@@ -80,7 +85,7 @@ impl Cli {
     }
 
     fn command_as(program: &str) -> clap::Command {
-        rename_examples(Self::command(), program).bin_name(program)
+        groups::group_commands(rename_examples(Self::command(), program)).bin_name(program)
     }
 }
 
@@ -146,6 +151,7 @@ Examples:
   raftery snapshot status backup.db"
     )]
     Snapshot(SnapshotCommand),
+    Report(Box<IncidentArgs>),
     Console(Box<ConsoleArgs>),
     Playground(raftery_playground::PlaygroundArgs),
     Usage(Box<UsageArgs>),
@@ -230,6 +236,15 @@ mod tests {
                 help.contains(&format!("  {typed} replace demo-1")),
                 "{help}"
             );
+        }
+    }
+
+    #[test]
+    fn the_help_lists_each_command_once() {
+        let help = Cli::command_as("raftery").render_help().to_string();
+        for command in Cli::command().get_subcommands() {
+            let entry = format!("\n  {} ", command.get_name());
+            assert_eq!(help.matches(&entry).count(), 1, "{entry} in {help}");
         }
     }
 

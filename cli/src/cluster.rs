@@ -17,12 +17,13 @@ mod origin;
 mod overview;
 pub(crate) mod pods;
 mod proxy;
+pub(crate) mod records;
 pub(crate) mod recover;
 mod recovery;
 mod report;
 mod request;
 mod resource;
-mod screen;
+pub(crate) mod screen;
 pub(crate) mod supervised;
 mod user;
 
@@ -40,7 +41,7 @@ use self::namespace::Namespace;
 use self::request::Request;
 use self::resource::RaftCluster;
 use self::screen::Screen;
-use crate::args::{ClusterCommand, Output, ReportArgs};
+use crate::args::{ClusterCommand, KubeArgs, Output, ReportArgs};
 use crate::output;
 
 /// How often a request is tried if the RaftCluster changes between reading and writing it.
@@ -64,6 +65,15 @@ pub(crate) async fn run(command: &ClusterCommand, program: &'static str) -> Resu
     bail!("the RaftCluster keeps changing, so nothing was requested; run the command again")
 }
 
+/// Returns true if there is no usable kubeconfig, or certainly no RaftCluster in its namespace.
+pub(crate) async fn is_absent(kube: &KubeArgs) -> bool {
+    match ClusterApi::connect(kube, false) {
+        Ok(api) => api.has_no_clusters().await,
+        // A login that has expired says nothing about the RaftClusters.
+        Err(_) => kubeconfig::load(kube).is_err(),
+    }
+}
+
 fn subjects<'a>(
     command: &ClusterCommand,
     namespace: &'a Namespace,
@@ -73,11 +83,11 @@ fn subjects<'a>(
         return Ok(namespace.clusters.iter().collect());
     }
     let only = match command {
-        Status(args) | Plan(args) | Members(args) => {
+        Status { view: args, .. } | Plan(args) | Members { view: args, .. } => {
             namespace.cluster(args.target.cluster.as_deref())?
         }
         Restart(args) | RotateCa(args) => namespace.cluster(args.cluster.as_deref())?,
-        Replace { target, .. } | Transfer(target) => namespace.member(&target.member)?.0,
+        Replace { target, .. } | Transfer { target, .. } => namespace.member(&target.member)?.0,
     };
     Ok(vec![only])
 }
@@ -93,15 +103,19 @@ fn evaluate<'a>(
     let judged = Vec::from_iter(subjects.map(|c| (c, Freshness::new(c, evidence))));
     let find = |name: &Option<String>| namespace.cluster(name.as_deref());
     let request = match command {
-        ClusterCommand::Status(args)
+        ClusterCommand::Status { view: args, .. }
             if args.all_namespaces && !judged.is_empty() && args.output == Output::Table =>
         {
             overview::show(&judged, screen);
             return Ok(None);
         }
-        ClusterCommand::Status(args) => return show(args, &judged, report::status, screen),
+        ClusterCommand::Status { view: args, .. } => {
+            return show(args, &judged, report::status, screen);
+        }
         ClusterCommand::Plan(args) => return show(args, &judged, report::plan, screen),
-        ClusterCommand::Members(args) => return show(args, &judged, report::members, screen),
+        ClusterCommand::Members { view: args, .. } => {
+            return show(args, &judged, report::members, screen);
+        }
         ClusterCommand::Replace { target, force } => {
             let (cluster, member) = namespace.member(&target.member)?;
             request::replace(cluster, member, *force, evidence, screen)?
@@ -110,7 +124,7 @@ fn evaluate<'a>(
         ClusterCommand::RotateCa(args) => {
             request::rotate_ca(find(&args.cluster)?, evidence, screen)
         }
-        ClusterCommand::Transfer(target) => {
+        ClusterCommand::Transfer { target, .. } => {
             let (cluster, member) = namespace.member(&target.member)?;
             request::transfer(cluster, member, evidence, screen)?
         }

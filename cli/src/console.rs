@@ -3,11 +3,11 @@
 use std::rc::Rc;
 
 use anyhow::{Result, ensure};
-use raftery_client::Endpoint;
+use raftery_client::{Endpoint, User};
 use raftery_console::{Cluster, Console, EndpointCluster, Mongodb};
 use raftery_export::MongodbTls;
 
-use crate::args::{ConsoleArgs, SubjectArgs};
+use crate::args::{ConsoleArgs, NodeArgs, SubjectArgs};
 use crate::cluster::supervised::SupervisedCluster;
 use crate::progress::Progress;
 use crate::{login, signals, target};
@@ -50,7 +50,8 @@ pub(crate) async fn find(
         node,
         login,
     } = args;
-    let names_kubernetes = target::names_raft_cluster(name.as_deref(), kube, node)?;
+    let (name, ref node) = target::take_address(name.as_deref(), node)?;
+    let names_kubernetes = target::names_raft_cluster(name, kube, node)?;
     let names_endpoint = node.without_variables().endpoint.is_some();
     let user = login::user(login)?;
     if names_kubernetes || (program != "raftery" && !names_endpoint) {
@@ -58,8 +59,18 @@ pub(crate) async fn find(
             backup_status.is_none(),
             "--backup-status needs --endpoint; a RaftCluster names its own backup"
         );
-        return Ok(Rc::new(SupervisedCluster::find(args, user, program).await?));
+        return Ok(Rc::new(
+            SupervisedCluster::find(name, kube, node, user, program).await?,
+        ));
     }
+    at_endpoints(node, user, backup_status)
+}
+
+pub(crate) fn at_endpoints(
+    node: &NodeArgs,
+    user: Option<User>,
+    backup_status: Option<&str>,
+) -> Result<Rc<dyn Cluster>> {
     let urls = Vec::from_iter(target::endpoints(node)?.iter().map(Endpoint::name));
     Ok(Rc::new(EndpointCluster::new(
         urls.join(", "),

@@ -3,10 +3,10 @@
 //! console and a playground.
 //!
 //! ```text
-//! Kubernetes API <──> cluster::{report, request, recover, env}
+//! Kubernetes API <──> cluster::{report, request, recover, env, records}
 //!
 //! endpoints ──────────────────┐
-//!                             ├── target, raftery_client <──> import, snapshot, backup, node; console, usage
+//!                             ├── target, raftery_client <──> import, snapshot, backup, node; console, usage, direct, incident
 //! cluster::pods, forwarded ───┘
 //!
 //! node: /ledger ────────┐
@@ -18,7 +18,9 @@ mod args;
 mod backup;
 mod cluster;
 mod console;
+mod direct;
 mod import;
+mod incident;
 mod ledger;
 mod login;
 mod moving;
@@ -28,6 +30,7 @@ mod part_file;
 mod progress;
 mod renamed;
 mod snapshot;
+mod subject;
 mod target;
 mod usage;
 
@@ -68,7 +71,8 @@ fn main() -> ExitCode {
 
 async fn run(command: Command, program: &'static str) -> anyhow::Result<bool> {
     match command {
-        Command::Cluster(command) => cluster::run(&command, program).await.map(|()| true),
+        Command::Cluster(command) => direct::run(&command, program).await.map(|()| true),
+        Command::Report(args) => incident::run(&args, program).await.map(|()| true),
         Command::Recover(args) => cluster::recover::run(&args, program).await.map(|()| true),
         Command::Import(args) => import::run(args, program).await.map(|()| true),
         Command::Snapshot(command) => snapshot::run(command, program).await.map(|()| true),
@@ -77,7 +81,7 @@ async fn run(command: Command, program: &'static str) -> anyhow::Result<bool> {
         Command::Env(args) => cluster::env::run(args).await.map(|()| true),
         Command::Console(args) => console::run(*args, program).await.map(|()| true),
         Command::Playground(args) => raftery_playground::run(&args).await.map(|()| true),
-        Command::Usage(args) => usage::run(&args, program).await.map(|()| true),
+        Command::Usage(args) => usage::run(*args, program).await.map(|()| true),
         Command::Ledger(args) => ledger::run(args, program).await,
         Command::Completion { shell } => {
             io::stdout().write_all(&Cli::completion(shell))?;

@@ -13,11 +13,11 @@ use crate::renamed;
 use crate::target::Addresses;
 
 /// The most ledger batches that one request asks for. They take a few MB.
-const LEDGER_PAGE_BATCHES: usize = 1_000;
+pub(crate) const LEDGER_PAGE_BATCHES: usize = 1_000;
 /// The time limit for the handshake and a page without batches.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 /// The same for any other page.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The node whose ledger is read. All pages come from the same one, unless [`Node::change`] is called.
 pub(crate) struct Node {
@@ -114,12 +114,12 @@ async fn connect(
     })
 }
 
-async fn get_page(connection: &mut HttpConnection, query: &str) -> Result<LedgerPage> {
+pub(crate) async fn get_page(connection: &mut HttpConnection, query: &str) -> Result<LedgerPage> {
     let body = connection.get(&format!("/ledger?{query}")).await?;
     renamed::parse_page(&body).context("it did not return a ledger that this version can read")
 }
 
-async fn within<T>(limit: Duration, work: impl Future<Output = Result<T>>) -> Result<T> {
+pub(crate) async fn within<T>(limit: Duration, work: impl Future<Output = Result<T>>) -> Result<T> {
     let answer = timeout(limit, work).await;
     answer.map_err(|_| anyhow!("no response within {} s", limit.as_secs()))?
 }

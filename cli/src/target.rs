@@ -10,6 +10,7 @@ use crate::args::{KubeArgs, NodeArgs, TargetArgs};
 use crate::cluster::pods::Pods;
 use crate::progress::Progress;
 
+pub(crate) const NOT_BOTH: &str = "name either a RaftCluster or --endpoint, not both";
 const ADVICE: Advice = Advice {
     unreachable: "check that --endpoint or $ETCDCTL_ENDPOINTS is the client URL of a running member. \
                   For a RaftCluster, give its name as the first argument",
@@ -132,19 +133,32 @@ impl Addresses {
     }
 }
 
+/// Treats a NAME with a colon, which no RaftCluster has, as `--endpoint`.
+pub(crate) fn take_address<'a>(
+    mut name: Option<&'a str>,
+    node: &NodeArgs,
+) -> Result<(Option<&'a str>, NodeArgs)> {
+    let mut node = node.clone();
+    if let Some(list) = name.take_if(|it| it.contains(':')) {
+        ensure!(
+            node.without_variables().endpoint.is_none(),
+            "the endpoints are named twice; list them once, separated by commas"
+        );
+        node.endpoint = Some(list.to_owned());
+    }
+    Ok((name, node))
+}
+
 /// Returns true if a command whose NAME is optional has been given one, or an option of Kubernetes.
 pub(crate) fn names_raft_cluster(
     name: Option<&str>,
     kube: &KubeArgs,
     node: &NodeArgs,
 ) -> Result<bool> {
-    let is_named = name.is_some()
-        || kube.namespace.is_some()
-        || kube.context.is_some()
-        || kube.kubeconfig.is_some();
+    let is_named = name.is_some() || kube.is_set();
     ensure!(
         !is_named || node.without_variables().endpoint.is_none(),
-        "name either a RaftCluster or --endpoint, not both"
+        NOT_BOTH
     );
     Ok(is_named)
 }

@@ -10,7 +10,13 @@ use crate::args::UsageArgs;
 use crate::progress::Progress;
 use crate::{console, output};
 
-pub(crate) async fn run(args: &UsageArgs, program: &'static str) -> Result<()> {
+pub(crate) async fn run(mut args: UsageArgs, program: &'static str) -> Result<()> {
+    if args.prefix.is_none() {
+        // Neither a RaftCluster nor an address looks like this.
+        let is_prefix =
+            |it: &mut String| it.starts_with('/') || (it.ends_with('/') && !it.contains(':'));
+        args.prefix = args.subject.name.take_if(is_prefix).map(Into::into);
+    }
     let cluster = console::find(&args.subject, None, program).await?;
     let prefix = args.prefix.as_ref().map(|it| unescape_key(it.as_bytes()));
     let listing = Progress::during(async |progress| {

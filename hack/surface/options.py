@@ -87,7 +87,7 @@ def command(release: Release, words: list[str], hidden: set[str]) -> Iterator[st
             values.update(confirmed("value", hidden, partial(is_accepted, "" if is_positional else f"{option}=")))
         yield from (f"{subject} = {value}" for value in values)
 
-    listed = find(rf"^  ({NAME})", find(r"^Commands:\n((?:  .*\n)+)", [text]))
+    listed = find(rf"^  ({NAME})", find(r"^Commands.*:\n((?:  .*\n)+)", [text]))
     if listed:
         for name in listed.union(confirmed("command", hidden, partial(is_accepted, ""))) - {"help"}:
             yield f"{path} command {name}"

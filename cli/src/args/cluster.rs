@@ -1,28 +1,40 @@
-//! The commands that use the Kubernetes API.
+//! The commands that use the Kubernetes API. Three of them also take endpoints.
 
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
+use super::subject::DirectArgs;
 use super::values::{Output, cluster_name, pod_name};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterCommand {
-    /// Shows the members and conditions of a RaftCluster, and what to do next.
+    /// Shows the members and problems of a cluster, and what to do next.
     ///
-    /// SCORE is a member's long-term score, from -1000 (worst) to 1000 (best). DISK is the
-    /// capacity of its volume, and FREE the space that is left on it.
+    /// SCORE adds up a member's verdicts, from -1000 (worst) to 1000 (best). SLOWNESS tells whether it is
+    /// slow at the moment, from 1 (not slow) to 100. DISK is the capacity of its volume,
+    /// and FREE the space that is left on it.
     ///
-    /// The status is what the operator stored last. This command compares it with the pods and with
+    /// The status of a RaftCluster is what the operator stored last. This command compares it with the pods and with
     /// the operator's Lease, and says if it is stale. The exit code is 0 even then; in scripts, read
     /// staleness.stale and the conditions from -o json.
+    ///
+    /// With endpoints, the command asks the members. The exit code is 0 if any of them answers; in
+    /// scripts, read writable from -o json.
     #[command(after_help = "\
 Examples:
   raftery status                  the only RaftCluster of the current namespace
   raftery status demo -n shop
   raftery status -A               one line for each RaftCluster of all namespaces
-  raftery status raftcluster/demo -o json")]
-    Status(ReportArgs),
+  raftery status raftcluster/demo -o json
+  raftery status --endpoint node-1:2379
+                                  without Kubernetes; it finds the other members")]
+    Status {
+        #[command(flatten)]
+        view: ReportArgs,
+        #[command(flatten)]
+        direct: DirectArgs,
+    },
     /// Shows what the operator does next, or what it waits for.
     ///
     /// For a paused cluster, shows what the operator would do.
@@ -30,14 +42,20 @@ Examples:
 Examples:
   raftery plan demo -n shop")]
     Plan(ReportArgs),
-    /// Lists the members with their IDs, scores and volume claims.
+    /// Lists the members with their IDs, scores, and volume claims or addresses.
     ///
-    /// SCORE is the long-term score, from -1000 (worst) to 1000 (best). FAST tells whether a member
+    /// SCORE adds up the verdicts, from -1000 (worst) to 1000 (best). SLOWNESS tells whether a member
     /// is slow at the moment, from 1 (not slow) to 100. RANK 1 is the preferred leader.
     #[command(after_help = "\
 Examples:
-  raftery members demo -n shop")]
-    Members(ReportArgs),
+  raftery members demo -n shop
+  raftery members --endpoint node-1:2379")]
+    Members {
+        #[command(flatten)]
+        view: ReportArgs,
+        #[command(flatten)]
+        direct: DirectArgs,
+    },
     /// Asks the operator to replace a member and to delete its disk.
     ///
     /// The new member copies the data from the leader, so after a lost quorum use `recover` instead.
@@ -63,13 +81,20 @@ Examples:
 Examples:
   raftery restart demo -n shop")]
     Restart(ClusterArgs),
-    /// Asks the operator to make a member the leader.
+    /// Makes a member the leader.
     ///
-    /// Sets the annotation raftery.dev/transfer and does not wait for the result.
+    /// For a RaftCluster, sets the annotation raftery.dev/transfer and does not wait for the result.
+    /// With endpoints, asks the leader and waits. With authentication, that needs the role root.
     #[command(after_help = "\
 Examples:
-  raftery transfer demo-2 -n shop")]
-    Transfer(MemberArgs),
+  raftery transfer demo-2 -n shop
+  raftery transfer node-2 --endpoint node-1:2379")]
+    Transfer {
+        #[command(flatten)]
+        target: MemberArgs,
+        #[command(flatten)]
+        direct: DirectArgs,
+    },
     /// Asks the operator to replace its certificate authorities (CAs), for example after a key leaked.
     ///
     /// The members first trust both the old and the new CAs. Then all certificates are replaced,
@@ -89,16 +114,20 @@ Examples:
 impl ClusterCommand {
     pub(crate) fn kube(&self) -> &KubeArgs {
         match self {
-            Self::Status(args) | Self::Plan(args) | Self::Members(args) => &args.target.kube,
+            Self::Status { view, .. } | Self::Plan(view) | Self::Members { view, .. } => {
+                &view.target.kube
+            }
             Self::Restart(args) | Self::RotateCa(args) => &args.kube,
-            Self::Replace { target, .. } | Self::Transfer(target) => &target.kube,
+            Self::Replace { target, .. } | Self::Transfer { target, .. } => &target.kube,
         }
     }
 
     pub(crate) fn is_for_all_namespaces(&self) -> bool {
         match self {
-            Self::Status(args) | Self::Plan(args) | Self::Members(args) => args.all_namespaces,
-            Self::Restart(_) | Self::RotateCa(_) | Self::Replace { .. } | Self::Transfer(_) => {
+            Self::Status { view, .. } | Self::Plan(view) | Self::Members { view, .. } => {
+                view.all_namespaces
+            }
+            Self::Restart(_) | Self::RotateCa(_) | Self::Replace { .. } | Self::Transfer { .. } => {
                 false
             }
         }
@@ -160,7 +189,7 @@ pub(crate) struct EnvArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct MemberArgs {
-    /// The member: its pod, as NAME or pod/NAME, or its ID.
+    /// The member: its name, pod/NAME, or its ID.
     #[arg(value_parser = pod_name)]
     pub(crate) member: String,
     #[command(flatten)]
@@ -178,4 +207,10 @@ pub(crate) struct KubeArgs {
     /// The kubeconfig file [default: $KUBECONFIG, or ~/.kube/config].
     #[arg(long, value_name = "FILE")]
     pub(crate) kubeconfig: Option<PathBuf>,
+}
+
+impl KubeArgs {
+    pub(crate) fn is_set(&self) -> bool {
+        self.namespace.is_some() || self.context.is_some() || self.kubeconfig.is_some()
+    }
 }

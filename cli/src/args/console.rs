@@ -51,7 +51,7 @@ pub(crate) struct ConsoleArgs {
 #[command(after_help = "\
 Examples:
   raftery usage demo --prefix /registry/    for Kubernetes: by resource
-  raftery usage --prefix /shop/ -o json     the cluster of $ETCDCTL_ENDPOINTS")]
+  raftery usage /shop/ -o json              the cluster of $ETCDCTL_ENDPOINTS")]
 pub(crate) struct UsageArgs {
     #[command(flatten)]
     pub(crate) subject: SubjectArgs,
@@ -70,7 +70,7 @@ pub(crate) struct UsageArgs {
     mut_arg("user", describe_user)
 )]
 pub(crate) struct SubjectArgs {
-    /// The RaftCluster, as NAME or raftcluster/NAME. Without it, --endpoint names the cluster; but as a plugin of kubectl,
+    /// The RaftCluster, as NAME or raftcluster/NAME; or HOST:PORT. Without it, --endpoint names the cluster; but as a plugin of kubectl,
     /// or with -n, the command takes the only RaftCluster of the namespace.
     #[arg(value_parser = cluster_name)]
     pub(crate) name: Option<String>,
@@ -82,7 +82,7 @@ pub(crate) struct SubjectArgs {
     pub(crate) login: LoginArgs,
 }
 
-fn describe_user(arg: Arg) -> Arg {
+pub(super) fn describe_user(arg: Arg) -> Arg {
     arg.long_help(None)
         .help("User to log in as. Without a password, the command asks for it on a terminal")
 }

@@ -54,17 +54,18 @@ Examples:
         #[arg(short, long)]
         follow: bool,
     },
-    /// Shows fast score, slow score and last verdict of each member.
+    /// Shows slowness, score and last verdict of each member.
     ///
-    /// The fast score tells whether a member is slow at the moment, from 1 (not slow) to 100. The
-    /// slow score adds up all points, from -1000 to 1000. Older points count less.
+    /// Slowness tells whether a member is slow at the moment, from 1 (not slow) to 100. The
+    /// score adds up all points, from -1000 to 1000. Older points count less. JSON and YAML call
+    /// them fast and slow.
     #[command(after_help = "\
 Examples:
   raftery ledger scores
   raftery ledger scores -o json
   raftery ledger scores --endpoint https://node-1:2379 --cacert ca.crt --cert tls.crt --key tls.key")]
     Scores(LedgerTarget),
-    /// Shows the verdicts behind a member's slow score, and how much each still counts.
+    /// Shows the verdicts behind a member's score, and how much each still counts.
     ///
     /// Points lose half of their weight in each half-life, which is a setting of the cluster. Equal
     /// verdicts of consecutive windows share a line.
@@ -138,7 +139,7 @@ Examples:
 
 #[derive(Debug, Args)]
 pub(crate) struct LedgerTarget {
-    /// The RaftCluster, as NAME or raftcluster/NAME. Without it, --endpoint names the cluster; but with
+    /// The RaftCluster, as NAME or raftcluster/NAME; or HOST:PORT. Without it, --endpoint names the cluster; but with
     /// --namespace, the command takes the only RaftCluster there.
     #[arg(value_name = "NAME", value_parser = values::cluster_name)]
     pub(crate) cluster: Option<String>,

@@ -59,6 +59,8 @@ fn without_failing_condition(cluster: &RaftCluster, describe: &str) -> String {
         format!("Read the events with {describe}.")
     } else if cluster.pending_requests().next().is_some() {
         "Wait for the operator. If the request stays pending, check that it runs.".to_owned()
+    } else if status.members.iter().any(|m| m.shedding.is_some()) {
+        "Check the CPU and the network of the member that sheds clients.".to_owned()
     } else if status.members.iter().any(|m| m.slow_since.is_some()) {
         "Check the disk and the network of each slow member.".to_owned()
     } else if status.conditions.iter().any(Condition::is_open_access) {

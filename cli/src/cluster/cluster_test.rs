@@ -19,7 +19,7 @@ pub(super) fn demo() -> Value {
             ],
             "members": [
                 {"name": "demo-0", "id": "a0", "role": "Leader", "phase": "Active", "ready": true,
-                 "score": 900, "capacity": "8Gi", "nodeName": "n1", "lastVerdict": "+1 led"},
+                 "score": 900, "fastScore": 1, "capacity": "8Gi", "nodeName": "n1", "lastVerdict": "+1 led"},
                 {"name": "demo-1", "id": "b1", "role": "Follower", "claim": "data-demo-1"},
                 {"name": "demo-2", "id": "c2", "role": "Learner"},
                 {"name": "demo-3"},
@@ -110,11 +110,11 @@ fn the_status_shows_the_cause_and_the_next_command() {
     let expected = "\
 RaftCluster shop/demo: 2 of 3 members ready, leader demo-0, version 0.1.0
 
-POD     ROLE      PHASE   READY  SCORE  DISK  NODE  LAST VERDICT
-demo-0  Leader    Active  yes    900    8Gi   n1    +1 led
-demo-1  Follower  -       no     -      -     -     -
-demo-2  Learner   -       no     -      -     -     -
-demo-3  -         -       no     -      -     -     -
+POD     ROLE      PHASE   READY  SCORE  SLOWNESS  DISK  NODE  LAST VERDICT
+demo-0  Leader    Active  yes    900    1         8Gi   n1    +1 led
+demo-1  Follower  -       no     -      -         -     -     -
+demo-2  Learner   -       no     -      -         -     -     -
+demo-3  -         -       no     -      -         -     -     -
 
 Problem: demo-1 does not respond
 

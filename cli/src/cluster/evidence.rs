@@ -10,7 +10,7 @@ use super::resource::RaftCluster;
 
 /// Selects the pods of the members of all RaftClusters.
 pub(super) const MEMBER_PODS: &str = "raftery.dev/component=node";
-const CLUSTER_LABEL: &str = "raftery.dev/cluster";
+pub(super) const CLUSTER_LABEL: &str = "raftery.dev/cluster";
 /// Annotation of the Lease with the namespaces that the operator watches. Empty means all.
 const WATCHED_NAMESPACES: &str = "raftery.dev/watched-namespaces";
 

@@ -5,10 +5,10 @@ use super::backup;
 use super::freshness::Freshness;
 use super::origin::{Import, Recovery, Survivor};
 use super::resource::{Alarm, Condition, Member, RaftCluster, Status, Storage};
-use super::screen::Screen;
+use super::screen::{self, Screen};
 use crate::output::format_bytes;
 
-type Column = (&'static str, fn(&Member) -> Option<String>);
+type Column = screen::Column<Member>;
 
 const POD: Column = ("POD", |m| Some(m.name.clone()));
 const ID: Column = ("ID", |m| Some(m.id.clone()));
@@ -16,7 +16,7 @@ const ROLE: Column = ("ROLE", |m| m.role.clone());
 const PHASE: Column = ("PHASE", |m| m.phase.clone());
 const READY: Column = ("READY", |m| Some(if m.ready { "yes" } else { "no" }.into()));
 const SCORE: Column = ("SCORE", |m| Some(m.score?.to_string()));
-const FAST: Column = ("FAST", |m| Some(m.fast_score?.to_string()));
+const SLOWNESS: Column = ("SLOWNESS", |m| Some(m.fast_score?.to_string()));
 const RANK: Column = ("RANK", |m| Some(m.rank?.to_string()));
 const CLAIM: Column = ("CLAIM", |m| m.claim.clone());
 const DISK: Column = ("DISK", |m| m.capacity.clone());
@@ -45,7 +45,7 @@ pub(super) fn status(cluster: &RaftCluster, freshness: &Freshness<'_>, screen: &
     }
     show_service(cluster, screen);
     screen.section();
-    let mut columns = vec![POD, ROLE, PHASE, READY, SCORE, DISK];
+    let mut columns = vec![POD, ROLE, PHASE, READY, SCORE, SLOWNESS, DISK];
     if status.members.iter().any(|m| m.disk_free_bytes.is_some()) {
         columns.push(FREE);
     }
@@ -88,7 +88,9 @@ pub(super) fn members(cluster: &RaftCluster, freshness: &Freshness<'_>, screen: 
     if freshness.is_stale() {
         screen.paragraph("Next:    ", &freshness.remedy());
     }
-    let columns = [POD, ID, ROLE, PHASE, READY, SCORE, FAST, RANK, CLAIM, NODE];
+    let columns = [
+        POD, ID, ROLE, PHASE, READY, SCORE, SLOWNESS, RANK, CLAIM, NODE,
+    ];
     show_members(&cluster.status.members, &columns, screen);
 }
 
@@ -225,18 +227,17 @@ fn show_members(members: &[Member], columns: &[Column], screen: &mut Screen) {
     if members.is_empty() {
         return screen.paragraph("", "The status lists no members.");
     }
-    let headings: Vec<_> = columns.iter().map(|(heading, _)| *heading).collect();
-    let row = |member| {
-        let cells = columns.iter().map(|(_, cell)| cell(member));
-        cells.map(Option::unwrap_or_default).collect()
-    };
-    screen.table(&headings, members.iter().map(row));
+    screen.columns(columns, members);
 }
 
 fn show_problems(members: &[Member], screen: &mut Screen) {
     for member in members {
         if let Some(problem) = &member.problem {
             screen.paragraph("Problem: ", problem);
+        }
+        if let Some(shedding) = &member.shedding {
+            let text = format!("{} sheds clients: {}", member.name, shedding.message);
+            screen.paragraph("Problem: ", &text);
         }
         if let Some(since) = &member.slow_since {
             screen.paragraph(

@@ -177,6 +177,15 @@ pub(super) struct Member {
     pub(super) rank: Option<i64>,
     pub(super) last_verdict: Option<String>,
     pub(super) slow_since: Option<String>,
+    pub(super) shedding: Option<Shedding>,
+}
+
+/// Why a member sends its clients to the others.
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub(super) struct Shedding {
+    reason: String,
+    pub(super) message: String,
 }
 
 /// The last values of the annotations that the operator has handled.

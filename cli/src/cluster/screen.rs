@@ -7,8 +7,11 @@ use crate::output::{format_table, printable};
 const COLUMNS: usize = 100;
 const COMMAND_START: &str = "`kubectl ";
 
+/// A heading, and the way to its cells.
+pub(crate) type Column<T> = (&'static str, fn(&T) -> Option<String>);
+
 /// The output of a command.
-pub(super) struct Screen {
+pub(crate) struct Screen {
     text: String,
     program: &'static str,
     /// Added to each suggested command. Otherwise it might go to another Kubernetes cluster.
@@ -16,7 +19,7 @@ pub(super) struct Screen {
 }
 
 impl Screen {
-    pub(super) fn new(program: &'static str, kube: &KubeArgs) -> Self {
+    pub(crate) fn new(program: &'static str, kube: &KubeArgs) -> Self {
         Self {
             text: String::new(),
             program,
@@ -25,7 +28,7 @@ impl Screen {
     }
 
     /// Adds wrapped text after a label. Further lines are indented by the width of the label.
-    pub(super) fn paragraph(&mut self, label: &str, text: &str) {
+    pub(crate) fn paragraph(&mut self, label: &str, text: &str) {
         let mut line = printable(label);
         let indent = line.chars().count();
         for word in words(&printable(text)) {
@@ -53,19 +56,29 @@ impl Screen {
         self.line(&format_table(headings, rows));
     }
 
+    /// Adds a table with a row for each item.
+    pub(crate) fn columns<T>(&mut self, columns: &[Column<T>], items: &[T]) {
+        let headings: Vec<_> = columns.iter().map(|(heading, _)| *heading).collect();
+        let row = |item| {
+            let cells = columns.iter().map(|(_, cell)| cell(item));
+            cells.map(Option::unwrap_or_default).collect()
+        };
+        self.table(&headings, items.iter().map(row));
+    }
+
     /// Starts a new section after a single empty line.
-    pub(super) fn section(&mut self) {
+    pub(crate) fn section(&mut self) {
         if !self.text.ends_with("\n\n") {
             self.line("");
         }
     }
 
-    pub(super) fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         format!("{}\n", self.text.trim())
     }
 
     /// Adds text as it is.
-    pub(super) fn line(&mut self, line: &str) {
+    pub(crate) fn line(&mut self, line: &str) {
         self.text += line.trim_end();
         self.text.push('\n');
     }

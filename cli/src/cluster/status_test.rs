@@ -25,6 +25,21 @@ fn with_condition(kind: &str, status: &str, reason: &str, message: &str) -> Valu
 }
 
 #[test]
+fn a_member_that_sheds_clients_is_shown_with_evidence() {
+    let (mut demo, shedding) = (
+        demo(),
+        json!({"reason": "Slow", "message": "they wait 90 ms"}),
+    );
+    demo["status"]["members"][1]["shedding"] = shedding.clone();
+    assert_says("status", &[&demo], "demo-1 sheds clients: they wait 90 ms");
+    assert_says("status -A", &[&demo], "Next: Check the CPU");
+    assert_eq!(
+        document(&demo, &agreeing())["members"][1]["shedding"],
+        shedding
+    );
+}
+
+#[test]
 fn a_full_cluster_shows_alarm_sizes_and_command() {
     let message = "the quota is reached. Run `kubectl edit raftcluster demo`.";
     let mut full = with_condition("Writable", "False", "QuotaExceeded", message);

@@ -9,6 +9,7 @@ use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use raftery_client::{Connection, Endpoint, Purpose, User};
 use raftery_console::{Cluster, Finding, Level, Supervision};
+use tokio::net::TcpStream;
 
 use super::advice::{NOTHING_TO_DO, next_action};
 use super::api::ClusterApi;
@@ -18,7 +19,7 @@ use super::look::look_at;
 use super::resource::{Condition, RaftCluster};
 use super::screen::Screen;
 use super::{backup, pods};
-use crate::args::{NodeArgs, SubjectArgs};
+use crate::args::{KubeArgs, NodeArgs};
 
 const STATUS_TIMEOUT: Duration = Duration::from_secs(20);
 const REMEDY: &str =
@@ -38,27 +39,40 @@ pub(crate) struct SupervisedCluster {
 
 impl SupervisedCluster {
     pub(crate) async fn find(
-        args: &SubjectArgs,
+        name: Option<&str>,
+        kube: &KubeArgs,
+        files: &NodeArgs,
         user: Option<User>,
         program: &'static str,
     ) -> Result<Self> {
         let (api, screen) = (
-            ClusterApi::connect(&args.kube, false)?,
-            Screen::new(program, &args.kube),
+            ClusterApi::connect(kube, false)?,
+            Screen::new(program, kube),
         );
-        let resource = pods::read_cluster(&api, args.name.as_deref()).await?;
+        let resource = pods::read_cluster(&api, name).await?;
         let name = resource.metadata.name.clone();
-        let loaded = Credentials::load(&api, &resource, &args.node).await;
+        let loaded = Credentials::load(&api, &resource, files).await;
         loaded.map_err(|error| anyhow!(screen.adapt_commands(&format!("{error:#}"))))?;
         Ok(Self {
             title: format!("{}/{name}", resource.metadata.namespace),
             resource: RefCell::new(resource.into()),
-            files: args.node.clone(),
+            files: files.clone(),
             api,
             screen,
             name,
             user,
         })
+    }
+
+    /// Reads the Secrets again, since certificates are renewed while a console stays open.
+    pub(crate) async fn reach<T>(
+        &self,
+        pod: &str,
+        open: impl AsyncFn(TcpStream, &Endpoint) -> Result<T>,
+    ) -> Result<T> {
+        let resource = self.resource.borrow().clone();
+        let credentials = Credentials::load(&self.api, &resource, &self.files).await?;
+        pods::reach(&self.api, &credentials, pod, open).await
     }
 
     async fn read(&self) -> Result<Supervision> {
@@ -164,13 +178,10 @@ impl Cluster for SupervisedCluster {
         self.user.as_ref()
     }
 
-    /// Reads the Secrets again, since certificates are renewed while a console stays open.
     fn connect<'a>(&'a self, pod: &'a str) -> LocalBoxFuture<'a, Result<Connection>> {
         Box::pin(async move {
-            let resource = self.resource.borrow().clone();
-            let credentials = Credentials::load(&self.api, &resource, &self.files).await?;
             let greet = async |stream, to: &Endpoint| to.greet(stream, Purpose::Snapshot).await;
-            pods::reach(&self.api, &credentials, pod, greet).await
+            self.reach(pod, greet).await
         })
     }
 

@@ -35,8 +35,8 @@ fn format_scores(page: &LedgerPage) -> String {
         &[
             "MEMBER",
             "ID",
-            "FAST",
-            "SLOW",
+            "SLOWNESS",
+            "SCORE",
             "LAST VERDICT",
             "TERM/WINDOW",
             "DETAILS",

@@ -20,7 +20,7 @@ pub(super) async fn find(
 ) -> Result<Node> {
     progress.wait("Connecting");
     let LedgerTarget { cluster, kube } = args.command.target();
-    let (name, node) = (cluster.as_deref(), &args.node);
+    let (name, ref node) = target::take_address(cluster.as_deref(), &args.node)?;
     let in_kubernetes = async {
         let pods = Pods::find(name, kube, node, Purpose::Snapshot, program, progress).await?;
         Node::find(Addresses::Pods(Box::new(pods))).await

@@ -1,4 +1,4 @@
-//! `raftery ledger why`: explains a member's slow score by its verdicts.
+//! `raftery ledger why`: explains a member's score by its verdicts.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::args::Output;
 use crate::node::{LedgerReader, Node};
 use crate::{output, renamed};
 
-/// The explanation of a member's slow score, as it is printed.
+/// The explanation of a member's score, as it is printed.
 #[derive(Debug, PartialEq, Serialize)]
 struct Explanation {
     member: MemberJson,
@@ -193,7 +193,7 @@ fn format_explanation(explanation: &Explanation) -> String {
         ]
     });
     format!(
-        "{name}: fast score {}, slow score {} = {:+.1} (retained verdicts) {:+.1} (dropped verdicts, limits, \
+        "{name}: slowness {}, score {} = {:+.1} (retained verdicts) {:+.1} (dropped verdicts, limits, \
          rounding)\n\n{}\n\n{}",
         standing.fast,
         standing.slow,

@@ -71,6 +71,12 @@ async fn old_documents_are_verified_and_no_output_has_changed() {
     for (words, old) in sample::json()["outputs"].as_object().unwrap() {
         let new = String::from_utf8(raftery(words, &server.uri()).await).unwrap();
         let old = old.as_str().unwrap();
+        if words == "scores" {
+            // Two headings for people have changed, and with them the widths of their columns.
+            let old = old.replace("FAST  SLOW", "SLOWNESS SCORE");
+            assert!(new.split_whitespace().eq(old.split_whitespace()), "{new}");
+            continue;
+        }
         // Parses JSON, too, which is a subset of YAML.
         let parse = |text: &str| serde_yaml::from_str::<Value>(text).unwrap();
         let is_kept = new == old || words.contains(" -o ") && extends(&parse(&new), &parse(old));

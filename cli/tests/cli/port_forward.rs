@@ -31,10 +31,10 @@ use crate::mock::{
     serve_tls, with_kubeconfig,
 };
 
-const SERVICE: &str = "demo-client.shop.svc";
+pub(crate) const SERVICE: &str = "demo-client.shop.svc";
 
 /// Nothing listens in pod demo-0, demo-1 dies after 3 MiB, and demo-2 works. They all lead to `port`.
-fn api_server(spec: &Value, secrets: Value, port: u16) -> Router {
+pub(crate) fn api_server(spec: &Value, secrets: Value, port: u16) -> Router {
     let members = [0, 1, 2].map(|at| json!({"name": format!("demo-{at}"), "role": "Follower"}));
     let clusters = Json(json!({"items": [{
         "metadata": {"name": "demo", "namespace": "shop"}, "spec": spec,
@@ -112,7 +112,7 @@ async fn kubelet(pod: String, request: Request, port: u16) -> Result<()> {
     }
 }
 
-async fn serve_member(
+pub(crate) async fn serve_member(
     router: Router,
     (ca, issued): &(String, Issued),
     is_mutual: bool,
@@ -126,7 +126,7 @@ async fn serve_member(
     serve_tls(router, tls).await
 }
 
-fn secret((ca, issued): &(String, Issued)) -> Value {
+pub(crate) fn secret((ca, issued): &(String, Issued)) -> Value {
     let bytes = |text: &str| ByteString(text.into());
     json!({"ca.crt": bytes(ca), "client-ca.crt": bytes(ca), "tls.crt": bytes(&issued.certificate), "tls.key": bytes(&issued.key)})
 }
@@ -192,8 +192,8 @@ async fn the_ledger_comes_from_a_pod_that_works() -> Result<()> {
         raftery(&api, &words).await
     };
     for (line, expected) in [
-        ("scores demo -n shop", "FAST"),
-        ("scores", "FAST"),
+        ("scores demo -n shop", "SLOWNESS"),
+        ("scores", "SLOWNESS"),
         ("tail raftcluster/demo -n 1 --namespace shop", "REASON"),
         ("export demo --format jsonl", "points"),
     ] {

@@ -31,8 +31,9 @@ enum End {
 
 /// `LIST` stands for the endpoints. Later commands use the files of earlier ones.
 #[rustfmt::skip]
-const COMMANDS: [(&str, End); 13] = [
-    ("ledger scores --endpoint LIST", End::Prints("FAST")),
+const COMMANDS: [(&str, End); 14] = [
+    ("ledger scores --endpoint LIST", End::Prints("SLOWNESS")),
+    ("status --endpoint LIST", End::Prints("Clients can write")),
     ("ledger tail --endpoint LIST", End::Prints("REASON")),
     ("ledger why nobody --endpoint LIST", End::Refuses("the members are")),
     ("ledger export --format csv --endpoint LIST", End::Prints("points")),

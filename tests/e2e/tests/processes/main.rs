@@ -22,6 +22,7 @@ mod frozen;
 mod full_disks;
 mod hashes;
 mod impostor;
+mod incident;
 mod join;
 mod lagging;
 mod large_reads;

@@ -1,6 +1,7 @@
 //! Data directories that earlier releases have written (`tests/releases`) open whole.
 
 mod first;
+mod ledger;
 mod upgrade;
 
 use std::os::linux::net::SocketAddrExt;

@@ -1,0 +1,124 @@
+//! `raftery report`: one archive about an incident.
+//!
+//! ```text
+//! members, cluster::records ──> dossier ──> story ──> page
+//!                                  └──────> redact ──> archive
+//! ```
+
+mod archive;
+mod dossier;
+mod ledger;
+mod members;
+mod page;
+mod redact;
+mod story;
+
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+use anyhow::{Context, Result, ensure};
+use jiff::Timestamp;
+use raftery_client::User;
+
+use self::dossier::Dossier;
+use self::members::Members;
+use self::redact::Redactor;
+use crate::args::{IncidentArgs, NodeArgs};
+use crate::cluster::records::Records;
+use crate::cluster::supervised::SupervisedCluster;
+use crate::output::{count, format_bytes, printable};
+use crate::part_file::PartFile;
+use crate::progress::Progress;
+use crate::subject::Subject;
+use crate::{console, login, signals};
+
+pub(crate) async fn run(args: &IncidentArgs, program: &'static str) -> Result<()> {
+    let now = Timestamp::now();
+    let name = format!("raftery-report-{}", now.strftime("%Y%m%d-%H%M%S"));
+    let default = || PathBuf::from(format!("{name}.tar.gz"));
+    let path = args.file.clone().unwrap_or_else(default);
+    let cannot_write = || format!("cannot write {}", path.display());
+    check_new(&path)?;
+    let user = login::user(&args.direct.login)?;
+    let write = async |progress: &Progress| {
+        let mut file = PartFile::create(&path).with_context(cannot_write)?;
+        let (mut dossier, mut redactor) = (Dossier::new(now, args.since), Redactor::default());
+        collect(args, user, &mut dossier, &mut redactor, program, progress).await?;
+        progress.wait("Writing the archive");
+        let page = page::first_page(&dossier, &redactor, program);
+        let packed = archive::pack(&name, now, dossier.files(&page, &redactor))?;
+        file.append(&packed)?;
+        check_new(&path)?;
+        file.commit().with_context(cannot_write)?;
+        let size = format_bytes(packed.len() as i64);
+        let lack = match dossier.missing.len() {
+            0 => String::new(),
+            parts => format!(" It lacks {}.", count(parts as u64, "part")),
+        };
+        let saved = printable(&format!("Saved {} ({size}).{lack}", path.display()));
+        Ok(format!("{page}\n{saved}"))
+    };
+    let text = Progress::during(async |shown| signals::cancelling(write(shown)).await).await?;
+    Ok(writeln!(io::stdout(), "{text}")?)
+}
+
+/// Fails only if there is nothing at all to report.
+async fn collect(
+    args: &IncidentArgs,
+    user: Option<User>,
+    dossier: &mut Dossier,
+    redactor: &mut Redactor,
+    program: &'static str,
+    progress: &Progress,
+) -> Result<()> {
+    let (name, kube) = (args.target.cluster.as_deref(), &args.target.kube);
+    let subject = Subject {
+        name,
+        kube,
+        is_for_all_namespaces: false,
+        direct: &args.direct,
+    };
+    progress.wait("Finding the cluster");
+    if let Some(node) = subject.endpoints(program).await? {
+        return collect_at_endpoints(&node, user, dossier, progress).await;
+    }
+    let records = Records::read(name, kube, args.since, program, progress).await;
+    let records = records.map_err(|error| subject.advise(error, program))?;
+    dossier.add_records(records, redactor);
+    let found = SupervisedCluster::find(name, kube, &args.direct.node(), user, program).await;
+    if let Some(pods) = dossier.expect("the members", found) {
+        Members::Pods(Rc::new(pods))
+            .collect(dossier, progress)
+            .await;
+    }
+    Ok(())
+}
+
+async fn collect_at_endpoints(
+    node: &NodeArgs,
+    user: Option<User>,
+    dossier: &mut Dossier,
+    progress: &Progress,
+) -> Result<()> {
+    let cluster = console::at_endpoints(node, user, None)?;
+    dossier.title = cluster.title();
+    Members::Endpoints(cluster, node.files())
+        .collect(dossier, progress)
+        .await;
+    ensure!(
+        !dossier.is_empty(),
+        "there is nothing to report: cannot get {}",
+        dossier.missing.first().map_or("", String::as_str)
+    );
+    Ok(())
+}
+
+fn check_new(path: &Path) -> Result<()> {
+    ensure!(
+        path.symlink_metadata().is_err(),
+        "{} exists already; remove it, or name another file with --file",
+        path.display()
+    );
+    Ok(())
+}

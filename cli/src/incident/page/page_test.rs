@@ -1,0 +1,161 @@
+use raftery_behaviour::{Observation, Percentiles, Rules, Scoring, Verdict, Window};
+use raftery_ledger::LedgerBatch;
+use raftery_proto::insight::{ServedResponse, Shedding, SheddingEpisode};
+
+use super::*;
+
+const SLOW_LINKS: Reason = Reason::SlowLinks {
+    slow: 2,
+    links: 2,
+    fast_micros: 1_000,
+};
+const SLOW_DISK: Reason = Reason::SlowDisk {
+    sync_micros: 90_000,
+    median_micros: 400,
+};
+
+/// Adds windows of a second. `round_trips_ms` has the members, the leader first.
+fn add(
+    dossier: &mut Dossier,
+    windows: u64,
+    round_trips_ms: [(u64, u64); 3],
+    verdicts: &[(u64, i32, Reason)],
+) {
+    let leader = round_trips_ms[0].0;
+    let seen = round_trips_ms.map(|(id, ms)| Observation {
+        is_leader: id == leader,
+        round_trips: (id != leader).then_some(Percentiles {
+            p50_micros: 0,
+            p95_micros: ms * 1_000,
+            max_micros: 0,
+        }),
+        ..Observation::blank(MemberId(id))
+    });
+    dossier
+        .names
+        .extend(round_trips_ms.map(|(id, _)| (MemberId(id), format!("m{id}"))));
+    for _ in 0..windows {
+        dossier.now_ms += 1_000;
+        let verdict = |(id, points, reason)| Verdict {
+            member: MemberId(id),
+            points,
+            reason,
+        };
+        let batch = LedgerBatch {
+            rules: Rules::HIGHEST,
+            term: leader,
+            window: Window(0),
+            at_unix_ms: dossier.now_ms,
+            window_ms: 1_000,
+            scoring: Some(Scoring::default()),
+            verdicts: verdicts.iter().cloned().map(verdict).collect(),
+            intervals: seen.to_vec(),
+        };
+        dossier.story.push(batch.into());
+    }
+}
+
+fn page(dossier: &Dossier) -> String {
+    first_page(dossier, &Redactor::default(), "raftery")
+}
+
+#[test]
+fn the_page_says_who_when_why_and_what_followed() {
+    let dossier = &mut Dossier::default();
+    add(dossier, 10, [(1, 0), (2, 1), (3, 1)], &[]);
+    add(
+        dossier,
+        10,
+        [(1, 0), (2, 200), (3, 200)],
+        &[(1, 0, SLOW_LINKS)],
+    );
+    dossier.now_ms += 2_000;
+    add(
+        dossier,
+        1,
+        [(2, 0), (1, 200), (3, 1)],
+        &[(2, 5, Reason::TookOver)],
+    );
+    let reward = (1, 1, Reason::AcknowledgedInTime { acknowledged: 9 });
+    add(
+        dossier,
+        17,
+        [(2, 0), (1, 200), (3, 100)],
+        &[(1, 0, SLOW_LINKS), reward],
+    );
+    add(dossier, 20, [(2, 0), (1, 1), (3, 1)], &[(3, -8, SLOW_DISK)]);
+    add(
+        dossier,
+        10,
+        [(2, 0), (1, 1), (4, 1)],
+        &[(4, 0, Reason::NotMeasured)],
+    );
+    dossier.now_ms += 90_000;
+    add(dossier, 1, [(4, 0), (1, 1), (2, 1)], &[]);
+    let cause = Some(Shedding {
+        is_behind: false,
+        delay_micros: 199_000,
+        usual_micros: 500,
+    });
+    dossier.served.push(ServedResponse {
+        member: 1,
+        samples: vec![],
+        episodes: vec![SheddingEpisode {
+            from_unix_ms: 30_000,
+            until_unix_ms: 60_000,
+            cause,
+        }],
+    });
+    let expected = "\
+m1 (member 0000000000000001), 0 points
+  When:   from 1970-01-01 00:00:10 to 00:00:40, 30s
+  Why:    slow_links in 27 windows: a round trip took 200.0 ms, against 1.0 ms before
+  Then:   00:00:22 m1 handed leadership over to m2
+          00:00:30 m1 shed its clients for 30s: they waited 199.0 ms, against 0.5 ms at the others
+          It recovered at 00:00:40.
+
+m3 (member 0000000000000003), -160 points
+  When:   from 1970-01-01 00:00:40 to 00:01:00, 20s
+  Why:    slow_disk in 20 windows: a sync took 90.0 ms, against 0.4 ms at the others
+  Then:   00:01:00 m3 left the cluster
+          It was replaced: m4 joined at 00:01:00.
+
+The verdicts reach";
+    let shown = page(dossier);
+    assert!(shown.contains(expected), "{shown}");
+    assert!(
+        shown.contains("00:01:10  Outage of up to 1m 30s"),
+        "{shown}"
+    );
+    assert_eq!(shown.matches("Outage").count(), 1, "{shown}");
+    dossier.now_ms += 60_000;
+    assert!(page(dossier).contains("00:02:41  Outage until now"));
+}
+
+#[test]
+fn distance_a_shared_delay_and_chance_blame_nobody() {
+    let (dossier, far) = (&mut Dossier::default(), (1, 0, SLOW_LINKS));
+    add(
+        dossier,
+        10,
+        [(1, 0), (2, 80), (3, 80)],
+        std::slice::from_ref(&far),
+    );
+    add(
+        dossier,
+        1,
+        [(2, 0), (1, 85), (3, 1)],
+        &[(2, 5, Reason::TookOver), (3, 0, SLOW_DISK)],
+    );
+    add(
+        dossier,
+        10,
+        [(2, 0), (1, 300), (3, 220)],
+        std::slice::from_ref(&far),
+    );
+    add(dossier, 10, [(2, 0), (1, 110), (3, 1)], &[far]);
+    let shown = page(dossier);
+    let expected =
+        "Nobody, by the verdicts.\nNote: m1 had slower links than the others in 30 windows";
+    assert!(shown.contains(expected), "{shown}");
+}
