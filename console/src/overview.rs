@@ -358,7 +358,7 @@ impl Sightings {
                 "It holds or refuses the calls of clients until it has caught up.",
             )
         } else {
-            conduct::judge(peer, own.leader == peer.id, &own.members)
+            conduct::judge(peer, own, self.leader())
         }
     }
 

@@ -1,25 +1,31 @@
 //! Says what the verdicts on a serving member mean for it.
 
 use raftery_behaviour::{DEFECTIVE_SLOW_MAX, FAST_SLOW_MIN};
-use raftery_proto::insight::Peer;
+use raftery_proto::insight::{MemberResponse, Peer};
 
 use crate::cluster::{Finding, Level};
 
-/// `links` are the members as this one sees them.
-pub(super) fn judge(peer: &Peer, leads: bool, links: &[Peer]) -> Finding {
+/// A follower is distant if it needs so long to reach a majority, and so many times as long as the leader.
+const DISTANT_MICROS_MIN: u64 = 20_000;
+const DISTANT_RATIO_MIN: u64 = 4;
+
+pub(super) fn judge(peer: &Peer, own: &MemberResponse, leader: Option<&MemberResponse>) -> Finding {
     let standing = peer.standing.clone().unwrap_or_default();
     let last = standing.last_verdict.unwrap_or_default();
     let is_slow = standing.fast >= FAST_SLOW_MIN;
-    let shortest = links.iter().filter_map(|it| it.round_trip_micros).min();
-    let trips = shortest.map_or_else(String::new, |micros| {
+    let reach = reach_micros(own);
+    let is_distant = (leader.and_then(reach_micros)).is_some_and(|near| {
+        reach >= Some(DISTANT_MICROS_MIN.max(near.saturating_mul(DISTANT_RATIO_MIN)))
+    });
+    let trips = reach.map_or_else(String::new, |micros| {
         format!(
-            " The nearest member is a round trip of {:.1} ms away.",
+            " Its round trip to a majority takes {:.1} ms.",
             micros as f64 / 1e3
         )
     });
     match &*last.reason {
         "not_measured" if peer.is_learner => joining(peer),
-        "slow_links" if leads => Finding::new(
+        "slow_links" if own.leader == peer.id => Finding::new(
             Level::Warning,
             "Slow leader",
             format!(
@@ -46,8 +52,22 @@ pub(super) fn judge(peer: &Peer, leads: bool, links: &[Peer]) -> Finding {
             "Recovering",
             "It was slow or away. It is well again, but should not lead yet.",
         ),
+        _ if is_distant => Finding::new(
+            Level::Plain,
+            "Distant",
+            format!("It would lead worse than the leader, but it is not defective.{trips}"),
+        ),
         _ => Finding::new(Level::Good, "Healthy", ""),
     }
+}
+
+/// Returns the round trip within which a member reaches a majority of the voters.
+fn reach_micros(view: &MemberResponse) -> Option<u64> {
+    let voters = view.members.iter().filter(|it| !it.is_learner);
+    let trip = |it: &Peer| (it.id == view.id).then_some(0).or(it.round_trip_micros);
+    let mut trips = Vec::from_iter(voters.clone().filter_map(trip));
+    trips.sort_unstable();
+    trips.get(voters.count() / 2).copied()
 }
 
 pub(super) fn joining(peer: &Peer) -> Finding {

@@ -120,7 +120,7 @@ fn each_consequence_is_named_with_its_evidence() {
         let seen = overview(1, |view| {
             (
                 view.members[2].is_learner,
-                view.members[2].round_trip_micros,
+                view.members[1].round_trip_micros,
             ) = (true, Some(40_000));
             let last_verdict = Some(Verdict {
                 reason: reason.to_owned(),
@@ -141,6 +141,20 @@ fn each_consequence_is_named_with_its_evidence() {
         });
         assert_eq!(seen.members[at].state.title, title);
         assert!(seen.findings[0].text.contains(evidence), "{seen:?}");
+    }
+}
+
+#[test]
+fn a_member_is_distant_only_if_the_leader_is_not() {
+    for (near, state) in [(500, "Distant"), (30_000, "Healthy")] {
+        let seen = overview(1, |view| {
+            for peer in &mut view.members {
+                let is_far = view.id == 3 || peer.id == 3;
+                peer.round_trip_micros = Some(if is_far { 40_000 } else { near });
+            }
+            true
+        });
+        assert_says(&seen, "Clients can write", ["Healthy", "Healthy", state]);
     }
 }
 
