@@ -28,6 +28,8 @@ const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 /// etcd drops clients that ping more often than every 5 s.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
+/// A member that sheds its clients keeps the connections with this name.
+const USER_AGENT: &str = "raftery";
 
 /// What a connection is for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -208,6 +210,8 @@ fn channel(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, url: &U
         )
     });
     let endpoint = Endpoint::from(url.clone())
+        .user_agent(USER_AGENT)
+        .expect("a valid header")
         .http2_keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIMEOUT);
     Channel::new(connector, endpoint)

@@ -249,6 +249,8 @@ fn start_member(
     let (running, mut tasks) = start::start(config, data, handle.metrics(), peers)?;
     // This can't fail: a process starts its member only once.
     let _ = handle.running_cell().set(Arc::clone(&running));
+    let report_load = handle.clone().report_client_load();
+    tasks.others.push(tokio::spawn(report_load));
     for (period, data) in [
         (config.corrupt_check_time, ComparedData::Newest),
         (config.compact_hash_check_time, ComparedData::Compacted),

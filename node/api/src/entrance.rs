@@ -43,12 +43,14 @@ use self::admission::{Admission, unless_behind};
 use self::meter::{ConnectionMeters, Meters};
 pub(crate) use self::small_call::Call;
 use crate::etcd::EtcdServices;
+use crate::etcd::insight::Sources;
 use crate::etcd::kv::check_encoded_request;
 use crate::methods::{
     Kind, LEASE_MESSAGE_BYTES_MAX, Method, Right, ServedBy, Service, message_bytes_max,
 };
 use crate::server::long_stream::{StreamPlaces, requires_leader};
 use crate::server::messages::{Messages, Reception};
+use crate::server::tls::NodeTls;
 use crate::server::{deadline, gzip};
 
 /// The number of streams if memory doesn't limit it: more than all connections together may have.
@@ -91,18 +93,20 @@ struct Terms<'a> {
 
 impl Entrance {
     /// Creates the entrance of a node. `http` answers all paths without a row.
-    pub(crate) fn new(handle: Handle, jwt: Option<JwtKeys>, http: Router) -> Self {
+    pub(crate) fn new(handle: Handle, tls: NodeTls, jwt: Option<JwtKeys>, http: Router) -> Self {
         let (plan, metrics) = (MemoryPlan::new(handle.config()), handle.metrics());
         plan.log(handle.config());
         let streams = (plan.streams).map_or(STREAMS_UNLIMITED, |bytes| bytes / STREAM_BYTES);
         let clients = Clients::new(handle.clone());
         let logins = Arc::new(Logins::new(handle.clone(), jwt));
+        let meters = Arc::new(Meters::new(&handle));
+        let sources = Sources::start(&handle, tls, meters.key_durations());
         let port = ClientPort {
-            services: EtcdServices::new(&clients.with(Login::Member), Arc::clone(&logins)),
+            services: EtcdServices::new(&clients.with(Login::Member), Arc::clone(&logins), sources),
             clients,
             logins,
             http,
-            meters: Arc::new(Meters::new(&handle)),
+            meters,
             reception: Reception::new(plan.requests, metrics),
             streams: Arc::new(Pool::shared("streams", streams, metrics)),
             calls: (plan.calls_max()).map(|calls| Arc::new(Pool::shared("calls", calls, metrics))),
@@ -136,6 +140,10 @@ impl Entrance {
 
     pub(crate) fn caller(&self) -> Caller {
         self.caller
+    }
+
+    pub(crate) fn move_streams(&self) {
+        self.places.move_streams();
     }
 
     /// Returns the pool `requests`.

@@ -10,7 +10,7 @@ mod downgrade;
 mod election;
 mod health;
 pub(crate) mod import;
-mod insight;
+pub(crate) mod insight;
 pub(crate) mod kv;
 pub(crate) mod large;
 mod lease;
@@ -67,7 +67,7 @@ pub(crate) struct EtcdServices {
 
 impl EtcdServices {
     /// `member` deletes the keys of locks whose calls have failed.
-    pub(crate) fn new(member: &Client, logins: Arc<Logins>) -> Self {
+    pub(crate) fn new(member: &Client, logins: Arc<Logins>, sources: insight::Sources) -> Self {
         let handle = member.handle();
         let plan = MemoryPlan::new(handle.config());
         let unread = UnreadAnswers::new("unread_answers", plan.unread_answers, handle.metrics());
@@ -83,7 +83,7 @@ impl EtcdServices {
         let contests = contest::Contests::new(member.clone());
         let locks = LockServer::new(lock::LockService(contests.clone()))
             .max_decoding_message_size(message_bytes_max);
-        let insight = InsightServer::new(insight::InsightService(unread.clone()))
+        let insight = InsightServer::new(insight::InsightService(unread.clone(), sources))
             .max_decoding_message_size(message_bytes_max);
         let elections = ElectionServer::new(election::ElectionService(contests, unread))
             .max_decoding_message_size(message_bytes_max);

@@ -26,7 +26,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::http::{Method as HttpMethod, Request, Response, Uri, Version};
+use axum::http::header::CONNECTION;
+use axum::http::{HeaderValue, Method as HttpMethod, Request, Response, Uri, Version};
 use axum::response::{IntoResponse, Redirect};
 use raftery_replica::metrics::Metrics;
 use raftery_replica::pool::Pool;
@@ -39,7 +40,7 @@ use self::requests::Requests;
 use self::resources::{Resources, THREADS_MAX};
 use self::schema::Signature;
 use crate::entrance::Entrance;
-use crate::methods::{Kind, METHODS, Method};
+use crate::methods::{Kind, METHODS, Method, Service};
 use crate::server::http1::Http1Link;
 
 /// The gateway of a node.
@@ -128,6 +129,7 @@ impl Gateway {
         let link = head.extensions.remove::<Http1Link>();
         let requests = Requests::new(resources.clone(), signature.request, body, link.is_some());
         let closing = link.as_ref().map(Http1Link::closing).unwrap_or_default();
+        let is_sent_away = (link.as_ref()).is_some_and(|it| it.is_sent_away(entrance.handle()));
         let form = match (method.kind, link) {
             (Kind::Unary | Kind::Hash | Kind::Waiting, _) => Form::Unary,
             (_, Some(link)) if head.version == Version::HTTP_11 => Form::Chunks(link, resources),
@@ -143,7 +145,13 @@ impl Gateway {
             _ => requests.into_only(),
         };
         let Ok(answer) = entrance.call(method, Request::from_parts(head, body)).await;
-        answers::respond(answer, signature.answer, form, closing).await
+        let mut response = answers::respond(answer, signature.answer, form, closing).await;
+        // Some clients reach into the connection of a watch, which their library gives up after this header.
+        if is_sent_away && method.service != Service::Watch {
+            let close = HeaderValue::from_static("close");
+            response.headers_mut().insert(CONNECTION, close);
+        }
+        response
     }
 }
 

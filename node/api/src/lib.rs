@@ -54,8 +54,8 @@ pub use self::server::tls::{NodeTls, PortTls};
 /// these have [a port of their own](ServiceRouter::for_http_port). Like the other functions for ports, it must be
 /// called in a Tokio runtime.
 pub fn client_service_router(handle: Handle, tls: NodeTls, jwt: Option<JwtKeys>) -> ServiceRouter {
-    let http = client_http_router(handle.clone(), tls);
-    ServiceRouter::for_clients(Entrance::new(handle, jwt, http))
+    let http = client_http_router(handle.clone(), tls.clone());
+    ServiceRouter::for_clients(Entrance::new(handle, tls, jwt, http))
 }
 
 /// Builds the HTTP endpoints for clients, apart from the JSON gateway.

@@ -99,6 +99,12 @@ impl Services for ServiceRouter {
             && Method::find(path).is_some_and(Method::waits_for_move)
     }
 
+    fn move_streams(&self) {
+        if let Target::Clients(clients) = &self.0 {
+            clients.entrance.move_streams();
+        }
+    }
+
     fn call(
         &self,
         mut request: Request<Body>,

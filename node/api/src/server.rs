@@ -18,6 +18,7 @@ mod pings;
 mod places;
 mod port_metrics;
 pub(crate) mod request_body;
+mod shedding;
 mod standby;
 pub(crate) mod tls;
 pub(crate) mod unread;
@@ -43,6 +44,9 @@ pub trait Services: Clone + Send + Sync + 'static {
 
     /// Returns true if the client of a request should connect again, since its address may lead elsewhere by now.
     fn sends_away(&self, path: &str) -> bool;
+
+    /// Ends those streams of this connection that its client resumes on its next one.
+    fn move_streams(&self) {}
 
     /// Answers a request.
     fn call(

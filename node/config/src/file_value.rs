@@ -19,7 +19,7 @@ use crate::listen_url::ListenUrls;
 use crate::log::{LogOutputs, LogRotation};
 use crate::names::Names;
 use crate::url::{InitialCluster, Urls};
-use crate::values::{ClusterState, CompactionMode, LogFormat, LogLevel, yaml_switch};
+use crate::values::{ClusterState, CompactionMode, LogFormat, LogLevel, ShedClients, yaml_switch};
 
 /// Floating-point numbers above this may have been rounded.
 const EXACT_FLOAT_MAX: f64 = (1_u64 << f64::MANTISSA_DIGITS) as f64;
@@ -52,7 +52,7 @@ macro_rules! syntax {
 syntax! {
     Verbatim: String, InitialCluster;
     Text: PathBuf, ListenUrls, Urls, ClusterState, CompactionMode, LogFormat, LogLevel, LogRotation,
-        FeatureGates;
+        ShedClients, FeatureGates;
     Switch: bool;
     Number: i64, u32, u64, usize, NonZeroU8;
     Mixed: Interval, TimeSpan, CompactionRetention, Names, LogOutputs;

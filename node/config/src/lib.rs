@@ -58,7 +58,7 @@ pub use tls::{
     CertificateFiles, CertificateSource, OPERATOR_COMMON_NAME, PortTlsConfig, TlsConfig,
 };
 pub use url::{InitialCluster, Urls, has_tls, host_of, parse_url, socket_of};
-pub use values::{ClusterState, CompactionMode, LogFormat, LogLevel};
+pub use values::{ClusterState, CompactionMode, LogFormat, LogLevel, ShedClients};
 
 /// The version of etcd that clients see in `/version`, `Status.version` and `--version`. They use it to
 /// decide which features they may use, so it consists of plain digits.

@@ -18,6 +18,7 @@ use crate::log::LogConfig;
 use crate::names::Names;
 use crate::options::Options;
 use crate::tls::TlsConfig;
+use crate::values::ShedClients;
 
 const NAME_DEFAULT: &str = "default";
 const CLIENT_PORT_DEFAULT: u16 = 2379;
@@ -82,6 +83,10 @@ pub struct NodeConfig {
     /// Whether the heartbeat interval and the election timeout adapt to measured latencies. The
     /// configured values are then upper limits.
     pub adaptive_timers: bool,
+    /// Whether a leader with slow links or a starved CPU hands over.
+    pub leader_placement: bool,
+    /// How the member sends its clients elsewhere while it is slow or behind.
+    pub shed_clients: ShedClients,
     /// Whether a leader serves reads based on its followers' promises not to vote. Otherwise a
     /// majority confirms the leader for each read.
     pub lease_reads: bool,
@@ -187,6 +192,8 @@ impl Default for NodeConfig {
             heartbeat_interval: Duration::from_millis(100),
             election_timeout: Duration::from_secs(1),
             adaptive_timers: true,
+            leader_placement: true,
+            shed_clients: ShedClients::Goaway,
             lease_reads: false,
             quota_backend_bytes: QUOTA_BYTES_DEFAULT,
             segment_bytes: 64 << 20,
@@ -288,6 +295,8 @@ impl NodeConfig {
             heartbeat_interval,
             election_timeout,
             adaptive_timers,
+            leader_placement,
+            shed_clients,
             lease_reads,
             segment_bytes,
             max_txn_ops,

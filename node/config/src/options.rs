@@ -14,7 +14,7 @@ use crate::listen_url::ListenUrls;
 use crate::log::{LogOutputs, LogRotation};
 use crate::names::Names;
 use crate::url::{InitialCluster, Urls};
-use crate::values::{ClusterState, CompactionMode, LogFormat, LogLevel};
+use crate::values::{ClusterState, CompactionMode, LogFormat, LogLevel, ShedClients};
 
 // Headings in the output of --help. Its texts are the comments of the fields below.
 const MEMBER: &str = "Member";
@@ -101,6 +101,14 @@ options! {
         /// leader is replaced sooner. The interval stays between 30ms and its configured value, the
         /// timeout between 200ms and its own. If false, the configured values are used [default: true].
         adaptive_timers: bool = SWITCH,
+        /// Hand leadership over if this member's network or CPU makes it a far slower leader than
+        /// another voter would be [default: true].
+        leader_placement: bool = SWITCH,
+        /// What this member does while its clients wait far longer than those of the others. goaway asks
+        /// them to connect again, which moves clients behind a load balancer. hold also lets new gRPC
+        /// connections wait, which moves clients that list all members, but stops those that know no
+        /// other. off does neither [default: goaway].
+        shed_clients: ShedClients = "MODE",
         /// Let the leader serve reads without asking a majority each time, based on its followers'
         /// promises not to vote. Saves a round trip, but may return old data if clocks drift by more
         /// than 1 % or a virtual machine is paused without noticing it [default: false].

@@ -118,6 +118,19 @@ choice!(
     }
 );
 
+choice!(
+    /// How a member that is slow or behind gets its clients to use other members.
+    // Tools for YAML 1.1 turn an unquoted `off` into `false`.
+    ShedClients, "off, goaway, hold", {
+        /// It leaves their connections alone.
+        Off = "off" | "false",
+        /// It asks them to connect again, which moves clients behind a load balancer.
+        Goaway = "goaway",
+        /// It also lets new gRPC connections wait, which moves clients that list all members.
+        Hold = "hold",
+    }
+);
+
 /// Parses the value of a switch, with the spellings that Go's programs accept.
 pub(crate) fn parse_switch(text: &str) -> Result<bool, ValueError> {
     match text {

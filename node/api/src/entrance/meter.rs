@@ -75,6 +75,13 @@ impl Meters {
             slow: SlowRequests::new(handle.config().warning_unary_request_duration),
         }
     }
+
+    /// Returns the durations of gets, puts, deletes and transactions.
+    pub(super) fn key_durations(&self) -> impl Iterator<Item = Histogram> {
+        (METHODS.iter().zip(&self.methods))
+            .filter(|(it, _)| it.service == Service::Kv && !it.path.ends_with("/Compact"))
+            .filter_map(|(_, metrics)| metrics.seconds.clone())
+    }
 }
 
 impl MethodMetrics {

@@ -8,7 +8,9 @@ use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
+use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
@@ -29,8 +31,10 @@ use raftery_replica::client::{WatchReceiver, WatchSender};
 use raftery_replica::error::RequestError;
 use raftery_replica::handle::Handle;
 use raftery_store::Event;
-use raftery_watch::{EventList, WatchContent, WatchOptions, WatchResponse};
+use raftery_watch::{EventList, NO_WATCH_ID, WatchContent, WatchOptions, WatchResponse};
 use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::codec::Codec;
 use tonic::{Status, Streaming};
@@ -38,13 +42,16 @@ use tonic::{Status, Streaming};
 use super::{client_of, convert};
 use crate::methods::message_bytes_max;
 use crate::server::framing::grpc_frame_head;
-use crate::server::long_stream::serve_long;
+use crate::server::long_stream::{moved, moving, serve_long};
 use crate::server::unread::{FIRST_PIECE_BYTES, droppable, next_piece_bytes};
 
 /// More events than this are encoded on a blocking thread.
 const QUICK_EVENT_BYTES_MAX: usize = 1 << 20;
 /// The size of a response without its events, at most.
 const HEAD_BYTES_MAX: usize = 64;
+/// A stream moves only after so long without a new watcher. Go's client resumes its watchers one by one, and could
+/// otherwise never reach the last ones.
+const SETTLED_AFTER: Duration = Duration::from_secs(1);
 
 /// Builds the route of the Watch service.
 pub(crate) fn routes() -> Router {
@@ -138,10 +145,13 @@ fn start_stream(request: tonic::Request<Streaming<pb::WatchRequest>>) -> Result<
     let client = client_of(&request)?;
     let (handle, (requests, responses)) = (client.handle(), client.watch()?);
     let transfer = responses.transfer();
+    let (moving, is_leaving) = (moving(&request), Arc::<AtomicBool>::default());
     let answers = AnswerStream {
         handle: handle.clone(),
         responses,
         fragments: VecDeque::new(),
+        is_leaving: Arc::clone(&is_leaving),
+        has_left: false,
     };
     let answers = stream::unfold(answers, |mut answers| async move {
         Some((answers.next().await, answers))
@@ -150,7 +160,7 @@ fn start_stream(request: tonic::Request<Streaming<pb::WatchRequest>>) -> Result<
     let (failed, failure) = oneshot::channel();
     let messages = request.into_inner();
     let forwarding = AbortOnDropHandle::new(tokio::spawn(async move {
-        if let Err(status) = forward_requests(messages, requests).await {
+        if let Err(status) = forward_requests(messages, requests, &moving, &is_leaving).await {
             // Ignore a client that has left.
             let _ = failed.send(status);
         }
@@ -170,18 +180,39 @@ fn start_stream(request: tonic::Request<Streaming<pb::WatchRequest>>) -> Result<
 async fn forward_requests(
     mut messages: Streaming<pb::WatchRequest>,
     mut requests: WatchSender,
+    moving: &CancellationToken,
+    is_leaving: &AtomicBool,
 ) -> Result<(), Status> {
-    while let Some(message) = messages.message().await? {
+    let mut busy_at = Instant::now();
+    loop {
+        let may_leave = async {
+            moving.cancelled().await;
+            sleep_until(busy_at + SETTLED_AFTER).await;
+        };
+        let message = tokio::select! {
+            biased;
+            message = messages.message() => message?,
+            () = may_leave => {
+                is_leaving.store(true, Ordering::Relaxed);
+                requests.request_progress().await?;
+                // There is no answer while a watcher lags, so this repeats.
+                busy_at = Instant::now();
+                continue;
+            }
+        };
+        let Some(message) = message else {
+            return Ok(());
+        };
         match message.request_union {
             Some(RequestUnion::CreateRequest(create)) => {
                 requests.create(convert::watch_request(create)).await?;
+                busy_at = Instant::now();
             }
             Some(RequestUnion::CancelRequest(cancel)) => requests.cancel(cancel.watch_id).await?,
             Some(RequestUnion::ProgressRequest(_)) => requests.request_progress().await?,
             None => {}
         }
     }
-    Ok(())
 }
 
 /// Encodes the responses of a stream.
@@ -190,6 +221,10 @@ struct AnswerStream {
     responses: WatchReceiver,
     /// The rest of a response that was split.
     fragments: VecDeque<EncodedResponse>,
+    /// The stream ends once all its watchers have been told their progress. A quiet one would otherwise resume at a
+    /// revision that may be compacted.
+    is_leaving: Arc<AtomicBool>,
+    has_left: bool,
 }
 
 impl AnswerStream {
@@ -197,7 +232,13 @@ impl AnswerStream {
         if let Some(fragment) = self.fragments.pop_front() {
             return Ok(fragment);
         }
+        if self.has_left {
+            return Err(moved());
+        }
         let response = self.responses.next().await?;
+        self.has_left = response.watch_id == NO_WATCH_ID
+            && matches!(response.content, WatchContent::Progress)
+            && self.is_leaving.load(Ordering::Relaxed);
         let head = response_head(&self.handle, &response);
         let (WatchContent::Events(list, options) | WatchContent::Fragment(list, options)) =
             response.content

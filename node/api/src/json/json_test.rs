@@ -203,7 +203,12 @@ async fn a_flood_of_compares_is_refused_before_it_is_decoded() {
 #[tokio::test]
 async fn unfinished_documents_hold_memory_for_a_limited_time() {
     let member = TestMember::start().await;
-    let entrance = Entrance::new(member.handle.clone(), None, Router::new());
+    let entrance = Entrance::new(
+        member.handle.clone(),
+        crate::NodeTls::default(),
+        None,
+        Router::new(),
+    );
     let (gateway, pool) = (
         Gateway::new(member.handle.metrics()),
         entrance.request_memory(),

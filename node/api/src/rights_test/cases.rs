@@ -72,6 +72,7 @@ pub(super) fn all(peer_url: &str) -> Vec<Case> {
         case("Insight/Member",      Name,       ()),
         case("Insight/Windows",     Name,       ()),
         case("Insight/Batch",       Name,       ()),
+        case("Insight/Served",      Name,       ()),
         case("Lease/LeaseGrant",    User,       pb::LeaseGrantRequest { id: 0, ttl: 600 }),
 
         case("KV/Range",            Read, range(KEY, "")),

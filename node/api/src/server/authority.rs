@@ -101,3 +101,14 @@ impl AuthorityRepair {
         Next::Finish(std::mem::take(&mut self.arrived).freeze())
     }
 }
+
+/// Returns true if the frames after a client's preface include the headers of a request.
+pub(super) fn has_request(mut arrived: &[u8]) -> bool {
+    loop {
+        match frames::first(arrived) {
+            Frame::Incomplete => return false,
+            Frame::Other { bytes } => arrived = arrived.get(bytes..).unwrap_or_default(),
+            Frame::Headers(_) | Frame::Malformed => return true,
+        }
+    }
+}

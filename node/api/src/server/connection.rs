@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use axum::body::Body;
 use axum::http::Request;
 use bytes::Bytes;
+use futures::future::OptionFuture;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -19,6 +20,7 @@ use raftery_tls::{Remote, TlsStream};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::server::Services;
 use crate::server::authority::{AuthorityRepair, Next};
@@ -30,6 +32,7 @@ use crate::server::listener::Accepted;
 use crate::server::pings::PingLimit;
 use crate::server::places::Place;
 use crate::server::request_body::REQUEST_HEAD_BYTES_MAX;
+use crate::server::shedding::{self, Departure};
 
 /// Time in which open connections may finish their requests when the node shuts down.
 const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_secs(1);
@@ -125,7 +128,8 @@ impl<S: Services> Server<S> {
         }
     }
 
-    /// Does the TLS handshake if the URL has TLS, and waits for the first bytes of HTTP.
+    /// Does the TLS handshake if the URL has TLS, and waits for the first bytes of HTTP. A connection that is held
+    /// stays here, where it gives way to new ones.
     async fn open(
         &self,
         stream: Accepted,
@@ -146,7 +150,16 @@ impl<S: Services> Server<S> {
         if let Some(handle) = self.services.client_handle()
             && connection.first == HTTP2_PREFACE[..]
         {
-            connection.pings = Some(PingLimit::new(handle.config().grpc_keepalive_min_time));
+            let mut pings = PingLimit::new(handle.config().grpc_keepalive_min_time);
+            if shedding::holds_handshakes(handle) {
+                let recovered = handle.wait_for_shedding(false);
+                let arrived = shedding::hold(&mut connection.stream, recovered).await?;
+                if pings.exceeds(&arrived) {
+                    return None;
+                }
+                connection.repair.as_mut()?.push(&arrived);
+            }
+            connection.pings = Some(pings);
         }
         Some((connection, client))
     }
@@ -176,7 +189,15 @@ impl<S: Services> Server<S> {
             connection.head_timer = Some(timer);
         }
         let (opened_at, send_away) = (Instant::now(), close.clone());
+        let (departure, streams) = (Arc::new(Departure::new()), services.clone());
+        // A task of its own, since this one is polled for each request.
+        let handle = services.client_handle().filter(|_| link.is_none());
+        let due = OptionFuture::from(handle.cloned().map(|handle| {
+            let departure = Arc::clone(&departure);
+            AbortOnDropHandle::new(tokio::spawn(async move { departure.due(&handle).await }))
+        }));
         let service = service_fn(move |mut request: Request<Incoming>| {
+            departure.note_request(request.headers());
             if services.sends_away(request.uri().path()) && opened_at.elapsed() > SEND_AWAY_AFTER {
                 send_away.cancel();
             }
@@ -190,6 +211,14 @@ impl<S: Services> Server<S> {
         tokio::select! {
             _ = &mut served => return,
             () = close.cancelled() => served.as_mut().graceful_shutdown(),
+            Some(_) = due => {
+                served.as_mut().graceful_shutdown();
+                streams.move_streams();
+                // Open calls take as long as they need.
+                if close.run_until_cancelled(&mut served).await.is_some() {
+                    return;
+                }
+            }
         }
         let grace_period = if stop.is_cancelled() {
             // A new leader commits its first entry, and then the forwarded requests.

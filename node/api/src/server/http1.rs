@@ -5,10 +5,14 @@
 
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::Instant;
 
 use bytes::Bytes;
+use raftery_replica::handle::Handle;
 use raftery_replica::pool::{Held, InTransit, Transfer};
 use tokio_util::sync::{CancellationToken, DropGuard};
+
+use crate::server::shedding;
 
 /// A connection of HTTP/1. Each of its requests has this as an extension.
 #[derive(Clone)]
@@ -16,6 +20,7 @@ pub(crate) struct Http1Link(Arc<Shared>);
 
 struct Shared {
     is_tls: bool,
+    opened_at: Instant,
     transfer: Arc<Transfer>,
     /// Closes the connection when a pool ends the transfer.
     open: InTransit<DropGuard>,
@@ -29,6 +34,7 @@ impl Http1Link {
         let open = InTransit::new(Arc::clone(&transfer), close.clone().drop_guard());
         Self(Arc::new(Shared {
             is_tls,
+            opened_at: Instant::now(),
             transfer,
             open,
             close,
@@ -37,6 +43,11 @@ impl Http1Link {
 
     pub(crate) fn is_tls(&self) -> bool {
         self.0.is_tls
+    }
+
+    /// Returns true if the client should connect again after this answer, since the member sheds its clients.
+    pub(crate) fn is_sent_away(&self, handle: &Handle) -> bool {
+        shedding::ends_with_answer(handle, self.0.opened_at)
     }
 
     /// Returns a token that is cancelled shortly before the member closes the connection.

@@ -131,6 +131,22 @@ fn timers_are_adaptive_unless_switched_off() {
 }
 
 #[test]
+fn shedding_and_placement_are_on_unless_switched_off() {
+    use crate::ShedClients::{Goaway, Hold, Off};
+    let with = |flags: &[&'static str]| {
+        let config = run_with(flags, &[]).expect("valid");
+        (config.shed_clients, config.leader_placement)
+    };
+    assert_eq!(with(&[]), (Goaway, true));
+    let flags = ["--shed-clients=hold", "--leader-placement=false"];
+    assert_eq!(with(&flags), (Hold, false));
+    for file in ["shed-clients: off", "shed-clients: false"] {
+        let options = crate::Options::from_yaml(file).expect("valid");
+        assert_eq!(options.shed_clients, Some(Off));
+    }
+}
+
+#[test]
 fn lease_reads_are_off_unless_switched_on() {
     let with =
         |flags: &[&'static str], variables| run_with(flags, variables).expect("valid").lease_reads;

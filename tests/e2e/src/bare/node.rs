@@ -355,14 +355,20 @@ impl Node {
             }
         }
         command.env("RAFTERY_ALLOW_TEST_FLAGS", "1");
+        // With fixed timers, the load of other tests must move neither leadership nor clients. These are variables,
+        // since earlier releases would refuse the flags.
+        if self.flag("adaptive-timers") == Some("false") {
+            for (flag, value) in [("leader-placement", "false"), ("shed-clients", "off")] {
+                if self.flag(flag).is_none() {
+                    command.env(variable_of(flag), value);
+                }
+            }
+        }
         for (flag, value) in &self.settings {
             match self.flag_style {
                 FlagStyle::Joined => command.arg(format!("--{flag}={value}")),
                 FlagStyle::Separate => command.arg(format!("--{flag}")).arg(value),
-                FlagStyle::Environment => {
-                    let variable = format!("ETCD_{}", flag.replace('-', "_").to_uppercase());
-                    command.env(variable, value)
-                }
+                FlagStyle::Environment => command.env(variable_of(flag), value),
             };
         }
         let process = Process::start(&self.name, &command, &self.log)?;
@@ -436,4 +442,8 @@ impl Node {
         let scheme = if self.user.is_some() { "https" } else { "http" };
         format!("{scheme}://{host}:{port}")
     }
+}
+
+fn variable_of(flag: &str) -> String {
+    format!("ETCD_{}", flag.replace('-', "_").to_uppercase())
 }

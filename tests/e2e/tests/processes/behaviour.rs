@@ -1,5 +1,8 @@
 //! Tests of scoring: members are judged, and leadership moves accordingly.
 
+mod leaders;
+mod shedding;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -10,7 +13,7 @@ use raftery_e2e::report::Progress;
 use raftery_e2e::slowfs::Fault;
 use raftery_e2e::writer::Writer;
 use raftery_e2e::{environment, http, wait};
-use raftery_proto::admin::StatusResponse;
+use raftery_proto::admin::{ClusterConfig, StatusResponse};
 
 use crate::space::disks;
 
@@ -76,7 +79,7 @@ async fn a_leader_whose_disk_alone_is_slow_hands_over_and_the_ledger_says_why() 
         took.as_secs_f64()
     );
     let log = cluster.nodes[leader].log();
-    assert!(log.contains("only this member is slow"), "{log}");
+    assert!(log.contains("this member's disk is slow"), "{log}");
     let (_, status) = cluster.leader(TIMEOUT).await?;
     let member = status.members.iter().find(|member| member.id == slow);
     let member = member.context("the slow node isn't a member")?;
@@ -220,6 +223,17 @@ async fn timers_follow_what_is_measured_unless_they_are_fixed() -> Outcome {
     })
     .await?;
     Ok(())
+}
+
+/// Lets verdicts come four times as often. Returns the leader.
+async fn shorten_windows(cluster: &Cluster) -> Result<usize> {
+    let (leader, _) = cluster.leader(TIMEOUT).await?;
+    let config = ClusterConfig {
+        window_ms: Some(250),
+        ..ClusterConfig::default()
+    };
+    cluster.nodes[leader].admin()?.configure(config).await?;
+    Ok(leader)
 }
 
 /// The scores of all members, as one member reports them.

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use raftery_e2e::bare::Cluster;
+use raftery_e2e::bare::{Cluster, Node};
 use raftery_e2e::clients::Clients;
 use raftery_e2e::environment::is_soak;
 use raftery_e2e::outcome::Outcome;
@@ -54,6 +54,10 @@ async fn clients_of_followers_see_no_error_while_leaders_stop() -> Outcome {
     }
     clients.finish(&cluster.client_urls()).await?;
     pause.print();
+    // An election after the leader's exit is quick, too.
+    let logs: String = cluster.nodes.iter().map(Node::log).collect();
+    assert!(logs.contains("transferred leadership before"), "{logs}");
+    assert!(!logs.contains("no other voter took over"), "{logs}");
     Ok(())
 }
 

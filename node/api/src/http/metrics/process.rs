@@ -27,7 +27,7 @@ pub(super) fn read(page: &Metrics) {
     }
 }
 
-fn resident_bytes() -> Option<i64> {
+pub(crate) fn resident_bytes() -> Option<i64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status
         .lines()
