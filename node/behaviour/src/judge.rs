@@ -2,7 +2,7 @@
 //!
 //! **Slow means slower than the others.** If all members share a slow disk, network or processor,
 //! all of them are slow and none is penalised. A member is slow if it takes several times as long
-//! as the median member. If half of the members are slow, the median is slow, too.
+//! as the median member. If most disks are slow, they are compared with one that is steadily fast.
 //!
 //! **One slow window may be chance.** A window contains few syncs, and on any disk a single sync is
 //! sometimes very slow. So slowness costs points only from the second consecutive window on. The
@@ -11,20 +11,20 @@
 //! **A slow link has two ends.** With one slow link, nobody can tell which of its two members
 //! causes it. But a member with several slow links, whose peers have only one each, is the cause
 //! (as in PD's rule for network slowness). It should not lead, but it isn't penalised: a distant
-//! member is not a bad one. A leader is never the cause, because its links carry all entries and
-//! would be the slowest ones wherever the leader was.
+//! member is not a bad one, and keeps its reward. A leader's links carry all entries, so they have
+//! rules of their own (module `placement`).
 //!
 //! **No member can improve its own score.** What a member reports about itself can only make it
 //! look worse. Its disk is judged by its own report, but also by the time until it acknowledges
 //! entries, which the leader measures. A leader is judged by its followers, and the next leader
 //! records their views ([`crate::LeaderRatings`]). While most followers find the leader slow, it earns no
-//! points.
+//! points. The one exception: a member that reports far more load than the others may answer late.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::observation::{MemberId, Observation};
-use crate::samples::whole_millis;
+use crate::samples::{whole_micros, whole_millis};
 use crate::scoring::{Scoring, share_rounded_up};
 use crate::verdict::{Reason, Verdict};
 use crate::views::finds_leader_slow;
@@ -62,13 +62,33 @@ pub fn judge_window(
     limits: &TimingLimits,
     scoring: &Scoring,
 ) -> Vec<Verdict> {
-    let comparison = Comparison::of(seen, scoring);
+    let was_slow = |member| were_slow.contains(&member);
+    judge_with(seen, was_slow, &Allowances::default(), limits, scoring)
+}
+
+/// The knowledge that earlier windows and the circumstances add to one window.
+#[derive(Debug, Default)]
+pub(crate) struct Allowances {
+    /// The lateness of each follower that is not its fault.
+    pub(crate) late_micros: BTreeMap<MemberId, u64>,
+    /// The time within which one of the disks has ended all its recent syncs.
+    pub(crate) steady_sync_micros: Option<u64>,
+}
+
+pub(crate) fn judge_with(
+    seen: &[Observation],
+    was_slow: impl Fn(MemberId) -> bool,
+    allowances: &Allowances,
+    limits: &TimingLimits,
+    scoring: &Scoring,
+) -> Vec<Verdict> {
+    let comparison = Comparison::of(seen, allowances, scoring);
     let mut verdicts = Vec::new();
     for one in seen {
         let mut reasons = Vec::new();
         judge_events(one, scoring, &mut reasons);
         if !judge_heartbeats(one, limits, scoring, &comparison, &mut reasons) {
-            let again = were_slow.contains(&one.member);
+            let again = was_slow(one.member);
             judge_slowness(one, again, limits, scoring, &comparison, &mut reasons);
             reward_health(one, scoring, &comparison, &mut reasons);
         }
@@ -163,7 +183,7 @@ fn judge_heartbeats(
         ));
         return true;
     }
-    if seen.heartbeats_missed > 0 {
+    if seen.heartbeats_missed > 0 && comparison.is_late(seen, whole_micros(limits.ack_deadline())) {
         let reason = Reason::HeartbeatsMissed {
             missed: seen.heartbeats_missed,
             acknowledged: seen.heartbeats_acknowledged,
@@ -187,7 +207,12 @@ fn judge_slowness(
     comparison: &Comparison,
     reasons: &mut VerdictReasons,
 ) {
-    if seen.lag_ms > limits.lag_ms() {
+    let lag_micros = seen.lag_ms.saturating_mul(1_000);
+    let lags_alone = |usual| is_slower_than_others(lag_micros, usual, scoring);
+    if seen.lag_ms > limits.lag_ms()
+        && comparison.is_late(seen, lag_micros)
+        && comparison.append.is_none_or(lags_alone)
+    {
         let reason = Reason::FarBehind {
             lag_ms: seen.lag_ms,
             limit_ms: limits.lag_ms(),
@@ -226,6 +251,7 @@ fn judge_slowness(
     }
     if let (Some(append_micros), Some(median_micros)) = (append_micros(seen), comparison.append)
         && is_slower_than_others(append_micros, median_micros, scoring)
+        && comparison.is_late(seen, append_micros)
     {
         let reason = Reason::SlowAcknowledgements {
             append_micros,
@@ -245,10 +271,9 @@ fn reward_health(
     comparison: &Comparison,
     reasons: &mut VerdictReasons,
 ) {
-    if reasons
-        .iter()
-        .any(|(points, reason)| *points < 0 || reason.is_slowness())
-    {
+    if reasons.iter().any(|(points, reason)| {
+        *points < 0 || (reason.is_slowness() && !matches!(reason, Reason::SlowLinks { .. }))
+    }) {
         return;
     }
     let points = scoring.points.healthy;
@@ -277,17 +302,27 @@ struct Comparison {
     all_followers_miss: bool,
     /// Whether most of the followers that measured commits found the leader slow.
     is_leader_slow: bool,
+    /// See [`Allowances::late_micros`].
+    late_micros: BTreeMap<MemberId, u64>,
 }
 
 impl Comparison {
-    fn of(seen: &[Observation], scoring: &Scoring) -> Self {
+    fn is_late(&self, seen: &Observation, micros: u64) -> bool {
+        (self.late_micros.get(&seen.member)).is_none_or(|allowed| micros > *allowed)
+    }
+
+    fn of(seen: &[Observation], allowances: &Allowances, scoring: &Scoring) -> Self {
+        let sync = median(seen.iter().filter_map(sync_micros));
+        let are_most_slow =
+            |steady: &u64| sync >= Some(steady.saturating_mul(4).max(scoring.felt_micros()));
         let leader = seen.iter().find(|one| one.is_leader).map(|one| one.member);
         let links = link_round_trips(seen);
         let fast_link = lower_quartile(links.values().copied());
         let mut followers = seen.iter().filter(|one| !one.is_leader).peekable();
         let are_several = seen.iter().filter(|one| !one.is_leader).count() > 1;
         Self {
-            sync: median(seen.iter().filter_map(sync_micros)),
+            sync: allowances.steady_sync_micros.filter(are_most_slow).or(sync),
+            late_micros: allowances.late_micros.clone(),
             append: median(seen.iter().filter_map(append_micros)),
             slow_links: members_with_slow_links(&links, leader, fast_link, scoring),
             fast_link,
@@ -321,7 +356,7 @@ pub(crate) fn sync_micros(seen: &Observation) -> Option<u64> {
 
 /// Returns how long a follower takes to acknowledge entries, including those still unacknowledged
 /// and without the network's round trip.
-fn append_micros(seen: &Observation) -> Option<u64> {
+pub(crate) fn append_micros(seen: &Observation) -> Option<u64> {
     let appends = seen.appends.map(|times| times.p95_micros);
     let took = match seen.lag_ms {
         0 => appends?,

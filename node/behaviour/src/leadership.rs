@@ -51,8 +51,7 @@ pub struct TransferPolicy {
 impl TransferPolicy {
     /// Called by the leader `me` after each window. Returns the member to hand over to, if any: the
     /// best fit voter for which `has_caught_up` returns true. `voters` contains the scores of all
-    /// voters. The leader hands over only if it is the only slow voter; otherwise another leader
-    /// would hardly be better.
+    /// voters.
     pub fn decide(
         &mut self,
         now: Duration,
@@ -60,12 +59,7 @@ impl TransferPolicy {
         voters: &BTreeMap<MemberId, Score>,
         has_caught_up: impl Fn(MemberId) -> bool,
     ) -> Option<MemberId> {
-        let slow: Vec<_> = voters
-            .iter()
-            .filter(|(_, score)| score.is_slow_now())
-            .collect();
-        let is_alone_slow = slow.len() == 1 && *slow[0].0 == me;
-        self.slow_windows = if is_alone_slow {
+        self.slow_windows = if voters.get(&me).is_some_and(|own| own.is_slow_now()) {
             self.slow_windows + 1
         } else {
             0
@@ -144,11 +138,18 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_stays_if_others_would_be_no_better() {
+    fn another_slow_voter_does_not_keep_a_slow_leader() {
         let both_slow = scores([(A, score(7, 0)), (B, score(7, 0)), (C, score(0, 0))]);
+        let mut hand_over = TransferPolicy::default();
+        let decided = [1, 2, 3].map(|at| hand_over.decide(secs(at), A, &both_slow, |_| true));
+        assert_eq!(decided, [None, None, Some(C)]);
+    }
+
+    #[test]
+    fn a_leader_stays_if_others_would_be_no_better() {
         let other_slow = scores([(A, score(0, 0)), (B, score(7, 0)), (C, score(0, 0))]);
         let none_fit = scores([(A, score(7, 0)), (B, score(5, 0)), (C, score(6, 0))]);
-        for all in [both_slow, other_slow, none_fit] {
+        for all in [other_slow, none_fit] {
             let mut hand_over = TransferPolicy::default();
             for at in 0..100 {
                 assert_eq!(hand_over.decide(secs(at), A, &all, |_| true), None);

@@ -1,7 +1,7 @@
 //! Judging the cluster's members: measurements, verdicts, scores and their consequences.
 //!
 //! This crate measures followers ([`Observer`]) and the local member ([`LocalMonitor`]), turns
-//! measurements into points ([`judge_window`]) and points into scores ([`Score`]), and derives from
+//! measurements into points ([`TermJudge`]) and points into scores ([`Score`]), and derives from
 //! the scores who should lead ([`TransferPolicy`], [`election_delays`]). It also contains timers
 //! that adapt to measured latencies ([`AdaptiveTimers`]). It never reads a clock and does no I/O:
 //! every input comes with `now`, the time since boot, and the same inputs give the same outputs.
@@ -17,28 +17,39 @@
 
 mod average;
 mod calm;
+mod circumstances;
 mod judge;
 mod leadership;
 mod meter;
 mod observation;
 mod observer;
+mod placement;
+mod recent;
+mod relapses;
 mod samples;
 mod score;
 mod scoring;
+mod shedding;
+mod term_judge;
 mod timers;
 mod verdict;
 mod views;
 
 pub use calm::Calm;
+pub use circumstances::{Circumstances, Excuse, Situation};
 pub use judge::{TimingLimits, judge_window};
 pub use leadership::{TransferPolicy, election_delays, rank_members};
 pub use meter::LocalMonitor;
 pub use observation::{Events, Link, MemberId, Observation, Percentiles, Report, Window};
 pub use observer::{Event, Observer};
+pub use placement::{Mandate, Misplacement};
 pub use score::{
-    FAST_FIT_MAX, FAST_MAX, FAST_MIN, FAST_SLOW_MIN, SLOW_MAX, SLOW_MIN, Score, share_kept,
+    DEFECTIVE_SLOW_MAX, FAST_FIT_MAX, FAST_MAX, FAST_MIN, FAST_SLOW_MIN, SLOW_MAX, SLOW_MIN, Score,
+    share_kept,
 };
 pub use scoring::{Points, Rules, Scoring, ScoringError};
+pub use shedding::Felt;
+pub use term_judge::TermJudge;
 pub use timers::{AdaptiveTimers, ELECTION_TIMEOUT_MIN, HEARTBEAT_INTERVAL_MIN, MaxTimers};
 pub use verdict::{Kind, Reason, Verdict};
 pub use views::{LeaderRating, LeaderRatings, judge_former_leader};

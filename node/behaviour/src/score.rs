@@ -13,6 +13,8 @@ pub const FAST_MAX: i32 = 100;
 pub const FAST_SLOW_MIN: i32 = 80;
 /// Up to this fast score, a member is fit to take over from a slow leader.
 pub const FAST_FIT_MAX: i32 = 20;
+/// A member that is slow now is also defective if its slow score is at most this.
+pub const DEFECTIVE_SLOW_MAX: i32 = -50;
 /// The worst slow score.
 pub const SLOW_MIN: i32 = -1_000;
 /// The best slow score.
@@ -71,6 +73,12 @@ impl Score {
     #[must_use]
     pub fn is_slow_now(self) -> bool {
         self.fast() >= FAST_SLOW_MIN
+    }
+
+    /// Returns true if the member is slow and has been penalised. One that only has slow links keeps its rewards.
+    #[must_use]
+    pub fn is_defective(self) -> bool {
+        self.is_slow_now() && self.slow() <= DEFECTIVE_SLOW_MAX
     }
 
     /// Returns true if the member is fit to take over from a slow leader.

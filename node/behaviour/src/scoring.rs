@@ -133,6 +133,11 @@ pub struct ScoringError {
 }
 
 impl Scoring {
+    /// Returns the shortest delay that clients feel. Penalties begin there, too.
+    pub(crate) fn felt_micros(&self) -> u64 {
+        self.floor_micros.saturating_mul(4)
+    }
+
     /// Checks that all settings are in their range.
     ///
     /// # Errors

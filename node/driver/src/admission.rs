@@ -11,7 +11,7 @@ mod stragglers;
 mod turns;
 mod window;
 
-use std::collections::BTreeMap;
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use raftery_raft::{Instant, MemberId};
@@ -43,8 +43,8 @@ pub(crate) enum Source {
 pub(crate) struct Admission<T> {
     /// Small and large writes.
     classes: [Class<T>; 2],
-    /// The writes that were admitted and aren't committed.
-    flights: BTreeMap<(MemberId, u64), Ticket>,
+    /// The writes that were admitted and aren't committed, the oldest first. They mostly commit in that order.
+    flights: VecDeque<(ClientRequestId, Ticket)>,
     window: Window,
 }
 
@@ -67,7 +67,7 @@ impl<T> Admission<T> {
         };
         Self {
             classes: [class(), class()],
-            flights: BTreeMap::new(),
+            flights: VecDeque::new(),
             window: Window::default(),
         }
     }
@@ -103,14 +103,12 @@ impl<T> Admission<T> {
 
     /// Called when a write was appended or forwarded.
     pub(crate) fn on_admitted(&mut self, now: Instant, id: ClientRequestId, bytes: usize) {
-        // Only a faulty peer repeats a number.
-        self.forget(id);
         let class = &mut self.classes[class_of(bytes)];
         class.bytes += bytes;
         class.count += 1;
         class.credit -= bytes as f64;
         let ticket = self.window.on_admitted(now, bytes);
-        self.flights.insert((id.origin, id.request), ticket);
+        self.flights.push_back((id, ticket));
     }
 
     pub(crate) fn has_flights(&self) -> bool {
@@ -132,12 +130,10 @@ impl<T> Admission<T> {
 
     /// Forgets the writes that were admitted at `until` or before.
     pub(crate) fn forget_until(&mut self, until: Instant) {
-        let old = self
-            .flights
-            .iter()
-            .filter(|(_, it)| it.admitted_at <= until);
-        for (origin, request) in old.map(|(id, _)| *id).collect::<Vec<_>>() {
-            self.forget(ClientRequestId { origin, request });
+        while let Some((id, ticket)) = self.flights.front()
+            && ticket.admitted_at <= until
+        {
+            self.forget(*id);
         }
     }
 
@@ -188,7 +184,8 @@ impl<T> Admission<T> {
     }
 
     fn land(&mut self, id: ClientRequestId) -> Option<Ticket> {
-        let ticket = self.flights.remove(&(id.origin, id.request))?;
+        let place = self.flights.iter().position(|(it, _)| *it == id)?;
+        let (_, ticket) = self.flights.remove(place)?;
         let class = &mut self.classes[class_of(ticket.bytes)];
         class.bytes -= ticket.bytes;
         class.count -= 1;

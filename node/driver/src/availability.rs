@@ -15,6 +15,7 @@
 
 use std::time::Duration;
 
+use raftery_behaviour::Felt;
 use raftery_raft::{Instant, LogIndex};
 
 /// For so many election timeouts a member may apply nothing while committed entries wait.
@@ -43,6 +44,15 @@ pub enum Availability {
     Behind,
     /// It has known no leader for a while. It serves what needs none.
     Leaderless,
+}
+
+/// Why a member asks its clients to connect to another one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Shedding {
+    /// See [`Availability::Behind`].
+    Behind,
+    /// The leader has found that they wait far longer here.
+    Slow(Felt),
 }
 
 /// Returns how long a member may apply nothing before it sends its clients away.

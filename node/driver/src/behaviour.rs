@@ -4,35 +4,37 @@
 //!
 //! The driver passes it the same events as Raft.
 
+mod arrivals;
+mod hand_over;
 mod held;
 mod judging;
 mod own_disk;
+mod own_service;
+mod surroundings;
 mod timing;
-
-#[cfg(test)]
-mod hour_test;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raftery_behaviour::{
-    self as behaviour, Event, MaxTimers, Score, TransferPolicy, election_delays,
+    self as behaviour, Event, Felt, Mandate, MaxTimers, Misplacement, Score, rank_members,
 };
 use raftery_ledger::LedgerBatch;
 use raftery_raft::{
     Instant, MemberId, PeerMessage, PersistBatch, PersistSeq, ProposeError, Raft, Status, Timers,
-    TransferError,
 };
 use raftery_state::{ClusterVersion, Settings};
 
+use self::hand_over::HandOver;
 use self::judging::{MemberJudge, behaviour_id};
 use self::own_disk::OwnDiskMonitor;
+use self::own_service::OwnService;
 use self::timing::TimerAdjuster;
-use crate::reports::{FollowerReport, VerdictNotice};
+use crate::reports::{FollowerReport, Service, VerdictNotice};
+use crate::successors::is_caught_up;
 
-/// A follower that lacks at most this many entries can take over leadership at once. Under full load,
-/// about as many entries are in flight.
-const TAKE_OVER_LAG_MAX: u64 = 1_000;
+/// Successors that reach a majority within about this time are equally near.
+const NEAR_MICROS: u64 = 1_000;
 
 /// Measures and judges behaviour on one member.
 #[derive(Debug)]
@@ -41,16 +43,19 @@ pub(crate) struct BehaviourTracker {
     judging: MemberJudge,
     timing: TimerAdjuster,
     own_disk: OwnDiskMonitor,
-    hand_over: TransferPolicy,
+    hand_over: HandOver,
+    /// The other voters as of this member's last window as the leader, the best successor first.
+    preferred: Vec<MemberId>,
+    pub(crate) service: OwnService,
 }
 
 /// What the driver must do at the end of a measuring window.
 #[derive(Debug)]
 pub(crate) enum WindowEnd {
     /// Send this report to the leader.
-    Report(MemberId, FollowerReport),
-    /// Record this batch in the ledger.
-    Propose(LedgerBatch),
+    Report(MemberId, FollowerReport, Service),
+    /// Record this batch in the ledger, and ask this follower to shed its clients.
+    Propose(LedgerBatch, Option<(behaviour::MemberId, Felt)>),
 }
 
 impl BehaviourTracker {
@@ -67,7 +72,9 @@ impl BehaviourTracker {
             judging,
             timing: TimerAdjuster::new(started.term, ceiling, is_adaptive),
             own_disk: OwnDiskMonitor::default(),
-            hand_over: TransferPolicy::default(),
+            hand_over: HandOver::default(),
+            preferred: Vec::new(),
+            service: OwnService::default(),
         }
     }
 
@@ -94,6 +101,7 @@ impl BehaviourTracker {
     /// Called when a batch is handed to this member's disk.
     pub(crate) fn on_write(&mut self, now: Instant, batch: &PersistBatch) {
         self.own_disk.on_write(now, batch);
+        self.judging.on_write(&batch.entries);
     }
 
     /// Called when all batches up to `seq` are durable. The last sync took `sync_time`.
@@ -108,9 +116,36 @@ impl BehaviourTracker {
         self.judging.on_report(from, report);
     }
 
+    pub(crate) fn on_service(&mut self, from: MemberId, service: Service) {
+        self.judging.on_service(from, service);
+    }
+
+    pub(crate) fn on_mandate(&mut self, mandate: Mandate) {
+        self.judging.on_mandate(mandate);
+    }
+
+    pub(crate) fn disable_placement(&mut self) {
+        self.judging.places_leader = false;
+    }
+
+    pub(crate) fn preferred(&self) -> &[MemberId] {
+        &self.preferred
+    }
+
+    pub(crate) fn misplacement(&self) -> Option<&Misplacement> {
+        self.judging.term_judge()?.misplacement()
+    }
+
+    /// Returns the time in which a voter reaches a majority. Before the first window, that to this member stands in.
+    pub(crate) fn reach_micros(&self, voter: MemberId) -> u64 {
+        let judge = self.judging.term_judge();
+        let measured = judge.and_then(|judge| judge.reach_micros(behaviour_id(voter)));
+        measured.unwrap_or_else(|| self.timing.last_ping_micros(voter))
+    }
+
     /// Called when a peer has answered a ping, after the time `took`.
-    pub(crate) fn on_ping_answered(&mut self, peer: MemberId, took: Duration) {
-        self.judging.on_round_trip(peer, took);
+    pub(crate) fn on_ping_answered(&mut self, now: Instant, peer: MemberId, took: Duration) {
+        self.judging.on_round_trip(now, peer, took);
         self.timing.on_ping_answered(peer, took);
     }
 
@@ -129,7 +164,7 @@ impl BehaviourTracker {
     pub(crate) fn end_window(
         &mut self,
         now: Instant,
-        raft: &Raft,
+        raft: &mut Raft,
         settings: &Settings,
         at_unix_ms: u64,
     ) -> Option<WindowEnd> {
@@ -147,15 +182,22 @@ impl BehaviourTracker {
             let report = self
                 .judging
                 .end_follower_window(now, oldest_write, timers, scoring);
-            return report.map(|(leader, report)| WindowEnd::Report(leader, report));
+            return report.map(|(leader, report)| {
+                WindowEnd::Report(leader, report, self.service.end_window(now))
+            });
         }
         let status = raft.status();
         if !settings.is_open || !status.has_committed_in_term {
             return None;
         }
-        self.judging
-            .judge_members(now, &status, oldest_write, timers, settings, at_unix_ms)
-            .map(WindowEnd::Propose)
+        let judging = &mut self.judging;
+        judging.on_service(self.me, self.service.end_window(now));
+        let batch =
+            judging.judge_members(now, &status, oldest_write, timers, settings, at_unix_ms)?;
+        if let Some(limit) = self.timing.silence_limit(now, &batch.intervals) {
+            raft.set_silence_limit(limit);
+        }
+        Some(WindowEnd::Propose(batch, judging.term_judge()?.shedding()))
     }
 
     /// Appends the batch of a window to the log, or holds it while the cluster is calm and writes nothing. Its
@@ -202,39 +244,50 @@ impl BehaviourTracker {
     }
 
     /// Called when the members' scores have changed. A leader updates the preferred order of its
-    /// successors. If only the leader is slow, it transfers leadership to a member for which `can_lead`
-    /// returns true. Returns that member and the result.
+    /// successors. If it is slow, returns the best fit one for which `can_lead` returns true.
     pub(crate) fn act_on_scores(
         &mut self,
         now: Instant,
         raft: &mut Raft,
         scores: &BTreeMap<behaviour::MemberId, Score>,
+        scoring: &behaviour::Scoring,
         can_lead: impl Fn(MemberId) -> bool,
-    ) -> Option<(MemberId, Result<(), TransferError>)> {
+    ) -> Option<MemberId> {
         if !self.judging.is_leader() {
             return None;
         }
         let status = raft.status();
+        self.judging.on_scores(scores);
         let score_of = |id: &MemberId| {
             let id = behaviour_id(*id);
             (id, scores.get(&id).copied().unwrap_or_default())
         };
         let voters: BTreeMap<_, _> = status.membership.voters.iter().map(score_of).collect();
         let me = behaviour_id(self.me);
-        let mut others = voters.clone();
-        others.remove(&me);
-        let delays_by_member = election_delays(&others, self.timing.campaign_delay_step());
-        let delays_by_member = delays_by_member
-            .into_iter()
-            .map(|(id, delay)| (MemberId(id.0), delay));
-        raft.set_election_delays(delays_by_member.collect());
-        let can_take_over = |id: behaviour::MemberId| {
-            let id = MemberId(id.0);
-            can_lead(id) && is_caught_up(&status, id)
+        let ranked = rank_members(&voters).into_iter().filter(|id| *id != me);
+        let mut preferred = Vec::from_iter(ranked.map(|id| MemberId(id.0)));
+        let is_fit = |id: MemberId| voters[&behaviour_id(id)].can_take_over();
+        // Only a factor of two changes the order.
+        let distance = |id| (self.reach_micros(id) / NEAR_MICROS).checked_ilog2();
+        preferred.sort_by_key(|id| (!is_fit(*id), is_fit(*id).then(|| distance(*id))));
+        let step = self.timing.campaign_delay_step();
+        let delays = preferred.iter().zip(0..).map(|(id, at)| (*id, step * at));
+        raft.set_election_delays(delays.collect());
+        // A score may be left over from the time as a follower. And a slow disk delays clients less than a distant leader.
+        let reach_max = self.reach_micros(self.me).max(scoring.floor_micros);
+        let reach_max = reach_max.saturating_mul(scoring.slow_ratio.into());
+        let is_better = |id| match self.misplacement() {
+            Some(found) => found.better.contains(&behaviour_id(id)),
+            None => self.judging.was_slow() && self.reach_micros(id) <= reach_max,
         };
-        let to = self.hand_over.decide(now.0, me, &voters, can_take_over)?;
-        let to = MemberId(to.0);
-        Some((to, raft.transfer_leader(now, to)))
+        let best = (preferred.iter().copied())
+            .find(|id| is_better(*id) && can_lead(*id) && is_caught_up(&status, *id));
+        self.preferred = preferred;
+        (self.hand_over).decide(now, (self.me, status.term), &voters, best)
+    }
+
+    pub(crate) fn continue_hand_over(&mut self, now: Instant, raft: &mut Raft) {
+        self.hand_over.go_on(now, raft);
     }
 
     /// Makes the leader step down if its disk has stalled while a majority makes progress. Waiting would
@@ -264,11 +317,4 @@ impl BehaviourTracker {
         raft.set_timers(now, timers);
         Some(timers)
     }
-}
-
-fn is_caught_up(status: &Status, id: MemberId) -> bool {
-    status
-        .progress
-        .get(&id)
-        .is_some_and(|peer| status.last_index.0.saturating_sub(peer.matched.0) <= TAKE_OVER_LAG_MAX)
 }

@@ -10,15 +10,15 @@ mod windows;
 
 use std::time::Duration;
 
-use raftery_behaviour::MaxTimers;
-use raftery_raft::{Instant, LogId, Raft, dispatch};
+use raftery_behaviour::{Felt, MaxTimers};
+use raftery_raft::{Instant, LogId, MemberId, Raft, dispatch};
 use raftery_state::{ClusterVersion, CommandStreams, LeaseClock, LogRetention, Settings};
 
 use self::disk_space::DiskSpace;
 pub use self::disk_space::SpaceUser;
 use self::ready::{Awaiting, Pending, Work};
 use crate::admission::Stragglers;
-use crate::availability::Availability;
+use crate::availability::{Availability, Shedding};
 use crate::behaviour::BehaviourTracker;
 use crate::claims::PeerClaims;
 use crate::clients::{Clients, Waiter, request_timeout};
@@ -97,6 +97,11 @@ pub struct Driver<C: Clients> {
     /// Whether the leader promotes this member by itself once it has caught up.
     is_added_as_voter: bool,
     availability: Availability,
+    /// The leader's last request to shed clients, and until when it holds.
+    asked_to_shed: Option<(Felt, Instant)>,
+    shedding: Option<Shedding>,
+    /// The leader whose connection has broken, and how many new ones it has refused since.
+    refusing_leader: Option<(MemberId, u32)>,
     swept_at: Instant,
 }
 
@@ -138,6 +143,9 @@ impl<C: Clients> Driver<C> {
             next_renewal: first_renewal,
             is_added_as_voter: false,
             availability: Availability::default(),
+            asked_to_shed: None,
+            shedding: None,
+            refusing_leader: None,
             swept_at: now,
         }
     }
@@ -171,6 +179,7 @@ impl<C: Clients> Driver<C> {
     /// Decides what follows from the inputs of this turn.
     pub fn end_turn(&mut self, now: Instant, facts: Facts) {
         self.work.now = now;
+        self.work.behaviour.continue_hand_over(now, &mut self.raft);
         self.sweep(now);
         self.propose_due_renewals(now);
         self.propose_due_commands(now);
@@ -187,6 +196,7 @@ impl<C: Clients> Driver<C> {
         self.work.fail_unanswered();
         self.adjust_timers(now);
         self.update_availability(now, facts.is_receiving_snapshot);
+        self.update_shedding(now);
     }
 
     /// Moves the effects into `effects`, which must be empty. Its memory is used for the next ones.

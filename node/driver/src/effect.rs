@@ -5,7 +5,7 @@ use raftery_raft::{
 };
 use raftery_state::LogCut;
 
-use crate::availability::Availability;
+use crate::availability::{Availability, Shedding};
 use crate::clients::{Clients, WriteError};
 use crate::link::Outgoing;
 
@@ -38,6 +38,8 @@ pub enum Effect<C: Clients> {
     Status(Box<Status>),
     /// The member's availability has changed.
     Availability(Availability),
+    /// The member begins or ends to send its clients away, or has new evidence.
+    Shedding(Option<Shedding>),
     /// Something to count or to check.
     Observed(Observed),
 }
@@ -68,4 +70,6 @@ pub enum Observed {
     LeasesRestarted,
     /// A write has to wait for its turn.
     WriteQueued,
+    /// This leader has asked a voter to take over, because it is slow.
+    HandedOver,
 }

@@ -19,6 +19,7 @@ mod clients;
 mod driver;
 mod effect;
 mod group_commit;
+mod highest;
 mod link;
 mod read_waiters;
 mod renewals;
@@ -26,11 +27,12 @@ mod reports;
 mod stall;
 mod successors;
 
+pub use self::availability::Shedding;
 pub use self::clients::{
     Clients, Proposal, RETRY_AFTER, Waiter, WriteError, request_timeout, write_deadline,
 };
 pub use self::driver::{Driver, DriverConfig, DriverParts, Facts, SpaceUser};
 pub use self::effect::{Committed, Effect, Observed};
 pub use self::link::{Lane, Liveness, Outgoing, PING_INTERVAL, Refusal};
-pub use self::reports::{FollowerReport, VerdictNotice};
+pub use self::reports::{FollowerReport, Note, Service, VerdictNotice};
 pub use self::successors::followers;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raftery_raft::{MessageBody, PeerMessage, Term};
 
-use crate::reports::{FollowerReport, VerdictNotice};
+use crate::reports::{FollowerReport, Note, VerdictNotice};
 
 /// The interval between pings on each connection. While pings wait behind data, their receiver gives another
 /// sign of life as often.
@@ -40,6 +40,8 @@ pub enum Outgoing {
     Refusal(u64, Refusal),
     /// The leader has applied the renewals with this number. These are their times to live.
     Renewed(u64, Vec<u64>),
+    /// A note about behaviour.
+    Note(Note),
 }
 
 /// The reason why a member didn't append a command that was forwarded to it.
@@ -60,8 +62,11 @@ impl Outgoing {
         match self {
             Self::Raft(message, _) => lane_of(&message.body),
             // The fate of a command follows from the order on its stream.
-            Self::Command(..) => Lane::Data,
-            Self::Report(_) | Self::Refusal(..) | Self::Renewed(..) => Lane::Control,
+            // A mandate must arrive before the request to campaign.
+            Self::Command(..) | Self::Note(Note::TakeOver(_)) => Lane::Data,
+            Self::Report(_) | Self::Note(_) | Self::Refusal(..) | Self::Renewed(..) => {
+                Lane::Control
+            }
         }
     }
 
@@ -78,7 +83,7 @@ impl Outgoing {
             },
             Self::Command(command, _) => command.len(),
             Self::Renewed(_, ttls) => ttls.len() * 2,
-            Self::Report(_) | Self::Refusal(..) => 0,
+            Self::Report(_) | Self::Note(_) | Self::Refusal(..) => 0,
         };
         OVERHEAD_BYTES + payload
     }

@@ -1,6 +1,8 @@
 //! Reports about members' behaviour that leaders and followers exchange.
 
-use raftery_behaviour::{LeaderRating, Report, Verdict, Window};
+use std::time::Duration;
+
+use raftery_behaviour::{Felt, LeaderRating, Mandate, Report, Verdict, Window};
 use raftery_raft::Term;
 
 /// A verdict that the leader sends to the judged member.
@@ -23,4 +25,30 @@ pub struct FollowerReport {
     pub report: Report,
     /// How the follower rated the previous leader.
     pub former_leader: Option<LeaderRating>,
+}
+
+/// A message about behaviour that the ledger doesn't store. Members of earlier releases ignore it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Note {
+    /// From a follower, at the end of each window.
+    Service(Service),
+    /// From the leader, in each window in which the receiver should send its clients away.
+    Shed(Felt),
+    /// From the leader, before it asks the receiver to campaign.
+    TakeOver(Mandate),
+}
+
+/// How a member has served its clients in one window.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Service {
+    /// See [`raftery_behaviour::Situation::load`].
+    pub load: u64,
+    /// See [`raftery_behaviour::Situation::wait_micros`].
+    pub wait_micros: u64,
+    /// Whether this is the first window after a restart. The leader may not have known the earlier process.
+    pub has_restarted: bool,
+}
+
+pub(crate) fn micros(time: Duration) -> u64 {
+    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }

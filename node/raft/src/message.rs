@@ -121,7 +121,7 @@ pub struct Heartbeat {
     /// heartbeats come in addition to the regular ones.
     pub interval: Duration,
     /// How long the leader has applied no entry although its log has unapplied ones. Zero if all
-    /// are applied.
+    /// are applied. A thousand hours if the leader hears no majority.
     pub stalled: Duration,
     /// Extra election delay for this follower; zero for the leader's preferred successor.
     pub delay: Duration,

@@ -6,6 +6,7 @@ mod eligibility;
 mod follower;
 mod invariants;
 mod leader;
+mod lost_leader;
 mod persist;
 mod reads;
 mod replication;

@@ -97,6 +97,28 @@ pub(crate) struct Leader {
     /// Payload bytes of the entries after the commit index.
     pub(crate) uncommitted_bytes: usize,
     pub(crate) transfer: Option<LeadershipTransfer>,
+    pub(crate) silence: Silence,
+}
+
+/// For how long no majority has answered a leader. It adds up the intervals of heartbeats, so that a pause of the
+/// leader's own process doesn't count.
+#[derive(Debug, Default)]
+pub(crate) struct Silence {
+    pub(crate) limit: Option<Duration>,
+    heard_at: Option<Instant>,
+    lasted: Duration,
+}
+
+impl Silence {
+    /// Called for each round of heartbeats, with the time when a majority was last heard. Returns true if the limit
+    /// is reached.
+    pub(crate) fn on_round(&mut self, heard_at: Option<Instant>, interval: Duration) -> bool {
+        if std::mem::replace(&mut self.heard_at, heard_at) != heard_at {
+            self.lasted = Duration::ZERO;
+        }
+        self.lasted += interval;
+        self.limit.is_some_and(|limit| self.lasted >= limit)
+    }
 }
 
 /// A leadership transfer in progress.

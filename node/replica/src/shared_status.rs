@@ -6,7 +6,7 @@ mod of_driver;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use raftery_driver::availability::Availability;
+use raftery_driver::availability::{Availability, Shedding};
 use raftery_raft::LogIndex;
 use raftery_state::auth::Auth;
 use raftery_state::{Alarms, Members};
@@ -38,6 +38,7 @@ pub struct SharedStatus {
     /// Whether `availability` is `Serving`. Requests read this without a lock.
     is_serving: AtomicBool,
     last_write_turn_ms: AtomicU64,
+    shedding: watch::Sender<Option<Shedding>>,
 
     // The apply task.
     is_open: AtomicBool,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use raftery_config::{ClusterStart, NodeConfig};
+use raftery_config::{ClusterStart, NodeConfig, ShedClients};
 use raftery_driver::{Driver, DriverConfig, DriverParts, request_timeout};
 use raftery_export::{ExportSettings, MongodbTls};
 use raftery_fs::RealFs;
@@ -247,6 +247,7 @@ pub fn start(
         transport,
         apply: committed,
         metrics: DriverMetrics::new(metrics),
+        sheds_clients: config.shed_clients != ShedClients::Off,
         shared: Arc::clone(&shared),
         snapshots: SnapshotSender {
             connector: connector.clone(),
@@ -274,7 +275,14 @@ pub fn start(
         peers: peers_in,
         clients: clients_in,
     };
-    let driver = DriverTask::new(Driver::new(clock::now(), timers, parts), inbox, outputs);
+    let mut driver = Driver::new(clock::now(), timers, parts);
+    if !config.leader_placement {
+        driver.disable_placement();
+    }
+    if me.boot.number > 1 {
+        driver.on_restarted();
+    }
+    let driver = DriverTask::new(driver, inbox, outputs);
     let driver_task = tokio::spawn(Step::new(metrics, "driver").run(driver.run()));
 
     let proposer = Arc::new(Proposer {

@@ -12,6 +12,7 @@ mod gate;
 mod incoming;
 mod links;
 pub mod membership_codec;
+mod note_codec;
 mod peer;
 pub(crate) mod peer_versions;
 mod refusals;

@@ -32,7 +32,7 @@
 //!
 //! Seeds from [`FIRST_CLOUD_SEED`] on run in a *cloud* instead, with the product's default settings. Its links are
 //! ordered streams with delay, bandwidth and queues, and its clients are greedy or quiet. Beside the same properties,
-//! it checks progress while the fault lasts (`world/cloud`).
+//! it checks progress while the fault lasts (`world/cloud`). [`hours`] has the long runs that check judging.
 //!
 //! [`run`] returns a [`Report`], or the first [`Violation`] with its seed. `make sim SEED=17`
 //! repeats a run and prints each event. `make sim` searches for seeds that violate a property.
@@ -46,6 +46,7 @@ mod cloud;
 mod disk;
 mod expected_disk;
 mod faults;
+pub mod hours;
 mod invariants;
 mod key;
 mod member;

@@ -213,14 +213,23 @@ impl Event {
 }
 
 /// Events ordered by time, then by insertion.
-#[derive(Debug, Default)]
-pub(crate) struct Queue {
-    heap: BinaryHeap<Scheduled>,
+#[derive(Debug)]
+pub(crate) struct Queue<E = Event> {
+    heap: BinaryHeap<Scheduled<E>>,
     count: u64,
 }
 
-impl Queue {
-    pub(crate) fn put(&mut self, at: Instant, event: Event) {
+impl<E> Default for Queue<E> {
+    fn default() -> Self {
+        Self {
+            heap: BinaryHeap::new(),
+            count: 0,
+        }
+    }
+}
+
+impl<E> Queue<E> {
+    pub(crate) fn put(&mut self, at: Instant, event: E) {
         self.count += 1;
         self.heap.push(Scheduled {
             at,
@@ -229,7 +238,7 @@ impl Queue {
         });
     }
 
-    pub(crate) fn next(&mut self) -> Option<(Instant, Event)> {
+    pub(crate) fn next(&mut self) -> Option<(Instant, E)> {
         self.heap
             .pop()
             .map(|scheduled| (scheduled.at, scheduled.event))
@@ -237,29 +246,29 @@ impl Queue {
 }
 
 #[derive(Debug)]
-struct Scheduled {
+struct Scheduled<E> {
     at: Instant,
     order: u64,
-    event: Event,
+    event: E,
 }
 
-impl Ord for Scheduled {
+impl<E> Ord for Scheduled<E> {
     /// The heap returns the greatest element first, so the earliest event is the greatest.
     fn cmp(&self, other: &Self) -> Ordering {
         (other.at, other.order).cmp(&(self.at, self.order))
     }
 }
 
-impl PartialOrd for Scheduled {
+impl<E> PartialOrd for Scheduled<E> {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl PartialEq for Scheduled {
+impl<E> PartialEq for Scheduled<E> {
     fn eq(&self, other: &Self) -> bool {
         self.order == other.order
     }
 }
 
-impl Eq for Scheduled {}
+impl<E> Eq for Scheduled<E> {}

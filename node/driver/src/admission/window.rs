@@ -13,9 +13,11 @@ use std::time::Duration;
 
 use raftery_raft::Instant;
 
+use crate::highest::Highest;
+
 /// How long a write queues behind others at least, before the window stops growing. A shorter time would let
 /// pauses of the process limit the throughput. Quiet clients wait for this time beside a greedy one.
-const QUEUE_TIME: Duration = Duration::from_millis(100);
+const QUEUE_TIME: Duration = Duration::from_millis(60);
 /// The window after a start and in an idle cluster. A burst of this size passes at once.
 const BYTES_MIN: usize = 16 << 10;
 /// As much as Raft has in flight to a follower.
@@ -114,27 +116,5 @@ impl Window {
         let shortest = |times: &Highest<Reverse<Duration>>| times.get().unwrap_or_default().0;
         let path = shortest(&self.round_trips) + shortest(&self.syncs);
         path.max(shortest(&self.light_commits)) * 2 + QUEUE_TIME
-    }
-}
-
-/// The highest value of the present period and of the last one that had any.
-#[derive(Debug, Default)]
-struct Highest<T> {
-    began: Instant,
-    present: Option<T>,
-    before: Option<T>,
-}
-
-impl<T: Copy + Ord> Highest<T> {
-    fn add(&mut self, now: Instant, period: Duration, value: T) {
-        if now.since(self.began) >= period {
-            self.began = now;
-            self.before = self.present.take();
-        }
-        self.present = self.present.max(Some(value));
-    }
-
-    fn get(&self) -> Option<T> {
-        self.present.max(self.before)
     }
 }

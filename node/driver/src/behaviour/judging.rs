@@ -2,25 +2,30 @@
 //! measurements become a report to the leader. The leader combines its own measurements with these
 //! reports in a batch for the ledger, with a verdict for each member.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raftery_behaviour::{
-    self as behaviour, Calm, Event, Events, LeaderRating, LeaderRatings, LocalMonitor, Observation,
-    Observer, Report, Rules, Scoring, TimingLimits, Verdict, Window,
+    self as behaviour, Calm, Event, Events, LeaderRating, LeaderRatings, LocalMonitor, Mandate,
+    Observation, Observer, Report, Rules, Scoring, TermJudge, TimingLimits, Verdict, Window,
 };
 use raftery_ledger::LedgerBatch;
 use raftery_raft::{
-    Heartbeat, Instant, MemberId, MessageBody, PeerMessage, RoleKind, Status, Term, Timers,
+    Entry, Heartbeat, Instant, MemberId, MessageBody, PeerMessage, RoleKind, Status, Term, Timers,
 };
 use raftery_state::Settings;
 
 use super::held::HeldWindows;
-use crate::reports::{FollowerReport, VerdictNotice};
+use super::surroundings::Surroundings;
+use crate::highest::Highest;
+use crate::reports::{FollowerReport, Service, VerdictNotice};
 
 /// The window of a term in which the leader judges the previous leader. By then, the followers have
 /// reported how they rated that leader.
 const FORMER_LEADER_JUDGED_IN: Window = Window(3);
+/// A link that stays slow for one to two of these periods counts as a distance.
+const DISTANCE_PERIOD: Duration = Duration::from_hours(1);
 
 /// Measures and judges the behaviour of members.
 #[derive(Debug)]
@@ -39,6 +44,11 @@ pub(super) struct MemberJudge {
     asked_to_lead_in: Option<Term>,
     /// The ID of each peer's latest known start.
     starts: BTreeMap<MemberId, u64>,
+    /// The shortest round trip to each peer's present process.
+    distances: BTreeMap<MemberId, Highest<Reverse<Duration>>>,
+    /// Why the leader of this term has asked this member to take over.
+    mandate: Option<(Term, Mandate)>,
+    pub(super) places_leader: bool,
 }
 
 /// What the judge keeps only while this member is the leader.
@@ -53,9 +63,12 @@ struct LeaderState {
     former_leader_ratings: BTreeMap<MemberId, LeaderRating>,
     /// The scoring settings in the last batch of this term; `None` if there was no batch yet.
     recorded_scoring: Option<Scoring>,
-    has_taken_over: bool,
-    /// The members that were slow in the last window.
-    previously_slow: BTreeSet<behaviour::MemberId>,
+    /// The leader's own events in the present window.
+    events: Events,
+    /// Whether the leader was slow in the last window.
+    was_slow: bool,
+    judge: TermJudge,
+    surroundings: Surroundings,
     calm: Calm,
     held: HeldWindows,
 }
@@ -84,6 +97,9 @@ impl MemberJudge {
             leading: None,
             asked_to_lead_in: None,
             starts: BTreeMap::new(),
+            distances: BTreeMap::new(),
+            mandate: None,
+            places_leader: true,
         }
     }
 
@@ -94,6 +110,8 @@ impl MemberJudge {
             self.began = now;
         }
         self.starts.retain(|id, _| status.membership.contains(*id));
+        self.distances
+            .retain(|id, _| status.membership.contains(*id));
         let is_new_term = self.term != status.term;
         (self.term, self.leader) = (status.term, status.leader);
         if status.role != RoleKind::Leader {
@@ -102,22 +120,31 @@ impl MemberJudge {
         }
         if self.leading.is_none() || is_new_term {
             let before = self.views.before(status.term.0);
+            let asked_in = (self.asked_to_lead_in).filter(|term| term.0 + 1 == status.term.0);
+            let mandate = self.mandate.filter(|(term, _)| Some(*term) == asked_in);
+            let mandate = mandate.map(|(_, mandate)| mandate);
             self.leading = Some(LeaderState {
                 observer: Observer::new(self.limits),
                 window: Window(0),
                 unconfirmed_verdicts: BTreeMap::new(),
                 former_leader_ratings: before.map(|view| (self.me, view)).into_iter().collect(),
                 recorded_scoring: None,
-                previously_slow: BTreeSet::new(),
+                was_slow: false,
+                judge: TermJudge::new(behaviour_id(self.me), mandate, self.places_leader),
+                surroundings: Surroundings::default(),
                 calm: Calm::default(),
                 held: HeldWindows::default(),
-                has_taken_over: self.asked_to_lead_in == Some(Term(status.term.0 - 1)),
+                events: Events {
+                    has_taken_over: asked_in.is_some(),
+                    ..Events::default()
+                },
             });
         }
         if let Some(leading) = &mut self.leading {
             let others = status.membership.members();
             let followers = others.filter(|id| *id != status.id).map(behaviour_id);
             leading.observer.set_followers(followers);
+            leading.surroundings.arrivals.on_members_changed(status);
             leading.calm.disturb();
         }
     }
@@ -130,6 +157,7 @@ impl MemberJudge {
         match &message.body {
             MessageBody::Heartbeat(beat) if !beat.interval.is_zero() => {
                 leading.observer.on_sent(now.0, to, beat.number);
+                (leading.surroundings).on_heartbeat(now, beat.number, beat.interval);
                 let verdict = leading.unconfirmed_verdicts.get_mut(&message.to)?;
                 let is_due = verdict.sent_with.is_none();
                 verdict.sent_with.get_or_insert(beat.number);
@@ -214,8 +242,49 @@ impl MemberJudge {
     }
 
     /// Called when a peer has answered after the time `took`.
-    pub(super) fn on_round_trip(&mut self, peer: MemberId, took: Duration) {
+    pub(super) fn on_round_trip(&mut self, now: Instant, peer: MemberId, took: Duration) {
         self.meter.on_round_trip(behaviour_id(peer), took);
+        let distance = self.distances.entry(peer).or_default();
+        distance.add(now, DISTANCE_PERIOD, Reverse(took));
+    }
+
+    pub(super) fn on_write(&mut self, entries: &[Entry]) {
+        if let Some(leading) = &mut self.leading {
+            leading.surroundings.on_appended(entries);
+        }
+    }
+
+    pub(super) fn on_scores(&mut self, scores: &BTreeMap<behaviour::MemberId, behaviour::Score>) {
+        if let Some(leading) = &mut self.leading {
+            leading.surroundings.scores.clone_from(scores);
+        }
+    }
+
+    pub(super) fn on_mandate(&mut self, mandate: Mandate) {
+        self.mandate = Some((self.term, mandate));
+    }
+
+    /// Called with the service of a follower, or with that of this member.
+    pub(super) fn on_service(&mut self, from: MemberId, service: Service) {
+        let Some(leading) = &mut self.leading else {
+            return;
+        };
+        leading.surroundings.on_service(from, service);
+        if from == self.me {
+            leading.events.restarts += u32::from(service.has_restarted);
+        } else if service.has_restarted && !leading.surroundings.restarted.contains(&from) {
+            self.on_event(from, Event::Restarted);
+        }
+    }
+
+    /// Returns `None` unless this member leads.
+    pub(super) fn term_judge(&self) -> Option<&TermJudge> {
+        Some(&self.leading.as_ref()?.judge)
+    }
+
+    /// Returns true if this member leads, and was slow in the last window.
+    pub(super) fn was_slow(&self) -> bool {
+        (self.leading.as_ref()).is_some_and(|leading| leading.was_slow)
     }
 
     /// Called when a follower's report has arrived.
@@ -236,6 +305,10 @@ impl MemberJudge {
     pub(super) fn on_event(&mut self, peer: MemberId, event: Event) {
         if let Some(leading) = &mut self.leading {
             leading.observer.on_event(behaviour_id(peer), event);
+            if event == Event::Restarted {
+                leading.surroundings.restarted.insert(peer);
+                leading.surroundings.arrivals.on_restarted(peer);
+            }
             leading.calm.disturb();
         }
     }
@@ -250,6 +323,8 @@ impl MemberJudge {
         }
         let before = self.starts.insert(peer, start);
         if before.is_some_and(|before| before != start) {
+            // It may run somewhere else now.
+            self.distances.remove(&peer);
             self.on_event(peer, Event::Restarted);
         }
     }
@@ -334,20 +409,14 @@ impl MemberJudge {
             let lag = status.last_index.0.saturating_sub(progress.matched.0);
             leading.observer.on_progress(behaviour_id(*id), lag);
         }
-        let events = Events {
-            has_taken_over: std::mem::take(&mut leading.has_taken_over),
-            ..Events::default()
-        };
+        let events = std::mem::take(&mut leading.events);
         let mut observations = vec![Observation::of_leader(behaviour_id(self.me), events, own)];
         observations.extend(leading.observer.finish_window(now.0));
-        let mut verdicts = behaviour::judge_window(
-            &observations,
-            &leading.previously_slow,
-            &self.limits,
-            scoring,
-        );
-        let slow = verdicts.iter().filter(|verdict| verdict.is_slow());
-        leading.previously_slow = slow.map(|verdict| verdict.member).collect();
+        let distance = |id| Some(self.distances.get(&id)?.get()?.0);
+        let timeout = self.limits.election_timeout;
+        let around = (leading.surroundings).end_window(now, took, status, timeout, distance);
+        let mut verdicts = (leading.judge).judge(&observations, &around, &self.limits, scoring);
+        leading.was_slow = (verdicts.iter()).any(|it| it.member.0 == self.me.0 && it.is_slow());
         if leading.window == FORMER_LEADER_JUDGED_IN {
             let views: Vec<_> = leading.former_leader_ratings.values().copied().collect();
             verdicts.extend(behaviour::judge_former_leader(&views, scoring));

@@ -3,10 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use raftery_behaviour::{AdaptiveTimers, MaxTimers};
+use raftery_behaviour::{AdaptiveTimers, ELECTION_TIMEOUT_MIN, MaxTimers, Observation};
 use raftery_raft::{
     Heartbeat, Instant, MemberId, MessageBody, PeerMessage, RoleKind, Status, Term, Timers,
 };
+
+use crate::highest::Highest;
+use crate::reports::micros;
+
+/// The slowest answer of a majority counts for one to two of these periods.
+const ANSWER_PERIOD: Duration = Duration::from_secs(15);
 
 /// Raft gets new timers only if they differ from the present ones by more than 1/32.
 const NOTICEABLE_CHANGE_DIVISOR: u32 = 32;
@@ -24,6 +30,7 @@ pub(super) struct TimerAdjuster {
     election_timeout_max: Duration,
     /// The last two round trips of pings to each peer.
     pings: BTreeMap<MemberId, [Duration; 2]>,
+    slowest_answer: Highest<Duration>,
 }
 
 impl TimerAdjuster {
@@ -37,6 +44,7 @@ impl TimerAdjuster {
             has_leader: false,
             election_timeout_max: ceiling.election_timeout,
             pings: BTreeMap::new(),
+            slowest_answer: Highest::default(),
         }
     }
 
@@ -63,6 +71,26 @@ impl TimerAdjuster {
     pub(super) fn on_ping_answered(&mut self, peer: MemberId, took: Duration) {
         let last = self.pings.entry(peer).or_insert([took; 2]);
         *last = [last[1], took];
+    }
+
+    pub(super) fn last_ping_micros(&self, peer: MemberId) -> u64 {
+        self.pings.get(&peer).map_or(0, |[_, last]| micros(*last))
+    }
+
+    /// Returns for how long a leader waits for the answers of a majority: as long as its followers wait for
+    /// heartbeats, and the time that answers have taken lately. Returns `None` unless the timers adapt.
+    pub(super) fn silence_limit(&mut self, now: Instant, seen: &[Observation]) -> Option<Duration> {
+        self.adaptive.as_ref()?;
+        let of_majority = |value: fn(&Observation) -> Option<u64>| {
+            let mut all = Vec::from_iter(seen.iter().filter(|it| !it.is_leader).filter_map(value));
+            all.sort_unstable();
+            all.get((seen.len() / 2).checked_sub(1)?).copied()
+        };
+        let answer = Duration::from_micros(of_majority(|it| Some(it.round_trips?.max_micros))?);
+        self.slowest_answer.add(now, ANSWER_PERIOD, answer);
+        let timeout_ms = of_majority(|it| Some(it.report.as_ref()?.election_timeout_ms))?;
+        let timeout = Duration::from_millis(timeout_ms).max(ELECTION_TIMEOUT_MIN);
+        Some(timeout + self.slowest_answer.get()? * 3 / 2)
     }
 
     /// Called when a sync of this member's log has finished.

@@ -8,7 +8,6 @@ use tracing::{debug, info, warn};
 use super::Driver;
 use crate::clients::Clients;
 use crate::effect::Effect;
-use crate::successors::best_follower;
 
 /// The kinds of demand for space on a member's disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -99,7 +98,7 @@ impl<C: Clients> Driver<C> {
         self.work.effects.extend(effects);
     }
 
-    /// If this leader's disk is full, transfers leadership to the most caught-up voter whose disk has
+    /// If this leader's disk is full, transfers leadership to the best voter whose disk has
     /// space. Repeats this while no voter has space, since a member may also become leader with a full
     /// disk.
     pub(super) fn transfer_if_disk_full(&mut self, now: Instant) {
@@ -109,7 +108,7 @@ impl<C: Clients> Driver<C> {
         }
         self.transfer_tried_at = now;
         let full = &self.space.full_peers;
-        let to = best_follower(&self.raft.status(), |id| !full.contains(&id));
+        let to = self.successors().into_iter().find(|id| !full.contains(id));
         match to.map(|to| (to, self.raft.transfer_leader(now, to))) {
             Some((to, Ok(()))) => info!(%to, "transferring leadership: this member's disk is full"),
             Some((to, Err(error))) => debug!(%to, %error, "cannot transfer leadership"),

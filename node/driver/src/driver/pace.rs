@@ -1,14 +1,25 @@
-//! Publishes whether this member keeps up with its cluster.
+//! Publishes whether this member keeps up with its cluster, and whether it sheds its clients.
 
 use raftery_raft::Instant;
 use tracing::{info, warn};
 
 use super::Driver;
-use crate::availability::{Availability, Turn};
+use crate::availability::{Availability, Shedding, Turn};
 use crate::clients::Clients;
 use crate::effect::Effect;
 
 impl<C: Clients> Driver<C> {
+    pub(super) fn update_shedding(&mut self, now: Instant) {
+        let is_leader = self.work.is_leader();
+        (self.asked_to_shed).take_if(|(_, until)| is_leader || now >= *until);
+        let is_behind = self.availability == Availability::Behind && !is_leader;
+        let slow = self.asked_to_shed.map(|(felt, _)| Shedding::Slow(felt));
+        let shedding = is_behind.then_some(Shedding::Behind).or(slow);
+        if std::mem::replace(&mut self.shedding, shedding) != shedding {
+            self.work.effects.push(Effect::Shedding(shedding));
+        }
+    }
+
     /// Publishes and logs a change of the member's availability.
     pub(super) fn update_availability(&mut self, now: Instant, is_receiving_snapshot: bool) {
         let applied = self.work.applied;

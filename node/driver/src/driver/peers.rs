@@ -9,7 +9,13 @@ use super::Driver;
 use crate::clients::{Clients, WriteError};
 use crate::effect::Effect;
 use crate::link::Refusal;
-use crate::reports::FollowerReport;
+use crate::reports::{FollowerReport, Note};
+
+/// So many refused connections show that the leader is gone. Its last messages may arrive after the first ones. If
+/// it is still heard after all of them, it only can't be called.
+const REFUSALS_MAX: u32 = 3;
+/// A request to shed clients holds for so many windows. That outlasts a link that flaps, and a change of leader.
+const SHED_WINDOWS: u32 = 10;
 
 impl<C: Clients> Driver<C> {
     /// Called when a Raft message has arrived.
@@ -51,12 +57,39 @@ impl<C: Clients> Driver<C> {
         self.work.entries.on_disconnected(peer);
         if self.work.leader == Some(peer) {
             self.work.admission.forget_until(now);
+            self.refusing_leader = Some((peer, 0));
+        }
+    }
+
+    /// Called when nothing listens at the address of `peer`.
+    pub fn on_connection_refused(&mut self, now: Instant, peer: MemberId) {
+        if let Some((leader, refusals)) = &mut self.refusing_leader
+            && *leader == peer
+            && *refusals < REFUSALS_MAX
+        {
+            *refusals += 1;
+            self.raft.on_peer_gone(now, peer);
+        }
+    }
+
+    /// Called when a note has arrived.
+    pub fn on_note(&mut self, now: Instant, from: MemberId, note: Note) {
+        match note {
+            Note::Service(service) => self.work.behaviour.on_service(from, service),
+            // The heartbeat that has made the leader known may belong to this turn.
+            _ if self.raft.status().leader != Some(from) => {}
+            Note::Shed(felt) => {
+                self.asked_to_shed = Some((felt, now + self.settings.window() * SHED_WINDOWS));
+            }
+            Note::TakeOver(mandate) => self.work.behaviour.on_mandate(mandate),
         }
     }
 
     /// Called when `peer` has answered a ping after the time `took`.
     pub fn on_ping_answered(&mut self, peer: MemberId, took: Duration) {
-        self.work.behaviour.on_ping_answered(peer, took);
+        self.work
+            .behaviour
+            .on_ping_answered(self.work.now, peer, took);
     }
 
     /// Called when a peer tells that data is still arriving. A leader that only waits for that hasn't stalled.

@@ -165,6 +165,7 @@ impl<C: Clients> Work<C> {
         if self.admission.has_flights()
             && let Payload::Data(data) = &entry.payload
             && let Ok(id) = command::decode_client_request_id(data)
+            && (id.origin == self.me || self.is_leader())
         {
             self.admission.on_committed(self.now, id);
         }
@@ -222,6 +223,9 @@ impl<C: Clients> ReadyHandler for Work<C> {
             self.admission.on_round_trip(self.now, took);
         }
         self.pace.on_confirmed(grant.index);
+        if grant.index > self.applied {
+            self.behaviour.service.on_awaited(self.now, grant.index);
+        }
         if !self.has_apply_backlog {
             self.lease_clock.on_confirmed(self.now, grant.index);
         }

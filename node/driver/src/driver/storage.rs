@@ -22,6 +22,7 @@ impl<C: Clients> Driver<C> {
     /// Called when the entries up to `index` are applied.
     pub fn on_applied(&mut self, now: Instant, index: LogIndex) {
         self.work.applied = index;
+        self.work.behaviour.service.on_applied(now, index);
         self.raft.on_applied(now, index);
         self.work.serve_reads();
     }
@@ -45,6 +46,7 @@ impl<C: Clients> Driver<C> {
     /// Called when a snapshot up to `last`, with this value of the lease clock, has replaced the state.
     pub fn on_installed(&mut self, now: Instant, last: LogId, lease_clock_ms: u64) {
         self.work.applied = last.index;
+        self.work.behaviour.service.on_applied(now, last.index);
         (self.work.lease_clock).on_installed(now, last, lease_clock_ms);
         self.raft.on_installed(now, last);
         self.work.serve_reads();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use raftery_behaviour::{self as behaviour, Score};
+use raftery_behaviour::{self as behaviour, Mandate, Score};
 use raftery_ledger::LedgerBatch;
 use raftery_raft::{Instant, MemberId, TransferError};
 use tracing::{debug, info, warn};
@@ -12,6 +12,8 @@ use crate::behaviour::WindowEnd;
 use crate::clients::Clients;
 use crate::effect::Observed;
 use crate::link::Outgoing;
+use crate::reports::Note;
+use crate::successors::successors;
 
 impl<C: Clients> Driver<C> {
     /// Begins to transfer leadership.
@@ -21,6 +23,40 @@ impl<C: Clients> Driver<C> {
     pub fn transfer_leader(&mut self, now: Instant, to: MemberId) -> Result<(), TransferError> {
         self.write_held_windows(now);
         self.raft.transfer_leader(now, to)
+    }
+
+    /// Like [`Driver::transfer_leader`], for a person's choice: `to` keeps leadership although others are nearer.
+    ///
+    /// # Errors
+    /// As [`Driver::transfer_leader`].
+    pub fn choose_leader(&mut self, now: Instant, to: MemberId) -> Result<(), TransferError> {
+        self.transfer_leader(now, to)?;
+        if to != self.work.me {
+            let mandate = Mandate::Chosen(self.work.behaviour.reach_micros(to));
+            (self.work).send_to(to, Outgoing::Note(Note::TakeOver(mandate)));
+        }
+        Ok(())
+    }
+
+    /// Returns the other voters if this member leads, the best successor first.
+    #[must_use]
+    pub fn successors(&self) -> Vec<MemberId> {
+        successors(&self.raft.status(), self.work.behaviour.preferred())
+    }
+
+    /// Makes this member keep leadership despite slow links or a lack of CPU time.
+    pub fn disable_placement(&mut self) {
+        self.work.behaviour.disable_placement();
+    }
+
+    /// Called after a start that isn't the member's first.
+    pub fn on_restarted(&mut self) {
+        self.work.behaviour.service.on_restarted();
+    }
+
+    /// Called about once a second with the [load](behaviour::Situation::load) of this member's clients.
+    pub fn on_client_load(&mut self, load: u64) {
+        self.work.behaviour.service.on_load(load);
     }
 
     pub(super) fn adjust_timers(&mut self, now: Instant) {
@@ -44,15 +80,21 @@ impl<C: Clients> Driver<C> {
             );
         }
         let behaviour = &mut self.work.behaviour;
-        match behaviour.end_window(now, &self.raft, &self.settings, wall_clock_ms) {
-            Some(WindowEnd::Report(leader, report)) => {
+        match behaviour.end_window(now, &mut self.raft, &self.settings, wall_clock_ms) {
+            Some(WindowEnd::Report(leader, report, service)) => {
                 (self.work).send_to(leader, Outgoing::Report(Box::new(report)));
+                (self.work).send_to(leader, Outgoing::Note(Note::Service(service)));
             }
-            // On full disks, the remaining space is reserved for operations that free space.
-            Some(WindowEnd::Propose(batch)) if self.accepts_new_data() => {
-                self.record_window(now, batch);
+            Some(WindowEnd::Propose(batch, shedding)) => {
+                if let Some((id, felt)) = shedding {
+                    (self.work).send_to(MemberId(id.0), Outgoing::Note(Note::Shed(felt)));
+                }
+                // On full disks, the remaining space is reserved for operations that free space.
+                if self.accepts_new_data() {
+                    self.record_window(now, batch);
+                }
             }
-            Some(WindowEnd::Propose(_)) | None => {}
+            None => {}
         }
     }
 
@@ -76,7 +118,7 @@ impl<C: Clients> Driver<C> {
     }
 
     /// Called when another window's verdicts are applied. A leader updates the order of its successors, and
-    /// transfers leadership if only it is slow.
+    /// transfers leadership if it is slow.
     pub fn on_scores_changed(
         &mut self,
         now: Instant,
@@ -85,10 +127,29 @@ impl<C: Clients> Driver<C> {
         let full = &self.space.full_peers;
         let has_space = |id| !full.contains(&id);
         let behaviour = &mut self.work.behaviour;
-        match behaviour.act_on_scores(now, &mut self.raft, scores, has_space) {
-            Some((to, Ok(()))) => info!(%to, "transferring leadership: only this member is slow"),
-            Some((to, Err(error))) => debug!(%to, %error, "cannot transfer leadership"),
-            None => {}
+        let Some(to) = behaviour.act_on_scores(
+            now,
+            &mut self.raft,
+            scores,
+            &self.settings.scoring,
+            has_space,
+        ) else {
+            return;
+        };
+        if let Err(error) = self.raft.transfer_leader(now, to) {
+            return debug!(%to, %error, "cannot transfer leadership");
         }
+        if let Some(found) = behaviour.misplacement() {
+            let (own_micros, best_micros) = (found.own_micros, found.best_micros);
+            info!(
+                %to, own_micros, best_micros,
+                "transferring leadership: this member reaches a majority late because of {}", found.cause
+            );
+            let note = Note::TakeOver(Mandate::Relieves(own_micros));
+            self.work.send_to(to, Outgoing::Note(note));
+        } else {
+            info!(%to, "transferring leadership: this member's disk is slow");
+        }
+        self.work.observe(Observed::HandedOver);
     }
 }

@@ -48,7 +48,7 @@ impl Raft {
 
     /// Asks the voters whether this member could win an election. No member changes its term, so
     /// this disturbs nobody.
-    fn start_pre_vote(&mut self) {
+    pub(super) fn start_pre_vote(&mut self) {
         self.note_campaign_against_stalled_leader();
         let first_attempts = self.timer.first_attempts;
         self.reset_election_timer();
@@ -151,6 +151,9 @@ impl Raft {
         let is_from_leader =
             self.leader() == Some(from) && term.0.checked_sub(1) == Some(self.term.0);
         if is_from_leader && self.now < self.election_due() {
+            return;
+        }
+        if term.0 == self.term.0 + 1 && self.goes_before(from, last) {
             return;
         }
         let granted =

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::Raft;
+use super::lost_leader::UNANSWERED;
 use crate::role::Role;
 use crate::{DiskRollback, Entry, Heartbeat, LogId, LogIndex, MemberId, MessageBody};
 
@@ -56,6 +57,10 @@ impl Raft {
             self.election_delay = heartbeat.delay;
         } else if let Role::Follower(follower) = &mut self.role {
             follower.leader = Some(from);
+            if heartbeat.stalled == UNANSWERED {
+                // The heartbeat may have waited for this member, so the answer gets time to end the silence.
+                self.lose_leader(heartbeat.interval.max(self.timers.election_timeout / 8) * 3 / 2);
+            }
         }
         if self.pending_install.is_none() && matches!(self.role, Role::Follower(_)) {
             self.advance_commit_from_heartbeat(from, heartbeat.commit);

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::Raft;
+use super::lost_leader::UNANSWERED;
 use crate::leader_lease::Lease;
 use crate::limits::UNCOMMITTED_BYTES_MAX;
-use crate::role::{Leader, PendingReads, Role};
+use crate::role::{Leader, PendingReads, Role, Silence};
 use crate::tracker::Progress;
 use crate::{Heartbeat, Instant, LogId, LogIndex, MemberId, MessageBody, Payload, ProposeError};
 
@@ -29,6 +30,7 @@ impl Raft {
             pending_conf: self.log.first_uncommitted_conf_change(),
             uncommitted_bytes: uncommitted.map(|entry| entry.payload.len()).sum(),
             transfer: None,
+            silence: Silence::default(),
         }));
         // Committing this entry also commits the entries of earlier terms (Ongaro's thesis,
         // §3.6.2).
@@ -61,16 +63,20 @@ impl Raft {
 
     /// Returns true if a quorum, including this member, has been heard within an election timeout.
     fn has_quorum_contact(&self) -> bool {
+        let heard = self.quorum_heard_at();
+        heard.is_some_and(|at| self.now.since(at) < self.config.election_timeout)
+    }
+
+    fn quorum_heard_at(&self) -> Option<Instant> {
         let Role::Leader(leader) = &self.role else {
-            return false;
+            return None;
         };
-        let heard = self.reached_by_quorum(self.now, |id| {
+        self.reached_by_quorum(self.now, |id| {
             let progress = leader.progress.get(&id);
             progress
                 .and_then(|p| p.last_heard)
                 .unwrap_or(leader.elected_at)
-        });
-        heard.is_some_and(|at| self.now.since(at) < self.config.election_timeout)
+        })
     }
 
     /// Returns the highest value that a quorum of the voters has reached. `own` is the value of
@@ -124,10 +130,13 @@ impl Raft {
     /// the round serves no other purpose.
     pub(super) fn send_heartbeat_round(&mut self, interval: Duration) {
         self.attach_reads_to_next_round();
-        let stalled = self.stalled_for();
+        let (mut stalled, heard_at) = (self.stalled_for(), self.quorum_heard_at());
         let Role::Leader(leader) = &mut self.role else {
             return;
         };
+        if leader.silence.on_round(heard_at, interval) {
+            stalled = UNANSWERED;
+        }
         if self.config.lease_reads {
             leader
                 .lease

@@ -106,6 +106,10 @@ impl Raft {
     pub(super) fn accepts_appends_from(&self, from: MemberId) -> bool {
         let is_stalled = self.stall_detector.stalled_leader == Some((from, self.term));
         let campaigning_for = self.now.since(self.timer.since);
+        // A leader that can't receive goes on appending. A voter's log would outgrow that of its candidate.
+        if is_stalled && self.timer.first_attempts.is_some_and(|it| it.follow_a_loss) {
+            return false;
+        }
         !is_stalled
             || matches!(self.role, Role::Follower(_))
             || campaigning_for >= self.timers.election_timeout / 2

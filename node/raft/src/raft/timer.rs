@@ -20,7 +20,7 @@ pub(super) struct ElectionTimer {
     pub(super) has_campaigned: bool,
     /// The timer fires immediately.
     pub(super) is_due: bool,
-    /// Set while this member looks for a leader after its start.
+    /// Set while this member looks for a leader after its start, or after it has lost one.
     pub(super) first_attempts: Option<FirstAttempts>,
 }
 
@@ -36,6 +36,8 @@ pub(super) struct FirstAttempts {
     due: Instant,
     interval: Duration,
     until: Instant,
+    /// See module `lost_leader`.
+    pub(super) follow_a_loss: bool,
 }
 
 impl FirstAttempts {
@@ -54,7 +56,18 @@ impl FirstAttempts {
             due: now + wait,
             interval,
             until: now + timers.election_timeout,
+            follow_a_loss: false,
         })
+    }
+
+    /// Returns the attempts of a member that has lost its leader. The first is `due` then.
+    pub(super) fn after_loss(due: Instant, timers: Timers) -> Self {
+        Self {
+            due,
+            interval: timers.election_timeout / 2,
+            until: due + timers.election_timeout,
+            follow_a_loss: true,
+        }
     }
 
     /// Returns the attempts that are left after one at `now`.

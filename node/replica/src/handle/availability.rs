@@ -1,9 +1,11 @@
 //! Whether this member keeps up with its cluster; see [`crate::availability`].
 
 use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
 use super::Handle;
-use crate::availability::Availability;
+use crate::availability::{Availability, Shedding};
+use crate::tasks::driver::Input;
 
 impl Handle {
     /// Returns what this member does with calls that need its data. A node without an identity knows no
@@ -32,6 +34,36 @@ impl Handle {
         match self.running_cell().get() {
             Some(running) => running.shared.wait_for_availability(is_wanted).await,
             None => std::future::pending().await,
+        }
+    }
+
+    /// Returns why this member asks its clients to connect to another one, if it does.
+    #[must_use]
+    pub fn shedding(&self) -> Option<Shedding> {
+        self.running_cell().get()?.shared.shedding()
+    }
+
+    /// Completes once this member sheds clients, or once it doesn't.
+    pub async fn wait_for_shedding(&self, is_shedding: bool) {
+        // A connection may be older than the node's identity.
+        while is_shedding && self.running_cell().get().is_none() {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        if let Some(running) = self.running_cell().get() {
+            running.shared.wait_for_shedding(is_shedding).await;
+        }
+    }
+
+    /// Tells the driver the load of this member's clients, until the driver ends.
+    pub async fn report_client_load(self) {
+        while let Some(running) = self.running_cell().get() {
+            let (before, since) = (self.accounts().total(), Instant::now());
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            let load = (self.accounts().total() - before).load() / since.elapsed().as_secs_f64();
+            let input = Input::ClientLoad(load as u64);
+            if running.driver.inputs.send(input).is_err() {
+                return;
+            }
         }
     }
 

@@ -4,7 +4,6 @@ mod additions;
 
 use std::time::Duration;
 
-use raftery_driver::followers;
 use raftery_proto::peer as proto;
 use raftery_raft::{
     ConfChange, ConfChangeError, LogIndex, MemberChange, MemberId, RoleKind, Status,
@@ -237,24 +236,41 @@ impl Handle {
         }
     }
 
-    /// Transfers leadership to `to`, or to the most caught-up other voter, and waits until it leads.
+    /// Transfers leadership to `to`, or to the best other voter, and waits until it leads. `to` counts as a
+    /// person's choice: it keeps leadership although other voters are nearer to a majority.
     ///
     /// # Errors
     /// `NotLeader` if this member doesn't lead, `BadTransferee` if `to` isn't a voter, or `TimedOut`.
     pub async fn transfer_leader(&self, to: Option<MemberId>) -> Result<MemberId, RequestError> {
+        self.transfer(to, to.is_some()).await
+    }
+
+    /// Like [`Handle::transfer_leader`], for a transfer that no person has asked for.
+    ///
+    /// # Errors
+    /// As [`Handle::transfer_leader`].
+    pub async fn pass_leadership(&self, to: Option<MemberId>) -> Result<MemberId, RequestError> {
+        self.transfer(to, false).await
+    }
+
+    async fn transfer(
+        &self,
+        to: Option<MemberId>,
+        is_chosen: bool,
+    ) -> Result<MemberId, RequestError> {
         let running = self.running()?;
         let mut status = running.driver.status.clone();
         let to = match to {
             Some(to) => to,
             None => {
-                let now = status.borrow().clone();
-                let not_leader = RequestError::NotLeader { leader: now.leader };
-                followers(&now).into_iter().next().ok_or(not_leader)?
+                let leader = status.borrow().leader;
+                let best = successors(running).await.into_iter().next();
+                best.ok_or(RequestError::NotLeader { leader })?
             }
         };
         let election_timeout = self.shared.config.election_timeout;
         let transferred = async {
-            request_transfer(running, to).await?;
+            request_transfer(running, to, is_chosen).await?;
             // Raft cancels the transfer after an election timeout, so ask again. The request to campaign
             // may have been lost, or the target may have ignored it because it has just started.
             loop {
@@ -263,7 +279,9 @@ impl Handle {
                 match waited.map(|leads| leads.is_ok()) {
                     Ok(true) => return Ok(to),
                     Ok(false) => return Err(RequestError::Stopped),
-                    Err(_) if running.is_leader() => request_transfer(running, to).await?,
+                    Err(_) if running.is_leader() => {
+                        request_transfer(running, to, is_chosen).await?;
+                    }
                     Err(_) => {}
                 }
             }
@@ -284,7 +302,8 @@ impl Handle {
         let attempt_timeout = self.shared.config.election_timeout / 4;
         let deadline = Instant::now() + HAND_OVER_TIMEOUT;
         while running.is_leader() {
-            let targets = followers(&running.driver.status.borrow());
+            let targets = timeout_at(deadline, successors(running)).await;
+            let targets = targets.unwrap_or_default();
             if targets.is_empty() {
                 return;
             }
@@ -292,7 +311,7 @@ impl Handle {
             for to in targets {
                 let round_trips = self.round_trip(to).unwrap_or_default() * 4;
                 let until = deadline.min(Instant::now() + attempt_timeout + round_trips);
-                match timeout_at(until, self.transfer_leader(Some(to))).await {
+                match timeout_at(until, self.pass_leadership(Some(to))).await {
                     Ok(Ok(to)) => {
                         info!(%to, "transferred leadership before stopping");
                         return;
@@ -312,9 +331,24 @@ impl Handle {
     }
 }
 
-async fn request_transfer(running: &RunningMember, to: MemberId) -> Result<(), RequestError> {
+/// Returns none if the driver has ended.
+async fn successors(running: &RunningMember) -> Vec<MemberId> {
     let (reply, answer) = oneshot::channel();
-    let input = Input::Transfer { to, reply };
+    let _ = running.driver.inputs.send(Input::Successors(reply));
+    answer.await.unwrap_or_default()
+}
+
+async fn request_transfer(
+    running: &RunningMember,
+    to: MemberId,
+    is_chosen: bool,
+) -> Result<(), RequestError> {
+    let (reply, answer) = oneshot::channel();
+    let input = Input::Transfer {
+        to,
+        is_chosen,
+        reply,
+    };
     running
         .driver
         .inputs
@@ -392,6 +426,7 @@ fn into_conf_change(change: MembershipChange) -> Result<ConfChange, RequestError
 #[cfg(test)]
 mod tests {
     use super::*;
+    use raftery_driver::followers;
     use raftery_raft::{Instant as RaftInstant, LogId, Membership, PeerProgress, PeerState, Term};
 
     const ASKED_AT: RaftInstant = RaftInstant(Duration::from_millis(99_500));

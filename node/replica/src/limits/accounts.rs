@@ -237,7 +237,7 @@ impl Account {
 }
 
 impl Traffic {
-    fn load(self) -> f64 {
+    pub(crate) fn load(self) -> f64 {
         self.requests as f64 + (self.received_bytes + self.sent_bytes) as f64 / BYTES_PER_REQUEST
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use raftery_driver::availability::Availability;
+use raftery_driver::availability::{Availability, Shedding};
 use raftery_driver::{Clients, Driver};
 use raftery_raft::{Instant, LogIndex, MemberId, RoleKind, Status};
 
@@ -40,6 +40,25 @@ impl SharedStatus {
         let is_serving = availability == Availability::Serving;
         self.is_serving.store(is_serving, Ordering::Relaxed);
         self.availability.send_replace(availability);
+    }
+
+    /// Returns the earlier value. New evidence alone wakes no connection.
+    pub(crate) fn set_shedding(&self, mut shedding: Option<Shedding>) -> Option<Shedding> {
+        self.shedding.send_if_modified(|value| {
+            std::mem::swap(value, &mut shedding);
+            value.is_some() != shedding.is_some()
+        });
+        shedding
+    }
+
+    pub(crate) fn shedding(&self) -> Option<Shedding> {
+        *self.shedding.borrow()
+    }
+
+    pub(crate) async fn wait_for_shedding(&self, is_shedding: bool) {
+        let mut changes = self.shedding.subscribe();
+        // This value owns the sender, so there is no error.
+        let _ = changes.wait_for(|it| it.is_some() == is_shedding).await;
     }
 
     /// Updates what may change in each turn. The driver task calls this before it executes the effects of the turn.

@@ -73,6 +73,8 @@ pub(crate) struct Outputs {
     /// Sends snapshots to other members.
     pub snapshots: SnapshotSender,
     pub metrics: DriverMetrics,
+    /// False with `--shed-clients=off`.
+    pub sheds_clients: bool,
     /// The status that every request reads.
     pub shared: Arc<SharedStatus>,
     /// Raft's whole status.

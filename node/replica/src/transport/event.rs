@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raftery_driver::{FollowerReport, Refusal};
+use raftery_driver::{FollowerReport, Note, Refusal};
 use raftery_raft::{DiskRollback, LogId, MemberId, PeerMessage};
 use tokio::sync::oneshot;
 
@@ -39,6 +39,10 @@ pub enum PeerEvent {
         /// The next stream is opened only after the driver has answered or dropped this channel.
         handled: oneshot::Sender<()>,
     },
+    /// Nothing listens at the address of this peer.
+    ConnectionRefused(MemberId),
+    /// A note of this peer has arrived.
+    Note(MemberId, Note),
     /// A peer has answered a ping.
     PingAnswered {
         /// The peer that answered the ping.

@@ -21,6 +21,7 @@ use super::arrival::Arrival;
 use super::gate::{Caller, PeerGate};
 use super::links::Links;
 use super::membership_codec::CodecError;
+use super::note_codec::decode_note;
 use super::refusals::old_release_reason;
 use super::{
     ENTRY_BYTES_MAX, FRAME_MESSAGES_MAX, NoticeSender, PROTOCOL_VERSIONS, PeerEvent, codec,
@@ -404,7 +405,8 @@ impl IncomingStream {
         let messages = frame.messages.len()
             + frame.commands.len()
             + frame.refusals.len()
-            + frame.renewed.len();
+            + frame.renewed.len()
+            + frame.notes.len();
         if messages > FRAME_MESSAGES_MAX {
             return Err(Status::invalid_argument(format!(
                 "frame has {messages} messages; the limit is {FRAME_MESSAGES_MAX}"
@@ -447,6 +449,9 @@ impl IncomingStream {
             self.report(PeerEvent::Refused { by: id, refusals }).await;
         }
         if is_member {
+            for note in frame.notes.into_iter().filter_map(decode_note) {
+                self.report(PeerEvent::Note(id, note)).await;
+            }
             for proto::Renewed { request, ttls_s } in frame.renewed {
                 let (by, ttls) = (id, ttls_s);
                 self.report(PeerEvent::Renewed { by, request, ttls }).await;

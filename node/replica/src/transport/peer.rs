@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::Either;
+use futures::stream::{FuturesUnordered, StreamExt};
 use raftery_driver::{Lane, Outgoing, Refusal};
 use raftery_proto::peer::{self as proto, peer_notice};
 use raftery_raft::{DiskRollback, LogIndex, MemberId, Term};
@@ -31,6 +32,9 @@ use crate::transport::peer_versions::PeerVersions;
 /// How long to wait before connecting to the peer again. The time is short, because a restarted peer is
 /// needed at once.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
+/// The first pause after a healthy stream, which then doubles. A process that dies may close its connections a moment
+/// before its port.
+const FIRST_PAUSE: Duration = Duration::from_millis(2);
 /// A stream that has worked for this long is replaced without a pause. The peer is probably still there:
 /// connections are closed when a CA is replaced, for instance.
 const HEALTHY_STREAM_MIN: Duration = Duration::from_secs(1);
@@ -56,7 +60,7 @@ pub(super) struct PeerTask {
 impl PeerTask {
     /// Sends queued messages until the queue is closed. Connects again whenever the stream breaks.
     pub(super) async fn run(self, mut queue: Queue, mut control: Queue) {
-        let mut was_connected = true;
+        let (mut was_connected, mut pause) = (true, RECONNECT_PAUSE);
         // Log each new reason at `info`, and repeated ones at `debug`. A refusal must be visible even if
         // the peer was unreachable before.
         let mut log_limit = LogLimit::default();
@@ -75,7 +79,7 @@ impl PeerTask {
                     if std::mem::take(&mut was_connected) {
                         info!(peer = %self.id, url, reason, "connection to peer lost");
                         if clock::now().since(began) >= HEALTHY_STREAM_MIN {
-                            log_limit = LogLimit::default();
+                            (log_limit, pause) = (LogLimit::default(), FIRST_PAUSE);
                             continue;
                         }
                     } else if log_limit.allows(&reason) {
@@ -85,7 +89,8 @@ impl PeerTask {
                     }
                 }
             }
-            tokio::time::sleep(RECONNECT_PAUSE).await;
+            tokio::time::sleep(pause).await;
+            pause = RECONNECT_PAUSE.min(pause * 2);
             // Raft repeats the messages that still matter.
             let (_, is_closed) = self.refuse_commands(&mut queue).await;
             if is_closed {
@@ -131,7 +136,12 @@ impl PeerTask {
         let opened = PeerStream::open(&self.connector, url, Lane::Data, self.handshake()).await;
         let (mut stream, answer) = match opened {
             Ok(opened) => opened,
-            Err(reason) => return StreamEnd::Broken(reason),
+            Err(failure) => {
+                if failure.is_refused {
+                    let _ = self.events.try_send(PeerEvent::ConnectionRefused(self.id));
+                }
+                return StreamEnd::Broken(failure.reason);
+            }
         };
         let has_control = answer.has_control;
         if let Err(reason) = self.check_version(&answer) {
@@ -192,11 +202,12 @@ impl PeerTask {
         queue: &mut Queue,
         control: Option<&mut Queue>,
     ) -> StreamEnd {
-        let data = std::pin::pin!(self.send_queue(Lane::Data, data, queue));
+        let data = self.send_queue(Lane::Data, data, queue);
         let Some(control) = control else {
             return data.await;
         };
-        let control = std::pin::pin!(self.keep_control_open(url, control));
+        let data = std::pin::pin!(with_own_waker(data));
+        let control = std::pin::pin!(with_own_waker(self.keep_control_open(url, control)));
         let end = match futures::future::select(data, control).await {
             Either::Left((StreamEnd::QueueClosed, control)) => {
                 let _ = tokio::time::timeout(FLUSH_TIMEOUT, control).await;
@@ -225,7 +236,7 @@ impl PeerTask {
                 }
                 // The data stream gets the same answer, and acts on it.
                 Ok(_) => StreamEnd::Broken("refused by the peer".to_owned()),
-                Err(reason) => StreamEnd::Broken(reason),
+                Err(failure) => StreamEnd::Broken(failure.reason),
             };
             let StreamEnd::Broken(reason) = end else {
                 return;
@@ -366,4 +377,10 @@ impl PeerTask {
             start: self.me.boot.id,
         }
     }
+}
+
+/// Polls `future` only when it was woken itself, and not for each message of the other stream.
+async fn with_own_waker<F: Future>(future: F) -> F::Output {
+    let mut alone = FuturesUnordered::from_iter([future]);
+    alone.next().await.expect("it holds one future")
 }

@@ -1,6 +1,7 @@
 //! One open stream to a peer: sends frames and pings, and tells a dead connection from a slow one.
 
 use std::collections::VecDeque;
+use std::io;
 use std::time::Duration;
 
 use prost::Message;
@@ -12,8 +13,9 @@ use tokio::time::{Interval, MissedTickBehavior};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::connector::{PeerConnector, failure_reason};
+use super::connector::{PeerConnector, causes, failure_reason};
 use super::links::Link;
+use super::note_codec::encode_note;
 use super::{FRAME_MESSAGES_MAX, codec};
 use crate::clock;
 
@@ -35,6 +37,32 @@ pub(super) enum StreamEnd {
     QueueClosed,
     /// The stream broke, for this reason. The task connects again.
     Broken(String),
+}
+
+/// Why a stream could not be opened.
+pub(super) struct OpenFailure {
+    pub(super) reason: String,
+    /// Whether nothing listens at the address.
+    pub(super) is_refused: bool,
+}
+
+impl From<&str> for OpenFailure {
+    fn from(reason: &str) -> Self {
+        Self {
+            reason: reason.to_owned(),
+            is_refused: false,
+        }
+    }
+}
+
+impl From<Status> for OpenFailure {
+    fn from(status: Status) -> Self {
+        let mut errors = causes(&status).filter_map(|it| it.downcast_ref::<io::Error>());
+        Self {
+            reason: failure_reason(&status),
+            is_refused: errors.any(|it| it.kind() == io::ErrorKind::ConnectionRefused),
+        }
+    }
 }
 
 /// A stream that the peer has answered.
@@ -59,7 +87,7 @@ impl PeerStream {
         url: &str,
         lane: Lane,
         handshake: proto::Handshake,
-    ) -> Result<(Self, proto::PeerNotice), String> {
+    ) -> Result<(Self, proto::PeerNotice), OpenFailure> {
         let (frames, stream) = mpsc::channel(FRAMES_IN_FLIGHT);
         let hello = proto::PeerFrame {
             handshake: Some(handshake),
@@ -77,7 +105,7 @@ impl PeerStream {
         };
         let opened = tokio::time::timeout(connector.connect_timeout() * 3, connect).await;
         let opened = opened.map_err(|_| "no answer to the handshake")?;
-        let (answer, notices) = opened.map_err(|status| failure_reason(&status))?;
+        let (answer, notices) = opened?;
         let answer = answer.ok_or("closed by the peer")?;
         let mut ticks = tokio::time::interval(PING_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -202,6 +230,7 @@ fn pack_into_frames(
                 }
             }
             Outgoing::Report(report) => frame.report = Some(codec::encode_report(*report)),
+            Outgoing::Note(note) => frame.notes.push(encode_note(note)),
             Outgoing::Command(data, Term(term)) => {
                 frame.commands.push(proto::Command { term, data });
             }

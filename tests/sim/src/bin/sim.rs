@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use raftery_sim::hours::sound_hour;
 use raftery_sim::{FIRST_CLOUD_SEED, Options, Report, Violation, run, run_traced};
 
 const HELP: &str = "\
@@ -16,6 +17,7 @@ Searches for seeds that violate a property, or repeats a run and prints its even
   sim --seconds 20             new seeds for 20 s
   sim --seeds 10000 --from 1   the given seeds
   sim --seed 17                one seed, printing each event (--quiet: only the result)
+  sim --hours 1000 [--from 1]  hours of sound clusters, in which no member may be blamed
 
 Seeds from 1000000000000000 on run in a cloud, with slow links and greedy clients. A search
 for new seeds spends half of its time on those.
@@ -65,6 +67,9 @@ fn main() -> ExitCode {
         );
     }
     let from = number("--from").unwrap_or_else(new_seed);
+    if let Some(hours) = number("--hours") {
+        return live_through(from, hours);
+    }
     let seconds = number("--seconds").unwrap_or(180);
     let seeds = number("--seeds");
     search(&Search {
@@ -102,6 +107,23 @@ fn repeat(options: Options, is_quiet: bool) -> ExitCode {
     } else {
         ExitCode::FAILURE
     }
+}
+
+fn live_through(from: u64, hours: u64) -> ExitCode {
+    let (mut hand_overs, mut violated) = (0, 0);
+    for (seed, done) in (from..).zip(1..=hours) {
+        match sound_hour(seed) {
+            Ok(count) => hand_overs += count,
+            Err(violation) => {
+                violated += 1;
+                println!("VIOLATED: {violation}");
+            }
+        }
+        if done % 20 == 0 || done == hours {
+            println!("{done} hours from seed {from}: {hand_overs} hand-overs, {violated} violated");
+        }
+    }
+    ExitCode::from(u8::from(violated > 0))
 }
 
 fn search(search: &Search) -> ExitCode {

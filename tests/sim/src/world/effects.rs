@@ -78,8 +78,10 @@ impl World<'_> {
             Effect::Observed(Observed::Confirmed(grant)) => return self.on_confirmed(id, grant),
             Effect::Observed(Observed::LeasesRestarted) => self.report.lease_restarts += 1,
             Effect::Observed(Observed::Judged(_)) => self.report.windows += 1,
+            Effect::Observed(Observed::HandedOver) => self.print(format_args!("{id} is slow")),
             Effect::Observed(Observed::WriteQueued) => self.report.queued += 1,
             Effect::ReleaseReserve
+            | Effect::Shedding(_)
             | Effect::Observed(
                 Observed::LeaderChanged | Observed::SteppedDown | Observed::Timers(_),
             ) => {}
@@ -110,7 +112,10 @@ impl World<'_> {
         match &outgoing {
             Outgoing::Raft(message, _) => self.observe_message(id, message)?,
             Outgoing::Command(data, _) => command = command::decode_client_request_id(data).ok(),
-            Outgoing::Report(_) | Outgoing::Refusal(..) | Outgoing::Renewed(..) => {}
+            Outgoing::Report(_)
+            | Outgoing::Note(_)
+            | Outgoing::Refusal(..)
+            | Outgoing::Renewed(..) => {}
         }
         let is_sent = match outgoing {
             _ if self.cloud.is_some() => self.send_on_link(id, to, outgoing),
@@ -119,9 +124,10 @@ impl World<'_> {
                 true
             }
             Outgoing::Command(data, term) => self.forward(id, to, term, data),
-            Outgoing::Report(_) | Outgoing::Refusal(..) | Outgoing::Renewed(..) => {
-                self.tell(id, to, outgoing)
-            }
+            Outgoing::Report(_)
+            | Outgoing::Note(_)
+            | Outgoing::Refusal(..)
+            | Outgoing::Renewed(..) => self.tell(id, to, outgoing),
         };
         if let Some(command) = command.filter(|_| !is_sent) {
             let now = self.local_time(id);

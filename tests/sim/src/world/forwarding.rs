@@ -248,6 +248,7 @@ impl World<'_> {
             Outgoing::Renewed(request, ttls) => {
                 self.input(id, |it, now| it.on_renewed_by(now, from, request, &ttls))
             }
+            Outgoing::Note(note) => self.input(id, |it, now| it.on_note(now, from, note)),
             Outgoing::Report(report) => self.input(id, |it, _| it.on_report(from, *report)),
         };
         done.map(drop)

@@ -18,13 +18,18 @@ impl World<'_> {
             running.is_some_and(|running| !running.is_suspended())
         });
         let awake: Vec<_> = awake.map(|(id, _)| *id).collect();
-        let Some(id) = self.rng.choice(awake) else {
+        let Some(&id) = self.rng.choice(&awake) else {
             return Ok(());
         };
         if self.rng.bool() {
             return self.change_timers(id);
         }
         if !self.leads(id) {
+            // A false alarm, at this member and at about half of the others.
+            let leader = self.leader().unwrap_or(id);
+            for other in awake.into_iter().filter(|other| *other >= id) {
+                self.input(other, |it, now| it.raft_mut().on_peer_gone(now, leader))?;
+            }
             return Ok(());
         }
         if self.rng.u8(0..8) == 0 {

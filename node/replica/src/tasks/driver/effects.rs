@@ -1,9 +1,9 @@
 //! Executes the driver's effects: passes them on to the tasks of this member. Never waits.
 
-use raftery_driver::{Effect, Observed, Outgoing, Refusal};
+use raftery_driver::{Effect, Observed, Outgoing, Refusal, Shedding};
 use raftery_raft::MemberId;
 use raftery_state::{LogCut, applied_id, command};
-use tracing::info;
+use tracing::{info, warn};
 
 use super::DriverTask;
 use crate::clock;
@@ -53,11 +53,28 @@ impl DriverTask {
                 self.changed_status = Some(status);
             }
             Effect::Availability(availability) => outputs.shared.set_availability(availability),
+            Effect::Shedding(shedding) => self.publish_shedding(shedding),
             Effect::Observed(Observed::LeasesRestarted) => info!(
                 leases = outputs.shared.lease_count(),
                 "each lease has its whole time again after a start or an outage"
             ),
             Effect::Observed(observed) => outputs.metrics.count(observed),
+        }
+    }
+
+    fn publish_shedding(&self, shedding: Option<Shedding>) {
+        let shedding = shedding.filter(|_| self.outputs.sheds_clients);
+        self.outputs.metrics.set_shedding(shedding);
+        match (self.outputs.shared.set_shedding(shedding), shedding) {
+            (None, Some(Shedding::Slow(felt))) => warn!(
+                delay_micros = felt.delay_micros,
+                usual_micros = felt.usual_micros,
+                "shedding clients: they wait far longer here than at the other members. Check this \
+                 member's CPU and network"
+            ),
+            (None, Some(Shedding::Behind)) => info!("shedding clients: this member is behind"),
+            (Some(_), None) => info!("no longer shedding clients"),
+            (None, None) | (Some(_), Some(_)) => {}
         }
     }
 

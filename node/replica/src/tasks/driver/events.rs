@@ -43,7 +43,18 @@ impl DriverTask {
             Input::OldEntriesRead(OldEntriesRead { to, entries }) => {
                 driver.on_old_entries(now, to, entries);
             }
-            Input::Transfer { to, reply } => _ = reply.send(driver.transfer_leader(now, to)),
+            Input::Transfer {
+                to,
+                is_chosen,
+                reply,
+            } => {
+                let _ = reply.send(match is_chosen {
+                    true => driver.choose_leader(now, to),
+                    false => driver.transfer_leader(now, to),
+                });
+            }
+            Input::Successors(reply) => _ = reply.send(driver.successors()),
+            Input::ClientLoad(load) => driver.on_client_load(load),
             Input::Change {
                 change,
                 expected,
@@ -153,6 +164,8 @@ impl DriverTask {
                 let _ = handled.send(());
             }
             PeerEvent::PingAnswered { id, took } => driver.on_ping_answered(id, took),
+            PeerEvent::ConnectionRefused(id) => driver.on_connection_refused(now, id),
+            PeerEvent::Note(from, note) => driver.on_note(now, from, note),
             PeerEvent::DataArriving => driver.on_data_arriving(now),
             PeerEvent::Receiving(from) => driver.on_receiving(from),
             PeerEvent::DiskSpace { id, is_full } => driver.on_peer_space(id, is_full),

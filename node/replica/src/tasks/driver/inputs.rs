@@ -35,9 +35,15 @@ pub(crate) enum Input {
     Transfer {
         /// The member that is to become leader.
         to: MemberId,
+        /// Whether a person has chosen it.
+        is_chosen: bool,
         /// Receives the result when the transfer has begun or was refused.
         reply: oneshot::Sender<Result<(), TransferError>>,
     },
+    /// Reply with the other voters, the best successor first.
+    Successors(oneshot::Sender<Vec<MemberId>>),
+    /// The load of this member's clients in the last second.
+    ClientLoad(u64),
     /// Change the membership.
     Change {
         /// The requested membership change.

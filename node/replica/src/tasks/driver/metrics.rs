@@ -1,6 +1,7 @@
 //! The metrics of the driver.
 
-use raftery_driver::Observed;
+use raftery_behaviour::Felt;
+use raftery_driver::{Observed, Shedding};
 use raftery_raft::Timers;
 
 use crate::metrics::verdict_metrics::VerdictMetrics;
@@ -17,6 +18,10 @@ pub(crate) struct DriverMetrics {
     election_timeout: FloatGauge,
     write_window: Gauge,
     queued_writes: Counter,
+    hand_overs: Counter,
+    shedding: Gauge,
+    shedding_delay: FloatGauge,
+    shedding_usual_delay: FloatGauge,
 }
 
 impl DriverMetrics {
@@ -55,6 +60,22 @@ impl DriverMetrics {
                 "raftery_writes_queued",
                 "Number of writes that waited for their turn because the window was full",
             ),
+            hand_overs: metrics.get(
+                "raftery_hand_overs",
+                "Number of times that this member asked another to lead because it was slow",
+            ),
+            shedding: metrics.get(
+                "raftery_shedding_clients",
+                "1 while this member asks its clients to connect to another one",
+            ),
+            shedding_delay: metrics.get(
+                "raftery_shedding_delay_seconds",
+                "Delay of this member's clients because of which it sheds them",
+            ),
+            shedding_usual_delay: metrics.get(
+                "raftery_shedding_usual_delay_seconds",
+                "Delay at the other followers, while this member sheds clients because of its own",
+            ),
         }
     }
 
@@ -65,8 +86,19 @@ impl DriverMetrics {
             Observed::Timers(timers) => self.set_timers(timers),
             Observed::Judged(points) => self.verdicts.record(points),
             Observed::WriteQueued => _ = self.queued_writes.inc(),
+            Observed::HandedOver => _ = self.hand_overs.inc(),
             Observed::Confirmed(_) | Observed::LeasesRestarted => {}
         }
+    }
+
+    pub(super) fn set_shedding(&self, shedding: Option<Shedding>) {
+        let felt = match shedding {
+            Some(Shedding::Slow(felt)) => felt,
+            Some(Shedding::Behind) | None => Felt::default(),
+        };
+        self.shedding.set(shedding.is_some().into());
+        self.shedding_delay.set(felt.delay_micros as f64 / 1e6);
+        (self.shedding_usual_delay).set(felt.usual_micros as f64 / 1e6);
     }
 
     pub(super) fn set_write_window(&self, bytes: usize) {

@@ -1,0 +1,40 @@
+//! Encodes notes about behaviour as protobuf, and decodes them.
+
+use raftery_behaviour::{Felt, Mandate};
+use raftery_driver::{Note, Service};
+use raftery_proto::peer as proto;
+use raftery_proto::peer::note::{self, Kind};
+
+pub(super) fn encode_note(note: Note) -> proto::Note {
+    let kind = match note {
+        Note::Service(service) => Kind::Service(note::Service {
+            load: service.load,
+            wait_us: service.wait_micros,
+            has_restarted: service.has_restarted,
+        }),
+        Note::Shed(felt) => Kind::Shed(note::Shed {
+            delay_us: felt.delay_micros,
+            usual_us: felt.usual_micros,
+        }),
+        Note::TakeOver(Mandate::Chosen(micros)) => Kind::ChosenUs(micros),
+        Note::TakeOver(Mandate::Relieves(micros)) => Kind::RelievesUs(micros),
+    };
+    proto::Note { kind: Some(kind) }
+}
+
+/// Returns `None` for a note of a later release.
+pub(super) fn decode_note(note: proto::Note) -> Option<Note> {
+    Some(match note.kind? {
+        Kind::Service(service) => Note::Service(Service {
+            load: service.load,
+            wait_micros: service.wait_us,
+            has_restarted: service.has_restarted,
+        }),
+        Kind::Shed(shed) => Note::Shed(Felt {
+            delay_micros: shed.delay_us,
+            usual_micros: shed.usual_us,
+        }),
+        Kind::ChosenUs(micros) => Note::TakeOver(Mandate::Chosen(micros)),
+        Kind::RelievesUs(micros) => Note::TakeOver(Mandate::Relieves(micros)),
+    })
+}

@@ -1,0 +1,438 @@
+//! Passes events to the drivers of a long run, and executes their effects.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use bytes::Bytes;
+use raftery_behaviour::Scoring;
+use raftery_driver::availability::Availability;
+use raftery_driver::{
+    Clients, Committed, DriverConfig, DriverParts, Effect, Facts, Lane, Observed, Outgoing,
+    PING_INTERVAL, Proposal, RETRY_AFTER, WriteError,
+};
+use raftery_ledger::Ledger;
+use raftery_raft::{
+    ConfChange, Entry, HardState, Instant, LogId, LogIndex, Membership, MessageBody, PROMISE_MAX,
+    Payload, PeerMessage, PersistSeq, Raft, RaftConfig, RecoveredState, RoleKind, SnapshotMeta,
+    Term,
+};
+use raftery_state::command::{self, ClientRequestId, Command, NO_CLIENT};
+use raftery_state::{ClusterVersion, LogRetention, Settings};
+use raftery_store::{PutOp, WriteOp};
+
+use super::{Cluster, Rhythm, id, number};
+use crate::cloud::{ELECTION_TIMEOUT, HEARTBEAT_INTERVAL};
+use crate::member::Patient;
+
+const MEMBERS_MAX: usize = 32;
+const LOG_ENTRIES_KEPT: u64 = 5_000;
+const SNAPSHOT_TIME: Duration = Duration::from_secs(30);
+/// Control messages wait behind the data in a network card's buffer, for at most this time.
+const BUFFER_TIME: Duration = Duration::from_millis(50);
+
+type Driver = raftery_driver::Driver<Call>;
+
+/// A put. Only those of the quiet client have a time.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Call {
+    pub(super) since: Option<Instant>,
+    pub(super) bytes: usize,
+}
+
+impl Clients for Call {
+    type Writer = Patient<Self>;
+    type Reader = Patient<Instant>;
+    type Renewer = Patient<()>;
+}
+
+/// Something that happens at a member. A `usize` is its peer.
+#[derive(Debug)]
+pub(super) enum Event {
+    End,
+    NextCalls,
+    Put(Call),
+    Get(Instant),
+    Tick(Instant),
+    /// For the process with this number.
+    Synced(u64, PersistSeq, Duration),
+    SendPings(u64),
+    Ping(usize, Instant),
+    Pong(usize, Instant),
+    /// On the connection with this number.
+    Message(usize, u64, Box<Outgoing>),
+    Snapshot(Box<(PeerMessage, SnapshotMeta, Ledger)>),
+    Dial(usize),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Node {
+    pub(super) driver: Option<Box<Driver>>,
+    pub(super) ledger: Ledger,
+    pub(super) led_in: Term,
+    pub(super) sheds: bool,
+    pub(super) defective_seconds: u64,
+    availability: Availability,
+    process: u64,
+    hard_state: HardState,
+    applied: LogId,
+    unapplied: VecDeque<Entry>,
+    membership: Membership,
+    unsynced: Option<PersistSeq>,
+    is_syncing: bool,
+    receives_snapshot_until: Instant,
+    tick_at: Option<Instant>,
+    effects: Vec<Effect<Call>>,
+    /// Until when its network card sends, and receives.
+    card: [Instant; 2],
+    /// For each peer: the number of the connection to it, or 0; and the last arrival on each lane.
+    links: [(u64, [Instant; 2]); MEMBERS_MAX],
+}
+
+impl Node {
+    pub(super) fn founder(size: usize) -> Self {
+        let members = (0..size).map(|at| (id(at), Bytes::new())).collect();
+        let (mut node, term, index) = (Self::default(), Term(1), LogIndex(1));
+        (node.membership).apply_conf_change(index, &ConfChange::Bootstrap { members });
+        (node.applied, node.hard_state.term) = (LogId { term, index }, term);
+        node
+    }
+
+    pub(super) fn takes_calls(&self) -> bool {
+        self.driver.is_some() && self.availability != Availability::CatchingUp && !self.sheds
+    }
+}
+
+impl Cluster {
+    /// Starts a member's process.
+    pub fn start(&mut self, member: usize) {
+        let (now, node) = (self.now, &mut self.nodes[member]);
+        let (heartbeat_interval, election_timeout) = (HEARTBEAT_INTERVAL, ELECTION_TIMEOUT);
+        let config = RaftConfig {
+            id: id(member),
+            heartbeat_interval,
+            election_timeout,
+            promise_max: PROMISE_MAX,
+            lease_reads: false,
+            seed: self.rng.u64(..),
+        };
+        node.hard_state.commit = node.applied.index;
+        node.unapplied.retain(|it| it.id.index > node.applied.index);
+        let recovered = RecoveredState {
+            hard_state: node.hard_state,
+            base: node.applied,
+            entries: node.unapplied.clone().into(),
+            applied: node.applied.index,
+            membership: node.membership.clone(),
+            repair_until: None,
+        };
+        let parts = DriverParts {
+            raft: Raft::new(now, config, recovered),
+            retention: LogRetention::default(),
+            applied: node.applied,
+            lease_clock_ms: 0,
+            first_renewal: u64::MAX / 2,
+        };
+        let timers = DriverConfig {
+            heartbeat_interval,
+            election_timeout,
+            adaptive_timers: true,
+        };
+        let driver = (node.driver).insert(Box::new(Driver::new(now, timers, parts)));
+        driver.on_settings_changed(Settings {
+            is_open: true,
+            cluster_version: ClusterVersion::HIGHEST,
+            ..Settings::default()
+        });
+        if node.process > 0 {
+            driver.on_restarted();
+        }
+        if !self.places_leader {
+            driver.disable_placement();
+        }
+        (node.availability, node.sheds) = (Availability::CatchingUp, false);
+        (node.unsynced, node.is_syncing, node.tick_at) = (None, false, None);
+        node.process += 1;
+        let first = now + PING_INTERVAL.mul_f64(self.rng.f64());
+        (self.queue).put(first, (member, Event::SendPings(node.process)));
+        self.reset_connections(member);
+    }
+
+    /// Closes the connections from and to a member. Both sides dial again.
+    pub fn reset_connections(&mut self, member: usize) {
+        for peer in self.running().into_iter().filter(|peer| *peer != member) {
+            for (from, to) in [(member, peer), (peer, member)] {
+                self.nodes[from].links[to].0 = 0;
+                self.input(from, |it, now| it.on_disconnected(now, id(to)));
+                let [a, b] = [from, to].map(|at| &self.machines[at]);
+                let takes = a.delay_to(b, self.noise, &mut self.rng) * 3;
+                self.queue.put(self.now + takes, (from, Event::Dial(to)));
+            }
+        }
+    }
+
+    pub(super) fn handle(&mut self, at: usize, event: Event) {
+        let (now, node, machine) = (self.now, &mut self.nodes[at], &self.machines[at]);
+        let Some(driver) = &mut node.driver else {
+            return;
+        };
+        let as_leader = machine.stops_as_leader;
+        let as_leader = as_leader.filter(|_| driver.raft().last_id_if_leader().is_some());
+        let runs_at = Rhythm::after(machine.stops.or(as_leader), now);
+        if runs_at > now {
+            return self.queue.put(runs_at, (at, event));
+        }
+        match event {
+            Event::Ping(..) | Event::Pong(..) | Event::Message(..) if machine.is_deaf => {}
+            Event::Put(call) => self.put(at, call),
+            Event::Get(since) => self.input(at, |it, _| it.read(Patient(since))),
+            Event::Tick(due) if node.tick_at == Some(due) => {
+                node.tick_at = None;
+                self.input(at, |_, _| {});
+            }
+            Event::Synced(process, seq, took) if process == node.process => {
+                node.is_syncing = false;
+                self.input(at, |it, now| it.on_durable(now, seq, took));
+                self.sync(at);
+            }
+            Event::SendPings(process) if process == node.process => {
+                driver.on_client_load(machine.load);
+                self.queue.put(now + PING_INTERVAL, (at, event));
+                for to in 0..self.nodes.len() {
+                    self.transmit(at, to, Lane::Control, 0, Event::Ping(at, now));
+                }
+            }
+            Event::Ping(to, sent) => self.transmit(at, to, Lane::Control, 0, Event::Pong(at, sent)),
+            Event::Pong(from, sent) => driver.on_ping_answered(id(from), now.since(sent)),
+            Event::Message(from, stream, message) => self.receive(at, from, stream, *message),
+            Event::Snapshot(snapshot) => {
+                let (message, meta, ledger) = *snapshot;
+                let (from, last) = (number(message.from), Some(meta.last));
+                node.ledger = ledger;
+                self.input(at, |it, now| _ = it.on_message(now, message));
+                self.input(from, |it, now| it.on_snapshot_sent(now, id(at), last));
+            }
+            Event::Dial(to) => self.dial(at, to),
+            Event::End
+            | Event::NextCalls
+            | Event::Tick(_)
+            | Event::Synced(..)
+            | Event::SendPings(_) => {}
+        }
+    }
+
+    /// Runs a turn of a member's driver.
+    pub(super) fn input(&mut self, at: usize, input: impl FnOnce(&mut Driver, Instant)) {
+        let (now, node) = (self.now, &mut self.nodes[at]);
+        let Some(driver) = &mut node.driver else {
+            return;
+        };
+        input(driver, now);
+        driver.tick(now);
+        let facts = Facts {
+            wall_clock_ms: 0,
+            cluster_version: ClusterVersion::HIGHEST,
+            first_lease_deadline_ms: None,
+            is_receiving_snapshot: now < node.receives_snapshot_until,
+        };
+        driver.end_turn(now, facts);
+        let due = now + driver.sleep_time(now);
+        if node.tick_at.is_none_or(|planned| due < planned) {
+            node.tick_at = Some(due);
+            self.queue.put(due, (at, Event::Tick(due)));
+        }
+        let (mut effects, applied) = (std::mem::take(&mut node.effects), node.applied);
+        driver.take_effects(&mut effects);
+        for effect in effects.drain(..) {
+            self.execute(at, effect);
+        }
+        self.nodes[at].effects = effects;
+        if self.nodes[at].applied != applied {
+            self.run_another_turn(at);
+        }
+    }
+
+    /// A closure within `input` would make the compiler instantiate it without end.
+    fn run_another_turn(&mut self, at: usize) {
+        self.input(at, |_, _| {});
+    }
+
+    fn execute(&mut self, at: usize, effect: Effect<Call>) {
+        let (now, node) = (self.now, &mut self.nodes[at]);
+        match effect {
+            Effect::Persist(batch) => {
+                if let Some(first) = batch.entries.first() {
+                    let kept = node.applied.index..first.id.index;
+                    node.unapplied.retain(|it| kept.contains(&it.id.index));
+                }
+                node.unapplied.extend(batch.entries);
+                (node.hard_state, node.unsynced) = (batch.hard_state, Some(batch.seq));
+                self.sync(at);
+            }
+            Effect::Send(to, message) => {
+                let (to, lane, bytes) = (number(to), message.lane(), message.approximate_bytes());
+                let event = Event::Message(at, node.links[to].0, Box::new(message));
+                self.transmit(at, to, lane, bytes, event);
+            }
+            Effect::Apply(entries) => entries.into_iter().for_each(|it| self.apply(at, it)),
+            Effect::SendSnapshot(to, term) => {
+                let (last, membership) = (node.applied, node.membership.clone());
+                let (from, meta) = (id(at), SnapshotMeta { last, membership });
+                let body = MessageBody::InstallSnapshot { meta: meta.clone() };
+                let message = PeerMessage {
+                    from,
+                    to,
+                    term,
+                    body,
+                };
+                let event = Event::Snapshot(Box::new((message, meta, node.ledger.clone())));
+                self.nodes[number(to)].receives_snapshot_until = now + SNAPSHOT_TIME;
+                self.queue.put(now + SNAPSHOT_TIME, (number(to), event));
+            }
+            Effect::Install(SnapshotMeta { last, membership }) => {
+                (node.applied, node.membership) = (last, membership);
+                (node.driver.as_mut().expect("it runs")).on_installed(now, last, 0);
+            }
+            Effect::Fail(Patient(call), WriteError::Refused(_) | WriteError::Raft(_)) => {
+                self.queue.put(now + RETRY_AFTER, (at, Event::Put(call)));
+            }
+            Effect::ServeRead(Patient(since)) => self.seen.calls.push(now.since(since)),
+            Effect::Status(status) if status.role == RoleKind::Leader => {
+                let before = std::mem::replace(&mut node.led_in, status.term);
+                self.seen.elections += u32::from(before != status.term);
+            }
+            Effect::Availability(availability) => node.availability = availability,
+            Effect::Shedding(shedding) => {
+                let did = std::mem::replace(&mut node.sheds, shedding.is_some());
+                self.seen.shedding.extend((!did).then_some(at));
+            }
+            Effect::Observed(Observed::HandedOver | Observed::SteppedDown) => {
+                self.seen.hand_overs += 1;
+            }
+            Effect::Fail(_, WriteError::FateUnknown)
+            | Effect::CutLog(_)
+            | Effect::ReleaseReserve
+            | Effect::ReadOldEntries(..)
+            | Effect::Renewed(..)
+            | Effect::Status(_)
+            | Effect::Observed(_) => {}
+        }
+    }
+
+    fn apply(&mut self, at: usize, Committed { entry, client }: Committed<Patient<Call>>) {
+        let (now, node, LogId { term, index }) = (self.now, &mut self.nodes[at], entry.id);
+        let driver = node.driver.as_mut().expect("it runs");
+        node.applied = entry.id;
+        driver.on_applied(now, index);
+        if let Payload::ConfChange(change) = &entry.payload {
+            node.membership.apply_conf_change(index, change);
+        } else if let Payload::Data(data) = &entry.payload
+            && command::decode_client_request_id(data).is_ok_and(|it| it == NO_CLIENT)
+            && let Ok(Command::Ledger(batch)) = command::decode(data)
+        {
+            let before = node.ledger.last_window().filter(|(of, _)| *of == term.0);
+            (node.ledger).apply_batch(index.0, term.0, &batch, &Scoring::default());
+            driver.on_scores_changed(now, &node.ledger.scores().collect());
+            let unneeded = LogIndex(index.0.saturating_sub(LOG_ENTRIES_KEPT));
+            driver.raft_mut().compact(now, unneeded);
+            if self.last_batch < index.0 {
+                self.last_batch = index.0;
+                self.seen.windows += 1;
+                self.seen.skipped_windows += batch.window.0 - before.map_or(0, |(_, it)| it.0 + 1);
+                for it in batch.verdicts {
+                    let kind = (it.member.0 as usize - 1, it.reason.name(), it.points);
+                    *self.seen.verdicts.entry(kind).or_default() += 1;
+                }
+            }
+        }
+        let Some(Patient(call)) = client else {
+            return;
+        };
+        if let Some(since) = call.since {
+            self.seen.puts += 1;
+            self.seen.calls.push(now.since(since));
+        } else if now < self.greedy_until {
+            self.queue.put(now, (at, Event::Put(call)));
+        }
+    }
+
+    fn put(&mut self, at: usize, call: Call) {
+        self.number += 1;
+        let (origin, request) = (id(at), self.number);
+        let put = Command::Write {
+            op: WriteOp::Put(PutOp {
+                key: Bytes::from_static(b"key"),
+                value: vec![0; call.bytes].into(),
+                ..PutOp::default()
+            }),
+            answer_bytes_max: None,
+        };
+        let proposal = Proposal {
+            data: command::encode(ClientRequestId { origin, request }, &put).expect("it is valid"),
+            request,
+            may_forward: true,
+            caller: call.since.is_some().into(),
+            client: Patient(call),
+        };
+        self.input(at, |it, now| it.propose(now, proposal));
+    }
+
+    fn sync(&mut self, at: usize) {
+        let node = &mut self.nodes[at];
+        if let Some(seq) = node.unsynced.take_if(|_| !node.is_syncing) {
+            node.is_syncing = true;
+            self.seen.syncs += 1;
+            let takes = self.machines[at].sync_time(self.now, self.noise, &mut self.rng);
+            let event = Event::Synced(node.process, seq, takes);
+            self.queue.put(self.now + takes, (at, event));
+        }
+    }
+
+    fn dial(&mut self, from: usize, to: usize) {
+        let Some(peer) = &mut self.nodes[to].driver else {
+            return self.input(from, |it, now| it.on_connection_refused(now, id(to)));
+        };
+        self.number += 1;
+        let log_end = peer.on_stream_opened(id(from), self.number);
+        self.nodes[from].links[to].0 = self.number;
+        let start = self.nodes[to].process;
+        self.input(from, |it, _| it.on_connected(id(to), start, log_end));
+    }
+
+    fn transmit(&mut self, from: usize, to: usize, lane: Lane, bytes: usize, event: Event) {
+        if self.nodes[from].links[to].0 == 0 {
+            return;
+        }
+        let (now, mut leaves) = (self.now, self.now);
+        for (direction, at) in [from, to].into_iter().enumerate() {
+            let (machine, busy) = (&self.machines[at], &mut self.nodes[at].card[direction]);
+            leaves = leaves.max(Rhythm::after(machine.cuts, now));
+            match (machine.bytes_per_second, lane) {
+                (None, _) => {}
+                (Some(_), Lane::Control) => leaves = leaves.max((*busy).min(now + BUFFER_TIME)),
+                (Some(rate), Lane::Data) => {
+                    *busy = now.max(*busy) + Duration::from_secs_f64(bytes as f64 / rate);
+                    leaves = leaves.max(*busy);
+                }
+            }
+        }
+        let takes = self.machines[from].delay_to(&self.machines[to], self.noise, &mut self.rng);
+        let arrives = &mut self.nodes[from].links[to].1[lane as usize];
+        *arrives = (*arrives).max(leaves + takes);
+        self.queue.put(*arrives, (to, event));
+    }
+
+    fn receive(&mut self, at: usize, from: usize, stream: u64, message: Outgoing) {
+        if self.nodes[from].links[at].0 != stream {
+            return;
+        }
+        let from = id(from);
+        self.input(at, |it, now| match message {
+            Outgoing::Raft(message, _) => _ = it.on_message(now, message),
+            Outgoing::Report(report) => it.on_report(from, *report),
+            Outgoing::Command(data, term) => it.on_forwarded(now, stream, term, data),
+            Outgoing::Refusal(request, refusal) => it.on_refused(now, from, request, refusal),
+            Outgoing::Renewed(request, ttls) => it.on_renewed_by(now, from, request, &ttls),
+            Outgoing::Note(note) => it.on_note(now, from, note),
+        });
+    }
+}
