@@ -63,6 +63,12 @@ simulator() {
   tail -n 20 "$STEP_LOG"
 }
 
+# Simulates 1,000 hours of sound clusters, or HOURS, in which no member may be blamed.
+sound-hours() {
+  step "simulator, hours of sound clusters" "$(hack/build.sh sim)/sim" --hours "${HOURS:-1000}"
+  tail -n 1 "$STEP_LOG"
+}
+
 # Sends random messages and snapshots as a peer and random requests as a client, each for an hour or for
 # FOR=seconds.
 fuzz() {
@@ -242,7 +248,7 @@ cargo-install() { step "cargo install --git" tests/release/cargo-install.sh; }
 dockerfile() { step "the Dockerfile, and its images under the operator" tests/machines/dockerfile.sh; }
 macos() { step "cargo check for macOS, and krew" tests/machines/macos.sh; }
 
-others="simulator fuzz fuzz-files fuzz-json walks backup-walks founders fleet kubernetes kubernetes-etcd store store-kills cargo-install"
+others="simulator sound-hours fuzz fuzz-files fuzz-json walks backup-walks founders fleet kubernetes kubernetes-etcd store store-kills cargo-install"
 others+=" mongodb-volume ipv6 dual-stack dns-cache operator-upgrade backup-upgrade takeover disaster store-move alerts optimized"
 others+=" dockerfile macos"
 others+=" guest arm64"
@@ -266,7 +272,7 @@ step "building node and tools" hack/build.sh
 step "building the tests" "${processes[@]}" --no-run
 for name in $chosen; do
   case $name in
-    simulator | fuzz* | walks | backup-walks | founders | fleet | kubernetes* | store* | cargo-install) "$name" ;;
+    simulator | sound-hours | fuzz* | walks | backup-walks | founders | fleet | kubernetes* | store* | cargo-install) "$name" ;;
     mongodb-volume | ipv6 | dual-stack | dns-cache | operator-upgrade | backup-upgrade | takeover | disaster | alerts | optimized) "$name" ;;
     minimal-debian | workflows) step "without root: $name" "tests/machines/$name.sh"; grep -E '^(figure|ok|skipped): ' "$STEP_LOG" ;;
     dockerfile | macos) "$name" ;;
