@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::contender::Contender;
 
 /// Puts and gets per second. Their interval divides the period of no fault that is shorter than a second.
-pub(crate) const CALL_RATE: u32 = 42;
+pub(crate) const CALL_RATE: u32 = 22;
 /// Time after the fault in which the cluster may react before calls count.
 pub(crate) const REACTION_TIME: Duration = Duration::from_secs(30);
 
@@ -86,7 +86,7 @@ impl BadMemberCase {
 
     pub(crate) fn value_bytes(self) -> u32 {
         match matches!(self.ailment(), Ailment::Bandwidth { .. }) {
-            true => 8 << 10,
+            true => 15 << 10,
             false => 256,
         }
     }

@@ -71,6 +71,7 @@ impl Loaded {
             parent,
             arguments: &[],
             slowfs: None,
+            has_proxies: false,
             certificates: None,
         };
         let cluster = Cluster::start(settings).await?;

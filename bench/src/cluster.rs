@@ -61,8 +61,10 @@ pub(crate) struct ClusterSettings<'a> {
     pub(crate) parent: &'a Path,
     /// Additional arguments of every member.
     pub(crate) arguments: &'a [&'a str],
-    /// Path of `slowfs`. If it is given, disk and network faults can be injected.
+    /// Path of `slowfs`. If it is given, disk faults can be injected.
     pub(crate) slowfs: Option<&'a Path>,
+    /// Whether network faults can be injected.
+    pub(crate) has_proxies: bool,
     /// If they are given, the client and peer ports use mutual TLS.
     pub(crate) certificates: Option<&'a Certificates>,
 }
@@ -151,7 +153,7 @@ impl Cluster {
         }
         let mut advertised_ports: Vec<u16> = addresses.iter().map(|m| m.peer_port()).collect();
         let mut links = None;
-        if settings.slowfs.is_some() {
+        if settings.has_proxies {
             let (proxies, proxy_ports) = PeerLinks::start(addresses.clone()).await?;
             (links, advertised_ports) = (Some(proxies), proxy_ports);
         }

@@ -111,6 +111,7 @@ async fn measure(
         parent: programs.directory(),
         arguments: &[],
         slowfs: None,
+        has_proxies: false,
         certificates: Some(certificates),
     };
     let cluster = Cluster::start(settings).await?;

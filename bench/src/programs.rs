@@ -106,6 +106,7 @@ impl Programs {
             parent: &self.directory,
             arguments,
             slowfs,
+            has_proxies: slowfs.is_some(),
             certificates: self.certificates.as_ref(),
         };
         Cluster::start(settings)

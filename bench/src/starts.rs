@@ -60,6 +60,7 @@ async fn filled(program: &Path, parent: &Path, keys: u64) -> Result<Cluster> {
         parent,
         arguments: &[],
         slowfs: None,
+        has_proxies: false,
         certificates: None,
     };
     let cluster = Cluster::start(settings).await?;

@@ -77,7 +77,7 @@ impl Member {
                 arguments.push(format!("--listen-admin-urls={admin_url}"));
                 true
             }
-            System::Etcd => settings.slowfs.is_some(),
+            System::Etcd => settings.has_proxies,
         };
         if listens_for_metrics {
             arguments.push(format!("--listen-metrics-urls={metrics_url}"));

@@ -12,8 +12,8 @@ use rustix::process::Signal;
 use super::ailments::inflict;
 use super::calls::Calls;
 use super::trial::LEADER_CHANGES_METRIC;
-use crate::bad_member::{CALL_RATE, Cell, CellFigures, REACTION_TIME};
-use crate::cluster::Cluster;
+use crate::bad_member::{Ailment, CALL_RATE, Cell, CellFigures, REACTION_TIME};
+use crate::cluster::{Cluster, ClusterSettings};
 use crate::go_load;
 use crate::programs::Programs;
 
@@ -70,11 +70,22 @@ impl Wave<'_> {
     async fn start(&self, cell: Cell) -> Result<Cluster> {
         let (system, members) = (cell.contender.system(), cell.members.into());
         let mut arguments = cell.contender.arguments().to_vec();
-        arguments.extend(system.is_raftery().then_some("--shed-clients=hold"));
-        let slowfs = Some(self.slowfs);
-        self.programs
-            .start(system, members, &arguments, slowfs)
-            .await
+        if system.is_raftery() {
+            // A new member fills its next segment with zeros. With the default size, that would spoil the baseline.
+            arguments.extend(["--shed-clients=hold", "--segment-bytes=16777216"]);
+        }
+        let has_slow_disk = matches!(cell.case.ailment(), Ailment::SlowDisk { .. });
+        let settings = ClusterSettings {
+            system,
+            program: &self.programs.of(system)?,
+            members,
+            parent: self.programs.directory(),
+            arguments: &arguments,
+            slowfs: has_slow_disk.then_some(self.slowfs),
+            has_proxies: true,
+            certificates: None,
+        };
+        Cluster::start(settings).await
     }
 
     async fn measure_cell(&self, cell: Cell, cluster: &mut Cluster) -> Result<CellFigures> {
@@ -141,7 +152,8 @@ impl Wave<'_> {
             }
             bail!("no member leads")
         })
-        .await?;
+        .await
+        .context("no leader was found before the fault; lower --at-once")?;
         let bad = (leader + usize::from(!cell.case.is_of_leader())) % members.len();
         let sound = (bad + 1) % members.len();
         Ok(Run {

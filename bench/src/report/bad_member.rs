@@ -62,11 +62,12 @@ pub(super) fn section(results: &[CellResult]) -> String {
         "## One bad member
 
 `make faults CASE=bad-member` measures this table, which has no plots. etcd's Go client knows all members, and sends {CALL_RATE} calls a second:
-puts and linearizable gets in turn. **Raftery runs with `--shed-clients=hold`**, which is not its default.
+puts and linearizable gets in turn. **Raftery runs with `--shed-clients=hold`**, which is not its default, and with log segments of
+16 MiB, which a new member prepares sooner. Only the cases with a slow disk use FUSE.
 
 Each cell has the p99 of puts / of gets **from {reaction} s after the fault**, and in parentheses its ratio to the p99 before the fault.
-A failed call counts as its deadline of 5 s. A cell names failed calls if there were any. A p99 of a few hundred calls rests on the slowest
-few, so small ratios vary from run to run.
+A failed call counts as its deadline of 5 s. A cell names failed calls if there were any. At this rate a p99 rests on the slowest
+few calls, so small ratios vary from run to run.
 
 {table}
 Calls that failed within the first {reaction} s, in all rows together: {early_failures}.

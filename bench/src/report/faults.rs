@@ -267,19 +267,15 @@ fn runs(results: &FaultResults) -> String {
         let group = groups.entry((settings, result.commit.clone())).or_default();
         group.push(format!("`{}`", result.case.name()));
     }
-    let mut cells = BTreeMap::<_, Vec<_>>::new();
+    let mut cells = BTreeMap::<_, usize>::new();
     for result in &results.bad_members {
         let way = (result.extent.clone(), result.commit.clone());
-        cells
-            .entry(way)
-            .or_default()
-            .push(format!("`{}`", result.cell.name()));
+        *cells.entry((way, result.cell.contender)).or_default() += 1;
     }
-    // Only the cells that ran unlike most are named.
-    if let Some(most) = cells.values_mut().max_by_key(|names| names.len()) {
-        *most = vec!["`bad-member`".to_owned()];
+    for ((way, contender), count) in cells {
+        let name = format!("`bad-member` ({}; cells: {count})", contender.title());
+        groups.entry(way).or_default().push(name);
     }
-    groups.append(&mut cells);
     let lines = groups.into_iter().map(|((settings, commit), names)| {
         vec![names.join(", "), commit.unwrap_or_default(), settings]
     });

@@ -3,7 +3,7 @@
 //!
 //! Each node has a proxy in front of its peer port, and the other nodes are configured with the
 //! proxy's address. All nodes see the same addresses, so the proxy asks the kernel who opened a
-//! connection: `/proc/net/tcp` names the socket at the other end, and `/proc/PID/fd` shows which
+//! connection: it names the socket at the other end, and `/proc/PID/fd` shows which
 //! process holds it. (Network namespaces would give each node an address of its own, but delays in
 //! them need netem, which not every kernel has.)
 //!
@@ -221,7 +221,7 @@ impl Proxy {
 
     async fn find_sender(&self, stream: &TcpStream, source: SocketAddr) -> Result<usize> {
         let own = stream.local_addr()?;
-        // The kernel takes milliseconds to list its sockets. Other links must not wait for that.
+        // The kernel may take milliseconds to list its sockets. Other links must not wait for that.
         let socket = tokio::task::spawn_blocking(move || find_socket_name(source, own)).await??;
         let holds = |node: &Arc<NodeAddress>| has_socket_open(node.process_id(), &socket);
         let sender = self.nodes.iter().position(holds);
