@@ -40,7 +40,11 @@ pub(super) fn first_page(dossier: &Dossier, redactor: &Redactor, program: &'stat
         "",
         &format!("{range}, by raftery {version}. All times are UTC."),
     );
-    let mut moments = Vec::from_iter(changes(dossier).chain(sheddings(dossier)));
+    let mut moments = Vec::from_iter(
+        changes(dossier)
+            .chain(sheddings(dossier))
+            .chain(starts(dossier)),
+    );
     moments.extend(events(dossier, redactor).chain(lasting_outage(dossier)));
     moments.sort_by_key(|moment| moment.at_ms);
     show_members(dossier, &moments, screen);
@@ -48,7 +52,7 @@ pub(super) fn first_page(dossier: &Dossier, redactor: &Redactor, program: &'stat
     let omitted = moments.len().saturating_sub(MOMENTS_MAX);
     match (moments.len(), omitted) {
         (0, _) => {
-            screen.line("Nothing is recorded: no outage, and no change of leader or members.");
+            screen.line("Nothing is recorded.");
         }
         (_, 0) => {}
         _ => screen.line(&format!("({omitted} earlier lines are left out.)")),
@@ -165,7 +169,8 @@ fn show_episode(dossier: &Dossier, episode: &Episode, moments: &[Moment], screen
         )
     });
     list("  Why:    ", why, screen);
-    let near = from_ms.saturating_sub(CONSEQUENCE_MS)..=until_ms + CONSEQUENCE_MS;
+    let start_ms = if is_cut { 0 } else { from_ms };
+    let near = start_ms.saturating_sub(CONSEQUENCE_MS)..=until_ms + CONSEQUENCE_MS;
     let own = moments
         .iter()
         .filter(|it| near.contains(&it.at_ms) && it.members.contains(&member));
@@ -228,6 +233,17 @@ fn evidence(cause: &Cause) -> String {
             },
             _,
         ) => beside("an acknowledgement", append_micros, median_micros) + " at the others",
+        (
+            &Reason::SlowLinks {
+                slow,
+                links,
+                fast_micros,
+            },
+            None,
+        ) => format!(
+            "{slow} of its {links} links took far longer than a fast one, at {}. That is its network or its CPU",
+            millis(fast_micros)
+        ),
         (Reason::Unreachable { .. }, _) => "the leader heard nothing from it".to_owned(),
         _ => format_details(&VerdictJson::from(&cause.worst)),
     }
@@ -315,6 +331,23 @@ fn sheddings(dossier: &Dossier) -> impl Iterator<Item = Moment> {
                 text: format!("{name} shed its clients for {length}: {why}"),
             }
         })
+}
+
+fn starts(dossier: &Dossier) -> impl Iterator<Item = Moment> {
+    let members = dossier.overview.iter().flat_map(|it| &it.members);
+    members.filter_map(|member| {
+        let at_ms = dossier
+            .now_ms
+            .checked_sub(member.uptime_seconds?.saturating_mul(1_000))?;
+        (at_ms > dossier.story.span()?.0).then(|| Moment {
+            at_ms,
+            members: vec![],
+            text: format!(
+                "{} started; it has no record of earlier shedding",
+                member.name
+            ),
+        })
+    })
 }
 
 fn events(dossier: &Dossier, redactor: &Redactor) -> impl Iterator<Item = Moment> {

@@ -16,6 +16,8 @@ const GAP_WINDOWS_MAX: u64 = 3;
 const HELD_MS_MAX: u64 = 10_000;
 /// A link has become slow if its round trip has doubled, and has grown by so much.
 const GROWTH_MICROS_MIN: u64 = 20_000;
+/// A shorter round trip is no distance.
+const DISTANT_MICROS_MIN: u64 = 5_000;
 
 #[derive(Default)]
 pub(super) struct Story {
@@ -74,7 +76,7 @@ impl Story {
 
     pub(super) fn push(&mut self, batch: Arc<LedgerBatch>) {
         self.first_ms.get_or_insert(batch.at_unix_ms);
-        if let Some(before) = self.last.take() {
+        if let Some(before) = self.last.clone() {
             self.compare(&before, &batch);
         }
         self.window_ms = batch.scoring.map_or(self.window_ms, |it| it.window_ms);
@@ -146,8 +148,12 @@ impl Story {
         let own = || batch.verdicts.iter().filter(move |it| it.member == member);
         let mut is_good = own().all(|it| it.reason != Reason::NotMeasured);
         // A distant leader gets `slow_links`. Before 0.10.0 a distant follower did, too, and nothing else.
-        let may_be_distant = member == leader(batch) || own().count() == 1;
-        for verdict in own().filter(|it| it.points < 0 || it.is_slow()) {
+        let may_be_distant = match member == leader(batch) {
+            true => self.is_leader_distant(batch),
+            false => own().count() == 1,
+        };
+        let faults = Vec::from_iter(own().filter(|it| self.is_fault(it)));
+        for verdict in faults {
             let is_links = matches!(verdict.reason, Reason::SlowLinks { .. });
             let growth = is_links.then(|| self.growth(member, batch)).flatten();
             if is_links && growth.is_none() && may_be_distant {
@@ -172,6 +178,35 @@ impl Story {
                 self.open.remove(&member);
             }
         }
+    }
+
+    /// A single slow window happens on any disk. The verdict on a former leader is about an earlier time, and so is
+    /// one that repeats its figures between two episodes.
+    fn is_fault(&self, verdict: &Verdict) -> bool {
+        let mut before = self.last.iter().flat_map(|it| &it.verdicts);
+        match verdict.reason {
+            Reason::JudgedByFollowers { .. } => false,
+            Reason::SlowLinks { .. } => true,
+            _ if verdict.points < 0 => true,
+            _ => {
+                verdict.is_slow()
+                    && before.any(|it| {
+                        it.member == verdict.member
+                            && it.reason.name() == verdict.reason.name()
+                            && it.reason != verdict.reason
+                    })
+            }
+        }
+    }
+
+    /// Returns true if the leader has never been seen near a majority.
+    fn is_leader_distant(&self, batch: &LedgerBatch) -> bool {
+        let leader = leader(batch);
+        let shortest = members(batch).filter_map(|it| self.shortest.get(&link(it, leader)));
+        shortest
+            .filter(|micros| **micros < DISTANT_MICROS_MIN)
+            .count()
+            < batch.intervals.len() / 2
     }
 
     /// Returns the present and the shortest round trip, if all of the member's measured links have become slow.
@@ -222,13 +257,15 @@ fn leader(batch: &LedgerBatch) -> MemberId {
     own.map(|it| it.member).unwrap_or_default()
 }
 
+fn link(one: MemberId, other: MemberId) -> [MemberId; 2] {
+    [one.min(other), one.max(other)]
+}
+
 /// The ledger has only the links of the leader.
 fn round_trips(batch: &LedgerBatch) -> impl Iterator<Item = ([MemberId; 2], u64)> {
     let leader = leader(batch);
-    batch.intervals.iter().filter_map(move |it| {
-        Some((
-            [it.member.min(leader), it.member.max(leader)],
-            it.round_trips?.p95_micros,
-        ))
-    })
+    batch
+        .intervals
+        .iter()
+        .filter_map(move |it| Some((link(it.member, leader), it.round_trips?.p95_micros)))
 }

@@ -159,3 +159,16 @@ fn distance_a_shared_delay_and_chance_blame_nobody() {
         "Nobody, by the verdicts.\nNote: m1 had slower links than the others in 30 windows";
     assert!(shown.contains(expected), "{shown}");
 }
+
+#[test]
+fn a_starved_leader_is_bad_and_chance_delays_no_recovery() {
+    let (dossier, near) = (&mut Dossier::default(), [(1, 0), (2, 1), (3, 80)]);
+    add(dossier, 9, near, &[(1, 0, SLOW_LINKS)]);
+    for _ in 0..3 {
+        add(dossier, 2, near, &[]);
+        add(dossier, 2, near, &[(1, 0, SLOW_DISK)]);
+    }
+    let shown = page(dossier);
+    assert!(shown.contains("slow_links in 9 windows: 2 of"), "{shown}");
+    assert!(shown.contains("It recovered at 00:00:09."), "{shown}");
+}
