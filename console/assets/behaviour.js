@@ -11,7 +11,7 @@ const SPANS = [
   ["1 h", 3_600_000],
   ["12 h", 43_200_000],
 ];
-/** A round trip stands out if it takes so many times as long as the median one, and at least so long. */
+/** A round trip stands out if it takes so many times as long as the lower quartile, and at least so long. */
 const [SLOW_RATIO, SLOW_MICROS] = [3, 5_000];
 /** An ordinary election leaves a shorter gap between two windows. */
 const OUTAGE_MS = 5_000;
@@ -287,7 +287,7 @@ function matrix(members) {
     .flatMap((member) => member.roundTrips)
     .filter((micros) => micros !== null)
     .sort((a, b) => a - b);
-  const slow = Math.max(SLOW_MICROS, SLOW_RATIO * (times[Math.floor(times.length / 2)] ?? 0));
+  const slow = Math.max(SLOW_MICROS, SLOW_RATIO * (times[Math.floor(times.length / 4)] ?? 0));
   // Long names would make the table too wide, and the members of a cluster differ in their ends.
   const isWide = members.length * Math.max(...members.map((member) => member.name.length)) > 24;
   const rows = members.map((from, row) => {

@@ -208,7 +208,7 @@ function scorePlots(lines) {
   return [
     {
       kind: "slowness",
-      title: "Slowness (from 80 on, it should not lead)",
+      title: "Slowness (slow from 80 on)",
       series: lines.map((line) => line.fast),
       ticks: [1, 80, 100],
       label: (tick) => (tick < 100 ? count(tick) : ""),

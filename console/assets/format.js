@@ -32,7 +32,7 @@ export function counted(value, noun) {
  * @returns {string}
  */
 export function signed(value) {
-  return `${value > 0 ? "+" : ""}${count(value)}`;
+  return `${value > 0 ? "+" : value === 0 ? "±" : ""}${count(value)}`;
 }
 
 /**

@@ -350,7 +350,8 @@ impl Sightings {
         } else if peer.is_learner && !own.is_serving {
             conduct::joining(peer)
         } else if let Some(shedding) = shedding(own) {
-            Finding::new(Level::Warning, "Sheds clients", served::explain(shedding))
+            let text = served::explain(shedding) + " Check its network, CPU and disk.";
+            Finding::new(Level::Warning, "Sheds clients", text)
         } else if !own.is_serving {
             Finding::new(
                 Level::Warning,

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use raftery_client::{Authorized, Endpoints, Session};
 use raftery_proto::etcdserverpb as pb;
+use raftery_proto::etcdserverpb::cluster_client::ClusterClient;
 use raftery_proto::etcdserverpb::kv_client::KvClient;
 use raftery_proto::etcdserverpb::lease_client::LeaseClient;
 use serde_json::json;
@@ -27,15 +28,19 @@ const RENEWALS_PER_CLAIM: u64 = 10;
 
 /// Succeeds once the cluster has a leader.
 pub(super) async fn read(endpoints: &Rc<Endpoints>) -> Result<(), Status> {
+    let session = Session::new(endpoints.clone());
+    // A get that waits for the first election would stand out in the console's plot.
+    let members = pb::MemberListRequest { linearizable: true };
+    call(&session, async |channel| {
+        ClusterClient::new(channel).member_list(members).await
+    })
+    .await?;
     let request = pb::RangeRequest {
         key: "/shop/settings".into(),
         ..Default::default()
     };
     let read = async |channel| KvClient::new(channel).range(request.clone()).await;
-    Session::new(endpoints.clone())
-        .call(CALL_TIMEOUT, Duration::ZERO, read)
-        .await
-        .map(drop)
+    call(&session, read).await.map(drop)
 }
 
 /// Faults make calls fail. The load then goes on with its next step.

@@ -6,6 +6,7 @@ import json
 import os
 import signal
 import socket
+import ssl
 import sys
 import time
 import traceback
@@ -220,6 +221,10 @@ def test_a_named_user_has_its_own_rights_and_not_those_of_the_certificate(machin
     assert usage() == ["mine/", "secret/"]
     assert usage("--user=shop:pass") == ["mine/"]
     assert "cannot log in" in usage("--user=shop:wrong")
+    machine.start("console", "raftery", "console", f"--endpoint={url}", *files)
+    [member] = ask(printed(machine, "console", r"http://127\S+"), "overview")["members"]
+    expiry = machine.run("openssl", "x509", "-in", "member.crt", "-noout", "-enddate").strip().removeprefix("notAfter=")
+    assert member["certificateExpiryMs"] == 1000 * ssl.cert_time_to_seconds(expiry)
 
 
 def test_endpoints_of_two_clusters_are_refused(machine, _browser):
