@@ -5,6 +5,7 @@ mod backup;
 mod cluster;
 mod console;
 mod groups;
+mod incident;
 mod ledger;
 mod login;
 mod moving;
@@ -27,11 +28,12 @@ pub(crate) use self::backup::{
 };
 pub(crate) use self::cluster::{ClusterCommand, EnvArgs, KubeArgs, RecoverArgs, ReportArgs};
 pub(crate) use self::console::{ConsoleArgs, SubjectArgs, UsageArgs};
+pub(crate) use self::incident::IncidentArgs;
 pub(crate) use self::ledger::{Format, LedgerArgs, LedgerCommand, LedgerTarget, Table};
 pub(crate) use self::login::LoginArgs;
 pub(crate) use self::moving::MoveArgs;
 pub(crate) use self::node::NodeArgs;
-pub(crate) use self::subject::{DirectArgs, IncidentArgs};
+pub(crate) use self::subject::DirectArgs;
 pub(crate) use self::transfer::{ImportArgs, SnapshotCommand, SnapshotStatusArgs, TargetArgs};
 pub(crate) use self::values::Output;
 

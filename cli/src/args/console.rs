@@ -3,10 +3,10 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use clap::{Arg, Args};
+use clap::Args;
 
 use super::cluster::KubeArgs;
-use super::login::LoginArgs;
+use super::login::{LoginArgs, describe_user};
 use super::node::NodeArgs;
 use super::transfer::describe_endpoints;
 use super::values::{Output, cluster_name};
@@ -80,9 +80,4 @@ pub(crate) struct SubjectArgs {
     pub(crate) node: NodeArgs,
     #[command(flatten)]
     pub(crate) login: LoginArgs,
-}
-
-pub(super) fn describe_user(arg: Arg) -> Arg {
-    arg.long_help(None)
-        .help("User to log in as. Without a password, the command asks for it on a terminal")
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use clap::Args;
+use clap::{Arg, Args};
 
 #[derive(Args)]
 pub(crate) struct LoginArgs {
@@ -31,4 +31,9 @@ impl fmt::Debug for LoginArgs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("LoginArgs").finish_non_exhaustive()
     }
+}
+
+pub(super) fn describe_user(arg: Arg) -> Arg {
+    arg.long_help(None)
+        .help("User to log in as. Without a password, the command asks for it on a terminal")
 }
