@@ -5,7 +5,7 @@ mod full_pool;
 mod greed;
 mod memory;
 mod protocol;
-mod raw_client;
+pub(crate) mod raw_client;
 mod slow_reads;
 
 use std::time::Duration;

@@ -24,7 +24,7 @@ async fn a_distant_leader_hands_over_unless_a_person_chose_it() -> Outcome {
     let writer = Writer::start(cluster.client_urls(), "w", 20);
 
     network.isolate(distant, Link::delayed(Duration::from_millis(80)));
-    let (successor, took) = wait::until("another member leads", TRANSFER_LIMIT, async || {
+    let (successor, _) = wait::until("another member leads", TRANSFER_LIMIT, async || {
         let (leader, _) = cluster.leader(TIMEOUT).await?;
         ensure!(leader != distant, "{} still leads", node.name);
         Ok(leader)
@@ -35,7 +35,15 @@ async fn a_distant_leader_hands_over_unless_a_person_chose_it() -> Outcome {
     let mut client = cluster.nodes[successor].client().await?;
     client.move_leader(id).await?;
     let (_, chosen) = cluster.leader(TIMEOUT).await?;
-    tokio::time::sleep(took * 3 / 2).await;
+    // The pause between two hand-overs would keep it, too. So its verdicts must show that it may stay.
+    let (own, _) = wait::until("it has led for 20 windows", TIMEOUT, async || {
+        let mut rows = node.admin()?.ledger().await?;
+        rows.retain(|row| (row.term, row.member_id) == (chosen.term, id));
+        ensure!(rows.len() >= 20, "{rows:?}");
+        Ok(rows)
+    })
+    .await?;
+    assert!(own.iter().all(|row| row.reason != "slow_links"), "{own:?}");
     let (_, later) = cluster.leader(TIMEOUT).await?;
     assert_eq!((later.member_id, later.term), (id, chosen.term));
     assert_eq!(penalised(&cluster, "slow_links").await?, [0; 0]);

@@ -4,18 +4,19 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use etcd_client::{Client, LockOptions};
 use raftery_e2e::bare::{Cluster, Node};
 use raftery_e2e::etcd::Etcdctl;
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::process::Process;
 use raftery_e2e::{environment, http, wait};
+use raftery_proto::v3lockpb::LockRequest;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use super::shorten_windows;
+use crate::shares::raw_client::{RawClient, frame, read};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -133,10 +134,15 @@ async fn clients_of_only_the_bad_member_keep_locks_and_watches() -> Outcome {
     prints(&observer, "the watch is open", |it| it.contains("ready")).await?;
     prints(&holder, "the lock is held", |it| it.contains("lock/")).await?;
     // Rust's client would fail a call after GOAWAY.
-    let mut rust = Client::connect(&urls, None).await?;
-    let lease = LockOptions::new().with_lease(rust.lease_grant(600, None).await?.id());
-    let mut waiter = rust.clone();
-    let waiting = tokio::spawn(async move { waiter.lock("lock", Some(lease)).await });
+    let mut rust = node.client().await?;
+    let _watch = rust.watch("other", None).await?;
+    let lock = frame(&LockRequest {
+        name: "lock".into(),
+        lease: rust.lease_grant(600, None).await?.id(),
+    });
+    let waiter = RawClient::connect(node).await?;
+    let ask = || waiter.send("/v3lockpb.Lock/Lock", &[], lock.clone(), true);
+    let waiting = tokio::spawn(read(ask().await?.0, Duration::ZERO));
     let mut json = TcpStream::connect(urls[0].trim_start_matches("http://")).await?;
     let status =
         b"POST /v3/maintenance/status HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\n\r\n{}";
@@ -150,6 +156,7 @@ async fn clients_of_only_the_bad_member_keep_locks_and_watches() -> Outcome {
             sleep(Duration::from_secs(1)).await;
         }
         prints(&observer, "the watch goes on", |it| it.contains("saw 11.")).await?;
+        ensure!(ask().await.is_err(), "the waiter got no GOAWAY");
         rust.put("key", "value", None).await?;
         json.write_all(status).await?;
         let mut answers = String::new();
@@ -168,6 +175,7 @@ async fn clients_of_only_the_bad_member_keep_locks_and_watches() -> Outcome {
     }
     assert!(!waiting.is_finished(), "{:?}", waiting.await);
     holder.stop().await?;
-    timeout(TIMEOUT, waiting).await???;
+    let locked = timeout(TIMEOUT, waiting).await???;
+    assert!(locked.is_ok(), "{locked:?}");
     Ok(())
 }

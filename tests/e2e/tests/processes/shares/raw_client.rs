@@ -13,7 +13,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::{Code, Status};
 
 /// One connection. Dropping it closes the connection.
-pub(super) struct RawClient {
+pub(crate) struct RawClient {
     url: String,
     calls: SendRequest<Bytes>,
     _connection: AbortOnDropHandle<Result<(), h2::Error>>,
@@ -21,27 +21,27 @@ pub(super) struct RawClient {
 
 /// The end of a call.
 #[derive(Debug)]
-pub(super) struct Answer {
-    pub(super) status: Status,
+pub(crate) struct Answer {
+    pub(crate) status: Status,
     /// The size of all messages.
-    pub(super) bytes: usize,
+    pub(crate) bytes: usize,
 }
 
 impl Answer {
-    pub(super) fn is_ok(&self) -> bool {
+    pub(crate) fn is_ok(&self) -> bool {
         self.status.code() == Code::Ok
     }
 }
 
 /// Returns a message with gRPC's head.
-pub(super) fn frame(message: &impl prost::Message) -> Bytes {
+pub(crate) fn frame(message: &impl prost::Message) -> Bytes {
     let length = (message.encoded_len() as u32).to_be_bytes();
     [&[0][..], &length, &message.encode_to_vec()]
         .concat()
         .into()
 }
 
-pub(super) async fn connect_socket(node: &Node) -> Result<TcpStream> {
+pub(crate) async fn connect_socket(node: &Node) -> Result<TcpStream> {
     let url = node.client_url();
     let socket = TcpStream::connect(url.trim_start_matches("http://")).await?;
     socket.set_nodelay(true)?;
@@ -49,7 +49,7 @@ pub(super) async fn connect_socket(node: &Node) -> Result<TcpStream> {
 }
 
 impl RawClient {
-    pub(super) async fn connect(node: &Node) -> Result<Self> {
+    pub(crate) async fn connect(node: &Node) -> Result<Self> {
         let mut settings = h2::client::Builder::new();
         // The largest window of Go's clients.
         settings.initial_connection_window_size(16 << 20);
@@ -62,7 +62,7 @@ impl RawClient {
     }
 
     /// Begins a call. Its request ends after `bytes` if `is_last` is set.
-    pub(super) async fn send(
+    pub(crate) async fn send(
         &self,
         path: &str,
         headers: &[(&str, &str)],
@@ -85,14 +85,14 @@ impl RawClient {
         Ok((answer, stream))
     }
 
-    pub(super) async fn call(&self, path: &str, message: Bytes) -> Result<Answer> {
+    pub(crate) async fn call(&self, path: &str, message: Bytes) -> Result<Answer> {
         let (answer, _) = self.send(path, &[], message, true).await?;
         read(answer, Duration::ZERO).await
     }
 }
 
 /// Reads an answer to its end, with a pause after each frame.
-pub(super) async fn read(answer: ResponseFuture, pause: Duration) -> Result<Answer> {
+pub(crate) async fn read(answer: ResponseFuture, pause: Duration) -> Result<Answer> {
     let (head, mut body) = answer.await?.into_parts();
     let mut bytes = 0;
     while let Some(data) = body.data().await.transpose()? {
