@@ -1530,6 +1530,11 @@ spec:
                     x-kubernetes-validations:
                     - message: must be a duration with the units d, h, m, s or ms, such as 100ms, 1m30s, 1.5h or 7d
                       rule: self.matches(r'^[0-9]+(\.[0-9]+)?(ms|s|m|h|d)([0-9]+(\.[0-9]+)?(ms|s|m|h))*$')
+                  leaderPlacement:
+                    description: |-
+                      Whether a leader with slow links or a starved CPU hands over to a better voter. Default: true.
+                      Needs version 0.10 or later.
+                    type: boolean
                   leaseReads:
                     description: |-
                       Whether the leader answers reads without asking a majority. This saves a round trip, but can
@@ -1600,6 +1605,23 @@ spec:
                     - message: must be a size from 1Mi to 1Gi, with a unit such as Ki, Mi, Gi, M or G. A number without a unit means bytes
                       optionalOldSelf: true
                       rule: (oldSelf.hasValue() && oldSelf.value() == self) || ((type(self) == int || self.matches(r'^[0-9]*\.?[0-9]+([KMGTPE]i|[kMGTPE]|[eE][0-9]{1,2})?$')) && !quantity(string(self)).isLessThan(quantity('1Mi')) && !quantity(string(self)).isGreaterThan(quantity('1Gi')))
+                  shedClients:
+                    description: |-
+                      What a member does while its clients wait far longer than those of the others. goaway asks them
+                      to connect again, which moves clients of the Service. hold also lets new connections wait, which
+                      moves clients that list all members, but stops those that know no other. off does neither.
+                      Default: goaway. Needs version 0.10 or later.
+                    maxItems: 0
+                    maxProperties: 0
+                    maximum: 0.0
+                    minItems: 1
+                    minProperties: 1
+                    minimum: 1.0
+                    not:
+                      enum:
+                      - true
+                    pattern: off, goaway or hold ^|^([Oo]ff|goaway|GoAway|[Hh]old)$
+                    x-kubernetes-preserve-unknown-fields: true
                   watchProgressNotifyInterval:
                     description: 'Time between progress notifications on idle watches, 100ms to 24h. Default: 10m.'
                     maxLength: 32
@@ -3396,7 +3418,7 @@ spec:
                     - message: must be a duration with the units d, h, m, s or ms, such as 100ms, 1m30s, 1.5h or 7d
                       rule: self.matches(r'^[0-9]+(\.[0-9]+)?(ms|s|m|h|d)([0-9]+(\.[0-9]+)?(ms|s|m|h))*$')
                   halfLife:
-                    description: 'Time after which a verdict counts half in the long-term score. Default: 10m.'
+                    description: 'Time after which a verdict counts half in the Score. Default: 10m.'
                     maxLength: 32
                     type: string
                     x-kubernetes-validations:
@@ -3404,7 +3426,7 @@ spec:
                       rule: self.matches(r'^[0-9]+(\.[0-9]+)?(ms|s|m|h|d)([0-9]+(\.[0-9]+)?(ms|s|m|h))*$')
                   recovery:
                     description: |-
-                      Time in which the fast score recovers from its worst value (100) to its best (1).
+                      Time in which the Slowness recovers from its worst value (100) to its best (1).
                       Default: 1m.
                     maxLength: 32
                     type: string
@@ -3866,7 +3888,7 @@ spec:
                       type: integer
                     fastScore:
                       description: |-
-                        Fast score: whether the member is slow at the moment, 1 (no) to 100 (yes). A member with 80
+                        Slowness: whether the member is slow at the moment, 1 (no) to 100 (yes). A member with 80
                         or more should not lead.
                       format: int64
                       type: integer
@@ -3923,15 +3945,33 @@ spec:
                       type: string
                     score:
                       description: |-
-                        Long-term score, -1000 (worst) to 1000 (best): the sum of the member's verdicts, in which
+                        Score, -1000 (worst) to 1000 (best): the sum of the member's verdicts, in which
                         old verdicts fade. The scores, the rank and the last verdict are refreshed every 30 seconds.
                       format: int64
                       type: integer
+                    shedding:
+                      description: Why the member sends its clients to other members. Absent if it does not.
+                      properties:
+                        message:
+                          description: The evidence. It is refreshed every 30 seconds.
+                          type: string
+                        reason:
+                          description: Slow or Behind.
+                          enum:
+                          - Slow
+                          - Behind
+                          type: string
+                      required:
+                      - message
+                      - reason
+                      type: object
                     slow:
                       description: When the member was slow. Absent if it was not.
                       properties:
                         minutes:
-                          description: 'The last 30 minutes, the newest last: `#` if the fast score was 80 or more, otherwise `.`.'
+                          description: |-
+                            The last 30 minutes, the newest last: `#` if the member had a Slowness of 80 or more and kept
+                            being penalised, otherwise `.`.
                           maxLength: 30
                           type: string
                         since:

@@ -84,9 +84,15 @@ impl<'a> ClusterView<'a> {
         if self.references(placed).is_empty() {
             return None;
         }
+        let image = self.observed.images.get(&self.spec.template);
+        let is_trusted = image.is_some() && image == self.spec.trusted_image.as_ref();
         let is_overdue = self.time_compared(placed) >= Some(self.spec.patience());
         let (is_equal, evidence) = match self.comparison(placed)? {
             Comparison::Equal(evidence) => (true, evidence.as_str()),
+            Comparison::NotAsked | Comparison::Unknown(_) if is_trusted => (
+                false,
+                "the annotation raftery.dev/skip-comparison names its image",
+            ),
             Comparison::Unsupported => (false, "its version is older than 0.10.0"),
             Comparison::NotAsked if is_overdue => (false, "it does not accept the request"),
             Comparison::Unknown(evidence) if is_overdue => (false, evidence.as_str()),
@@ -98,7 +104,7 @@ impl<'a> ClusterView<'a> {
             format!("{placed} has the same data with the new image: {evidence}")
         } else {
             format!(
-                "the rollout goes on although the data of {placed} could not be compared: {evidence}"
+                "the rollout goes on although the data of {placed} was not compared: {evidence}"
             )
         };
         Some(Audition {

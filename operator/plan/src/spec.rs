@@ -51,6 +51,8 @@ pub struct Spec {
     pub fail_slow: FailSlow,
     /// The annotation `raftery.dev/veto-fail-slow`.
     pub fail_slow_veto: FailSlowVeto,
+    /// The annotation `raftery.dev/skip-comparison`: an image that is meant to apply entries differently.
+    pub trusted_image: Option<String>,
     /// The annotation `raftery.dev/replace`.
     pub replace: Option<MemberId>,
     /// The annotation `raftery.dev/transfer`.

@@ -14,6 +14,7 @@ use super::monitoring::MonitoringDefaults;
 use super::tls::DesiredTls;
 
 const FAIL_SLOW_VETO_ANNOTATION: &str = "raftery.dev/veto-fail-slow";
+const SKIP_COMPARISON_ANNOTATION: &str = "raftery.dev/skip-comparison";
 
 /// A RaftCluster whose spec is valid in itself.
 #[derive(Clone, Debug)]
@@ -82,6 +83,10 @@ impl DesiredCluster {
             replacements_per_hour_max: replacements.unsigned_abs() as usize,
             fail_slow: healing.fail_slow.into(),
             fail_slow_veto: veto.map_or(FailSlowVeto::None, |text| FailSlowVeto::parse(text)),
+            trusted_image: cluster
+                .annotations()
+                .get(SKIP_COMPARISON_ANNOTATION)
+                .cloned(),
             replace: levers.replace,
             transfer: levers.transfer,
             recover: levers.recover,

@@ -6,6 +6,8 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::patterns::with_words;
+
 /// The value of the node's flag.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(try_from = "Value")]
@@ -33,11 +35,19 @@ impl JsonSchema for ShedClients {
         true
     }
 
-    /// It has no type, because YAML turns an unquoted `off` into false.
+    /// It has no type, because YAML turns an unquoted `off` into false, also in an `enum` of the CRD.
+    /// Impossible bounds keep numbers, objects and lists out.
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
         json_schema!({
             "x-kubernetes-preserve-unknown-fields": true,
-            "enum": ["off", "goaway", "hold", "Off", "GoAway", "Hold", false],
+            "pattern": with_words("off, goaway or hold", "^([Oo]ff|goaway|GoAway|[Hh]old)$"),
+            "not": {"enum": [true]},
+            "minimum": 1,
+            "maximum": 0,
+            "minProperties": 1,
+            "maxProperties": 0,
+            "minItems": 1,
+            "maxItems": 0,
         })
     }
 }

@@ -160,6 +160,7 @@ impl Model {
             replacements_per_hour_max: 1000,
             fail_slow: FailSlow::Transfer,
             fail_slow_veto: FailSlowVeto::None,
+            trusted_image: None,
             replace: None,
             transfer: None,
             recover: None,

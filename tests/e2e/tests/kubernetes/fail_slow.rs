@@ -83,6 +83,13 @@ async fn a_client_of_the_service_leaves_a_stuttering_member() -> Outcome {
         wait_for_event(&demo, "SheddingClients", &member.id).await?
     );
     drop(slowed);
+    let file = format!(
+        "--file={}",
+        directory.path().join("report.tar.gz").display()
+    );
+    let page = clusters::plugin(&demo, &["report", "demo", &file]).await?;
+    assert!(page.contains(&format!("demo-{}", member.ordinal)), "{page}");
+    println!("{page}");
     watched.finish(3).await?;
     Ok(())
 }

@@ -44,6 +44,8 @@ impl Walk<'_> {
                 model.spec.replace = model.member_at(ordinal);
             }
         } else if plan.summary.starts_with("the last change") {
+            // The correction differs, because a wrong image has reached the other members.
+            model.spec.trusted_image = Some(String::new());
             model.set_template(&format!("corrected-{}", model.spec.generation));
         }
     }

@@ -155,3 +155,14 @@ fn a_learner_with_other_data_never_votes() {
     assert!(steps.contains("AssignIdentity Compare Remove"), "{steps}");
     assert_taken_back(&model);
 }
+
+#[test]
+fn a_person_can_exempt_one_image() {
+    for (trusted, is_rolled_out) in [("image-wrong", true), ("image-good", false)] {
+        let mut model = Model::founded(3);
+        model.spec.trusted_image = Some(trusted.to_owned());
+        model.set_template("image-wrong");
+        model.run(100);
+        assert_eq!(model.plan().is_rolled_out, is_rolled_out);
+    }
+}
