@@ -10,7 +10,7 @@ mod people;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use raftery_plan::{ClusterView, FailSlow, Observed, Obstacle, Plan, PlanState};
+use raftery_plan::{ClusterView, FailSlow, Observed, Obstacle, Plan, PlanState, Step};
 
 use crate::model::Model;
 use people::Person;
@@ -219,7 +219,10 @@ impl Walk<'_> {
             if is_acceptable(self, &plan) {
                 return;
             }
-            self.model.pass(1);
+            // The real operator ends old members far faster than their kubelets restart them.
+            if !matches!(plan.step, Some(Step::EndLineage { .. })) {
+                self.model.pass(1);
+            }
             self.retry_rollout();
             self.resolve_difference(&plan);
         }

@@ -110,14 +110,18 @@ impl Walk<'_> {
         machine.filter(|machine| !self.lost_machines.contains(machine))
     }
 
+    /// If a new lineage vanishes unseen, the old one goes on. The model cannot return to it.
+    fn must_keep_disk(&self, ordinal: u32) -> bool {
+        let pending = self.model.fence.as_ref().and_then(|fence| fence.pending);
+        pending.is_some_and(|pending| pending.ordinal == ordinal)
+    }
+
     /// Faults that last. They rarely hit a majority, because that ends all healing.
     fn lose_disk(&mut self, kind: u8, ordinal: u32) {
         let Some(machine) = self.machine_of(ordinal).filter(|_| self.is_usable(ordinal)) else {
             return;
         };
-        // If a new lineage vanishes unseen, the old one goes on. The model cannot return to it.
-        let pending = self.model.fence.as_ref().and_then(|fence| fence.pending);
-        if pending.is_some_and(|pending| pending.ordinal == ordinal) {
+        if self.must_keep_disk(ordinal) {
             return;
         }
         let victim = self.model.member_at(ordinal);
@@ -149,6 +153,8 @@ impl Walk<'_> {
         match kind {
             0 | 1 => self.model.freeze(ordinal),
             2 | 3 => self.model.set_power(machine, Power::Down),
+            4 if self.must_keep_disk(ordinal) && self.model.claims[&ordinal].object.terminating => {
+            }
             4 => self.model.delete_pod(ordinal),
             5 if self.is_usable(ordinal) => self.model.set_flaw(ordinal, Some(Flaw::Slow)),
             _ => self.drain(),
