@@ -265,7 +265,7 @@ impl Placement {
 }
 
 /// Entries wait for the sync that is under way, and then for their own.
-fn travel_micros(follower: &Observation) -> Option<u64> {
+pub(crate) fn travel_micros(follower: &Observation) -> Option<u64> {
     let waited = (follower.lag_ms > 0).then(|| follower.lag_ms.saturating_mul(1_000));
     let took = follower.appends.map(|times| times.p50_micros).or(waited)?;
     let sync = sync_micros(follower)?;

@@ -8,10 +8,13 @@ use std::collections::BTreeMap;
 use crate::circumstances::Circumstances;
 use crate::judge::{TimingLimits, is_slower_than_others};
 use crate::observation::{MemberId, Observation};
+use crate::placement::travel_micros;
 use crate::recent::{Recent, middle};
 use crate::samples::whole_micros;
 use crate::scoring::Scoring;
 
+/// The delays of so many windows are compared.
+const DELAY_WINDOWS: usize = 10;
 /// A bad window raises a follower's level by so much, and a good one lowers it by 1.
 const BAD_WINDOW: u32 = 4;
 /// A follower sheds from this level on,
@@ -39,7 +42,7 @@ pub struct Felt {
 
 #[derive(Debug, Clone, Default)]
 struct Follower {
-    delays: Recent<u64, 10>,
+    delays: Recent<u64, DELAY_WINDOWS>,
     silent_windows: u32,
     level: u32,
     /// Of its last bad window.
@@ -53,6 +56,7 @@ pub(crate) struct Shedder {
     /// The member that has shed last, and the number of windows since then.
     last: Option<(MemberId, u64)>,
     doublings: u32,
+    windows: usize,
 }
 
 impl Shedder {
@@ -66,9 +70,14 @@ impl Shedder {
         let counts = |id: MemberId| around.of(id).is_voter && around.of(id).excuse.is_none();
         self.followers.retain(|id, _| counts(*id));
         let followers = || seen.iter().filter(|it| !it.is_leader && counts(it.member));
+        // If entries queue at the leader, some follower gets them last.
+        let queued = middle(followers().filter_map(travel_micros)).unwrap_or(0);
+        let queued = queued.saturating_mul(scoring.slow_ratio.into());
         for one in followers() {
             let follower = self.followers.entry(one.member).or_default();
-            follower.delays.add(delay_micros(one, around, limits));
+            follower
+                .delays
+                .add(delay_micros(one, around, queued, limits));
             let is_silent = one.heartbeats_acknowledged == 0;
             follower.silent_windows = (follower.silent_windows + 1) * u32::from(is_silent);
         }
@@ -76,6 +85,7 @@ impl Shedder {
             self.rate(one.member, around, scoring);
         }
         self.choose(around.voters().count());
+        self.windows += 1;
     }
 
     pub(crate) fn chosen(&self) -> Option<(MemberId, Felt)> {
@@ -103,7 +113,10 @@ impl Shedder {
                 && follower.silent_windows <= SILENT_WINDOWS_MAX
         };
         if let Some(usual_micros) = usual.filter(is_bad) {
-            follower.level = LEVEL_MAX.min(follower.level + BAD_WINDOW);
+            // A member that has just handed over needn't be found slow all over again.
+            let is_known = around.of(id).score.is_slow_now();
+            let step = BAD_WINDOW << u32::from(is_known && self.windows < DELAY_WINDOWS);
+            follower.level = LEVEL_MAX.min(follower.level + step);
             follower.felt = Felt {
                 delay_micros,
                 usual_micros,
@@ -137,12 +150,18 @@ impl Shedder {
     }
 }
 
-fn delay_micros(follower: &Observation, around: &Circumstances, limits: &TimingLimits) -> u64 {
+fn delay_micros(
+    follower: &Observation,
+    around: &Circumstances,
+    queued_micros: u64,
+    limits: &TimingLimits,
+) -> u64 {
     let situation = around.of(follower.member);
     let mut answered = follower.round_trips.map_or(0, |times| times.p95_micros);
     if follower.heartbeats_missed > 0 {
         answered = answered.max(whole_micros(limits.ack_deadline()));
     }
     let distance = situation.distance_micros.or(follower.round_trip_min_micros);
-    (answered.saturating_sub(distance.unwrap_or(0))).max(situation.wait_micros)
+    (answered.saturating_sub(distance.unwrap_or(0)))
+        .max(situation.wait_micros.saturating_sub(queued_micros))
 }

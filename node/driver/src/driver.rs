@@ -99,6 +99,7 @@ pub struct Driver<C: Clients> {
     availability: Availability,
     /// The leader's last request to shed clients, and until when it holds.
     asked_to_shed: Option<(Felt, Instant)>,
+    behind_since: Option<Instant>,
     shedding: Option<Shedding>,
     /// The leader whose connection has broken, and how many new ones it has refused since.
     refusing_leader: Option<(MemberId, u32)>,
@@ -144,6 +145,7 @@ impl<C: Clients> Driver<C> {
             is_added_as_voter: false,
             availability: Availability::default(),
             asked_to_shed: None,
+            behind_since: None,
             shedding: None,
             refusing_leader: None,
             swept_at: now,

@@ -16,6 +16,8 @@ const LOOKS: usize = 10;
 /// The share of the earlier rate that writes keep.
 const RATE_SHARE: f64 = 0.25;
 const HELP_TIME_MAX: Duration = Duration::from_secs(20);
+/// A member whose lag grows for so long although the links have room is limited by its own line or disk.
+const ROOM_TIME: Duration = Duration::from_secs(5);
 /// After a help, a member gets none for so many times its duration. That limits the cost of one that flaps.
 const PAUSE_FACTOR: u32 = 3;
 
@@ -41,13 +43,16 @@ struct Member {
     /// The entries that it lacked when its last help began; 0 once it has caught up, `None` after an interruption.
     last_lag: Option<u64>,
     helped_since: Option<Instant>,
+    /// Since when it has lagged although the links have room, and by how much at first.
+    has_room_since: Option<(Instant, u64)>,
     paused_until: Instant,
 }
 
 impl Stragglers {
     /// Called when entries for a member may have been lost.
     pub(crate) fn on_interrupted(&mut self, id: MemberId) {
-        self.members.entry(id).or_default().last_lag = None;
+        let member = self.members.entry(id).or_default();
+        (member.last_lag, member.has_room_since) = (None, None);
     }
 
     /// `answering` has the last index of each member that answers. Returns the limit on writes, in bytes a second.
@@ -84,6 +89,13 @@ impl Stragglers {
 
 impl Member {
     fn update(&mut self, now: Instant, lag: u64, are_links_full: bool) {
+        let first = self.has_room_since.or(Some((now, lag)));
+        self.has_room_since = first.filter(|_| lag > 0 && !are_links_full);
+        if (self.has_room_since)
+            .is_some_and(|(at, first)| now.since(at) >= ROOM_TIME && lag > first)
+        {
+            self.last_lag = Some(0);
+        }
         let is_gaining = self.last_lag.is_none_or(|last| lag < last);
         match self.helped_since {
             _ if lag == 0 => {
@@ -148,6 +160,14 @@ mod tests {
         assert_eq!(leader.run(5, 0, FULL), 0);
         leader.0.on_interrupted(OTHER);
         assert_eq!(leader.run_both(5, [0, 50], FULL), 5, "a rolling restart");
+    }
+
+    #[test]
+    fn a_member_that_falls_behind_on_free_links_gets_no_help() {
+        let mut leader = Leader::default();
+        leader.run(4, 50, None);
+        leader.run(4, 90, None);
+        assert_eq!(leader.run(30, 80, FULL), 0);
     }
 
     #[test]

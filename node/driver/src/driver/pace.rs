@@ -4,7 +4,7 @@ use raftery_raft::Instant;
 use tracing::{info, warn};
 
 use super::Driver;
-use crate::availability::{Availability, Shedding, Turn};
+use crate::availability::{Availability, Shedding, Turn, patience};
 use crate::clients::Clients;
 use crate::effect::Effect;
 
@@ -13,6 +13,10 @@ impl<C: Clients> Driver<C> {
         let is_leader = self.work.is_leader();
         (self.asked_to_shed).take_if(|(_, until)| is_leader || now >= *until);
         let is_behind = self.availability == Availability::Behind && !is_leader;
+        self.behind_since = self.behind_since.or(Some(now)).filter(|_| is_behind);
+        // On long links, a member may be behind for a moment only because its connection is replaced.
+        let lasts = |since| now.since(since) >= patience(self.config.election_timeout);
+        let is_behind = self.behind_since.is_some_and(lasts);
         let slow = self.asked_to_shed.map(|(felt, _)| Shedding::Slow(felt));
         let shedding = is_behind.then_some(Shedding::Behind).or(slow);
         if std::mem::replace(&mut self.shedding, shedding) != shedding {
