@@ -212,7 +212,7 @@ impl Placement {
         let is_proof = |then: &Work| {
             then.bytes_per_second >= bytes / 10 * 9
                 && then.entry_bytes_max >= entry_bytes / 2
-                && then.travel_micros.is_some_and(|it| it < unqueued)
+                && then.commit_micros.is_some_and(|it| it < unqueued)
                 && (then.commit_micros).is_some_and(|it| is_slower_than_others(travel, it, scoring))
         };
         (self.work.iter().filter(is_proof).count() >= PROOF_WINDOWS_MIN).then_some(travel)
