@@ -119,10 +119,13 @@ impl World<'_> {
                 away: away..away + 1,
             },
         );
-        let mut led_at = self.now;
+        let (mut led_at, end) = (self.now, self.now + super::HEALING_MAX);
         while !self.is_led() || self.leader().is_some_and(|id| self.has_keys(id, lease)) {
             if !self.is_led() {
                 led_at = self.now;
+            }
+            if led_at > end {
+                return Err(("convergence", "no leader follows the dead one".to_owned()));
             }
             // A start that an earlier crash has planned can bring the leader back. It can't tell whether there
             // was an outage, so it restarts the leases.
