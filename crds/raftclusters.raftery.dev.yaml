@@ -1620,7 +1620,7 @@ spec:
                     not:
                       enum:
                       - true
-                    pattern: off, goaway or hold ^|^([Oo]ff|goaway|GoAway|[Hh]old)$
+                    pattern: a mode such as off, goaway or hold ^|^([Oo]ff|goaway|GoAway|[Hh]old)$
                     x-kubernetes-preserve-unknown-fields: true
                   watchProgressNotifyInterval:
                     description: 'Time between progress notifications on idle watches, 100ms to 24h. Default: 10m.'

@@ -40,7 +40,7 @@ impl JsonSchema for ShedClients {
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
         json_schema!({
             "x-kubernetes-preserve-unknown-fields": true,
-            "pattern": with_words("off, goaway or hold", "^([Oo]ff|goaway|GoAway|[Hh]old)$"),
+            "pattern": with_words("a mode such as off, goaway or hold", "^([Oo]ff|goaway|GoAway|[Hh]old)$"),
             "not": {"enum": [true]},
             "minimum": 1,
             "maximum": 0,
