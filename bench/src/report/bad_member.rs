@@ -68,6 +68,7 @@ puts and linearizable gets in turn. **Raftery runs with `--shed-clients=hold`**,
 Each cell has the p99 of puts / of gets **from {reaction} s after the fault**, and in parentheses its ratio to the p99 before the fault.
 A failed call counts as its deadline of 5 s. A cell names failed calls if there were any. At this rate a p99 rests on the slowest
 few calls, so small ratios vary from run to run. A ratio far below 1 is no gain: clusters that start together disturb the time before the fault.
+Several clusters of tuned etcd can overload two cores, so its figures may be too high.
 
 {table}
 Calls that failed within the first {reaction} s, in all rows together: {early_failures}.
