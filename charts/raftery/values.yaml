@@ -49,6 +49,19 @@ serviceAccount:
   name: ""
   annotations: {}
 
+# Admission policies that enforce spec.deletionProtection. null follows rbac.create.
+deletionGuard:
+  enabled: null
+
+# A new RaftCluster takes these for the parts of its spec that it leaves out.
+clusterDefaults:
+  backup: {}
+  storage: {}
+  resources: {}
+  monitoring: {}
+installationName: ""
+maxConcurrentRollouts: 0
+
 # The operator's own pods.
 replicas: 2
 replicaCount: null

@@ -87,6 +87,7 @@ DEFAULT = render()
 RELEASES = HERE / "../../tests/releases"
 FIRST_VALUES = (RELEASES / "e2a9e84/values.yaml").read_text()
 FIRST_REUSED = reusing(FIRST_VALUES)
+LAST_REUSED = reusing((RELEASES / "55d917d/values.yaml").read_text().replace('repository: ""', "repository: a"))
 HAS_CRD = "--api-versions=raftery.dev/v1alpha1"
 DIGEST = "@sha256:" + "0" * 64
 
@@ -342,6 +343,54 @@ def test_the_operator_lists_limit_ranges_and_people_get_one_lease():
     assert f"RoleBinding/{LEASE}-lease-reader" not in limited
 
 
+def guards(objects):
+    return {name: each["spec"] for name, each in objects.items() if name.startswith("ValidatingAdmissionPolicy")}
+
+
+def test_the_guard_follows_the_rights_of_the_installer():
+    assert len(guards(DEFAULT)) == 4
+    assert (RELEASE / "install.yaml").read_text().count("\nkind: ValidatingAdmissionPolicy") == 4
+    assert not guards(render("deletionGuard: {enabled: false}"))
+    assert not guards(render("rbac: {create: false}", chart=LAST_REUSED))
+    assert guards(render("{rbac: {create: false}, deletionGuard: {enabled: true}}")) == guards(DEFAULT)
+
+
+def test_each_installation_guards_its_own_namespaces():
+    second = guards(render("{crds: {install: false}, watchNamespaces: [a, 2026]}", release="second"))
+    assert not second.keys() & DEFAULT.keys()
+    for resource in "raftclusters", "namespaces":
+        policy = second[f"ValidatingAdmissionPolicyBinding/ops-second-guard-{resource}"]["policyName"]
+        (selector,) = second[f"ValidatingAdmissionPolicy/{policy}"]["matchConstraints"]["namespaceSelector"]["matchExpressions"]
+        assert selector["values"] == ["a", "2026"]
+
+
+def test_values_for_many_clusters_reach_the_operator_as_text():
+    values = """
+installationName: 20261225
+maxConcurrentRollouts: 3
+clusterDefaults:
+  backup:
+    url: s3://b/{installation}/{namespace}/{name}
+    keySecretRef: null
+    env: [{name: AWS_ALLOW_HTTP, value: true}, {name: A, value: '$(POD_NAME) "{{ b }}"'}]
+    podMetadata: {labels: {azure.workload.identity/use: true}}
+  resources: {requests: {cpu: 0.5}}
+  monitoring: {enabled: false, labels: {cost: 20261225}}
+"""
+    for chart in CHART, LAST_REUSED:
+        added = {name: value for name, value in variables(render(values, chart=chart)).items() if name not in variables(DEFAULT)}
+        assert json.loads(added.pop("RAFTERY_CLUSTER_DEFAULTS")) == {
+            "backup": {
+                "url": "s3://b/{installation}/{namespace}/{name}",
+                "env": [{"name": "AWS_ALLOW_HTTP", "value": "true"}, {"name": "A", "value": '$$(POD_NAME) "{{ b }}"'}],
+                "podMetadata": {"labels": {"azure.workload.identity/use": "true"}},
+            },
+            "resources": {"requests": {"cpu": "0.5"}},
+            "monitoring": {"enabled": False, "labels": {"cost": "20261225"}},
+        }
+        assert added == {"RAFTERY_INSTALLATION_NAME": "20261225", "RAFTERY_MAX_CONCURRENT_ROLLOUTS": "3"}
+
+
 def test_numeric_tags_keep_their_digits():
     objects = render("image: {tag: 20261225}\nmongodb: {image: {tag: 8}}", "--set=nodeImage.tag=20261226")
     assert [image.split(":")[1] for image in images(objects)] == ["20261225", "20261226", "8"]
@@ -391,6 +440,14 @@ def test_mistakes_are_refused_by_name():
         ("monitoring: {enabled: true, rules: {skip: [RafterySlow]}}", "there is no alert RafterySlow"),
         ("monitoring: {manualURL: 'https://a/{{ b }}'}", "manualURL"),
         ("monitoring: {prometheusNamespace: 'a,b'}", "prometheusNamespace"),
+        ("clusterDefaults: {backup: {url: 's3://b/{namespace}-{name}'}}", "must have the path segments"),
+        ("clusterDefaults: {backup: {url: 's3://b/{team}/{namespace}/{name}'}}", "unknown placeholder {team}"),
+        ("clusterDefaults: {backup: {url: 's3://b/{installation}/{namespace}/{name}'}}", "set installationName"),
+        ("clusterDefaults: {backup: {url: 'file:///backup/{namespace}/{name}'}}", "volumeClaimName must be set"),
+        ("clusterDefaults: {backup: {keySecretRef: {name: a, namespace: b}}}", "keySecretRef"),
+        ("clusterDefaults: {storage: {size: 1Gi}}", "size"),
+        ("clusterDefaults: {resources: {limits: {memory: 1GB}}}", "memory"),
+        ("maxConcurrentRollouts: -1", "maxConcurrentRollouts"),
         ("image: ''", "image"),
         ("watchNamespace: a", "watchNamespace"),
     ):

@@ -134,6 +134,9 @@ FAULTS = [
     ("RafteryStalled", 6, conditions(("Stalled", "PodFailing", during(0, 2, 1)), ("Stalled", "RolloutFailed", during(3, 9, 1)))),
     ("RafteryNotWritable", 3, conditions(("Writable", "DiskFull", 0))),
     ("RafteryNotWritable", 3, conditions(("Writable", "NoLeader", 0))),
+    ("RafteryNotWritable", 3, conditions(("Writable", "Restoring", 0), ("Stalled", "RestoreHeld", 1))),
+    ("RafteryStorageCannotGrow", 16, conditions(("StorageFits", "CannotGrow", 0))),
+    ("RafteryStorageCannotGrow", 16, conditions(("StorageFits", "MaxSizeReached", 0))),
     ("RafteryBackupNotCurrent", 16, conditions(("BackupCurrent", "SecretMissing", 0))),
     ("RafteryBackupNotCurrent", 16, conditions(("BackupCurrent", "NoContact", -1))),
     ("RafteryBackupNotCurrent", 16, conditions(("Writable", "Stopped", 0), ("BackupCurrent", "Incomplete", 0))),
@@ -160,6 +163,8 @@ HARMLESS = [
     ("a founding", 10, everywhere({"etcd_server_has_leader": 0, "raftery_term": 0, "raftery_caught_up": 0})
      | conditions(("Writable", "Bootstrapping", 0), ("MonitoringReady", "CertificateMissing", 0))),
     ("a restore", 20, conditions(("Writable", "Importing", 0), ("BackupCurrent", "Restoring", -1))),
+    ("a restore in place", 20, conditions(("Writable", "Restoring", 0), ("BackupCurrent", "Restoring", -1))),
+    ("the quota of an old cluster", 20, conditions(("StorageFits", "QuotaTooLarge", 0))),
     ("a stopped cluster", 35, everywhere(dict.fromkeys(MEMBER)) | {"backup": dict.fromkeys(BACKUP)}
      | conditions(("Writable", "Stopped", 0), ("BackupCurrent", "Stopped", -1), ("LedgerExported", "Stopped", -1))),
     ("no MongoDB", 20, everywhere({"raftery_ledger_export_configured": 0, "raftery_ledger_pending": 43200})),

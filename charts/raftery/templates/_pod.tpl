@@ -35,8 +35,21 @@ apply by another manager reports a conflict.
 - name: RAFTERY_PROMETHEUS_NAMESPACE
   value: {{ . | quote }}
 {{- end }}
+{{- with include "raftery.clusterDefaults" . }}
+- name: RAFTERY_CLUSTER_DEFAULTS
+  {{- /* Kubernetes would expand $(NAME), and turns $$ into $. */}}
+  value: {{ replace "$" "$$" . | quote }}
+{{- end }}
+{{- with include "raftery.text" .Values.installationName }}
+- name: RAFTERY_INSTALLATION_NAME
+  value: {{ . | quote }}
+{{- end }}
+{{- with int .Values.maxConcurrentRollouts }}
+- name: RAFTERY_MAX_CONCURRENT_ROLLOUTS
+  value: {{ . | quote }}
+{{- end }}
 {{- range .Values.extraEnv }}
-{{- if has .name (list "POD_NAME" "POD_NAMESPACE" "RAFTERY_NODE_IMAGE" "RAFTERY_MONGODB_IMAGE" "RAFTERY_IMAGE_PULL_SECRETS" "RAFTERY_METRICS_ON_PROBE_PORT" "RAFTERY_POD_MONITORS" "RAFTERY_POD_MONITOR_LABELS" "RAFTERY_PROMETHEUS_NAMESPACE") }}
+{{- if has .name (list "POD_NAME" "POD_NAMESPACE" "RAFTERY_NODE_IMAGE" "RAFTERY_MONGODB_IMAGE" "RAFTERY_IMAGE_PULL_SECRETS" "RAFTERY_METRICS_ON_PROBE_PORT" "RAFTERY_POD_MONITORS" "RAFTERY_POD_MONITOR_LABELS" "RAFTERY_PROMETHEUS_NAMESPACE" "RAFTERY_CLUSTER_DEFAULTS" "RAFTERY_INSTALLATION_NAME" "RAFTERY_MAX_CONCURRENT_ROLLOUTS") }}
 {{- fail (printf "extraEnv must not contain %s, because the chart sets this variable" .name) }}
 {{- end }}
 {{- $variable := deepCopy . }}

@@ -10,6 +10,8 @@ among them, so that null removes them.
 {{- include "raftery.dropNulls" (omit .Values "affinity" "global") -}}
 {{- include "raftery.translateFirstRelease" . -}}
 {{- include "raftery.fill" (list .Values (include "raftery.defaults" . | fromYaml)) -}}
+{{- /* An installer that creates no ClusterRole may have no rights outside its namespace. */ -}}
+{{- include "raftery.fill" (list .Values.deletionGuard (dict "enabled" .Values.rbac.create)) -}}
 {{- if and .Values.monitoring.enabled (not .Values.metrics.tlsSecretName) -}}
 {{- include "raftery.fill" (list .Values.metrics (dict "onProbePort" true)) -}}
 {{- end -}}
@@ -28,6 +30,8 @@ allowCustomImages: true
 rbac: {create: true}
 userRoles: {create: true, aggregateToView: true, aggregateToEdit: false, leaseReaderGroups: ["system:authenticated"]}
 serviceAccount: {create: true, automount: true}
+deletionGuard: {}
+clusterDefaults: {}
 replicas: 2
 disruptionBudget: true
 logLevel: info

@@ -15,6 +15,10 @@ rules:
 - apiGroups: [""]
   resources: [persistentvolumes]
   verbs: [get]
+# A cluster with storage.maxSize reports early if its volumes can't grow.
+- apiGroups: [storage.k8s.io]
+  resources: [storageclasses]
+  verbs: [get]
 # The Lease of another installation shows whether that installation still runs.
 - apiGroups: [coordination.k8s.io]
   resources: [leases]

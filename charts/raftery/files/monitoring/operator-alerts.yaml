@@ -29,16 +29,31 @@ groups:
   - alert: RafteryNotWritable
     expr: >-
       max by (raftcluster_namespace, raftcluster) (
-        raftery_operator_cluster_condition{condition="Writable", reason!~"Stopped|Bootstrapping|WaitingForImport|Importing"} == 0
+        raftery_operator_cluster_condition{condition="Writable", reason!~"Stopped|Bootstrapping|WaitingForImport|Importing|Restoring"} == 0
+        or raftery_operator_cluster_condition{condition="Writable", reason="Restoring"} == 0
+        and on (raftcluster_namespace, raftcluster) raftery_operator_cluster_condition{condition="Stalled"} == 1
       )
     for: 2m
     labels: {severity: critical, namespace: "{{ $labels.raftcluster_namespace }}"}
     annotations:
       summary: Clients cannot write.
       description: >-
-        The cluster has no leader, no space, or members with different data.
+        The cluster has no leader, no space, members with different data, or a restore that cannot go on.
         Run `kubectl raftery status {{ $labels.raftcluster }} -n {{ $labels.raftcluster_namespace }}`.
       runbook_url: docs/guides/troubleshoot.md#the-operator-needs-you
+  - alert: RafteryStorageCannotGrow
+    expr: >-
+      max by (raftcluster_namespace, raftcluster) (
+        raftery_operator_cluster_condition{condition="StorageFits", reason=~"CannotGrow|GrowthStuck|QuotaPending|MaxSizeReached"} == 0
+      )
+    for: 15m
+    labels: {severity: warning, namespace: "{{ $labels.raftcluster_namespace }}"}
+    annotations:
+      summary: The volumes or the quota of a cluster cannot grow.
+      description: >-
+        The volumes have reached storage.maxSize, their storage does not expand them, or a larger quota is not rolled out.
+        Run `kubectl raftery status {{ $labels.raftcluster }} -n {{ $labels.raftcluster_namespace }}`.
+      runbook_url: docs/guides/troubleshoot.md#no-space
   - alert: RafteryBackupNotCurrent
     expr: >-
       max by (raftcluster_namespace, raftcluster) (
