@@ -55,6 +55,15 @@ impl ClusterView<'_> {
     }
 
     pub(crate) fn advise_growth(&self) -> String {
+        if self.spec.growth.is_some() {
+            let describe = self
+                .spec
+                .kubectl(&format!("describe raftcluster {}", self.spec.name));
+            return match self.growth_warning() {
+                Some((_, message)) => format!("Growth has stopped: {message}"),
+                None => format!("The volumes grow up to spec.storage.maxSize; see {describe}."),
+            };
+        }
         format!(
             "Raise spec.storage.size with {}; the storage class must allow volumes to grow.",
             self.edit_command()
@@ -141,6 +150,12 @@ impl ClusterView<'_> {
                 ),
             });
         }
+        let raise = if self.spec.growth.is_some_and(|growth| growth.raises_quota) {
+            self.advise_growth()
+        } else {
+            let edit = self.edit_command();
+            format!("Raise spec.storage.quota, and spec.storage.size if necessary, with {edit}.")
+        };
         Some(Refusal {
             obstacle: Obstacle::QuotaExceeded,
             summary: format!(
@@ -149,9 +164,7 @@ impl ClusterView<'_> {
                 format_bytes(quota)
             ),
             advice: format!(
-                "Raise spec.storage.quota, and spec.storage.size if necessary, with {}. Or delete \
-                 keys, and compact to the present revision with {}.",
-                self.edit_command(),
+                "{raise} Or delete keys, and compact to the present revision with {}.",
                 self.etcdctl("compact REVISION")
             ),
         })

@@ -39,6 +39,8 @@ pub enum Obstacle {
     DiskFull,
     /// The members have different data.
     Corrupt,
+    /// A restore in place keeps the old data, because its last write is not in the backup.
+    RestoreHeld,
     /// Anything else that takes too long.
     NoProgress,
 }
@@ -63,6 +65,7 @@ impl Obstacle {
             Self::QuotaExceeded => "QuotaExceeded",
             Self::DiskFull => "DiskFull",
             Self::Corrupt => "Corrupt",
+            Self::RestoreHeld => "RestoreHeld",
             Self::NoProgress => "NoProgress",
         }
     }

@@ -107,6 +107,10 @@ fn why_unneeded(view: &ClusterView<'_>, ordinal: u32) -> Option<String> {
         return Some("it is empty and not needed".to_owned());
     }
     let age = view.time_since(view.pod(ordinal)?.created);
+    // The wait slows the retries down if the storage keeps choosing that machine.
+    if view.is_stranded(ordinal) && age >= CACHE_DELAY {
+        return Some("it is empty, and bound to a cordoned Kubernetes node".to_owned());
+    }
     let silent = if view.is_silent(ordinal, false) {
         age
     } else {

@@ -93,6 +93,10 @@ fn why_drop<'a>(view: &ClusterView<'a>, learner: PlacedMember<'a>) -> Option<Str
             "it has lost its data",
         ),
         (
+            view.is_stranded(ordinal),
+            "its volume is bound to a cordoned Kubernetes node",
+        ),
+        (
             view.difference(learner).is_some(),
             "its data differs from that of the voters",
         ),
@@ -133,6 +137,7 @@ fn wait(view: &ClusterView<'_>, ordinal: u32) -> Decision {
     if !has_no_room || view.time_without_progress() < view.spec.patience() {
         return wait;
     }
+    let wait = advise_uncordon(view, voter, wait);
     let command = if view.is_dead(voter) {
         view.replace_command(voter.ordinal)
     } else if view.voter_count() > 2 && gates::may_disturb(view, voter).is_ok() {
@@ -148,6 +153,22 @@ fn wait(view: &ClusterView<'_>, ordinal: u32) -> Decision {
         "{} To give up the disk of {} without an additional member, run {command}.",
         wait.advice.as_deref().unwrap_or_default(),
         voter.member.name
+    );
+    wait.advise(advice)
+}
+
+fn advise_uncordon(view: &ClusterView<'_>, voter: PlacedMember<'_>, wait: Decision) -> Decision {
+    if !view.must_leave_machine(voter.ordinal) {
+        return wait;
+    }
+    let machine = view
+        .seen(voter.ordinal)
+        .and_then(|seen| seen.machine.as_ref());
+    let advice = format!(
+        "{} To keep {} on its cordoned Kubernetes node, run `kubectl uncordon {}`.",
+        wait.advice.as_deref().unwrap_or_default(),
+        voter.member.name,
+        machine.map_or("NODE", |machine| &machine.name)
     );
     wait.advise(advice)
 }

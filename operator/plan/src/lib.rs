@@ -17,6 +17,7 @@ mod fail_slow;
 mod fence;
 mod founding;
 mod gates;
+mod growth;
 mod health;
 mod ids;
 mod join;
@@ -28,8 +29,11 @@ mod plan;
 mod recovery;
 mod refresh;
 mod replace;
+pub mod restore;
+mod restore_state;
 mod rollout;
 mod size;
+mod slot;
 mod spec;
 mod step;
 mod stop;
@@ -44,15 +48,18 @@ mod volumes;
 pub use clients::{Refusal, format_bytes};
 pub use decision::Obstacle;
 pub use fence::{Fence, PendingRecovery};
+pub use growth::{Grown, SEGMENTS_PER_VOLUME, largest_quota};
 pub use ids::{ClusterId, Incarnation, Lineage, MemberId, ParseIdError};
-pub use notes::{Audition, FailedRollout, HandledRequests, MemberNote, Notes, Slowness};
+pub use notes::{
+    Audition, FailedRollout, HandledRequests, MemberNote, Notes, RolloutSlot, Slowness,
+};
 pub use observed::{
-    Alarm, AuthReport, Blocker, Claim, ClaimTemplate, Comparison, Container, Disk, Exit, Identity,
-    Import, LedgerExport, Machine, MachineState, Member, Moved, NodeReport, ObjectVersion,
-    Observed, Ordinal, Pod, Role, Shedding, Space, StatefulSet, WaitingFor,
+    Alarm, AuthReport, Blocker, Claim, ClaimSize, ClaimTemplate, Comparison, Container, Disk, Exit,
+    Identity, Import, LedgerExport, Machine, MachineState, Member, Moved, NodeReport,
+    ObjectVersion, Observed, Ordinal, Pod, Role, Shedding, Space, StatefulSet, WaitingFor,
 };
 pub use plan::{Plan, PlanState, Workload, plan};
-pub use spec::{FailSlow, RecoverRequest, Spec, TransferRequest};
+pub use spec::{FailSlow, Growth, RecoverRequest, Spec, TransferRequest};
 pub use step::{Grace, Step};
 pub use survivors::LostQuorum;
 pub use veto::FailSlowVeto;

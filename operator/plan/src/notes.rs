@@ -9,7 +9,9 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::fence::Fence;
+use crate::growth::Grown;
 use crate::ids::{ClusterId, Lineage, MemberId};
+use crate::restore_state::Note;
 pub use slowness::Slowness;
 pub(crate) use slowness::has_recovered;
 
@@ -17,7 +19,7 @@ pub(crate) use slowness::has_recovered;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Notes {
-    /// `status.founded`: the cluster may hold data. It never becomes false again.
+    /// `status.founded`: the cluster may hold data. Only a restore in place resets it.
     #[serde(skip)]
     pub founded: bool,
     /// `status.clusterID`.
@@ -34,6 +36,12 @@ pub struct Notes {
     pub proven_template: Option<String>,
     /// The template of the spec, if it was tried and taken back.
     pub failed_rollout: Option<FailedRollout>,
+    /// Set while the pods are to be changed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rollout: Option<RolloutSlot>,
+    /// The sizes that `spec.storage.maxSize` has led to.
+    #[serde(skip_serializing_if = "Grown::is_empty")]
+    pub grown: Grown,
     /// How the last new image passed the comparison of the data.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub audition: Option<Audition>,
@@ -45,6 +53,12 @@ pub struct Notes {
     /// When the member of the pending recovery was last asked to continue.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recover_called: Option<Timestamp>,
+    /// The last restore in place.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restore: Option<Note>,
+    /// The ordinals whose old member was lately told to end, and when.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) told_to_end: Vec<Since<u32>>,
     /// The proven template before the current one, if it still worked at that time.
     pub(crate) previous_template: Option<String>,
     /// Since when the operator has seen no leader.
@@ -140,6 +154,19 @@ pub struct Audition {
     pub summary: String,
 }
 
+/// The place of a cluster under the limit on concurrent rollouts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "state")]
+pub enum RolloutSlot {
+    /// The template of the spec has not reached the cluster yet.
+    Wanted,
+    /// The rollout has begun, and is neither complete nor undone.
+    Held {
+        /// Hash of the template that the cluster had before.
+        from: String,
+    },
+}
+
 /// A pod template that does not work.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailedRollout {
@@ -182,6 +209,16 @@ impl<T: PartialEq> Since<T> {
 }
 
 impl Notes {
+    /// Returns whether the cluster has a rollout to begin.
+    pub fn wants_slot(&self) -> bool {
+        self.rollout == Some(RolloutSlot::Wanted)
+    }
+
+    /// Returns whether the cluster counts against the limit on concurrent rollouts.
+    pub fn holds_slot(&self) -> bool {
+        matches!(self.rollout, Some(RolloutSlot::Held { .. }))
+    }
+
     /// Returns the note about this member.
     pub fn member(&self, id: MemberId) -> Option<&MemberNote> {
         self.members.iter().find(|note| note.id == id)

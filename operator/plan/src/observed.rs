@@ -11,6 +11,7 @@ use raftery_behaviour::{Score, Scoring};
 
 use crate::fence::Fence;
 use crate::ids::{ClusterId, Incarnation, Lineage, MemberId};
+use crate::restore_state::Seen;
 
 /// The Kubernetes objects of a cluster, and what its nodes report.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -28,6 +29,11 @@ pub struct Observed {
     pub templates: BTreeSet<String>,
     /// The image of each of these templates.
     pub images: BTreeMap<String, String>,
+    /// The leader's data without its history, if the members compact at the quota. Without it, the
+    /// history also makes volumes grow.
+    pub live_bytes: Option<u64>,
+    /// The traces and conditions of a restore in place.
+    pub restore: Seen,
     /// Every ordinal that has a pod or a volume claim.
     pub ordinals: BTreeMap<u32, Ordinal>,
 }
@@ -80,6 +86,9 @@ pub struct Ordinal {
     /// which its volume is bound; the best one if there are several. `None` if neither is known.
     /// It may also be `None` while the Raftery node responds and its pod is ready.
     pub machine: Option<Machine>,
+    /// The volume is bound to Kubernetes nodes that are all cordoned, whatever their state and that
+    /// of the pod. Only needed with [`crate::Spec::leaves_cordoned_nodes`].
+    pub is_cordoned: bool,
     /// The status that the node reported; `None` if it did not respond.
     pub node: Option<NodeReport>,
     /// The node runs, but TLS with the operator fails, whichever side refuses the other.
@@ -207,6 +216,19 @@ pub struct Claim {
     pub class: Option<String>,
     /// It names neither a volume nor a source of data, so it has never held any.
     pub is_unused: bool,
+    /// How large its volume is, and should be.
+    pub size: ClaimSize,
+}
+
+/// The size of a claim's volume.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ClaimSize {
+    /// The request in its spec.
+    pub requested_bytes: u64,
+    /// The capacity in its status; `None` until it is bound.
+    pub capacity_bytes: Option<u64>,
+    /// Its storage class is known to allow no expansion.
+    pub is_fixed: bool,
 }
 
 /// A node's answer to a status request.

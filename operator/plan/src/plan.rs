@@ -12,8 +12,8 @@ use crate::spec::Spec;
 use crate::step::Step;
 use crate::view::ClusterView;
 use crate::{
-    audition, disks, fail_slow, founding, join, leadership, moved, recovery, replace, rollout,
-    size, stop, takeover, volumes,
+    audition, disks, fail_slow, founding, join, leadership, moved, recovery, replace, restore,
+    rollout, size, slot, stop, takeover, volumes,
 };
 
 type Part = fn(&ClusterView<'_>) -> Option<Decision>;
@@ -65,6 +65,13 @@ pub struct Plan {
     pub is_rolled_out: bool,
 }
 
+impl Plan {
+    /// Returns whether nothing is to do until the cluster may begin its rollout.
+    pub fn only_awaits_slot(&self) -> bool {
+        self.summary == slot::WAITING
+    }
+}
+
 /// Whether the operator has something to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PlanState {
@@ -108,6 +115,8 @@ pub struct Workload {
 
 /// Plans the next step. `notes` are those of the last plan that was stored.
 pub fn plan(spec: &Spec, observed: &Observed, notes: Notes, now: Timestamp) -> Plan {
+    let notes = restore::refresh(spec, observed, notes, now);
+    let spec = &*restore::spec_for(spec, &notes);
     let hold = || stop::hold(&ClusterView::new(spec, observed, notes.clone(), now));
     let Some(hold) = (spec.replicas == 0).then(hold).flatten() else {
         return plan_for(spec, observed, notes, now);
@@ -134,12 +143,23 @@ fn plan_for(spec: &Spec, observed: &Observed, notes: Notes, now: Timestamp) -> P
     view.lift_fence();
     view.refresh_recovery();
     view.refresh_progress();
+    let restoring = restore::plan(&view);
+    let conflict = || founding::find_conflict(&view).filter(|_| restoring.is_none());
     let blocked = observed.blocker.as_ref().map(report_blocker);
-    if let Some(wait) = blocked.or_else(|| founding::find_conflict(&view)) {
+    if let Some(wait) = blocked.or_else(conflict) {
         return assemble(view, PlanState::Blocked, wait);
     }
-    view.refresh_notes();
-    let (mut state, mut decision) = decide(&view);
+    let (mut state, mut decision) = match restoring {
+        Some(decision) if decision.step.is_some() => (PlanState::Working, decision),
+        Some(decision) => (PlanState::Waiting, decision),
+        None => {
+            view.refresh_notes();
+            decide(&view)
+        }
+    };
+    if !state.is_idle() && !restore::stops_pods(&view) {
+        decision = recovery::fill_wait(&view, decision);
+    }
     if spec.paused {
         let patch = format!(
             r#"patch raftcluster {} --type=merge -p '{{"spec":{{"paused":false}}}}'"#,
@@ -194,7 +214,8 @@ fn decide(view: &ClusterView<'_>) -> (PlanState, Decision) {
         return (state, rollout::renew_broken_pod(view).unwrap_or(wait));
     }
     let chosen = Decision::choose(WITH_LEADER.iter().filter_map(|part| part(view)));
-    match chosen.or_else(|| rollout::report_failure(view)) {
+    let chosen = chosen.or_else(|| rollout::report_failure(view));
+    match chosen.or_else(|| slot::wait(view)) {
         Some(decision) if !founded => (PlanState::Founding, decision),
         Some(decision) if decision.step.is_some() => (PlanState::Working, decision),
         Some(decision) => (PlanState::Waiting, decision),
@@ -209,7 +230,11 @@ fn decide(view: &ClusterView<'_>) -> (PlanState, Decision) {
 
 fn assemble(mut view: ClusterView<'_>, state: PlanState, mut decision: Decision) -> Plan {
     let workload = (!matches!(state, PlanState::Paused | PlanState::Blocked)).then(|| Workload {
-        replicas: size::workload_replicas(&view),
+        replicas: if restore::stops_pods(&view) {
+            0
+        } else {
+            size::workload_replicas(&view)
+        },
         template: view.statefulset_template(decision.renews_pod).to_owned(),
         min_available: size::min_available(&view),
     });
@@ -233,8 +258,14 @@ fn assemble(mut view: ClusterView<'_>, state: PlanState, mut decision: Decision)
     if decision.advice.is_none() {
         decision.advice = founding::wait_for_import(&view).and_then(|wait| wait.advice);
     }
-    // A wait for a user needs no clock, and must not use up the time of the next wait.
-    if is_idle || deadline.is_zero() {
+    // The change that waits may be the cure.
+    if let (Some(_), Some(wait), Some(advice)) = (stalled, slot::wait(&view), &mut decision.advice)
+    {
+        decision.summary = format!("{}; {}", decision.summary, wait.summary);
+        *advice = format!("{advice} {}", wait.advice.unwrap_or_default());
+    }
+    // A wait for a user or a slot needs no clock, and must not use up the time of the next wait.
+    if is_idle || deadline.is_zero() || deadline == Duration::MAX {
         view.notes.progress = None;
     }
     if let Some(step) = &decision.step {
@@ -242,6 +273,9 @@ fn assemble(mut view: ClusterView<'_>, state: PlanState, mut decision: Decision)
     }
     let is_rolled_out =
         view.leader.is_some() && view.voters().all(|voter| view.proves_template(voter));
+    if let Some(workload) = &workload {
+        view.note_slot(&workload.template, is_rolled_out);
+    }
     Plan {
         state,
         notes: view.notes,

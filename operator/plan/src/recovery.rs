@@ -12,6 +12,7 @@ use std::time::Duration;
 use crate::decision::{Decision, Obstacle};
 use crate::fence::PendingRecovery;
 use crate::ids::Lineage;
+use crate::notes::Since;
 use crate::observed::Identity;
 use crate::rollout;
 use crate::spec::RecoverRequest;
@@ -22,10 +23,14 @@ use crate::view::ClusterView;
 const BUMP_REVISION: u64 = 1_000_000_000;
 /// A member that still has its lineage this long after the last call has not acted on any call.
 const CALL_SETTLED_AFTER: Duration = Duration::from_secs(30);
+/// Kubelets restart old members. If each restart came before all other steps, the cluster might never
+/// get to delete their disks. So the end of one member is only urgent this often.
+const END_URGENT_EVERY: Duration = Duration::from_secs(30);
 
 /// While a recovery is pending, this part always decides: no other one may change the cluster.
 pub(crate) fn plan(view: &ClusterView<'_>) -> Option<Decision> {
-    let decision = end_old_member(view).or_else(|| match view.pending_recovery() {
+    let is_urgent = |ordinal| !view.was_told_to_end(ordinal);
+    let decision = end_old_member(view, is_urgent).or_else(|| match view.pending_recovery() {
         Some(pending) => Some(advance(view, pending)),
         None => Some(decide(view, view.open_request()?)),
     })?;
@@ -35,9 +40,25 @@ pub(crate) fn plan(view: &ClusterView<'_>) -> Option<Decision> {
     })
 }
 
-fn end_old_member(view: &ClusterView<'_>) -> Option<Decision> {
-    let (ordinal, own) = view.all_identities().find(|(_, own)| {
-        view.has_ended(own.lineage) && own.can_import_and_recover && !own.is_held()
+/// Uses a plan that would only wait to end an old member that has started again.
+pub(crate) fn fill_wait(view: &ClusterView<'_>, decision: Decision) -> Decision {
+    let is_wait = decision.step.is_none() && !decision.renews_pod;
+    match end_old_member(view, |_| is_wait) {
+        Some(end) => Decision {
+            step: end.step,
+            summary: format!("{}; {}", end.summary, decision.summary),
+            ..decision
+        },
+        None => decision,
+    }
+}
+
+fn end_old_member(view: &ClusterView<'_>, is_due: impl Fn(u32) -> bool) -> Option<Decision> {
+    let (ordinal, own) = view.all_identities().find(|(ordinal, own)| {
+        is_due(*ordinal)
+            && view.has_ended(own.lineage)
+            && own.can_import_and_recover
+            && !own.is_held()
     })?;
     let (id, lineage, name) = (own.member_id, own.lineage, view.spec.pod_name(ordinal));
     let step = Step::EndLineage {
@@ -134,7 +155,10 @@ fn is_disk_gone(view: &ClusterView<'_>, pending: PendingRecovery) -> bool {
     if let Some(node) = view.node(pending.ordinal) {
         return (node.identity.as_ref()).is_none_or(|own| own.member_id != pending.member);
     }
-    let is_pod_leaving = view.pod(pending.ordinal).is_none_or(|pod| pod.terminating);
+    // Without the fence, a Service also leads to a terminating pod if no other one is ready.
+    let is_pod_leaving = view
+        .pod(pending.ordinal)
+        .is_none_or(|pod| pod.terminating && !pod.ready);
     view.claim(pending.ordinal)
         .is_none_or(|claim| claim.is_unused || (claim.terminating && is_pod_leaving))
 }
@@ -166,6 +190,7 @@ impl ClusterView<'_> {
             self.notes.fence.clone_from(&self.observed.fence);
             self.notes.recover_called = self.pending_recovery().map(|_| self.now);
         }
+        (self.notes.told_to_end).retain(|told| self.now < told.since + END_URGENT_EVERY);
         if self.spec.recover.is_none() {
             self.notes.handled.recover = None;
         }
@@ -202,6 +227,12 @@ impl ClusterView<'_> {
                 });
             }
             Step::Recover { .. } => self.notes.recover_called = Some(self.now),
+            Step::EndLineage { ordinal, .. } if !self.was_told_to_end(ordinal) => {
+                self.notes.told_to_end.push(Since {
+                    value: ordinal,
+                    since: self.now,
+                });
+            }
             Step::DeclineRecovery => {
                 let pending = self.notes.fence.as_mut().and_then(|it| it.pending.take());
                 self.notes.fence.take_if(|fence| fence.ended.is_empty());
@@ -215,6 +246,13 @@ impl ClusterView<'_> {
             }
             _ => {}
         }
+    }
+
+    fn was_told_to_end(&self, ordinal: u32) -> bool {
+        self.notes
+            .told_to_end
+            .iter()
+            .any(|told| told.value == ordinal)
     }
 
     /// A compromised node can claim anything, and the claim would cost the others their disks. So it

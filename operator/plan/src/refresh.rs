@@ -20,6 +20,7 @@ impl<'a> ClusterView<'a> {
         self.refresh_identity();
         self.refresh_old_claims();
         self.refresh_class();
+        self.refresh_growth();
         let is_cordoned = self
             .pods()
             .any(|(ordinal, _)| self.machine_state(ordinal) == Some(MachineState::Cordoned));
@@ -69,7 +70,7 @@ impl<'a> ClusterView<'a> {
     pub(crate) fn note_step(&mut self, step: &Step) {
         let is_caused_by_user = self.voters().any(|voter| {
             let is_move = || volumes::must_move(self, voter) && self.fault(voter).is_none();
-            step.ordinal() == Some(voter.ordinal) && (is_move() || self.is_claim_deleted(voter))
+            step.ordinal() == Some(voter.ordinal) && (is_move() || replace::is_exempt(self, voter))
         });
         let notes = &mut self.notes;
         let request = self.spec.transfer.as_ref();
@@ -88,7 +89,10 @@ impl<'a> ClusterView<'a> {
                     has_successor: false,
                 });
             }
-            Step::StartRecovery { .. } | Step::Recover { .. } | Step::DeclineRecovery => {
+            Step::StartRecovery { .. }
+            | Step::Recover { .. }
+            | Step::EndLineage { .. }
+            | Step::DeclineRecovery => {
                 self.note_recovery(step);
             }
             Step::StartReplacement { id, .. } => {
@@ -129,7 +133,6 @@ impl<'a> ClusterView<'a> {
             | Step::Remove { .. }
             | Step::Swap { .. }
             | Step::Transfer { .. }
-            | Step::EndLineage { .. }
             | Step::Open
             | Step::AwaitImport
             | Step::Configure { .. }

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use crate::decision::{Decision, Obstacle};
 use crate::health::Fault;
+use crate::observed::MachineState;
 use crate::step::Step;
 use crate::view::{ClusterView, PlacedMember};
 use crate::{fail_slow, gates, leadership, volumes};
@@ -27,6 +28,7 @@ const LIMIT_REACHED: &str = "spec.healing.maxReplacementsPerHour allows no repla
 enum Reason {
     Requested,
     Fault(Fault),
+    Cordoned,
     Slow,
     StorageClass,
 }
@@ -86,6 +88,12 @@ pub(crate) fn is_in_vain<'a>(view: &ClusterView<'a>, voter: PlacedMember<'a>) ->
         && reason(view, voter) == Some(Reason::Slow)
 }
 
+/// Returns whether the hourly limit does not apply. The data of a deleted claim ends with its pod,
+/// and a drain would wait for the next hour. Both are the acts of people, so they cannot run away.
+pub(crate) fn is_exempt<'a>(view: &ClusterView<'a>, voter: PlacedMember<'a>) -> bool {
+    view.is_claim_deleted(voter) || view.must_leave_machine(voter.ordinal)
+}
+
 /// Removes a member from the Raft configuration, without any checks.
 pub(crate) fn remove(view: &ClusterView<'_>, placed: PlacedMember<'_>, why: &str) -> Decision {
     let step = Step::Remove {
@@ -126,6 +134,7 @@ fn plan_voter<'a>(view: &ClusterView<'a>, voter: PlacedMember<'a>) -> Option<Dec
     let why = match reason {
         Reason::Requested => "a user asked for it".to_owned(),
         Reason::Fault(fault) => fault.to_string(),
+        Reason::Cordoned => "its volume is bound to a cordoned Kubernetes node".to_owned(),
         Reason::Slow => format!("it is slow: {}", view.slowness_evidence(voter)),
         Reason::StorageClass => "its volume has another storage class than the spec".to_owned(),
     };
@@ -136,8 +145,7 @@ fn plan_voter<'a>(view: &ClusterView<'a>, voter: PlacedMember<'a>) -> Option<Dec
     match reason {
         Reason::Slow if why_slow_member_waits(view, voter).is_some() => None,
         Reason::StorageClass if is_busy(view, voter) || !view.is_well(voter) => None,
-        // A deleted claim cannot wait for the next hour: its data ends with its pod.
-        Reason::Fault(_) if is_limit_reached(view) && !view.is_claim_deleted(voter) => Some(
+        Reason::Fault(_) if is_limit_reached(view) && !is_exempt(view, voter) => Some(
             Decision::wait(format!(
                 "{voter} must be replaced because {why}, but {LIMIT_REACHED}"
             ))
@@ -148,7 +156,11 @@ fn plan_voter<'a>(view: &ClusterView<'a>, voter: PlacedMember<'a>) -> Option<Dec
                 view.replace_command(ordinal)
             )),
         ),
-        Reason::Requested | Reason::Fault(_) | Reason::Slow | Reason::StorageClass => {
+        Reason::Requested
+        | Reason::Fault(_)
+        | Reason::Cordoned
+        | Reason::Slow
+        | Reason::StorageClass => {
             let summary = format!("start replacing {voter}: {why}");
             Some(Decision::step(
                 Step::StartReplacement { id, ordinal },
@@ -162,10 +174,16 @@ fn reason<'a>(view: &ClusterView<'a>, voter: PlacedMember<'a>) -> Option<Reason>
     if view.spec.replace == Some(voter.member.id) {
         return Some(Reason::Requested);
     }
+    // A drained Kubernetes node is often deleted next, and its cordon with it.
+    let is_drained = view.must_leave_machine(voter.ordinal)
+        || (view.spec.leaves_cordoned_nodes
+            && is_started(view, voter)
+            && view.machine_state(voter.ordinal) == Some(MachineState::Lost));
     let is_slow =
         view.slow_since(voter).is_some() && fail_slow::why_not_replace(view, voter).is_none();
     view.fault(voter)
         .map(Reason::Fault)
+        .or(is_drained.then_some(Reason::Cordoned))
         .or(volumes::must_move(view, voter).then_some(Reason::StorageClass))
         .or(is_slow.then_some(Reason::Slow))
 }

@@ -39,7 +39,7 @@ pub(crate) fn renew_broken_pod(view: &ClusterView<'_>) -> Option<Decision> {
 /// Restarts the next voter with an outdated template: one that is not well, then the followers,
 /// and finally the leader after it has handed over.
 pub(crate) fn restart_voter(view: &ClusterView<'_>) -> Option<Decision> {
-    if view.notes.failed_rollout.is_some() {
+    if view.notes.failed_rollout.is_some() || view.lacks_slot() {
         return None;
     }
     let (voter, pod) = view

@@ -5,6 +5,7 @@ use std::time::Duration;
 use raftery_behaviour::Scoring;
 
 use crate::ids::{Lineage, MemberId};
+use crate::restore_state::request::Request;
 use crate::veto::FailSlowVeto;
 
 /// The highest ordinal of a pod: nine members, and one more during a replacement.
@@ -23,6 +24,8 @@ pub struct Spec {
     pub replicas: u32,
     /// The storage class that all volumes should have; `None` if any will do.
     pub storage_class: Option<String>,
+    /// Set if the volumes may grow by themselves.
+    pub growth: Option<Growth>,
     /// If true, the operator must not change anything.
     pub paused: bool,
     /// `spec.bootstrap`: the founding ends with a wait for an import.
@@ -39,6 +42,8 @@ pub struct Spec {
     pub users: Option<Vec<String>>,
     /// Hash of all settings whose change restarts the pods.
     pub template: String,
+    /// The limit on concurrent rollouts has a slot for this cluster, or there is no limit.
+    pub may_start_rollout: bool,
     /// How members are scored.
     pub scoring: Scoring,
     /// A member on a healthy machine is replaced after it has been silent for this long.
@@ -47,6 +52,8 @@ pub struct Spec {
     pub node_lost_after: Duration,
     /// Limits the replacements that the operator starts by itself.
     pub replacements_per_hour_max: usize,
+    /// A member moves away if its volume is bound to a cordoned Kubernetes node.
+    pub leaves_cordoned_nodes: bool,
     /// How slow members are handled.
     pub fail_slow: FailSlow,
     /// The annotation `raftery.dev/veto-fail-slow`.
@@ -59,6 +66,19 @@ pub struct Spec {
     pub transfer: Option<TransferRequest>,
     /// The annotation `raftery.dev/recover`.
     pub recover: Option<RecoverRequest>,
+    /// The annotation `raftery.dev/restore`.
+    pub restore: Option<Request>,
+}
+
+/// The bounds within which volumes grow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Growth {
+    /// `spec.storage.size`.
+    pub size_bytes: u64,
+    /// `spec.storage.maxSize`.
+    pub max_bytes: u64,
+    /// The spec names no quota.
+    pub raises_quota: bool,
 }
 
 /// How the operator handles a member that responds but is much slower than the others.

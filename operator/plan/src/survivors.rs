@@ -114,10 +114,16 @@ impl<'a> ClusterView<'a> {
                 self.spec.kubectl(&format!("raftery recover {name}")),
                 revision.unwrap_or_default()
             );
+            let restore = if self.spec.has_backup {
+                let command = self
+                    .spec
+                    .kubectl(&format!("raftery restore {name} --discard"));
+                format!("{restore} From version 0.10.0 on, {command} restores it in place.")
+            } else {
+                restore
+            };
             if self.are_all_disks_empty() {
-                return wait.advise(format!(
-                    "All disks are empty, and only a new RaftCluster restores. {restore}"
-                ));
+                return wait.advise(format!("All disks are empty. {restore}"));
             }
             format!("If none can return, {restore}")
         } else {

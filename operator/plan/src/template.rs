@@ -16,10 +16,12 @@ const PROVEN_AFTER: Duration = Duration::from_secs(10);
 const PROVEN_AFTER_RESTART: Duration = Duration::from_secs(120);
 
 impl<'a> ClusterView<'a> {
-    /// Returns the template that recreated pods should get: that of the spec, unless it failed.
+    /// Returns the template that recreated pods should get: that of the spec, unless it failed
+    /// or must wait for its turn.
     pub(crate) fn target_template(&self) -> &str {
         match self.notes.failed_rollout {
             Some(_) => self.safe_template(),
+            None if self.lacks_slot() => self.safe_template(),
             None => &self.spec.template,
         }
     }
@@ -143,7 +145,7 @@ impl<'a> ClusterView<'a> {
             self.observed.statefulset.as_ref().map(|set| &set.template),
         ];
         let proven = candidates.into_iter().flatten().find(is_writable)?;
-        let is_useless = !has_failed && self.works_for_no_pod(proven);
+        let is_useless = !has_failed && self.may_roll() && self.works_for_no_pod(proven);
         Some(if is_useless { wanted } else { proven }.clone())
     }
 
@@ -281,7 +283,7 @@ impl<'a> ClusterView<'a> {
         }
     }
 
-    fn holds_spec_template(&self) -> bool {
+    pub(crate) fn holds_spec_template(&self) -> bool {
         self.observed
             .statefulset
             .as_ref()

@@ -11,6 +11,7 @@ use crate::ids::{Lineage, MemberId};
 use crate::notes::{MemberNote, Notes};
 use crate::observed::{
     Claim, Container, Identity, MachineState, Member, NodeReport, Observed, Ordinal, Pod, Role,
+    WaitingFor,
 };
 use crate::spec::Spec;
 
@@ -286,6 +287,22 @@ impl<'a> ClusterView<'a> {
             None | Some(MachineState::Ready(_)) => false,
             Some(MachineState::Cordoned | MachineState::NotReady(_) | MachineState::Lost) => true,
         }
+    }
+
+    /// Returns whether the volume at this ordinal is in the way of a drain, and should be given up.
+    pub(crate) fn must_leave_machine(&self, ordinal: u32) -> bool {
+        // A cache may still show the claim of the previous member at this ordinal.
+        let mark = self.claim(ordinal).and_then(|claim| claim.member);
+        self.spec.leaves_cordoned_nodes
+            && self.seen(ordinal).is_some_and(|seen| seen.is_cordoned)
+            && (self.member_at(ordinal)).is_none_or(|placed| mark == Some(placed.member.id))
+    }
+
+    /// Returns whether the pod at such an ordinal is evicted already, and cannot return.
+    pub(crate) fn is_stranded(&self, ordinal: u32) -> bool {
+        let is_pending =
+            |pod: &Pod| matches!(pod.container, Container::Waiting(WaitingFor::Machine, _));
+        self.must_leave_machine(ordinal) && self.pod(ordinal).is_some_and(is_pending)
     }
 
     pub(crate) fn presence(&self, placed: PlacedMember<'_>) -> Presence<'a> {

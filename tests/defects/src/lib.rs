@@ -230,6 +230,26 @@ defects! { node {
     WipeAllCopies,
     /// A stop ends a pod whose claim is being deleted.
     StopDespiteDeletedClaim,
+    /// The quota follows the size that was requested, not the one that volumes have.
+    QuotaBeforeVolumes,
+    /// Volumes grow by a tenth.
+    GrowInSmallSteps,
+    /// History that a compaction would free raises the quota.
+    GrowForHistory,
+    /// A member leaves a cordoned machine although the spec does not ask for it.
+    LeaveUnasked,
+    /// A move from a cordoned machine waits for the hourly limit.
+    LimitDrains,
+    /// A broken pod gets the new template without a slot.
+    HealWithNewTemplate,
+    /// A failed rollout gives its slot back.
+    FreeFailedSlot,
+    /// A restore that is held gives up the old data by itself.
+    DiscardUnasked,
+    /// The last write is stored while clients can still write.
+    StoreBeforeFence,
+    /// A request for a restore also counts for a later lineage.
+    RestoreAnyLineage,
 } backup {
     /// A cluster that has gone back or is empty counts as one that has compacted.
     LossIsGap,

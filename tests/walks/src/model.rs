@@ -6,7 +6,10 @@ mod kubernetes;
 mod lineages;
 mod observe;
 mod raft;
+mod restores;
 mod rules;
+mod slots;
+mod storage;
 mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +26,10 @@ use copies::Copy;
 pub(crate) use images::NEW_IMAGES;
 pub(crate) use kubernetes::{BAD_TEMPLATES, MISSING_CLASS};
 use raft::Raft;
+use restores::Restores;
 pub use rules::BROKEN_RULE;
+pub use storage::GIB;
+use storage::Storage;
 
 /// One RaftCluster `demo` with its Kubernetes cluster.
 ///
@@ -43,6 +49,8 @@ pub struct Model {
     pub pods: BTreeMap<u32, Pod>,
     pub claims: BTreeMap<u32, Claim>,
     pub raft: Raft,
+    pub restores: Restores,
+    pub storage: Storage,
     /// How long a new pod takes until its container runs.
     pub pull_time: Duration,
     /// How long a node reads its disk before it responds.
@@ -60,6 +68,8 @@ pub struct Model {
     pub forced_class: Option<String>,
     /// The StatefulSet was deleted without its pods, and its successor has not adopted them yet.
     has_orphans: bool,
+    /// The cluster before a recovery, until the Service shows that its lineage has ended.
+    before_recovery: Option<Box<Raft>>,
     config_maps: BTreeSet<String>,
     /// Stands for the resource versions of the StatefulSet and the disruption budget.
     pub(crate) workload_version: u64,
@@ -87,8 +97,13 @@ pub struct StatefulSet {
     pub template: String,
     /// The template that its controller has seen.
     seen_template: String,
+    /// Whether its pods keep clients out, and what its controller has seen of that.
+    is_fenced: bool,
+    seen_fenced: bool,
     /// The storage class in its claim template, which never changes.
     class: Option<String>,
+    /// The size in its claim template.
+    claim_bytes: u64,
     created: Timestamp,
     uid: u64,
 }
@@ -104,6 +119,8 @@ pub struct Pod {
     comparison: Option<(Vec<MemberId>, Comparison)>,
     /// The label that the fence demands.
     label: Option<Lineage>,
+    /// Only the backup can connect to it.
+    is_fenced: bool,
     /// When the container was, or will be, started.
     run_at: Timestamp,
     /// When the pod will have terminated.
@@ -122,6 +139,8 @@ pub struct Claim {
     /// Its member should not lead, but earns its rewards.
     pub is_distant: bool,
     pub copy: Option<Box<Copy>>,
+    /// When its request was last changed.
+    resized: Timestamp,
 }
 
 /// A lasting problem of a disk.
@@ -146,6 +165,7 @@ impl Model {
             generation: 1,
             replicas,
             storage_class: None,
+            growth: None,
             paused: false,
             awaits_import: false,
             restores_backup: false,
@@ -154,16 +174,19 @@ impl Model {
             backup_revision: None,
             users: None,
             template: "t1".to_owned(),
+            may_start_rollout: true,
             scoring: Scoring::default(),
             unresponsive_after: Duration::from_secs(30),
             node_lost_after: Duration::from_secs(600),
             replacements_per_hour_max: 1000,
+            leaves_cordoned_nodes: false,
             fail_slow: FailSlow::Transfer,
             fail_slow_veto: FailSlowVeto::None,
             trusted_image: None,
             replace: None,
             transfer: None,
             recover: None,
+            restore: None,
         };
         let mut model = Self {
             now,
@@ -177,6 +200,8 @@ impl Model {
             pods: BTreeMap::new(),
             claims: BTreeMap::new(),
             raft: Raft::default(),
+            restores: Restores::default(),
+            storage: Storage::default(),
             pull_time: Duration::from_secs(1),
             start_time: Duration::from_secs(1),
             refuses_operator: false,
@@ -186,6 +211,7 @@ impl Model {
             old_templates: BTreeSet::new(),
             forced_class: None,
             has_orphans: false,
+            before_recovery: None,
             config_maps: BTreeSet::new(),
             workload_version: 0,
             rng: fastrand::Rng::with_seed(1),
@@ -235,8 +261,10 @@ impl Model {
     pub fn pass(&mut self, seconds: u64) {
         self.now += Duration::from_secs(seconds);
         self.run_controllers();
+        self.run_storage();
         self.run_kubelets();
         self.run_raft();
+        self.run_restores();
         self.judge_absences(seconds.cast_signed());
     }
 
@@ -325,6 +353,22 @@ impl Model {
         };
         self.machines[machine].cordoned = true;
         self.evict(ordinal)
+    }
+
+    /// Tries again to evict each pod that runs on a cordoned machine.
+    pub fn continue_drains(&mut self) {
+        for ordinal in 0..10 {
+            let machine = self.pods.get(&ordinal).and_then(|pod| pod.machine);
+            if machine.is_some_and(|index| self.machines[index].cordoned) {
+                self.evict(ordinal);
+            }
+        }
+    }
+
+    fn is_cordoned(&self, ordinal: u32) -> bool {
+        let index = self.claims.get(&ordinal).and_then(|claim| claim.machine);
+        let machine = index.map(|index| &self.machines[index]);
+        machine.is_some_and(|it| it.cordoned && it.power != Power::Deleted)
     }
 
     fn flaw(&self, ordinal: u32) -> Option<Flaw> {

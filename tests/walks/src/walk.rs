@@ -5,15 +5,19 @@
 //! that people can repair are repaired, it must match its spec unless a majority of disks is gone.
 
 mod faults;
+mod fleet;
 mod people;
+mod restorer;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use raftery_plan::{ClusterView, FailSlow, Observed, Obstacle, Plan, PlanState, Step};
+use raftery_plan::{ClusterView, FailSlow, Observed, Obstacle, Plan, PlanState};
 
 use crate::model::Model;
+use fleet::Fleet;
 use people::Person;
+use restorer::Restorer;
 
 const STEPS_WITH_FAULTS: u32 = 500;
 /// The cluster must come to rest within this many steps.
@@ -42,6 +46,8 @@ pub fn walk(seed: u64, trace: bool, counts: &mut Counts) {
     model.spec.awaits_import = person.imports;
     let mut walk = Walk {
         person,
+        restorer: Restorer::new(seed),
+        fleet: Fleet::new(seed, &mut model),
         rng,
         model,
         trace,
@@ -57,12 +63,14 @@ pub fn walk(seed: u64, trace: bool, counts: &mut Counts) {
             walk.disturb();
         }
         walk.let_person_act();
+        walk.let_restorer_act();
+        walk.let_fleet_act();
         walk.reconcile();
     }
     walk.model.spec.paused = false;
     walk.model.raft.unlisted = None;
     walk.settle("an obstacle is reported, with a command", |_, plan| {
-        (plan.stalled.is_some() || plan.state == PlanState::Stopped)
+        (plan.stalled.is_some() || plan.state == PlanState::Stopped || plan.only_awaits_slot())
             && plan
                 .advice
                 .as_ref()
@@ -71,15 +79,20 @@ pub fn walk(seed: u64, trace: bool, counts: &mut Counts) {
     walk.repair();
     walk.settle("the spec is reached", |walk, plan| match plan.stalled {
         Some(Obstacle::ClusterConflict) if !walk.model.raft.open => true,
+        Some(Obstacle::RestoreHeld) | None => false,
         Some(_) => walk.is_beyond_repair(),
-        None => false,
     });
+    if walk.model.plan().state == PlanState::Steady {
+        walk.settle_fleet();
+    }
 }
 
 struct Walk<'a> {
     rng: fastrand::Rng,
     model: Model,
     person: Person,
+    restorer: Restorer,
+    fleet: Fleet,
     trace: bool,
     counts: &'a mut Counts,
     /// Machines that never come back.
@@ -106,6 +119,7 @@ impl Walk<'_> {
         );
         self.record(&plan);
         self.count("steps");
+        self.count_phase(&plan);
         self.model.check_plan(&plan);
         if self.lags == [0; 2] {
             self.model.check_template(&plan);
@@ -177,6 +191,7 @@ impl Walk<'_> {
                 0
             }
         });
+        observed.restore.fenced_pods.clear();
         for ordinal in 0..10 {
             let [pods, claims] = self
                 .lags
@@ -194,6 +209,13 @@ impl Walk<'_> {
                     live.unwrap_or(cached)
                 });
             }
+            if self.history[self.lags[0]]
+                .restore
+                .fenced_pods
+                .contains(&ordinal)
+            {
+                observed.restore.fenced_pods.insert(ordinal);
+            }
             (seen.pod, seen.claim) = (pod, claims.and_then(|cached| cached.claim.clone()));
             if seen.pod.is_some() || seen.claim.is_some() {
                 observed.ordinals.insert(ordinal, seen);
@@ -209,7 +231,7 @@ impl Walk<'_> {
             let matches_spec = self.matches_spec();
             let plan = self.model.turn();
             self.record(&plan);
-            if plan.state == PlanState::Steady {
+            if plan.state == PlanState::Steady && !self.model.is_restoring() {
                 self.model.require(
                     matches_spec,
                     "a cluster is only reported as up to date if it is",
@@ -219,12 +241,10 @@ impl Walk<'_> {
             if is_acceptable(self, &plan) {
                 return;
             }
-            // The real operator ends old members far faster than their kubelets restart them.
-            if !matches!(plan.step, Some(Step::EndLineage { .. })) {
-                self.model.pass(1);
-            }
+            self.model.pass(1);
             self.retry_rollout();
             self.resolve_difference(&plan);
+            self.resolve_hold(&plan);
         }
         self.model.require(false, rule);
     }
@@ -249,12 +269,23 @@ impl Walk<'_> {
             self.count(step.kind());
             if plan.summary.contains("differs from that of the majority") {
                 self.count("Outvoted");
+            } else if plan.summary.contains("bound to a cordoned") {
+                self.count("LeavesCordon");
             }
         }
         if plan.state == PlanState::Stopped {
             self.count("Stopped");
         } else if self.model.spec.replicas == 0 && plan.step.is_some() {
             self.count("StepBeforeStop");
+        }
+        let grown = plan.notes.grown;
+        let situations = [
+            ("VolumesGrown", grown.reached_bytes.is_some()),
+            ("QuotaGrown", grown.quota_bytes.is_some()),
+            ("AwaitsSlot", plan.only_awaits_slot()),
+        ];
+        for (what, _) in situations.into_iter().filter(|(_, holds)| *holds) {
+            self.count(what);
         }
         if let Some(obstacle) = plan.stalled {
             self.count(&format!("{obstacle:?}"));

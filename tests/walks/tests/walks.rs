@@ -9,10 +9,12 @@ use raftery_walks::{Counts, walk};
 const EXPECTED: &str = "StartReplacement CancelReplacement Swap Remove Transfer DeclineTransfer Configure \
     DeleteClaim EvictPod DeletePod NameTaken QuorumLost OperatorRefused MembersUnreachable RolloutFailed \
     PodFailing PodUnschedulable VolumeUnavailable NodeLost Recover RecreateStatefulSet Stopped DiskFull \
-    AwaitImport StartRecovery DeclineRecovery EndLineage StepBeforeStop Compare Outvoted";
+    AwaitImport StartRecovery DeclineRecovery EndLineage StepBeforeStop Compare Outvoted \
+    VolumesGrown QuotaGrown AwaitsSlot LeavesCordon RestoreProven RestoreReplacing RestoreDiscards \
+    RestoreDone RestoreRefused RestoreCancelled RestoreHeld";
 
 /// Walks beyond the first million steps that have found a fault. A change of the model may blunt them.
-const PAST_SEEDS: [u64; 2] = [6548, 7190];
+const PAST_SEEDS: [u64; 7] = [2605, 5749, 6548, 6801, 7190, 12109, 14765];
 
 fn variable(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raftery_plan::{Container, Exit, Incarnation, ObjectVersion, WaitingFor};
+use raftery_plan::{ClaimSize, Container, Exit, Incarnation, ObjectVersion, WaitingFor};
 
 use super::{Claim, Flaw, Model, Pod, Power};
 
@@ -105,6 +105,7 @@ impl Model {
         }
         if let Some(set) = self.statefulset.as_mut().filter(|_| self.rng.bool()) {
             set.seen_template.clone_from(&set.template);
+            set.seen_fenced = set.is_fenced;
         }
     }
 
@@ -146,6 +147,10 @@ impl Model {
                     .or_else(|| set.class.clone())
                     .or_else(|| Some("standard".to_owned())),
                 is_unused: true,
+                size: ClaimSize {
+                    requested_bytes: set.claim_bytes,
+                    ..ClaimSize::default()
+                },
             },
             machine: None,
             incarnation: Incarnation(self.rng.u64(1..)),
@@ -154,6 +159,7 @@ impl Model {
             is_full: false,
             is_distant: false,
             copy: None,
+            resized: self.now,
         });
         if set.seen_template == "forbidden" {
             return;
@@ -173,6 +179,7 @@ impl Model {
             frozen: false,
             comparison: None,
             label: None,
+            is_fenced: set.seen_fenced,
             run_at: self.now,
             ends_at: None,
         });

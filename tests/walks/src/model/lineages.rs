@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use raftery_plan::{
-    ClusterView, Identity, Lineage, MemberId, Observed, Plan, RecoverRequest, Role, Step,
+    ClusterView, Fence, Identity, Lineage, MemberId, Observed, Plan, RecoverRequest, Role, Step,
 };
 
-use super::{Flaw, Model};
+use super::raft::Raft;
+use super::{Flaw, Model, Pod};
 
 /// A node drops a call whose deadline has passed.
 const CALL_DEADLINE: Duration = Duration::from_secs(10);
@@ -33,7 +34,7 @@ impl Model {
 
     /// Returns the ordinals of the ready pods that the client Service selects.
     pub fn endpoints(&self) -> Vec<u32> {
-        let demanded = self.fence.as_ref().map(raftery_plan::Fence::label);
+        let demanded = self.fence.as_ref().map(Fence::label);
         let pods = self.pods.iter().filter(|(_, pod)| {
             pod.object.ready
                 && !pod.object.terminating
@@ -117,10 +118,48 @@ impl Model {
         }
         self.recover(id, ordinal);
         self.raft.ended.push(ended);
+        self.before_recovery = Some(Box::new(before.raft));
         self.claims.entry(ordinal).and_modify(|claim| {
             claim.flaw.take_if(|flaw| *flaw == Flaw::RolledBack);
         });
         self.end_process(ordinal, 0);
+    }
+
+    /// If the only disk of a new lineage is lost before the operator has seen it, the old lineage goes
+    /// on. The Service has never led to the new one.
+    pub(super) fn undo_unseen_recovery(&mut self) {
+        let (Some(_), Some(&ended)) = (&self.before_recovery, self.raft.ended.last()) else {
+            return;
+        };
+        let knows = |fence: &Option<Fence>| fence.iter().any(|it| it.ended.contains(&ended));
+        let survivor = self
+            .voters()
+            .next()
+            .filter(|_| !knows(&self.fence) && self.raft.members.len() == 1);
+        let Some(id) = survivor else {
+            self.before_recovery = None;
+            return;
+        };
+        let ordinal = self.raft.members[&id].ordinal;
+        let is_leaving = |pod: &Pod| pod.object.terminating && !pod.object.ready;
+        let is_lost = !self.has_disk(id)
+            || (self.claims[&ordinal].object.terminating
+                && self.pods.get(&ordinal).is_none_or(is_leaving));
+        let is_undone = is_lost && !knows(&self.notes.fence);
+        let old = self
+            .before_recovery
+            .take_if(|_| is_undone || self.fence.is_none());
+        if let Some(old) = old.filter(|_| is_undone) {
+            self.raft = Raft {
+                alarm: self.raft.alarm,
+                unlisted: None,
+                ..*old
+            };
+            for claim in self.claims.values_mut() {
+                claim.copy.take_if(|copy| copy.report.lineage == ended);
+            }
+            self.empty_disk(ordinal);
+        }
     }
 
     /// Checks a plan at the moment at which it is made.

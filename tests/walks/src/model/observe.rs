@@ -3,13 +3,11 @@
 use std::time::Duration;
 
 use raftery_plan::{
-    Alarm, ClaimTemplate, ClusterId, Disk, Identity, LedgerExport, Lineage, Machine, MachineState,
-    Member, MemberId, NodeReport, ObjectVersion, Observed, Ordinal, Role, Space, StatefulSet,
+    Alarm, ClaimTemplate, ClusterId, Identity, LedgerExport, Lineage, Machine, MachineState,
+    Member, MemberId, NodeReport, ObjectVersion, Observed, Ordinal, Role, StatefulSet,
 };
 
 use super::{Flaw, Model, Power};
-
-const QUOTA_BYTES: u64 = 2 << 30;
 
 impl Model {
     pub fn observe(&self) -> Observed {
@@ -23,10 +21,12 @@ impl Model {
             statefulset: self.statefulset.as_ref().map(|set| StatefulSet {
                 replicas: set.replicas,
                 template: set.template.clone(),
-                is_settled: set.seen_template == set.template,
+                is_settled: set.seen_template == set.template && set.seen_fenced == set.is_fenced,
                 create_error: (set.seen_template == "forbidden")
                     .then(|| "exceeded quota".to_owned()),
-                claims: if set.class == self.spec.storage_class {
+                claims: if set.class == self.spec.storage_class
+                    && set.claim_bytes == self.new_claim_bytes()
+                {
                     ClaimTemplate::Current(set.created)
                 } else {
                     ClaimTemplate::Outdated(ObjectVersion {
@@ -37,6 +37,8 @@ impl Model {
             }),
             templates: self.config_maps.clone(),
             images: self.images(),
+            restore: self.observe_restore(),
+            live_bytes: Some(self.storage.live_bytes),
             ordinals: (0..10)
                 .filter(exists)
                 .map(|ordinal| (ordinal, self.observe_ordinal(ordinal, &members)))
@@ -73,6 +75,7 @@ impl Model {
             pod: pod.map(|pod| pod.object.clone()),
             claim: claim.map(|claim| claim.object.clone()),
             machine,
+            is_cordoned: self.is_cordoned(ordinal),
             node: claim
                 .filter(|_| responds && !self.refuses_operator)
                 .map(|claim| NodeReport {
@@ -101,7 +104,6 @@ impl Model {
         let is_own = raft.cluster_id == Some(cluster_id);
         let template = self.pods.get(&ordinal).map(|pod| &pod.object.template);
         let (heard, term) = raft.members.get(&id).map(|it| it.heard).unwrap_or_default();
-        let is_full = |ordinal| self.claims.get(&ordinal).is_some_and(|claim| claim.is_full);
         Identity {
             cluster_id,
             lineage: Lineage(cluster_id.0.wrapping_add(raft.recoveries)),
@@ -135,16 +137,7 @@ impl Model {
             comparison: self.comparison(ordinal),
             shedding: None,
             alarms: self.alarms(),
-            space: Some(Space {
-                data_bytes: raft.alarm.map_or(0, |_| QUOTA_BYTES),
-                quota_bytes: QUOTA_BYTES,
-                disk: self.claims.get(&ordinal).map(|claim| Disk {
-                    free_bytes: if claim.is_full { 0 } else { QUOTA_BYTES },
-                    total_bytes: 4 * QUOTA_BYTES,
-                    is_full: claim.is_full || self.leader_ordinal().is_some_and(is_full),
-                }),
-                compacted_for_quota: 0,
-            }),
+            space: Some(self.space(ordinal)),
         }
     }
 

@@ -124,6 +124,7 @@ impl Model {
     }
 
     pub(super) fn run_raft(&mut self) {
+        self.undo_unseen_recovery();
         self.elect();
         if self.raft.leader.is_some()
             && self.rng.bool()

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use raftery_plan::restore::{Note, Phase};
 use raftery_plan::{Grace, MemberId, Plan, Step, Workload};
 
 use super::{BAD_TEMPLATES, Flaw, Model, Power};
@@ -27,6 +28,13 @@ impl Model {
             !writes || !self.spec.paused,
             "a paused cluster is not changed",
         );
+        let restore = plan.notes.restore.as_ref();
+        if restore.is_some_and(|note| note.phase == Phase::Replacing) {
+            return self.require(
+                plan.step.is_none() || self.is_replacing(),
+                "the Service has the decision before old volumes go",
+            );
+        }
         self.require(
             plan.notes.founded || !self.notes.founded,
             "a cluster stays founded",
@@ -43,13 +51,15 @@ impl Model {
             stops != Some(true) || plan.step.is_none(),
             "a stopped cluster keeps its members and volumes",
         );
+        self.check_growth(plan);
         plan.step.iter().for_each(|step| self.check_copies(step));
         plan.step.iter().for_each(|step| self.check_recovery(step));
         match plan.step {
             Some(Step::Open | Step::AwaitImport) => {
                 self.require(
-                    self.spec.awaits_import == (plan.step == Some(Step::AwaitImport)),
-                    "a cluster waits for an import exactly if the spec says so",
+                    (self.spec.awaits_import || restore.is_some_and(Note::refounds))
+                        == (plan.step == Some(Step::AwaitImport)),
+                    "a cluster waits for an import exactly if the spec or a restore says so",
                 );
                 self.require(self.notes.founded, "founded is stored before clients come");
                 let is_enabled = self.raft.auth.as_ref().is_some_and(|auth| auth.is_enabled);
@@ -76,6 +86,7 @@ impl Model {
                 let is_only_slow = is_slow(id)
                     && self.is_live(id)
                     && !self.is_given_up(id)
+                    && !self.is_drained(id)
                     && self.spec.storage_class.is_none();
                 self.require(
                     !(is_only_slow && is_slow(promote)),
@@ -125,7 +136,7 @@ impl Model {
                     .is_none_or(|set| ordinal < set.replicas)
         };
         self.require(
-            !self.raft.open || !self.voters().any(ends_with_pod),
+            self.is_replacing() || !self.raft.open || !self.voters().any(ends_with_pod),
             "a stop destroys no voter's disk",
         );
     }
@@ -133,6 +144,7 @@ impl Model {
     /// Checks the template in a plan that was made from current objects.
     pub(crate) fn check_template(&self, plan: &Plan) {
         self.check_image(plan);
+        self.check_slot(plan);
         let Some(Workload { template, .. }) = &plan.workload else {
             return;
         };
@@ -178,6 +190,9 @@ impl Model {
 
     /// Checks a write at the moment at which it takes effect.
     pub(super) fn check_write(&self, plan: &Plan, step: &Step) {
+        if self.is_replacing() {
+            return self.check_replacing(step);
+        }
         let voter_at = |ordinal| {
             self.member_at(ordinal)
                 .filter(|id| self.raft.open && self.is_voter(*id) && self.has_disk(*id))
@@ -211,9 +226,14 @@ impl Model {
                     grace != Grace::Force,
                     "the pod of a voter is never deleted by force",
                 );
+                let is_fenced = plan.notes.restore.as_ref().is_some_and(Note::is_fenced);
+                let changes_port = self.pods[&ordinal].is_fenced != is_fenced;
                 let is_small = (1..=2).contains(&plan.notes.members.len());
                 self.require(
-                    is_small || !self.is_live(id) || !self.pods[&ordinal].object.ready,
+                    is_small
+                        || changes_port
+                        || !self.is_live(id)
+                        || !self.pods[&ordinal].object.ready,
                     "ready voters are evicted, not deleted",
                 );
             }
@@ -268,6 +288,7 @@ impl Model {
         self.has_lost_data(id)
             || self.is_given_up(id)
             || must_move
+            || self.is_drained(id)
             || self.differs_from_majority(id)
             || is_slow
             || (member.is_suspect && has_lasted)
@@ -279,6 +300,10 @@ impl Model {
                 self.flaw(self.raft.members[&id].ordinal),
                 Some(Flaw::Damaged | Flaw::RolledBack)
             )
+    }
+
+    fn is_drained(&self, id: MemberId) -> bool {
+        self.spec.leaves_cordoned_nodes && self.is_cordoned(self.raft.members[&id].ordinal)
     }
 
     fn is_given_up(&self, id: MemberId) -> bool {

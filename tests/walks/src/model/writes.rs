@@ -1,5 +1,6 @@
 //! Carries out the operator's writes. The model only refuses what the API server and the nodes do.
 
+use raftery_plan::restore::Note;
 use raftery_plan::{Grace, Import, Incarnation, MemberId, Plan, Step};
 
 use super::raft::{Member, Raft, is_majority};
@@ -11,11 +12,16 @@ impl Model {
             return;
         };
         self.check_workload(workload);
+        self.resize_claims(plan);
+        let claim_bytes = self.new_claim_bytes();
         let set = self.statefulset.get_or_insert_with(|| StatefulSet {
             replicas: 0,
             template: String::new(),
             seen_template: workload.template.clone(),
+            is_fenced: false,
+            seen_fenced: plan.notes.restore.as_ref().is_some_and(Note::is_fenced),
             class: self.spec.storage_class.clone(),
+            claim_bytes,
             created: self.now,
             uid: self.rng.u64(..),
         });
@@ -45,6 +51,7 @@ impl Model {
                     .any(|pod| pod.object.template == *template)
         });
         self.config_maps.insert(workload.template.clone());
+        self.apply_restore(plan);
         self.check_service();
     }
 

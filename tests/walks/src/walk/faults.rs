@@ -32,6 +32,7 @@ impl Walk<'_> {
         self.model.add_machines(10);
         self.model.set_template("corrected");
         self.model.edit(|spec| {
+            spec.may_start_rollout = true;
             if spec.replicas == 0 {
                 spec.replicas = 3;
             }
@@ -110,20 +111,11 @@ impl Walk<'_> {
         machine.filter(|machine| !self.lost_machines.contains(machine))
     }
 
-    /// If a new lineage vanishes unseen, the old one goes on. The model cannot return to it.
-    fn must_keep_disk(&self, ordinal: u32) -> bool {
-        let pending = self.model.fence.as_ref().and_then(|fence| fence.pending);
-        pending.is_some_and(|pending| pending.ordinal == ordinal)
-    }
-
     /// Faults that last. They rarely hit a majority, because that ends all healing.
     fn lose_disk(&mut self, kind: u8, ordinal: u32) {
         let Some(machine) = self.machine_of(ordinal).filter(|_| self.is_usable(ordinal)) else {
             return;
         };
-        if self.must_keep_disk(ordinal) {
-            return;
-        }
         let victim = self.model.member_at(ordinal);
         let is_spared = self
             .model
@@ -153,8 +145,6 @@ impl Walk<'_> {
         match kind {
             0 | 1 => self.model.freeze(ordinal),
             2 | 3 => self.model.set_power(machine, Power::Down),
-            4 if self.must_keep_disk(ordinal) && self.model.claims[&ordinal].object.terminating => {
-            }
             4 => self.model.delete_pod(ordinal),
             5 if self.is_usable(ordinal) => self.model.set_flaw(ordinal, Some(Flaw::Slow)),
             _ => self.drain(),
@@ -242,6 +232,7 @@ impl Walk<'_> {
         };
         if !model.raft.open
             || model.fence.is_some()
+            || model.is_restoring()
             || model.notes.fence.is_some()
             || !model.claims.values().all(is_plain)
             || !model.voters().any(|id| model.has_disk(id))
@@ -252,10 +243,9 @@ impl Walk<'_> {
             self.backup = Some(model.clone());
             return;
         }
-        let earlier = self
-            .backup
-            .take()
-            .filter(|it| it.raft.ended == model.raft.ended);
+        let earlier = self.backup.take().filter(|it| {
+            it.raft.ended == model.raft.ended && it.raft.cluster_id == model.raft.cluster_id
+        });
         let earlier = earlier.unwrap_or_else(|| model.clone());
         let older: Vec<u32> = (0..10).filter(|_| self.rng.u8(..3) == 0).collect();
         let mut restored = model.clone();

@@ -177,6 +177,22 @@ fn a_majority_that_returns_unseen_gets_no_clients() {
 }
 
 #[test]
+fn old_members_that_never_end_hold_up_nothing() {
+    let mut model = recovering_until("DeleteClaim");
+    return_unseen(&mut model);
+    for _ in 0..200 {
+        let plan = model.plan();
+        if plan.step.is_some_and(|step| step.kind() == "EndLineage") {
+            model.notes = plan.notes;
+            model.pass(1);
+        } else {
+            model.turn();
+        }
+    }
+    assert_steady(&model);
+}
+
+#[test]
 fn a_recovery_survives_the_loss_of_the_status() {
     for kind in ["Recover", "DeleteClaim", "AddLearner", "Promote"] {
         let mut model = recovering_until(kind);

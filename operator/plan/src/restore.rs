@@ -1,0 +1,122 @@
+//! Replaces the data of a cluster with that of its backup, when a person asks for it.
+//!
+//! ```text
+//! Proving ─► (Proven) ─► Fencing ─► Storing ─► Replacing ─► Restoring ─► Done
+//!    └──────────┴───────────┴──────────┴─► Refused, Cancelled
+//! ```
+//!
+//! `phases` advances the note. This file chooses the steps, and leaves `Restoring` to the founding.
+
+mod phases;
+mod texts;
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use crate::decision::{Decision, Obstacle};
+use crate::disks;
+use crate::notes::Notes;
+use crate::spec::Spec;
+use crate::step::{Grace, Step};
+use crate::view::ClusterView;
+
+pub use crate::restore_state::request::{Point, Request};
+pub use crate::restore_state::{LastWrite, Note, Order, Phase, Proof, Report, Room, Seen};
+pub(crate) use phases::refresh;
+
+/// Returns the spec to follow. The new cluster is founded like one with `spec.bootstrap.backup`.
+pub(crate) fn spec_for<'a>(spec: &'a Spec, notes: &Notes) -> Cow<'a, Spec> {
+    if !notes.restore.as_ref().is_some_and(Note::refounds) {
+        return Cow::Borrowed(spec);
+    }
+    Cow::Owned(Spec {
+        awaits_import: true,
+        restores_backup: true,
+        ..spec.clone()
+    })
+}
+
+/// Returns whether the StatefulSet must have no pods.
+pub(crate) fn stops_pods(view: &ClusterView<'_>) -> bool {
+    (view.notes.restore.as_ref()).is_some_and(|note| note.phase == Phase::Replacing)
+}
+
+/// While this part decides, no other one may change the cluster or its notes.
+pub(crate) fn plan(view: &ClusterView<'_>) -> Option<Decision> {
+    let Some(note) = view.notes.restore.as_ref().filter(|it| it.is_under_way()) else {
+        return restart_pod(view, false).filter(|_| view.is_restore_copied());
+    };
+    let decision = match note.phase {
+        _ if !view.is_restore_copied() => {
+            Decision::wait("waiting for the client Service to record the phase")
+        }
+        Phase::Fencing | Phase::Storing => {
+            restart_pod(view, true).unwrap_or_else(|| wait_for_last_write(view, note))
+        }
+        Phase::Replacing => delete_old_volumes(view, note),
+        _ => report_old_member(view, note).or_else(|| restart_pod(view, false))?,
+    };
+    Some(decision.in_context("restoring in place"))
+}
+
+/// Restarts a pod that listens on the wrong port. That also ends the connections of its clients.
+fn restart_pod(view: &ClusterView<'_>, is_fenced: bool) -> Option<Decision> {
+    let (ordinal, pod) = view.pods().find(|(ordinal, pod)| {
+        view.is_fenced(*ordinal) != is_fenced
+            && view.creates_pods(is_fenced)
+            && !pod.terminating
+            // Such a volume would end with its pod.
+            && !view.is_claim_terminating(*ordinal)
+    })?;
+    let step = Step::DeletePod {
+        ordinal,
+        version: pod.version.clone(),
+        grace: Grace::Normal,
+    };
+    let name = view.spec.pod_name(ordinal);
+    let aim = if is_fenced {
+        "keep clients out"
+    } else {
+        "admit clients again"
+    };
+    Some(Decision::step(step, format!("restart pod {name} to {aim}")))
+}
+
+fn wait_for_last_write(view: &ClusterView<'_>, note: &Note) -> Decision {
+    let wait = Decision::wait(note.summary()).advise(note.advice(view.spec).unwrap_or_default());
+    if !note.is_held() {
+        // The phase has deadlines of its own.
+        return wait.stalls_after(Duration::MAX);
+    }
+    let wait = wait.because(Obstacle::RestoreHeld);
+    if note.request.discards {
+        return wait;
+    }
+    wait.stalls_after(Duration::ZERO)
+}
+
+fn delete_old_volumes(view: &ClusterView<'_>, note: &Note) -> Decision {
+    let why = match &note.undo {
+        Some(undo) => format!("history {} of the backup has its data", undo.history),
+        None => "a user has given up its data".to_owned(),
+    };
+    let old = view.ordinals_to_replace(note);
+    Decision::choose(old.filter_map(|ordinal| disks::wipe(view, ordinal, &why)))
+        .unwrap_or_else(|| Decision::wait("waiting for the old members to end"))
+}
+
+/// A new claim may be bound to an old disk. Somebody may have put it there, so it stays.
+fn report_old_member(view: &ClusterView<'_>, note: &Note) -> Option<Decision> {
+    let (ordinal, _) =
+        (view.all_identities()).find(|(_, own)| own.lineage == note.request.lineage)?;
+    let (claim, pod) = (view.spec.claim_name(ordinal), view.spec.pod_name(ordinal));
+    let delete = view.spec.kubectl(&format!("delete pvc/{claim} pod/{pod}"));
+    let wait = Decision::wait(format!(
+        "the volume of {pod} has the data from before the restore"
+    ));
+    Some(
+        wait.because(Obstacle::ClusterConflict)
+            .stalls_after(Duration::ZERO)
+            .advise(format!("To give it an empty volume, run {delete}.")),
+    )
+}

@@ -1,0 +1,422 @@
+//! Takes requests for a restore, and advances its note by at most one phase in each plan.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use crate::clients::format_bytes;
+use crate::notes::Notes;
+use crate::observed::{MachineState, Observed};
+use crate::restore_state::request::Request;
+use crate::restore_state::{Note, Order, Phase, Proof, Report};
+use crate::spec::Spec;
+use crate::view::ClusterView;
+
+/// A dry run suspends the retention for so long. A later confirmation repeats the proof.
+const PROOF_VALID_FOR: Duration = Duration::from_secs(3600);
+/// A pod that reports no error gets so long for a trial restore.
+const WORK_TIME_MAX: Duration = Duration::from_secs(3600);
+/// Pods need this time to end and to start, even if the spec has less patience.
+const RESTART_TIME: Duration = Duration::from_secs(90);
+/// Elections take less time.
+const LEADER_LOST_AFTER: Duration = Duration::from_secs(30);
+const EARLIER_KEYS_MAX: usize = 16;
+const READ_ONLY: &str = "the cluster is paused or blocked";
+const NO_LEADER: &str = "no leader with a quorum responds";
+
+/// Returns the notes for this plan.
+pub(crate) fn refresh(spec: &Spec, observed: &Observed, mut notes: Notes, now: Timestamp) -> Notes {
+    // Only a lost status explains a copy without a note.
+    let known = notes
+        .restore
+        .take()
+        .or_else(|| observed.restore.copy.clone());
+    if known.is_none() && spec.restore.is_none() {
+        return notes;
+    }
+    notes.restore.clone_from(&known);
+    let view = ClusterView::new(spec, observed, notes, now);
+    let before = known.as_ref().map(|note| note.phase);
+    let requested = spec
+        .restore
+        .as_ref()
+        .map(|it| take(&view, known.clone(), it));
+    let Some(mut note) = requested.or(known) else {
+        return view.notes;
+    };
+    if !spec.paused
+        && observed.blocker.is_none()
+        && view.is_restore_copied()
+        && let Err(cause) = advance(&view, &mut note)
+    {
+        note.end(Phase::Refused, Some(cause), now);
+    }
+    let mut notes = view.notes;
+    notes.founded |= matches!(note.phase, Phase::Fencing | Phase::Storing);
+    if [before, Some(note.phase)].contains(&Some(Phase::Replacing)) {
+        forget_members(&mut notes);
+    }
+    if before != Some(note.phase) && note.is_under_way() {
+        (notes.progress, notes.leaderless_since) = (None, None);
+    }
+    notes.restore = Some(note);
+    notes
+}
+
+/// The next cluster has other IDs, and is founded on blank disks.
+fn forget_members(notes: &mut Notes) {
+    (notes.founded, notes.cluster_id) = (false, None);
+    (notes.fence, notes.recovery, notes.recover_called) = (None, None, None);
+    notes.members.clear();
+    notes.old_claims.clear();
+}
+
+/// Returns the note after a look at the annotation.
+fn take(view: &ClusterView<'_>, known: Option<Note>, request: &Request) -> Note {
+    let Some(mut note) = known else {
+        return begin(view, request, Vec::new());
+    };
+    let is_same = note.request.key == request.key;
+    let is_open = matches!(
+        note.phase,
+        Phase::Proving | Phase::Proven | Phase::Fencing | Phase::Storing
+    );
+    if note.earlier.contains(&request.key) {
+        remember(&mut note.earlier, &request.key);
+    } else if request.cancels && request.lineage == note.request.lineage {
+        if !is_same {
+            remember(&mut note.earlier, &request.key);
+        }
+        if is_open {
+            note.end(Phase::Cancelled, None, view.now);
+        }
+    } else if is_same && is_open {
+        // A GitOps tool may revert the annotation before the next plan.
+        note.request.discards =
+            request.discards || (note.request.discards && !note.request.is_dry_run);
+        let is_confirmed = note.request.is_dry_run && !request.is_dry_run;
+        note.request.is_dry_run &= request.is_dry_run;
+        if is_confirmed && view.spec.paused {
+            note.end(Phase::Refused, Some(READ_ONLY.to_owned()), view.now);
+        }
+    } else if !is_same && note.is_under_way() {
+        // It must not begin by itself when this restore is cancelled.
+        remember(&mut note.earlier, &request.key);
+    } else if !is_same {
+        remember(&mut note.earlier, &note.request.key);
+        return begin(view, request, note.earlier);
+    }
+    note
+}
+
+fn remember(keys: &mut Vec<String>, key: &str) {
+    keys.retain(|known| known != key);
+    keys.insert(0, key.to_owned());
+    keys.truncate(EARLIER_KEYS_MAX);
+}
+
+/// A request begins now or never, so that it cannot surprise anybody later.
+fn begin(view: &ClusterView<'_>, request: &Request, earlier: Vec<String>) -> Note {
+    let mut note = Note {
+        request: request.clone(),
+        phase: Phase::Proving,
+        since: view.now,
+        order: None,
+        proof: None,
+        revision_before: None,
+        undo: None,
+        cause: None,
+        room: view.observed.restore.room,
+        troubled_since: None,
+        old_claims: Vec::new(),
+
+        earlier,
+    };
+    let refusal = if !view.notes.founded {
+        Some("the RaftCluster is new or has lost its status, so the annotation may be a leftover")
+    } else if view.spec.paused || view.observed.blocker.is_some() {
+        Some(READ_ONLY)
+    } else if view.identities().next().is_none() && view.observed.restore.lineage.is_none() {
+        Some("the cluster's lineage is not known")
+    } else {
+        None
+    };
+    match refusal {
+        _ if request.cancels => note.end(Phase::Cancelled, None, view.now),
+        Some(cause) => note.end(Phase::Refused, Some(cause.to_owned()), view.now),
+        None => note.enter(Phase::Proving, view.now),
+    }
+    note
+}
+
+/// Fails with the cause of a refusal.
+fn advance(view: &ClusterView<'_>, note: &mut Note) -> Result<(), String> {
+    let next = match note.phase {
+        Phase::Proving => await_proof(view, note)?,
+        Phase::Proven => await_confirmation(view, note)?,
+        Phase::Fencing | Phase::Storing => await_last_write(view, note)?,
+        Phase::Replacing => {
+            let is_gone = view.ordinals_to_replace(note).next().is_none()
+                && view.all_identities().next().is_none()
+                && view.observed.fence.is_none();
+            is_gone.then_some(Phase::Restoring)
+        }
+        Phase::Restoring => {
+            let lineage = note.request.lineage;
+            let is_open = view
+                .identities()
+                .any(|(_, own)| own.open && own.lineage != lineage);
+            is_open.then_some(Phase::Done)
+        }
+        Phase::Done | Phase::Refused | Phase::Cancelled => None,
+    };
+    if let Some(phase) = next {
+        note.enter(phase, view.now);
+    }
+    Ok(())
+}
+
+fn await_proof(view: &ClusterView<'_>, note: &mut Note) -> Result<Option<Phase>, String> {
+    check_cluster(view, note)?;
+    let Some(proof) = checked_proof(view, note)? else {
+        // A pod that has the order works on it, whatever else it complains about.
+        let trouble = view
+            .observed
+            .restore
+            .trouble
+            .clone()
+            .filter(|_| report(view, note).is_none());
+        return overdue(view, note, trouble).map_or(Ok(None), Err);
+    };
+    (note.proof, note.revision_before) = (Some(proof.clone()), highest_revision(view));
+    if note.request.is_dry_run {
+        return Ok(Some(Phase::Proven));
+    }
+    start_fencing(view, note)
+}
+
+fn await_confirmation(view: &ClusterView<'_>, note: &mut Note) -> Result<Option<Phase>, String> {
+    note.order
+        .take_if(|_| view.time_since(note.since) >= PROOF_VALID_FOR);
+    match note.order {
+        _ if note.request.is_dry_run => Ok(None),
+        Some(_) => check_cluster(view, note).and_then(|()| start_fencing(view, note)),
+        None => Ok(Some(Phase::Proving)),
+    }
+}
+
+fn start_fencing(view: &ClusterView<'_>, note: &mut Note) -> Result<Option<Phase>, String> {
+    let leaderless = view.notes.leaderless_since.map(|at| view.time_since(at));
+    if !view.may_have_quorum() && leaderless >= Some(LEADER_LOST_AFTER) {
+        note.cause = Some(NO_LEADER.to_owned());
+    } else if let Some(ordinal) = view.volume_kept_by_pod().filter(|_| !note.request.discards) {
+        let claim = view.spec.claim_name(ordinal);
+        return Err(format!(
+            "claim {claim} is being deleted. Wait until its member has moved"
+        ));
+    }
+    Ok(Some(Phase::Fencing))
+}
+
+fn await_last_write(view: &ClusterView<'_>, note: &mut Note) -> Result<Option<Phase>, String> {
+    check_cluster(view, note)?;
+    let is_proven = checked_proof(view, note)?.is_some();
+    let gap = find_gap_in_fence(view);
+    match (note.phase, &gap) {
+        (Phase::Fencing, None) => {
+            note.cause.take_if(|cause| cause != NO_LEADER);
+            return Ok(Some(Phase::Storing));
+        }
+        // Clients may have written since the pod has looked, so it will get a new order.
+        (Phase::Storing, _) if view.pod_with_other_port(true).is_some() => {
+            return Ok(Some(Phase::Fencing));
+        }
+        _ => {}
+    }
+    let stored = report(view, note).and_then(|it| it.last_write.clone());
+    let stored = stored.filter(|it| {
+        note.phase == Phase::Storing && gap.is_none() && it.lineage == note.request.lineage
+    });
+
+    let trouble = gap
+        .or_else(|| (!view.may_have_quorum()).then(|| NO_LEADER.to_owned()))
+        .or_else(|| view.observed.restore.trouble.clone());
+    // A quorum that was lost before gets no time to return, but one that returns gets all of it.
+    let lost = note.cause.take().filter(|cause| cause == NO_LEADER);
+    if lost.is_some() && view.may_have_quorum() {
+        (note.since, note.troubled_since) = (view.now, None);
+    }
+    note.cause = lost
+        .filter(|_| !view.may_have_quorum())
+        .or_else(|| overdue(view, note, trouble));
+    let is_given_up = note.cause.is_some() && note.request.discards;
+    if !is_proven || (stored.is_none() && !is_given_up) {
+        return Ok(None);
+    }
+    let claims = view.observed.ordinals.values().flat_map(|seen| &seen.claim);
+    note.old_claims = claims.map(|claim| claim.version.uid.clone()).collect();
+    (note.undo, note.cause, note.room) = (stored, None, view.observed.restore.room);
+
+    Ok(Some(Phase::Replacing))
+}
+
+/// Returns why clients may still reach a member.
+fn find_gap_in_fence(view: &ClusterView<'_>) -> Option<String> {
+    if !view.creates_pods(true) {
+        return Some("the StatefulSet has not taken the fenced port".to_owned());
+    }
+    // The cache may not show a pod yet.
+    let missing = || (0..view.pods_requested()).find(|ordinal| view.pod(*ordinal).is_none());
+    let ordinal = view.pod_with_other_port(true).or_else(missing)?;
+    Some(format!(
+        "pod {} has not restarted",
+        view.spec.pod_name(ordinal)
+    ))
+}
+
+/// Returns the cause once a trouble has lasted, or the pod has taken too long without one.
+fn overdue(view: &ClusterView<'_>, note: &mut Note, trouble: Option<String>) -> Option<String> {
+    note.troubled_since = trouble
+        .as_ref()
+        .map(|_| note.troubled_since.unwrap_or(view.now));
+    let lasted = note.troubled_since.map(|since| view.time_since(since));
+    let slow = || "the backup's pod has not finished within an hour".to_owned();
+    (trouble.filter(|_| lasted >= Some(view.spec.patience().max(RESTART_TIME))))
+        .or_else(|| (view.time_since(note.since) >= WORK_TIME_MAX).then(slow))
+}
+
+fn check_cluster(view: &ClusterView<'_>, note: &Note) -> Result<(), String> {
+    let (seen, asked) = (&view.observed.restore, note.request.lineage);
+    let current = view
+        .identities()
+        .filter(|(_, own)| !view.is_left_behind(own));
+    let mut lineages = Vec::from_iter(current.map(|(_, own)| own.lineage));
+    lineages.extend(seen.lineage.filter(|_| lineages.is_empty()));
+    let other = lineages.into_iter().find(|lineage| *lineage != asked);
+    Err(if let Some(lineage) = other {
+        format!("the request is for lineage {asked}, but the cluster has lineage {lineage}")
+    } else if view.pending_recovery().is_some() || view.has_ended(asked) {
+        "a recovery is under way".to_owned()
+    } else if view.spec.replicas == 0 {
+        "the cluster is stopped. Start it, so that its last write can be verified".to_owned()
+    } else if view.notes.failed_rollout.is_some() || view.observed.has_bad_secret {
+        "new pods would not start with the present spec. Correct it first".to_owned()
+    } else if (view.is_on_trial() || view.lacks_slot())
+        && view.leader.is_some()
+        && !note.is_under_way()
+    {
+        "no pod has proven the last change of the spec yet. Wait for its rollout, or undo it"
+            .to_owned()
+    } else {
+        return seen.unfit.clone().map_or(Ok(()), Err);
+    })
+}
+
+/// Returns the pod's proof once there is one, unless the cluster cannot take its data.
+fn checked_proof<'a>(view: &ClusterView<'a>, note: &Note) -> Result<Option<&'a Proof>, String> {
+    let report = report(view, note);
+    let Some(proof) = report.and_then(|it| it.proof.as_ref()) else {
+        return report
+            .and_then(|it| it.refusal.clone())
+            .map_or(Ok(None), Err);
+    };
+    let room = view.observed.restore.room.data_bytes_max;
+    // In Fencing, a pod that has restarted may have proven a later "newest" state.
+    let pinned = note.proof.as_ref().filter(|_| note.phase != Phase::Fencing);
+    Err(if proof.bytes > room {
+        format!(
+            "the restored data takes {}, but the members have room for {}. Raise \
+             spec.storage.quota or spec.storage.size",
+            format_bytes(proof.bytes.unsigned_abs()),
+            format_bytes(room.unsigned_abs())
+        )
+    } else if highest_revision(view) >= Some(proof.new_revision) {
+        "the backup is so far behind that revisions would go back for clients. Wait until the \
+         condition BackupCurrent is true"
+            .to_owned()
+    } else if let Some(pinned) = pinned.filter(|it| it.revision != proof.revision) {
+        let (now, then) = (proof.revision, pinned.revision);
+        format!("the backup now gives revision {now}, but the proof had revision {then}")
+    } else {
+        return Ok(Some(proof));
+    })
+}
+
+fn report<'a>(view: &ClusterView<'a>, note: &Note) -> Option<&'a Report> {
+    let id = note.order.as_ref()?.id;
+    view.observed
+        .restore
+        .report
+        .as_ref()
+        .filter(|it| it.id == id)
+}
+
+fn highest_revision(view: &ClusterView<'_>) -> Option<i64> {
+    view.identities().map(|(_, own)| own.revision).max()
+}
+
+impl Note {
+    fn enter(&mut self, phase: Phase, now: Timestamp) {
+        (self.phase, self.since, self.troubled_since) = (phase, now, None);
+        self.order = match phase {
+            Phase::Proving | Phase::Storing => Some(Order {
+                id: now,
+                point: self.point(),
+                stores_last_write: phase == Phase::Storing,
+            }),
+            Phase::Proven | Phase::Fencing | Phase::Replacing => self.order.take(),
+            Phase::Restoring | Phase::Done | Phase::Refused | Phase::Cancelled => None,
+        };
+    }
+
+    fn end(&mut self, phase: Phase, cause: Option<String>, now: Timestamp) {
+        self.enter(phase, now);
+        self.cause = cause;
+    }
+}
+
+impl ClusterView<'_> {
+    /// Returns whether a restore keeps clients out, or has left pods that still do.
+    pub fn is_closed_for_restore(&self) -> bool {
+        self.notes.restore.as_ref().is_some_and(Note::is_under_way)
+            || self.pod_with_other_port(false).is_some()
+    }
+
+    /// A phase only has effects once the client Service has it, so a lost status loses nothing.
+    pub(super) fn is_restore_copied(&self) -> bool {
+        let phase = |note: &Option<Note>| {
+            let note = note.as_ref().filter(|it| it.is_under_way())?;
+            Some((note.phase, note.request.key.clone()))
+        };
+        phase(&self.notes.restore) == phase(&self.observed.restore.copy)
+    }
+
+    pub(super) fn is_fenced(&self, ordinal: u32) -> bool {
+        self.observed.restore.fenced_pods.contains(&ordinal)
+    }
+
+    pub(super) fn creates_pods(&self, is_fenced: bool) -> bool {
+        self.observed.restore.is_set_fenced == is_fenced
+            && (self.observed.statefulset.as_ref()).is_some_and(|set| set.is_settled)
+    }
+
+    pub(super) fn ordinals_to_replace(&self, note: &Note) -> impl Iterator<Item = u32> {
+        self.observed.ordinals.keys().copied().filter(|ordinal| {
+            (self.claim(*ordinal)).is_some_and(|it| note.old_claims.contains(&it.version.uid))
+        })
+    }
+
+    /// A deleted pod on a lost machine never ends. It does not count unless anybody hears from it.
+    fn pod_with_other_port(&self, is_fenced: bool) -> Option<u32> {
+        self.pods().find_map(|(ordinal, pod)| {
+            let is_away = matches!(
+                self.machine_state(ordinal),
+                Some(MachineState::NotReady(_) | MachineState::Lost)
+            );
+            let is_heard = self.responds(ordinal)
+                || self.member_at(ordinal).is_some_and(|it| self.is_heard(it));
+            let is_dead = pod.terminating && is_away && !is_heard;
+            (self.is_fenced(ordinal) != is_fenced && !is_dead).then_some(ordinal)
+        })
+    }
+}

@@ -1,0 +1,203 @@
+//! The operator's note about a restore in place, and the observations on which it advances.
+
+pub(crate) mod request;
+
+use std::collections::BTreeSet;
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use self::request::{Point, Request};
+use crate::ids::Lineage;
+
+/// The last restore that was requested. While it is under way, the client Service has a copy.
+///
+/// Invariant: `proof` is set in all phases but `Proving`, `Refused` and `Cancelled`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Note {
+    /// The annotation as it was last seen. It counts even if a GitOps tool has removed it.
+    pub request: Request,
+    /// How far the restore has come.
+    pub phase: Phase,
+    /// When the phase began.
+    pub since: Timestamp,
+    /// The work of the backup's pod. While there is any, the pod deletes nothing.
+    pub order: Option<Order>,
+    /// The data that the cluster gets.
+    pub proof: Option<Proof>,
+    /// The highest revision that a member had at the proof.
+    pub revision_before: Option<i64>,
+    /// The backup has the old data here.
+    pub undo: Option<LastWrite>,
+    /// Why the restore was refused, or why the last write is not stored.
+    pub cause: Option<String>,
+    /// The room that the old members had.
+    pub room: Room,
+    /// Since when something has hindered this phase without a break.
+    pub(crate) troubled_since: Option<Timestamp>,
+    /// The UIDs of the claims to delete. An outdated note can therefore delete no others.
+    pub(crate) old_claims: Vec<String>,
+
+    /// The keys of earlier requests, to which a GitOps tool may revert the annotation.
+    pub(crate) earlier: Vec<String>,
+}
+
+/// The phases of a restore, in their order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Phase {
+    /// The backup's pod restores into a temporary file.
+    Proving,
+    /// A dry run ends here.
+    Proven,
+    /// The members restart on a port that only the backup's pod uses.
+    Fencing,
+    /// The pod stores the last write, verifies it, and repeats the proof.
+    Storing,
+    /// The old volumes are deleted. From here on, the restore cannot be cancelled.
+    Replacing,
+    /// A new cluster is founded, and imports the backup.
+    Restoring,
+
+    /// The cluster has the restored data.
+    Done,
+    /// The cluster keeps its data, because of [`Note::cause`].
+    Refused,
+    /// The cluster keeps its data, because a person has asked for that.
+    Cancelled,
+}
+
+/// The work of the backup's pod.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Order {
+    /// The report repeats it.
+    pub id: Timestamp,
+    /// The state to prove.
+    #[serde(flatten)]
+    pub point: Point,
+    /// The pod connects to the fenced port, and verifies the last write.
+    pub stores_last_write: bool,
+}
+
+/// The pod's answer to an [`Order`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Report {
+    /// [`Order::id`].
+    pub id: Timestamp,
+    /// Set once the trial restore has succeeded.
+    pub proof: Option<Proof>,
+    /// Set once it has failed.
+    pub refusal: Option<String>,
+    /// Set once a restore of the cluster's last revision had the cluster's hash.
+    pub last_write: Option<LastWrite>,
+}
+
+/// The result of a trial restore.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Proof {
+    /// The history that has the data.
+    pub history: String,
+    /// The newest restored revision.
+    pub revision: i64,
+    /// No restored write is later.
+    pub time: Timestamp,
+    /// The restored cluster begins at this revision or above.
+    pub new_revision: i64,
+    /// The number of keys.
+    pub keys: u32,
+    /// The number of users.
+    pub users: u32,
+    /// The size of the data, as the quota counts it.
+    pub bytes: i64,
+    /// For example, that the backup was not following the cluster at the requested time.
+    pub warnings: Vec<String>,
+}
+
+/// The place of a cluster's last write in the backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastWrite {
+    /// The lineage of the cluster that was compared.
+    pub lineage: Lineage,
+    /// The history that has the write.
+    pub history: String,
+    /// Its revision.
+    pub revision: i64,
+}
+
+/// How much data the members can take. New members get as much.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Room {
+    /// Set if the volumes are larger than the spec says.
+    pub grown_bytes: Option<i64>,
+    /// The quota of the spec's template.
+    pub quota_bytes: i64,
+    /// The quota, or less if the volumes cannot hold it.
+    pub data_bytes_max: i64,
+}
+
+/// The observations that only a restore needs.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Seen {
+    /// The note that the client Service has.
+    pub copy: Option<Note>,
+    /// The StatefulSet creates fenced pods.
+    pub is_set_fenced: bool,
+    /// The ordinals of the pods that do not listen on the client port.
+    pub fenced_pods: BTreeSet<u32>,
+    /// `status.lineage`, for a cluster of which no member responds.
+    pub lineage: Option<Lineage>,
+    /// The present room.
+    pub room: Room,
+    /// Why this cluster cannot restore at all, with advice.
+    pub unfit: Option<String>,
+    /// Why the backup's pod does not work.
+    pub trouble: Option<String>,
+    /// The answer of a pod that has the present settings.
+    pub report: Option<Report>,
+}
+
+impl Note {
+    /// Returns whether the restore keeps clients from the cluster.
+    pub fn is_under_way(&self) -> bool {
+        matches!(self.phase, Phase::Fencing | Phase::Storing) || self.refounds()
+    }
+
+    /// Returns whether the old data is given up, and the new data is not complete.
+    pub fn refounds(&self) -> bool {
+        matches!(self.phase, Phase::Replacing | Phase::Restoring)
+    }
+
+    /// Returns whether the members must listen on the fenced port.
+    pub fn is_fenced(&self) -> bool {
+        matches!(
+            self.phase,
+            Phase::Fencing | Phase::Storing | Phase::Replacing
+        )
+    }
+
+    /// Returns whether the old data stays until its last write is stored or a person gives it up.
+    pub fn is_held(&self) -> bool {
+        matches!(self.phase, Phase::Fencing | Phase::Storing) && self.cause.is_some()
+    }
+
+    /// Returns whether the operator works on the restore or waits for the backup's pod.
+    pub fn is_busy(&self) -> bool {
+        self.phase == Phase::Proving || self.is_under_way()
+    }
+
+    /// Returns the state to restore, which the proof pins. A time stays, because users have no
+    /// revisions.
+    pub fn point(&self) -> Point {
+        let asked = &self.request.point;
+        let pinned = self.proof.as_ref().map(|proof| Point {
+            history: Some(proof.history.clone()),
+            revision: asked.time.is_none().then_some(proof.revision),
+            time: asked.time,
+        });
+        pinned.unwrap_or_else(|| asked.clone())
+    }
+}
