@@ -55,12 +55,25 @@ spec:
   usages: [digital signature, client auth]
   issuerRef: {name: certified-root}
 ---
+# The operator can't issue from this CA, so Prometheus needs a certificate too. With this name, it reads no keys.
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata:
+  name: certified-prometheus
+spec:
+  secretName: certified-prometheus
+  commonName: raftery:monitoring
+  usages: [digital signature, client auth]
+  issuerRef: {name: certified-root}
+---
 apiVersion: raftery.dev/v1alpha1
 kind: RaftCluster
 metadata:
   name: certified
 spec:
   replicas: 3
+  monitoring:
+    clientSecretRef: {name: certified-prometheus}
   tls:
     serverSecretRef: {name: certified-server}
     # Only the key ca.crt is used.

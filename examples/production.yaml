@@ -17,8 +17,17 @@ metadata:
 spec:
   version: "0.10.0"
   replicas: 5
+  # Set it to false before you delete the cluster or its namespace.
+  deletionProtection: true
+  # A member that is not ready holds up no drain. Its volume stays.
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  healing:
+    # Only members whose volumes are bound to the node move, as with local disks.
+    leaveCordonedNodes: true
   storage:
     size: 32Gi
+    # The volumes grow if they get tight, as after you raise the quota. Remove it if your storage class can't expand them.
+    maxSize: 128Gi
     # The rest of the volume is for the Raft log, a received snapshot and space that is not yet reclaimed.
     quota: 8Gi
     whenDeleted: Retain

@@ -34,6 +34,8 @@ export RAFTERY_BIN_DIR=$CHECKOUT_CACHE/bin
 IMAGES_DIR=$CHECKOUT_CACHE/images
 # The archives that the tests with Kubernetes need.
 TEST_IMAGES=("$IMAGES_DIR"/{raftery-node{,-next,-crash,-old},raftery-operator{,-next},mongodb}.tar)
+# See hack/neighbours/build.sh.
+NEIGHBOURS=$CHECKOUT_CACHE/neighbours
 LOG_DIR=${LOG_DIR:-$CHECKOUT_CACHE/log}
 
 export RAFTERY_DEVCLUSTER=$ROOT/hack/devcluster

@@ -110,16 +110,11 @@ founders() {
   grep -E 'ok\. [1-9][0-9]* passed' "$STEP_LOG" || die "founders: the tests didn't run"
 }
 
-# Measures the operator with 200 RaftClusters. The test starts the operator itself, so it needs a new cluster without
-# the chart.
+# Measures the operator with 200 RaftClusters, and gives them all a bad image. The tests start their own control plane.
 fleet() {
-  local devcluster=$RAFTERY_DEVCLUSTER
-  "$devcluster/down"
-  step "starting a cluster that stores its objects in etcd" env STORE=etcd "$devcluster/up"
-  CARGO_NET_OFFLINE=true RAFTERY_SOAK=1 step "200 RaftClusters with simulated members" \
-    "$devcluster/run" "${cargo_tests[@]}" --test kubernetes -- --ignored --nocapture fleet::
-  grep -o 'figure: .*' "$STEP_LOG" || die "fleet: the test didn't run"
-  "$devcluster/down"
+  RAFTERY_SOAK=1 step "200 RaftClusters with stand-ins for their pods" \
+    "${cargo_tests[@]}" --test kubernetes -- --include-ignored --test-threads=1 --nocapture fleet::
+  grep -o 'figure: .*' "$STEP_LOG" || die "fleet: the tests didn't run"
 }
 
 # load_store STORE: puts the load of 5,000 pods and 500 nodes on a new Kubernetes with this store. Then kills a
@@ -192,6 +187,17 @@ ipv6() { IP_FAMILY=ipv6 some_kubernetes_tests "test(networks::members_serve) or 
 dual-stack() { IP_FAMILY=dual some_kubernetes_tests "test(networks::members_serve) or $healing"; }
 dns-cache() { DNS_CACHE=30 some_kubernetes_tests "test(networks::dns_remembers) or $healing"; }
 
+growing-volumes() { some_kubernetes_tests 'test(/^growth::/)'; }
+drains() { some_kubernetes_tests 'test(/^drains::/)'; }
+
+# The examples run with enforced NetworkPolicies, cert-manager and the Prometheus Operator.
+neighbours() {
+  command -v ipset > /dev/null || die "the case neighbours needs the program ipset; install the package of that name"
+  step "installing MinIO" hack/tools/conda.sh minio
+  step "building kube-router, cert-manager and the Prometheus Operator" hack/neighbours/build.sh
+  some_kubernetes_tests 'test(/^neighbours::/)'
+}
+
 # tests_with_release COMMIT FILTER: runs tests that install the chart and the images of an earlier release.
 tests_with_release() {
   local commit=$1 release
@@ -223,6 +229,12 @@ disaster() {
   rm -rf "$RAFTERY_KEPT_BUCKET"
 }
 
+# Restores in place. One of the tests kills the operator, so each runs alone.
+restore-in-place() {
+  step "installing MinIO" hack/tools/conda.sh minio
+  NEXTEST_TEST_THREADS=1 some_kubernetes_tests 'test(/^backup::in_place::/)'
+}
+
 mongodb-volume() {
   RAFTERY_SOAK=1 step "MongoDB's volume is fed three times its size" "${cargo_tests[@]}" --test mongodb -- --ignored --show-output volume::
   grep '^figure: ' "$STEP_LOG" || die "mongodb-volume: the test didn't run"
@@ -250,7 +262,7 @@ macos() { step "cargo check for macOS, and krew" tests/machines/macos.sh; }
 
 others="simulator sound-hours fuzz fuzz-files fuzz-json walks backup-walks founders fleet kubernetes kubernetes-etcd store store-kills cargo-install"
 others+=" mongodb-volume ipv6 dual-stack dns-cache operator-upgrade backup-upgrade takeover disaster store-move alerts optimized"
-others+=" dockerfile macos"
+others+=" restore-in-place growing-volumes drains neighbours dockerfile macos"
 others+=" guest arm64"
 others+=" sudo-demo"
 others+=" minimal-debian workflows"
@@ -275,7 +287,7 @@ for name in $chosen; do
     simulator | sound-hours | fuzz* | walks | backup-walks | founders | fleet | kubernetes* | store* | cargo-install) "$name" ;;
     mongodb-volume | ipv6 | dual-stack | dns-cache | operator-upgrade | backup-upgrade | takeover | disaster | alerts | optimized) "$name" ;;
     minimal-debian | workflows) step "without root: $name" "tests/machines/$name.sh"; grep -E '^(figure|ok|skipped): ' "$STEP_LOG" ;;
-    dockerfile | macos) "$name" ;;
+    restore-in-place | growing-volumes | drains | neighbours | dockerfile | macos) "$name" ;;
     sudo-demo) step "make demo as a user with sudo" tests/machines/sudo-demo.sh ;;
     guest | arm64) step "on an emulated machine: $name" "tests/machines/$name.sh"; grep -E "^ok: |^skipped: |Summary" "$STEP_LOG" ;;
     snapshots | backup-etcds | etcd-data | etcd-users | move-etcds)

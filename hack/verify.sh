@@ -25,7 +25,7 @@ go_vet() {
   local unformatted
   CGO_ENABLED=0 go -C bench/load vet -trimpath . || return
   CGO_ENABLED=0 go -C bench/load test -trimpath . || return
-  unformatted=$(gofmt -l hack/tools hack/devcluster hack/cycles bench/load)
+  unformatted=$(gofmt -l hack/tools hack/devcluster hack/neighbours hack/cycles bench/load)
   [ -z "$unformatted" ] || { say "not formatted: $unformatted"; return 1; }
 }
 

@@ -19,6 +19,9 @@ use crate::name::{HistoryId, Kind};
 use crate::replay::{Fetched, Written, fetch};
 use crate::workplace::{Unit, Workplace};
 
+/// The quota of a Raftery counts this much for each write, besides its key and its value.
+const WRITE_OVERHEAD_BYTES: u64 = 64;
+
 /// Says what is restored, and how.
 #[derive(Clone, Copy, Debug)]
 pub struct Choice {
@@ -164,14 +167,31 @@ pub async fn into_cluster(
     let (file, written) = place
         .blocking(move |place| fetched.into_file(place, compact))
         .await?;
-    import(
-        place,
-        cluster,
-        file,
-        (restored.new_revision - restored.revision).unsigned_abs(),
-    )
-    .await?;
+    import(place, cluster, file, restored.bump()).await?;
     Ok(Outcome::Restored(restored.with(written)))
+}
+
+/// Does all that [`into_cluster`] does before it sends. Also returns the size of the data, as a quota counts it.
+pub(crate) async fn on_trial(
+    bucket: &Bucket,
+    place: &Workplace,
+    choice: Choice,
+) -> Result<(Restored, u64)> {
+    let catalog = bucket.catalog().await?;
+    let (fetched, restored) = fetch_choice(bucket, place, &catalog, choice, None).await?;
+    let prepare = move |place: &Workplace| {
+        let (file, written) = fetched.into_file(place, restored.revision)?;
+        let options = Options {
+            bump_revision: restored.bump(),
+            ..Options::default()
+        };
+        let source = Prepared::from_file(file, options, |_, _| {})?.source;
+        Ok((
+            restored.with(written),
+            source.bytes + source.records * WRITE_OVERHEAD_BYTES,
+        ))
+    };
+    place.blocking(prepare).await
 }
 
 /// An import that has `begun` keeps its revision and its bump, even if the backup has grown since.
@@ -348,6 +368,10 @@ async fn import(
 }
 
 impl Restored {
+    fn bump(self) -> u64 {
+        (self.new_revision - self.revision).unsigned_abs()
+    }
+
     fn with(self, Written { keys, leases }: Written) -> Self {
         Self {
             keys,

@@ -13,6 +13,8 @@ mod identity;
 mod keeper;
 mod lookout;
 mod monitor;
+mod order;
+mod proofs;
 mod queue;
 mod recording;
 mod start;
@@ -30,6 +32,8 @@ use self::following::follow;
 use self::keeper::Keeper;
 pub use self::monitor::Monitor;
 use self::monitor::{Phase, Task};
+pub use self::order::Order;
+use self::proofs::{prove_last_write, prove_restore};
 use self::recording::{Job, Recording};
 use self::uploader::Uploader;
 use crate::bucket::Bucket;
@@ -79,11 +83,19 @@ pub async fn run(
 ) -> Result<()> {
     let job = Job::new(bucket, place, cluster, settings, monitor);
     monitor.set_interval(settings.interval);
+    tokio::select! {
+        ended = back_up(&job, stop) => ended,
+        never = prove_restore(&job) => match never {},
+    }
+}
+
+async fn back_up(job: &Job<'_>, stop: impl Future<Output = ()>) -> Result<()> {
+    let (place, monitor) = (job.place, job.monitor);
     let (mut stop, mut broken) = (pin!(stop), None);
     loop {
         let start = async {
             loop {
-                let found = start::find(&job, broken).await;
+                let found = start::find(job, broken).await;
                 match job.outcome(Task::Start, found)? {
                     Some(Some(recording)) => return anyhow::Ok(recording),
                     Some(None) | None => sleep(RETRY_AFTER).await,
@@ -185,6 +197,7 @@ async fn record(
         ended = &mut uploading => return ended.map(|()| None),
         Err(error) = Keeper::new(recording).run() => return Err(error),
         never = learn_leases(recording) => match never {},
+        never = prove_last_write(recording) => match never {},
     };
     recording.close();
     if cause.is_some() {

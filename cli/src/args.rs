@@ -4,8 +4,11 @@ mod amounts;
 mod backup;
 mod cluster;
 mod console;
+mod fleet;
 mod groups;
+mod in_place;
 mod incident;
+mod kube;
 mod ledger;
 mod login;
 mod moving;
@@ -26,9 +29,12 @@ pub(crate) use self::backup::{
     BackupArgs, BackupCommand, ChooseArgs, DeleteArgs, FileArgs, ListArgs, OwnerArgs, RestoreArgs,
     RunArgs, VerifyArgs, WaitArgs,
 };
-pub(crate) use self::cluster::{ClusterCommand, EnvArgs, KubeArgs, RecoverArgs, ReportArgs};
+pub(crate) use self::cluster::{ClusterCommand, EnvArgs, RecoverArgs, ReportArgs};
 pub(crate) use self::console::{ConsoleArgs, SubjectArgs, UsageArgs};
+pub(crate) use self::fleet::{FleetArgs, UpgradeArgs, version_numbers};
+pub(crate) use self::in_place::InPlaceArgs;
 pub(crate) use self::incident::IncidentArgs;
+pub(crate) use self::kube::KubeArgs;
 pub(crate) use self::ledger::{Format, LedgerArgs, LedgerCommand, LedgerTarget, Table};
 pub(crate) use self::login::LoginArgs;
 pub(crate) use self::moving::MoveArgs;
@@ -47,6 +53,9 @@ Examples:
   raftery report --since 2h       one archive about an incident
   raftery plan demo -n shop       what the operator does or waits for
   raftery replace demo-1          gives up the disk of demo-1 and adds a new member
+  raftery upgrade -A --to 0.10.0  all RaftClusters, three at a time
+  raftery restore demo --time '10m ago'
+                                  takes the data back to that time
   raftery snapshot save demo db   saves all data to the file db, in etcd's format
   raftery backup list s3://b/demo
                                   from when to when a backup can be restored
@@ -55,12 +64,13 @@ Examples:
 
 To use this program as a kubectl plugin, put a link named kubectl-raftery on the PATH.";
 
-/// Replaces clap's suggestions for `restore`, of which `recover` can lose writes.
+/// For people who come from etcd's `snapshot restore`, or guess at the command.
 const RESTORE_HINT: &str = "\
-unrecognized subcommand 'restore'. These commands restore data into a new cluster:
+These commands restore data:
 
-  raftery backup restore [NAME] URL    from a continuous backup
-  raftery import [NAME] FILE           from a snapshot, or etcd's data directory
+  raftery restore NAME                 a RaftCluster in place, from its own backup
+  raftery backup restore [NAME] URL    into a new cluster, from a continuous backup
+  raftery import [NAME] FILE           into a new cluster, from a snapshot or etcd's data directory
 ";
 
 /// Inspects and operates Raftery clusters.
@@ -100,13 +110,20 @@ pub(crate) fn program_name(path: &OsStr) -> &'static str {
 }
 
 fn with_restore_hint(error: clap::Error, program: &str) -> clap::Error {
-    let (kind, typed) = (error.kind(), error.get(ContextKind::InvalidSubcommand));
-    match kind == ErrorKind::InvalidSubcommand
-        && typed.is_some_and(|it| it.to_string() == "restore")
-    {
-        true => clap::Error::raw(kind, RESTORE_HINT.replace("raftery", program)),
-        false => error,
-    }
+    let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
+    let cause = match error.kind() {
+        ErrorKind::InvalidSubcommand if context(ContextKind::InvalidSubcommand) == "restore" => {
+            "unrecognized subcommand 'restore'"
+        }
+        ErrorKind::MissingRequiredArgument
+            if context(ContextKind::Usage).contains("raftery restore") =>
+        {
+            "the name of the RaftCluster is missing"
+        }
+        _ => return error,
+    };
+    let hint = RESTORE_HINT.replace("raftery", program);
+    clap::Error::raw(error.kind(), format!("{cause}. {hint}"))
 }
 
 fn rename_examples(mut command: clap::Command, program: &str) -> clap::Command {
@@ -121,6 +138,8 @@ fn rename_examples(mut command: clap::Command, program: &str) -> clap::Command {
 pub(crate) enum Command {
     #[command(flatten)]
     Cluster(ClusterCommand),
+    Upgrade(UpgradeArgs),
+    Restore(InPlaceArgs),
     /// Lets a RaftCluster that has lost its quorum continue from one survivor. This can lose writes.
     ///
     /// Shows the survivors and what may be lost, and asks for the name of the cluster. Then it sets

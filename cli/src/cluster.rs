@@ -1,13 +1,15 @@
 //! The commands for RaftClusters. Each one reads the status, compares it with the pods and the
-//! operator's Lease, and writes at most one annotation. Imports and snapshots also find their pods here.
+//! operator's Lease, and writes an annotation or a version. Imports and snapshots also find their pods here.
 
 mod advice;
 mod api;
 mod backup;
+mod consent;
 mod credentials;
 mod document;
 pub(crate) mod env;
 mod evidence;
+pub(crate) mod fleet;
 mod forward;
 mod freshness;
 mod kubeconfig;
@@ -23,6 +25,7 @@ mod recovery;
 mod report;
 mod request;
 mod resource;
+pub(crate) mod restore;
 pub(crate) mod screen;
 pub(crate) mod supervised;
 mod user;
@@ -30,11 +33,13 @@ mod user;
 use std::io::{self, Write};
 
 use anyhow::{Result, bail};
+use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use self::api::ClusterApi;
 use self::document::document;
 use self::evidence::Evidence;
+use self::fleet::{Change, Stamp};
 use self::freshness::Freshness;
 use self::look::look;
 use self::namespace::Namespace;
@@ -51,6 +56,23 @@ const ATTEMPTS_MAX: usize = 5;
 type Report = fn(&RaftCluster, &Freshness<'_>, &mut Screen);
 
 pub(crate) async fn run(command: &ClusterCommand, program: &'static str) -> Result<()> {
+    match command {
+        ClusterCommand::Restart(args) if args.fleet.has_selection() => {
+            let stamp = Stamp::new(args.since, Timestamp::now());
+            fleet::run(Change::Restart(stamp), &args.fleet, program).await
+        }
+        &ClusterCommand::RotateCa {
+            ref args,
+            to_the_end,
+        } if args.fleet.has_selection() => {
+            let stamp = Stamp::new(args.since, Timestamp::now());
+            fleet::run(Change::RotateCa { stamp, to_the_end }, &args.fleet, program).await
+        }
+        _ => run_once(command, program).await,
+    }
+}
+
+async fn run_once(command: &ClusterCommand, program: &'static str) -> Result<()> {
     let api = ClusterApi::connect(command.kube(), command.is_for_all_namespaces())?;
     for _ in 0..ATTEMPTS_MAX {
         let (namespace, evidence) = look(&api, |all| subjects(command, all)).await?;
@@ -86,7 +108,9 @@ fn subjects<'a>(
         Status { view: args, .. } | Plan(args) | Members { view: args, .. } => {
             namespace.cluster(args.target.cluster.as_deref())?
         }
-        Restart(args) | RotateCa(args) => namespace.cluster(args.cluster.as_deref())?,
+        Restart(args) | RotateCa { args, .. } => {
+            namespace.cluster(args.fleet.target.cluster.as_deref())?
+        }
         Replace { target, .. } | Transfer { target, .. } => namespace.member(&target.member)?.0,
     };
     Ok(vec![only])
@@ -120,9 +144,11 @@ fn evaluate<'a>(
             let (cluster, member) = namespace.member(&target.member)?;
             request::replace(cluster, member, *force, evidence, screen)?
         }
-        ClusterCommand::Restart(args) => request::restart(find(&args.cluster)?, evidence, screen),
-        ClusterCommand::RotateCa(args) => {
-            request::rotate_ca(find(&args.cluster)?, evidence, screen)
+        ClusterCommand::Restart(args) => {
+            request::restart(find(&args.fleet.target.cluster)?, evidence, screen)
+        }
+        ClusterCommand::RotateCa { args, .. } => {
+            request::rotate_ca(find(&args.fleet.target.cluster)?, evidence, screen)
         }
         ClusterCommand::Transfer { target, .. } => {
             let (cluster, member) = namespace.member(&target.member)?;

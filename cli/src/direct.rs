@@ -49,7 +49,7 @@ pub(crate) async fn run(command: &ClusterCommand, program: &'static str) -> Resu
             Task::Show(view.output, members),
         ),
         Transfer { target, direct } => (&None, direct, Task::Transfer(&target.member)),
-        Plan(_) | Replace { .. } | Restart(_) | RotateCa(_) => {
+        Plan(_) | Replace { .. } | Restart(_) | RotateCa { .. } => {
             return cluster::run(command, program).await;
         }
     };

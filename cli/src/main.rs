@@ -3,7 +3,7 @@
 //! console and a playground.
 //!
 //! ```text
-//! Kubernetes API <──> cluster::{report, request, recover, env, records}
+//! Kubernetes API <──> cluster::{report, request, fleet, restore, recover, env, records}
 //!
 //! endpoints ──────────────────┐
 //!                             ├── target, raftery_client <──> import, snapshot, backup, node; console, usage, direct, incident
@@ -42,6 +42,7 @@ use raftery_client::signals;
 use tokio::task::LocalSet;
 
 use args::{Cli, Command};
+use cluster::fleet;
 
 /// Exit code if the command failed, or if a check found a problem. Clap uses 2 for a wrong
 /// command line.
@@ -73,6 +74,10 @@ async fn run(command: Command, program: &'static str) -> anyhow::Result<bool> {
     match command {
         Command::Cluster(command) => direct::run(&command, program).await.map(|()| true),
         Command::Report(args) => incident::run(&args, program).await.map(|()| true),
+        Command::Upgrade(args) => fleet::run(fleet::Change::Upgrade(&args), &args.fleet, program)
+            .await
+            .map(|()| true),
+        Command::Restore(args) => cluster::restore::run(&args, program).await.map(|()| true),
         Command::Recover(args) => cluster::recover::run(&args, program).await.map(|()| true),
         Command::Import(args) => import::run(args, program).await.map(|()| true),
         Command::Snapshot(command) => snapshot::run(command, program).await.map(|()| true),

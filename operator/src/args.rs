@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::{ArgAction, Parser};
 
-use crate::api::MonitoringDefaults;
+use crate::api::{DefaultsFlags, MonitoringDefaults};
 use crate::images::Images;
 
 /// Kubernetes operator for RaftCluster resources.
@@ -17,6 +17,19 @@ pub struct Args {
 
     #[command(flatten)]
     pub(crate) monitoring: MonitoringDefaults,
+
+    #[command(flatten)]
+    pub(crate) defaults: DefaultsFlags,
+
+    /// How many RaftClusters may restart their pods for a change at the same time; 0 for no limit. A
+    /// failed rollout counts until it is corrected or undone. Healing never waits.
+    #[arg(
+        long,
+        value_name = "COUNT",
+        env = "RAFTERY_MAX_CONCURRENT_ROLLOUTS",
+        default_value_t = 0
+    )]
+    pub(crate) max_concurrent_rollouts: usize,
 
     /// Namespaces to watch, separated by commas. Default: all namespaces.
     #[arg(

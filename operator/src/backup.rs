@@ -5,6 +5,8 @@
 //! the pod       none           spec.bootstrap.backup    spec.backup
 //! ```
 //!
+//! A restore in place goes through these stages again, and takes the place of `spec.bootstrap`.
+//!
 //! This plan is separate from the plan for the membership, so that neither waits for the other. A
 //! wrong guess about the stage costs no data: only a cluster that has never served takes an import.
 
@@ -14,6 +16,7 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use raftery_plan::certificates::{ClientSecret, Holder};
+use raftery_plan::restore::Phase;
 
 use crate::api::{
     BackupJob, ClientAccess, DesiredCluster, ImportPhase, RaftClusterStatus, Release, V0_6, V0_7,
@@ -72,6 +75,16 @@ impl Stage {
             let ordinals = snapshot.observed.ordinals.values();
             ordinals.filter_map(|seen| seen.node.as_ref()?.identity.as_ref())
         };
+        if let Some(note) = desired.restore.as_ref().filter(|it| it.is_under_way()) {
+            // The status still describes the old cluster.
+            let is_waiting =
+                nodes().any(|own| own.import.is_some() && own.lineage != note.request.lineage);
+            return match note.phase {
+                Phase::Restoring if is_waiting => Self::Importing,
+                Phase::Replacing | Phase::Restoring => Self::Founding,
+                _ => Self::Serving,
+            };
+        }
         let phase = status.import.as_ref().map(|import| import.phase);
         if nodes().any(|own| own.open) || phase == Some(ImportPhase::Finished) {
             Self::Serving
@@ -92,9 +105,13 @@ pub(crate) fn plan(
     members: &Members<'_>,
     operator_image: &str,
 ) -> BackupPlan {
+    let in_place = desired.restore.as_ref().filter(|it| it.refounds());
     let (run, restore) = (
         BackupJob::run(&desired.spec),
-        BackupJob::restore(&desired.spec),
+        match in_place {
+            Some(note) => Some(BackupJob::in_place(&desired.spec, note.point())),
+            None => BackupJob::restore(&desired.spec),
+        },
     );
     let job = match (members.stage, run, restore) {
         (Stage::Serving, Some(job), _) | (Stage::Importing, _, Some(job)) => job,
@@ -113,7 +130,8 @@ pub(crate) fn plan(
     let (name, namespace) = (desired.name(), desired.namespace());
     let edit = format!("`kubectl edit raftcluster {name} -n {namespace}`");
     let hold = |reason, message| BackupPlan::Hold { reason, message };
-    let own = BackupJob::own_backup(&desired.spec).filter(|_| members.stage == Stage::Importing);
+    let own = BackupJob::own_backup(&desired.spec)
+        .filter(|_| members.stage == Stage::Importing && in_place.is_none());
     let (job, own) = match (job, own.transpose()) {
         (Ok(job), Ok(own)) => (job, own),
         (Err(error), _) | (_, Err(error)) => {
@@ -168,6 +186,7 @@ pub(crate) fn plan(
             secret_versions: secret_versions(&job),
             job,
         }),
+        order: desired.restore.as_ref().and_then(|it| it.order.clone()),
         is_stopped: members.is_stopped,
         endpoint: endpoint_for(desired, members.access),
         has_server_ca: server.is_none_or(|secret| has_key(secret, CA_KEY)),

@@ -11,16 +11,17 @@ use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, info_span};
 
 use crate::http::HttpEndpoints;
-use crate::kubernetes::{Cache, WatchedCluster};
-use crate::reconcile::{Context, Reconciler};
+use crate::kubernetes::{Cache, Triggers, WatchedCluster};
+use crate::reconcile::{Context, Fleet, Reconciler};
 
-/// Limits the connections and the memory when many clusters are due at once.
-const RECONCILIATIONS_MAX: u16 = 32;
+/// Limits the connections and the memory when many clusters are due at once. A cluster with a
+/// silent member keeps its place for seconds, so this must exceed the number of such clusters.
+const RECONCILIATIONS_MAX: u16 = 64;
 
 /// Runs one controller for all namespaces, or one for each namespace in the list, until `stop` is
 /// cancelled.
 pub(crate) async fn run(
-    context: Context,
+    mut context: Context,
     namespaces: Vec<String>,
     endpoints: HttpEndpoints,
     stop: CancellationToken,
@@ -33,19 +34,25 @@ pub(crate) async fn run(
     if scopes.is_empty() {
         scopes.insert(None);
     }
-    let controllers = scopes
+    let watches = Vec::from_iter(
+        scopes
+            .iter()
+            .map(|it| Cache::watch(&context.client, it.as_deref())),
+    );
+    let clusters = watches.iter().map(|(cache, _)| cache.clusters.clone());
+    context.fleet = Arc::new(Fleet::new(scopes.into_iter().zip(clusters)));
+    let controllers = watches
         .into_iter()
-        .map(|namespace| run_controller(context.clone(), namespace, &endpoints, stop.clone()));
+        .map(|watch| run_controller(context.clone(), watch, &endpoints, stop.clone()));
     future::join_all(controllers).await;
 }
 
 async fn run_controller(
     context: Context,
-    namespace: Option<String>,
+    (cache, triggers): (Cache, Triggers),
     endpoints: &HttpEndpoints,
     stop: CancellationToken,
 ) {
-    let (cache, triggers) = Cache::watch(&context.client, namespace.as_deref());
     endpoints.expect_reconciliations(cache.clusters.clone());
     Controller::for_stream(stream::pending(), cache.clusters.clone())
         .reconcile_on(triggers)

@@ -4,10 +4,13 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::runtime::events::{Event, EventType, Recorder, Reporter};
 use kube::{Client, Resource, ResourceExt};
 use raftery_plan::certificates::{ClientSecret, Holder};
-use raftery_plan::{ClusterView, Step};
+use raftery_plan::{ClusterView, Step, format_bytes};
+use serde_json::json;
 use tracing::warn;
 
-use crate::api::{BackupJob, DesiredCluster, ImportPhase, RaftClusterStatus, SheddingReason};
+use crate::api::{
+    BackupJob, DesiredCluster, ImportPhase, RaftClusterStatus, RestorePhase, SheddingReason,
+};
 use crate::kubernetes::WatchedCluster;
 use crate::observe::{BackupReport, Passwords, Snapshot};
 use crate::resources::own_url_in_pod;
@@ -108,6 +111,15 @@ pub(crate) fn of_status(previous: &RaftClusterStatus, next: &RaftClusterStatus) 
     {
         events.push(warning("DeprecatedFields", note));
     }
+    if previous.defaults.is_empty() && !next.defaults.is_empty() {
+        let note = format!(
+            "these defaults of the operator apply: {}",
+            json!(next.defaults)
+        );
+        events.push(normal("DefaultsTaken", &note));
+    }
+    let queued = newly("Ready", "False").filter(|it| it.reason == "RolloutQueued");
+    events.extend(queued.map(|it| normal(&it.reason, &it.message)));
     if let Some(audition) = next.notes().audition
         && previous.notes().audition.as_ref() != Some(&audition)
     {
@@ -117,7 +129,40 @@ pub(crate) fn of_status(previous: &RaftClusterStatus, next: &RaftClusterStatus) 
             warning("DataNotCompared", &audition.summary)
         });
     }
+    if let Some(it) = &next.restore
+        && previous
+            .restore
+            .as_ref()
+            .is_none_or(|old| (&old.request, old.phase) != (&it.request, it.phase))
+    {
+        let event = if matches!(it.phase, RestorePhase::Refused | RestorePhase::Held) {
+            warning
+        } else {
+            normal
+        };
+        events.push(event(&format!("Restore{:?}", it.phase), &it.describe()));
+    }
+    events.extend(of_growth(previous, next));
     events.extend(of_shedding(previous, next));
+    events
+}
+
+fn of_growth(previous: &RaftClusterStatus, next: &RaftClusterStatus) -> Vec<Event> {
+    let (old, new, mut events) = (previous.notes().grown, next.notes().grown, Vec::new());
+    if let Some(bytes) = new
+        .requested_bytes
+        .filter(|it| Some(*it) > old.requested_bytes)
+    {
+        events.push(normal(
+            "GrowVolumes",
+            &format!("grow the volumes to {}", format_bytes(bytes)),
+        ));
+    }
+    if let Some(bytes) = new.quota_bytes.filter(|it| Some(*it) > old.quota_bytes) {
+        let quota = format_bytes(bytes);
+        let note = format!("raise the quota to {quota}, which restarts the pods one at a time");
+        events.push(normal("RaiseQuota", &note));
+    }
     events
 }
 
@@ -156,7 +201,10 @@ pub(crate) fn of_restore(
     next: &RaftClusterStatus,
 ) -> Option<Event> {
     let (before, import) = (previous.import.as_ref()?, next.import.as_ref()?);
-    if before.phase == ImportPhase::Finished || import.phase != ImportPhase::Finished {
+    if desired.is_restoring()
+        || before.phase == ImportPhase::Finished
+        || import.phase != ImportPhase::Finished
+    {
         return None;
     }
     let url = BackupJob::restore(&desired.spec)?.ok()?.url;
@@ -241,7 +289,7 @@ pub(crate) fn of_requests(
 
 /// `spec.bootstrap` is read once. Describes a later change from which a user may expect more.
 fn of_bootstrap(desired: &DesiredCluster, view: &ClusterView<'_>) -> Option<&'static str> {
-    let own = view.leader?.identity;
+    let own = view.leader.filter(|_| !desired.is_restoring())?.identity;
     if own.open && BackupJob::own_backup(&desired.spec).is_some() {
         return Some(
             "spec.bootstrap.backup names another place than spec.backup. Remove its url and its \
@@ -274,12 +322,15 @@ fn of_bootstrap(desired: &DesiredCluster, view: &ClusterView<'_>) -> Option<&'st
 pub(crate) fn of_adoption(snapshot: &Snapshot) -> Option<(&'static str, String)> {
     let secret = snapshot.credentials.ca.as_ref()?;
     let note = format!(
-        "Secret {} has no owner, and the operator adopts it. Whoever knows its keys has access to \
-         all data. Unless it comes from your own backup or an earlier RaftCluster, run \
+        "Secret {} belongs to no RaftCluster, and the operator adopts it. Whoever knows its keys has \
+         access to all data. Unless it comes from your own backup or an earlier RaftCluster, run \
          `kubectl raftery rotate-ca`",
         secret.name_any()
     );
-    let is_adopted = secret.owner_references().is_empty();
+    let is_adopted = !secret
+        .owner_references()
+        .iter()
+        .any(|it| it.kind == "RaftCluster");
     is_adopted.then_some(("AdoptedCA", note))
 }
 

@@ -3,11 +3,15 @@
 mod backup;
 mod certificates;
 mod execute;
+mod fleet;
 mod installation;
 mod memory;
 mod monitoring;
 mod pass;
 mod prepare;
+mod restore;
+mod rollout;
+mod slots;
 mod takeover;
 mod target;
 mod users;
@@ -19,13 +23,21 @@ mod backup_test;
 #[cfg(test)]
 mod certificates_test;
 #[cfg(test)]
+mod defaults_test;
+#[cfg(test)]
 mod failures_test;
+#[cfg(test)]
+mod fleet_test;
+#[cfg(test)]
+mod growth_test;
 #[cfg(test)]
 mod monitoring_test;
 #[cfg(test)]
 mod ownership_test;
 #[cfg(test)]
 mod recovery_test;
+#[cfg(test)]
+mod restore_test;
 #[cfg(test)]
 mod steps_test;
 #[cfg(test)]
@@ -52,11 +64,13 @@ use tracing::debug;
 use crate::act::disown_claims;
 use crate::api::{DesiredCluster, RaftCluster, WhenDeleted};
 use crate::error::Error;
-use crate::kubernetes::{CACHE_TIMEOUT, Cache, WatchedCluster};
+use crate::kubernetes::{CACHE_TIMEOUT, Cache, Objects, Pace, WatchedCluster};
+use crate::observe::read_recorded_defaults;
 use crate::status::Problem;
 use memory::{IDLE_INTERVAL, Memories, SHORT_INTERVAL, record};
 use pass::Pass;
 
+pub(crate) use fleet::Fleet;
 pub(crate) use pass::Context;
 
 /// Reconciles the RaftClusters in one cache.
@@ -79,6 +93,10 @@ impl Reconciler {
 
     /// Reconciles a cluster once, and returns when to do so again.
     pub(crate) async fn reconcile(&self, cluster: Arc<WatchedCluster>) -> Duration {
+        self.reconcile_at(self.context.fleet.pace(), cluster).await
+    }
+
+    async fn reconcile_at(&self, pace: Pace, cluster: Arc<WatchedCluster>) -> Duration {
         if self.started.elapsed() < CACHE_TIMEOUT && self.cache.missing_kind().is_some() {
             return SHORT_INTERVAL;
         }
@@ -87,13 +105,10 @@ impl Reconciler {
             cluster.uid().unwrap_or_default(),
             cluster.namespace().unwrap_or_default(),
         );
-        let mut pass = Pass::new(
-            &self.context,
-            &self.cache,
-            &namespace,
-            cluster,
-            self.memories.take(&uid),
-        );
+        let memory = self.memories.take(&uid);
+        let client = (memory.answers).client(&self.context.client, pace, memory.is_waiting());
+        let mut pass = Pass::new(&self.context, &self.cache, &namespace, cluster, memory);
+        (pass.objects, pass.pace) = (Objects::new(&client, &namespace), pace);
         // A panic must not end the controller, because it also serves all other clusters.
         let result = AssertUnwindSafe(Box::pin(pass.run())).catch_unwind().await;
         let result =
@@ -138,10 +153,17 @@ impl Pass<'_> {
             return Err(Error::NotWatching(kind));
         }
         let mut parsed = self.parse();
+        if parsed.as_ref().is_ok_and(DesiredCluster::is_restoring) {
+            self.memory.answers.forget_all();
+        }
         if let Ok(desired) = &mut parsed
             && let Some(delay) = Box::pin(self.take_over(desired)).await?
         {
+            self.memory.answers.forget_all();
             return retained.map(|()| delay);
+        }
+        if let Ok(desired) = parsed {
+            parsed = Box::pin(self.take_defaults(desired)).await?;
         }
         let prepared = match parsed {
             Ok(desired) => self.prepare(desired).await?,
@@ -181,6 +203,7 @@ impl Pass<'_> {
             disown_claims(
                 self.objects,
                 self.cache,
+                &self.cluster.name_any(),
                 &self.cluster.uid().unwrap_or_default(),
             )
             .await?;
@@ -197,6 +220,24 @@ impl Pass<'_> {
                 "this version of the operator cannot read the RaftCluster: {error}"
             ))),
         }
+    }
+
+    /// Chooses the defaults of a cluster that has never had a plan. They are stored with the first
+    /// one, before any object is written.
+    async fn take_defaults(
+        &self,
+        desired: DesiredCluster,
+    ) -> Result<Result<DesiredCluster, Problem>, Error> {
+        let is_known = self.status.operator.installation.is_some()
+            || self.status.founded
+            || desired.is_taken_over;
+        let (Ok(cluster), false) = (&self.cluster.0, is_known) else {
+            return Ok(Ok(desired));
+        };
+        let recorded = read_recorded_defaults(self.objects, self.cache, &desired).await?;
+        let defaults = recorded.unwrap_or_else(|| self.context.defaults.clone());
+        Ok(DesiredCluster::with_defaults(cluster, defaults)
+            .map_err(|error| self.invalid_spec(error)))
     }
 
     /// Reports an error that ended the reconciliation, and returns when to try again.

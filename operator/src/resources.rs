@@ -14,6 +14,7 @@ mod network_policy;
 mod pdb;
 mod pod;
 mod pod_monitor;
+pub(crate) mod restore;
 mod secret_metadata;
 mod services;
 pub(crate) mod statefulset;
@@ -31,7 +32,7 @@ pub(crate) use backup::{
 };
 pub(crate) use certificates::{
     admin_host, admin_profile, certificate_secret, client_endpoint, client_profile, endpoint_for,
-    limited_profile, node_profile, operator_profile,
+    limited_profile, node_profile, operator_profile, with_claims_as_owners,
 };
 pub(crate) use config_map::{config_map, stored_template};
 pub(crate) use etc_volume::user_secrets;
@@ -42,13 +43,13 @@ pub(crate) use mongodb::{
 pub(crate) use mongodb_tls::{is_mongodb_tls_current, mongodb_tls_secret};
 pub(crate) use names::{
     ADMIN_PORT, BACKUP_PORT, BACKUP_URL_ANNOTATION, CA_KEY, CERTIFICATE_KEY, CLIENT_CA_KEY,
-    COMPONENT_BACKUP, COMPONENT_MONGODB, COMPONENT_NODE, LABEL_CLUSTER, LABEL_HAS_DATA,
-    LABEL_REPLACES_LINEAGE, MEMBER_ID_ANNOTATION, MONGODB_IMAGE_ANNOTATION, OLD_RELEASE,
-    PEER_CA_KEY, PRIVATE_KEY_KEY, TAKEN_OVER_ANNOTATION, TEMPLATE_HASH_ANNOTATION,
-    VERSION_ANNOTATION, admin_secret_name, backup_name, ca_secret_name, client_secret_name,
-    client_service_name, client_url, config_map_name, managed_mongodb_name,
-    mongodb_tls_secret_name, old_selector_labels, owner_reference, peer_url, peers_service_name,
-    selector_labels, selector_text,
+    COMPONENT_BACKUP, COMPONENT_MONGODB, COMPONENT_NODE, DEFAULTS_ANNOTATION, LABEL_CLUSTER,
+    LABEL_HAS_DATA, LABEL_REPLACES_LINEAGE, MEMBER_ID_ANNOTATION, METRICS_PORT,
+    MONGODB_IMAGE_ANNOTATION, OLD_RELEASE, PEER_CA_KEY, PRIVATE_KEY_KEY, PROBES_PORT,
+    TAKEN_OVER_ANNOTATION, TEMPLATE_HASH_ANNOTATION, VERSION_ANNOTATION, admin_secret_name,
+    backup_name, ca_secret_name, client_secret_name, client_service_name, client_url,
+    config_map_name, managed_mongodb_name, mongodb_tls_secret_name, old_selector_labels,
+    owner_reference, peer_url, peers_service_name, selector_labels, selector_text,
 };
 pub(crate) use network_policy::{
     backup_network_policy, mongodb_network_policy, needs_network_policy, network_policy,

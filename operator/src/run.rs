@@ -12,6 +12,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+use crate::api::ClusterDefaults;
 use crate::args::Args;
 use crate::controller;
 use crate::http::{self, HttpEndpoints};
@@ -39,6 +40,9 @@ pub enum RunError {
     /// A certificate or the key for the metrics is missing or invalid.
     #[error("cannot use the files in --metrics-tls-dir")]
     MetricsTls(#[source] raftery_tls::Error),
+    /// A default for new clusters breaks a rule of the RaftCluster.
+    #[error("--cluster-defaults is invalid")]
+    Defaults(#[source] anyhow::Error),
     /// The controllers never end by themselves.
     #[error("the controllers ended unexpectedly; the log tells why")]
     ControllersEnded,
@@ -46,9 +50,10 @@ pub enum RunError {
 
 /// Runs the operator until `stop` is cancelled.
 pub async fn run(args: Args, stop: CancellationToken) -> Result<(), RunError> {
+    let defaults = args.defaults.read().map_err(RunError::Defaults)?;
     let endpoints = HttpEndpoints::default();
     let _servers = serve(&args, &endpoints).await?;
-    take_part(&args, &endpoints, &stop).await
+    take_part(&args, defaults, &endpoints, &stop).await
 }
 
 /// Serves health checks and metrics until the result is dropped.
@@ -78,10 +83,11 @@ async fn listen(address: SocketAddr) -> Result<TcpListener, RunError> {
 /// Takes part in the leader election, and releases the Lease at the end.
 async fn take_part(
     args: &Args,
+    defaults: ClusterDefaults,
     endpoints: &HttpEndpoints,
     stop: &CancellationToken,
 ) -> Result<(), RunError> {
-    let (mut election, context) = connect(args, endpoints).await?;
+    let (mut election, context) = connect(args, defaults, endpoints).await?;
     let mut result = Ok(());
     while result.is_ok() && !stop.is_cancelled() {
         info!(
@@ -105,7 +111,11 @@ async fn take_part(
     result
 }
 
-async fn connect(args: &Args, endpoints: &HttpEndpoints) -> Result<(Election, Context), RunError> {
+async fn connect(
+    args: &Args,
+    defaults: ClusterDefaults,
+    endpoints: &HttpEndpoints,
+) -> Result<(Election, Context), RunError> {
     let metrics = Arc::clone(endpoints.metrics());
     let client = kubernetes::connect(Arc::clone(&metrics))
         .await
@@ -130,6 +140,9 @@ async fn connect(args: &Args, endpoints: &HttpEndpoints) -> Result<(Election, Co
         lease: election.deadline.clone(),
         images: args.images.clone(),
         monitoring: args.monitoring.clone(),
+        defaults,
+        fleet: Arc::default(),
+        rollouts_max: args.max_concurrent_rollouts,
         metrics,
     };
     Ok((election, context))

@@ -19,6 +19,8 @@ mod quorum_healthy;
 mod ready;
 mod reconciling;
 mod recovery;
+mod restore;
+mod rollout;
 mod stalled;
 mod storage;
 mod takeover;
@@ -37,7 +39,7 @@ use crate::api::{Handled, MemberRole, MemberStatus, OperatorNotes, RaftClusterSt
 use crate::resources::{COMPONENT_NODE, selector_text};
 use conditions::merge_conditions;
 
-pub(crate) use backup_current::{BACKUP_CURRENT, backup_status, restore_problem};
+pub(crate) use backup_current::{BACKUP_CURRENT, backup_status, restore_problem, with_fields};
 pub(crate) use conditions::ConditionValue;
 pub(crate) use inputs::{BackupInputs, StatusInputs, UsersInputs};
 pub(crate) use problem::{Failure, Problem};
@@ -87,6 +89,9 @@ pub(crate) fn compute_status(
         import: import::import(view, previous.import.as_ref()),
         backup: inputs.backup.status.clone(),
         recovery,
+        restore: restore::status(inputs),
+        rollout: inputs.rollout.cloned(),
+        defaults: inputs.desired.applied_defaults.clone(),
         observed_generation: Some(goal.generation),
         version: operator
             .release
@@ -103,7 +108,9 @@ pub(crate) fn compute_status(
             .and_then(|leader| i64::try_from(leader.ledger.lost).ok())
             .filter(|lost| *lost > 0)
             .or(previous.ledger_windows_lost),
-        plan: certificates_ready::summary(inputs).or_else(|| Some(plan.summary.clone())),
+        plan: certificates_ready::summary(inputs)
+            .or_else(|| rollout::summary(inputs).filter(|_| plan.only_awaits_slot()))
+            .or_else(|| Some(plan.summary.clone())),
         client_access: clients_authenticated::access(inputs),
         storage: storage::storage(view, previous.storage.as_ref()),
         alarms: storage::alarms(view, &previous.alarms),
@@ -113,7 +120,8 @@ pub(crate) fn compute_status(
             .or(plan.advice.as_ref())
             .or(inputs.certificates.report.advice.as_ref())
             .cloned()
-            .or_else(|| Some(users_ready::problem(inputs)?.advice)),
+            .or_else(|| Some(users_ready::problem(inputs)?.advice))
+            .map(|advice| rollout::advise(inputs, advice)),
         handled: Handled {
             recover: plan.notes.handled.recover.clone(),
             replace: plan.notes.handled.replace.map(|id| id.to_string()),

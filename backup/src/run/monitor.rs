@@ -19,6 +19,7 @@ use tokio::net::TcpListener;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
+use super::order::{Answer, Order};
 use crate::catalog::{Care, Catalog, Flaw, History, Object, Owner};
 use crate::name::HistoryId;
 use crate::restore::{Outcome, Restored};
@@ -37,6 +38,7 @@ const FLUSH_PERIOD_MIN: Duration = Duration::from_secs(1);
 pub struct Monitor {
     facts: Arc<Mutex<Facts>>,
     flush: Arc<Notify>,
+    order: Option<Order>,
 }
 
 #[derive(Clone, Copy, Default, Serialize)]
@@ -59,6 +61,7 @@ pub(super) enum Task {
     Keep,
     List,
     Delete,
+    LastWrite,
 }
 
 #[derive(Clone, Default, Serialize)]
@@ -77,6 +80,8 @@ struct Status {
     fork: Option<Fork>,
     restored: Option<Restored>,
     restored_from: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    order: Option<Answer>,
 }
 
 /// Another history that a restore might take.
@@ -108,6 +113,17 @@ struct Facts {
 }
 
 impl Monitor {
+    /// Returns the monitor of a backup that also carries out this order.
+    #[must_use]
+    pub fn with_order(order: Order) -> Self {
+        let monitor = Self::default();
+        monitor.answer(|answer| answer.id = order.id);
+        Self {
+            order: Some(order),
+            ..monitor
+        }
+    }
+
     /// Answers `/status`, `/metrics`, `/livez` and `/flush`. None of them shows a key or a value.
     pub async fn serve(self, listener: TcpListener) -> Result<()> {
         let router = Router::new()
@@ -124,7 +140,7 @@ impl Monitor {
             .route(
                 "/flush",
                 post(async |State(it): State<Self>| {
-                    it.flush.notify_one();
+                    it.request_flush();
                     StatusCode::ACCEPTED
                 }),
             )
@@ -136,6 +152,26 @@ impl Monitor {
 
     pub(super) fn set_phase(&self, phase: Phase) {
         self.facts().status.phase = phase;
+    }
+
+    pub(super) fn order(&self) -> Option<&Order> {
+        self.order.as_ref()
+    }
+
+    pub(super) fn answer(&self, change: impl FnOnce(&mut Answer)) {
+        change(self.facts().status.order.get_or_insert_default());
+    }
+
+    pub(super) fn has_proof(&self) -> bool {
+        self.facts()
+            .status
+            .order
+            .as_ref()
+            .is_some_and(|it| it.proof.is_some())
+    }
+
+    pub(super) fn request_flush(&self) {
+        self.flush.notify_one();
     }
 
     pub(super) async fn flush_requested(&self) {
@@ -276,6 +312,7 @@ impl Monitor {
         facts.forks.clear();
         facts.status = Status {
             phase: facts.status.phase,
+            order: facts.status.order.take(),
             ..Status::default()
         };
     }
@@ -311,6 +348,7 @@ impl Task {
             Self::Keep => "The care of bases",
             Self::List => "The listing",
             Self::Delete => "The retention",
+            Self::LastWrite => "The verification of the last write",
         }
     }
 }

@@ -171,6 +171,10 @@ impl<'a> Recording<'a> {
         self.stored.get()
     }
 
+    pub(super) fn has_written_point(&self) -> bool {
+        self.last_point.get().is_some()
+    }
+
     pub(super) fn is_closed(&self) -> bool {
         self.is_closed.get()
     }

@@ -16,6 +16,9 @@ const UPLOAD_IDLE_MIN: Duration = Duration::from_secs(5);
 
 /// Returns true if the listing may be out of date afterwards. A failure only shows in the monitor.
 pub(super) async fn tidy(job: &Job<'_>, catalog: &Catalog, tended: HistoryId, care: &Care) -> bool {
+    if job.monitor.order().is_some() {
+        return false;
+    }
     let retention = Retention {
         period: job.settings.retention,
         base_interval: job.settings.base_interval,

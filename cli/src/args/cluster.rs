@@ -4,6 +4,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
+use super::fleet::LeverArgs;
+use super::kube::{ClusterArgs, KubeArgs};
 use super::subject::DirectArgs;
 use super::values::{Output, cluster_name, pod_name};
 
@@ -76,11 +78,15 @@ Examples:
     /// The new pods take their image from the repository that the chart names at present
     /// (nodeImage.repository), unless spec.image is set. Their version stays the same.
     ///
-    /// Sets the annotation raftery.dev/restart and does not wait for the result.
+    /// Sets the annotation raftery.dev/restart. For one cluster, it does not wait for the result.
+    /// With -l, --all or -A, it takes a few clusters at a time, waits for each, and stops at the first
+    /// failure. Clusters that are paused, stopped or already broken are then skipped.
     #[command(after_help = "\
 Examples:
-  raftery restart demo -n shop")]
-    Restart(ClusterArgs),
+  raftery restart demo -n shop
+  raftery restart -A -l tier=test --dry-run
+  raftery restart -A --since '2h ago'    continues a run that was interrupted")]
+    Restart(LeverArgs),
     /// Makes a member the leader.
     ///
     /// For a RaftCluster, sets the annotation raftery.dev/transfer and does not wait for the result.
@@ -103,12 +109,21 @@ Examples:
     /// again. Old certificates work until the last step.
     ///
     /// Certificates are renewed without this command. It does not change your own Secrets.
-    /// Sets the annotation raftery.dev/rotate-ca and does not wait for the result.
+    /// Sets the annotation raftery.dev/rotate-ca. For one cluster, it does not wait for the result.
+    /// With -l, --all or -A, it takes a few clusters at a time, waits until their members trust the
+    /// new CAs, and stops at the first failure.
     #[command(after_help = "\
 Examples:
   raftery rotate-ca demo -n shop
-  raftery status demo -n shop       the condition CertificatesReady shows the step")]
-    RotateCa(ClusterArgs),
+  raftery status demo -n shop       the condition CertificatesReady shows the step
+  raftery rotate-ca -A -l tier=test")]
+    RotateCa {
+        /// Wait until a cluster has dropped its old CAs, which takes twice its spec.tls.caOverlap.
+        #[arg(long, requires = "selection", conflicts_with = "cluster")]
+        to_the_end: bool,
+        #[command(flatten)]
+        args: LeverArgs,
+    },
 }
 
 impl ClusterCommand {
@@ -117,7 +132,7 @@ impl ClusterCommand {
             Self::Status { view, .. } | Self::Plan(view) | Self::Members { view, .. } => {
                 &view.target.kube
             }
-            Self::Restart(args) | Self::RotateCa(args) => &args.kube,
+            Self::Restart(args) | Self::RotateCa { args, .. } => &args.fleet.target.kube,
             Self::Replace { target, .. } | Self::Transfer { target, .. } => &target.kube,
         }
     }
@@ -127,9 +142,8 @@ impl ClusterCommand {
             Self::Status { view, .. } | Self::Plan(view) | Self::Members { view, .. } => {
                 view.all_namespaces
             }
-            Self::Restart(_) | Self::RotateCa(_) | Self::Replace { .. } | Self::Transfer { .. } => {
-                false
-            }
+            Self::Restart(args) | Self::RotateCa { args, .. } => args.fleet.all_namespaces,
+            Self::Replace { .. } | Self::Transfer { .. } => false,
         }
     }
 }
@@ -145,15 +159,6 @@ pub(crate) struct ReportArgs {
     pub(crate) output: Output,
     #[command(flatten)]
     pub(crate) target: ClusterArgs,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct ClusterArgs {
-    /// The RaftCluster, as NAME or raftcluster/NAME [default: the only one in the namespace].
-    #[arg(value_parser = cluster_name)]
-    pub(crate) cluster: Option<String>,
-    #[command(flatten)]
-    pub(crate) kube: KubeArgs,
 }
 
 #[derive(Debug, Args)]
@@ -194,23 +199,4 @@ pub(crate) struct MemberArgs {
     pub(crate) member: String,
     #[command(flatten)]
     kube: KubeArgs,
-}
-
-#[derive(Debug, Default, Args)]
-pub(crate) struct KubeArgs {
-    /// Namespace of the RaftCluster [default: that of the context].
-    #[arg(short, long)]
-    pub(crate) namespace: Option<String>,
-    /// Context in the kubeconfig [default: the current one].
-    #[arg(long)]
-    pub(crate) context: Option<String>,
-    /// The kubeconfig file [default: $KUBECONFIG, or ~/.kube/config].
-    #[arg(long, value_name = "FILE")]
-    pub(crate) kubeconfig: Option<PathBuf>,
-}
-
-impl KubeArgs {
-    pub(crate) fn is_set(&self) -> bool {
-        self.namespace.is_some() || self.context.is_some() || self.kubeconfig.is_some()
-    }
 }

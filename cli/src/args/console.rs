@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::cluster::KubeArgs;
+use super::kube::KubeArgs;
 use super::login::{LoginArgs, describe_user};
 use super::node::NodeArgs;
 use super::transfer::describe_endpoints;

@@ -7,7 +7,7 @@ const GROUPS: [(&str, &str); 4] = [
     ),
     (
         "Commands that need Kubernetes:",
-        "plan replace restart rotate-ca recover env",
+        "plan replace restart rotate-ca upgrade restore recover env",
     ),
     ("Commands that need endpoints:", "move"),
     ("Commands that need no cluster:", "playground completion"),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 
 use super::amounts::duration;
-use super::cluster::ClusterArgs;
+use super::kube::ClusterArgs;
 use super::subject::DirectArgs;
 
 /// Writes one archive about an incident, and prints its first page: who was bad, when, why, and what followed.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::cluster::KubeArgs;
+use super::kube::KubeArgs;
 use super::node::NodeArgs;
 use super::values::{self, Output};
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, bail, ensure};
 use clap::{Arg, Args, Subcommand};
 
-use super::cluster::KubeArgs;
+use super::kube::KubeArgs;
 use super::login::LoginArgs;
 use super::node::NodeArgs;
 use super::values::{Output, cluster_name, revision_count};

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use anyhow::{Result, anyhow};
+use anyhow::{Context, Result, anyhow};
 use raftery_backup::IfAbsent;
 use raftery_backup::client::{Purpose, Session};
 use raftery_backup::run::{self, Monitor, Settings};
@@ -29,7 +29,7 @@ pub(super) async fn run(args: RunArgs, files: &FileArgs, program: &'static str) 
         let owner = shared::owner(&args.whose, &target);
         let cluster = Session::new(Rc::new(target));
         let bucket = shared::open(&url, files, IfAbsent::Create)?.with_owner(owner);
-        let monitor = Monitor::default();
+        let monitor = monitor()?;
         let work = signals::stopping(
             "the latest changes may be missing in the backup",
             async |stop| run::run(&bucket, &place, &cluster, settings, &monitor, stop).await,
@@ -38,4 +38,14 @@ pub(super) async fn run(args: RunArgs, files: &FileArgs, program: &'static str) 
     });
     // As text, even a closed pipe is a failure.
     result.await.map_err(|error| anyhow!("{error:#}"))
+}
+
+/// The operator sets this variable during a restore in place. Older programs ignore it.
+fn monitor() -> Result<Monitor> {
+    let Ok(text) = std::env::var("RAFTERY_BACKUP_ORDER") else {
+        return Ok(Monitor::default());
+    };
+    serde_json::from_str(&text)
+        .map(Monitor::with_order)
+        .context("cannot read RAFTERY_BACKUP_ORDER, which only the operator should set")
 }

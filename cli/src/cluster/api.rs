@@ -1,4 +1,4 @@
-//! Reads and annotates RaftClusters, and reads the objects around them, through the Kubernetes API.
+//! Reads and patches RaftClusters, and reads the objects around them, through the Kubernetes API.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -12,16 +12,16 @@ use jiff::Timestamp;
 use jiff::fmt::rfc2822::DateTimeParser;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
-use kube::api::{ApiResource, DynamicObject, GroupVersionKind, Patch, PatchParams};
+use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams, Patch, PatchParams};
 use kube::client::Body;
 use kube::core::Status;
 use kube::{Api, Client};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use super::evidence::{Evidence, MEMBER_PODS, Pod, Reading};
+use super::evidence::{Evidence, Lease, MEMBER_PODS, Pod, Reading};
 use super::namespace::Namespace;
 use super::request::Request;
 use super::resource::RaftCluster;
@@ -89,7 +89,22 @@ impl ClusterApi {
 
     /// Returns the RaftClusters, and the time on the server's clock.
     pub(super) async fn list(&self) -> Result<(Namespace, Timestamp)> {
-        let path = format!("/apis/raftery.dev/v1alpha1{}/raftclusters", self.scope);
+        self.list_matching(None).await
+    }
+
+    /// Like [`Self::list`], with a label selector.
+    pub(super) async fn list_matching(
+        &self,
+        selector: Option<&str>,
+    ) -> Result<(Namespace, Timestamp)> {
+        let mut path = format!("/apis/raftery.dev/v1alpha1{}/raftclusters", self.scope);
+        if let Some(selector) = selector {
+            let params = ListParams::default().labels(selector);
+            path = kube::core::Request::new(path)
+                .list(&params)?
+                .uri()
+                .to_string();
+        }
         let answer = match self.in_time(self.get(&path)).await? {
             Ok(answer) => answer,
             Err(kube::Error::Api(status)) if status.code == 404 => bail!(
@@ -128,17 +143,7 @@ impl ClusterApi {
     pub(super) async fn evidence(&self, clusters: &[&RaftCluster], now: Timestamp) -> Evidence {
         let selector = MEMBER_PODS.replace('=', "%3D");
         let pods = format!("/api/v1{}/pods?labelSelector={selector}", self.scope);
-        let leases = async {
-            let mut leases = BTreeMap::new();
-            for (namespace, name) in clusters.iter().filter_map(|c| c.operator_lease()) {
-                let path =
-                    format!("/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases/{name}");
-                if let Entry::Vacant(entry) = leases.entry(format!("{namespace}/{name}")) {
-                    entry.insert(self.try_read(&path).await);
-                }
-            }
-            leases
-        };
+        let leases = self.leases(clusters);
         let (pods, leases) = tokio::join!(self.try_read::<List<Pod>>(&pods), leases);
         let pods = pods.and_then(|list| list.ok_or_else(|| "the server knows no pods".to_owned()));
         Evidence {
@@ -147,6 +152,20 @@ impl ClusterApi {
             pods: pods.map(|list| list.items.unwrap_or_default()),
             leases,
         }
+    }
+
+    pub(super) async fn leases(
+        &self,
+        clusters: &[&RaftCluster],
+    ) -> BTreeMap<String, Reading<Option<Lease>>> {
+        let mut leases = BTreeMap::new();
+        for (namespace, name) in clusters.iter().filter_map(|c| c.operator_lease()) {
+            let path = format!("/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases/{name}");
+            if let Entry::Vacant(entry) = leases.entry(format!("{namespace}/{name}")) {
+                entry.insert(self.try_read(&path).await);
+            }
+        }
+        leases
     }
 
     pub(super) async fn secret(&self, name: &str) -> Result<Option<Secret>> {
@@ -206,17 +225,24 @@ impl ClusterApi {
         key: &str,
         value: Option<&str>,
     ) -> Result<bool> {
+        self.patch(cluster, json!({"metadata": {"annotations": {key: value}}}))
+            .await
+    }
+
+    /// Like [`Self::annotate`], for any merge patch.
+    pub(super) async fn patch(&self, cluster: &RaftCluster, mut patch: Value) -> Result<bool> {
         const IN_DOUBT: &str = "the request may or may not be stored, so check the status";
         let metadata = &cluster.metadata;
-        let patch = Patch::Merge(json!({"metadata": {
-            "resourceVersion": metadata.resource_version,
-            "annotations": {key: value},
-        }}));
+        patch["metadata"]["resourceVersion"] = json!(metadata.resource_version);
+        let patch = Patch::Merge(patch);
+        let namespace = match self.scope.is_empty() {
+            true => &metadata.namespace,
+            false => &self.namespace,
+        };
         let params = PatchParams::default();
         let kind = GroupVersionKind::gvk("raftery.dev", "v1alpha1", "RaftCluster");
         let resource = ApiResource::from_gvk(&kind);
-        let api =
-            Api::<DynamicObject>::namespaced_with(self.client.clone(), &self.namespace, &resource);
+        let api = Api::<DynamicObject>::namespaced_with(self.client.clone(), namespace, &resource);
         let call = api.patch(&metadata.name, &params, &patch);
         match self.in_time(call).await.context(IN_DOUBT)? {
             Ok(_) => Ok(true),

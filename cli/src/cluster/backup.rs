@@ -3,17 +3,17 @@
 use super::origin::Backup;
 use super::resource::RaftCluster;
 use super::screen::{Screen, shell_quote};
+use crate::args::version_numbers;
 
-/// A RaftCluster that was created again during an outage has its backup only in the spec.
+/// Members restore in place from this version on.
+const IN_PLACE_VERSION: [u64; 3] = [0, 10, 0];
+
+/// A RaftCluster that was created again during an outage has its backup only in the spec or its defaults.
 pub(super) fn of(cluster: &RaftCluster) -> Option<Backup> {
     cluster.status.backup.clone().or_else(|| {
-        let mut named = cluster
-            .spec
-            .backup
-            .iter()
-            .chain(&cluster.spec.bootstrap.backup);
+        let source = || cluster.spec.bootstrap.backup.as_ref()?.url.as_deref();
         Some(Backup {
-            url: named.find_map(|it| it.url.clone())?,
+            url: cluster.backup_url().or_else(source)?.to_owned(),
             ..Backup::default()
         })
     })
@@ -45,6 +45,22 @@ pub(super) fn describe(backup: &Backup) -> String {
 
 /// Adds the steps of a restore. They delete volumes, so they are left to the user.
 pub(super) fn show_restore(cluster: &RaftCluster, backup: &Backup, screen: &mut Screen) {
+    let version = cluster.status.version.as_deref().and_then(version_numbers);
+    if cluster.backup_url().is_some()
+        && cluster.status.lineage.is_some()
+        && version >= Some(IN_PLACE_VERSION)
+    {
+        let advice = format!(
+            "To restore the backup instead, run {}. That loses all writes after the backup's revision, \
+             and the members' volumes. It proves the backup first, and asks.",
+            cluster.kubectl("raftery restore", &["--discard"])
+        );
+        return screen.paragraph("", &advice);
+    }
+    let unguard = match cluster.spec.deletion_protection {
+        true => "Set spec.deletionProtection to false. ",
+        false => "",
+    };
     let (name, namespace) = (&cluster.metadata.name, &cluster.metadata.namespace);
     screen.paragraph(
         "",
@@ -68,7 +84,7 @@ pub(super) fn show_restore(cluster: &RaftCluster, backup: &Backup, screen: &mut 
          spec.bootstrap.backup for this URL, without a leftover time, revision or history."
             .to_owned(),
         format!(
-            "Run {} and {claims}.",
+            "{unguard}Run {} and {claims}.",
             cluster.kubectl("delete raftcluster", &[])
         ),
         "Once the claims are gone, apply the manifest or resume the sync.".to_owned(),

@@ -257,3 +257,23 @@ fn a_rotation_is_pending_and_then_shows_its_step() {
     assert_says("status", &[&demo], "True RotatingCA: waiting Plan:");
     assert_says("status", &[&demo], "Next: Make sure that clients load");
 }
+
+#[test]
+fn the_status_shows_restore_queue_defaults_and_guard() {
+    let mut demo = demo();
+    demo["spec"]["deletionProtection"] = json!(true);
+    let status = &mut demo["status"];
+    status["storage"] = json!({"dataBytes": 1024});
+    status["defaults"] = json!({"storage": {"maxSize": "64Gi"}});
+    status["rollout"] = json!({"phase": "Waiting", "waitingFor": ["a/b"]});
+    status["restore"] = json!({"phase": "Done", "message": "restored", "advice": "Undo it."});
+    for line in [
+        "1Ki of data, volumes grow up to 64Gi",
+        "Restore: Done: restored. Undo it.",
+        "Rollout: waits behind a/b",
+        "defaults apply to storage",
+        "Guard: spec.deletionProtection",
+    ] {
+        assert_says("status", &[&demo], line);
+    }
+}

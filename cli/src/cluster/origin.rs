@@ -1,4 +1,4 @@
-//! The parts of the status that say where the data comes from: an import, a backup, or a survivor.
+//! The parts of the status that say where the data comes from: an import, a backup, a restore, or a survivor.
 
 use std::fmt;
 
@@ -53,6 +53,58 @@ pub(super) struct Survivor {
     pub(super) term: i64,
     pub(super) index: i64,
     pub(super) revision: i64,
+}
+
+/// The last restore in place.
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct Restore {
+    pub(super) request: String,
+    pub(super) phase: String,
+    pub(super) message: String,
+    pub(super) advice: Option<String>,
+    pub(super) dry_run: bool,
+    pub(super) discard: bool,
+    pub(super) target: Option<Target>,
+    pub(super) revision_before: Option<i64>,
+    undo: Option<Undo>,
+}
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub(super) struct Target {
+    pub(super) history: String,
+    pub(super) revision: i64,
+    pub(super) time: String,
+    pub(super) keys: u64,
+    pub(super) users: u64,
+    pub(super) bytes: i64,
+    pub(super) warnings: Vec<String>,
+}
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+struct Undo {
+    history: String,
+    revision: i64,
+}
+
+impl Restore {
+    pub(super) fn has_ended(&self) -> bool {
+        matches!(&*self.phase, "Done" | "Refused" | "Cancelled")
+    }
+
+    pub(super) fn keeps_old_data(&self) -> bool {
+        !matches!(&*self.phase, "Replacing" | "Restoring" | "Done")
+    }
+
+    pub(super) fn describe(&self) -> String {
+        match &self.advice {
+            Some(advice) => format!("{}. {advice}", self.message),
+            None if self.dry_run && self.phase == "Cancelled" => "only a trial was made".to_owned(),
+            None => self.message.clone(),
+        }
+    }
 }
 
 impl Survivor {

@@ -1,6 +1,6 @@
 //! `raftery recover`: asks the user, stores the request, and follows it.
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, Write};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use super::api::ClusterApi;
 use super::backup;
+use super::consent::confirm;
 use super::freshness::Freshness;
 use super::look::look_at;
 use super::recovery::{Choice, Stage, stage};
@@ -53,7 +54,11 @@ async fn recover(args: &RecoverArgs, screen: impl Fn() -> Screen) -> Result<Stri
     choice.explain(&freshness, &mut explanation);
     writeln!(io::stdout(), "{}", explanation.text())?;
     if !args.yes {
-        confirm(&args.cluster, &choice).await?;
+        confirm(
+            &args.cluster,
+            &format!("continue with {}", choice.survivor.pod),
+        )
+        .await?;
     }
     request(&api, args, &choice).await?;
     let recovered = Progress::during(async |progress| {
@@ -66,25 +71,6 @@ async fn recover(args: &RecoverArgs, screen: impl Fn() -> Screen) -> Result<Stri
          members; follow that with {status}.",
         choice.survivor
     ))
-}
-
-async fn confirm(name: &str, choice: &Choice<'_>) -> Result<()> {
-    ensure!(
-        io::stdin().is_terminal(),
-        "there is no terminal to ask on, so nothing was requested; to accept these losses, add --yes"
-    );
-    write!(
-        io::stderr(),
-        "To continue with {} and accept these losses, type the name of the cluster ({name}): ",
-        choice.survivor.pod
-    )?;
-    let answer = tokio::task::spawn_blocking(|| io::stdin().lines().next()).await?;
-    let answer = answer.transpose()?.unwrap_or_default();
-    ensure!(
-        answer.trim() == name,
-        "that is not its name, so nothing was requested"
-    );
-    Ok(())
 }
 
 /// Reads the status again, since the user may have taken minutes to decide.

@@ -96,6 +96,14 @@ fn the_backup_is_offered_beside_the_survivors_and_without_them() {
     let text = last_resort(&cluster).unwrap();
     assert_contains(&text, "Backup: s3://b/own, contents not reported");
     assert_contains(&text, "1. If Argo CD, Flux");
+
+    cluster["spec"]["backup"] = Value::Null;
+    cluster["status"]["defaults"] = json!({"backup": {"url": "s3://b/default"}});
+    cluster["status"]["version"] = json!("0.10.0");
+    cluster["status"]["lineage"] = json!("aa");
+    let text = last_resort(&cluster).unwrap();
+    assert_contains(&text, "Backup: s3://b/default");
+    assert_contains(&text, "`raftery restore demo --discard -n shop`");
 }
 
 #[test]

@@ -4,7 +4,7 @@ use super::advice::next_action;
 use super::backup;
 use super::freshness::Freshness;
 use super::origin::{Import, Recovery, Survivor};
-use super::resource::{Alarm, Condition, Member, RaftCluster, Status, Storage};
+use super::resource::{Alarm, Condition, Member, RaftCluster, Rollout, Status, Storage};
 use super::screen::{self, Screen};
 use crate::output::format_bytes;
 
@@ -152,7 +152,10 @@ fn show_service(cluster: &RaftCluster, screen: &mut Screen) {
         screen.paragraph("Alarm:   ", &describe_alarm(alarm));
     }
     if let Some(storage) = describe_storage(&cluster.status.storage) {
-        screen.paragraph("Storage: ", &storage);
+        let growth = cluster
+            .max_size()
+            .map(|it| format!(", volumes grow up to {it}"));
+        screen.paragraph("Storage: ", &(storage + &growth.unwrap_or_default()));
     }
     if let Some(access) = describe_access(cluster) {
         screen.paragraph("Clients: ", &access);
@@ -160,11 +163,41 @@ fn show_service(cluster: &RaftCluster, screen: &mut Screen) {
     if let Some(stored) = &cluster.status.backup {
         screen.paragraph("Backup:  ", &backup::describe(stored));
     }
+    if let Some(restore) = &cluster.status.restore {
+        screen.paragraph(
+            "Restore: ",
+            &format!("{}: {}", restore.phase, restore.describe()),
+        );
+    }
+    if let Some(rollout) = &cluster.status.rollout {
+        screen.paragraph("Rollout: ", &describe_rollout(rollout));
+    }
+    if let Some(defaults) = cluster.status.defaults.as_ref().filter(|it| !it.is_empty()) {
+        let sections = Vec::from_iter(defaults.keys().map(String::as_str)).join(", ");
+        screen.paragraph(
+            "Chart:   ",
+            &format!("its defaults apply to {sections} (status.defaults)"),
+        );
+    }
+    if cluster.spec.deletion_protection {
+        screen.paragraph("Guard:   ", "spec.deletionProtection is set");
+    }
+}
+
+fn describe_rollout(Rollout { phase, waiting_for }: &Rollout) -> String {
+    let state = match phase.as_str() {
+        "Waiting" if waiting_for.is_empty() => "waits for a slot".to_owned(),
+        "Waiting" => format!("waits behind {} for a slot", waiting_for.join(", ")),
+        "Failed" => "has failed, and until you correct or undo it, keeps its slot".to_owned(),
+        _ => "has a slot".to_owned(),
+    };
+    format!("{state} within the operator's limit (maxConcurrentRollouts)")
 }
 
 fn describe_import(cluster: &RaftCluster, import: &Import) -> String {
     let source = format!("a snapshot at revision {}", import.revision);
     match import.phase.as_str() {
+        "Waiting" if cluster.is_restoring() => "waiting for the restore in place".to_owned(),
         "Waiting" if cluster.spec.bootstrap.backup.is_some() => {
             "waiting for the restore of spec.bootstrap.backup".to_owned()
         }

@@ -7,8 +7,9 @@ use std::fmt;
 use jiff::Timestamp;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
-use super::origin::{Backup, Import, Recovery};
+use super::origin::{Backup, Import, Recovery, Restore};
 use super::screen::shell_quote;
 
 /// The default of `spec.replicas`.
@@ -17,6 +18,7 @@ const DEFAULT_REPLICAS: u32 = 3;
 pub(super) const RECOVER: &str = "raftery.dev/recover";
 pub(super) const REPLACE: &str = "raftery.dev/replace";
 pub(super) const RESTART: &str = "raftery.dev/restart";
+pub(super) const RESTORE: &str = "raftery.dev/restore";
 pub(super) const ROTATE_CA: &str = "raftery.dev/rotate-ca";
 pub(super) const TRANSFER: &str = "raftery.dev/transfer";
 
@@ -43,8 +45,12 @@ pub(super) struct Metadata {
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct Spec {
     replicas: Option<u32>,
+    version: Option<String>,
+    pub(super) image: Option<String>,
     pub(super) client_access: Option<String>,
     pub(super) paused: bool,
+    pub(super) deletion_protection: bool,
+    pub(super) storage: StorageSpec,
     pub(super) tls: TlsSpec,
     pub(super) bootstrap: Bootstrap,
     pub(super) backup: Option<BackupSpec>,
@@ -85,6 +91,13 @@ pub(super) struct BackupSpec {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+pub(super) struct StorageSpec {
+    /// A text or a number.
+    max_size: Option<Value>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
 pub(super) struct TlsSpec {
     #[serde(rename = "clientCASecretRef")]
     pub(super) client_ca: Option<IgnoredAny>,
@@ -105,6 +118,7 @@ pub(super) struct SecretRef {
 pub(super) struct Status {
     pub(super) observed_generation: Option<i64>,
     pub(super) version: Option<String>,
+    pub(super) image: Option<String>,
     pub(super) leader: Option<String>,
     pub(super) ready_replicas: u32,
     pub(super) plan: Option<String>,
@@ -121,8 +135,20 @@ pub(super) struct Status {
     pub(super) backup: Option<Backup>,
     /// Present while the quorum is lost and a member with data responds.
     pub(super) recovery: Option<Recovery>,
+    /// The defaults of the chart that apply, in the shape of the spec.
+    pub(super) defaults: Option<BTreeMap<String, Value>>,
+    /// Present during a rollout, if the operator limits them.
+    pub(super) rollout: Option<Rollout>,
+    pub(super) restore: Option<Restore>,
     pub(super) handled: Handled,
     operator: OperatorNotes,
+}
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct Rollout {
+    pub(super) phase: String,
+    pub(super) waiting_for: Vec<String>,
 }
 
 #[derive(Debug, Default, Deserialize, Serialize)]
@@ -193,10 +219,10 @@ pub(super) struct Shedding {
 #[serde(default)]
 pub(super) struct Handled {
     pub(super) recover: Option<String>,
-    restart: Option<String>,
+    pub(super) restart: Option<String>,
     transfer: Option<String>,
     #[serde(rename = "rotateCA")]
-    rotate_ca: Option<String>,
+    pub(super) rotate_ca: Option<String>,
 }
 
 impl RaftCluster {
@@ -213,6 +239,55 @@ impl RaftCluster {
     pub(super) fn condition(&self, kind: &str, status: &str) -> Option<&Condition> {
         let mut conditions = self.status.conditions.iter();
         conditions.find(|condition| condition.kind == kind && condition.status == status)
+    }
+
+    /// Returns whether the status describes the present spec.
+    pub(super) fn is_observed(&self) -> bool {
+        self.status.observed_generation >= Some(self.metadata.generation)
+    }
+
+    /// Returns whether the cluster is ready, and the operator has nothing left to do for its members.
+    pub(super) fn is_settled(&self) -> bool {
+        let is = |kind| self.condition(kind, "True").is_some();
+        self.is_observed() && is("Ready") && !is("Reconciling") && !is("Stalled")
+    }
+
+    /// Returns the URL to which the cluster is backed up.
+    pub(super) fn backup_url(&self) -> Option<&str> {
+        match &self.spec.backup {
+            Some(own) => own.url.as_deref(),
+            None => self.default_of("backup", "url")?.as_str(),
+        }
+    }
+
+    /// Returns the size up to which the volumes grow.
+    pub(super) fn max_size(&self) -> Option<String> {
+        let own = self.spec.storage.max_size.as_ref();
+        let size = own.or(self.default_of("storage", "maxSize"))?;
+        Some(
+            size.as_str()
+                .map_or_else(|| size.to_string(), str::to_owned),
+        )
+    }
+
+    fn default_of(&self, section: &str, field: &str) -> Option<&Value> {
+        self.status.defaults.as_ref()?.get(section)?.get(field)
+    }
+
+    pub(super) fn is_restoring(&self) -> bool {
+        (self.status.restore.as_ref()).is_some_and(|it| !it.dry_run && !it.has_ended())
+    }
+
+    /// Returns whether a rollout waits for those of other clusters.
+    pub(super) fn is_queued(&self) -> bool {
+        (self.status.rollout.as_ref()).is_some_and(|it| it.phase == "Waiting")
+    }
+
+    pub(super) fn has_failed_rollout(&self) -> bool {
+        self.status
+            .conditions
+            .iter()
+            .any(|it| it.reason == "RolloutFailed")
     }
 
     /// Returns the member whose replacement was requested, until it is removed.
@@ -326,6 +401,11 @@ impl fmt::Display for RaftCluster {
 }
 
 impl Spec {
+    /// Returns the version as the status spells it.
+    pub(super) fn version(&self) -> Option<&str> {
+        Some(self.version.as_ref()?.trim_start_matches('v'))
+    }
+
     pub(super) fn replicas(&self) -> u32 {
         self.replicas.unwrap_or(DEFAULT_REPLICAS)
     }
@@ -345,6 +425,15 @@ impl Condition {
         self.kind == "CertificatesReady" && self.reason == "RotatingCA"
     }
 
+    /// Returns whether all members have taken a step of a rotation, and the clients now have their time.
+    pub(super) fn is_ca_overlap(&self) -> bool {
+        self.is_ca_rotation() && self.message.contains("spec.tls.caOverlap")
+    }
+
+    pub(super) fn is_rollout(&self) -> bool {
+        matches!(&*self.reason, "RollingOut" | "RolloutQueued")
+    }
+
     /// Returns true if the condition is as in a healthy cluster at rest.
     pub(super) fn is_normal(&self) -> bool {
         match self.kind.as_str() {
@@ -353,6 +442,12 @@ impl Condition {
             "LedgerExported" if self.reason != "Exported" => false,
             _ => self.status == "True" && !self.is_ca_rotation(),
         }
+    }
+}
+
+impl fmt::Display for Condition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.reason, self.message)
     }
 }
 

@@ -268,6 +268,7 @@ fn the_json_has_every_field_even_without_a_status() {
         "stopped": false, "leader": null, "version": null, "clientAccess": null,
         "storage": {"dataBytes": null, "quotaBytes": null, "diskFreeBytes": null},
         "alarms": [], "members": [], "conditions": [], "pending": [], "plan": null,
+        "restore": null, "rollout": null, "defaults": null, "deletionProtection": false,
         "import": null, "backup": null, "recovery": null, "next": "Wait for the operator.",
         "staleness": {
             "stale": false, "causes": [], "unchecked": [], "pods": [],

@@ -1,6 +1,7 @@
 // Command provisioner creates, grows and deletes the volumes of the development cluster. A volume is
 // a directory on one node. The program runs on the control plane and reaches the disks of all nodes
-// through the cluster's state directory.
+// through the cluster's state directory. With the name of a node, it runs on that node instead, and
+// creates and grows its sized volumes.
 package main
 
 import (
@@ -53,24 +54,38 @@ type volume struct {
 type provisioner struct {
 	api   *api
 	state string
+	// Empty on the control plane.
+	node string
 }
 
 func main() {
-	if len(os.Args) != 3 {
-		log.Fatal("usage: provisioner API_SERVER_URL STATE_DIRECTORY")
+	if len(os.Args) != 3 && len(os.Args) != 4 {
+		log.Fatal("usage: provisioner API_SERVER_URL STATE_DIRECTORY [NODE]")
 	}
 	server, state := os.Args[1], os.Args[2]
 	client, err := newAPI(server, state+"/pki/ca.crt", state+"/users/provisioner.token")
 	if err != nil {
 		log.Fatal(err)
 	}
-	p := provisioner{client, state}
-	go watch(client, "persistentvolumes", p.deleteIfReleased)
+	p := provisioner{api: client, state: state}
+	if len(os.Args) == 4 {
+		p.node = os.Args[3]
+	} else {
+		go watch(client, "persistentvolumes", p.deleteIfReleased)
+	}
 	watch(client, "persistentvolumeclaims", p.satisfy)
 }
 
+func (p provisioner) serves(c claim) bool {
+	wanted := c.Metadata.Annotations[wantedProvisioner]
+	if p.node == "" {
+		return wanted == provisionerName
+	}
+	return wanted == sizedName && c.Metadata.Annotations[selectedNode] == p.node
+}
+
 func (p provisioner) satisfy(c claim) error {
-	if c.Metadata.Annotations[wantedProvisioner] != provisionerName || c.Metadata.DeletionTimestamp != "" {
+	if !p.serves(c) || c.Metadata.DeletionTimestamp != "" {
 		return nil
 	}
 	if node := c.Metadata.Annotations[selectedNode]; node != "" && c.Spec.VolumeName == "" {
@@ -89,6 +104,9 @@ func (p provisioner) create(c claim, node string) error {
 	directory := p.directory(node, name)
 	// Pods without an fsGroup must be able to write too.
 	if err := errors.Join(os.MkdirAll(directory, 0o755), os.Chmod(directory, 0o777)); err != nil {
+		return err
+	}
+	if err := p.setSize(name, c.Spec.Resources.Requests); err != nil {
 		return err
 	}
 	onNode := object{"matchExpressions": []object{{"key": hostname, "operator": "In", "values": []string{node}}}}
@@ -111,9 +129,11 @@ func (p provisioner) create(c claim, node string) error {
 	})
 }
 
-// grow only records the new capacity, because a directory has no size limit.
 func (p provisioner) grow(c claim) error {
 	log.Printf("growing %s to %s", c.Spec.VolumeName, c.Spec.Resources.Requests.Storage)
+	if err := p.setSize(c.Spec.VolumeName, c.Spec.Resources.Requests); err != nil {
+		return err
+	}
 	capacity := object{"capacity": c.Spec.Resources.Requests}
 	if err := p.api.write(http.MethodPatch, "persistentvolumes/"+c.Spec.VolumeName, object{"spec": capacity}); err != nil {
 		return err

@@ -21,7 +21,7 @@ use crate::resources::{
     CERTIFICATE_KEY, CLIENT_CA_KEY, COMPONENT_MONGODB, PEER_CA_KEY, PRIVATE_KEY_KEY, admin_profile,
     admin_secret_name, ca_secret_name, certificate_secret, client_profile, client_secret_name,
     limited_profile, managed_mongodb_name, mongodb_tls_secret_name, node_profile, selector_labels,
-    with_spec_metadata,
+    with_claims_as_owners, with_spec_metadata,
 };
 
 /// The next step of healing waits at most this long for a node whose disk hangs.
@@ -170,7 +170,11 @@ impl Writer<'_> {
         let mut all = vec![&own.ca, &own.admin.live, &own.client.live];
         all.extend(own.limited.values().map(|secret| &secret.live));
         for live in all.into_iter().flatten() {
-            let owned = certificate_secret(desired, live.name_any(), Some(live), data_of(live));
+            let mut owned = certificate_secret(desired, live.name_any(), Some(live), data_of(live));
+            if live.name_any() == ca_secret_name(desired.name()) {
+                let claims = self.snapshot.children.claims.values().map(AsRef::as_ref);
+                owned = with_claims_as_owners(desired, owned, claims);
+            }
             results.push(self.update_metadata(live, owned).await);
         }
         worst(results)

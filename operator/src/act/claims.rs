@@ -38,13 +38,15 @@ impl Writer<'_> {
     }
 }
 
-/// Removes the RaftCluster with this UID from the owners of all claims.
+/// Removes the RaftCluster with this UID from the owners of its claims.
 pub(crate) async fn disown_claims(
     objects: Objects<'_>,
     cache: &Cache,
+    name: &str,
     uid: &str,
 ) -> Result<(), Error> {
-    let owned = cache.claims.state_filter(|claim| {
+    let mut owned = cache.claims.of_cluster(objects.namespace, name);
+    owned.retain(|claim| {
         let mut owners = claim.metadata.owner_references.iter().flatten();
         owners.any(|owner| owner.uid == uid)
     });

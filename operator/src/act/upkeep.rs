@@ -8,12 +8,13 @@ use raftery_plan::{ClusterView, Fence, Plan, Workload};
 use serde_json::json;
 
 use super::writer::{Writer, worst};
+use crate::api::with_unit;
 use crate::error::Error;
 use crate::kubernetes::version_of;
 use crate::observe::template_of;
 use crate::resources::{
     LABEL_HAS_DATA, LABEL_REPLACES_LINEAGE, VERSION_ANNOTATION, client_service,
-    needs_network_policy, network_policy, peers_service,
+    needs_network_policy, network_policy, peers_service, restore,
 };
 
 impl Writer<'_> {
@@ -75,13 +76,24 @@ impl Writer<'_> {
                 .await,
             self.apply(
                 children.client_service.as_deref(),
-                client_service(desired, includes_unready, fence),
+                restore::with_note(desired, client_service(desired, includes_unready, fence)),
             )
             .await,
         ]);
         results.push(self.adopt_secrets().await);
-        let size = desired.spec.storage.size.text();
-        for claim in children.claims.values() {
+        for (ordinal, claim) in &children.claims {
+            let seen = self
+                .snapshot
+                .observed
+                .ordinals
+                .get(ordinal)
+                .and_then(|it| it.claim.as_ref());
+            let grown = (plan.notes.grown.requested_bytes)
+                .filter(|_| seen.is_some_and(|it| !it.size.is_fixed));
+            let size = grown.map_or_else(
+                || desired.spec.storage.size.text(),
+                |bytes| with_unit(bytes.cast_signed()),
+            );
             // A volume that leaves its storage class need not grow.
             let class = claim.spec.as_ref().map(|spec| &spec.storage_class_name);
             let wanted = &desired.goal.storage_class;

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use k8s_openapi::jiff::Timestamp;
+use raftery_plan::restore::Point;
 use serde::Serialize;
 
 use super::backup::BackupSettings;
@@ -72,6 +73,21 @@ impl BackupJob {
             Self::new(spec, task, settings)
         };
         Some(parse())
+    }
+
+    /// Returns the job that restores a state of `spec.backup` in place.
+    pub(crate) fn in_place(spec: &RaftClusterSpec, point: Point) -> Result<Self, InvalidSpec> {
+        let missing = || InvalidSpec::new("spec.backup", "must stay until the restore is done");
+        let task = BackupTask::Restore {
+            time: point.time,
+            revision: point.revision,
+            history: point.history,
+            may_start_empty: false,
+        };
+        Ok(Self {
+            task,
+            ..Self::run(spec).ok_or_else(missing)??
+        })
     }
 
     /// Returns the job of `spec.backup` if a restore must look there too: it asks for the newest data

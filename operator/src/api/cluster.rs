@@ -3,12 +3,14 @@
 
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use kube::{CustomResource, KubeSchema};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::auth::AuthSpec;
 use super::backup::{BackupSettings, BackupSpec};
 use super::bootstrap::{BootstrapSpec, RestoreSpec};
 use super::clients::{ClientAccess, ClientService};
+use super::defaults::DefaultSection;
 use super::deprecated::{DeprecatedBehaviour, DeprecatedPod, DeprecatedRaft};
 use super::healing::HealingSpec;
 use super::ledger::LedgerSpec;
@@ -120,8 +122,6 @@ use super::tls::TlsSpec;
         .message("spec.tls.clientCASecretRef requires spec.clientAccess: MutualTLS, because TLS and Plaintext ask clients for no certificate"),
     validation = Rule::new("!has(self.tls.clientCASecretRef) || (has(self.backup) ? has(self.backup.clientSecretRef) : !has(self.bootstrap) || !has(self.bootstrap.backup) || has(self.bootstrap.backup.clientSecretRef))")
         .message("with spec.tls.clientCASecretRef, spec.backup and spec.bootstrap.backup need a clientSecretRef: a certificate of that CA with the common name raftery:backup"),
-    validation = Rule::new("!has(self.bootstrap) || !has(self.bootstrap.backup) || has(self.bootstrap.backup.url) || has(self.backup)")
-        .message("spec.bootstrap.backup.url is required without spec.backup"),
     validation = Rule::new("!has(self.bootstrap) || !has(self.bootstrap.backup) || !has(self.bootstrap.backup.url) || !self.bootstrap.backup.url.startsWith('file:') || has(self.bootstrap.backup.volumeClaimName) || (has(self.backup) && has(self.backup.volumeClaimName))")
         .message("spec.bootstrap.backup.volumeClaimName must be set for a file:// URL")
 )]
@@ -147,6 +147,15 @@ pub(crate) struct RaftClusterSpec {
     /// If true, the operator only updates the status, and applies storage.whenDeleted: Retain.
     #[serde(default)]
     pub(crate) paused: bool,
+    /// If true, the admission policy of the operator's chart refuses to delete this RaftCluster. It
+    /// doesn't protect the volume claims, or against the deletion of the CRD.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) deletion_protection: Option<bool>,
+    /// The sections of the chart's clusterDefaults that don't apply to this cluster: backup, storage,
+    /// resources or monitoring. status.defaults shows those that do.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 4), extend("x-kubernetes-list-type" = "set"))]
+    pub(crate) ignore_defaults: Option<Vec<DefaultSection>>,
     /// Where the data of a new cluster comes from. It is read once, when all members have joined for
     /// the first time; later changes have no effect. Default: the cluster starts empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -180,6 +189,11 @@ pub(crate) struct RaftClusterSpec {
     /// it blocks every drain.
     #[serde(default = "default_disruption_budget")]
     pub(crate) disruption_budget: bool,
+    /// When the PodDisruptionBudget lets a drain evict a pod that runs but is not ready.
+    /// IfHealthyBudget: only while enough others are ready, so a cluster without a quorum blocks
+    /// drains. AlwaysAllow: at any time, which can prolong an outage. Default: IfHealthyBudget.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) unhealthy_pod_eviction_policy: Option<EvictionPolicy>,
     /// The Service `<name>-client`.
     #[serde(default)]
     pub(crate) client_service: ClientService,
@@ -229,6 +243,13 @@ pub(crate) struct RaftClusterSpec {
     /// Deprecated: use spec.resources and spec.podTemplate, whose fields take precedence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) pod: Option<DeprecatedPod>,
+}
+
+/// When a pod that is not ready may be evicted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub(crate) enum EvictionPolicy {
+    IfHealthyBudget,
+    AlwaysAllow,
 }
 
 impl RaftClusterSpec {

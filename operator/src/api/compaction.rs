@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::duration::DurationText;
-use super::patterns::with_words;
+use super::patterns::text_or_off;
 
 const WORDS: &str = "Off, a number of revisions, or a time such as 30m or 7d";
 /// It limits the digits, so that every text that matches can be parsed.
@@ -63,21 +63,9 @@ impl JsonSchema for AutoCompaction {
         true
     }
 
-    /// It has no type, because it takes texts, integers and false. Impossible bounds keep objects
-    /// and lists out.
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        json_schema!({
-            "x-kubernetes-preserve-unknown-fields": true,
-            "pattern": with_words(WORDS, PATTERN),
-            "minimum": 0,
-            "maximum": 1e15,
-            "multipleOf": 1,
-            "not": {"enum": [true]},
-            "minProperties": 1,
-            "maxProperties": 0,
-            "minItems": 1,
-            "maxItems": 0,
-        })
+        let revisions = json_schema!({"minimum": 0, "maximum": 1e15, "multipleOf": 1});
+        text_or_off(WORDS, PATTERN, revisions)
     }
 }
 

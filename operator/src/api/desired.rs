@@ -7,6 +7,7 @@ use raftery_plan::{FailSlowVeto, Spec};
 use super::auth::UserSpec;
 use super::clients::ClientAccess;
 use super::cluster::{RaftCluster, RaftClusterSpec};
+use super::defaults::ClusterDefaults;
 use super::fold::fold;
 use super::invalid::{InvalidSpec, check_range};
 use super::levers::Levers;
@@ -15,14 +16,20 @@ use super::tls::DesiredTls;
 
 const FAIL_SLOW_VETO_ANNOTATION: &str = "raftery.dev/veto-fail-slow";
 const SKIP_COMPARISON_ANNOTATION: &str = "raftery.dev/skip-comparison";
+/// Its value is a generation, so that one which is left behind lets no later change pass.
+pub(crate) const SKIP_QUEUE_ANNOTATION: &str = "raftery.dev/skip-queue";
 
 /// A RaftCluster whose spec is valid in itself.
 #[derive(Clone, Debug)]
 pub(crate) struct DesiredCluster {
     /// UID of the RaftCluster. Owner references of its objects contain it.
     pub(crate) uid: String,
-    /// The values of deprecated fields are in today's fields.
+    /// The values of deprecated fields are in today's fields, and the defaults are filled in.
     pub(crate) spec: RaftClusterSpec,
+    /// The defaults of the installation when the cluster was created.
+    pub(crate) recorded_defaults: ClusterDefaults,
+    /// Those of them that are in `spec`.
+    pub(crate) applied_defaults: ClusterDefaults,
     /// What the planner needs. Its template is empty at first, because it depends on what runs.
     pub(crate) goal: Spec,
     pub(crate) tls: DesiredTls,
@@ -32,6 +39,10 @@ pub(crate) struct DesiredCluster {
     pub(crate) take_over: bool,
     /// The cluster comes from the release e2a9e84, and keeps its ways of access. It is false at first.
     pub(crate) is_taken_over: bool,
+    /// The note of a restore in place: the stored one at first, then that of the plan.
+    pub(crate) restore: Option<raftery_plan::restore::Note>,
+    /// The annotation `raftery.dev/skip-queue` names the generation of this spec.
+    pub(crate) skips_queue: bool,
     /// Describes each annotation that is ignored.
     pub(crate) warnings: Vec<String>,
     /// Describes the deprecated fields of the spec, if it has any.
@@ -46,8 +57,22 @@ pub(crate) struct DesiredCluster {
 
 impl DesiredCluster {
     pub(crate) fn from_cluster(cluster: &RaftCluster) -> Result<Self, InvalidSpec> {
+        let recorded = cluster
+            .status
+            .as_ref()
+            .map(|it| it.operator.defaults.clone());
+        Self::with_defaults(cluster, recorded.unwrap_or_default())
+    }
+
+    pub(crate) fn with_defaults(
+        cluster: &RaftCluster,
+        recorded_defaults: ClusterDefaults,
+    ) -> Result<Self, InvalidSpec> {
         let status = cluster.status.as_ref();
-        let (spec, deprecation) = fold(&cluster.spec, status.and_then(|s| s.retired_image()));
+        let (mut spec, deprecation) = fold(&cluster.spec, status.and_then(|s| s.retired_image()));
+        let namespace = cluster.namespace().unwrap_or_default();
+        let applied_defaults =
+            (recorded_defaults.clone()).apply(&mut spec, &namespace, &cluster.name_any())?;
         let healing = &spec.healing;
         spec.storage.validate()?;
         spec.options.validate(&spec.storage)?;
@@ -64,7 +89,7 @@ impl DesiredCluster {
         let users = auth.map(|auth| auth.validate(&cluster.name_any()));
         let goal = Spec {
             name: cluster.name_any(),
-            namespace: cluster.namespace().unwrap_or_default(),
+            namespace,
             generation: cluster.metadata.generation.unwrap_or_default(),
             replicas: check_range("spec.replicas", spec.replicas, 0..=9)?.unsigned_abs(),
             storage_class: spec.storage.storage_class_name.clone(),
@@ -90,6 +115,10 @@ impl DesiredCluster {
             replace: levers.replace,
             transfer: levers.transfer,
             recover: levers.recover,
+            restore: levers.restore,
+            growth: spec.storage.growth(),
+            leaves_cordoned_nodes: healing.leave_cordoned_nodes == Some(true),
+            may_start_rollout: true,
         };
         let version = spec.version.as_deref();
         Ok(Self {
@@ -98,6 +127,11 @@ impl DesiredCluster {
                 version: version.map(|version| version.trim_start_matches('v').to_owned()),
                 ..spec.clone()
             },
+            recorded_defaults,
+            applied_defaults,
+            restore: status.and_then(|it| it.operator.planner.restore.clone()),
+            skips_queue: cluster.annotations().get(SKIP_QUEUE_ANNOTATION)
+                == Some(&goal.generation.to_string()),
             goal,
             tls: spec.tls.parse(levers.rotate_ca)?,
             restart: levers.restart,
@@ -144,6 +178,21 @@ impl DesiredCluster {
     /// Returns whether the spec writes or restores a backup.
     pub(crate) fn uses_backup(&self) -> bool {
         self.spec.backup.is_some() || self.spec.restore().is_some()
+    }
+
+    /// Returns whether the operator works on a restore in place.
+    pub(crate) fn is_restoring(&self) -> bool {
+        self.restore.as_ref().is_some_and(|it| it.is_busy())
+    }
+
+    /// Returns whether a restore in place keeps the members off the client port.
+    pub(crate) fn is_fenced(&self) -> bool {
+        self.restore.as_ref().is_some_and(|it| it.is_fenced())
+    }
+
+    /// Returns the room of the old members while a restore in place founds the cluster again.
+    pub(crate) fn kept_room(&self) -> Option<raftery_plan::restore::Room> {
+        Some(self.restore.as_ref().filter(|it| it.refounds())?.room)
     }
 
     pub(crate) fn is_monitored(&self) -> bool {
@@ -213,6 +262,10 @@ mod tests {
             (
                 json!({"auth": {"users": [{"name": "a"}, {"name": "a"}]}}),
                 "has a twice",
+            ),
+            (
+                json!({"storage": {"maxSize": "7Gi"}}),
+                "maxSize must be at least",
             ),
             (json!({"replicas": 10}), "spec.replicas is 10"),
             (json!({"options": {"segmentBytes": "257Mi"}}), "1/32 of"),

@@ -44,6 +44,11 @@ pub(crate) struct HealingSpec {
     /// events: set it to "true" for all members, or to a comma-separated list of pod names.
     #[serde(default)]
     pub(crate) fail_slow: FailSlow,
+    /// If true, a member whose volume is bound to a cordoned Kubernetes node moves to another node,
+    /// so that drains end without a person. Its successor joins first, and then its volume is
+    /// deleted. Default: false.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) leave_cordoned_nodes: Option<bool>,
 }
 
 /// How the operator handles a member that responds but is much slower than the others.
@@ -79,6 +84,7 @@ impl Default for HealingSpec {
             node_lost_after: None,
             max_replacements_per_hour: default_max_replacements(),
             fail_slow: FailSlow::default(),
+            leave_cordoned_nodes: None,
         }
     }
 }

@@ -1,10 +1,10 @@
 //! The annotations with which users ask for a replacement, a restart, a leadership transfer, new
-//! CAs, a recovery or a takeover.
+//! CAs, a recovery, a restore or a takeover.
 
 use std::collections::BTreeMap;
 
 use k8s_openapi::jiff::Timestamp;
-use raftery_plan::{MemberId, RecoverRequest, TransferRequest};
+use raftery_plan::{MemberId, RecoverRequest, TransferRequest, restore};
 
 /// Starts the takeover of a cluster of e2a9e84. Its value is the UID of the RaftCluster, so that a
 /// copied manifest does not stop another cluster.
@@ -18,6 +18,7 @@ pub(super) struct Levers {
     pub(super) rotate_ca: Option<String>,
     pub(super) transfer: Option<TransferRequest>,
     pub(super) recover: Option<RecoverRequest>,
+    pub(super) restore: Option<restore::Request>,
     pub(super) take_over: bool,
     pub(super) warnings: Vec<String>,
 }
@@ -51,6 +52,7 @@ impl Levers {
                     value: text.to_owned(),
                 })
             }),
+            restore: reader.read_restore(),
             take_over: reader
                 .read(
                     TAKE_OVER_ANNOTATION,
@@ -73,6 +75,16 @@ impl Reader<'_> {
         self.read(key, "an RFC 3339 time", |text| {
             text.parse::<Timestamp>().is_ok().then(|| text.to_owned())
         })
+    }
+
+    fn read_restore(&mut self) -> Option<restore::Request> {
+        let key = "raftery.dev/restore";
+        let request = self.annotations.get(key)?.parse();
+        let warn = |why| {
+            self.warnings
+                .push(format!("the annotation {key} is ignored: {why}"))
+        };
+        request.map_err(warn).ok()
     }
 
     fn read<T>(&mut self, key: &str, form: &str, parse: impl Fn(&str) -> Option<T>) -> Option<T> {

@@ -6,6 +6,8 @@ use schemars::{Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use super::defaults::ClusterDefaults;
+
 /// What the operator must remember about a cluster across its own restarts.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -30,6 +32,9 @@ pub(crate) struct OperatorNotes {
     /// The default quota is fitted to the volume. Clusters that began without that keep 2Gi.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) fits_quota: Option<bool>,
+    /// The defaults of the installation when the cluster was created, whether they apply or not.
+    #[serde(default, skip_serializing_if = "ClusterDefaults::is_empty")]
+    pub(crate) defaults: ClusterDefaults,
     /// The image that the cluster ran under release e2a9e84. Other clusters have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) retired_image: Option<String>,
@@ -71,6 +76,15 @@ pub(crate) struct Release {
 }
 
 impl OperatorNotes {
+    pub(crate) fn planner(&self) -> &Notes {
+        &self.planner
+    }
+
+    /// Returns whether the cluster counts against this installation's limit on rollouts.
+    pub(crate) fn holds_slot_of(&self, installation: &str) -> bool {
+        self.planner.holds_slot() && self.installation.as_deref() == Some(installation)
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         *self == Self::default()
     }

@@ -1,5 +1,7 @@
 //! The patterns of texts in specs, and the words that users get when a value does not match.
 
+use schemars::{Schema, json_schema};
+
 use super::duration::DURATION_PATTERN;
 
 pub(super) const OBJECT_NAME: &str = "^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$";
@@ -65,4 +67,21 @@ pub(super) fn in_words(pattern: &str) -> Option<&'static str> {
 /// in an alternative that never matches.
 pub(super) fn with_words(words: &str, pattern: &str) -> String {
     format!("{words} ^|{pattern}")
+}
+
+/// Returns the schema of a field that takes texts, the numbers that `numbers` allows, and false, into
+/// which YAML turns an unquoted `off`. It can have no type, so impossible bounds keep objects and
+/// lists out.
+pub(super) fn text_or_off(words: &str, pattern: &str, mut numbers: Schema) -> Schema {
+    let mut schema = json_schema!({
+        "x-kubernetes-preserve-unknown-fields": true,
+        "pattern": with_words(words, pattern),
+        "not": {"enum": [true]},
+        "minProperties": 1,
+        "maxProperties": 0,
+        "minItems": 1,
+        "maxItems": 0,
+    });
+    schema.ensure_object().append(numbers.ensure_object());
+    schema
 }

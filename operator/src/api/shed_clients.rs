@@ -6,7 +6,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::patterns::with_words;
+use super::patterns::text_or_off;
 
 /// The value of the node's flag.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -35,20 +35,13 @@ impl JsonSchema for ShedClients {
         true
     }
 
-    /// It has no type, because YAML turns an unquoted `off` into false, also in an `enum` of the CRD.
-    /// Impossible bounds keep numbers, objects and lists out.
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        json_schema!({
-            "x-kubernetes-preserve-unknown-fields": true,
-            "pattern": with_words("a mode such as off, goaway or hold", "^([Oo]ff|goaway|GoAway|[Hh]old)$"),
-            "not": {"enum": [true]},
-            "minimum": 1,
-            "maximum": 0,
-            "minProperties": 1,
-            "maxProperties": 0,
-            "minItems": 1,
-            "maxItems": 0,
-        })
+        let no_number = json_schema!({"minimum": 1, "maximum": 0});
+        text_or_off(
+            "a mode such as off, goaway or hold",
+            "^([Oo]ff|goaway|GoAway|[Hh]old)$",
+            no_number,
+        )
     }
 }
 

@@ -9,10 +9,13 @@ use super::ClientAccess;
 use super::auth::AuthStatus;
 use super::backup::BackupStatus;
 use super::bootstrap::ImportStatus;
+use super::defaults::ClusterDefaults;
 use super::lenient;
 use super::member::{MemberStatus, SwapStatus};
 use super::notes::OperatorNotes;
 use super::recovery::RecoveryStatus;
+use super::restore::RestoreStatus;
+use super::rollout::RolloutStatus;
 
 /// Observed state of the cluster, and what the operator does next.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -35,13 +38,28 @@ pub(crate) struct RaftClusterStatus {
     /// Progress of the import. Only for a cluster that was created with spec.bootstrap.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) import: Option<ImportStatus>,
-    /// What spec.backup can restore. The figures are refreshed about every 30 seconds, and stay while
-    /// the cluster or the pod of the backup is down.
+    /// What spec.backup can restore. The figures are refreshed about every 30 seconds, less often
+    /// with many clusters, and stay while the cluster or the pod of the backup is down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) backup: Option<BackupStatus>,
     /// The members from which the cluster could continue. Only while the quorum is lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) recovery: Option<RecoveryStatus>,
+    /// The last restore in place that the annotation raftery.dev/restore has asked for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) restore: Option<RestoreStatus>,
+    /// The chart's clusterDefaults that apply, in the form of the spec. They are those from when the
+    /// cluster was created, except for what the spec sets or ignores.
+    #[serde(
+        default,
+        deserialize_with = "lenient::fields",
+        skip_serializing_if = "ClusterDefaults::is_empty"
+    )]
+    #[schemars(schema_with = "OperatorNotes::schema")]
+    pub(crate) defaults: ClusterDefaults,
+    /// Only while a rollout counts against the chart's maxConcurrentRollouts, or waits because of it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) rollout: Option<RolloutStatus>,
     /// Pod of the Raft leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) leader: Option<String>,

@@ -1,6 +1,7 @@
 //! The volumes of the members, and the quota that they can hold.
 
 use kube::KubeSchema;
+use raftery_plan::Growth;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -11,18 +12,17 @@ use super::size::{GIB, MIB, Size, cel_quantity};
 
 /// The quota of a node that is given none.
 pub(crate) const QUOTA_BYTES_DEFAULT: i64 = 2 * GIB;
-/// A node makes its segments so small that a volume holds this many, from 1 MiB to 64 MiB each.
-pub(super) const SEGMENTS_PER_VOLUME: i64 = 32;
-/// Segments that the log, the reserve and the store need beside the data.
-const SEGMENTS_BESIDE_DATA: i64 = 10;
+pub(super) const SEGMENTS_PER_VOLUME: i64 = raftery_plan::SEGMENTS_PER_VOLUME.cast_signed();
 /// Twice what the smallest segments need, because a small file system loses much to its journal.
-const VOLUME_BYTES_MIN: i64 = 2 * SEGMENTS_PER_VOLUME * MIB;
+pub(super) const VOLUME_BYTES_MIN: i64 = 2 * SEGMENTS_PER_VOLUME * MIB;
 
 /// The volume of each member.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[x_kube(
-    validation = Rule::new(format!("!has(self.quota) || !{}.isGreaterThan({})", cel_quantity("self.quota"), cel_quantity("self.size")))
-        .message("spec.storage.quota must be at most spec.storage.size")
+    validation = Rule::new(format!("!has(self.quota) || !{}.isGreaterThan(has(self.maxSize) ? {} : {})", cel_quantity("self.quota"), cel_quantity("self.maxSize"), cel_quantity("self.size")))
+        .message("spec.storage.quota must be at most spec.storage.size, or maxSize if that is set"),
+    validation = Rule::new(format!("!has(self.maxSize) || !{}.isLessThan({})", cel_quantity("self.maxSize"), cel_quantity("self.size")))
+        .message("spec.storage.maxSize must be at least spec.storage.size")
 )]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct StorageSpec {
@@ -30,6 +30,10 @@ pub(crate) struct StorageSpec {
     /// storage class allows it, and never shrink.
     #[serde(default = "default_volume_size")]
     pub(crate) size: Size<VOLUME_BYTES_MIN>,
+    /// If set, the volumes grow up to this size before they are full, and a default quota grows with
+    /// them, which restarts the pods one at a time. Their storage class must allow expansion.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) max_size: Option<Size<VOLUME_BYTES_MIN>>,
     /// Storage class of the volumes. Default: the default storage class of the Kubernetes cluster.
     /// After a change, the members move to new volumes one at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -41,7 +45,7 @@ pub(crate) struct StorageSpec {
     #[serde(default)]
     pub(crate) when_deleted: WhenDeleted,
     /// The cluster refuses writes once its data and history have reached this size. From 1Mi to
-    /// size; the files can take twice as much. Default: 2Gi, or for a new cluster as much of that as
+    /// size or maxSize; the files can take twice as much. Default: 2Gi, or for a new cluster as much of that as
     /// its volumes hold. A change restarts the pods one at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) quota: Option<Size>,
@@ -61,27 +65,47 @@ pub(crate) enum WhenDeleted {
 }
 
 impl StorageSpec {
+    pub(crate) fn max_bytes(&self) -> Option<i64> {
+        self.max_size.as_ref()?.bytes()
+    }
+
+    pub(super) fn growth(&self) -> Option<Growth> {
+        Some(Growth {
+            size_bytes: self.size.bytes()?.unsigned_abs(),
+            max_bytes: self.max_bytes()?.unsigned_abs(),
+            raises_quota: self.quota.is_none(),
+        })
+    }
+
     /// Returns the default quota of a new cluster with volumes of this size.
     pub(crate) fn fitting_quota(&self) -> i64 {
         fitting_quota(self.size.bytes().unwrap_or_default())
     }
 
-    /// Returns whether the volumes have room for the files of this much data.
+    /// Returns whether the volumes have, or may get, room for the files of this much data.
     pub(crate) fn quota_fits(&self, quota_bytes: i64) -> bool {
-        quota_bytes <= largest_quota(self.size.bytes().unwrap_or_default())
+        quota_bytes <= largest_quota(self.max_bytes().or(self.size.bytes()).unwrap_or_default())
     }
 
     /// Leaves the lower bounds to the API server, so that a stored value stops no cluster.
     pub(super) fn validate(&self) -> Result<(), InvalidSpec> {
         let size = self.size.parse_field("spec.storage.size")?;
+        if let Some(max) = &self.max_size {
+            let field = "spec.storage.maxSize";
+            require(
+                max.parse_field(field)? >= size,
+                field,
+                "must be at least spec.storage.size",
+            )?;
+        }
         let Some(quota) = &self.quota else {
             return Ok(());
         };
         let field = "spec.storage.quota";
         require(
-            quota.parse_field(field)? <= size,
+            quota.parse_field(field)? <= self.max_bytes().unwrap_or(size),
             field,
-            "must be at most spec.storage.size",
+            "must be at most spec.storage.size, or maxSize if that is set",
         )
     }
 }
@@ -90,6 +114,7 @@ impl Default for StorageSpec {
     fn default() -> Self {
         Self {
             size: default_volume_size(),
+            max_size: None,
             storage_class_name: None,
             when_deleted: WhenDeleted::Retain,
             quota: None,
@@ -108,10 +133,8 @@ pub(crate) fn fitting_quota(volume_bytes: i64) -> i64 {
     (largest_quota(volume_bytes) / MIB * MIB).clamp(MIB, QUOTA_BYTES_DEFAULT)
 }
 
-/// The file system takes up to a sixteenth of a volume, and the store twice the size of its data.
-fn largest_quota(volume_bytes: i64) -> i64 {
-    let segment_bytes = (volume_bytes / SEGMENTS_PER_VOLUME).clamp(MIB, 64 * MIB);
-    (volume_bytes - volume_bytes / 16 - SEGMENTS_BESIDE_DATA * segment_bytes) / 2
+pub(crate) fn largest_quota(volume_bytes: i64) -> i64 {
+    raftery_plan::largest_quota(volume_bytes.unsigned_abs()).cast_signed()
 }
 
 #[cfg(test)]

@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 use futures::stream::{self, BoxStream, SelectAll};
 use futures::{FutureExt, Stream, StreamExt};
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, PodSpec, Service};
+use k8s_openapi::api::core::v1::{
+    ConfigMap, Container, PersistentVolumeClaim, Pod, PodSpec, Service,
+};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::core::DeserializeGuard;
@@ -17,6 +19,7 @@ use kube::{Api, Client, Resource, ResourceExt};
 use tracing::warn;
 
 use super::changes::Changes;
+use super::labelled::Labelled;
 use super::objects::Object;
 use super::outage::Outage;
 use super::trimmed::Trimmed;
@@ -35,18 +38,18 @@ const SLOW_PAGE_TIME: Duration = Duration::from_secs(5);
 pub(crate) type WatchedCluster = DeserializeGuard<RaftCluster>;
 
 /// The RaftClusters that need a reconciliation.
-type Triggers = SelectAll<BoxStream<'static, ObjectRef<WatchedCluster>>>;
+pub(crate) type Triggers = SelectAll<BoxStream<'static, ObjectRef<WatchedCluster>>>;
 
 /// All RaftClusters, and the objects with the label `raftery.dev/cluster`.
 pub(crate) struct Cache {
     pub(crate) clusters: Store<WatchedCluster>,
-    pub(crate) pods: Store<Pod>,
-    pub(crate) claims: Store<PersistentVolumeClaim>,
-    pub(crate) statefulsets: Store<StatefulSet>,
-    pub(crate) services: Store<Service>,
-    pub(crate) config_maps: Store<ConfigMap>,
-    pub(crate) budgets: Store<PodDisruptionBudget>,
-    pub(crate) network_policies: Store<NetworkPolicy>,
+    pub(crate) pods: Labelled<Pod>,
+    pub(crate) claims: Labelled<PersistentVolumeClaim>,
+    pub(crate) statefulsets: Labelled<StatefulSet>,
+    pub(crate) services: Labelled<Service>,
+    pub(crate) config_maps: Labelled<ConfigMap>,
+    pub(crate) budgets: Labelled<PodDisruptionBudget>,
+    pub(crate) network_policies: Labelled<NetworkPolicy>,
     pub(crate) changes: Arc<Changes>,
     /// By kind.
     outages: Vec<(String, Outage)>,
@@ -63,7 +66,11 @@ impl Cache {
             outages: Vec::new(),
         };
         let cache = Self {
-            clusters: watches.add(watcher::Config::default(), |_| {}, edited_cluster),
+            clusters: Store::clone(&watches.add(
+                watcher::Config::default(),
+                |_| {},
+                edited_cluster,
+            )),
             pods: watches.add_labelled(trim_pod),
             claims: watches.add_labelled(|_| {}),
             statefulsets: watches.add_labelled(|_| {}),
@@ -107,7 +114,7 @@ struct Watches<'a> {
 type Affected<K> = fn(&K, Option<&K>) -> Option<ObjectRef<WatchedCluster>>;
 
 impl Watches<'_> {
-    fn add_labelled<K: Object>(&mut self, trim: fn(&mut K)) -> Store<K> {
+    fn add_labelled<K: Object>(&mut self, trim: fn(&mut K)) -> Labelled<K> {
         self.add(
             watcher::Config::default().labels(LABEL_CLUSTER),
             trim,
@@ -123,7 +130,7 @@ impl Watches<'_> {
         config: watcher::Config,
         trim: fn(&mut K),
         affected: Affected<K>,
-    ) -> Store<K> {
+    ) -> Labelled<K> {
         let outage = Outage::default();
         let client = outage.track(self.client.clone());
         self.outages.push((K::kind(&()).into_owned(), outage));
@@ -132,6 +139,7 @@ impl Watches<'_> {
             None => Api::all(client),
         };
         let (store, mut writer) = reflector::store();
+        let store = Labelled::new(store);
         let (known, changes) = (store.clone(), Arc::clone(&self.changes));
         // For one page with a label selector, the API server may read all objects of the kind from
         // etcd. A list from its own cache is cheap, but may come in one piece and be older.
@@ -155,7 +163,7 @@ impl Watches<'_> {
                 Event::Delete(object) => affected(object, None),
                 Event::Init | Event::InitApply(_) | Event::InitDone => None,
             });
-            writer.apply_watcher_event(&event);
+            known.apply(&mut writer, &event);
             // The objects of a list only appear in the store once the list is complete.
             if matches!(event, Event::InitDone) {
                 clusters.extend(
@@ -239,6 +247,11 @@ fn edited_cluster(
 fn trim_pod(pod: &mut Pod) {
     pod.spec = pod.spec.take().map(|spec| PodSpec {
         node_name: spec.node_name,
+        // The arguments tell whether a restore has fenced the pod.
+        containers: Vec::from_iter(spec.containers.into_iter().map(|it| Container {
+            args: it.args,
+            ..Container::default()
+        })),
         volumes: spec.volumes.map(|mut volumes| {
             volumes.retain(|volume| volume.persistent_volume_claim.is_some());
             volumes

@@ -98,7 +98,7 @@ impl ObservedBackup {
             }
         }
         if seen.deployment.is_some()
-            && let Some(pod) = newest_pod(cache, objects.namespace, &name)
+            && let Some(pod) = newest_pod(cache, desired, &name)
         {
             seen.pod = Some(observe_pod(objects, silence, &pod).await);
         }
@@ -141,10 +141,10 @@ impl ObservedBackup {
 }
 
 /// A Deployment names each of its ReplicaSets after itself and a label of the pods.
-fn newest_pod(cache: &Cache, namespace: &str, deployment: &str) -> Option<Arc<Pod>> {
-    let pods = cache.pods.state_filter(|pod| {
-        pod.metadata.namespace.as_deref() == Some(namespace)
-            && pod.metadata.deletion_timestamp.is_none()
+fn newest_pod(cache: &Cache, desired: &DesiredCluster, deployment: &str) -> Option<Arc<Pod>> {
+    let mut pods = cache.pods.of_cluster(desired.namespace(), desired.name());
+    pods.retain(|pod| {
+        pod.metadata.deletion_timestamp.is_none()
             && pod.labels().get("pod-template-hash").is_some_and(|hash| {
                 let (set, mut owners) = (
                     format!("{deployment}-{hash}"),

@@ -3,21 +3,19 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use axum::body::{Body, Bytes, to_bytes};
-use hyper::client::conn::http1;
-use hyper::{Method, Request, header};
-use hyper_util::rt::TokioIo;
+use axum::body::Bytes;
+use hyper::Method;
 use k8s_openapi::jiff::Timestamp;
-use raftery_plan::ClusterId;
+use raftery_plan::{ClusterId, restore};
 use serde::Deserialize;
 use tokio::net::TcpStream;
 
+use super::http::exchange;
 use crate::api::BackupFork;
 use crate::error::format_error_chain;
 
 /// The pod answers from memory, after two round trips. The healing of members waits at most this long for it.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-const ANSWER_BYTES_MAX: usize = 1 << 20;
 /// The recovery point may be two intervals and this much old.
 const LAG_TOLERANCE: Duration = Duration::from_secs(60);
 
@@ -39,6 +37,8 @@ pub(crate) struct BackupReport {
     pub(crate) fork: Option<BackupFork>,
     /// The URL that a finished restore has read.
     pub(crate) restored_from: Option<String>,
+    /// The answer to the order of a restore in place.
+    pub(crate) order: Option<restore::Report>,
 }
 
 impl BackupReport {
@@ -78,18 +78,5 @@ async fn call(address: SocketAddr, method: Method, path: &str) -> Result<Bytes, 
 }
 
 async fn send(address: SocketAddr, method: Method, path: &str) -> anyhow::Result<Bytes> {
-    let stream = TokioIo::new(TcpStream::connect(address).await?);
-    let (mut sender, connection) = http1::handshake(stream).await?;
-    let request = Request::builder()
-        .method(method)
-        .uri(path)
-        .header(header::HOST, address.to_string());
-    // The connection ends once this future has dropped the sender and the body.
-    let exchange = async move {
-        let response = sender.send_request(request.body(Body::empty())?).await?;
-        let status = response.status();
-        anyhow::ensure!(status.is_success(), "the answer is {status}");
-        Ok(to_bytes(Body::new(response.into_body()), ANSWER_BYTES_MAX).await?)
-    };
-    tokio::join!(connection, exchange).1
+    exchange(TcpStream::connect(address).await?, address, method, path).await
 }

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::ResourceExt;
 use raftery_plan::Blocker;
@@ -70,6 +72,30 @@ impl Owner {
             BlockingReason::Foreign
         };
         Some(BlockingObject::new(object, problem))
+    }
+
+    /// Like `check`, for an object that the members' claims may have kept after their RaftCluster
+    /// was deleted. `claims` are the ones with the label of the cluster.
+    pub(super) fn check_retained<K: Object>(
+        &self,
+        object: Option<&K>,
+        claims: &[Arc<PersistentVolumeClaim>],
+    ) -> Option<BlockingObject> {
+        let (blocking, object) = (self.check(object)?, object?);
+        let (owners, own) = (object.owner_references(), &self.reference);
+        let is_known = |it: &OwnerReference| {
+            it.kind == "PersistentVolumeClaim" || (&it.kind, &it.name) == (&own.kind, &own.name)
+        };
+        if !has_labels(object, &self.labels) || !owners.iter().all(is_known) {
+            return Some(blocking);
+        }
+        let is_kept = claims.iter().any(|claim| {
+            self.owns(&**claim)
+                && owners
+                    .iter()
+                    .any(|it| Some(&it.uid) == claim.metadata.uid.as_ref())
+        });
+        (!is_kept).then(|| BlockingObject::new(object, BlockingReason::LeftOver))
     }
 
     pub(crate) fn owns<K: Object>(&self, object: &K) -> bool {

@@ -43,6 +43,8 @@ pub(crate) struct Children {
     pub(crate) pods: BTreeMap<u32, Arc<Pod>>,
     /// By ordinal.
     pub(crate) claims: BTreeMap<u32, Arc<PersistentVolumeClaim>>,
+    /// The size to which the operator has grown a volume, which may be gone by now.
+    pub(crate) reached_bytes: Option<i64>,
     /// Some pods have no owner: the StatefulSet was deleted, and its successor will adopt them.
     pub(crate) has_orphans: bool,
     /// The first object of somebody else that has a name which the cluster needs.
@@ -57,7 +59,10 @@ impl Children {
         notes: &Notes,
     ) -> Result<Self, Error> {
         let (name, owner) = (desired.name(), Owner::new(desired, COMPONENT_NODE));
-        let mut own = Self::default();
+        let mut own = Self {
+            reached_bytes: notes.grown.reached_bytes.map(u64::cast_signed),
+            ..Self::default()
+        };
         own.statefulset = own.admit(&owner, objects.find(&cache.statefulsets, name).await?);
         let peers = objects
             .find(&cache.services, &peers_service_name(name))
@@ -155,7 +160,12 @@ impl Children {
             .values()
             .filter(|claim| member_of(claim).is_some());
         let grown = marked.filter_map(|claim| grown_bytes(desired, claim)).max();
-        claim_template(desired, grown)
+        let kept = desired.kept_room().and_then(|room| room.grown_bytes);
+        let grown = grown.max(self.reached_bytes).max(kept);
+        claim_template(
+            desired,
+            grown.filter(|it| Some(*it) > desired.spec.storage.size.bytes()),
+        )
     }
 
     /// Returns whether the client Service only leads to pods with the label for data.
@@ -208,14 +218,10 @@ impl Children {
 pub(super) fn own_config_maps(cache: &Cache, desired: &DesiredCluster) -> Vec<Arc<ConfigMap>> {
     let prefix = config_map_name(desired.name(), "");
     let owner = Owner::new(desired, COMPONENT_NODE);
-    let mut maps = cache.config_maps.state_filter(|map| {
-        map.metadata
-            .name
-            .as_ref()
-            .is_some_and(|name| name.starts_with(&prefix))
-            && map.metadata.namespace.as_deref() == Some(desired.namespace())
-    });
-    maps.retain(|map| owner.owns(&**map));
+    let mut maps = cache
+        .config_maps
+        .of_cluster(desired.namespace(), desired.name());
+    maps.retain(|map| map.name_any().starts_with(&prefix) && owner.owns(&**map));
     maps
 }
 

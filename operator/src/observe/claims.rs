@@ -4,7 +4,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
-use raftery_plan::{Claim, ClaimTemplate, MemberId};
+use raftery_plan::{Claim, ClaimSize, ClaimTemplate, MemberId};
 
 use crate::api::{DesiredCluster, parse_bytes};
 use crate::kubernetes::version_of;
@@ -20,6 +20,13 @@ pub(super) fn observed_claim(claim: &PersistentVolumeClaim) -> Claim {
         terminating: claim.metadata.deletion_timestamp.is_some(),
         member: member_of(claim),
         created: created(claim),
+        size: ClaimSize {
+            requested_bytes: requested_bytes(claim).map_or(0, i64::unsigned_abs),
+            capacity_bytes: claim_capacity(claim)
+                .and_then(parse_bytes)
+                .map(i64::unsigned_abs),
+            is_fixed: false,
+        },
         class: class_of(claim).cloned(),
         is_unused: volume_of(claim).is_none() && claim.spec.iter().find(has_source).is_none(),
     }

@@ -60,6 +60,7 @@ struct Sources {
     limited: Vec<(Holder, Result<Option<ObjectVersion>, String>)>,
     server_cas: Vec<ServerCa>,
     client_error: Option<String>,
+    ca_blocking: Option<BlockingObject>,
 }
 
 impl Credentials {
@@ -91,7 +92,10 @@ impl Credentials {
             let version = reading.clone().map(|it| it.as_deref().map(version_of));
             (holder.clone(), version)
         };
+        let owner = Owner::new(desired, COMPONENT_NODE);
+        let claims = cache.claims.of_cluster(objects.namespace, desired.name());
         let sources = Sources {
+            ca_blocking: owner.check_retained(ca.as_deref(), &claims),
             limited: limited.iter().map(version).collect(),
             generation: Some(desired.goal.generation),
             versions: [&ca, &admin, &client].map(|secret| secret.as_deref().map(version_of)),
@@ -105,12 +109,10 @@ impl Credentials {
             sources,
             ..Self::default()
         };
-        let owner = Owner::new(desired, COMPONENT_NODE);
-        own.blocker = owner
-            .check(ca.as_deref())
+        own.blocker = (own.sources.ca_blocking.clone())
             .or(owner.check(admin.as_deref()))
             .map(Blocker::from);
-        own.ca = ca.filter(|secret| owner.owns(&**secret));
+        own.ca = ca.filter(|_| own.sources.ca_blocking.is_none());
         own.admin.live = admin.filter(|secret| owner.owns(&**secret));
         if let Err(error) = own.load_authorities(desired, client.as_deref()) {
             own.blocker = Some(damaged(desired, &error));

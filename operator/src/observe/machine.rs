@@ -42,6 +42,44 @@ pub(super) async fn cordoned(
     Ok(None)
 }
 
+/// Returns whether only cordoned Kubernetes nodes, ready or not, can use a volume.
+pub(super) async fn is_bound_to_cordoned(client: &Client, volume: &str) -> Result<bool, Error> {
+    let volume = read_volume(client, volume).await?;
+    let required = volume.and_then(|it| it.spec?.node_affinity?.required);
+    let mut has_node = false;
+    for term in required
+        .map(|it| it.node_selector_terms)
+        .unwrap_or_default()
+    {
+        let mut params = selector(&term).limit(NODES_PER_PAGE);
+        loop {
+            let nodes = next_page(client, &mut params).await?;
+            if !nodes.iter().all(is_cordoned) {
+                return Ok(false);
+            }
+            has_node |= !nodes.is_empty();
+            if params.continue_token.is_none() {
+                break;
+            }
+        }
+    }
+    Ok(has_node)
+}
+
+/// Leaves the token for the following page in `params`.
+async fn next_page(client: &Client, params: &mut ListParams) -> Result<Vec<Node>, Error> {
+    let nodes = Api::<Node>::all(client.clone()).list(params).await;
+    let nodes = nodes.map_err(|error| Error::from_kube("list Nodes", error))?;
+    params.continue_token = nodes.metadata.continue_.filter(|token| !token.is_empty());
+    Ok(nodes.items)
+}
+
+fn is_cordoned(node: &Node) -> bool {
+    node.spec
+        .as_ref()
+        .is_some_and(|spec| spec.unschedulable == Some(true))
+}
+
 async fn read_node(client: &Client, name: &str) -> Result<Option<Node>, Error> {
     let node = Api::all(client.clone()).get_opt(name).await;
     node.map_err(|error| Error::from_kube(format!("read Node {name}"), error))
@@ -68,15 +106,12 @@ pub(super) async fn of_volume(
     for term in &terms {
         let mut params = selector(term).limit(NODES_PER_PAGE);
         loop {
-            let nodes = Api::<Node>::all(client.clone()).list(&params).await;
-            let nodes = nodes.map_err(|error| Error::from_kube("list Nodes", error))?;
-            for machine in nodes.iter().map(candidate) {
+            for machine in next_page(client, &mut params).await?.iter().map(candidate) {
                 if matches!(machine.state, MachineState::Ready(_)) {
                     return Ok(Some(machine));
                 }
                 machines.push(machine);
             }
-            params.continue_token = nodes.metadata.continue_.filter(|token| !token.is_empty());
             if params.continue_token.is_none() {
                 break;
             }
@@ -135,12 +170,8 @@ fn values(rule: &NodeSelectorRequirement) -> String {
 
 /// Describes a Kubernetes node for a pod that is not scheduled yet.
 fn candidate(node: &Node) -> Machine {
-    let is_cordoned = node
-        .spec
-        .as_ref()
-        .is_some_and(|spec| spec.unschedulable == Some(true));
     let state = match state_of(node) {
-        MachineState::Ready(_) if is_cordoned => MachineState::Cordoned,
+        MachineState::Ready(_) if is_cordoned(node) => MachineState::Cordoned,
         state => state,
     };
     Machine {

@@ -11,6 +11,7 @@ use raftery_walks::Model;
 use serde_json::{Value, from_value, json};
 
 use super::pass::Pass;
+use super::restore_test::in_phase;
 use super::world_test::{APPS, CORE, DEMO, NETWORKING, POD, SET, World};
 use crate::api::Release;
 use crate::observe::{BackupPod, BackupPodState};
@@ -162,6 +163,20 @@ async fn one_deployment_restores_and_then_backs_up() {
     // Members that don't answer change nothing.
     world.reconcile("demo").await;
     assert_eq!(command(&world), expected);
+}
+
+#[tokio::test]
+async fn a_restore_in_place_overrules_the_bootstrap() {
+    let restore = json!({"url": "s3://old/demo", "ifMissing": "StartEmpty"});
+    let spec = json!({"backup": {"url": URL}, "bootstrap": {"backup": restore}});
+    let mut world = World::with_demo(&spec).await;
+    world.api.patch(DEMO, &in_phase("Restoring"));
+    run(&mut world, &importing(), None).await;
+    assert_eq!(
+        command(&world),
+        "backup restore s3://b/demo --revision=7 --history=0001-a"
+    );
+    assert_eq!(variable(&world, "RAFTERY_BACKUP_OWN_URL"), Value::Null);
 }
 
 #[tokio::test]
@@ -387,7 +402,7 @@ async fn a_fork_is_reported_with_both_revisions() {
     run(&mut world, &model, Some(report.clone())).await;
     for words in [
         "has revision 90, but the cluster went on from revision 5",
-        "spec.bootstrap.backup.history to 0001-a",
+        "raftery restore demo --history 0001-a",
         "backup choose 's3://b/demo' --history 0002-a",
     ] {
         assert_condition(&world, "Forked", words);

@@ -118,6 +118,7 @@ impl Pass<'_> {
         desired: &DesiredCluster,
         snapshot: &Snapshot,
     ) -> Result<Vec<Step>, Error> {
+        self.memory.answers.forget_all();
         self.memory.secrets.forget_all();
         let credentials = self.read_credentials(desired).await?;
         let plan = self.plan_certificates(desired, snapshot);
@@ -170,16 +171,21 @@ fn with_tls_only(cluster: &RaftCluster) -> Option<DesiredCluster> {
     let (backup, bootstrap) = (cluster.spec.backup.clone(), cluster.spec.bootstrap.clone());
     let spec = json!({
         "paused": true,
+        "ignoreDefaults": cluster.spec.ignore_defaults,
         "tls": cluster.spec.tls,
         "clientAccess": cluster.spec.client_access,
         "clientSecret": cluster.spec.client_secret,
         "inheritedMetadata": cluster.spec.inherited_metadata,
     });
+    let defaults = cluster
+        .status
+        .as_ref()
+        .map(|it| it.operator.defaults.clone());
     let mut cluster = RaftCluster {
         metadata: cluster.metadata.clone(),
         spec: serde_json::from_value(spec).ok()?,
         status: None,
     };
     (cluster.spec.backup, cluster.spec.bootstrap) = (backup, bootstrap);
-    DesiredCluster::from_cluster(&cluster).ok()
+    DesiredCluster::with_defaults(&cluster, defaults.unwrap_or_default()).ok()
 }

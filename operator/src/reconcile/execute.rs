@@ -6,7 +6,7 @@ use raftery_plan::{ClusterView, PlanState, Step, Workload};
 use tracing::{debug, info};
 
 use super::certificates::check_interval;
-use super::memory::{SHORT_INTERVAL, STEP_INTERVAL, is_due, record};
+use super::memory::{LONG_WAIT_INTERVAL, SHORT_INTERVAL, STEP_INTERVAL, is_due, record};
 use super::pass::Pass;
 use super::prepare::Prepared;
 use crate::act::Writer;
@@ -16,6 +16,9 @@ use crate::events;
 use crate::observe::flush_backup;
 use crate::resources::needs_network_policy;
 use crate::status::{BACKUP_CURRENT, Failure, StatusInputs, compute_status, restore_problem};
+
+/// Growth should begin in time for clients that write this fast.
+const WRITTEN_BYTES_PER_SECOND: u64 = 16 << 20;
 
 impl Pass<'_> {
     /// Returns when to reconcile again.
@@ -30,6 +33,10 @@ impl Pass<'_> {
         let set = observed.statefulset.as_ref();
         // Rendering the objects only to find them unchanged would be most of the work when idle.
         let declares = self.is_declaration_due(&prepared.users);
+        let is_news = plan.step.is_some() || declares || plan.notes != self.status.notes();
+        if is_news && !self.memory.answers.confirm() {
+            return Ok(Duration::ZERO);
+        }
         let workload = plan
             .workload
             .as_ref()
@@ -49,7 +56,7 @@ impl Pass<'_> {
         let changes_pods = set.is_none_or(|set| {
             set.replicas != workload.replicas || set.template != workload.template
         });
-        let changes_service = observed.fence != plan.notes.fence;
+        let changes_service = observed.fence != plan.notes.fence || prepared.desired.is_restoring();
         let needs_proof = plan.step.is_some() || changes_pods || changes_service || declares;
         self.store_plan(prepared, &view, needs_proof).await?;
         // The first pods should find their DNS names and their Secrets. Later, the step
@@ -103,6 +110,7 @@ impl Pass<'_> {
             &prepared.snapshot,
             &prepared.users.passwords,
         ));
+        warnings.extend(self.memory.live_bytes.warning());
         self.warn_once(warnings);
         Ok(())
     }
@@ -139,6 +147,7 @@ impl Pass<'_> {
             mongodb_problem: self.memory.mongodb_failure.as_ref().map(problem),
             backup,
             backup_problem: self.memory.backup_failure.as_ref().map(problem),
+            rollout: prepared.rollout.as_ref(),
             monitoring: self.monitoring_condition(desired),
         };
         compute_status(&inputs, prepared.notes.clone(), &self.status, prepared.now)
@@ -263,19 +272,22 @@ impl Pass<'_> {
             .is_some_and(|import| import.phase != ImportPhase::Finished);
         // The same holds for the pod of the backup.
         let awaits_backup = self.memory.backup_failure.is_some()
+            || prepared.desired.is_restoring()
             || (self.status.condition(BACKUP_CURRENT))
                 .is_some_and(|it| it.status != "True" && it.reason != "OldMembers");
-        let is_steady = plan.state == PlanState::Steady
+        let is_done = plan.state == PlanState::Steady && plan.is_rolled_out;
+        let is_steady = (is_done || plan.only_awaits_slot())
             && !is_importing
             && !awaits_backup
-            && plan.is_rolled_out
             && !has_failure
             && !prepared.users.is_pending()
             && !lacks_uri
             && !lacks_policy;
         let is_at_rest = is_steady || matches!(plan.state, PlanState::Paused | PlanState::Stopped);
         if is_at_rest && !prepared.backup.is_stopping() {
-            return self.delay_for_certificates(prepared, is_taken);
+            return self
+                .delay_for_certificates(prepared, is_taken)
+                .min(self.longest_rest(prepared));
         }
         let at_first = match plan.state {
             _ if is_taken => Some(STEP_INTERVAL),
@@ -283,6 +295,27 @@ impl Pass<'_> {
             _ => None,
         };
         self.memory.wait(&plan.summary, at_first)
+    }
+
+    /// Nothing that the operator watches changes when data grows, a slot is freed or a Kubernetes
+    /// node is cordoned.
+    fn longest_rest(&self, prepared: &Prepared) -> Duration {
+        let goal = &prepared.desired.goal;
+        let polls = prepared.plan.only_awaits_slot() || goal.leaves_cordoned_nodes;
+        let rest = if polls && !self.pace.is_stretched() {
+            LONG_WAIT_INTERVAL
+        } else {
+            Duration::MAX
+        };
+        let storage = self
+            .status
+            .storage
+            .as_ref()
+            .filter(|_| goal.growth.is_some());
+        storage.map_or(rest, |storage| {
+            let seconds = storage.quota_bytes.unsigned_abs() / 4 / WRITTEN_BYTES_PER_SECOND;
+            rest.min(Duration::from_secs(seconds.max(2)))
+        })
     }
 
     /// Returns when to reconcile a cluster whose membership needs no attention.

@@ -1,24 +1,27 @@
 //! What this replica remembers about each cluster. It only saves requests and affects timing, so
 //! losing it in a restart is harmless.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use k8s_openapi::api::core::v1::LimitRangeItem;
+use kube::api::ObjectMeta;
 use raftery_plan::{Plan, Step, certificates};
 use tracing::warn;
 
 use crate::act::Applied;
 use crate::error::Error;
-use crate::observe::{BackupSilence, Credentials, Secrets};
+use crate::kubernetes::{Answers, Pace};
+use crate::observe::{BackupSilence, Credentials, LiveBytes, Secrets};
 use crate::status::{ConditionValue, Failure, Problem};
+use crate::template::fingerprint;
 
 /// The times between two reconciliations of a cluster, from the busiest to the calmest.
 pub(super) const STEP_INTERVAL: Duration = Duration::from_millis(100);
 pub(super) const SHORT_INTERVAL: Duration = Duration::from_millis(300);
 const WAIT_INTERVAL: Duration = Duration::from_secs(1);
-const LONG_WAIT_INTERVAL: Duration = Duration::from_secs(5);
+pub(super) const LONG_WAIT_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 const STEADY_INTERVAL: Duration = Duration::from_secs(20);
 
@@ -44,7 +47,10 @@ impl Memories {
 
     pub(super) fn put(&self, uid: String, memory: Memory) {
         let (mut all, now) = (self.lock(), Instant::now());
-        all.retain(|_, (used, _)| now - *used < FORGET_AFTER);
+        // About once in each round of all clusters, so that a round costs linear time.
+        if fastrand::usize(..=all.len()) == 0 {
+            all.retain(|_, (used, _)| now - *used < FORGET_AFTER);
+        }
         all.insert(uid, (now, memory));
     }
 
@@ -56,6 +62,10 @@ impl Memories {
 #[derive(Default)]
 pub(super) struct Memory {
     pub(super) secrets: Secrets,
+    pub(super) answers: Answers,
+    pub(super) live_bytes: LiveBytes,
+    /// The cordoned Kubernetes nodes, if the members should leave them.
+    pub(super) cordoned: BTreeSet<String>,
     pub(super) credentials: Arc<Credentials>,
     pub(super) applied: Applied,
     /// A plan whose objects were all in place, and how many Secrets had been read by then.
@@ -85,6 +95,8 @@ pub(super) struct Memory {
     /// What the operator waits for, and since when. `None` while the cluster is idle.
     waiting: Option<(String, Instant)>,
     generation: i64,
+    /// The fingerprint of the generation and the annotations.
+    edit: String,
     /// The count of changes in the cache when this reconciliation began.
     changes: u32,
 }
@@ -109,9 +121,16 @@ pub(super) struct MonitorCheck {
 
 impl Memory {
     /// Forgets what is too old, or belongs to an earlier spec.
-    pub(super) fn expire(&mut self, generation: i64, changes: u32) {
+    pub(super) fn expire(&mut self, cluster: &ObjectMeta, changes: u32, pace: Pace) {
+        let generation = cluster.generation.unwrap_or_default();
+        let edit = fingerprint(&(generation, &cluster.annotations));
+        if self.edit != edit {
+            self.edit = edit;
+            self.answers.forget_all();
+        }
         if (self.generation, self.changes) != (generation, changes) {
             self.changes = changes;
+            self.answers.keep_only_secrets();
             self.settled = None;
             if self.waiting.is_none() {
                 self.secrets.forget_all();
@@ -129,10 +148,17 @@ impl Memory {
         }
         let age = if self.waiting.is_some() {
             SECRET_AGE_MAX
+        } else if pace.is_stretched() {
+            // Otherwise all clusters would read their Secrets in the same seconds.
+            IDLE_SECRET_AGE_MAX.mul_f64(fastrand::f64())
         } else {
             IDLE_SECRET_AGE_MAX
         };
         self.secrets.forget_older_than(age);
+    }
+
+    pub(super) fn is_waiting(&self) -> bool {
+        self.waiting.is_some()
     }
 
     /// They only matter when a pod is created, so an idle cluster does not read them again.

@@ -37,8 +37,11 @@ impl Pass<'_> {
                 .map(|scrape| (pod_monitor(desired, scrape.as_ref().ok()), scrape.err()));
         }
         let inputs = fingerprint(&(desired.goal.generation, wanted.as_ref().ok()));
-        let is_recent =
-            |last: &MonitorCheck| last.inputs == inputs && last.at.elapsed() < CHECK_INTERVAL;
+        let is_recent = |last: &MonitorCheck| {
+            last.inputs == inputs
+                && (last.at.elapsed() < CHECK_INTERVAL
+                    || !self.pace.calm().is_due(&desired.uid, last.at))
+        };
         if memory.monitor_check.as_ref().is_some_and(is_recent) {
             return false;
         }
@@ -121,7 +124,7 @@ fn of_error(error: &Error) -> ConditionValue {
         Some(404) => ConditionValue::no(
             "CRDMissing",
             "Kubernetes has no PodMonitors. Install the Prometheus Operator; the PodMonitor \
-             follows within two minutes.",
+             follows within two minutes, or ten with many clusters.",
         ),
         Some(400 | 403 | 422) => ConditionValue::no(
             "Refused",

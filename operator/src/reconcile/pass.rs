@@ -11,12 +11,13 @@ use raftery_plan::ObjectVersion;
 use serde::Deserialize;
 use serde_json::json;
 
+use super::fleet::Fleet;
 use super::memory::Memory;
-use crate::api::{MonitoringDefaults, RaftCluster, RaftClusterStatus};
+use crate::api::{ClusterDefaults, MonitoringDefaults, RaftCluster, RaftClusterStatus};
 use crate::error::Error;
 use crate::events;
 use crate::images::Images;
-use crate::kubernetes::{Cache, LeaseDeadline, Objects, WatchedCluster, version_of};
+use crate::kubernetes::{Cache, LeaseDeadline, Objects, Pace, WatchedCluster, version_of};
 use crate::metrics::Metrics;
 use crate::status::{self, Problem};
 
@@ -31,6 +32,10 @@ pub(crate) struct Context {
     pub(crate) replica: String,
     pub(crate) images: Images,
     pub(crate) monitoring: MonitoringDefaults,
+    pub(crate) defaults: ClusterDefaults,
+    /// The limit on concurrent rollouts, or 0.
+    pub(crate) rollouts_max: usize,
+    pub(crate) fleet: Arc<Fleet>,
     pub(crate) metrics: Arc<Metrics>,
 }
 
@@ -41,6 +46,7 @@ pub(super) struct Pass<'a> {
     pub(super) objects: Objects<'a>,
     pub(super) cluster: Arc<WatchedCluster>,
     pub(super) memory: Memory,
+    pub(super) pace: Pace,
     /// `status` is what the API server has stored in `version`.
     pub(super) is_loaded: bool,
     pub(super) status: RaftClusterStatus,
@@ -70,6 +76,7 @@ impl<'a> Pass<'a> {
             version: version_of(&*cluster),
             cluster,
             memory,
+            pace: Pace::default(),
             is_loaded: false,
             status: RaftClusterStatus::default(),
             events: Vec::new(),
@@ -102,7 +109,7 @@ impl<'a> Pass<'a> {
         self.status = status.unwrap_or_default();
         self.is_loaded = true;
         let changes = self.cache.changes.count(self.objects.namespace, &name);
-        self.memory.expire(self.generation(), changes);
+        self.memory.expire(self.cluster.meta(), changes, self.pace);
         Ok(true)
     }
 
@@ -115,10 +122,13 @@ impl<'a> Pass<'a> {
 
     /// Writes the status if it has changed enough.
     pub(super) async fn update_status(&mut self, next: RaftClusterStatus) -> Result<(), Error> {
-        let age = self
-            .memory
-            .status_written
-            .map_or(Duration::MAX, |at| at.elapsed());
+        let age = self.memory.status_written.map_or(Duration::MAX, |at| {
+            if self.pace.is_due(&self.version.uid, at) {
+                at.elapsed()
+            } else {
+                Duration::ZERO
+            }
+        });
         if status::is_worth_writing(&self.status, &next, age) {
             self.write_status(next).await?;
         }
@@ -134,6 +144,18 @@ impl<'a> Pass<'a> {
             .await?;
         self.memory.awaited_version = Some(self.version.resource_version.clone());
         self.memory.status_written = Some(Instant::now());
+        if self.context.rollouts_max > 0 {
+            let has_failed = self
+                .status
+                .condition("Stalled")
+                .is_some_and(|it| it.reason == "RolloutFailed");
+            let notes = self.status.operator.planner();
+            if notes.holds_slot() && (has_failed || notes.failed_rollout.is_some()) {
+                self.context.fleet.slots.note_failure(&self.cluster);
+            }
+            let holds_slot = next.operator.holds_slot_of(&self.context.installation);
+            self.context.fleet.slots.note(&self.cluster, holds_slot);
+        }
         self.events.extend(events::of_status(&self.status, &next));
         self.status = next;
         Ok(())

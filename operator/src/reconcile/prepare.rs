@@ -10,9 +10,11 @@ use super::memory::{DryRun, record};
 use super::pass::Pass;
 use super::target::{has_members, latch, latch_images, running_template, wanted_template};
 use crate::act::apply;
-use crate::api::{DesiredCluster, OperatorNotes, V0_5, V0_6, V0_7, is_at_least};
+use crate::api::{
+    BackupJob, DesiredCluster, OperatorNotes, RolloutStatus, V0_5, V0_6, V0_7, is_at_least,
+};
 use crate::error::Error;
-use crate::observe::{ObservedMongodb, Passwords, Snapshot, read_limit_ranges};
+use crate::observe::{LiveBytes, ObservedMongodb, Passwords, Snapshot, read_limit_ranges};
 use crate::resources::{needs_network_policy, statefulset, user_secrets};
 use crate::status::{BackupInputs, Failure, Problem, UsersInputs};
 use crate::template::{TEMPLATE_BYTES_MAX, Template};
@@ -35,6 +37,7 @@ pub(super) struct Prepared {
     pub(super) certificates: certificates::Plan,
     pub(super) users: UsersInputs,
     pub(super) backup: BackupInputs,
+    pub(super) rollout: Option<RolloutStatus>,
     pub(super) now: Timestamp,
 }
 
@@ -47,12 +50,14 @@ impl Pass<'_> {
     ) -> Result<Result<Prepared, Problem>, Error> {
         let known = self.status.notes();
         self.complete(&mut desired).await;
+        self.read_cordoned(&desired).await;
         let mongodb = self.read_mongodb(&desired).await;
         let backup = self.read_backup(&desired).await;
         let passwords = Passwords::read(self.objects, &mut self.memory.secrets, &desired).await;
         let credentials = self.read_credentials(&desired).await?;
         let mut snapshot =
             Snapshot::read(self.objects, self.cache, credentials, &desired, &known).await?;
+        Box::pin(self.observe_volumes(&desired, &mut snapshot)).await?;
         let now = Timestamp::now();
         let running = running_template(&snapshot, known.proven_template.as_deref()).cloned();
         let mut notes = latch(&self.status, &desired, &snapshot, running.as_ref());
@@ -94,9 +99,14 @@ impl Pass<'_> {
         snapshot.observed.has_bad_secret = bad_secret.is_some();
         let proven = notes.release.as_ref().unwrap_or(&release);
         let backup = self.plan_backup(&desired, &snapshot, backup, proven, &template.inputs);
+        snapshot.observed.restore =
+            self.observe_restore(&desired, &snapshot, &backup, proven, &template);
         desired.goal.backup_revision = backup.status.as_ref().and_then(|it| it.revision);
         desired.goal.stop_awaits_backup = backup.stop.is_some_and(|it| it.keeps_members());
+        let admission = Box::pin(self.admit_rollout(&desired, &snapshot, &template, now)).await;
+        desired.goal.may_start_rollout = admission.is_ok();
         let (plan, taken) = self.plan(&desired, &mut snapshot, now).await?;
+        desired.restore.clone_from(&plan.notes.restore);
         debug!(%plan, "planned");
         let is_template_refused = refusal.is_some();
         if plan.notes.founded && plan.is_rolled_out && !is_template_refused {
@@ -117,6 +127,7 @@ impl Pass<'_> {
         .flatten()
         .collect();
         Ok(Ok(Prepared {
+            rollout: self.rollout_status(&plan, admission.err()),
             certificates: self.plan_certificates(&desired, &snapshot),
             users: self.plan_users(
                 &desired,
@@ -148,6 +159,52 @@ impl Pass<'_> {
         let pull_secrets = &self.context.images.image_pull_secrets;
         desired.default_pull_secrets.clone_from(pull_secrets);
         (desired.monitoring_defaults).clone_from(&self.context.monitoring);
+    }
+
+    async fn read_cordoned(&mut self, desired: &DesiredCluster) {
+        let (platform, client) = (&self.context.fleet.platform, &self.context.client);
+        let cordoned = Box::pin(platform.cordoned_nodes(client, desired)).await;
+        if cordoned != self.memory.cordoned {
+            self.memory.cordoned = cordoned;
+            self.memory.answers.keep_only_secrets();
+        }
+    }
+
+    /// Adds what the planner needs to move volumes and to grow them, if the spec asks for that.
+    async fn observe_volumes(
+        &mut self,
+        desired: &DesiredCluster,
+        snapshot: &mut Snapshot,
+    ) -> Result<(), Error> {
+        let (context, memory) = (self.context, &mut self.memory);
+        snapshot
+            .find_stranded(self.objects.client, &memory.cordoned)
+            .await?;
+        if desired.goal.growth.is_some() {
+            context
+                .fleet
+                .platform
+                .find_fixed_claims(&context.client, snapshot)
+                .await;
+        }
+        let view = snapshot.view(desired, &self.status.notes());
+        match view.leader.map(|leader| leader.ordinal) {
+            Some(leader)
+                if view.wants_live_bytes() && desired.spec.options.auto_compaction.is_none() =>
+            {
+                let reading = (memory.live_bytes).read(
+                    self.objects,
+                    &mut memory.secrets,
+                    desired,
+                    snapshot,
+                    leader,
+                );
+                snapshot.observed.live_bytes = reading.await;
+            }
+            Some(_) => memory.live_bytes = LiveBytes::default(),
+            None => {}
+        }
+        Ok(())
     }
 
     async fn read_mongodb(&mut self, desired: &DesiredCluster) -> Option<ObservedMongodb> {
@@ -182,6 +239,12 @@ impl Pass<'_> {
                      {major}.{minor}.0 or later"
                 ))));
             }
+        }
+        if is_new
+            && desired.spec.backup.is_none()
+            && let Some(Err(error)) = BackupJob::restore(&desired.spec)
+        {
+            return Ok(Err(self.invalid_spec(error)));
         }
         if template.text.len() > TEMPLATE_BYTES_MAX {
             return Ok(Err(self.invalid_spec(format!(

@@ -9,10 +9,13 @@ use kube::ResourceExt;
 
 use crate::api::{
     Annotations, ClientAccess, DesiredCluster, Labels, OperatorNotes, PodTemplate,
-    QUOTA_BYTES_DEFAULT, RaftClusterStatus, Release, V0_3, fitting_quota, is_at_least, parse_bytes,
+    QUOTA_BYTES_DEFAULT, RaftClusterStatus, Release, V0_3, fitting_quota, is_at_least,
+    largest_quota, parse_bytes,
 };
 use crate::images::Images;
-use crate::observe::{BlockingObject, ObservedMongodb, Snapshot, claim_capacity, template_of};
+use crate::observe::{
+    BlockingObject, ObservedMongodb, Snapshot, claim_capacity, grown_bytes, template_of,
+};
 use crate::resources::mongodb::member_uri_secret;
 use crate::resources::{
     VERSION_ANNOTATION, mongodb_ca_secret, mongodb_tls_secret_name, template_annotation,
@@ -53,6 +56,7 @@ pub(super) fn latch(
 ) -> OperatorNotes {
     let mut notes = status.operator.clone();
     notes.retired_image = status.retired_image().map(str::to_owned);
+    notes.defaults.clone_from(&desired.recorded_defaults);
     notes.deprecation.clone_from(&desired.deprecation);
     let running = running.map(|template| &template.inputs);
     let set = snapshot.children.statefulset.as_ref();
@@ -190,29 +194,46 @@ pub(super) fn wanted_template(
 /// Returns `None` for the nodes' own default.
 ///
 /// A fitted quota rises once all volumes have grown. It never falls below what members have, up to
-/// the nodes' default, because the data may need that much.
+/// the nodes' default, because the data may need that much. With `maxSize`, it has no such cap.
 fn quota_bytes(
     desired: &DesiredCluster,
     notes: &OperatorNotes,
     snapshot: &Snapshot,
 ) -> Option<i64> {
     let (storage, children) = (&desired.spec.storage, &snapshot.children);
-    if storage.quota.is_some() || notes.fits_quota != Some(true) {
-        return storage.quota.as_ref()?.bytes();
+    if let Some(quota) = &storage.quota {
+        return quota.bytes();
     }
-    let claims = children.claims.values();
-    let fitted = claims
-        .filter_map(|claim| parse_bytes(claim_capacity(claim)?))
-        .map(fitting_quota)
-        .fold(storage.fitting_quota(), i64::min);
+    let claims = || children.claims.values();
+    let fitted = match notes.fits_quota {
+        Some(true) => claims()
+            .filter_map(|claim| parse_bytes(claim_capacity(claim)?))
+            .map(fitting_quota)
+            .fold(storage.fitting_quota(), i64::min),
+        Some(false) | None => QUOTA_BYTES_DEFAULT,
+    };
     let hashes = children.pods.values().map(|pod| template_of(pod));
-    let quota = hashes
+    let running = hashes
         .chain(children.statefulset_template())
         .filter_map(|hash| children.templates.get(hash))
         .filter(|_| has_members(snapshot))
         .map(|template| template.inputs.quota_bytes.unwrap_or(QUOTA_BYTES_DEFAULT))
-        .fold(fitted, i64::max);
-    (quota < QUOTA_BYTES_DEFAULT).then_some(quota)
+        .max();
+    let grown = notes.planner().grown.quota_bytes.map(u64::cast_signed);
+    let floor = if storage.max_size.is_some() || grown.is_some() {
+        // Retained volumes don't tell their quota, so their data may be as large as they allow.
+        let retained = claims()
+            .map(|claim| grown_bytes(desired, claim))
+            .min()
+            .flatten();
+        let retained = retained.filter(|_| grown.is_none() && has_members(snapshot));
+        running.or(retained.map(largest_quota)).max(grown)
+    } else {
+        running.min(Some(QUOTA_BYTES_DEFAULT))
+    };
+    let kept = desired.kept_room().map(|room| room.quota_bytes);
+    let quota = floor.into_iter().chain(kept).fold(fitted, i64::max);
+    (quota != QUOTA_BYTES_DEFAULT).then_some(quota)
 }
 
 fn with_inherited_metadata(desired: &DesiredCluster) -> PodTemplate {

@@ -3,14 +3,9 @@
 use axum::http::Method;
 use serde_json::{Value, json};
 
-use super::world_test::{CLAIM, CORE, DEMO, POD, SET, World};
+use super::world_test::{CLAIM, CORE, DEMO, POD, POLICY, SET, World};
 
-async fn running(spec: &Value) -> World {
-    let mut world = World::with_demo(spec).await;
-    world.create_pods();
-    world.reconcile("demo").await;
-    world
-}
+const CA: &str = "/api/v1/namespaces/default/secrets/demo-ca";
 
 fn claim_template(world: &World) -> Value {
     world.object(SET)["spec"]["volumeClaimTemplates"][0].take()
@@ -18,7 +13,7 @@ fn claim_template(world: &World) -> Value {
 
 #[tokio::test]
 async fn new_claims_get_the_class_and_the_labels_of_the_spec() {
-    let mut world = running(&json!({"storage": {"storageClassName": "standart"}})).await;
+    let mut world = World::running(&json!({"storage": {"storageClassName": "standart"}})).await;
     let spec = json!({
         "storage": {"storageClassName": "standard"},
         "inheritedMetadata": {"labels": {"team": "shop"}},
@@ -41,7 +36,7 @@ async fn new_claims_get_the_class_and_the_labels_of_the_spec() {
 
 #[tokio::test]
 async fn the_statefulset_stays_if_its_successor_would_be_refused() {
-    let mut world = running(&json!({})).await;
+    let mut world = World::running(&json!({})).await;
     let before = world.object(SET);
     world.api.fail(Method::POST, "statefulsets", 403);
     let class = json!({"spec": {"storage": {"storageClassName": "fast"}}});
@@ -52,7 +47,7 @@ async fn the_statefulset_stays_if_its_successor_would_be_refused() {
 
 #[tokio::test]
 async fn a_claim_template_of_an_earlier_operator_stays() {
-    let mut world = running(&json!({})).await;
+    let mut world = World::running(&json!({})).await;
     let mut template = claim_template(&world);
     let annotations = template["metadata"]["annotations"].as_object_mut().unwrap();
     annotations.remove("raftery.dev/rendered").unwrap();
@@ -64,7 +59,7 @@ async fn a_claim_template_of_an_earlier_operator_stays() {
 
 #[tokio::test]
 async fn a_volume_that_somebody_else_has_grown_is_a_warning() {
-    let mut world = running(&json!({})).await;
+    let mut world = World::running(&json!({})).await;
     let size = json!({"storage": "16Gi"});
     let grown = json!({
         "metadata": {"annotations": {"raftery.dev/member-id": "a"}},
@@ -80,7 +75,7 @@ async fn a_volume_that_somebody_else_has_grown_is_a_warning() {
 
 #[tokio::test]
 async fn an_adopted_pod_without_its_claim_is_reported_and_untouched() {
-    let mut world = running(&json!({})).await;
+    let mut world = World::running(&json!({})).await;
     let volumes = json!([{"name": "data", "emptyDir": {}}]);
     world.outdate_pod();
     world.edit(POD, json!({"spec": {"volumes": volumes}})).await;
@@ -91,7 +86,7 @@ async fn an_adopted_pod_without_its_claim_is_reported_and_untouched() {
 
 #[tokio::test]
 async fn adopting_the_secret_with_the_cas_is_reported_once() {
-    let mut world = running(&json!({})).await;
+    let mut world = World::running(&json!({})).await;
     assert_eq!(world.api.count_events("AdoptedCA"), 0);
     let orphaned = json!({"metadata": {"ownerReferences": null}});
     world
@@ -129,5 +124,61 @@ async fn the_operators_pull_secrets_apply_unless_the_spec_names_some() {
         world.reconcile("demo").await;
         let pod = world.object(SET)["spec"]["template"]["spec"].take();
         assert_eq!(pod["imagePullSecrets"], json!([{"name": expected}]));
+    }
+}
+
+#[tokio::test]
+async fn the_cas_stay_exactly_as_long_as_retained_volumes() {
+    let mut world = World::running(&json!({})).await;
+    let keys = world.object(CA)["data"].take();
+    world.recreate(&json!({})).await;
+    assert_eq!(world.object(CA)["data"], keys);
+    assert_eq!(
+        world.object(CA)["metadata"]["ownerReferences"][0]["uid"],
+        "u2"
+    );
+    assert_eq!(world.api.count_events("AdoptedCA"), 1);
+    world.api.delete(DEMO);
+    for ordinal in 0..3 {
+        world.api.delete(&format!(
+            "{CORE}/persistentvolumeclaims/data-demo-{ordinal}"
+        ));
+        world.api.collect_garbage();
+        assert_eq!(world.api.get(CA).is_some(), ordinal < 2);
+    }
+}
+
+#[tokio::test]
+async fn the_cas_of_an_older_cluster_stay_after_opting_in() {
+    for is_protected in [false, true] {
+        let mut world = World::running(&json!({})).await;
+        world
+            .edit(CA, json!({"metadata": {"annotations": null}}))
+            .await;
+        for value in [is_protected, false] {
+            world
+                .edit(DEMO, json!({"spec": {"deletionProtection": value}}))
+                .await;
+        }
+        world.api.delete(DEMO);
+        world.api.collect_garbage();
+        assert_eq!(world.api.get(CA).is_some(), is_protected);
+    }
+}
+
+#[tokio::test]
+async fn the_eviction_policy_comes_and_goes_without_a_restart() {
+    let mut world = World::running(&json!({})).await;
+    let hash = world.hash();
+    for policy in [json!("AlwaysAllow"), Value::Null] {
+        world
+            .edit(
+                DEMO,
+                json!({"spec": {"unhealthyPodEvictionPolicy": policy}}),
+            )
+            .await;
+        let budget = world.object(&format!("{POLICY}/poddisruptionbudgets/demo"));
+        assert_eq!(budget["spec"]["unhealthyPodEvictionPolicy"], policy);
+        assert_eq!(world.hash(), hash);
     }
 }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::memory::Memory;
 use super::{Context, Reconciler};
-use crate::api::MonitoringDefaults;
+use crate::api::{ClusterDefaults, MonitoringDefaults};
 use crate::fake_api_test::FakeApi;
 use crate::images::Images;
 use crate::kubernetes::{Cache, LeaseDeadline, fence};
@@ -45,6 +45,9 @@ impl World {
             replica: "replica".to_owned(),
             images: Images::example(),
             monitoring: MonitoringDefaults::default(),
+            defaults: ClusterDefaults::default(),
+            rollouts_max: 0,
+            fleet: Arc::default(),
             metrics: Arc::default(),
         };
         let operator = Reconciler::new(context, Cache::watch(&api.client(), None).0);
@@ -57,6 +60,36 @@ impl World {
         world.create("demo", "u1", spec);
         world.reconcile("demo").await;
         world
+    }
+
+    /// The same with pods and claims.
+    pub(super) async fn running(spec: &Value) -> Self {
+        let mut world = Self::with_demo(spec).await;
+        world.create_pods();
+        world.reconcile("demo").await;
+        world
+    }
+
+    /// Lets the claims of `demo` be those of members.
+    pub(super) fn bind_claims(&self) {
+        for ordinal in 0..3 {
+            let patch = json!({
+                "metadata": {"annotations": {"raftery.dev/member-id": format!("a{ordinal}")}},
+                "spec": {"volumeName": format!("pv-{ordinal}")},
+            });
+            self.api.patch(
+                &format!("{CORE}/persistentvolumeclaims/data-demo-{ordinal}"),
+                &patch,
+            );
+        }
+    }
+
+    /// Deletes the RaftCluster `demo`, and creates another one.
+    pub(super) async fn recreate(&mut self, spec: &Value) {
+        self.api.delete(DEMO);
+        self.api.collect_garbage();
+        self.create("demo", "u2", spec);
+        self.reconcile("demo").await;
     }
 
     pub(super) fn create(&self, name: &str, uid: &str, spec: &Value) {

@@ -13,14 +13,15 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::ResourceExt;
+use raftery_plan::restore::Order;
 use serde::Serialize;
 use serde_json::json;
 
 use super::container::{pod_security, with_default_requests};
 use super::names::{
-    BACKUP_PORT, BACKUP_URL_ANNOTATION, COMPONENT_BACKUP, OWN_BACKUP_HASH_ANNOTATION,
-    RENDERED_ANNOTATION, SAFE_TO_EVICT_ANNOTATION, TEMPLATE_HASH_ANNOTATION, backup_name, metadata,
-    pod_metadata, pod_selector,
+    BACKUP_PORT, BACKUP_URL_ANNOTATION, CLIENT_PORT, COMPONENT_BACKUP, FENCED_PORT,
+    OWN_BACKUP_HASH_ANNOTATION, RENDERED_ANNOTATION, SAFE_TO_EVICT_ANNOTATION,
+    TEMPLATE_HASH_ANNOTATION, backup_name, metadata, pod_metadata, pod_selector,
 };
 use super::pod::{NODE_USER_ID, http_probe, node_security, port};
 use crate::api::{Annotations, BackupJob, BackupTask, DesiredCluster, Labels};
@@ -47,6 +48,9 @@ pub(crate) struct BackupWorkload {
     /// The resource versions of the Secrets that the program only reads at its start.
     pub(crate) secret_versions: Vec<String>,
     pub(crate) member_image: String,
+    /// The work for a restore in place. Without it, the hash is that of older operators.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) order: Option<Order>,
     /// The operator's image, if that of the members lacks the program. An upgrade of the operator
     /// changes it, and must restart nothing.
     #[serde(skip)]
@@ -236,6 +240,15 @@ fn environment(
             }),
             ..EnvFromSource::default()
         }));
+    }
+    if let Some(order) = &workload.order {
+        variables.insert("RAFTERY_BACKUP_ORDER".to_owned(), json!(order).to_string());
+        // The spec may name other hosts, to match its own certificate.
+        if order.stores_last_write
+            && let Some(urls) = variables.get_mut("ETCDCTL_ENDPOINTS")
+        {
+            *urls = urls.replace(&format!(":{CLIENT_PORT}"), &format!(":{FENCED_PORT}"));
+        }
     }
     let variables = variables.into_iter().map(|(name, value)| EnvVar {
         name,

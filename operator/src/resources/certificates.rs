@@ -3,20 +3,24 @@
 use std::net::IpAddr;
 
 use k8s_openapi::ByteString;
-use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
 use kube::ResourceExt;
 use raftery_config::OPERATOR_COMMON_NAME;
 use raftery_plan::certificates::{CA_LIFETIME, Holder, Port};
 use raftery_tls::{Certificate, Profile, Usage, valid_for};
 
+use super::mongodb::claim_owner_reference;
 use super::names::{
     CLIENT_PORT, COMPONENT_NODE, admin_secret_name, ca_secret_name, client_secret_name,
     client_service_name, metadata, owner_reference, pod_host,
 };
 use super::secret_metadata::with_spec_metadata;
-use crate::api::{ClientAccess, DesiredCluster};
+use crate::api::{ClientAccess, DesiredCluster, WhenDeleted};
 use crate::authorities::SecretData;
 
+/// The Secret with the CAs only outlives its RaftCluster if this annotation is `true`. Secrets of
+/// operators before 0.10.0 lack it, and their owners may count on a deletion to end all access.
+const STAYS_ANNOTATION: &str = "raftery.dev/stays-with-volumes";
 /// Names in another domain belong in `spec.tls.extraNames`.
 const CLUSTER_DOMAIN: &str = "cluster.local";
 /// Members give this name no access to data, even while authentication is off.
@@ -31,9 +35,9 @@ pub(crate) fn certificate_secret(
     live: Option<&Secret>,
     data: SecretData,
 ) -> Secret {
+    let is_ca = name == ca_secret_name(desired.name());
     let mut secret = live.cloned().unwrap_or_else(|| {
-        let is_for_clients =
-            name != ca_secret_name(desired.name()) && name != admin_secret_name(desired.name());
+        let is_for_clients = !is_ca && name != admin_secret_name(desired.name());
         let new = Secret {
             type_: is_for_clients.then(|| "kubernetes.io/tls".to_owned()),
             metadata: metadata(desired, name, COMPONENT_NODE),
@@ -41,7 +45,19 @@ pub(crate) fn certificate_secret(
         };
         with_spec_metadata(desired, new)
     });
-    if secret.owner_references().is_empty() {
+    if is_ca && (live.is_none() || desired.spec.deletion_protection == Some(true)) {
+        let stays = secret.annotations_mut().entry(STAYS_ANNOTATION.to_owned());
+        stays.or_insert_with(|| "true".to_owned());
+    }
+    if secret
+        .owner_references()
+        .iter()
+        .all(|it| it.uid != desired.uid)
+    {
+        // The garbage collector may not have removed a deleted RaftCluster from the owners yet.
+        secret
+            .owner_references_mut()
+            .retain(|it| it.kind != "RaftCluster");
         secret.owner_references_mut().push(owner_reference(desired));
     }
     let data = data.into_iter().filter(|(_, text)| !text.is_empty());
@@ -49,6 +65,29 @@ pub(crate) fn certificate_secret(
         data.map(|(key, text)| (key, ByteString(text.into())))
             .collect(),
     );
+    secret
+}
+
+/// Makes retained claims further owners of the Secret with the CAs. Kubernetes then deletes it with
+/// the last of them.
+pub(crate) fn with_claims_as_owners<'a>(
+    desired: &DesiredCluster,
+    mut secret: Secret,
+    claims: impl Iterator<Item = &'a PersistentVolumeClaim>,
+) -> Secret {
+    let stays = desired.spec.storage.when_deleted == WhenDeleted::Retain
+        && secret
+            .annotations()
+            .get(STAYS_ANNOTATION)
+            .is_some_and(|it| it == "true");
+    let owners = secret.owner_references_mut();
+    owners.retain(|owner| owner.kind != "PersistentVolumeClaim");
+    for claim in claims.filter(|claim| stays && claim.metadata.deletion_timestamp.is_none()) {
+        owners.push(claim_owner_reference(
+            &claim.name_any(),
+            &claim.uid().unwrap_or_default(),
+        ));
+    }
     secret
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta, OwnerReference};
 use kube::Resource;
+use serde_json::json;
 
 use crate::api::{Annotations, DesiredCluster, Labels, RaftCluster};
 
@@ -45,6 +46,8 @@ const SYNC_OPTIONS_ANNOTATION: &str = "argocd.argoproj.io/sync-options";
 pub(crate) const MEMBER_ID_ANNOTATION: &str = "raftery.dev/member-id";
 /// Annotation of a member's claim with the version that was rolled out last.
 pub(crate) const VERSION_ANNOTATION: &str = "raftery.dev/version";
+/// Annotation of a member's claim with the defaults that its cluster has recorded, as JSON.
+pub(crate) const DEFAULTS_ANNOTATION: &str = "raftery.dev/defaults";
 /// Annotation of MongoDB's claim with the last image that became ready on the volume.
 pub(crate) const MONGODB_IMAGE_ANNOTATION: &str = "raftery.dev/mongodb-image";
 /// Annotation of the claims of a cluster that was taken over, with the value [`OLD_RELEASE`].
@@ -53,9 +56,11 @@ pub(crate) const OLD_RELEASE: &str = "e2a9e84";
 
 pub(super) const CLIENT_PORT: u16 = 2379;
 pub(super) const PEER_PORT: u16 = 2380;
-pub(super) const PROBES_PORT: u16 = 2381;
+pub(crate) const PROBES_PORT: u16 = 2381;
 pub(crate) const ADMIN_PORT: u16 = 2382;
-pub(super) const METRICS_PORT: u16 = 2383;
+pub(crate) const METRICS_PORT: u16 = 2383;
+/// During a restore in place, members listen here in place of the client port.
+pub(super) const FENCED_PORT: u16 = 2384;
 /// The pod of the backup serves its status, its metrics and its probe here, without TLS.
 pub(crate) const BACKUP_PORT: u16 = PROBES_PORT;
 pub(super) const MONGODB_PORT: u16 = 27017;
@@ -243,6 +248,10 @@ pub(super) fn claim_metadata(
     annotations.extend(Annotations::of(&desired.spec.storage.annotations));
     if desired.is_taken_over {
         annotations.insert(TAKEN_OVER_ANNOTATION.to_owned(), OLD_RELEASE.to_owned());
+    }
+    if component == COMPONENT_NODE && !desired.recorded_defaults.is_empty() {
+        let defaults = json!(desired.recorded_defaults).to_string();
+        annotations.insert(DEFAULTS_ANNOTATION.to_owned(), defaults);
     }
     let options = annotations
         .entry(SYNC_OPTIONS_ANNOTATION.to_owned())

@@ -9,8 +9,8 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::names::{
     ADMIN_PORT, BACKUP_PORT, CLIENT_PORT, COMPONENT_BACKUP, COMPONENT_MONGODB, COMPONENT_NODE,
-    LABEL_NAME, METRICS_PORT, MONGODB_PORT, PEER_PORT, PROBES_PORT, RENDERED_ANNOTATION,
-    backup_name, managed_mongodb_name, metadata, pod_selector,
+    FENCED_PORT, LABEL_NAME, METRICS_PORT, MONGODB_PORT, PEER_PORT, PROBES_PORT,
+    RENDERED_ANNOTATION, backup_name, managed_mongodb_name, metadata, pod_selector,
 };
 use crate::api::DesiredCluster;
 use crate::template::fingerprint;
@@ -40,9 +40,19 @@ pub(crate) fn network_policy(desired: &DesiredCluster, operator_namespace: &str)
         Some(rule(ADMIN_PORT, Some(vec![operator(operator_namespace)]))),
         admit(CLIENT_PORT, &network.clients),
         admit(METRICS_PORT, &monitoring),
+        desired
+            .is_fenced()
+            .then(|| rule(FENCED_PORT, Some(vec![backup.clone()]))),
         (desired.uses_backup()).then(|| rule(CLIENT_PORT, Some(vec![backup]))),
     ];
-    let rules = rules.into_iter().flatten().collect();
+    let mut rules = Vec::from_iter(rules.into_iter().flatten());
+    // Only the metrics tell the data from its history.
+    if desired.goal.growth.is_some_and(|it| it.raises_quota) {
+        let plain = desired.has_plain_metrics().then_some(PROBES_PORT);
+        for port in plain.into_iter().chain([METRICS_PORT]) {
+            rules.push(rule(port, Some(vec![operator(operator_namespace)])));
+        }
+    }
     policy(desired, desired.name().to_owned(), COMPONENT_NODE, rules)
 }
 

@@ -15,6 +15,8 @@ pub(crate) fn pdb(desired: &DesiredCluster, min_available: u32) -> PodDisruption
         spec: Some(PodDisruptionBudgetSpec {
             min_available: Some(IntOrString::Int(quorum)),
             selector: Some(pod_selector(desired.name(), COMPONENT_NODE)),
+            unhealthy_pod_eviction_policy: (desired.spec.unhealthy_pod_eviction_policy)
+                .map(|policy| format!("{policy:?}")),
             ..PodDisruptionBudgetSpec::default()
         }),
         ..PodDisruptionBudget::default()

@@ -105,10 +105,10 @@ pub(crate) fn restore_problem(
     previous: &RaftClusterStatus,
     now: Timestamp,
 ) -> Option<Problem> {
-    desired
-        .spec
-        .restore()
-        .filter(|_| stage == Stage::Importing)?;
+    let restores = desired.spec.restore().is_some() || desired.is_restoring();
+    if !restores || stage != Stage::Importing {
+        return None;
+    }
     let known = previous.condition(BACKUP_CURRENT)?;
     let has_lasted = now.duration_since(known.last_transition_time.0) >= RESTORE_STALLS_AFTER;
     let is_current = known.observed_generation == Some(desired.goal.generation);
@@ -185,7 +185,7 @@ fn of_pod(
             "PodFailing",
             format!(
                 "pod {name} does not run: {}. See `kubectl describe pod {name} -n {namespace}`.",
-                with_fields(&workload.job, why)
+                with_fields(desired, &workload.job, why)
             ),
         ),
         BackupPodState::Silent(why) => ConditionValue::unknown(
@@ -220,7 +220,7 @@ fn of_report(inputs: &StatusInputs<'_>, job: &BackupJob, report: &BackupReport) 
                 .errors
                 .iter()
                 .take(ERRORS_MAX)
-                .map(|it| with_fields(job, it)),
+                .map(|it| with_fields(desired, job, it)),
         );
         let needs_password = desired.client_access() != ClientAccess::MutualTls
             && inputs.view.auth().is_some_and(|auth| auth.is_enabled)
@@ -280,23 +280,26 @@ fn describe_fork(
     } = fork;
     // Until the new history has a base, the pod may still describe the other one.
     let own = own.filter(|own| own != history).unwrap_or("NEW_HISTORY");
+    let (name, namespace) = (desired.name(), desired.namespace());
     format!(
         "history {history} of the backup has revision {revision}, but the cluster went on from \
          revision {cluster_revision} without it, as after a restore of older volumes. Both are kept \
-         until you choose. To return to the backup's data, set spec.bootstrap.backup.history to \
-         {history}, suspend any GitOps sync, and create the cluster again without its volume claims. \
+         until you choose. To return to the backup's data, run \
+         `kubectl raftery restore {name} --history {history} -n {namespace}`. \
          To keep the cluster's data, run \
-         `kubectl exec deployment/{} -n {} -- /raftery backup choose '{}' --history {own}`.",
-        backup_name(desired.name()),
-        desired.namespace(),
+         `kubectl exec deployment/{} -n {namespace} -- /raftery backup choose '{}' --history {own}`.",
+        backup_name(name),
         url.replace('\'', r"'\''")
     )
 }
 
-fn with_fields(job: &BackupJob, error: &str) -> String {
+/// Puts an error of the pod on one line, with the fields of the spec in place of options.
+pub(crate) fn with_fields(desired: &DesiredCluster, job: &BackupJob, error: &str) -> String {
     let words = Vec::from_iter(error.trim_end_matches('.').split_whitespace());
     let text = String::from_iter(words.join(" ").chars().take(ERROR_CHARS_MAX));
     let text = text.replace("--key-file", "keySecretRef");
-    let fields = RESTORE_FIELDS.iter().filter(|_| job.is_restore());
+    let fields = RESTORE_FIELDS
+        .iter()
+        .filter(|_| job.is_restore() && !desired.is_restoring());
     fields.fold(text, |text, (option, field)| text.replace(option, field))
 }

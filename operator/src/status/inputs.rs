@@ -4,7 +4,7 @@ use raftery_plan::{ClusterView, Plan, PlanState, backup_stop, certificates, user
 
 use super::conditions::ConditionValue;
 use super::problem::Problem;
-use crate::api::{BackupStatus, DesiredCluster, V0_6, is_at_least};
+use crate::api::{BackupStatus, DesiredCluster, RolloutStatus, V0_6, is_at_least};
 use crate::backup::{BackupPlan, Stage};
 use crate::observe::{BackupReport, ObservedBackup, ObservedMongodb, Passwords, Snapshot};
 
@@ -24,6 +24,7 @@ pub(crate) struct StatusInputs<'a> {
     pub(crate) mongodb_problem: Option<Problem>,
     pub(crate) backup: &'a BackupInputs,
     pub(crate) backup_problem: Option<Problem>,
+    pub(crate) rollout: Option<&'a RolloutStatus>,
     /// The condition `MonitoringReady`.
     pub(crate) monitoring: Option<ConditionValue>,
 }

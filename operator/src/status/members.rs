@@ -214,6 +214,7 @@ mod tests {
             snapshot: &snapshot,
             view: &ClusterView::new(&model.spec, &snapshot.observed, notes, model.now),
             plan: &plan,
+            rollout: None,
             users: &crate::status::UsersInputs::default(),
             certificates: &certificates::Plan {
                 steps: Vec::new(),

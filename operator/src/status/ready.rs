@@ -7,6 +7,9 @@ use super::import;
 use super::inputs::StatusInputs;
 
 pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
+    if let Some(closed) = super::restore::closed(inputs) {
+        return closed;
+    }
     let view = inputs.view;
     let wanted = inputs.desired.goal.replicas;
     if inputs.is_stop_delayed() {
@@ -55,6 +58,9 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
         return ConditionValue::no("RolloutFailed", message);
     }
     if voters.iter().any(|placed| is_outdated(placed.ordinal)) {
+        if let Some(message) = super::rollout::summary(inputs) {
+            return ConditionValue::no("RolloutQueued", message);
+        }
         return ConditionValue::no("RollingOut", "not all pods match the spec yet");
     }
     if let Some(placed) = voters.iter().find(|placed| view.has_other_class(**placed)) {

@@ -68,6 +68,7 @@ fn status_for(
         backup: &BackupInputs::default(),
         backup_problem: None,
         monitoring: None,
+        rollout: previous.rollout.as_ref(),
     };
     compute_status(&inputs, previous.operator.clone(), previous, model.now)
 }
@@ -398,4 +399,20 @@ fn survivors_are_listed_until_the_lineage_changes() {
     assert_eq!(reason(&status, "Writable").0, "True");
     assert!(status.recovery.is_none() && status.handled.recover.is_some());
     assert!(status.lineage.is_some() && status.lineage != lost.lineage);
+}
+
+#[test]
+fn a_queued_cluster_names_the_holders_and_never_stalls() {
+    let mut model = Model::founded(3);
+    model.set_template("t2");
+    model.spec.may_start_rollout = false;
+    model.notes = status_of(&model).notes();
+    model.pass(7200);
+    let rollout = json!({"phase": "Waiting", "waitingFor": ["shop/a", "shop/b"]});
+    let previous = serde_json::from_value(json!({"rollout": rollout})).unwrap();
+    let status = status_after(&previous, &model, model.observe());
+    assert_eq!(reason(&status, "Ready"), ("False", "RolloutQueued"));
+    assert_eq!(reason(&status, "Stalled").0, "False");
+    assert!(status.plan.unwrap().ends_with("shop/a, shop/b"));
+    assert!(status.advice.unwrap().contains("raftery.dev/skip-queue="));
 }

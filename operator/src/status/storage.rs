@@ -6,8 +6,8 @@ use raftery_plan::{Alarm, ClusterView, Disk, Space, format_bytes};
 
 use super::conditions::ConditionValue;
 use super::inputs::StatusInputs;
-use crate::api::QUOTA_BYTES_DEFAULT;
 use crate::api::status::{AlarmStatus, AlarmType, StorageStatus};
+use crate::api::{QUOTA_BYTES_DEFAULT, fitting_quota};
 use crate::observe::grown_bytes;
 
 /// Members compact before the data reaches this part of the quota, if that frees enough.
@@ -67,6 +67,12 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
         "`kubectl edit raftcluster {} -n {}`",
         goal.name, goal.namespace
     );
+    // A growth that fails is the cause of the other warnings, but a full volume is more urgent.
+    if let Some((reason, message)) = inputs.view.growth_warning()
+        && !matches!(warning, Some(("DiskFull", _)))
+    {
+        return ConditionValue::no(reason, message);
+    }
     match warning {
         Some((reason, message)) => ConditionValue::no(reason, format!("{message} with {edit}.")),
         None if inputs.view.leader.is_none() => {
@@ -115,13 +121,15 @@ fn find_large_quota(inputs: &StatusInputs<'_>) -> Option<Warning> {
         .templates
         .get(&inputs.desired.goal.template)?;
     let quota = template.inputs.quota_bytes.unwrap_or(QUOTA_BYTES_DEFAULT);
+    let (field, size) =
+        (storage.max_size.as_ref()).map_or(("size", &storage.size), |max| ("maxSize", max));
     (!storage.quota_fits(quota)).then(|| {
         let message = format!(
             "volumes of {} can be full before the data reaches the quota of {}. Raise \
-             spec.storage.size, or set spec.storage.quota to {}",
-            storage.size.text(),
+             spec.storage.{field}, or set spec.storage.quota to {}",
+            size.text(),
             format_bytes(quota.unsigned_abs()),
-            format_bytes(storage.fitting_quota().unsigned_abs())
+            format_bytes(fitting_quota(size.bytes().unwrap_or_default()).unsigned_abs())
         );
         ("QuotaTooLarge", message)
     })
@@ -131,6 +139,8 @@ fn find_larger_volume(inputs: &StatusInputs<'_>) -> Option<Warning> {
     let size = &inputs.desired.spec.storage.size;
     let claims = inputs.snapshot.children.claims.values();
     let grown = claims.filter_map(|claim| Some((grown_bytes(inputs.desired, claim)?, claim)));
+    let max = inputs.desired.spec.storage.max_bytes();
+    let grown = grown.filter(|(bytes, _)| Some(*bytes) > max);
     let (bytes, claim) = grown.max_by_key(|(bytes, _)| *bytes)?;
     let message = format!(
         "volume claim {} has {}, more than spec.storage.size ({}). Volumes never shrink, and new \

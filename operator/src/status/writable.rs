@@ -7,6 +7,9 @@ use super::import;
 use super::inputs::StatusInputs;
 
 pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
+    if let Some(closed) = super::restore::closed(inputs) {
+        return closed;
+    }
     if let Some(refusal) = inputs.view.refusal() {
         let message = format!("{}. {}", refusal.summary, refusal.advice);
         return ConditionValue::no(refusal.obstacle.name(), message);

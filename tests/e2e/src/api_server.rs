@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Result;
-use kube::config::KubeConfigOptions;
+use kube::config::{KubeConfigOptions, Kubeconfig};
 use serde_json::json;
 
 use crate::environment::tool;
@@ -59,6 +59,7 @@ impl ApiServer {
             "--bind-address=127.0.0.1",
             "--advertise-address=127.0.0.1",
             "--endpoint-reconciler-type=none",
+            "--service-cluster-ip-range=10.0.0.0/16",
             "--service-account-issuer=https://kubernetes.default.svc",
         ]);
         if let Some(Credentials { ca, cert, key }) = credentials {
@@ -80,18 +81,26 @@ impl ApiServer {
         Ok(server)
     }
 
-    /// Returns a client for this server.
-    pub async fn client(&self) -> Result<kube::Client> {
+    /// Returns the configuration for clients of this server.
+    #[must_use]
+    pub fn kubeconfig(&self) -> serde_json::Value {
         let cluster = json!({
             "server": format!("https://127.0.0.1:{}", self.port),
             "certificate-authority": self.directory.join("certificates/apiserver.crt"),
         });
-        let file = serde_json::from_value(json!({
+        json!({
+            "apiVersion": "v1",
+            "kind": "Config",
             "clusters": [{ "name": "own", "cluster": cluster }],
             "users": [{ "name": "own", "user": { "token": self.token } }],
             "contexts": [{ "name": "own", "context": { "cluster": "own", "user": "own" } }],
             "current-context": "own",
-        }))?;
+        })
+    }
+
+    /// Returns a client for this server.
+    pub async fn client(&self) -> Result<kube::Client> {
+        let file: Kubeconfig = serde_json::from_value(self.kubeconfig())?;
         let options = KubeConfigOptions::default();
         let mut config = kube::Config::from_custom_kubeconfig(file, &options).await?;
         config.proxy_url = None;

@@ -42,10 +42,15 @@ impl BoundClaim {
         Ok(bound)
     }
 
+    /// Returns where the volume's files are.
+    pub fn directory(&self) -> Result<PathBuf> {
+        let directory = machines::node(&["volume", &self.machine, &self.volume])?;
+        Ok(directory.trim_end().into())
+    }
+
     /// Replaces the content of the volume with that of a directory.
     pub fn restore(&self, from: &Path) -> Result<()> {
-        let directory = machines::node(&["volume", &self.machine, &self.volume])?;
-        let directory = PathBuf::from(directory.trim_end());
+        let directory = self.directory()?;
         empty_directory(&directory)?;
         copy_directory(from, &directory)
     }

@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 use crate::admin::Admin;
 use crate::pki::Credentials;
 use crate::process::{self, Process};
-use crate::undo::Undo;
+use crate::undo::{Undo, run_blocking};
 use crate::{environment, etcd, http, wait};
 pub use secrets::{SERVER_NAME, Secrets, credentials_in};
 pub use status::{Condition, Handled, Member, Status};
@@ -32,6 +32,7 @@ pub const OPERATOR_NAMESPACE: &str = "raftery-system";
 pub const ADMIN_PORT: u16 = 2382;
 const CLIENT_PORT: u16 = 2379;
 const METRICS_PORT: u16 = 2383;
+const UNPROTECT_ATTEMPTS_MAX: usize = 20;
 
 /// A namespace of the Kubernetes cluster.
 #[derive(Clone)]
@@ -157,8 +158,7 @@ impl Sandbox {
     /// Creates the namespace. Deletes one that an earlier run left behind first.
     pub async fn new(name: &str) -> Result<Self> {
         let kube = Kube::at(name).await?;
-        kube.kubectl(&["delete", "namespace", name, "--ignore-not-found"])
-            .await?;
+        delete_namespace(name, &["--ignore-not-found"])?;
         kube.kubectl(&["create", "namespace", name]).await?;
         wait::until(
             "the namespace has its service account",
@@ -226,13 +226,31 @@ impl Drop for Sandbox {
             self.show();
         }
         // Wait for the deletion, so that it does not slow down the next test.
-        if let Ok(kubectl) = environment::tool("kubectl") {
-            let _ = Command::new(kubectl)
-                .args(["delete", "namespace", &self.kube.namespace, "--timeout=60s"])
-                .arg(format!("--wait={}", self.awaits_deletion))
-                .output();
+        let wait = format!("--wait={}", self.awaits_deletion);
+        let _ = delete_namespace(&self.kube.namespace, &["--timeout=60s", &wait]);
+    }
+}
+
+/// Deletes a namespace, even if its RaftClusters are protected.
+fn delete_namespace(name: &str, options: &[&str]) -> Result<()> {
+    let kubectl = |arguments: &[&str]| {
+        let mut command = Command::new(environment::tool("kubectl")?);
+        command.args(["--namespace", name]).args(arguments);
+        run_blocking(command)
+    };
+    let delete = [&["delete", "namespace", name], options].concat();
+    // The admission policy reads a cache, so it may refuse again.
+    for _ in 0..UNPROTECT_ATTEMPTS_MAX {
+        match kubectl(&delete) {
+            Err(error) if error.to_string().contains("deletionProtection") => {}
+            outcome => return outcome.map(drop),
+        }
+        for cluster in kubectl(&["get", "raftclusters", "--output=name"])?.lines() {
+            let patch = r#"--patch={"spec":{"deletionProtection":false}}"#;
+            kubectl(&["patch", cluster, "--type=merge", patch])?;
         }
     }
+    kubectl(&delete).map(drop)
 }
 
 /// A RaftCluster, as users and the operator see it.

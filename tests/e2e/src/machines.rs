@@ -10,10 +10,18 @@ use crate::environment;
 use crate::undo::{Undo, run_blocking};
 
 const TIMEOUT: &str = "--timeout=240s";
+/// A drain may wait until three members have moved.
+const DRAIN_TIMEOUT: &str = "--timeout=600s";
 
 /// Runs `hack/devcluster/node` and returns its standard output.
 pub fn node(arguments: &[&str]) -> Result<String> {
     run_blocking(script(arguments)?)
+}
+
+/// Runs `hack/devcluster/add`. The additions stay until the cluster is removed.
+pub fn add(names: &[&str]) -> Result<()> {
+    let script = environment::checkout("hack/devcluster/add");
+    run_blocking(command(&script, names)?).map(drop)
 }
 
 /// Gives a loaded image another name on all machines, as a copy to another registry would.
@@ -35,7 +43,7 @@ pub fn cordon_all() -> Result<Undo> {
 /// Evicts all pods of a machine. Waits while a disruption budget forbids that.
 pub fn drain(machine: &str) -> Result<Undo> {
     let undo = Undo::with([kubectl(&["uncordon", machine])?]);
-    let mut drain = kubectl(&["drain", machine, TIMEOUT])?;
+    let mut drain = kubectl(&["drain", machine, DRAIN_TIMEOUT])?;
     drain.args(["--ignore-daemonsets", "--delete-emptydir-data"]);
     run_blocking(drain)?;
     Ok(undo)

@@ -151,6 +151,17 @@ impl Network {
         })
     }
 
+    /// Starts a pod that does nothing. `labels` has the form `a=b,c=d`.
+    pub async fn of_new_pod(kube: &Kube, name: &str, labels: &str) -> Result<Self> {
+        let image = "--image=localhost/raftery-pause:dev";
+        kube.kubectl(&["run", name, image, "--labels", labels])
+            .await?;
+        let ready = "--for=condition=Ready";
+        kube.kubectl(&["wait", "pod", name, ready, "--timeout=150s"])
+            .await?;
+        Self::of(&kube.objects().get(name).await?)
+    }
+
     /// Returns the TCP ports on which anything in the pod listens, on whichever address.
     pub fn listening_ports(&self) -> Result<BTreeSet<u16>> {
         let read = |file| fs::read_to_string(self.process.join(file));

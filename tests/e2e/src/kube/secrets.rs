@@ -48,7 +48,12 @@ impl Secrets {
 
     /// Saves the present certificate for clients. The files never change.
     pub async fn client(&self) -> Result<Credentials> {
-        Ok(credentials_in(&self.save("client").await?))
+        self.credentials("client").await
+    }
+
+    /// Like `client`, for any Secret with a certificate.
+    pub async fn credentials(&self, suffix: &str) -> Result<Credentials> {
+        Ok(credentials_in(&self.save(suffix).await?))
     }
 
     /// Returns options for the Rust client that change with the Secret for clients.

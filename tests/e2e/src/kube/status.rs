@@ -20,6 +20,7 @@ pub struct Status {
     pub import: serde_json::Value,
     pub backup: serde_json::Value,
     pub recovery: serde_json::Value,
+    pub restore: serde_json::Value,
     pub advice: String,
     /// Pod of the leader.
     pub leader: Option<String>,
@@ -74,7 +75,7 @@ impl Status {
     }
 
     /// Fails if the status refers to an earlier spec.
-    pub(super) fn current(object: &DynamicObject) -> Result<Self> {
+    pub fn current(object: &DynamicObject) -> Result<Self> {
         let status = Self::of(object)?;
         ensure!(
             Some(status.observed_generation) == object.metadata.generation,
@@ -83,7 +84,8 @@ impl Status {
         Ok(status)
     }
 
-    pub(super) fn is_settled(&self, size: usize) -> bool {
+    #[must_use]
+    pub fn is_settled(&self, size: usize) -> bool {
         let is_in_place =
             |member: &Member| member.phase == "Active" && (member.ordinal as usize) < size;
         self.has("Ready", "True")

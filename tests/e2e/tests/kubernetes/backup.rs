@@ -1,6 +1,7 @@
 //! `spec.backup` and `spec.bootstrap.backup`: a disaster, and a restore to a time.
 
 mod histories;
+mod in_place;
 mod stops;
 mod upgrade;
 
@@ -235,7 +236,7 @@ async fn keys(client: &mut Client) -> Result<Vec<String>> {
 }
 
 /// The test runs in the network of the control plane, which no process outside the cluster reaches.
-async fn control_plane_address() -> Result<SocketAddr> {
+pub(crate) async fn control_plane_address() -> Result<SocketAddr> {
     let path = "--output=jsonpath={.endpoints[0].addresses[0]}";
     let get = ["get", "endpointslice", "kubernetes", path];
     let ip = Kube::at("default").await?.kubectl(&get).await?;
@@ -266,11 +267,11 @@ fn manifest(s3: &S3Server) -> Value {
     json!({ "apiVersion": "v1", "kind": "List", "items": [credentials, key, cluster] })
 }
 
-fn secret(name: &str, data: &Value) -> Value {
+pub(crate) fn secret(name: &str, data: &Value) -> Value {
     json!({ "apiVersion": "v1", "kind": "Secret", "metadata": { "name": name }, "stringData": data })
 }
 
-fn new_key() -> String {
+pub(crate) fn new_key() -> String {
     let key = age::pq::Identity::generate().to_string();
     format!("{}\n", key.expose_secret())
 }

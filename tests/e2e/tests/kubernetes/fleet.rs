@@ -1,193 +1,184 @@
-//! Measures what the operator costs while it looks after many healthy clusters.
+//! One operator looks after many clusters, each with a backup, users and monitoring.
 //!
-//! The API server, its controllers and the operator are real. Kubelets and members are simulated.
+//! The API server, its controllers and the operator are real processes that each test starts on the
+//! loopback interface. Kubelets and the programs in the pods are stand-ins.
 
+mod cluster;
+mod control_plane;
+mod cost;
 mod kubelet;
-mod members;
+mod operator;
+mod programs;
+mod rollouts;
 mod tls;
 
-use std::process::Command;
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
-use raftery_e2e::kube::{Kube, OPERATOR_NAMESPACE, Sandbox};
-use raftery_e2e::outcome::Outcome;
-use raftery_e2e::process::Process;
-use raftery_e2e::report::Progress;
-use raftery_e2e::{environment, http, ports, procfs, wait};
-use tokio::task::JoinSet;
+use anyhow::{Result, ensure};
+use futures::{StreamExt, TryStreamExt, stream};
+use k8s_openapi::api::core::v1::{Namespace, Secret};
+use kube::api::{ApiResource, DynamicObject, ListParams, Patch, PatchParams};
+use kube::core::GroupVersionKind;
+use kube::{Api, ResourceExt};
+use raftery_e2e::kube::Status;
+use raftery_e2e::wait;
+use serde_json::{Value, json};
 use tokio::time::sleep;
+use tokio_util::task::AbortOnDropHandle;
 
-use self::members::{MEMBERS, Members, cluster_name};
+use self::cluster::{Cluster, Fault, MEMBERS};
+use self::control_plane::{ControlPlane, create};
+use self::operator::Operator;
+use crate::REPLACED_LIMIT;
 
-const CLUSTERS: u8 = 200;
-const MEMORY_MIB_MAX: u64 = 128;
-const CPU_PERCENT_MAX: f64 = 5.0;
-const REQUESTS_PER_SECOND_MAX: f64 = 20.0;
+/// Each cluster adds this much to the time limit of a wait.
+const LIMIT_PER_CLUSTER: Duration = Duration::from_secs(3);
+/// The same for the pause between two lists of all RaftClusters, which are expensive.
+const PAUSE_PER_CLUSTER: Duration = Duration::from_millis(50);
+const CONCURRENT_PATCHES: usize = 8;
 
-const ALL_READY_LIMIT: Duration = Duration::from_secs(600);
-/// Pause between two lists of all RaftClusters, which are expensive.
-const LIST_INTERVAL: Duration = Duration::from_secs(5);
-/// The operator needs some more time to record that the last pods have proven their template.
-const SETTLING_TIME: Duration = Duration::from_secs(20);
-const MEASURING_TIME: Duration = Duration::from_secs(90);
+/// The status of each cluster, by name.
+type Statuses = BTreeMap<String, Status>;
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a development cluster without the chart: CASE=fleet make soak"]
-async fn two_hundred_idle_clusters_cost_the_operator_little() -> Outcome {
-    let sandbox = Sandbox::new("e2e-fleet").await?;
-    let kube = &sandbox.kube;
-    let _machines = kubelet::register(kube).await?;
-    let members = Arc::new(Members::default());
-    let mut simulation = JoinSet::new();
-    simulation.spawn(Arc::clone(&members).serve(kube.clone()));
-    simulation.spawn(kubelet::send_heartbeats(kube.clone()));
-    simulation.spawn(kubelet::start_pods(kube.clone()));
+/// A namespace with RaftClusters, and an operator that watches only this namespace.
+struct Fleet {
+    clusters: Vec<Cluster>,
+    operator: Operator,
+    objects: Api<DynamicObject>,
+    secrets: Api<Secret>,
+    kubelet: AbortOnDropHandle<()>,
+}
 
-    let operator = Operator::start(kube).await?;
-    let test = async {
-        create_clusters(kube).await?;
-        measure(kube, &operator, &members).await
-    };
-    tokio::select! {
-        result = test => result?,
-        ended = simulation.join_next() => panic!("the simulation ended: {ended:?}"),
+impl Fleet {
+    /// Returns once all clusters are steady. `healing` is their `spec.healing`.
+    async fn start(
+        plane: &ControlPlane,
+        namespace: &str,
+        count: usize,
+        healing: &Value,
+    ) -> Result<Self> {
+        let client = &plane.client;
+        let named = json!({ "metadata": { "name": namespace } });
+        create(&Api::<Namespace>::all(client.clone()), named).await?;
+        let clusters = Vec::from_iter((0..count).map(|n| Cluster::new(format!("c{n:03}"))));
+        let kubelet = kubelet::run(client.clone(), namespace.to_owned(), clusters.clone());
+        let kubelet = tokio::spawn(async { kubelet.await.expect("the kubelet works") });
+        let kind = GroupVersionKind::gvk("raftery.dev", "v1alpha1", "RaftCluster");
+        let fleet = Self {
+            clusters,
+            operator: Operator::start(plane, namespace)?,
+            objects: Api::namespaced_with(client.clone(), namespace, &ApiResource::from_gvk(&kind)),
+            secrets: Api::namespaced(client.clone(), namespace),
+            kubelet: AbortOnDropHandle::new(kubelet),
+        };
+        for cluster in &fleet.clusters {
+            fleet.create(&cluster.name, healing).await?;
+        }
+        fleet.wait_until_steady().await?;
+        Ok(fleet)
     }
+
+    async fn create(&self, name: &str, healing: &Value) -> Result<()> {
+        let secret = |suffix: &str| json!({ "name": format!("{name}-{suffix}") });
+        let keys = [
+            ("s3", "AWS_ACCESS_KEY_ID"),
+            ("key", "key"),
+            ("password", "password"),
+        ];
+        for (suffix, key) in keys {
+            let object = json!({ "metadata": secret(suffix), "stringData": { key: "unused" } });
+            create(&self.secrets, object).await?;
+        }
+        let object = json!({
+            "apiVersion": "raftery.dev/v1alpha1",
+            "kind": "RaftCluster",
+            "metadata": { "name": name, "labels": { "team": "shop" } },
+            "spec": {
+                "replicas": MEMBERS,
+                "healing": healing,
+                "backup": {
+                    "url": format!("s3://stand-in/{name}"),
+                    "credentialsSecretRef": secret("s3"),
+                    "keySecretRef": secret("key"),
+                },
+                "auth": { "users": [
+                    { "name": "shop", "read": ["/shop/"], "write": ["/shop/"] },
+                    { "name": "audit", "read": ["/"], "passwordSecretRef": secret("password") },
+                ] },
+                "monitoring": { "enabled": true },
+            },
+        });
+        create(&self.objects, object).await
+    }
+
+    /// Changes all specs at once, as a commit to Git does.
+    async fn patch_all(&self, spec: &Value) -> Result<()> {
+        let (params, patch) = (
+            PatchParams::default(),
+            Patch::Merge(json!({ "spec": spec })),
+        );
+        stream::iter(&self.clusters)
+            .map(|cluster| self.objects.patch(&cluster.name, &params, &patch))
+            .buffer_unordered(CONCURRENT_PATCHES)
+            .map_ok(drop)
+            .try_collect::<()>()
+            .await?;
+        Ok(())
+    }
+
+    /// Fails if the operator has not seen each present spec.
+    async fn statuses(&self) -> Result<Statuses> {
+        assert!(!self.kubelet.is_finished(), "the kubelet has ended");
+        let objects = self.objects.list(&ListParams::default()).await?;
+        ensure!(objects.items.len() == self.clusters.len());
+        let status = |object: &DynamicObject| Ok((object.name_any(), Status::current(object)?));
+        objects.iter().map(status).collect()
+    }
+
+    async fn wait_until(&self, what: &str, check: impl Fn(&Statuses) -> Result<()>) -> Result<()> {
+        let count = u32::try_from(self.clusters.len())?;
+        let limit = REPLACED_LIMIT + LIMIT_PER_CLUSTER * count;
+        let ((), took) = wait::until(what, limit, async || {
+            sleep(PAUSE_PER_CLUSTER * count).await;
+            check(&self.statuses().await?)
+        })
+        .await?;
+        println!("{count} clusters, after {took:.0?}: {what}");
+        Ok(())
+    }
+
+    async fn wait_until_steady(&self) -> Result<()> {
+        self.wait_until("all are steady", |all| {
+            all.iter().try_for_each(check_steady)
+        })
+        .await
+    }
+}
+
+fn check_steady((name, status): (&String, &Status)) -> Result<()> {
+    let features = ["BackupCurrent", "UsersReady", "MonitoringReady"];
+    let is_steady = status.is_settled(MEMBERS)
+        && status.plan.as_deref() == Some("up to date")
+        && !status.operator["provenTemplate"].is_null()
+        && features.iter().all(|kind| status.has(kind, "True"));
+    ensure!(is_steady, "{name}: {status}");
     Ok(())
 }
 
-/// Creates the RaftClusters and waits until the operator has nothing left to do.
-async fn create_clusters(kube: &Kube) -> Result<()> {
-    let progress = Progress::default();
-    let manifests: Vec<String> = (0..CLUSTERS).map(manifest).collect();
-    kube.apply(&manifests.join("---\n")).await?;
-    let ((), took) = wait::until("all clusters are ready", ALL_READY_LIMIT, async || {
-        sleep(LIST_INTERVAL).await;
-        let result = check_all_are_steady(kube).await;
-        result.inspect_err(|error| progress.print(error.to_string()))
+/// Empties the disk of a member, and returns the time until a new member votes in its place.
+async fn heal(cluster: &Cluster, ordinal: usize) -> Result<Duration> {
+    let (old, began) = (cluster.lock().voter_at(ordinal), Instant::now());
+    cluster.lock().nodes[ordinal].fault = Some(Fault::EmptyDisk);
+    wait::until("the member is replaced", REPLACED_LIMIT, async || {
+        let new = cluster.lock().voter_at(ordinal);
+        ensure!(
+            new.is_some() && new != old,
+            "{}-{ordinal} has the voter {new:?}",
+            cluster.name
+        );
+        Ok(())
     })
     .await?;
-    progress.print(format!("all clusters became ready in {took:.0?}"));
-    sleep(SETTLING_TIME).await;
-    Ok(())
-}
-
-/// Nobody provisions the volumes, so the scheduler gives no pod to a real kubelet. The toleration
-/// keeps the pods if a simulated heartbeat is late.
-fn manifest(cluster: u8) -> String {
-    format!(
-        "apiVersion: raftery.dev/v1alpha1
-kind: RaftCluster
-metadata: {{ name: {} }}
-spec:
-  replicas: {MEMBERS}
-  storage: {{ storageClassName: simulated }}
-  podTemplate: {{ spec: {{ tolerations: [{{ operator: Exists }}] }} }}
-",
-        cluster_name(cluster)
-    )
-}
-
-async fn check_all_are_steady(kube: &Kube) -> Result<()> {
-    let output = concat!(
-        "--output=jsonpath={range .items[*]}{.metadata.name}: ",
-        r#"Ready={.status.conditions[?(@.type=="Ready")].status}, {.status.plan}{"\n"}{end}"#
-    );
-    let list = kube.kubectl(&["get", "raftclusters", output]).await?;
-    let (steady, others): (Vec<_>, Vec<_>) = list
-        .lines()
-        .partition(|line| line.ends_with("Ready=True, up to date"));
-    ensure!(
-        steady.len() == usize::from(CLUSTERS),
-        "{} of {CLUSTERS} clusters are ready and up to date; {}",
-        steady.len(),
-        others.first().unwrap_or(&"the others are missing"),
-    );
-    Ok(())
-}
-
-async fn measure(kube: &Kube, operator: &Operator, members: &Members) -> Result<()> {
-    let cpu_time = || procfs::cpu_time(&[operator.process.id()]);
-    let (cpu_before, requests_before) = (cpu_time()?, operator.api_requests().await?);
-    let began = Instant::now();
-    sleep(MEASURING_TIME).await;
-    let seconds = began.elapsed().as_secs_f64();
-    let cpu_percent = (cpu_time()? - cpu_before).as_secs_f64() / seconds * 100.0;
-    let requests = (operator.api_requests().await? - requests_before) / seconds;
-    // The peak includes the creation of the clusters, as a container's memory limit does.
-    let memory_mib = operator.process.peak_memory_mib()?;
-
-    let figure = format!("figure: operator with {CLUSTERS} clusters");
-    println!("{figure}: peak memory {memory_mib} MiB (promised {MEMORY_MIB_MAX} MiB)");
-    println!("{figure}: {cpu_percent:.1} % of a core when idle (promised {CPU_PERCENT_MAX} %)");
-    println!(
-        "{figure}: {requests:.1} API requests/s when idle (promised {REQUESTS_PER_SECOND_MAX})"
-    );
-
-    // An operator that hangs would be cheap, too.
-    ensure!(members.asked_since(began) == usize::from(CLUSTERS) * usize::from(MEMBERS));
-    ensure!(requests > 0.0, "the operator does not count its requests");
-    check_all_are_steady(kube).await?;
-    ensure!(memory_mib <= MEMORY_MIB_MAX);
-    ensure!(cpu_percent <= CPU_PERCENT_MAX);
-    ensure!(requests <= REQUESTS_PER_SECOND_MAX);
-    Ok(())
-}
-
-/// The operator as a child process, which can reach the members on their loopback addresses.
-struct Operator {
-    process: Process,
-    metrics_address: String,
-    _log: tempfile::TempDir,
-}
-
-impl Operator {
-    async fn start(kube: &Kube) -> Result<Self> {
-        let system = Kube::at(OPERATOR_NAMESPACE).await?;
-        let others = system
-            .kubectl(&["get", "deployments", "--output=name"])
-            .await?;
-        ensure!(
-            others.trim().is_empty(),
-            "another operator runs in the namespace {OPERATOR_NAMESPACE}; uninstall its chart"
-        );
-        let crds = format!("--filename={}", environment::checkout("crds").display());
-        kube.kubectl(&["apply", "--server-side", "--force-conflicts", &crds])
-            .await?;
-        wait::until("the CRD is served", Duration::from_secs(30), async || {
-            kube.kubectl(&["get", "raftclusters"]).await
-        })
-        .await?;
-
-        let metrics_address = format!("127.0.0.1:{}", ports::free_port());
-        let mut command = Command::new(environment::operator()?);
-        command
-            .args(["--node-image", "example.invalid/node:simulated"])
-            .args(["--node-repository", "example.invalid/node"])
-            .args(["--lease-namespace", &kube.namespace])
-            .args(["--http-address", "127.0.0.1:0"])
-            .args(["--metrics-address", &metrics_address]);
-        let log = tempfile::tempdir()?;
-        let operator = Self {
-            process: Process::start("raftery-operator", &command, &log.path().join("log"))?,
-            metrics_address,
-            _log: log,
-        };
-        wait::until("the operator runs", Duration::from_secs(30), async || {
-            operator.api_requests().await
-        })
-        .await?;
-        Ok(operator)
-    }
-
-    async fn api_requests(&self) -> Result<f64> {
-        let (_, metrics) = http::get(&format!("http://{}/metrics", self.metrics_address)).await?;
-        let count = metrics
-            .lines()
-            .find_map(|line| line.strip_prefix("raftery_operator_api_requests_total "));
-        Ok(count
-            .context("the metric of API requests is missing")?
-            .parse()?)
-    }
+    Ok(began.elapsed())
 }

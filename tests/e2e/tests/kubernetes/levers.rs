@@ -52,11 +52,12 @@ async fn transfer(demo: &RaftCluster) -> Result<()> {
 async fn restart(demo: &RaftCluster) -> Result<()> {
     let before = identities(demo).await?;
     let watched = Watched::start(demo).await?;
-    plugin(demo, &["restart", "demo"]).await?;
-    demo.wait_until("the restart is handled", REPLACED_LIMIT, |status| {
-        status.handled.restart.is_some()
-    })
-    .await?;
+    demo.settled(READY_LIMIT).await?;
+    let output = plugin(demo, &["restart", "--all"]).await?;
+    assert!(output.contains("1 done."), "{output}");
+    assert!(demo.status().await?.handled.restart.is_some());
+    let output = plugin(demo, &["restart", "--all", "--since", "1h ago"]).await?;
+    assert!(output.contains("1 done."), "{output}");
     demo.settled(REPLACED_LIMIT).await?;
     let history = watched.finish(3).await?.history;
     assert_eq!(history.pods.len(), 3 + 3, "each pod is recreated once");

@@ -47,21 +47,20 @@ async fn the_demo_serves_clients_exports_its_ledger_and_can_be_deleted() -> Outc
 async fn a_recreated_cluster_finds_its_data_again() -> Outcome {
     let sandbox = crate::sandbox("e2e-again").await?;
     let kube = &sandbox.kube;
-    let demo = clusters::create(kube, "demo", &json!({})).await?;
-    clusters::etcdctl(&demo)
-        .await?
-        .run(&["put", "kept", "yes"])
-        .await?;
+    let demo = clusters::create(kube, "demo", &json!({ "deletionProtection": true })).await?;
+    let etcdctl = clusters::etcdctl(&demo).await?;
+    etcdctl.run(&["put", "kept", "yes"]).await?;
     let before = identities(&demo).await?;
+    check_guard_and_lift_it(&demo).await?;
 
     // Claims are retained by default. The other objects may still exist when the new cluster comes.
     kube.kubectl(&["delete", "raftcluster", "demo"]).await?;
     clusters::create(kube, "demo", &json!({})).await?;
-    let etcdctl = clusters::etcdctl(&demo).await?;
-    assert_eq!(
-        etcdctl.run(&["get", "--print-value-only", "kept"]).await?,
-        "yes\n"
-    );
+    let (value, _) = wait::until("the old certificate works", READY_LIMIT, async || {
+        etcdctl.run(&["get", "--print-value-only", "kept"]).await
+    })
+    .await?;
+    assert_eq!(value, "yes\n");
     assert_eq!(identities(&demo).await?, before);
     Ok(())
 }
@@ -87,6 +86,34 @@ async fn a_founding_without_room_for_all_pods_can_shrink() -> Outcome {
     demo.patch(&json!({ "replicas": 3 })).await?;
     demo.settled(READY_LIMIT).await?;
     wait_for_count::<PersistentVolumeClaim>(&sandbox.kube, 3).await?;
+    Ok(())
+}
+
+/// Tries to delete a protected cluster in three ways, and then runs the command that the refusal names.
+pub(crate) async fn check_guard_and_lift_it(cluster: &RaftCluster) -> Result<()> {
+    let kube = &cluster.kube;
+    let refusal = async |arguments: &[&str]| {
+        let outcome = kube.kubectl(&[&["delete"], arguments].concat()).await;
+        let error = outcome
+            .err()
+            .context("the deletion is allowed")?
+            .to_string();
+        let (_, command) = error.split_once("run: kubectl ").context(error.clone())?;
+        anyhow::Ok(command.replace('\'', ""))
+    };
+    // This policy reads RaftClusters from a cache, and finds a new CRD late.
+    let namespace = ["namespace", &kube.namespace, "--dry-run=server"];
+    let (command, _) = wait::until("the namespace is protected", READY_LIMIT, async || {
+        refusal(&namespace).await
+    })
+    .await?;
+    ensure!(refusal(&["raftcluster", &cluster.name]).await? == command);
+    let collection = format!(
+        "/apis/raftery.dev/v1alpha1/namespaces/{}/raftclusters?fieldSelector=metadata.name={}",
+        kube.namespace, cluster.name
+    );
+    ensure!(refusal(&["--raw", &collection]).await? == command);
+    kube.kubectl(&Vec::from_iter(command.split(' '))).await?;
     Ok(())
 }
 

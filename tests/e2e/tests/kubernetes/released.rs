@@ -14,15 +14,25 @@ use raftery_e2e::{environment, machines, wait};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::clusters::{Identities, VERSION, identities, pod_runs};
+use crate::clusters::{self, Identities, VERSION, identities, pod_runs};
+use crate::lifecycle::check_guard_and_lift_it;
 use crate::watched::Watched;
 use crate::{READY_LIMIT, REPLACED_LIMIT};
 
 /// The examples that run. The first has volumes of 1Gi and a managed MongoDB.
 const RUNNING: [&str; 2] = ["demo", "minimal"];
 const RECONCILING_TIME: Duration = Duration::from_secs(60);
-/// The default of the earlier releases, whatever the size of the volume.
-const QUOTA_BYTES: u64 = 2 << 30;
+/// The first releases gave this quota even to a volume of 1Gi.
+const OLD_QUOTA_BYTES: u64 = 2 << 30;
+/// Each default would change a cluster that took it.
+const NEW_VALUES: [&str; 2] = [
+    "--set=installationName=test,maxConcurrentRollouts=1",
+    r#"--set-json=clusterDefaults={
+        "backup": {"url": "file:///backup/{installation}/{namespace}/{name}", "volumeClaimName": "backups"},
+        "storage": {"storageClassName": "other", "maxSize": "20Gi"},
+        "resources": {"requests": {"memory": "99Mi"}},
+        "monitoring": {"enabled": true}}"#,
+];
 /// The tags of Raftery's images are left to the chart.
 const IMAGES: &str = "--set=image.repository=localhost/raftery-operator,\
     nodeImage.repository=localhost/raftery-node,imagePullPolicy=Never,\
@@ -42,13 +52,12 @@ async fn an_upgrade_from_a_release_restarts_and_refuses_nothing() -> Outcome {
     let states = async |round| try_join_all(clusters.iter().map(|it| State::of(it, round))).await;
     let before = states(0).await?;
     for state in &before {
-        let is_old = state.version != VERSION && state.quota_bytes == QUOTA_BYTES;
-        assert!(is_old, "{state:?}");
+        assert_ne!(state.version, VERSION);
     }
     let watched = try_join_all(clusters.iter().map(Watched::start)).await?;
     progress.print("the release runs its examples");
 
-    upgrade_operator().await?;
+    upgrade_operator_with(&NEW_VALUES).await?;
     apply_running(kube, &release).await?;
     let begun = Instant::now();
     for round in 1.. {
@@ -58,20 +67,25 @@ async fn an_upgrade_from_a_release_restarts_and_refuses_nothing() -> Outcome {
         }
         tokio::time::sleep(Duration::from_secs(3)).await;
     }
-    wait_for_warning(demo).await?;
+    wait_for_quota_verdict(demo, &before[0]).await?;
     wait_for_mongodb(demo).await?;
+    demo.patch(&json!({ "deletionProtection": true })).await?;
+    check_guard_and_lift_it(demo).await?;
+    assert_eq!(states(0).await?, before);
     progress.print("the new operator has restarted no pod");
 
     try_join_all(clusters.iter().map(raise_version)).await?;
     for (after, before) in states(0).await?.iter().zip(&before) {
         assert_eq!(after.identities, before.identities);
-        assert_eq!(after.quota_bytes, QUOTA_BYTES);
+        assert_eq!(after.quota_bytes, before.quota_bytes);
+        assert_eq!(after.defaults, before.defaults);
     }
-    wait_for_warning(demo).await?;
+    wait_for_quota_verdict(demo, &before[0]).await?;
     wait_for_mongodb(demo).await?;
     try_join_all(watched.into_iter().map(|watched| watched.finish(3))).await?;
     progress.print("the members run the new version");
 
+    check_new_cluster_takes_defaults(kube).await?;
     drop(sandbox);
     check_examples_are_accepted(&release).await?;
     Ok(())
@@ -90,13 +104,17 @@ pub(crate) async fn install_release() -> Result<PathBuf> {
 }
 
 pub(crate) async fn upgrade_operator() -> Result<()> {
+    upgrade_operator_with(&[]).await
+}
+
+async fn upgrade_operator_with(values: &[&str]) -> Result<()> {
     for name in ["localhost/raftery-operator", "localhost/raftery-node"] {
         machines::tag_image(&format!("{name}:dev"), &format!("{name}:{VERSION}"))?;
     }
     Installation::MAIN
         .install_chart(
             &environment::checkout("charts/raftery"),
-            &["--reuse-values"],
+            &[&["--reuse-values"], values].concat(),
         )
         .await?;
     Ok(())
@@ -122,8 +140,22 @@ async fn wait_for_mongodb(demo: &RaftCluster) -> Result<()> {
     Ok(())
 }
 
-async fn wait_for_warning(demo: &RaftCluster) -> Result<()> {
-    demo.wait_until("the quota is called too large", READY_LIMIT, |status| {
+async fn check_new_cluster_takes_defaults(kube: &Kube) -> Result<()> {
+    let new = clusters::apply(kube, "new", &json!({ "replicas": 1 })).await?;
+    let (claim, _) =
+        wait::until("a claim exists", READY_LIMIT, async || new.claim(0).await).await?;
+    ensure!(claim.spec.and_then(|it| it.storage_class_name).as_deref() == Some("other"));
+    let defaults = &new.object().await?.data["status"]["defaults"];
+    let url = format!("file:///backup/test/{}/new", kube.namespace);
+    ensure!(defaults["backup"]["url"] == url, "{defaults}");
+    Ok(())
+}
+
+async fn wait_for_quota_verdict(demo: &RaftCluster, before: &State) -> Result<()> {
+    demo.wait_until("the quota is judged", READY_LIMIT, |status| {
+        if before.quota_bytes < OLD_QUOTA_BYTES {
+            return status.has("StorageFits", "True");
+        }
         status.has("StorageFits", "False") && status.reports("StorageFits", "QuotaTooLarge", &[])
     })
     .await?;
@@ -186,6 +218,7 @@ struct State {
     version: String,
     quota_bytes: u64,
     identities: Identities,
+    defaults: Value,
     /// MongoDB's pod is among them.
     pods: Vec<String>,
 }
@@ -209,6 +242,7 @@ impl State {
             version: status.version,
             quota_bytes: quota.context("the metrics contain no quota")?.parse()?,
             identities: identities(cluster).await?,
+            defaults: cluster.object().await?.data["status"]["defaults"].take(),
             pods: pod_runs(cluster).await?,
         })
     }

@@ -1,10 +1,11 @@
-//! The TLS of a simulated member. Only its admin port accepts connections.
+//! The TLS of a member's stand-in. Only its admin port accepts connections.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
 use anyhow::{Context, Result};
+use k8s_openapi::api::core::v1::Secret;
 use raftery_config::OPERATOR_COMMON_NAME;
-use raftery_e2e::kube::Secrets;
 use raftery_proto::admin::{self, Port, PortTls, TlsStatus};
 use raftery_tls::{Issued, Settings, SigningRequest, Source, Tls, Trust};
 
@@ -14,13 +15,16 @@ pub(super) struct Ports {
     client: Tls,
     /// One key serves both ports.
     pub(super) key: SigningRequest,
+    is_certified: AtomicBool,
 }
 
 impl Ports {
-    /// Reads the Secret that a real member would mount.
-    pub(super) async fn new(secrets: &Secrets) -> Result<Self> {
+    /// Takes the Secret `<name>-admin`, which a real member mounts.
+    pub(super) fn new(secret: &Secret) -> Result<Self> {
+        let data = secret.data.as_ref().context("the Secret is empty")?;
         let keys = ["peer-ca.crt", "client-ca.crt", "tls.crt", "tls.key"];
-        let [peer_ca, client_ca, certificate, key] = secrets.values("admin", keys).await?;
+        let [peer_ca, client_ca, certificate, key] =
+            keys.map(|key| String::from_utf8_lossy(&data[key].0).into_owned());
         Ok(Self {
             admin: Tls::new(Settings {
                 identity: Some((&Issued { certificate, key }).into()),
@@ -32,6 +36,7 @@ impl Ports {
             peer: Tls::client(Source::Pem(peer_ca), None)?,
             client: Tls::client(Source::Pem(client_ca), None)?,
             key: SigningRequest::generate()?,
+            is_certified: AtomicBool::new(false),
         })
     }
 
@@ -45,9 +50,16 @@ impl Ports {
             certificate,
             key: self.key.key.clone(),
         };
-        Ok(tls
-            .context("the request names no port")?
-            .set_identity((&issued).into())?)
+        tls.context("the request names no port")?
+            .set_identity((&issued).into())?;
+        self.is_certified
+            .fetch_or(port == Port::Peer, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Returns whether the other members would accept this one.
+    pub(super) fn is_certified(&self) -> bool {
+        self.is_certified.load(Ordering::Relaxed)
     }
 
     pub(super) fn status(&self) -> TlsStatus {

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use raftery_config::OPERATOR_COMMON_NAME;
-use raftery_e2e::kube::{Kube, RaftCluster, SERVER_NAME, ip};
+use raftery_e2e::kube::{RaftCluster, SERVER_NAME, ip};
 use raftery_e2e::mongo;
 use raftery_e2e::operator::Installation;
 use raftery_e2e::pki::{LIFETIME, profile};
@@ -30,7 +30,7 @@ const MONGODB_REFUSAL: &str =
     "It looks like you are trying to access MongoDB over HTTP on the native driver port.";
 
 pub(super) async fn check(demo: &RaftCluster) -> Result<()> {
-    let intruder = start_pod(&demo.kube).await?;
+    let intruder = Network::of_new_pod(&demo.kube, "intruder", "run=intruder").await?;
     for pod in &demo.pods().await? {
         let probes = intruder.run(check_all_ports(pod))?;
         ensure!(probes == PROBES, "{} answers {probes:?}", pod.name_any());
@@ -41,19 +41,6 @@ pub(super) async fn check(demo: &RaftCluster) -> Result<()> {
     ensure!(probes == expected, "the operator answers {probes:?}");
     check_mongodb(demo, &intruder).await?;
     check_stolen_keys(demo, &intruder).await
-}
-
-async fn start_pod(kube: &Kube) -> Result<Network> {
-    kube.kubectl(&["run", "intruder", "--image=localhost/raftery-pause:dev"])
-        .await?;
-    kube.kubectl(&[
-        "wait",
-        "pod/intruder",
-        "--for=condition=Ready",
-        "--timeout=150s",
-    ])
-    .await?;
-    Network::of(&kube.objects().get("intruder").await?)
 }
 
 /// Fails if a port reveals more than the result of a probe. Returns the paths that were answered.

@@ -161,3 +161,33 @@ async fn retention_bounds_the_bucket_and_keeps_a_verified_chain() -> Outcome {
     );
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_proven_state_outlasts_the_retention() -> Outcome {
+    let (cluster, mut backup) = (single().await?, Backup::in_directory()?);
+    let runner = backup.follow(&cluster, &[QUICK]).await?;
+    let wanted = put(&cluster, 0..5).await?;
+    backup.wait().await?;
+    runner.stop().await?;
+    let last = put(&cluster, 5..9).await?;
+
+    let order = json!({"id": Timestamp::now(), "revision": wanted, "storesLastWrite": true});
+    backup
+        .variables
+        .push(("RAFTERY_BACKUP_ORDER", order.to_string()));
+    let flags = [QUICK, "--retention=1s", "--base-interval=1s"];
+    let runner = backup.follow(&cluster, &flags).await?;
+    for (part, revision) in [("proof", wanted), ("lastWrite", last)] {
+        runner
+            .until(part, |it| it["order"][part]["revision"] == revision)
+            .await?;
+    }
+    // Each base is one retention later than the one before.
+    for _ in 0..3 {
+        put(&cluster, 0..1).await?;
+        runner.until_later("verifiedAt", Timestamp::now()).await?;
+    }
+    let (restored, _) = backup.restore(&[&format!("--revision={wanted}")]).await?;
+    assert_eq!(restored.revision, wanted);
+    Ok(())
+}

@@ -1,0 +1,121 @@
+//! The options of the commands that change many RaftClusters.
+
+use std::time::Duration;
+
+use clap::{Arg, ArgGroup, Args, value_parser};
+use jiff::Timestamp;
+
+use super::amounts::duration;
+use super::kube::ClusterArgs;
+use super::time::past_time;
+
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("selection").multiple(true).conflicts_with("cluster"))]
+pub(crate) struct FleetArgs {
+    /// Take the RaftClusters with these labels, such as 'tier=test,team!=shop'.
+    #[arg(short = 'l', long, value_name = "LABELS", group = "selection", value_parser = selector)]
+    pub(crate) selector: Option<String>,
+    /// Take all RaftClusters of the namespace.
+    #[arg(long, group = "selection", conflicts_with = "selector")]
+    all: bool,
+    /// Take the RaftClusters of all namespaces.
+    #[arg(short = 'A', long, group = "selection", conflicts_with = "namespace")]
+    pub(crate) all_namespaces: bool,
+    /// How many clusters may change at the same time.
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = value_parser!(u16).range(1..))]
+    pub(crate) max_concurrent: u16,
+    /// Give up on a cluster that makes no progress for this long.
+    #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = duration("1s", "7d"))]
+    pub(crate) timeout: Duration,
+    /// List what would happen to each cluster, and change nothing.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    #[command(flatten)]
+    pub(crate) target: ClusterArgs,
+}
+
+impl FleetArgs {
+    pub(crate) fn has_selection(&self) -> bool {
+        self.selector.is_some() || self.all || self.all_namespaces
+    }
+}
+
+#[derive(Debug, Args)]
+#[command(mut_args(require_selection))]
+pub(crate) struct LeverArgs {
+    /// Continue a run that began at this time: don't ask a cluster again that was asked since.
+    #[arg(long, value_name = "TIME", value_parser = since)]
+    pub(crate) since: Option<Timestamp>,
+    #[command(flatten)]
+    pub(crate) fleet: FleetArgs,
+}
+
+/// Moves RaftClusters to another version, a few at a time.
+///
+/// Sets spec.version, waits until all members run it, and stops at the first failure. Clusters that
+/// are paused, stopped or already broken are skipped. After an interruption, the same command
+/// continues. Upgrade the operator first. If the manifests in Git name a version, change it there.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  raftery upgrade demo -n shop --to 0.10.0
+  raftery upgrade -A -l tier=test --to 0.10.0 --dry-run
+  raftery upgrade -A --to 0.10.0 --max-concurrent 5")]
+pub(crate) struct UpgradeArgs {
+    /// The version of the members.
+    #[arg(long, alias = "version", value_name = "VERSION", value_parser = version)]
+    pub(crate) to: String,
+    /// Also set spec.image, to an image that contains this version.
+    #[arg(long, value_parser = image)]
+    pub(crate) image: Option<String>,
+    /// Remove spec.image, so that the operator chooses the image.
+    #[arg(long, conflicts_with = "image")]
+    pub(crate) default_image: bool,
+    /// Also change clusters that run a newer version. That fails if their cluster version has risen.
+    #[arg(long)]
+    pub(crate) allow_downgrade: bool,
+    #[command(flatten)]
+    pub(crate) fleet: FleetArgs,
+}
+
+/// Returns the three numbers of a version such as `0.10.0-rc.1`.
+pub(crate) fn version_numbers(version: &str) -> Option<[u64; 3]> {
+    let numbers = version.split('-').next()?.split('.');
+    let numbers: Option<Vec<u64>> = numbers.map(|it| it.parse().ok()).collect();
+    numbers?.try_into().ok()
+}
+
+/// A request for one cluster is stored without any wait, and would ignore these options.
+fn require_selection(arg: Arg) -> Arg {
+    match arg.get_id().as_str() {
+        "since" | "max_concurrent" | "timeout" | "dry_run" => {
+            arg.requires("selection").conflicts_with("cluster")
+        }
+        _ => arg,
+    }
+}
+
+/// An unset variable in a script must not select everything.
+fn selector(text: &str) -> Result<String, &'static str> {
+    match text.trim() {
+        "" => Err("expected labels, such as tier=test; to take every cluster, use --all or -A"),
+        labels => Ok(labels.to_owned()),
+    }
+}
+
+fn since(text: &str) -> Result<Timestamp, &'static str> {
+    past_time(text).map_err(|_| "expected a past time with its zone, as the earlier run printed it, or an age such as '2h ago'")
+}
+
+fn version(text: &str) -> Result<String, &'static str> {
+    let version = text.strip_prefix('v').unwrap_or(text);
+    version_numbers(version).ok_or("expected a version with three numbers, such as 0.10.0")?;
+    Ok(version.to_owned())
+}
+
+fn image(text: &str) -> Result<String, &'static str> {
+    match text.is_empty() || text.contains(char::is_whitespace) {
+        true => Err("expected the name of an image; to remove spec.image, use --default-image"),
+        false => Ok(text.to_owned()),
+    }
+}

@@ -1,0 +1,24 @@
+//! Asks a person before data is given up.
+
+use std::io::{self, IsTerminal, Write};
+
+use anyhow::{Result, ensure};
+
+/// Fails unless the user types the name of the cluster. `action` follows the word "To".
+pub(super) async fn confirm(name: &str, action: &str) -> Result<()> {
+    ensure!(
+        io::stdin().is_terminal(),
+        "there is no terminal to ask on, so nothing was requested; to accept these losses, add --yes"
+    );
+    write!(
+        io::stderr(),
+        "To {action} and accept these losses, type the name of the cluster ({name}): "
+    )?;
+    let answer = tokio::task::spawn_blocking(|| io::stdin().lines().next()).await?;
+    let answer = answer.transpose()?.unwrap_or_default();
+    ensure!(
+        answer.trim() == name,
+        "that is not its name, so nothing was requested"
+    );
+    Ok(())
+}

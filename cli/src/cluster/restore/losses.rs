@@ -1,0 +1,59 @@
+//! Explains what a restore in place brings back, and what it costs.
+
+use crate::cluster::origin::Restore;
+use crate::cluster::resource::RaftCluster;
+use crate::cluster::screen::Screen;
+use crate::output::{count, format_bytes};
+
+pub(super) fn explain(
+    cluster: &RaftCluster,
+    restore: &Restore,
+    discards: bool,
+    screen: &mut Screen,
+) {
+    if let Some(target) = &restore.target {
+        screen.paragraph("", &format!("A trial restore for {cluster} has succeeded."));
+        screen.section();
+        let data = format!(
+            "revision {} of history {}: {}, {}, {}",
+            target.revision,
+            target.history,
+            count(target.keys, "key"),
+            count(target.users, "user"),
+            format_bytes(target.bytes)
+        );
+        screen.paragraph("Data:    ", &data);
+        let present = restore
+            .revision_before
+            .map(|it| format!(" The cluster has reached revision {it}."));
+        let lost = format!(
+            "All writes after {}, including those from now on.{} Users and roles outside spec.auth go back too.",
+            target.time,
+            present.unwrap_or_default()
+        );
+        screen.paragraph("Lost:    ", &lost);
+        for warning in &target.warnings {
+            screen.paragraph("Warning: ", warning);
+        }
+    }
+    screen.paragraph(
+        "Clients: ",
+        "They are locked out until the restore ends. Then they reconnect with the same certificates, \
+         and must list again.",
+    );
+    let undo = match (discards, &cluster.status.leader) {
+        (true, _) => {
+            "The old volumes are deleted even if their last write cannot be stored (--discard). Writes \
+             that the backup lacks are then lost for good."
+        }
+        (false, Some(_)) => {
+            "The old volumes are deleted only after the backup has their last write, so a second \
+             restore can undo this one."
+        }
+        (false, None) => {
+            "No member leads, so the last write cannot be stored. The restore will wait until a quorum \
+             returns, or until you give up the old data with --discard."
+        }
+    };
+    screen.paragraph("Undo:    ", undo);
+}

@@ -1,0 +1,88 @@
+//! `status.restore`: a restore in place.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// A restore in place.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct RestoreStatus {
+    /// The annotation raftery.dev/restore, without dry-run, discard and cancel.
+    pub(crate) request: String,
+    /// Clients are locked out from Fencing to Restoring. Held: the last write cannot be verified.
+    /// After Refused and Cancelled, the cluster has its old data.
+    pub(crate) phase: RestorePhase,
+    /// Describes the phase, with the cause of a failure.
+    pub(crate) message: String,
+    /// The commands that confirm, cancel or undo the restore.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) advice: Option<String>,
+    /// The restore stops after the proof.
+    pub(crate) dry_run: bool,
+    /// The old data is deleted even if its last write cannot be verified.
+    pub(crate) discard: bool,
+    /// The result of the trial restore.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) target: Option<RestoreTarget>,
+    /// The cluster's revision at the time of the trial restore.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) revision_before: Option<i64>,
+    /// Where the backup has the old data. A restore to this state undoes this one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) undo: Option<RestoreUndo>,
+}
+
+/// Phase of a restore in place.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub(crate) enum RestorePhase {
+    #[default]
+    Proving,
+    Proven,
+    Fencing,
+    Storing,
+    Held,
+    Replacing,
+    Restoring,
+    Done,
+    Refused,
+    Cancelled,
+}
+
+/// The data that the cluster gets.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub(crate) struct RestoreTarget {
+    /// The history of the backup that has the data.
+    pub(crate) history: String,
+    /// The newest restored revision.
+    pub(crate) revision: i64,
+    /// No restored write is later.
+    pub(crate) time: String,
+    /// The number of keys.
+    pub(crate) keys: i64,
+    /// The number of users.
+    pub(crate) users: i64,
+    /// The size of the data, counted as for the quota.
+    pub(crate) bytes: i64,
+    /// Warnings of the trial restore.
+    pub(crate) warnings: Vec<String>,
+}
+
+/// The last write before a restore.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub(crate) struct RestoreUndo {
+    /// The history of the backup that has the write.
+    pub(crate) history: String,
+    /// Its revision.
+    pub(crate) revision: i64,
+}
+
+impl RestoreStatus {
+    pub(crate) fn describe(&self) -> String {
+        match &self.advice {
+            Some(advice) => format!("{}. {advice}", self.message),
+            None => self.message.clone(),
+        }
+    }
+}

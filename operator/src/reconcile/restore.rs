@@ -1,0 +1,104 @@
+//! Gathers what the planner needs for a restore in place.
+
+use raftery_plan::largest_quota;
+use raftery_plan::restore::{Report, Room, Seen};
+
+use super::pass::Pass;
+use crate::api::{DesiredCluster, QUOTA_BYTES_DEFAULT, Release, V0_10, is_at_least};
+use crate::backup::{BackupPlan, Stage};
+use crate::observe::{Snapshot, requested_bytes};
+use crate::resources::restore::{is_fenced, note_of};
+use crate::status::{BACKUP_CURRENT, BackupInputs, with_fields};
+use crate::template::Template;
+
+impl Pass<'_> {
+    /// The backup's pod runs `release`, and new members would get `template`.
+    pub(super) fn observe_restore(
+        &self,
+        desired: &DesiredCluster,
+        snapshot: &Snapshot,
+        backup: &BackupInputs,
+        release: &Release,
+        template: &Template,
+    ) -> Seen {
+        let children = &snapshot.children;
+        let set = children.statefulset.as_ref();
+        let fenced = children
+            .pods
+            .iter()
+            .filter(|(_, pod)| is_fenced(pod.spec.as_ref()));
+        let seen = Seen {
+            copy: children.client_service.as_deref().and_then(note_of),
+            is_set_fenced: set.is_some_and(|set| is_fenced(set.spec.template.spec.as_ref())),
+            fenced_pods: fenced.map(|(ordinal, _)| *ordinal).collect(),
+            ..Seen::default()
+        };
+        if desired.restore.is_none() && desired.goal.restore.is_none() {
+            return seen;
+        }
+        let report = report(desired, backup);
+        // A pod that answers may take long to catch up, and a fork hinders no restore.
+        let trouble = self
+            .status
+            .condition(BACKUP_CURRENT)
+            .filter(|it| it.reason == "BackupFailing" || (report.is_none() && it.status != "True"));
+        Seen {
+            lineage: self.status.lineage.as_ref().and_then(|it| it.parse().ok()),
+            room: room(desired, snapshot, template),
+            unfit: why_unfit(
+                desired,
+                backup,
+                [&release.version, &template.inputs.version],
+            ),
+            trouble: trouble.map(|it| it.message.clone()),
+            report,
+            ..seen
+        }
+    }
+}
+
+/// A proof says nothing about another URL, key or credentials, so only the present pod counts.
+fn report(desired: &DesiredCluster, backup: &BackupInputs) -> Option<Report> {
+    let (BackupPlan::Run(workload), seen) = backup.planned.as_ref()? else {
+        return None;
+    };
+    seen.pod
+        .as_ref()
+        .filter(|pod| pod.template == workload.hash(desired))?;
+    let mut report = seen.report()?.order.clone()?;
+    report.refusal = report
+        .refusal
+        .map(|it| with_fields(desired, &workload.job, &it));
+    Some(report)
+}
+
+fn room(desired: &DesiredCluster, snapshot: &Snapshot, template: &Template) -> Room {
+    let volume = requested_bytes(&snapshot.children.claim_template(desired));
+    let quota_bytes = template.inputs.quota_bytes.unwrap_or(QUOTA_BYTES_DEFAULT);
+    let fitting = largest_quota(volume.unwrap_or_default().unsigned_abs());
+    Room {
+        grown_bytes: volume.filter(|_| volume > desired.spec.storage.size.bytes()),
+        quota_bytes,
+        data_bytes_max: quota_bytes.min(fitting.cast_signed()),
+    }
+}
+
+fn why_unfit(
+    desired: &DesiredCluster,
+    backup: &BackupInputs,
+    versions: [&str; 2],
+) -> Option<String> {
+    if desired.spec.backup.is_none() {
+        return Some("the cluster has no spec.backup".to_owned());
+    }
+    if let Some(version) = versions.iter().find(|it| !is_at_least(it, V0_10)) {
+        return Some(format!(
+            "version {version} cannot restore in place. Set spec.version to 0.10.0 or later and wait \
+             for the rollout, or create the cluster again with spec.bootstrap.backup"
+        ));
+    }
+    if let Some((BackupPlan::Hold { message, .. }, _)) = &backup.planned {
+        return Some(message.clone());
+    }
+    (backup.stage == Stage::Importing).then(|| "the cluster's import is not finished".to_owned())
+}

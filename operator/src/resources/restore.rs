@@ -1,0 +1,69 @@
+//! The marks of a restore in place on the StatefulSet and the client Service.
+//!
+//! A selector would neither end connections nor cover the pods' own DNS names. So fenced members
+//! listen on another port. That is no part of the template's hash, and causes no rollout.
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{PodSpec, Service};
+use kube::ResourceExt;
+use raftery_plan::restore::Note;
+use serde_json::json;
+
+use super::names::FENCED_PORT;
+use super::pod::NODE_CONTAINER;
+use super::services::port;
+use crate::api::DesiredCluster;
+use crate::template::Template;
+
+/// The client Service has a copy of the note here, which outlasts the loss of the status.
+const NOTE_ANNOTATION: &str = "raftery.dev/restoring";
+/// It overrides the configuration file.
+const LISTEN_FLAG: &str = "--listen-client-urls=";
+
+/// Adds the fence, or removes it from a template that was taken from the live StatefulSet.
+pub(crate) fn fence_pods(desired: &DesiredCluster, template: &Template, set: &mut StatefulSet) {
+    let scheme = template.inputs.client_access.unwrap_or_default().scheme();
+    let containers = set
+        .spec
+        .template
+        .spec
+        .iter_mut()
+        .flat_map(|it| &mut it.containers);
+    let nodes = containers.filter(|it| it.name == NODE_CONTAINER);
+    for arguments in nodes.flat_map(|it| &mut it.args) {
+        arguments.retain(|it| !is_fence(it));
+        if desired.is_fenced() {
+            arguments.push(format!("{LISTEN_FLAG}{scheme}://0.0.0.0:{FENCED_PORT}"));
+        }
+    }
+}
+
+pub(crate) fn is_fenced(pod: Option<&PodSpec>) -> bool {
+    let containers = pod.into_iter().flat_map(|it| &it.containers);
+    containers
+        .flat_map(|it| &it.args)
+        .flatten()
+        .any(|it| is_fence(it))
+}
+
+/// Adds the note, and the port through which the backup's pod reaches fenced members.
+pub(crate) fn with_note(desired: &DesiredCluster, mut service: Service) -> Service {
+    if let Some(note) = desired.restore.as_ref().filter(|it| it.is_under_way()) {
+        (service.annotations_mut()).insert(NOTE_ANNOTATION.to_owned(), json!(note).to_string());
+    }
+    if desired.is_fenced() {
+        let ports = &mut service.spec.get_or_insert_default().ports;
+        ports
+            .get_or_insert_default()
+            .push(port("fenced", FENCED_PORT));
+    }
+    service
+}
+
+pub(crate) fn note_of(service: &Service) -> Option<Note> {
+    serde_json::from_str(service.annotations().get(NOTE_ANNOTATION)?).ok()
+}
+
+fn is_fence(argument: &str) -> bool {
+    argument.starts_with(LISTEN_FLAG) && argument.ends_with(&format!(":{FENCED_PORT}"))
+}

@@ -1,0 +1,54 @@
+//! `status.restore`, and why a cluster that is restored in place serves no clients.
+
+use raftery_plan::restore::{Note, Phase};
+
+use super::conditions::ConditionValue;
+use super::inputs::StatusInputs;
+use crate::api::{RestorePhase, RestoreStatus, RestoreTarget, RestoreUndo};
+
+pub(super) fn status(inputs: &StatusInputs<'_>) -> Option<RestoreStatus> {
+    let note = inputs.plan.notes.restore.as_ref()?;
+    Some(RestoreStatus {
+        request: note.request.key.clone(),
+        phase: phase(note),
+        message: note.summary(),
+        advice: note.advice(&inputs.desired.goal),
+        dry_run: note.request.is_dry_run,
+        discard: note.request.discards,
+        target: note.proof.clone().map(|proof| RestoreTarget {
+            history: proof.history,
+            revision: proof.revision,
+            time: proof.time.to_string(),
+            keys: proof.keys.into(),
+            users: proof.users.into(),
+            bytes: proof.bytes,
+            warnings: proof.warnings,
+        }),
+        revision_before: note.revision_before,
+        undo: note.undo.clone().map(|last| RestoreUndo {
+            history: last.history,
+            revision: last.revision,
+        }),
+    })
+}
+
+/// Returns the value of `Ready` and `Writable` while clients are locked out. Fenced pods are ready.
+pub(super) fn closed(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
+    let message = "a restore in place keeps clients out; see status.restore";
+    (inputs.view.is_closed_for_restore()).then(|| ConditionValue::no("Restoring", message))
+}
+
+fn phase(note: &Note) -> RestorePhase {
+    match note.phase {
+        _ if note.is_held() => RestorePhase::Held,
+        Phase::Proving => RestorePhase::Proving,
+        Phase::Proven => RestorePhase::Proven,
+        Phase::Fencing => RestorePhase::Fencing,
+        Phase::Storing => RestorePhase::Storing,
+        Phase::Replacing => RestorePhase::Replacing,
+        Phase::Restoring => RestorePhase::Restoring,
+        Phase::Done => RestorePhase::Done,
+        Phase::Refused => RestorePhase::Refused,
+        Phase::Cancelled => RestorePhase::Cancelled,
+    }
+}

@@ -1,0 +1,28 @@
+//! Explains the wait for a slot under the limit on concurrent rollouts.
+
+use super::inputs::StatusInputs;
+use crate::api::{RolloutPhase, SKIP_QUEUE_ANNOTATION};
+
+/// Says for whom the cluster waits, if it does.
+pub(super) fn summary(inputs: &StatusInputs<'_>) -> Option<String> {
+    let rollout = inputs
+        .rollout
+        .filter(|it| it.phase == RolloutPhase::Waiting)?;
+    Some(match &*rollout.waiting_for.join(", ") {
+        "" => "waiting to change the pods: the operator cannot count the other rollouts".to_owned(),
+        names => format!("waiting for other clusters to finish their rollouts: {names}"),
+    })
+}
+
+/// Adds the way past the queue, because the change may be what a broken cluster needs.
+pub(super) fn advise(inputs: &StatusInputs<'_>, advice: String) -> String {
+    if summary(inputs).is_none() {
+        return advice;
+    }
+    let goal = &inputs.desired.goal;
+    format!(
+        "{advice} To roll out this change at once, run `kubectl annotate --overwrite raftcluster {} \
+         {SKIP_QUEUE_ANNOTATION}={} -n {}`.",
+        goal.name, goal.generation, goal.namespace
+    )
+}

@@ -1,0 +1,150 @@
+//! Measures an operator with 1, 20 and 200 clusters, of which a tenth are broken.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use kube::api::DeleteParams;
+use raftery_e2e::kube::Status;
+use raftery_e2e::outcome::Outcome;
+use raftery_e2e::{procfs, wait};
+use serde_json::json;
+use tokio::time::sleep;
+use tokio::try_join;
+
+use super::cluster::{Fault, MEMBERS};
+use super::control_plane::ControlPlane;
+use super::{Fleet, Statuses, check_steady, heal};
+use crate::READY_LIMIT;
+
+const MEMORY_MIB_MAX: f64 = 128.0;
+const CPU_PERCENT_MAX: f64 = 5.0;
+const REQUESTS_PER_SECOND_MAX: f64 = 10.0;
+const HEALING_RATIO_MAX: u32 = 2;
+/// One cluster of 200 may cost this much more than one of 20. Quadratic growth would give 10.
+const GROWTH_RATIO_MAX: f64 = 1.5;
+
+/// The operator looks at a new fault every second, for a minute.
+const BACKING_OFF: Duration = Duration::from_secs(60);
+/// Some reads are rarer than this, but the operator spreads them evenly.
+const MEASURING_SECONDS: u64 = 120;
+
+/// `FOR=seconds` measures for longer.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs an idle machine: CASE=fleet make soak"]
+async fn two_hundred_clusters_cost_little_and_heal_quickly() -> Outcome {
+    let plane = ControlPlane::start().await?;
+    let healing = json!({ "maxReplacementsPerHour": 100 });
+    let one = Fleet::start(&plane, "one", 1, &healing).await?;
+    let healing_alone = healing_time(&one).await?;
+    let (some, many) = try_join!(
+        Fleet::start(&plane, "some", 20, &healing),
+        Fleet::start(&plane, "many", 200, &healing),
+    )?;
+    try_join!(break_a_tenth(&some), break_a_tenth(&many))?;
+
+    // One period for all three saves time, and gives them the same noise.
+    let (base, small, large) = try_join!(measure(&one), measure(&some), measure(&many))?;
+    let healing_among_many = healing_time(&many).await?;
+    println!(
+        "figure: an emptied member is replaced in {healing_alone:.1?} alone, and in \
+         {healing_among_many:.1?} among 200 clusters"
+    );
+    let limits = [
+        ("MiB", MEMORY_MIB_MAX),
+        ("% of a core", CPU_PERCENT_MAX),
+        ("API requests/s", REQUESTS_PER_SECOND_MAX),
+    ];
+    let mut missed = Vec::new();
+    for (at, (unit, limit)) in limits.into_iter().enumerate() {
+        let (base, small, large) = (base[at], small[at], large[at]);
+        let (of_small, of_large) = ((small - base) / 19.0, (large - base) / 199.0);
+        println!(
+            "figure: {unit} with 1, 20 and 200 clusters: {base:.1}, {small:.1}, {large:.1} \
+             (promised {limit}); for each further cluster: {of_small:.3}, {of_large:.3}"
+        );
+        missed.extend((large > limit || of_large > of_small * GROWTH_RATIO_MAX).then_some(unit));
+    }
+    assert!(missed.is_empty(), "too many {missed:?}");
+    assert!(healing_among_many <= healing_alone * HEALING_RATIO_MAX);
+    Ok(())
+}
+
+/// Returns the mean over all members of the last cluster.
+async fn healing_time(fleet: &Fleet) -> Result<Duration> {
+    let cluster = &fleet.clusters[fleet.clusters.len() - 1];
+    let mut sum = Duration::ZERO;
+    for ordinal in (0..MEMBERS).rev() {
+        sum += heal(cluster, ordinal).await?;
+        let id = format!("{:016x}", cluster.lock().nodes[ordinal].id);
+        wait::until("the cluster is steady again", READY_LIMIT, async || {
+            let status = Status::current(&fleet.objects.get(&cluster.name).await?)?;
+            ensure!(status.members.iter().any(|it| it.id == id), "{status}");
+            check_steady((&cluster.name, &status))
+        })
+        .await?;
+    }
+    Ok(sum / u32::try_from(MEMBERS)?)
+}
+
+/// Gives the first clusters faults that only a person can repair. Half of them lose their quorum.
+async fn break_a_tenth(fleet: &Fleet) -> Result<()> {
+    for pair in fleet.clusters[..fleet.clusters.len() / 10].chunks(2) {
+        pair[0].lock().nodes[0].fault = Some(Fault::Unreachable);
+        pair[0].lock().nodes[1].fault = Some(Fault::OutOfMemory);
+
+        let password = format!("{}-password", pair[1].name);
+        fleet
+            .secrets
+            .delete(&password, &DeleteParams::default())
+            .await?;
+        pair[1].lock().nodes[2].fault = Some(Fault::ImageGone);
+        pair[1].lock().backup_fault = Some(Fault::Unreachable);
+    }
+    fleet
+        .wait_until("the faults are reported", check_a_tenth_is_broken)
+        .await?;
+    sleep(BACKING_OFF).await;
+    Ok(())
+}
+
+fn check_a_tenth_is_broken(all: &Statuses) -> Result<()> {
+    let broken = all.len() / 10;
+    for (name, status) in all.iter().take(broken) {
+        let is_reported = status.has("Ready", "False") && !status.has("BackupCurrent", "True");
+        ensure!(is_reported, "{name}: {status}");
+    }
+    all.iter().skip(broken).try_for_each(check_steady)
+}
+
+/// Returns the peak memory in MiB, the percentage of a core, and the API requests a second. The peak
+/// includes the creation of the clusters, as a container's memory limit does.
+async fn measure(fleet: &Fleet) -> Result<[f64; 3]> {
+    let operator = &fleet.operator;
+    let cpu_time = || procfs::cpu_time(&[operator.process.id()]);
+    let seconds = std::env::var("FOR").ok().filter(|text| !text.is_empty());
+    let seconds = seconds.map_or(Ok(MEASURING_SECONDS), |text| text.parse())?;
+    let (requests_before, cpu_before) = (operator.api_requests().await?, cpu_time()?);
+    let began = Instant::now();
+    sleep(Duration::from_secs(seconds)).await;
+    let elapsed = began.elapsed();
+    let cpu_percent = (cpu_time()? - cpu_before).div_duration_f64(elapsed) * 100.0;
+    let requests = (operator.api_requests().await? - requests_before) / elapsed.as_secs_f64();
+
+    // An operator that hangs would be cheap, too.
+    for cluster in &fleet.clusters {
+        let state = cluster.lock();
+        let mut sound = state.nodes.iter().filter(|node| node.fault.is_none());
+        ensure!(
+            sound.all(|node| node.last_asked > Some(began)),
+            "{} is ignored",
+            cluster.name
+        );
+    }
+    ensure!(requests > 0.0, "the operator does not count its requests");
+    check_a_tenth_is_broken(&fleet.statuses().await?)?;
+    Ok([
+        operator.process.peak_memory_mib()? as f64,
+        cpu_percent,
+        requests,
+    ])
+}
