@@ -91,7 +91,7 @@ async fn change(
     match body.get("spec") {
         Some(spec) => fleet.clusters[at]["spec"] = spec.clone(),
         None => {
-            fleet.clusters[at]["metadata"]["annotations"] = body["metadata"]["annotations"].clone()
+            fleet.clusters[at]["metadata"]["annotations"] = body["metadata"]["annotations"].clone();
         }
     }
     (StatusCode::OK, Json(json!({"metadata": {}})))

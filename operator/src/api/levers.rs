@@ -82,7 +82,7 @@ impl Reader<'_> {
         let request = self.annotations.get(key)?.parse();
         let warn = |why| {
             self.warnings
-                .push(format!("the annotation {key} is ignored: {why}"))
+                .push(format!("the annotation {key} is ignored: {why}"));
         };
         request.map_err(warn).ok()
     }

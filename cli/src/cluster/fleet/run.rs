@@ -3,8 +3,6 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
-use jiff::Timestamp;
-
 use super::change::Change;
 use crate::args::FleetArgs;
 use crate::cluster::evidence::Evidence;

@@ -52,11 +52,11 @@ impl Walk<'_> {
             }
             (10..20, _) => model.spec.restore = None,
             (20..30, _) if !values.is_empty() => {
-                model.annotate_restore(&values[rng.usize(..values.len())])
+                model.annotate_restore(&values[rng.usize(..values.len())]);
             }
             (30..33, _) => {
                 (model.restores.is_damaged, model.restores.is_read_only) =
-                    (choice == 0, choice == 1)
+                    (choice == 0, choice == 1);
             }
             // Other faults rarely hit the few steps of a restore.
             (40..43, _) if model.is_restoring() => {
@@ -92,7 +92,7 @@ impl Walk<'_> {
             .filter(|note| Some(note.phase) != known)
         {
             Some(note) if note.phase == Phase::Replacing && note.undo.is_none() => {
-                self.count("RestoreDiscards")
+                self.count("RestoreDiscards");
             }
             Some(note) => self.count(&format!("Restore{:?}", note.phase)),
             None => {}
