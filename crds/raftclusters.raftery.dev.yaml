@@ -929,6 +929,11 @@ spec:
                   rule: self.type == 'LoadBalancer' || (!has(self.loadBalancerSourceRanges) && !has(self.loadBalancerClass))
                 - message: 'spec.clientService.loadBalancerClass cannot change while the type is LoadBalancer: change the type to ClusterIP first'
                   rule: self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || (has(self.loadBalancerClass) == has(oldSelf.loadBalancerClass) && (!has(self.loadBalancerClass) || self.loadBalancerClass == oldSelf.loadBalancerClass))
+              deletionProtection:
+                description: |-
+                  If true, the admission policy of the operator's chart refuses to delete this RaftCluster. It
+                  doesn't protect the volume claims, or against the deletion of the CRD.
+                type: boolean
               disruptionBudget:
                 default: true
                 description: |-
@@ -956,6 +961,12 @@ spec:
                     - Transfer
                     - Replace
                     type: string
+                  leaveCordonedNodes:
+                    description: |-
+                      If true, a member whose volume is bound to a cordoned Kubernetes node moves to another node,
+                      so that drains end without a person. Its successor joins first, and then its volume is
+                      deleted. Default: false.
+                    type: boolean
                   maxReplacementsPerHour:
                     default: 2
                     description: |-
@@ -991,6 +1002,21 @@ spec:
                   rule: '((self.unresponsiveAfter.indexOf(''d'') < 0 ? 0 : 24 * duration(self.unresponsiveAfter.substring(0, self.unresponsiveAfter.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.unresponsiveAfter.substring(self.unresponsiveAfter.indexOf(''d'') + 1)).getMilliseconds()) >= 5000'
                 - message: spec.healing.nodeLostAfter must be at least spec.healing.unresponsiveAfter
                   rule: '!has(self.nodeLostAfter) || ((self.nodeLostAfter.indexOf(''d'') < 0 ? 0 : 24 * duration(self.nodeLostAfter.substring(0, self.nodeLostAfter.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.nodeLostAfter.substring(self.nodeLostAfter.indexOf(''d'') + 1)).getMilliseconds()) >= ((self.unresponsiveAfter.indexOf(''d'') < 0 ? 0 : 24 * duration(self.unresponsiveAfter.substring(0, self.unresponsiveAfter.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.unresponsiveAfter.substring(self.unresponsiveAfter.indexOf(''d'') + 1)).getMilliseconds())'
+              ignoreDefaults:
+                description: |-
+                  The sections of the chart's clusterDefaults that don't apply to this cluster: backup, storage,
+                  resources or monitoring. status.defaults shows those that do.
+                items:
+                  description: A section of the defaults.
+                  enum:
+                  - backup
+                  - storage
+                  - resources
+                  - monitoring
+                  type: string
+                maxItems: 4
+                type: array
+                x-kubernetes-list-type: set
               image:
                 description: |-
                   Container image of the Raftery nodes. Also set version, which tells the operator what the
@@ -3476,10 +3502,20 @@ spec:
                       rule: self.all(k, !k.startsWith('raftery.dev/'))
                     - message: keys must be names with an optional prefix, such as team or example.com/team
                       rule: self.all(k, k.size() <= 253 && k.matches(r'^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-_.A-Za-z0-9]{0,61}[A-Za-z0-9])?$'))
+                  maxSize:
+                    description: |-
+                      If set, the volumes grow up to this size before they are full, and a default quota grows with
+                      them, which restarts the pods one at a time. Their storage class must allow expansion.
+                    maxLength: 32
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: must be a size from 64Mi to 1Ei, with a unit such as Ki, Mi, Gi, M or G. A number without a unit means bytes
+                      optionalOldSelf: true
+                      rule: (oldSelf.hasValue() && oldSelf.value() == self) || ((type(self) == int || self.matches(r'^[0-9]*\.?[0-9]+([KMGTPE]i|[kMGTPE]|[eE][0-9]{1,2})?$')) && !quantity(string(self)).isLessThan(quantity('64Mi')) && !quantity(string(self)).isGreaterThan(quantity('1Ei')))
                   quota:
                     description: |-
                       The cluster refuses writes once its data and history have reached this size. From 1Mi to
-                      size; the files can take twice as much. Default: 2Gi, or for a new cluster as much of that as
+                      size or maxSize; the files can take twice as much. Default: 2Gi, or for a new cluster as much of that as
                       its volumes hold. A change restarts the pods one at a time.
                     maxLength: 32
                     x-kubernetes-int-or-string: true
@@ -3520,8 +3556,10 @@ spec:
                     type: string
                 type: object
                 x-kubernetes-validations:
-                - message: spec.storage.quota must be at most spec.storage.size
-                  rule: '!has(self.quota) || !quantity(string(self.quota)).isGreaterThan(quantity(string(self.size)))'
+                - message: spec.storage.quota must be at most spec.storage.size, or maxSize if that is set
+                  rule: '!has(self.quota) || !quantity(string(self.quota)).isGreaterThan(has(self.maxSize) ? quantity(string(self.maxSize)) : quantity(string(self.size)))'
+                - message: spec.storage.maxSize must be at least spec.storage.size
+                  rule: '!has(self.maxSize) || !quantity(string(self.maxSize)).isLessThan(quantity(string(self.size)))'
               tls:
                 default:
                   caOverlap: 24h
@@ -3630,6 +3668,16 @@ spec:
                   rule: '!has(self.certificateLifetime) || (((self.certificateLifetime.indexOf(''d'') < 0 ? 0 : 24 * duration(self.certificateLifetime.substring(0, self.certificateLifetime.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.certificateLifetime.substring(self.certificateLifetime.indexOf(''d'') + 1)).getMilliseconds()) >= 60000 && ((self.certificateLifetime.indexOf(''d'') < 0 ? 0 : 24 * duration(self.certificateLifetime.substring(0, self.certificateLifetime.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.certificateLifetime.substring(self.certificateLifetime.indexOf(''d'') + 1)).getMilliseconds()) <= 31536000000)'
                 - message: spec.tls.caOverlap must be between 1s and 8760h
                   rule: '!has(self.caOverlap) || (((self.caOverlap.indexOf(''d'') < 0 ? 0 : 24 * duration(self.caOverlap.substring(0, self.caOverlap.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.caOverlap.substring(self.caOverlap.indexOf(''d'') + 1)).getMilliseconds()) >= 1000 && ((self.caOverlap.indexOf(''d'') < 0 ? 0 : 24 * duration(self.caOverlap.substring(0, self.caOverlap.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.caOverlap.substring(self.caOverlap.indexOf(''d'') + 1)).getMilliseconds()) <= 31536000000)'
+              unhealthyPodEvictionPolicy:
+                description: |-
+                  When the PodDisruptionBudget lets a drain evict a pod that runs but is not ready.
+                  IfHealthyBudget: only while enough others are ready, so a cluster without a quorum blocks
+                  drains. AlwaysAllow: at any time, which can prolong an outage. Default: IfHealthyBudget.
+                enum:
+                - IfHealthyBudget
+                - AlwaysAllow
+                - null
+                type: string
               version:
                 description: |-
                   Version of the Raftery nodes, for example 0.3.0. Its minor version must not be newer than
@@ -3646,8 +3694,6 @@ spec:
               rule: '!has(self.clientAccess) || self.clientAccess == ''MutualTLS'' || !has(self.tls.clientCASecretRef)'
             - message: 'with spec.tls.clientCASecretRef, spec.backup and spec.bootstrap.backup need a clientSecretRef: a certificate of that CA with the common name raftery:backup'
               rule: '!has(self.tls.clientCASecretRef) || (has(self.backup) ? has(self.backup.clientSecretRef) : !has(self.bootstrap) || !has(self.bootstrap.backup) || has(self.bootstrap.backup.clientSecretRef))'
-            - message: spec.bootstrap.backup.url is required without spec.backup
-              rule: '!has(self.bootstrap) || !has(self.bootstrap.backup) || has(self.bootstrap.backup.url) || has(self.backup)'
             - message: spec.bootstrap.backup.volumeClaimName must be set for a file:// URL
               rule: '!has(self.bootstrap) || !has(self.bootstrap.backup) || !has(self.bootstrap.backup.url) || !self.bootstrap.backup.url.startsWith(''file:'') || has(self.bootstrap.backup.volumeClaimName) || (has(self.backup) && has(self.backup.volumeClaimName))'
           status:
@@ -3690,8 +3736,8 @@ spec:
                 type: object
               backup:
                 description: |-
-                  What spec.backup can restore. The figures are refreshed about every 30 seconds, and stay while
-                  the cluster or the pod of the backup is down.
+                  What spec.backup can restore. The figures are refreshed about every 30 seconds, less often
+                  with many clusters, and stay while the cluster or the pod of the backup is down.
                 properties:
                   complete:
                     description: 'While the cluster is stopped: whether the backup has all its writes. Absent if that is unknown.'
@@ -3793,6 +3839,12 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              defaults:
+                description: |-
+                  The chart's clusterDefaults that apply, in the form of the spec. They are those from when the
+                  cluster was created, except for what the spec sets or ignores.
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
               founded:
                 default: false
                 description: |-
@@ -4070,6 +4122,121 @@ spec:
                 description: Number of voting members.
                 format: int32
                 type: integer
+              restore:
+                description: The last restore in place that the annotation raftery.dev/restore has asked for.
+                properties:
+                  advice:
+                    description: The commands that confirm, cancel or undo the restore.
+                    type: string
+                  discard:
+                    default: false
+                    description: The old data is deleted even if its last write cannot be verified.
+                    type: boolean
+                  dryRun:
+                    default: false
+                    description: The restore stops after the proof.
+                    type: boolean
+                  message:
+                    default: ''
+                    description: Describes the phase, with the cause of a failure.
+                    type: string
+                  phase:
+                    default: Proving
+                    description: |-
+                      Clients are locked out from Fencing to Restoring. Held: the last write cannot be verified.
+                      After Refused and Cancelled, the cluster has its old data.
+                    enum:
+                    - Proving
+                    - Proven
+                    - Fencing
+                    - Storing
+                    - Held
+                    - Replacing
+                    - Restoring
+                    - Done
+                    - Refused
+                    - Cancelled
+                    type: string
+                  request:
+                    default: ''
+                    description: The annotation raftery.dev/restore, without dry-run, discard and cancel.
+                    type: string
+                  revisionBefore:
+                    description: The cluster's revision at the time of the trial restore.
+                    format: int64
+                    type: integer
+                  target:
+                    description: The result of the trial restore.
+                    properties:
+                      bytes:
+                        default: 0
+                        description: The size of the data, counted as for the quota.
+                        format: int64
+                        type: integer
+                      history:
+                        default: ''
+                        description: The history of the backup that has the data.
+                        type: string
+                      keys:
+                        default: 0
+                        description: The number of keys.
+                        format: int64
+                        type: integer
+                      revision:
+                        default: 0
+                        description: The newest restored revision.
+                        format: int64
+                        type: integer
+                      time:
+                        default: ''
+                        description: No restored write is later.
+                        type: string
+                      users:
+                        default: 0
+                        description: The number of users.
+                        format: int64
+                        type: integer
+                      warnings:
+                        default: []
+                        description: Warnings of the trial restore.
+                        items:
+                          type: string
+                        type: array
+                    type: object
+                  undo:
+                    description: Where the backup has the old data. A restore to this state undoes this one.
+                    properties:
+                      history:
+                        default: ''
+                        description: The history of the backup that has the write.
+                        type: string
+                      revision:
+                        default: 0
+                        description: Its revision.
+                        format: int64
+                        type: integer
+                    type: object
+                type: object
+              rollout:
+                description: Only while a rollout counts against the chart's maxConcurrentRollouts, or waits because of it.
+                properties:
+                  phase:
+                    description: |-
+                      Waiting: other clusters have all slots. Rolling: this cluster has one. Failed: it keeps its
+                      slot until the change is corrected or undone.
+                    enum:
+                    - Waiting
+                    - Rolling
+                    - Failed
+                    type: string
+                  waitingFor:
+                    description: The clusters that have the slots, as NAMESPACE/NAME.
+                    items:
+                      type: string
+                    type: array
+                required:
+                - phase
+                type: object
               selector:
                 description: Label selector of the members' pods, for the scale subresource.
                 type: string
