@@ -65,6 +65,8 @@ fn restart_pod(view: &ClusterView<'_>, is_fenced: bool) -> Option<Decision> {
         view.is_fenced(*ordinal) != is_fenced
             && view.creates_pods(is_fenced)
             && !pod.terminating
+            // A stop ends it anyway.
+            && view.spec.replicas > 0
             // Such a volume would end with its pod.
             && !view.is_claim_terminating(*ordinal)
     })?;

@@ -105,6 +105,8 @@ impl Model {
         };
         self.require(
             self.copy_at(ordinal).is_none()
+                // A restore replaces all volumes, under rules of its own.
+                || self.is_replacing()
                 || !self.is_serving(ordinal)
                 || self.voters().count() >= self.spec.replicas as usize
                 || (0..self.spec.replicas).all(is_done),
