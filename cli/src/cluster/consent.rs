@@ -14,8 +14,10 @@ pub(super) async fn confirm(name: &str, action: &str) -> Result<()> {
         io::stderr(),
         "To {action} and accept these losses, type the name of the cluster ({name}): "
     )?;
-    let answer = tokio::task::spawn_blocking(|| io::stdin().lines().next()).await?;
-    let answer = answer.transpose()?.unwrap_or_default();
+    // The runtime would wait for a blocking task of its own, even after Ctrl-C.
+    let (sender, answer) = tokio::sync::oneshot::channel();
+    std::thread::spawn(|| sender.send(io::stdin().lines().next()));
+    let answer = answer.await?.transpose()?.unwrap_or_default();
     ensure!(
         answer.trim() == name,
         "that is not its name, so nothing was requested"

@@ -43,6 +43,9 @@ pub(crate) async fn run(change: Change<'_>, args: &FleetArgs, program: &'static 
     let mut run = Run::new(change, args, &select(&found, args)?);
     run.observe(&found.clusters, &evidence, Duration::ZERO);
     let mut screen = Screen::new(program, &args.target.kube);
+    if let Some(warning) = change.warning() {
+        note(&warning);
+    }
     if args.dry_run {
         report(&run, &mut screen);
         screen.paragraph("", &match run.count(&[State::Failed]) {

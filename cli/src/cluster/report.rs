@@ -132,7 +132,13 @@ fn summary(cluster: &RaftCluster, freshness: &Freshness<'_>) -> String {
         let has_pods = freshness.pods.as_ref().is_some_and(|pods| !pods.is_empty());
         let is_running = has_pods || status.ready_replicas > 0;
         let state = if is_running { "stopping" } else { "stopped" };
-        return format!("{state} (spec.replicas is 0); the volumes keep the data");
+        let data = match &status.restore {
+            Some(it) if !it.has_ended() && !it.keeps_old_data() => {
+                "only the backup has the data, and the restore goes on after a start"
+            }
+            _ => "the volumes keep the data",
+        };
+        return format!("{state} (spec.replicas is 0); {data}");
     }
     format!(
         "{} of {} members ready, leader {}, version {}",

@@ -18,6 +18,7 @@ use super::resource::{RESTORE, RaftCluster};
 use super::screen::Screen;
 use crate::args::InPlaceArgs;
 use crate::progress::Progress;
+use crate::signals;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The status shows a request within this time, even if the operator has to start again.
@@ -123,24 +124,35 @@ fn point(args: &InPlaceArgs) -> String {
 
 impl Session<'_> {
     async fn begin(&self) -> Result<()> {
-        self.send(Order::Prove).await?;
-        let cluster = self.follow("Proven").await?;
-        let consent = self.ask(&cluster, self.own(&cluster)?).await;
+        let mut is_open = true;
+        let consent = signals::cancelling(async {
+            let proven = async {
+                self.send(Order::Prove).await?;
+                self.follow("Proven").await
+            };
+            let cluster = proven.await.inspect_err(|_| is_open = false)?;
+            self.ask(&cluster, self.own(&cluster)?).await
+        })
+        .await;
         if consent.is_err() || self.args.dry_run {
             // An open proof suspends the backup's retention for an hour.
-            if let Err(error) = self.send(Order::Cancel).await {
+            if is_open && let Err(error) = signals::cancelling(self.send(Order::Cancel)).await {
                 self.note(&format!("Warning: cannot withdraw the trial: {error:#}"));
             }
             consent?;
             return self.say("This dry run changed no data.");
         }
-        self.send(if self.args.discard {
+        let order = if self.args.discard {
             Order::Discard
         } else {
             Order::Proceed
+        };
+        // A signal that was caught once no longer ends the process by itself.
+        signals::cancelling(async {
+            self.send(order).await?;
+            self.finish().await
         })
-        .await?;
-        self.finish().await
+        .await
     }
 
     async fn join(&self, cluster: &RaftCluster, running: &Restore) -> Result<()> {

@@ -1,20 +1,24 @@
 //! Runs `raftery restore` against a stand-in for the API server and the operator.
 
-use std::process::Output;
+use std::process::{Output, Stdio};
 use std::sync::Arc;
+use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use axum::routing::{get, patch};
 use axum::{Json, Router};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
+use tokio::time::sleep;
 
-use crate::mock::{CLUSTERS, complaint, printed, raftery, serve};
+use crate::mock::{CLUSTERS, complaint, printed, serve, with_kubeconfig};
 
 const EARLIER: &str = "aa,revision=5";
 
 /// The restore has the first phase at the start, and the next one after each patch. An empty phase
-/// is a patch that a GitOps tool has reverted. Returns the annotations without their `id`.
+/// is a patch that a GitOps tool has reverted, and at `Proving` the user presses Ctrl-C.
+/// Returns the annotations without their `id`.
 async fn restore(options: &str, phases: &'static [&str]) -> Result<(Output, Vec<String>)> {
     let values = Arc::new(Mutex::new(vec![EARLIER.to_owned()]));
     let (read, written) = (Arc::clone(&values), Arc::clone(&values));
@@ -47,7 +51,18 @@ async fn restore(options: &str, phases: &'static [&str]) -> Result<(Output, Vec<
             .into_iter()
             .chain(options.split_whitespace()),
     );
-    let output = raftery(&serve(router).await?, &words).await?;
+    let server = json!({"server": serve(router).await?});
+    let (mut command, _kubeconfig) = with_kubeconfig(&server, &words)?;
+    command.stdin(Stdio::null()).kill_on_drop(true);
+    let child = (command.stdout(Stdio::piped()).stderr(Stdio::piped())).spawn()?;
+    if phases.contains(&"Proving") {
+        while values.lock().await.len() < 2 {
+            sleep(Duration::from_millis(10)).await;
+        }
+        let pid = child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
+        kill_process(pid.context("it has ended")?, Signal::INT)?;
+    }
+    let output = child.wait_with_output().await?;
     let values = values.lock().await;
     Ok((
         output,
@@ -94,8 +109,12 @@ async fn a_restore_proves_explains_outlasts_gitops_and_offers_undo() -> Result<(
 
 #[tokio::test]
 async fn without_consent_the_trial_is_withdrawn() -> Result<()> {
-    for (options, code) in [("--discard", 1), ("--dry-run --yes", 0)] {
-        let (output, values) = restore(options, &["", "Proven", "Cancelled"]).await?;
+    for (options, phases, code) in [
+        ("--discard", &["", "Proven", "Cancelled"], 1),
+        ("--dry-run --yes", &["", "Proven", "Cancelled"], 0),
+        ("--yes", &["", "Proving", "Cancelled"], 1),
+    ] {
+        let (output, values) = restore(options, phases).await?;
         assert_eq!(output.status.code(), Some(code), "{output:?}");
         assert_eq!(values, ["aa,dry-run", "aa,cancel"]);
     }

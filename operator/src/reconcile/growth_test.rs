@@ -84,6 +84,9 @@ async fn the_old_manifest_fits_retained_volumes_that_have_grown() {
     assert_eq!(claim["spec"]["resources"]["requests"], size);
     assert!(prepare(&mut world).await.template.inputs.quota_bytes > Some(7 * GIB));
     assert_eq!(world.condition("demo", "StorageFits").0, "NoLeader");
+    let without = json!({"spec": {"storage": {"maxSize": null}}});
+    world.edit(DEMO, without).await;
+    assert_eq!(world.condition("demo", "StorageFits").0, "VolumeLarger");
 }
 
 #[tokio::test]

@@ -21,6 +21,7 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
     let reason = format!("{:?}", report.state);
     let message = match &report.advice {
         Some(advice) => format!("{}. {advice}", report.summary),
+        None if inputs.view.is_closed_for_restore() => report.summary.clone(),
         // Advice in the report would stall every cluster whose pods are still starting.
         None if report.state == State::NoContact || inputs.snapshot.tls.is_empty() => format!(
             "{}. Certificates are not renewed for members that the operator cannot reach. If their \

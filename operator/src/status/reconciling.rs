@@ -14,6 +14,9 @@ pub(super) fn condition(inputs: &StatusInputs<'_>, is_stalled: bool) -> Conditio
     match inputs.plan.state {
         PlanState::Paused => ConditionValue::no("Paused", summary),
         PlanState::Stopped => ConditionValue::no("Stopped", summary),
+        PlanState::Steady if inputs.view.is_closed_for_restore() && !is_stalled => {
+            ConditionValue::yes("Waiting", summary)
+        }
         PlanState::Steady => ConditionValue::no("Steady", summary),
         PlanState::Working => ConditionValue::yes("Working", summary),
         _ if is_stalled => ConditionValue::no("Stalled", summary),

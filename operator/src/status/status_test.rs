@@ -349,6 +349,20 @@ fn scores_are_written_rarely_and_notes_at_once() {
 }
 
 #[test]
+fn a_restore_is_reconciling_while_it_keeps_clients_out() {
+    let mut model = Model::founded(3);
+    model.ask_for_restore("id=1");
+    for _ in 0..200 {
+        model.turn();
+        let status = status_of(&model);
+        if reason(&status, "Ready").1 == "Restoring" {
+            assert_eq!(reason(&status, "Reconciling").0, "True");
+        }
+    }
+    assert_eq!(model.restores.replaced.len(), 1);
+}
+
+#[test]
 fn an_import_shows_its_progress_and_never_stalls() {
     let mut model = Model::new(3);
     model.spec.awaits_import = true;

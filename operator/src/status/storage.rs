@@ -7,7 +7,7 @@ use raftery_plan::{Alarm, ClusterView, Disk, Space, format_bytes};
 use super::conditions::ConditionValue;
 use super::inputs::StatusInputs;
 use crate::api::status::{AlarmStatus, AlarmType, StorageStatus};
-use crate::api::{QUOTA_BYTES_DEFAULT, fitting_quota};
+use crate::api::{QUOTA_BYTES_DEFAULT, fitting_quota, largest_quota};
 use crate::observe::grown_bytes;
 
 /// Members compact before the data reaches this part of the quota, if that frees enough.
@@ -123,16 +123,25 @@ fn find_large_quota(inputs: &StatusInputs<'_>) -> Option<Warning> {
     let quota = template.inputs.quota_bytes.unwrap_or(QUOTA_BYTES_DEFAULT);
     let (field, size) =
         (storage.max_size.as_ref()).map_or(("size", &storage.size), |max| ("maxSize", max));
-    (!storage.quota_fits(quota)).then(|| {
-        let message = format!(
-            "volumes of {} can be full before the data reaches the quota of {}. Raise \
-             spec.storage.{field}, or set spec.storage.quota to {}",
-            size.text(),
-            format_bytes(quota.unsigned_abs()),
-            format_bytes(fitting_quota(size.bytes().unwrap_or_default()).unsigned_abs())
-        );
-        ("QuotaTooLarge", message)
-    })
+    let claims = inputs.snapshot.children.claims.values();
+    let grown = claims.map(|claim| grown_bytes(inputs.desired, claim)).min();
+    if storage.quota_fits(quota) || grown.flatten().map(largest_quota) >= Some(quota) {
+        return None;
+    }
+    let fitting = fitting_quota(size.bytes().unwrap_or_default()).unsigned_abs();
+    // A quota below the data would end all writes.
+    let other_way = if spaces(inputs.view).any(|(_, space)| space.data_bytes >= fitting) {
+        String::new()
+    } else {
+        format!(", or set spec.storage.quota to {}", format_bytes(fitting))
+    };
+    let message = format!(
+        "volumes of {} can be full before the data reaches the quota of {}. Raise \
+         spec.storage.{field}{other_way}",
+        size.text(),
+        format_bytes(quota.unsigned_abs()),
+    );
+    Some(("QuotaTooLarge", message))
 }
 
 fn find_larger_volume(inputs: &StatusInputs<'_>) -> Option<Warning> {

@@ -53,6 +53,10 @@ impl Change<'_> {
         let action = match self {
             Self::Restart(_) => "restart".to_owned(),
             Self::RotateCa { .. } => return "rotate the CAs".to_owned(),
+            Self::Upgrade(args) if self.corrects(cluster) => format!(
+                "replace its unfinished upgrade with {}",
+                args.image.as_ref().unwrap_or(&args.to)
+            ),
             Self::Upgrade(args) => format!(
                 "change from {} to {}",
                 cluster
@@ -67,6 +71,19 @@ impl Change<'_> {
             ..3 => action + ", with an outage: it has fewer than three members",
             _ => action,
         }
+    }
+
+    pub(super) fn warning(self) -> Option<String> {
+        let (Self::Upgrade(args), own) = (self, env!("CARGO_PKG_VERSION")) else {
+            return None;
+        };
+        (version_numbers(&args.to) > version_numbers(own)).then(|| {
+            format!(
+                "Warning: {} is newer than this program ({own}). Check the number, and upgrade the \
+                 operator first.",
+                args.to
+            )
+        })
     }
 
     pub(super) fn how_to_continue(self) -> String {

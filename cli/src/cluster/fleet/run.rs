@@ -260,7 +260,8 @@ fn activity(cluster: &RaftCluster) -> String {
         .any(|it| it.is_ca_rotation());
     let is_telling = cluster.is_observed() && (is_rotating || !cluster.is_settled());
     let plan = cluster.status.plan.as_deref().filter(|_| is_telling);
-    plan.unwrap_or("waiting for the operator").to_owned()
+    plan.unwrap_or("waiting for the operator to confirm the change")
+        .to_owned()
 }
 
 fn key(cluster: &RaftCluster) -> (String, String) {

@@ -22,6 +22,8 @@ const RESTART_TIME: Duration = Duration::from_secs(90);
 const LEADER_LOST_AFTER: Duration = Duration::from_secs(30);
 const EARLIER_KEYS_MAX: usize = 16;
 const READ_ONLY: &str = "the cluster is paused or blocked";
+const UNPROVEN: &str =
+    "no pod has proven the last change of the spec yet. Wait for its rollout, or undo it";
 const NO_LEADER: &str = "no leader with a quorum responds";
 
 /// Returns the notes for this plan.
@@ -188,6 +190,9 @@ fn await_proof(view: &ClusterView<'_>, note: &mut Note) -> Result<Option<Phase>,
             .filter(|_| report(view, note).is_none());
         return overdue(view, note, trouble).map_or(Ok(None), Err);
     };
+    if tries_template(view) {
+        return overdue(view, note, Some(UNPROVEN.to_owned())).map_or(Ok(None), Err);
+    }
     (note.proof, note.revision_before) = (Some(proof.clone()), highest_revision(view));
     if note.request.is_dry_run {
         return Ok(Some(Phase::Proven));
@@ -200,9 +205,17 @@ fn await_confirmation(view: &ClusterView<'_>, note: &mut Note) -> Result<Option<
         .take_if(|_| view.time_since(note.since) >= PROOF_VALID_FOR);
     match note.order {
         _ if note.request.is_dry_run => Ok(None),
-        Some(_) => check_cluster(view, note).and_then(|()| start_fencing(view, note)),
-        None => Ok(Some(Phase::Proving)),
+        Some(_) if !tries_template(view) => {
+            check_cluster(view, note).and_then(|()| start_fencing(view, note))
+        }
+        _ => Ok(Some(Phase::Proving)),
     }
+}
+
+/// The new members must get a template that works. The operator also begins such trials by itself,
+/// when it raises the quota, so a restore waits for the result.
+fn tries_template(view: &ClusterView<'_>) -> bool {
+    view.is_on_trial() && view.leader.is_some()
 }
 
 fn start_fencing(view: &ClusterView<'_>, note: &mut Note) -> Result<Option<Phase>, String> {
@@ -301,12 +314,8 @@ fn check_cluster(view: &ClusterView<'_>, note: &Note) -> Result<(), String> {
         "the cluster is stopped. Start it, so that its last write can be verified".to_owned()
     } else if view.notes.failed_rollout.is_some() || view.observed.has_bad_secret {
         "new pods would not start with the present spec. Correct it first".to_owned()
-    } else if (view.is_on_trial() || view.lacks_slot())
-        && view.leader.is_some()
-        && !note.is_under_way()
-    {
-        "no pod has proven the last change of the spec yet. Wait for its rollout, or undo it"
-            .to_owned()
+    } else if view.lacks_slot() && view.leader.is_some() && !note.is_under_way() {
+        UNPROVEN.to_owned()
     } else {
         return seen.unfit.clone().map_or(Ok(()), Err);
     })

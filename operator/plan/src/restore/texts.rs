@@ -46,7 +46,11 @@ impl Note {
             annotate(",cancel")
         );
         Some(match (self.phase, &self.undo) {
-            (Phase::Proven, _) => format!("To restore it, run {}.", annotate("")),
+            (Phase::Proven, _) => format!(
+                "To restore it, run {}. To end the trial, run {}.",
+                annotate(""),
+                annotate(",cancel")
+            ),
             _ if self.is_held() && self.request.discards => format!(
                 "It is deleted once the backup's pod has repeated the trial restore. {cancel}"
             ),

@@ -120,6 +120,18 @@ fn a_change_that_awaits_its_slot_refuses_a_restore() {
 }
 
 #[test]
+fn a_restore_waits_for_the_result_of_a_rollout() {
+    for (template, phase) in [("v2", Phase::Done), ("crash", Phase::Refused)] {
+        let mut model = Model::founded(3);
+        let before = disks(&model);
+        model.set_template(template);
+        model.ask_for_restore("id=1");
+        run_to(&mut model, phase);
+        assert_eq!(disks(&model) == before, phase == Phase::Refused);
+    }
+}
+
+#[test]
 fn restored_members_get_the_grown_size() {
     let mut model = Model::founded(3);
     model.set_max_size(100 * GIB);
