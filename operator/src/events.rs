@@ -319,7 +319,10 @@ fn of_bootstrap(desired: &DesiredCluster, view: &ClusterView<'_>) -> Option<&'st
 
 /// Returns reason and note of a warning if the operator takes over CAs that it has not created for
 /// this RaftCluster.
-pub(crate) fn of_adoption(snapshot: &Snapshot) -> Option<(&'static str, String)> {
+pub(crate) fn of_adoption(
+    desired: &DesiredCluster,
+    snapshot: &Snapshot,
+) -> Option<(&'static str, String)> {
     let secret = snapshot.credentials.ca.as_ref()?;
     let note = format!(
         "Secret {} belongs to no RaftCluster, and the operator adopts it. Whoever knows its keys has \
@@ -330,7 +333,8 @@ pub(crate) fn of_adoption(snapshot: &Snapshot) -> Option<(&'static str, String)>
     let is_adopted = !secret
         .owner_references()
         .iter()
-        .any(|it| it.kind == "RaftCluster");
+        .any(|it| it.uid == desired.uid);
+    let is_adopted = is_adopted && snapshot.credentials.blocker.is_none();
     is_adopted.then_some(("AdoptedCA", note))
 }
 

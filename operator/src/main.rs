@@ -36,6 +36,8 @@ fn run_until_signal(args: Args) -> anyhow::Result<()> {
     raise_file_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
+        // Without optimisation, the watch of RaftClusters alone takes much of the default 2 MiB.
+        .thread_stack_size(8 << 20)
         .build()
         .context("cannot start the async runtime")?;
     runtime.block_on(async {

@@ -93,7 +93,7 @@ impl Reconciler {
 
     /// Reconciles a cluster once, and returns when to do so again.
     pub(crate) async fn reconcile(&self, cluster: Arc<WatchedCluster>) -> Duration {
-        self.reconcile_at(self.context.fleet.pace(), cluster).await
+        Box::pin(self.reconcile_at(self.context.fleet.pace(), cluster)).await
     }
 
     async fn reconcile_at(&self, pace: Pace, cluster: Arc<WatchedCluster>) -> Duration {
@@ -166,7 +166,7 @@ impl Pass<'_> {
             parsed = Box::pin(self.take_defaults(desired)).await?;
         }
         let prepared = match parsed {
-            Ok(desired) => self.prepare(desired).await?,
+            Ok(desired) => Box::pin(self.prepare(desired)).await?,
             Err(problem) => Err(problem),
         };
         // A failure must not stop healing. With a workload, the upkeep tries again and reports it.
@@ -177,7 +177,7 @@ impl Pass<'_> {
             retained?;
         }
         match prepared {
-            Ok(prepared) => self.execute(&prepared).await,
+            Ok(prepared) => Box::pin(self.execute(&prepared)).await,
             Err(problem) => {
                 self.report(&problem).await?;
                 if let Err(error) = Box::pin(self.keep_certificates_of_invalid_spec()).await {

@@ -37,8 +37,8 @@ pub(crate) struct InPlaceArgs {
     /// Restore this revision [default: the newest].
     #[arg(long, value_name = "N", value_parser = revision, allow_negative_numbers = true)]
     pub(crate) revision: Option<i64>,
-    /// The history to restore from, as `backup list` shows it. A time before its start is looked up in
-    /// the history that it continues [default: the cluster's own].
+    /// The history to restore from, as `backup list` shows it. It must hold the time or revision
+    /// [default: the one of the cluster's histories that does].
     #[arg(long)]
     pub(crate) history: Option<HistoryId>,
     /// Stop after the proof, and change no data.

@@ -159,11 +159,11 @@ pub(crate) struct RaftClusterSpec {
     /// Where the data of a new cluster comes from. It is read once, when all members have joined for
     /// the first time; later changes have no effect. Default: the cluster starts empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) bootstrap: Option<BootstrapSpec>,
+    pub(crate) bootstrap: Option<Box<BootstrapSpec>>,
     /// If set, the Deployment `<name>-backup` stores every change outside the cluster. Needs version
     /// 0.6 or later, and restarts no member. Removing this field keeps what is stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) backup: Option<BackupSpec>,
+    pub(crate) backup: Option<Box<BackupSpec>>,
     /// The volume of each member.
     #[serde(default)]
     pub(crate) storage: StorageSpec,

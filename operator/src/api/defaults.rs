@@ -20,7 +20,7 @@ pub(super) const NAME: &str = "{name}";
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct ClusterDefaults {
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) backup: Option<BackupSpec>,
+    pub(super) backup: Option<Box<BackupSpec>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) storage: Option<StorageDefaults>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -107,15 +107,17 @@ impl ClusterDefaults {
     }
 
     fn mounts_secret(&self, name: &str) -> bool {
-        self.backup.iter().any(|BackupSpec { settings, .. }| {
-            let names = [
-                settings.credentials_secret_ref.as_ref().map(|it| &*it.name),
-                settings.key_secret_ref.as_ref().map(|it| &*it.name),
-                settings.ca_secret_ref.as_ref().map(|it| &*it.name),
-                settings.client_secret_ref.as_ref().map(|it| &*it.name),
-            ];
-            names.contains(&Some(name))
-        })
+        self.backup
+            .as_deref()
+            .is_some_and(|BackupSpec { settings, .. }| {
+                let names = [
+                    settings.credentials_secret_ref.as_ref().map(|it| &*it.name),
+                    settings.key_secret_ref.as_ref().map(|it| &*it.name),
+                    settings.ca_secret_ref.as_ref().map(|it| &*it.name),
+                    settings.client_secret_ref.as_ref().map(|it| &*it.name),
+                ];
+                names.contains(&Some(name))
+            })
     }
 }
 

@@ -49,7 +49,10 @@ async fn run(world: &mut World, model: &Model, report: Option<Value>) {
         let cluster = Arc::clone(&cache.clusters.state()[0]);
         let mut pass = Pass::new(context, cache, "default", cluster, memory);
         pass.load().await.unwrap();
-        let mut it = pass.prepare(pass.parse().unwrap()).await.unwrap().unwrap();
+        let mut it = Box::pin(pass.prepare(pass.parse().unwrap()))
+            .await
+            .unwrap()
+            .unwrap();
         it.snapshot.observed.ordinals = model.observe().ordinals;
         for seen in it.snapshot.observed.ordinals.values_mut() {
             let own = seen.node.as_mut().and_then(|node| node.identity.as_mut());
@@ -77,7 +80,7 @@ async fn run(world: &mut World, model: &Model, report: Option<Value>) {
             is_custom: false,
         };
         it.backup = pass.plan_backup(&it.desired, &it.snapshot, seen, &release, inputs);
-        pass.execute(&it).await.unwrap();
+        Box::pin(pass.execute(&it)).await.unwrap();
         pass.publish_events().await;
         world.operator.memories.put("u1".to_owned(), pass.memory);
     }

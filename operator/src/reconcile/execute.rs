@@ -105,7 +105,7 @@ impl Pass<'_> {
         }
         self.events.extend(slowness.into_iter().chain(restore));
         let mut warnings = events::of_requests(&prepared.desired, view);
-        warnings.extend(events::of_adoption(&prepared.snapshot));
+        warnings.extend(events::of_adoption(&prepared.desired, &prepared.snapshot));
         warnings.extend(events::of_secrets(
             &prepared.snapshot,
             &prepared.users.passwords,

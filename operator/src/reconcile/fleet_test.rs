@@ -31,6 +31,14 @@ async fn changed() -> World {
     world
 }
 
+/// Returns to the earlier template, which a member has proven meanwhile.
+async fn undo(world: &mut World) {
+    let earlier = world.object(DEMO)["status"]["operator"]["rollout"]["from"].take();
+    let status = json!({"operator": {"provenTemplate": earlier}});
+    let patch = json!({"spec": {"options": null}, "status": status});
+    world.edit(DEMO, patch).await;
+}
+
 fn add_holder(world: &World, installation: &str) {
     world.create("other", "u9", &json!({}));
     let notes = json!({"installation": installation, "rollout": {"state": "Held", "from": "t"}});
@@ -87,7 +95,7 @@ async fn a_slot_lasts_over_restarts_until_the_change_is_undone() {
     world.reconcile("demo").await;
     restart(&mut world);
     assert_eq!(holders(&world).await, ["default/demo"]);
-    world.edit(DEMO, json!({"spec": {"options": null}})).await;
+    undo(&mut world).await;
     assert!(holders(&world).await.is_empty());
     assert_eq!(rollout(&world), Value::Null);
 }
@@ -98,8 +106,8 @@ async fn undoing_a_failed_rollout_frees_no_slot_at_once() {
     world.reconcile("demo").await;
     let mut stalled = world.object(DEMO)["status"]["conditions"][0].take();
     (stalled["type"], stalled["reason"]) = (json!("Stalled"), json!("RolloutFailed"));
-    let undo = json!({"spec": {"options": null}, "status": {"conditions": [stalled]}});
-    world.edit(DEMO, undo).await;
+    (world.api).patch(DEMO, &json!({"status": {"conditions": [stalled]}}));
+    undo(&mut world).await;
     assert_eq!(rollout(&world), Value::Null);
     assert_eq!(holders(&world).await, ["default/demo"]);
 }

@@ -31,7 +31,10 @@ async fn prepare(world: &mut World) -> Prepared {
     let cluster = cache.clusters.state().remove(0);
     let mut pass = Pass::new(context, cache, "default", cluster, Memory::default());
     pass.load().await.unwrap();
-    pass.prepare(pass.parse().unwrap()).await.unwrap().unwrap()
+    Box::pin(pass.prepare(pass.parse().unwrap()))
+        .await
+        .unwrap()
+        .unwrap()
 }
 
 #[tokio::test]

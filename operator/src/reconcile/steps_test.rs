@@ -33,12 +33,15 @@ async fn evict(world: &mut World, uid: &str) -> bool {
         Memory::default(),
     );
     pass.load().await.unwrap();
-    let mut prepared = pass.prepare(pass.parse().unwrap()).await.unwrap().unwrap();
+    let mut prepared = Box::pin(pass.prepare(pass.parse().unwrap()))
+        .await
+        .unwrap()
+        .unwrap();
     prepared.plan.step = Some(Step::EvictPod {
         ordinal: 0,
         uid: uid.to_owned(),
     });
-    let delay = pass.execute(&prepared).await.unwrap();
+    let delay = Box::pin(pass.execute(&prepared)).await.unwrap();
     pass.publish_events().await;
     delay == STEP_INTERVAL
 }

@@ -42,7 +42,10 @@ async fn with_leader(world: &mut World, auth: Option<AuthReport>) -> DeclareUser
     let cluster = cache.clusters.state().remove(0);
     let mut pass = Pass::new(context, cache, "default", cluster, memory);
     pass.load().await.unwrap();
-    let mut it = pass.prepare(pass.parse().unwrap()).await.unwrap().unwrap();
+    let mut it = Box::pin(pass.prepare(pass.parse().unwrap()))
+        .await
+        .unwrap()
+        .unwrap();
     let mut model = Model::founded(3);
     model.raft.auth = auth;
     it.snapshot.observed.ordinals = model.observe().ordinals;
@@ -51,7 +54,7 @@ async fn with_leader(world: &mut World, auth: Option<AuthReport>) -> DeclareUser
     it.certificates = pass.plan_certificates(&it.desired, &it.snapshot);
     let (passwords, version) = (it.users.passwords, &it.template.inputs.version);
     it.users = pass.plan_users(&it.desired, &it.snapshot, &it.plan, passwords, version);
-    pass.execute(&it).await.unwrap();
+    Box::pin(pass.execute(&it)).await.unwrap();
     pass.publish_events().await;
     world.operator.memories.put("u1".to_owned(), pass.memory);
     declaration(&it.desired, &it.users.passwords)
