@@ -44,7 +44,7 @@ impl Answers {
         state.known.retain(|uri, answer| {
             answer.is_earlier = true;
             let is_calm = !is_waiting && answer.status.is_success();
-            let pace = if is_calm { pace.calm() } else { pace.alert() };
+            let pace = if is_calm { pace.calm() } else { pace };
             !pace.is_due(uri, answer.read)
         });
         if !pace.is_stretched() {

@@ -23,12 +23,7 @@ impl Pace {
 
     /// For reading an object that is probably unchanged.
     pub(crate) fn calm(self) -> Self {
-        Self(self.0 * 3)
-    }
-
-    /// For reading an object that a person may be repairing.
-    pub(crate) fn alert(self) -> Self {
-        Self(self.0 * 3 / 4)
+        Self(self.0 * 4)
     }
 
     pub(crate) fn is_stretched(self) -> bool {
@@ -66,10 +61,9 @@ mod tests {
 
     #[test]
     fn requests_are_spread_evenly_over_the_period() {
-        let (pace, minute) = (Pace::of(1000).calm(), Duration::from_mins(1));
-        for minutes in 0..10 {
-            let is_due =
-                |key: &u32| pace.time_since_due(&key.to_string(), minute * minutes) < minute;
+        let (pace, tenth) = (Pace::of(1000).calm(), Duration::from_secs(80));
+        for tenths in 0..10 {
+            let is_due = |key: &u32| pace.time_since_due(&key.to_string(), tenth * tenths) < tenth;
             let due = (0..2000).filter(is_due).count();
             assert!((140..260).contains(&due), "{due}");
         }

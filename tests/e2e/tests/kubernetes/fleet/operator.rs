@@ -21,7 +21,8 @@ pub(super) struct Operator {
 impl Operator {
     pub(super) fn start(plane: &ControlPlane, namespace: &str) -> Result<Self> {
         let metrics_address = format!("127.0.0.1:{}", ports::free_port());
-        let mut command = Command::new(environment::operator()?);
+        let measured = std::env::var_os("RAFTERY_MEASURED_OPERATOR").map(PathBuf::from);
+        let mut command = Command::new(measured.map_or_else(environment::operator, Ok)?);
         command
             .env("KUBECONFIG", &plane.kubeconfig)
             .args(["--node-image", "example.invalid/node:first"])
