@@ -68,7 +68,10 @@ async fn restore(args: &InPlaceArgs, program: &'static str, progress: &Progress)
         let open = open.context("none is under way, so there is nothing to cancel")?;
         let session = session(open.request.clone());
         session.send(Order::Cancel).await?;
-        return session.say(&format!("Cancelled the restore. {cluster} keeps its data."));
+        return session.say(&format!(
+            "Cancelled the restore. {cluster} keeps its data. If it has refused clients, it admits \
+             them again once its members have restarted."
+        ));
     }
     let freshness = Freshness::new(&cluster, &evidence);
     ensure!(

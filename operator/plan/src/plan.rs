@@ -157,7 +157,7 @@ fn plan_for(spec: &Spec, observed: &Observed, notes: Notes, now: Timestamp) -> P
             decide(&view)
         }
     };
-    if !state.is_idle() && !restore::stops_pods(&view) {
+    if !state.is_idle() && !view.notes.replaces_members() {
         decision = recovery::fill_wait(&view, decision);
     }
     if spec.paused {
@@ -230,7 +230,7 @@ fn decide(view: &ClusterView<'_>) -> (PlanState, Decision) {
 
 fn assemble(mut view: ClusterView<'_>, state: PlanState, mut decision: Decision) -> Plan {
     let workload = (!matches!(state, PlanState::Paused | PlanState::Blocked)).then(|| Workload {
-        replicas: if restore::stops_pods(&view) {
+        replicas: if view.notes.replaces_members() {
             0
         } else {
             size::workload_replicas(&view)

@@ -200,13 +200,13 @@ impl ClusterView<'_> {
         if let Some(request) = self.open_request().filter(|it| self.has_ended(it.lineage)) {
             self.notes.handled.recover = Some(request.value.clone());
         }
-        self.notes.founded |= self.notes.fence.is_some();
+        self.notes.founded |= self.notes.fence.is_some() && !self.notes.replaces_members();
     }
 
-    /// Lifts the fence once each disk belongs to a member.
+    /// Lifts the fence once each disk belongs to a member, or a restore has deleted them all.
     pub(crate) fn lift_fence(&mut self) {
         let has_old_node = (self.all_identities()).any(|(_, own)| self.has_ended(own.lineage));
-        if self.has_only_members() && !has_old_node {
+        if (self.has_only_members() && !has_old_node) || self.has_ended_old_members() {
             self.notes.fence = None;
         }
     }

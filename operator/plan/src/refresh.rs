@@ -49,7 +49,8 @@ impl<'a> ClusterView<'a> {
     /// Restarts the deadlines if the spec, the voters or the number of updated voters changed. A
     /// step that is repeated without such a result is no progress.
     pub(crate) fn refresh_progress(&mut self) {
-        if self.spec.replicas == 0 {
+        // A restore deletes the old volumes even during a stop.
+        if self.spec.replicas == 0 && !self.notes.replaces_members() {
             self.notes.leaderless_since = None;
             return;
         }

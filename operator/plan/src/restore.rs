@@ -36,9 +36,11 @@ pub(crate) fn spec_for<'a>(spec: &'a Spec, notes: &Notes) -> Cow<'a, Spec> {
     })
 }
 
-/// Returns whether the StatefulSet must have no pods.
-pub(crate) fn stops_pods(view: &ClusterView<'_>) -> bool {
-    (view.notes.restore.as_ref()).is_some_and(|note| note.phase == Phase::Replacing)
+impl Notes {
+    /// Returns whether a restore deletes the old members. The StatefulSet must have no pods then.
+    pub(crate) fn replaces_members(&self) -> bool {
+        (self.restore.as_ref()).is_some_and(|note| note.phase == Phase::Replacing)
+    }
 }
 
 /// While this part decides, no other one may change the cluster or its notes.

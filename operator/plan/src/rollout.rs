@@ -39,7 +39,9 @@ pub(crate) fn renew_broken_pod(view: &ClusterView<'_>) -> Option<Decision> {
 /// Restarts the next voter with an outdated template: one that is not well, then the followers,
 /// and finally the leader after it has handed over.
 pub(crate) fn restart_voter(view: &ClusterView<'_>) -> Option<Decision> {
-    if view.notes.failed_rollout.is_some() || view.lacks_slot() {
+    // A step would hide the report that asks a person which data is right.
+    let has_difference = view.voters().any(|it| view.difference(it).is_some());
+    if view.notes.failed_rollout.is_some() || view.lacks_slot() || has_difference {
         return None;
     }
     let (voter, pod) = view

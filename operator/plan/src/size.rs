@@ -50,13 +50,19 @@ pub(crate) fn workload_replicas(view: &ClusterView<'_>) -> u32 {
 /// promoted at any moment. The pod of a removed member may still be ready, and must not stand in
 /// for a voter.
 pub(crate) fn min_available(view: &ClusterView<'_>) -> u32 {
-    let members = member_ordinals(view);
+    let mut members = member_ordinals(view);
     if view.notes.members.is_empty() {
         return statefulset_replicas(view);
     }
-    let stray = view
-        .pods()
-        .filter(|(ordinal, pod)| pod.ready && !pod.terminating && !members.contains(ordinal));
+    // Members of an ended lineage become ready whenever a majority of them runs.
+    let has_recovered = view.notes.fence.iter().any(|it| !it.ended.is_empty());
+    let old: BTreeSet<u32> = (view.marked_claims().map(|(ordinal, _)| ordinal))
+        .filter(|at| has_recovered && view.notes.members.iter().all(|it| it.ordinal != *at))
+        .collect();
+    members.retain(|ordinal| !old.contains(ordinal));
+    let stray = view.pods().filter(|(ordinal, pod)| {
+        (pod.ready || old.contains(ordinal)) && !pod.terminating && !members.contains(ordinal)
+    });
     // If a voter is about to leave, the others need a quorum without it.
     let is_joint = view.identities().any(|(_, own)| own.is_joint);
     let leaving = usize::from(is_joint || members.len() > view.spec.replicas as usize);

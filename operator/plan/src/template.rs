@@ -63,7 +63,7 @@ impl<'a> ClusterView<'a> {
         self.canaries().next().is_none() || self.has_running_canary()
     }
 
-    fn has_running_canary(&self) -> bool {
+    pub(crate) fn has_running_canary(&self) -> bool {
         self.canaries()
             .filter(|(ordinal, _)| {
                 self.member_at(*ordinal)

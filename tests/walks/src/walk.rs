@@ -80,7 +80,9 @@ pub fn walk(seed: u64, trace: bool, counts: &mut Counts) {
     walk.settle("the spec is reached", |walk, plan| match plan.stalled {
         Some(Obstacle::ClusterConflict) if !walk.model.raft.open => true,
         Some(Obstacle::RestoreHeld) | None => false,
-        Some(_) => walk.is_beyond_repair(),
+        Some(_) => {
+            walk.is_beyond_repair() && !(walk.model.is_replacing() && walk.model.claims.is_empty())
+        }
     });
     if walk.model.plan().state == PlanState::Steady {
         walk.settle_fleet();

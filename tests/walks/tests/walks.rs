@@ -14,7 +14,10 @@ const EXPECTED: &str = "StartReplacement CancelReplacement Swap Remove Transfer 
     RestoreDone RestoreRefused RestoreCancelled RestoreHeld";
 
 /// Walks beyond the first million steps that have found a fault. A change of the model may blunt them.
-const PAST_SEEDS: [u64; 7] = [2605, 5749, 6548, 6801, 7190, 12109, 14765];
+const PAST_SEEDS: &[u64] = &[
+    2349, 2605, 3205, 4765, 5749, 6296, 6548, 6801, 7190, 8533, 8881, 9103, 11257, 12109, 14053,
+    14346, 14765, 15725, 18825, 19049, 19161, 19742,
+];
 
 fn variable(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
@@ -53,7 +56,7 @@ fn random_walks_break_no_rule() {
 
 #[test]
 fn walks_that_found_faults_break_no_rule() {
-    for seed in PAST_SEEDS {
+    for &seed in PAST_SEEDS {
         walk(seed, false, &mut Counts::new());
     }
 }

@@ -25,6 +25,8 @@ pub(super) struct Entry {
     pub(super) detail: String,
     /// The cluster has had the request during this run, so its troubles stop the run.
     is_followed: bool,
+    /// The request takes back an upgrade, whose troubles take a while to end.
+    is_correcting: bool,
     /// Only a new detail is progress, since a pod that keeps crashing repeats the old ones.
     seen: HashSet<String>,
     /// Since the start of the run.
@@ -119,6 +121,7 @@ impl<'a> Run<'a> {
     pub(super) fn note_request(&mut self, cluster: &RaftCluster) {
         if let Some(entry) = self.entries.get_mut(&key(cluster)) {
             (entry.state, entry.is_followed) = (State::UnderWay, true);
+            entry.is_correcting = self.change.corrects(cluster);
         }
     }
 
@@ -179,7 +182,10 @@ impl Entry {
         }
         let stalled = cluster
             .condition("Stalled", "True")
-            .filter(|_| cluster.is_observed());
+            .filter(|_| cluster.is_observed())
+            .filter(|_| {
+                !self.is_correcting || self.state == State::Done || cluster.has_failed_rollout()
+            });
         match stalled {
             Some(it) if is_ours || change.has_failed_before(cluster) => {
                 (State::Failed, it.to_string())

@@ -148,6 +148,24 @@ fn other_rollouts_take_places_but_delay_no_correction() {
 }
 
 #[test]
+fn the_way_back_gets_time_to_end_an_outage() {
+    let args = upgrade("--to 0.9.0");
+    let [before, after] = ["0.9.7", "0.9.0"].map(|version| {
+        cluster(
+            0,
+            &format!("spec/version={version} Ready=False/NoLeader Stalled=True/QuorumLost"),
+        )
+    });
+    let mut run = Run::new(Change::Upgrade(&args), &args.fleet, &[&before]);
+    run.note_request(&before);
+    let look = [after];
+    for (seconds, state) in [(0, UnderWay), (7200, Failed)] {
+        run.observe(&look, &agreeing(), Duration::from_secs(seconds));
+        assert_eq!(run.count(&[state]), 1);
+    }
+}
+
+#[test]
 fn only_a_restart_of_this_run_counts() {
     for (asked, handled, more, expected) in [
         (EARLIER, EARLIER, "", Due),

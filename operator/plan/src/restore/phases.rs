@@ -36,6 +36,11 @@ pub(crate) fn refresh(spec: &Spec, observed: &Observed, mut notes: Notes, now: T
     if known.is_none() && spec.restore.is_none() {
         return notes;
     }
+    if !notes.founded
+        && (known.as_ref()).is_some_and(|it| matches!(it.phase, Phase::Fencing | Phase::Storing))
+    {
+        rebuild_lost_notes(observed, &mut notes);
+    }
     notes.restore.clone_from(&known);
     let view = ClusterView::new(spec, observed, notes, now);
     let before = known.as_ref().map(|note| note.phase);
@@ -54,7 +59,6 @@ pub(crate) fn refresh(spec: &Spec, observed: &Observed, mut notes: Notes, now: T
         note.end(Phase::Refused, Some(cause), now);
     }
     let mut notes = view.notes;
-    notes.founded |= matches!(note.phase, Phase::Fencing | Phase::Storing);
     if [before, Some(note.phase)].contains(&Some(Phase::Replacing)) {
         forget_members(&mut notes);
     }
@@ -63,6 +67,13 @@ pub(crate) fn refresh(spec: &Spec, observed: &Observed, mut notes: Notes, now: T
     }
     notes.restore = Some(note);
     notes
+}
+
+/// The parts that usually do this don't run during a restore.
+fn rebuild_lost_notes(observed: &Observed, notes: &mut Notes) {
+    notes.founded = true;
+    notes.fence.clone_from(&observed.fence);
+    notes.proven_template = (observed.statefulset.as_ref()).map(|set| set.template.clone());
 }
 
 /// The next cluster has other IDs, and is founded on blank disks.
@@ -158,9 +169,7 @@ fn advance(view: &ClusterView<'_>, note: &mut Note) -> Result<(), String> {
         Phase::Proven => await_confirmation(view, note)?,
         Phase::Fencing | Phase::Storing => await_last_write(view, note)?,
         Phase::Replacing => {
-            let is_gone = view.ordinals_to_replace(note).next().is_none()
-                && view.all_identities().next().is_none()
-                && view.observed.fence.is_none();
+            let is_gone = view.has_ended_old_members() && view.observed.fence.is_none();
             is_gone.then_some(Phase::Restoring)
         }
         Phase::Restoring => {
@@ -215,7 +224,11 @@ fn await_confirmation(view: &ClusterView<'_>, note: &mut Note) -> Result<Option<
 /// The new members must get a template that works. The operator also begins such trials by itself,
 /// when it raises the quota, so a restore waits for the result.
 fn tries_template(view: &ClusterView<'_>) -> bool {
-    view.is_on_trial() && view.leader.is_some()
+    // Without a quorum there may never be a result. But the trial itself costs a small cluster its quorum.
+    let leaderless = view.notes.leaderless_since.map(|at| view.time_since(at));
+    let is_moot = leaderless >= Some(view.spec.patience() * 2)
+        || (leaderless >= Some(LEADER_LOST_AFTER) && view.has_running_canary());
+    view.is_on_trial() && !is_moot
 }
 
 fn start_fencing(view: &ClusterView<'_>, note: &mut Note) -> Result<Option<Phase>, String> {
@@ -308,7 +321,10 @@ fn check_cluster(view: &ClusterView<'_>, note: &Note) -> Result<(), String> {
     let other = lineages.into_iter().find(|lineage| *lineage != asked);
     Err(if let Some(lineage) = other {
         format!("the request is for lineage {asked}, but the cluster has lineage {lineage}")
-    } else if view.pending_recovery().is_some() || view.has_ended(asked) {
+    } else if view.pending_recovery().is_some()
+        || view.has_ended(asked)
+        || (view.notes.recovery.iter()).any(|it| it.ended == asked)
+    {
         "a recovery is under way".to_owned()
     } else if view.spec.replicas == 0 {
         "the cluster is stopped. Start it, so that its last write can be verified".to_owned()
@@ -398,6 +414,12 @@ impl ClusterView<'_> {
             Some((note.phase, note.request.key.clone()))
         };
         phase(&self.notes.restore) == phase(&self.observed.restore.copy)
+    }
+
+    pub(crate) fn has_ended_old_members(&self) -> bool {
+        let note = (self.notes.restore.as_ref()).filter(|it| it.phase == Phase::Replacing);
+        note.is_some_and(|it| self.ordinals_to_replace(it).next().is_none())
+            && self.all_identities().next().is_none()
     }
 
     pub(super) fn is_fenced(&self, ordinal: u32) -> bool {

@@ -68,6 +68,10 @@ impl Model {
             || self.pods.values().any(|pod| pod.is_fenced)
     }
 
+    pub(crate) fn lose_status(&mut self) {
+        (self.notes, self.restores.lineage) = (raftery_plan::Notes::default(), None);
+    }
+
     pub(super) fn observe_restore(&self) -> Seen {
         let restores = &self.restores;
         let fenced = self
@@ -144,7 +148,7 @@ impl Model {
             self.notes.restore.is_some() && listens(true),
         );
         self.restores.acknowledged += i64::from(clients_write);
-        if is_open && self.before_recovery.is_none() {
+        if self.raft.leader.is_some() && self.before_recovery.is_none() {
             self.restores.lineage = Some(self.lineage());
         }
         if self.restore_phase() == Some(Phase::Restoring) {

@@ -1,6 +1,6 @@
 //! What happens to the cluster in a walk.
 
-use raftery_plan::{Alarm, Blocker, MemberId, Notes, TransferRequest};
+use raftery_plan::{Alarm, Blocker, MemberId, TransferRequest};
 
 use super::Walk;
 use crate::model::{BAD_TEMPLATES, Claim, Flaw, MISSING_CLASS, Power};
@@ -161,7 +161,7 @@ impl Walk<'_> {
                         claim.object.member.is_some() && !claim.object.terminating
                     }) =>
             {
-                model.notes = Notes::default();
+                model.lose_status();
             }
             2 => {
                 model.blocker = Some(Blocker::NameTaken(
@@ -257,7 +257,7 @@ impl Walk<'_> {
         self.model = restored;
         // Some tools restore the status.
         if self.rng.bool() {
-            self.model.notes = Notes::default();
+            self.model.lose_status();
         }
         self.late.clear();
         self.history.clear();

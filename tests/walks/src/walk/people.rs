@@ -31,15 +31,21 @@ impl Walk<'_> {
     /// Does what the status advises about different data.
     pub(super) fn resolve_difference(&mut self, plan: &Plan) {
         let model = &mut self.model;
-        if !plan.summary.contains("had other data") {
+        let failed = plan.notes.failed_rollout.as_ref();
+        let has_difference = failed.is_some_and(|it| it.reason.contains("had other data"));
+        // The member that was asked for may in turn wait for one that only a person gives up.
+        let is_impatient =
+            has_difference && plan.stalled.is_some() && model.now.as_second() % 600 < 2;
+        if !plan.summary.contains("had other data") && !is_impatient {
             return;
         }
         let advice = plan.advice.as_deref().unwrap_or_default();
         if let Some(ordinal) = (0..10).find(|at| advice.contains(&format!("replace demo-{at}"))) {
-            if model
-                .spec
-                .replace
-                .is_none_or(|id| !model.raft.members.contains_key(&id))
+            if is_impatient
+                || model
+                    .spec
+                    .replace
+                    .is_none_or(|id| !model.raft.members.contains_key(&id))
             {
                 model.spec.replace = model.member_at(ordinal);
             }

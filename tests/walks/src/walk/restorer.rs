@@ -1,7 +1,7 @@
 //! In some walks, a person restores in place, while a GitOps tool applies old annotations.
 
 use raftery_plan::restore::Phase;
-use raftery_plan::{Notes, Obstacle, Plan};
+use raftery_plan::{Obstacle, Plan};
 
 use super::Walk;
 
@@ -62,7 +62,7 @@ impl Walk<'_> {
             (40..43, _) if model.is_restoring() => {
                 (0..=model.spec.replicas / 2).for_each(|ordinal| model.freeze(ordinal));
             }
-            (43..46, _) if model.observe().restore.copy.is_some() => model.notes = Notes::default(),
+            (43..46, _) if model.observe().restore.copy.is_some() => model.lose_status(),
             _ => return,
         }
         self.log(format_args!(

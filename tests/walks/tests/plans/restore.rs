@@ -121,8 +121,14 @@ fn a_change_that_awaits_its_slot_refuses_a_restore() {
 
 #[test]
 fn a_restore_waits_for_the_result_of_a_rollout() {
-    for (template, phase) in [("v2", Phase::Done), ("crash", Phase::Refused)] {
-        let mut model = Model::founded(3);
+    for (replicas, template, phase) in [
+        (3, "v2", Phase::Done),
+        (3, "crash", Phase::Refused),
+        (1, "v2", Phase::Done),
+        (1, "too-large", Phase::Refused),
+        (2, "no-image", Phase::Refused),
+    ] {
+        let mut model = Model::founded(replicas);
         let before = disks(&model);
         model.set_template(template);
         model.ask_for_restore("id=1");
