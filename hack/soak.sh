@@ -112,8 +112,8 @@ founders() {
 
 # Measures the operator with 200 RaftClusters, and gives them all a bad image. The tests start their own control plane.
 fleet() {
-  PROFILE=release step "building the operator as for a release" hack/build.sh raftery-operator
-  RAFTERY_MEASURED_OPERATOR=$RAFTERY_BIN_DIR/release/raftery-operator RAFTERY_SOAK=1 step "200 RaftClusters with stand-ins for their pods" \
+  PROFILE=release step "building the operator as for a release" hack/build.sh --static raftery-operator
+  RAFTERY_MEASURED_OPERATOR=$RAFTERY_BIN_DIR/release/static/raftery-operator RAFTERY_SOAK=1 step "200 RaftClusters with stand-ins for their pods" \
     "${cargo_tests[@]}" --test kubernetes -- --include-ignored --test-threads=1 --nocapture fleet::
   grep -o 'figure: .*' "$STEP_LOG" || die "fleet: the tests didn't run"
 }

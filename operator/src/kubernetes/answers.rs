@@ -6,14 +6,18 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use axum::http::{Method, Request, Response, StatusCode};
 use kube::Client;
 use kube::client::Body;
+use serde_json::Value;
 use tower::{BoxError, service_fn};
 
 use super::pace::Pace;
+
+/// A pod that keeps crashing changes several times a minute, and each change puts answers in doubt.
+const DOUBTED_AGE_MAX: Duration = Duration::from_secs(60);
 
 /// The answers for one cluster.
 #[derive(Clone, Default)]
@@ -32,6 +36,8 @@ struct Answer {
     body: Vec<u8>,
     read: Instant,
     is_earlier: bool,
+    /// An object of the cluster has changed since.
+    is_doubted: bool,
     /// It is a Secret that exists. Those don't change with pods or steps.
     is_secret: bool,
 }
@@ -45,7 +51,9 @@ impl Answers {
             answer.is_earlier = true;
             let is_calm = !is_waiting && answer.status.is_success();
             let pace = if is_calm { pace.calm() } else { pace };
-            !pace.is_due(uri, answer.read)
+            let is_outdated =
+                answer.is_doubted && (!is_waiting || answer.read.elapsed() >= DOUBTED_AGE_MAX);
+            !is_outdated && !pace.is_due(uri, answer.read)
         });
         if !pace.is_stretched() {
             return client.clone();
@@ -64,6 +72,14 @@ impl Answers {
 
     pub(crate) fn keep_only_secrets(&self) {
         self.lock().known.retain(|_, answer| answer.is_secret);
+    }
+
+    /// Like [`Self::keep_only_secrets`], but young answers stay for a while.
+    pub(crate) fn doubt(&self) {
+        self.lock().known.retain(|_, answer| {
+            answer.is_doubted = !answer.is_secret;
+            answer.is_secret || answer.read.elapsed() < DOUBTED_AGE_MAX
+        });
     }
 
     pub(crate) fn forget_all(&self) {
@@ -91,13 +107,14 @@ impl Answers {
             None => {
                 let response = client.send(request).await?;
                 let status = response.status();
-                let body = response.into_body().collect_bytes().await?.to_vec();
+                let body = trim(&response.into_body().collect_bytes().await?);
                 if matches!(status.as_u16(), 200 | 403 | 404) {
                     let answer = Answer {
                         status,
                         body: body.clone(),
                         read: Instant::now(),
                         is_earlier: false,
+                        is_doubted: false,
                         is_secret: is_secret && status.is_success(),
                     };
                     self.lock().known.insert(uri, answer);
@@ -118,4 +135,17 @@ impl Answers {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// The managed fields are up to half of an object, and the operator never reads them.
+fn trim(body: &[u8]) -> Vec<u8> {
+    let trimmed = || {
+        let mut object: Value = serde_json::from_slice(body).ok()?;
+        object
+            .get_mut("metadata")?
+            .as_object_mut()?
+            .remove("managedFields")?;
+        serde_json::to_vec(&object).ok()
+    };
+    trimmed().unwrap_or_else(|| body.to_vec())
 }

@@ -130,9 +130,10 @@ impl Memory {
         }
         if (self.generation, self.changes) != (generation, changes) {
             self.changes = changes;
-            self.answers.keep_only_secrets();
+            self.answers.doubt();
             self.settled = None;
             if self.waiting.is_none() {
+                self.answers.keep_only_secrets();
                 self.secrets.forget_all();
             }
         }

@@ -58,6 +58,31 @@ impl Fleet {
         count: usize,
         healing: &Value,
     ) -> Result<Self> {
+        let fleet = Self::prepare(plane, namespace, count).await?;
+        for cluster in &fleet.clusters {
+            fleet.create(&cluster.name, healing).await?;
+        }
+        fleet.wait_until_steady().await?;
+        Ok(fleet)
+    }
+
+    /// The same without backup, users and monitoring.
+    async fn start_plain(plane: &ControlPlane, namespace: &str, count: usize) -> Result<Self> {
+        let fleet = Self::prepare(plane, namespace, count).await?;
+        for cluster in &fleet.clusters {
+            let object = json!({
+                "apiVersion": "raftery.dev/v1alpha1",
+                "kind": "RaftCluster",
+                "metadata": { "name": cluster.name },
+                "spec": { "replicas": MEMBERS },
+            });
+            create(&fleet.objects, object).await?;
+        }
+        fleet.wait_until("all are ready", check_settled).await?;
+        Ok(fleet)
+    }
+
+    async fn prepare(plane: &ControlPlane, namespace: &str, count: usize) -> Result<Self> {
         let client = &plane.client;
         let named = json!({ "metadata": { "name": namespace } });
         create(&Api::<Namespace>::all(client.clone()), named).await?;
@@ -65,18 +90,13 @@ impl Fleet {
         let kubelet = kubelet::run(client.clone(), namespace.to_owned(), clusters.clone());
         let kubelet = tokio::spawn(async { kubelet.await.expect("the kubelet works") });
         let kind = GroupVersionKind::gvk("raftery.dev", "v1alpha1", "RaftCluster");
-        let fleet = Self {
+        Ok(Self {
             clusters,
             operator: Operator::start(plane, namespace)?,
             objects: Api::namespaced_with(client.clone(), namespace, &ApiResource::from_gvk(&kind)),
             secrets: Api::namespaced(client.clone(), namespace),
             kubelet: AbortOnDropHandle::new(kubelet),
-        };
-        for cluster in &fleet.clusters {
-            fleet.create(&cluster.name, healing).await?;
-        }
-        fleet.wait_until_steady().await?;
-        Ok(fleet)
+        })
     }
 
     async fn create(&self, name: &str, healing: &Value) -> Result<()> {
@@ -154,6 +174,13 @@ impl Fleet {
         })
         .await
     }
+}
+
+fn check_settled(all: &Statuses) -> Result<()> {
+    for (name, status) in all {
+        ensure!(status.is_settled(MEMBERS), "{name}: {status}");
+    }
+    Ok(())
 }
 
 fn check_steady((name, status): (&String, &Status)) -> Result<()> {
