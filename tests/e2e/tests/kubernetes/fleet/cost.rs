@@ -95,7 +95,7 @@ async fn healing_time(fleet: &Fleet) -> Result<Duration> {
     let mut sum = Duration::ZERO;
     for ordinal in (0..MEMBERS).rev() {
         sum += heal(cluster, ordinal).await?;
-        let id = format!("{:016x}", cluster.lock().nodes[ordinal].id);
+        let id = format!("{:x}", cluster.lock().nodes[ordinal].id);
         wait::until("the cluster is steady again", READY_LIMIT, async || {
             let status = Status::current(&fleet.objects.get(&cluster.name).await?)?;
             ensure!(status.members.iter().any(|it| it.id == id), "{status}");
