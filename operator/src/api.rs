@@ -14,6 +14,7 @@ mod compaction;
 mod crd;
 mod defaults;
 mod defaults_flags;
+mod defaults_merge;
 mod deprecated;
 mod desired;
 mod duration;

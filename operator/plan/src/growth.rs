@@ -6,10 +6,8 @@
 
 use std::time::Duration;
 
-use jiff::Timestamp;
-use serde::{Deserialize, Serialize};
-
 use crate::clients::format_bytes;
+use crate::notes::Grown;
 use crate::observed::{ClaimSize, Space};
 use crate::spec::Growth;
 use crate::view::ClusterView;
@@ -23,30 +21,6 @@ const SEGMENTS_BESIDE_DATA: u64 = 10;
 const QUOTA_PER_DATA_MAX: u64 = 8;
 /// An expansion that takes longer is reported.
 const EXPANSION_TIME: Duration = Duration::from_secs(600);
-
-/// How far the volumes and the quota have grown beyond the spec.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub struct Grown {
-    /// The size that existing claims should ask for.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub requested_bytes: Option<u64>,
-    /// The size of new claims. A member's volume has reached it, so the storage can provide it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub reached_bytes: Option<u64>,
-    /// The default quota. It stays without `spec.storage.maxSize`, because the data may need it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub quota_bytes: Option<u64>,
-    /// Since when a member's volume has been smaller than requested.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    expanding_since: Option<Timestamp>,
-}
-
-impl Grown {
-    pub(crate) fn is_empty(&self) -> bool {
-        *self == Self::default()
-    }
-}
 
 /// Returns how much data a volume holds. The file system takes up to a sixteenth of it, and the
 /// store twice the size of its data. Default quotas are part of the template's hash, so a change of

@@ -48,10 +48,10 @@ mod volumes;
 pub use clients::{Refusal, format_bytes};
 pub use decision::Obstacle;
 pub use fence::{Fence, PendingRecovery};
-pub use growth::{Grown, SEGMENTS_PER_VOLUME, largest_quota};
+pub use growth::{SEGMENTS_PER_VOLUME, largest_quota};
 pub use ids::{ClusterId, Incarnation, Lineage, MemberId, ParseIdError};
 pub use notes::{
-    Audition, FailedRollout, HandledRequests, MemberNote, Notes, RolloutSlot, Slowness,
+    Audition, FailedRollout, Grown, HandledRequests, MemberNote, Notes, RolloutSlot, Slowness,
 };
 pub use observed::{
     Alarm, AuthReport, Blocker, Claim, ClaimSize, ClaimTemplate, Comparison, Container, Disk, Exit,

@@ -3,15 +3,16 @@
 //! The notes are stored in the status. If they are lost, the planner rebuilds them from the nodes
 //! and the claims, and its timers start again.
 
+mod grown;
 mod slowness;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::fence::Fence;
-use crate::growth::Grown;
 use crate::ids::{ClusterId, Lineage, MemberId};
 use crate::restore_state::Note;
+pub use grown::Grown;
 pub use slowness::Slowness;
 pub(crate) use slowness::has_recovered;
 

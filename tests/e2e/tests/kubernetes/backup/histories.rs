@@ -47,7 +47,7 @@ async fn older_volumes_are_reported_until_a_person_chooses() -> Outcome {
         .message;
     let command = message
         .split('`')
-        .nth(1)
+        .find(|part| part.contains("backup choose"))
         .context("it names no command")?
         .replace('\'', "");
     kube.kubectl(&Vec::from_iter(command.split(' ').skip(1)))
