@@ -231,6 +231,13 @@ def targets(kubernetes, cluster):
     return [*members, discovered(SHOP, "demo-backup", labels | {"raftery.dev/component": "backup"}, "metrics", cluster.backup)]
 
 
+def any_reason(match):
+    """These clusters don't have each fault, so the reason that an alert asks for is looked up in the operator."""
+    source = "".join(path.read_text() for path in (ROOT / "operator").rglob("*.rs") if "_test" not in path.name)
+    assert all(f'"{reason}"' in source for reason in match[1].split("|")), match[0]
+    return 'reason!=""'
+
+
 def queries(kubernetes, prometheus):
     dashboard = json.loads(kubernetes.get("configmap", "raftery-operator-dashboard")["data"]["raftery.json"])
     ours = {target["expr"] for panel in dashboard["panels"] for target in panel.get("targets", [])}
@@ -241,7 +248,7 @@ def queries(kubernetes, prometheus):
     for rule in prometheus.rules:
         selectors = re.findall(r"\b(?:up|(?:raftery|etcd)_\w+)\b(?:\{.*?\})?", rule["expr"])
         assert selectors, rule
-        ours.update(selectors)
+        ours.update(re.sub(r'reason=~?"(.*?)"', any_reason, selector) for selector in selectors)
     values = {"$namespace": SHOP, "$raftcluster": "demo", "$__rate_interval": "10s", "JOB": 'job=~".*etcd.*"'}
     return {re.sub(r"\$\w+|JOB", lambda match: values[match[0]], query) for query in (*ours, *ETCD_QUERIES)}
 
