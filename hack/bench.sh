@@ -6,6 +6,7 @@
 #   hack/bench.sh --help
 #   hack/bench.sh headline --parts plain --only put,get
 #   hack/bench.sh starts --baseline "$(hack/released-node.sh c1f489c)"
+#   hack/bench.sh cloud --case far-zones,cold-data
 #   hack/bench.sh steady --minutes 10
 #   hack/bench.sh login-cost --baseline "$(hack/released-node.sh 7ee7e3b)"
 #   hack/bench.sh build-cost --baseline "$(hack/released-node.sh c7dbcb5)"

@@ -8,7 +8,9 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -39,18 +41,23 @@ var workloads = map[string]workload{
 	"kubernetes":     kubernetes,
 	"quiet":          quiet,
 	"balanced":       balanced,
+
+	"fill":                  fill,
+	"paced-put":             paced(put),
+	"paced-get":             paced(get),
+	"paced-put-and-compact": paced(putAndCompact),
 }
 
 func main() {
 	var s settings
 	flag.StringVar(&s.endpoints, "endpoints", "", "client `URLs` of the members, with commas")
-	flag.StringVar(&s.workload, "workload", "put", "put, get, watch, one-put, one-keep-alive, kubernetes, quiet or balanced")
+	flag.StringVar(&s.workload, "workload", "put", strings.Join(slices.Sorted(maps.Keys(workloads)), ", "))
 	flag.StringVar(&s.pids, "pids", "", "process `IDs` of the servers, with commas; their CPU time is reported")
 	flag.IntVar(&s.callers, "callers", 256, "concurrent callers of put and get")
 	flag.IntVar(&s.connections, "connections", 16, "clients, each with a connection to one member; in balanced, to all")
 	flag.IntVar(&s.keys, "keys", 100_000, "keys from bench/00000000 on; get needs them to exist")
 	flag.IntVar(&s.valueBytes, "value-bytes", 256, "size of each value, except in kubernetes")
-	flag.IntVar(&s.rate, "rate", 1000, "requests a second in kubernetes, quiet and balanced")
+	flag.IntVar(&s.rate, "rate", 1000, "requests a second in kubernetes, quiet, balanced and paced-*")
 	flag.IntVar(&s.greedyPuts, "greedy-puts", 0, "puts of -value-bytes that one more client keeps under way in quiet")
 	flag.DurationVar(&s.warmUp, "warm-up", 2*time.Second, "time before the measurement")
 	flag.DurationVar(&s.measured, "measured", 8*time.Second, "duration of the measurement")

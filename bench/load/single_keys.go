@@ -22,7 +22,11 @@ const (
 type request func(r *run, client int) (*pb.ResponseHeader, error)
 
 func (r *run) randomKey() string {
-	return fmt.Sprintf("%s%08d", keyPrefix, rand.IntN(r.keys))
+	return keyOf(rand.IntN(r.keys))
+}
+
+func keyOf(number int) string {
+	return fmt.Sprintf("%s%08d", keyPrefix, number)
 }
 
 func put(r *run, client int) (*pb.ResponseHeader, error) {

@@ -40,6 +40,8 @@ Examples:
     Train(ProgramPaths),
     /// Measure the start of a single member, and its memory afterwards, with more and more keys
     Starts(StartsArgs),
+    /// Compare both systems across zones, on volumes with a budget, and with more data than memory
+    Cloud(CloudArgs),
     /// Compare them in more workloads, with a leaner client that shares the cores with the servers
     #[command(after_help = "\
 Examples:
@@ -186,6 +188,48 @@ pub(crate) struct HeadlineArgs {
     /// Commit and kind of the measured build, shown in the written page
     #[arg(long, value_name = "TEXT")]
     pub(crate) commit: Option<String>,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct CloudArgs {
+    #[command(flatten)]
+    pub(crate) paths: ProgramPaths,
+    /// Path of another raftery-node, such as a release, that is also measured
+    #[arg(long, value_name = "PATH")]
+    pub(crate) baseline: Option<PathBuf>,
+    /// Leave etcd out
+    #[arg(long)]
+    pub(crate) without_etcd: bool,
+    /// The last three cases need root and cgroup v1
+    #[arg(
+        long,
+        value_delimiter = ',',
+        default_value = "near-zones,far-zones,small-volume,cold-data,large-values"
+    )]
+    pub(crate) case: Vec<CloudCase>,
+    /// Number of runs of each case
+    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
+    pub(crate) rounds: u32,
+    /// Size of the values in cold-data
+    #[arg(long, value_name = "N", default_value_t = 3000, value_parser = clap::value_parser!(u64).range(1..=300_000))]
+    pub(crate) megabytes: u64,
+    /// The member's memory in cold-data, with its page cache
+    #[arg(long, value_name = "N", default_value_t = 2048, value_parser = clap::value_parser!(u64).range(64..=1_000_000))]
+    pub(crate) memory_mib: u64,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+pub(crate) enum CloudCase {
+    /// Round trips of 1.5 ms, syncs of 1 ms, 500 calls a second
+    NearZones,
+    /// The same with round trips of 4 ms
+    FarZones,
+    /// 1,000 puts a second on volumes with 500 operations a second
+    SmallVolume,
+    /// A start after a reboot, and puts beside gets of values that aren't in memory
+    ColdData,
+    /// 20 MB a second of random 100 kB values, with compactions
+    LargeValues,
 }
 
 #[derive(Args, Debug)]

@@ -85,7 +85,7 @@ pub(crate) struct Cluster {
     // is removed.
     members: Vec<Member>,
     links: Option<PeerLinks>,
-    _directory: TempDir,
+    directory: TempDir,
 }
 
 /// The proxies between the members. They have their own thread, so that the load generator can't
@@ -191,7 +191,7 @@ impl Cluster {
         Ok(Self {
             members,
             links,
-            _directory: directory,
+            directory,
         })
     }
 
@@ -246,13 +246,22 @@ impl Cluster {
 
     /// Restarts a member. Returns the time from its start until it answers a linearizable read.
     pub(crate) async fn restart(&mut self, index: usize) -> Result<Duration> {
+        self.stop_member(index).await?;
         let member = &mut self.members[index];
-        let process = member.process.take().context("the member wasn't started")?;
-        process.stop().await?;
         let began = Instant::now();
         member.start()?;
         member.wait_until_ready().await?;
         Ok(began.elapsed())
+    }
+
+    pub(crate) async fn stop_member(&mut self, index: usize) -> Result<()> {
+        let process = self.members[index].process.take();
+        process.context("the member wasn't started")?.stop().await
+    }
+
+    /// The directory with the data and the logs of all members.
+    pub(crate) fn directory(&self) -> &Path {
+        self.directory.path()
     }
 
     /// Lets all members exit, instead of killing them.

@@ -206,7 +206,7 @@ impl Table {
 }
 
 /// Formats a number with three significant digits, but never drops digits before the decimal point.
-fn format_three_digits(value: f64) -> String {
+pub(crate) fn format_three_digits(value: f64) -> String {
     match value {
         value if value >= 100.0 => format!("{value:.0}"),
         value if value >= 10.0 => format!("{value:.1}"),

@@ -12,6 +12,7 @@ mod build_cost;
 mod case_choice;
 mod certificates;
 mod cli;
+mod cloud;
 mod cluster;
 mod compare;
 mod contender;
@@ -58,6 +59,7 @@ pub async fn run(cli: Cli) -> Result<ExitCode> {
         Command::Floor { address } => floor::serve(address).await,
         Command::Train(paths) => train::train(paths).await,
         Command::Starts(args) => starts::starts(args).await,
+        Command::Cloud(args) => cloud::cloud(args).await,
         Command::Compare(args) => compare::compare(args).await,
         Command::Load(args) => run_load(args).await,
         Command::Steady(args) => steady::steady(args).await,

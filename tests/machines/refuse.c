@@ -21,6 +21,7 @@ static const struct call {
 } CALLS[] = {
     CALL(copy_file_range), CALL(fadvise64), CALL(fallocate),  CALL(fdatasync), CALL(fstatfs),
     CALL(getpriority),     CALL(getrandom), CALL(linkat),     CALL(madvise),   CALL(prctl),
+    CALL(preadv2),
     CALL(pwritev2),        CALL(readlink),  CALL(readlinkat), CALL(renameat2), CALL(rseq),
     CALL(setpriority),     CALL(statfs),    CALL(statx),      CALL(sched_getaffinity), {NULL, 0},
 };

@@ -11,7 +11,7 @@ mod windows;
 use std::time::Duration;
 
 use raftery_behaviour::{Felt, MaxTimers};
-use raftery_raft::{Instant, LogId, MemberId, Raft, dispatch};
+use raftery_raft::{Instant, LogId, MemberId, Raft, ReadShortcuts, dispatch};
 use raftery_state::{ClusterVersion, CommandStreams, LeaseClock, LogRetention, Settings};
 
 use self::disk_space::DiskSpace;
@@ -24,12 +24,15 @@ use crate::claims::PeerClaims;
 use crate::clients::{Clients, Waiter, request_timeout};
 use crate::effect::Effect;
 use crate::group_commit::GroupCommit;
+use crate::rush::Rush;
 use crate::stall::StallGuard;
 
 /// A turn follows at least this often, so that health checks can detect a stuck host.
 const TURN_INTERVAL_MAX: Duration = Duration::from_millis(500);
 /// How often clients that have left are forgotten.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
+/// Limits the heartbeats for reads that a slow link has to carry in a round trip.
+const OVERLAPPING_ROUNDS_MAX: usize = 7;
 
 /// The driver's settings.
 #[derive(Clone, Copy, Debug)]
@@ -89,6 +92,9 @@ pub struct Driver<C: Clients> {
     transfer_tried_at: Instant,
     streams: CommandStreams,
     group_commit: GroupCommit<Pending<C::Writer>>,
+    read_rush: Rush,
+    /// The reads of clients, and the questions of followers, in this turn.
+    new_reads: usize,
     /// The bytes of forwarded commands that wait for their turn.
     queued_for_peers: usize,
     stragglers: Stragglers,
@@ -138,6 +144,8 @@ impl<C: Clients> Driver<C> {
             transfer_tried_at: Instant::default(),
             streams: CommandStreams::default(),
             group_commit: GroupCommit::new(),
+            read_rush: Rush::default(),
+            new_reads: 0,
             queued_for_peers: 0,
             stragglers: Stragglers::default(),
             last_turn: Instant::default(),
@@ -170,6 +178,7 @@ impl<C: Clients> Driver<C> {
 
     /// Adds a client that wants a linearizable read.
     pub fn read(&mut self, client: C::Reader) {
+        self.new_reads += 1;
         self.work.readers.add(client);
     }
 
@@ -189,6 +198,7 @@ impl<C: Clients> Driver<C> {
         self.update_behaviour(now, facts.wall_clock_ms);
         self.advance_lease_clock(now, facts);
         self.transfer_if_disk_full(now);
+        self.choose_read_shortcuts(now);
         self.start_read_round(now);
         dispatch(&mut self.raft, &mut self.work);
         // Commits have made room.
@@ -218,6 +228,11 @@ impl<C: Clients> Driver<C> {
         &mut self.raft
     }
 
+    /// Lets batches and read rounds always wait for earlier ones, as in members before 0.10.0. For simulations.
+    pub fn forgo_shortcuts(&mut self) {
+        self.work.takes_shortcuts = false;
+    }
+
     /// Returns the time by which leases expire.
     #[must_use]
     pub fn lease_clock(&self) -> &LeaseClock {
@@ -245,6 +260,16 @@ impl<C: Clients> Driver<C> {
     /// Returns the clients whose commands may or may not be committed later, because the member stops.
     pub fn into_writers(self) -> impl Iterator<Item = C::Writer> {
         (self.work.entries.into_clients()).filter_map(Awaiting::into_client)
+    }
+
+    fn choose_read_shortcuts(&mut self, now: Instant) {
+        self.read_rush
+            .count(now, std::mem::take(&mut self.new_reads));
+        let overlaps = self.work.takes_shortcuts && !self.read_rush.is_on(now);
+        self.raft.set_read_shortcuts(ReadShortcuts {
+            overlapping_rounds: if overlaps { OVERLAPPING_ROUNDS_MAX } else { 0 },
+            counts_questions: self.work.takes_shortcuts,
+        });
     }
 
     /// Starts a read round: asks Raft to confirm the commit index for all reads that have arrived in

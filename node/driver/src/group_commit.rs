@@ -1,4 +1,5 @@
-//! Collects the commands that reach a leader while earlier entries aren't committed yet.
+//! Collects the commands that reach a leader while earlier entries aren't committed yet, during a
+//! [rush](crate::rush).
 //!
 //! Each batch of entries costs every member a sync and several messages, however small it is. A command that
 //! arrives meanwhile would wait for the disks anyway. If it waits here, it shares the next batch with
@@ -7,6 +8,8 @@
 use std::time::Duration;
 
 use raftery_raft::Instant;
+
+use crate::rush::Rush;
 
 /// The longest time for which a command waits. After it, batches overlap, which suits distant members.
 const WAIT_MAX: Duration = Duration::from_millis(5);
@@ -18,6 +21,7 @@ const REQUESTS_MAX: usize = 512;
 pub(crate) struct GroupCommit<R> {
     waiting: Vec<R>,
     deadline: Option<Instant>,
+    pub(crate) rush: Rush,
 }
 
 impl<R> GroupCommit<R> {
@@ -25,6 +29,7 @@ impl<R> GroupCommit<R> {
         Self {
             waiting: Vec::new(),
             deadline: None,
+            rush: Rush::default(),
         }
     }
 
@@ -39,13 +44,14 @@ impl<R> GroupCommit<R> {
     }
 
     /// Returns the requests whose wait is over. `is_committing` tells that this member leads and has
-    /// entries that aren't committed.
+    /// entries that aren't committed, and that it pays to wait for them.
     pub(crate) fn take_due(&mut self, now: Instant, is_committing: bool) -> Vec<R> {
         let has_time = self.deadline.is_some_and(|deadline| now < deadline);
         if is_committing && has_time && self.waiting.len() < REQUESTS_MAX {
             return Vec::new();
         }
         self.deadline = None;
+        self.rush.count(now, self.waiting.len());
         std::mem::take(&mut self.waiting)
     }
 }

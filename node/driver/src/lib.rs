@@ -24,6 +24,7 @@ mod link;
 mod read_waiters;
 mod renewals;
 mod reports;
+mod rush;
 mod stall;
 mod successors;
 

@@ -3,6 +3,7 @@
 
 use std::ffi::OsString;
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 
 use rustix::io::Errno;
@@ -96,6 +97,23 @@ pub trait FsFile {
     /// # Errors
     /// `UnexpectedEof` if the file is too short.
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<()>;
+
+    /// Like [`FsFile::read_at`], but returns false instead of an error, and instead of waiting for the disk.
+    /// It waits if the system can't tell.
+    fn try_read_at(&self, offset: u64, buf: &mut [u8]) -> bool {
+        self.read_at(offset, buf).is_ok()
+    }
+
+    /// Like [`FsFile::read_at`], but neither uses nor fills the page cache, if the system allows that.
+    ///
+    /// # Errors
+    /// As [`FsFile::read_at`].
+    fn read_from_disk_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<()> {
+        self.read_at(offset, buf)
+    }
+
+    /// Lets the disk begin to read these bytes into the page cache.
+    fn read_ahead(&self, _bytes: Range<u64>) {}
 
     /// Writes all of `bytes` at `offset`. They are durable only after [`FsFile::sync_data`].
     ///

@@ -2,7 +2,9 @@
 
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, IoSlice};
+use std::io::{self, IoSlice, IoSliceMut};
+use std::num::NonZeroU64;
+use std::ops::Range;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::Path;
@@ -14,7 +16,7 @@ use rustix::fs::{
     Advice, FallocateFlags, FlockOperation, IFlags, OFlags, fadvise, fallocate, fcntl_getfl, flock,
     ioctl_getflags, ioctl_setflags, statvfs,
 };
-use rustix::io::{Errno, ReadWriteFlags, pwritev2, retry_on_intr};
+use rustix::io::{Errno, ReadWriteFlags, preadv2, pwritev2, retry_on_intr};
 
 use crate::{Fs, FsFile, UNKNOWN_FREE_BYTES, is_sector_error};
 
@@ -164,6 +166,37 @@ impl FsFile for RealFile {
         self.file.read_exact_at(buf, offset)
     }
 
+    fn try_read_at(&self, offset: u64, buf: &mut [u8]) -> bool {
+        let parts = &mut [IoSliceMut::new(buf)];
+        match preadv2(&self.file, parts, offset, ReadWriteFlags::NOWAIT) {
+            Err(error) if is_unavailable(error) => self.read_at(offset, buf).is_ok(),
+            read => read == Ok(buf.len()),
+        }
+    }
+
+    fn read_from_disk_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<()> {
+        let skipped = (offset % DIRECT_BLOCK_BYTES as u64) as usize;
+        let wanted = skipped..skipped + buf.len();
+        let bytes = wanted.end.next_multiple_of(DIRECT_BLOCK_BYTES);
+        let mut memory = vec![0; bytes + DIRECT_BLOCK_BYTES];
+        let start = memory.as_ptr().align_offset(DIRECT_BLOCK_BYTES);
+        let blocks = &mut memory[start..start + bytes];
+        let direct = open_direct(&self.file, OpenOptions::new().read(true));
+        match direct.and_then(|file| file.read_at(blocks, offset - skipped as u64)) {
+            Ok(read) if read >= wanted.end => buf.copy_from_slice(&blocks[wanted]),
+            Err(error) if is_sector_error(&error) => return Err(error),
+            Ok(_) | Err(_) => self.read_at(offset, buf)?,
+        }
+        Ok(())
+    }
+
+    fn read_ahead(&self, bytes: Range<u64>) {
+        if let Some(len) = NonZeroU64::new(bytes.end - bytes.start) {
+            // Without it, the reads only take longer.
+            let _ = fadvise(&self.file, bytes.start, Some(len), Advice::WillNeed);
+        }
+    }
+
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.file.write_all_at(bytes, offset)
     }
@@ -229,14 +262,14 @@ struct DirectFile {
     aligned: Mutex<Vec<u8>>,
 }
 
+fn open_direct(file: &File, options: &mut OpenOptions) -> io::Result<File> {
+    options.custom_flags(OFlags::DIRECT.bits().cast_signed());
+    options.open(format!("/proc/self/fd/{}", file.as_raw_fd()))
+}
+
 impl DirectFile {
     fn open(file: &File) -> Option<Self> {
-        let path = format!("/proc/self/fd/{}", file.as_raw_fd());
-        let mut options = OpenOptions::new();
-        options
-            .write(true)
-            .custom_flags(OFlags::DIRECT.bits().cast_signed());
-        let file = options.open(path).ok()?;
+        let file = open_direct(file, OpenOptions::new().write(true)).ok()?;
         Some(Self {
             file,
             aligned: Mutex::default(),

@@ -84,3 +84,12 @@ pub struct RecoveredState {
     /// written. See [`crate::Status::repairing`].
     pub repair_until: Option<LogId>,
 }
+
+/// How a leader saves time when it confirms reads. Each choice is safe, and other members need not know it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct ReadShortcuts {
+    /// A round may begin while so many earlier ones are unanswered. This costs messages.
+    pub overlapping_rounds: usize,
+    /// A follower's question counts as its answer to a round.
+    pub counts_questions: bool,
+}

@@ -21,6 +21,7 @@ mod validation;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::config::ReadShortcuts;
 use crate::limits::HEARTBEATS_AWAITED_AFTER_START;
 use crate::log::Log;
 use crate::promise::Promises;
@@ -72,6 +73,7 @@ pub struct Raft {
     timer: ElectionTimer,
     /// Extra election delay that the last leader asked for.
     election_delay: Duration,
+    read_shortcuts: ReadShortcuts,
     stall_detector: StallDetector,
     promises: Promises,
     /// Whether this member has ever promised a leader not to vote for another member.
@@ -182,6 +184,7 @@ impl Raft {
             timer,
             has_promised,
             election_delay: Duration::ZERO,
+            read_shortcuts: ReadShortcuts::default(),
             stall_detector: StallDetector::default(),
             pending_install: None,
             repair_until,

@@ -4,3 +4,4 @@ pub(crate) mod apply;
 pub(crate) mod driver;
 pub(crate) mod export;
 pub(crate) mod maintenance;
+mod scans;

@@ -12,6 +12,7 @@ use crate::dir::{ignore_not_found, list, remove_file};
 use crate::error::StoreIoError;
 use crate::index::{FIRST_REVISION, NEVER_COMPACTED};
 use crate::manifest::{Manifest, ManifestFile, epoch_dir, epoch_of};
+use crate::outline;
 use crate::segment::SegmentId;
 
 /// Returns the first manifest of a new store.
@@ -53,15 +54,16 @@ pub(crate) fn create_store_files<F: Fs>(
     ManifestFile::create(fs, root, &first_manifest(epoch, checkpoint))
 }
 
-/// Durably deletes all segments in `dir` except `keep`. Crashes and rewrites leave such files
-/// behind.
+/// Durably deletes all segments in `dir` except `keep`, and their outlines. Crashes and rewrites
+/// leave such files behind.
 pub(crate) fn delete_other_segments<F: Fs>(
     fs: &F,
     dir: &Path,
     keep: &BTreeSet<SegmentId>,
 ) -> Result<(), StoreIoError> {
     for name in list(fs, dir)? {
-        if SegmentId::of(&name).is_some_and(|id| !keep.contains(&id)) {
+        let id = SegmentId::of(&name).or_else(|| outline::segment_of(&name));
+        if id.is_some_and(|id| !keep.contains(&id)) {
             remove_file(fs, &dir.join(name))?;
         }
     }
@@ -98,7 +100,11 @@ pub(crate) fn delete_epoch<F: Fs>(fs: &F, dir: &Path) -> Result<(), StoreIoError
             }
         }
     }
-    ignore_not_found(fs.remove_dir(dir), dir)
+    match fs.remove_dir(dir) {
+        // An outline was written meanwhile. The next start deletes it.
+        Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => Ok(()),
+        removed => ignore_not_found(removed, dir),
+    }
 }
 
 /// Returns the parent directory of `path`.

@@ -21,6 +21,7 @@
 //!   SyncPoint::run     makes flushed entries durable; the Raft log may be cut up to there
 //!   Checkpoint::run    writes a manifest: the sealed segments, and the caller's own state
 //!   Rewrite::step      copies live records out of mostly dead segments, then deletes those
+//!   Scan::step         verifies a sealed segment; writes the outline that a start reads instead
 //!   Snapshot::read_chunk ──> SnapshotReceiver::write, finish ──> Store::install
 //! ```
 //!
@@ -39,7 +40,7 @@
 //! Applying an entry doesn't wait for a sync. After a crash, the store is in the state after some
 //! entry: the last durable one, or a later one. The Raft log still has all entries after that.
 //!
-//! The modules `frame`, `record`, `segment`, `manifest` and `snapshot` document the file formats
+//! The modules `frame`, `record`, `segment`, `outline`, `manifest` and `snapshot` document the file formats
 //! byte by byte.
 //!
 //! # Errors
@@ -57,6 +58,7 @@
 //! maintenance    sync_point().run(), on_synced                     several times a second
 //!                if wants_checkpoint(): checkpoint(meta).run(), on_checkpointed
 //!                sweep() until it returns false; next_rewrite() and its steps
+//!                next_outline(), next_scrub() and their steps
 //! ```
 
 mod answer;
@@ -91,6 +93,7 @@ mod manifest;
 mod op;
 mod operation_counts;
 mod options;
+mod outline;
 mod range;
 mod receive;
 mod reclaim;
@@ -99,6 +102,7 @@ mod recovery;
 mod result;
 mod rewrite;
 mod rewriting;
+mod scan;
 mod segment;
 mod snapshot;
 mod sort;
@@ -146,13 +150,15 @@ pub use op::{
 };
 pub use operation_counts::OperationCounts;
 pub use options::StoreOptions;
-pub use range::{ChunkedRange, RangeChunk, RangeEnd, RangeRead};
+pub use outline::distrust_segment;
+pub use range::{ChunkedRange, ColdPairs, RangeChunk, RangeEnd, RangeRead};
 pub use receive::{ReceivedSnapshot, ReplacedFiles, SnapshotReceiver};
 pub use record::IMPORTED_REVISION_MAX;
 pub use result::{
     DeleteRangeResult, KeyValue, PutResult, RangeResult, TxnResponseOp, TxnResult, WriteResult,
 };
 pub use rewrite::{Rewrite, RewriteNeeds};
+pub use scan::Scan;
 pub use snapshot::{Snapshot, SnapshotChunk};
 pub use store::{Opened, Store};
 pub use sync::{Checkpoint, Checkpointed, SyncPoint, Synced};

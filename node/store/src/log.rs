@@ -13,7 +13,7 @@ use bytes::Bytes;
 use raftery_fs::Fs;
 
 use self::neighbours::Stretch;
-pub(crate) use self::neighbours::share_reads;
+pub(crate) use self::neighbours::{read_ahead, share_reads};
 use crate::applied::AppliedId;
 use crate::error::StoreIoError;
 use crate::frame::{FrameInfo, FrameKind, FrameWriter};
@@ -43,6 +43,8 @@ pub(crate) struct SegmentState<F: Fs> {
     /// The first revision that superseded a dead put of this segment; `i64::MAX` if it has no dead
     /// put. Tombstones of earlier revisions hide nothing here.
     pub(crate) superseded_from: i64,
+    /// Whether it has no outline, and no attempt to make one has begun.
+    pub(crate) wants_outline: bool,
 }
 
 impl<F: Fs> SegmentState<F> {
@@ -55,6 +57,7 @@ impl<F: Fs> SegmentState<F> {
             orphan_bytes: 0,
             orphans_until: 0,
             superseded_from: i64::MAX,
+            wants_outline: true,
         }
     }
 

@@ -1,14 +1,16 @@
 //! Reads ranges: filters, sorts and limits key-value pairs.
 
 mod chunks;
+mod cold;
 
 use bytes::Bytes;
 use raftery_fs::Fs;
 
 pub use self::chunks::{ChunkedRange, RangeChunk, RangeEnd};
+pub use self::cold::ColdPairs;
 use crate::answer::visits_for;
 use crate::error::{ReadError, StoreError, StoreIoError};
-use crate::history::{Attributes, VisibleWrite};
+use crate::history::{Attributes, RecordRef, VisibleWrite};
 use crate::key::Key;
 use crate::key_range::KeyRange;
 use crate::log::DecodedRecord;
@@ -42,6 +44,7 @@ pub struct RangeRead {
     pairs: Vec<KeyValue>,
     /// All pairs after those. `None` if the answer is in key order.
     sorter: Option<Box<Sorter>>,
+    is_complete: bool,
 }
 
 impl RangeRead {
@@ -59,6 +62,7 @@ impl RangeRead {
             count: 0,
             found: 0,
             more: false,
+            is_complete: false,
             pairs: Vec::new(),
         })
     }
@@ -70,6 +74,29 @@ impl RangeRead {
     /// [`StoreError::Compacted`] if the revision has been compacted since the previous step.
     /// [`ReadError::Io`] if a record can't be read.
     pub fn step<F: Fs>(&mut self, store: &Store<F>, visits_max: usize) -> Result<bool, ReadError> {
+        let cold = self.begin_step(store, visits_max)?;
+        self.finish_step(cold)
+    }
+
+    /// The part of [`RangeRead::step`] that needs no lock on the store, and may wait for the disk.
+    ///
+    /// # Errors
+    /// [`ReadError::Io`] if a record can't be read.
+    pub fn finish_step<F: Fs>(&mut self, cold: ColdPairs<F>) -> Result<bool, ReadError> {
+        cold.read_into(&mut self.pairs)?;
+        Ok(self.is_complete)
+    }
+
+    /// The part of [`RangeRead::step`] that needs the store. It waits for the disk only to sort, or for the
+    /// metadata of a key's older writes.
+    ///
+    /// # Errors
+    /// See [`RangeRead::step`].
+    pub fn begin_step<F: Fs>(
+        &mut self,
+        store: &Store<F>,
+        visits_max: usize,
+    ) -> Result<ColdPairs<F>, ReadError> {
         store.check_not_compacted(self.revision)?;
         self.sort();
         let mut visits_left = visits_max;
@@ -89,13 +116,18 @@ impl RangeRead {
                 }
                 last = Some(key);
             }
+            if self.sorter.is_none() {
+                self.is_complete = self.rest.is_none();
+                return Ok(store.read_pairs(&wanted, !self.op.keys_only, &mut self.pairs)?);
+            }
             self.read_wanted(store, &mut wanted)?;
             if self.rest.is_some() || self.sorter.as_ref().is_some_and(|s| s.sorts_long()) {
-                return Ok(false);
+                return Ok(ColdPairs::none());
             }
             self.sort();
         }
-        Ok(self.merge(store, visits_left)?)
+        self.is_complete = self.merge(store, visits_left)?;
+        Ok(ColdPairs::none())
     }
 
     /// Returns the pairs that were read since the last call. Together they are in the requested order.
@@ -156,23 +188,24 @@ impl RangeRead {
             && self.op.limit_or_max() == usize::MAX
             && seen.value_bytes_read(true) <= SORTED_VALUE_BYTES_MAX
             && wanted.len() < SORTED_READS_MAX;
-        if self.sorter.is_some() && !may_wait {
+        if !may_wait {
             self.read_wanted(store, wanted)?;
         }
         Ok(())
     }
 
-    /// Reads the wanted pairs into the sorter, or else into the answer.
+    /// Reads the wanted pairs into the sorter, if there is one.
     fn read_wanted<F: Fs>(
         &mut self,
         store: &Store<F>,
         wanted: &mut Vec<(&Key, VisibleWrite<'_>)>,
     ) -> Result<(), StoreIoError> {
         let Some(sorter) = &mut self.sorter else {
-            return store.read_pairs(wanted, !self.op.keys_only, &mut self.pairs);
+            return Ok(());
         };
         let mut pairs = Vec::with_capacity(wanted.len());
-        store.read_pairs(wanted, sorter.needs_value(&self.op), &mut pairs)?;
+        let cold = store.read_pairs(wanted, sorter.needs_value(&self.op), &mut pairs)?;
+        cold.read_into(&mut pairs)?;
         for ((key, _), pair) in wanted.drain(..).zip(pairs) {
             sorter.add(key, pair);
         }
@@ -257,27 +290,32 @@ impl<F: Fs> Store<F> {
         Ok(read.into_result())
     }
 
-    /// Reads pairs and appends them to `pairs`, in the same order.
+    /// Reads pairs and appends them to `pairs`, in the same order. If a value isn't in memory, returns them
+    /// all instead.
     fn read_pairs(
         &self,
         wanted: &[(&Key, VisibleWrite<'_>)],
         with_values: bool,
         pairs: &mut Vec<KeyValue>,
-    ) -> Result<(), StoreIoError> {
-        if !with_values || wanted.len() == 1 {
+    ) -> Result<ColdPairs<F>, StoreIoError> {
+        if !with_values {
             for (key, seen) in wanted {
                 pairs.push(self.read_pair(key, *seen, with_values)?);
             }
-            return Ok(());
+            return Ok(ColdPairs::none());
         }
         let first = pairs.len();
         pairs.resize_with(first + wanted.len(), KeyValue::default);
         let writes = wanted.iter().map(|(key, seen)| (&key[..], seen.write));
         let read = self.log.read_many(writes, |place, record| {
             let (_, seen) = wanted[place];
-            pairs[first + place] = pair(record.key, seen, record.attributes, record.value);
+            pairs[first + place] = pair(record.key, seen.write, record.attributes, record.value);
         });
-        read.inspect_err(|_| pairs.truncate(first))
+        if matches!(read, Ok(true)) {
+            return Ok(ColdPairs::none());
+        }
+        pairs.truncate(first);
+        read.map(|_| ColdPairs::of(&self.log, wanted))
     }
 
     /// Reads a pair. If it is read without its value, the index alone may be enough. As in etcd, the lease is
@@ -298,7 +336,7 @@ impl<F: Fs> Store<F> {
         };
         Ok(pair(
             Bytes::copy_from_slice(key),
-            seen,
+            seen.write,
             without_lease,
             Bytes::new(),
         ))
@@ -315,7 +353,7 @@ impl<F: Fs> Store<F> {
             value,
             attributes,
         } = self.log.read(key, seen.write)?;
-        Ok(pair(key, seen, attributes, value))
+        Ok(pair(key, seen.write, attributes, value))
     }
 
     /// Returns the attributes of a visible write from the index, or else from the write's record.
@@ -371,11 +409,11 @@ impl<F: Fs> Store<F> {
     }
 }
 
-fn pair(key: Bytes, seen: VisibleWrite<'_>, attributes: Attributes, value: Bytes) -> KeyValue {
+fn pair(key: Bytes, write: &RecordRef, attributes: Attributes, value: Bytes) -> KeyValue {
     KeyValue {
         key,
         create_revision: attributes.create_revision,
-        mod_revision: seen.write.revision().main,
+        mod_revision: write.revision().main,
         version: attributes.version,
         value,
         lease: attributes.lease,

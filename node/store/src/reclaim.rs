@@ -43,6 +43,18 @@ impl SegmentUse {
 }
 
 impl<F: Fs> Store<F> {
+    /// Returns by how many segments the files exceed twice the size of the data, rounded up.
+    #[must_use]
+    pub fn excess_segments(&self) -> u64 {
+        let excess = self.disk_bytes().saturating_sub(2 * self.logical_bytes());
+        excess.div_ceil(self.log.segment_bytes)
+    }
+
+    /// Changes [`crate::StoreOptions::live_percent_min`] for the next rewrites.
+    pub fn set_live_percent_min(&mut self, percent: u64) {
+        self.options.live_percent_min = percent;
+    }
+
     /// Returns the position in `log.order` of the segments that one rewrite should merge.
     pub(crate) fn choose_worthwhile_segments(&self) -> Option<Range<usize>> {
         let segments = self.listed_segments();

@@ -1,7 +1,8 @@
 //! Recovery: loads the store from its files, or refuses to.
 //!
 //! First the segments in the manifest are read in their order, then the segments that follow by
-//! number. All records are added to the index. Meta bytes and compactions only count in frames
+//! number. Where a segment has an [outline](crate::outline), that is read instead.
+//! All records are added to the index. Meta bytes and compactions only count in frames
 //! after the manifest's `applied` entry; the manifest contains the result of the earlier ones. If a
 //! frame is missing or invalid, there are two cases:
 //!
@@ -28,7 +29,8 @@ use crate::index::{Index, IndexedWrite};
 use crate::log::{DamageReport, Log, SegmentState, SegmentTable};
 use crate::manifest::{Manifest, SealedSegment, epoch_dir};
 use crate::options::StoreOptions;
-use crate::record::{IMPORTED_REVISION_MAX, Namespace};
+use crate::outline::Outline;
+use crate::record::{IMPORTED_REVISION_MAX, Namespace, Record, record_bytes};
 use crate::segment::{DATA_START, Segment, SegmentId};
 
 /// Zeros with which the rest of a segment is overwritten after incomplete writes.
@@ -208,6 +210,13 @@ impl<F: Fs> LogLoader<F> {
             let reason = "the salt differs from the one in the manifest";
             return Err(StoreIoError::damaged(&segment.path, 0, reason));
         }
+        // An outline lacks the meta bytes and compactions, which count after the manifest's entry.
+        let outline = Outline::read(fs, &segment.path, sealed);
+        if let Some(outline) = outline.filter(|it| it.last_index <= self.manifest_applied.index)
+            && segment.size()? >= sealed.bytes
+        {
+            return self.read_outline(segment, sealed, &outline);
+        }
         let sequence = segment.sequence;
         let read = self.read_segment(segment, sealed.bytes, sequence)?;
         if read.end != sealed.bytes {
@@ -215,6 +224,23 @@ impl<F: Fs> LogLoader<F> {
             return Err(StoreIoError::damaged(&read.path, read.end, reason));
         }
         Ok(())
+    }
+
+    fn read_outline(
+        &mut self,
+        segment: Segment<F>,
+        sealed: &SealedSegment,
+        outline: &Outline,
+    ) -> Result<(), StoreIoError> {
+        let path = segment.path.clone();
+        let slot = self.add_segment(segment);
+        let state = self.table.get_mut(slot);
+        (state.bytes, state.wants_outline) = (sealed.bytes, false);
+        self.last_index = self.last_index.max(outline.last_index);
+        let added = outline.for_each_record(sealed, |record, offset| {
+            self.add_record(record, Location::new(slot, offset))
+        });
+        added.map_err(|reason| StoreIoError::damaged(&path, 0, reason))
     }
 
     /// Reads the frames of a segment up to offset `bytes`, or up to the first missing frame.
@@ -261,27 +287,9 @@ impl<F: Fs> LogLoader<F> {
             return Err("the frame's kind doesn't match the segment's generation");
         }
         for (at, record) in frame.records() {
-            let (record, bytes) = record.ok_or("a record is malformed")?;
+            let (record, _) = record.ok_or("a record is malformed")?;
             let location = Location::new(slot, frame.records_at + at as u64);
-            let state = self.table.get_mut(slot);
-            state.record_bytes += bytes as u64;
-            state.live_bytes += bytes as u64;
-            if record.namespace == Namespace::Blobs {
-                if !self.blobs.push(&record, location) {
-                    return Err("a blob's number isn't greater than the previous one");
-                }
-                continue;
-            }
-            let Some(IndexedWrite { key, .. }) = self.index.push(&record, location) else {
-                return Err("a record isn't newer than the previous one of its key");
-            };
-            self.index.revision = self.index.revision.max(record.revision.main);
-            if record.revision.main <= self.index.compact_revision {
-                let table = &mut self.table;
-                self.index.compact_while_loading(&key, |key, write, next| {
-                    table.release_write(key, write, next);
-                });
-            }
+            self.add_record(&record, location)?;
         }
         if is_copy {
             return Ok(());
@@ -312,6 +320,33 @@ impl<F: Fs> LogLoader<F> {
             self.later.push((frame.at, Bytes::copy_from_slice(meta)));
         }
         self.applied = frame.at;
+        Ok(())
+    }
+
+    fn add_record(&mut self, record: &Record<'_>, location: Location) -> Result<(), &'static str> {
+        let bytes = record_bytes(
+            record.key.len(),
+            record.put.map_or(0, |put| put.value.len()),
+        );
+        let state = self.table.get_mut(location.slot);
+        state.record_bytes += bytes as u64;
+        state.live_bytes += bytes as u64;
+        if record.namespace == Namespace::Blobs {
+            if !self.blobs.push(record, location) {
+                return Err("a blob's number isn't greater than the previous one");
+            }
+            return Ok(());
+        }
+        let Some(IndexedWrite { key, .. }) = self.index.push(record, location) else {
+            return Err("a record isn't newer than the previous one of its key");
+        };
+        self.index.revision = self.index.revision.max(record.revision.main);
+        if record.revision.main <= self.index.compact_revision {
+            let table = &mut self.table;
+            self.index.compact_while_loading(&key, |key, write, next| {
+                table.release_write(key, write, next);
+            });
+        }
         Ok(())
     }
 

@@ -39,6 +39,7 @@ use crate::frame::{FrameDecoder, FrameInfo, FrameKind, FrameWriter};
 use crate::history::Slot;
 use crate::key::Key;
 use crate::manifest::{ManifestFile, SealedSegment};
+use crate::outline;
 use crate::record::{Namespace, Revision};
 use crate::segment::{DATA_START, Segment, SegmentId};
 use crate::sync::{SyncPoint, Synced};
@@ -146,6 +147,7 @@ pub(crate) struct OutputSegment<F: Fs> {
     pub(crate) id: SegmentId,
     pub(crate) segment: Option<Arc<Segment<F>>>,
     pub(crate) bytes: u64,
+    pub(crate) synced_bytes: u64,
     pub(crate) next_sequence: u64,
     pub(crate) record_bytes: u64,
     pub(crate) orphan_bytes: u64,
@@ -182,6 +184,25 @@ impl<F: Fs> Rewrite<F> {
             work.remove_output_segment();
         }
         needs
+    }
+
+    /// Syncs the copy once it has grown by `bytes`, and returns true then. One large sync at its end would
+    /// keep the disk from all other work.
+    ///
+    /// # Errors
+    /// [`StoreIoError::Sync`]. The process must end.
+    pub fn sync_copy_after(&mut self, bytes: u64) -> Result<bool, StoreIoError> {
+        let work = &mut *self.lock();
+        let output = &mut work.output;
+        let is_due = output.bytes - output.synced_bytes >= bytes
+            && matches!(work.stage, RewriteStage::CheckLiveness(..));
+        let Some(segment) = output.segment.as_ref().filter(|_| is_due) else {
+            return Ok(false);
+        };
+        // A second sync could succeed without the data, so the rewrite must not go on.
+        (segment.sync()).inspect_err(|_| work.stage = RewriteStage::Done)?;
+        output.synced_bytes = output.bytes;
+        Ok(true)
     }
 
     /// Returns true if the next step syncs files. New entries are buffered until then
@@ -228,6 +249,7 @@ impl<F: Fs> RewriteProgress<F> {
                 RewriteStage::Remove => {
                     self.stage = RewriteStage::Remove;
                     while let Some(input) = self.inputs.last() {
+                        outline::remove(&*self.fs, &input.segment.path);
                         remove_file(&*self.fs, &input.segment.path)?;
                         // Closing the file frees its disk space.
                         self.inputs.pop();

@@ -83,6 +83,7 @@ impl<F: Fs> Store<F> {
                 id,
                 segment: None,
                 bytes: DATA_START,
+                synced_bytes: 0,
                 next_sequence: 1,
                 record_bytes: 0,
                 orphan_bytes: 0,
@@ -242,6 +243,7 @@ impl<F: Fs> Log<F> {
                 orphan_bytes: output.orphan_bytes,
                 orphans_until: output.orphans_until,
                 superseded_from: i64::MAX,
+                wants_outline: true,
             })
         });
         let old: Vec<Slot> = work.inputs.iter().map(|input| input.slot).collect();

@@ -46,6 +46,9 @@ const SEGMENT_MAGIC: &[u8; 8] = b"rafteryS";
 const SEGMENT_FORMAT_VERSION: u32 = 1;
 const SEGMENT_HEADER_BYTES: usize = 48;
 
+/// One of the ways to read a file.
+type Read<F> = fn(&<F as Fs>::File, u64, &mut [u8]) -> io::Result<()>;
+
 /// Identifies a segment file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct SegmentId {
@@ -203,17 +206,19 @@ impl<F: Fs> Segment<F> {
     /// Fills `buf` from `offset` on. Reports a file that is too short and an unreadable sector as
     /// damage.
     pub(crate) fn read(&self, offset: u64, buf: &mut [u8]) -> Result<(), StoreIoError> {
-        self.file
-            .read_at(offset, buf)
-            .map_err(|source| match source.kind() {
-                io::ErrorKind::UnexpectedEof => {
-                    StoreIoError::damaged(&self.path, offset, "the file is too short")
-                }
-                _ if is_sector_error(&source) => {
-                    StoreIoError::damaged(&self.path, offset, "the disk has an unreadable sector")
-                }
-                _ => StoreIoError::io("read", &self.path, offset)(source),
-            })
+        self.read_with(F::File::read_at, offset, buf)
+    }
+
+    fn read_with(&self, read: Read<F>, offset: u64, buf: &mut [u8]) -> Result<(), StoreIoError> {
+        read(&self.file, offset, buf).map_err(|source| match source.kind() {
+            io::ErrorKind::UnexpectedEof => {
+                StoreIoError::damaged(&self.path, offset, "the file is too short")
+            }
+            _ if is_sector_error(&source) => {
+                StoreIoError::damaged(&self.path, offset, "the disk has an unreadable sector")
+            }
+            _ => StoreIoError::io("read", &self.path, offset)(source),
+        })
     }
 
     /// Reads frames up to offset `end`, starting with frame number `sequence` at `offset`. The
@@ -225,9 +230,19 @@ impl<F: Fs> Segment<F> {
         sequence: u64,
         end: u64,
     ) -> Result<Vec<u8>, StoreIoError> {
+        self.read_frames_with(F::File::read_at, offset, sequence, end)
+    }
+
+    pub(crate) fn read_frames_with(
+        &self,
+        read: Read<F>,
+        offset: u64,
+        sequence: u64,
+        end: u64,
+    ) -> Result<Vec<u8>, StoreIoError> {
         let length = |bytes| usize::try_from(bytes).expect("frames fit into the address space");
         let mut data = vec![0; length(FRAME_WINDOW_BYTES.min(end - offset))];
-        self.read(offset, &mut data)?;
+        self.read_with(read, offset, &mut data)?;
         let frames = FrameDecoder {
             path: &self.path,
             data: &data,
@@ -240,7 +255,7 @@ impl<F: Fs> Segment<F> {
             .ok_or_else(|| StoreIoError::damaged(&self.path, offset, "frame checksum mismatch"))?;
         if length(first) > data.len() {
             data.resize(length(first), 0);
-            self.read(offset, &mut data)?;
+            self.read_with(read, offset, &mut data)?;
         }
         Ok(data)
     }

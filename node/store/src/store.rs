@@ -87,6 +87,7 @@ impl<F: Fs> Store<F> {
     ///
     /// # Errors
     /// [`StoreIoError::Damaged`] if durable data is missing or damaged; no file is changed then.
+    /// Damage within a segment that has an outline is left to reads and to [`Store::next_scrub`].
     /// [`StoreIoError::Unsupported`] if a newer version wrote the files. The file system's errors.
     pub fn open(
         fs: F,

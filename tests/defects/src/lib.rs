@@ -91,6 +91,10 @@ defects! { node {
     ReadBeforeOwnCommit,
     /// A leader without a lease serves reads before a quorum confirms that it still leads.
     ReadUnconfirmed,
+    /// The question of a learner, or of one voter of five, confirms the leader.
+    QuestionOfMinority,
+    /// A leader answers a question at once before it has committed an entry of its term.
+    QuestionBeforeOwnCommit,
     /// A leader extends its lease with every message from a member, not only with promises.
     LeaseWithoutPromise,
     /// A member campaigns and votes although it has promised its leader not to.

@@ -24,9 +24,12 @@
 //! snapshots, reads that are confirmed by heartbeats, and the probability of split votes.
 //!
 //! Each [`Defect`] breaks one rule, and a test for each shows that the models detect it.
+//!
+//! A third model, [`reads`], checks when a leader may answer a follower's read at once.
 
 mod defect;
 pub mod liveness;
+pub mod reads;
 pub mod safety;
 mod types;
 

@@ -20,6 +20,8 @@ pub struct Options {
     pub reads: Reads,
     /// Whether clients write as users, and change users and roles.
     pub has_users: bool,
+    /// Whether batches and read rounds overlap, and questions confirm a leader. Members before 0.10.0 do neither.
+    pub takes_shortcuts: bool,
 }
 
 impl Options {
@@ -31,6 +33,7 @@ impl Options {
             events,
             reads: Reads::Correct,
             has_users: seed % 3 == 1,
+            takes_shortcuts: true,
         }
     }
 

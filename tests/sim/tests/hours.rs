@@ -73,8 +73,8 @@ fn hours_of_jitter_or_stalling_links_cost_no_election() {
 
 #[test]
 fn sound_clusters_blame_nobody() {
-    // Each of these seeds has found a fault.
-    let seeds = [1, 5, 19, 37, 1068, 2000].into_iter();
+    // Seed 6 has a leader that is far away. Each other one has found a fault.
+    let seeds = [1, 5, 6, 19, 37, 1068, 2000].into_iter();
     let hand_overs: u32 = seeds.map(|seed| sound_hour(seed).unwrap()).sum();
     assert!(hand_overs > 0, "no leader was ever far away");
 }

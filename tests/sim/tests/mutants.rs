@@ -55,6 +55,11 @@ fn search(defect: Defect) -> Search {
         let options = Options {
             // Refused writes would only make the other defects rarer.
             has_users: matches!(defect, Defect::ApplyWithoutRight | Defect::ForgetUsers),
+            // The first seeds above show their defects only without them.
+            takes_shortcuts: matches!(
+                defect,
+                Defect::QuestionOfMinority | Defect::QuestionBeforeOwnCommit
+            ),
             ..Options::new(seed, EVENTS)
         };
         match with(defect, || run(options)) {

@@ -73,7 +73,13 @@ fn seeds_that_failed_once_do_not_fail_again() {
         if let Some(seed) = numbers.next() {
             let seed = seed.expect("a seed");
             let events = numbers.next().expect("events").expect("a number");
-            run(Options::new(seed, events)).unwrap_or_else(|violation| panic!("{violation}"));
+            for takes_shortcuts in [false, true] {
+                let options = Options {
+                    takes_shortcuts,
+                    ..Options::new(seed, events)
+                };
+                run(options).unwrap_or_else(|violation| panic!("{violation}"));
+            }
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use raftery_behaviour::Event;
-use raftery_raft::{DiskRollback, Instant, LogId, MemberId, PeerMessage, StepError};
+use raftery_raft::{DiskRollback, Instant, LogId, MemberId, MessageBody, PeerMessage, StepError};
 
 use super::Driver;
 use crate::clients::{Clients, WriteError};
@@ -24,6 +24,7 @@ impl<C: Clients> Driver<C> {
     /// If Raft refuses the message.
     pub fn on_message(&mut self, now: Instant, message: PeerMessage) -> Result<(), StepError> {
         self.work.behaviour.on_receive(now, &message);
+        self.new_reads += usize::from(matches!(message.body, MessageBody::ReadIndex { .. }));
         self.raft.step(now, message)
     }
 

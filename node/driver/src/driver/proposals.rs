@@ -133,7 +133,8 @@ impl<C: Clients> Driver<C> {
     pub(super) fn propose_due_commands(&mut self, now: Instant) {
         let last = self.raft.last_id_if_leader();
         let is_committing = last.is_some_and(|last| last.index > self.raft.commit());
-        for pending in self.group_commit.take_due(now, is_committing) {
+        let pays = self.group_commit.rush.is_on(now) || !self.work.takes_shortcuts;
+        for pending in self.group_commit.take_due(now, is_committing && pays) {
             self.admit(now, pending);
         }
     }

@@ -87,6 +87,9 @@ pub(super) struct Work<C: Clients> {
     pub(super) is_learner: bool,
     pub(super) is_removed: bool,
     is_rolled_back: bool,
+    pub(super) takes_shortcuts: bool,
+    /// Whether this member and any other voter are a majority.
+    is_one_of_three: bool,
     /// Peers to which a snapshot is being sent.
     pub(super) sending: BTreeSet<MemberId>,
 }
@@ -120,6 +123,8 @@ impl<C: Clients> Work<C> {
             is_learner: false,
             is_removed: false,
             is_rolled_back: false,
+            takes_shortcuts: true,
+            is_one_of_three: false,
             sending: BTreeSet::new(),
         }
     }
@@ -220,7 +225,10 @@ impl<C: Clients> ReadyHandler for Work<C> {
         // write that ended before the request began, and only committed ones.
         self.observe(Observed::Confirmed(grant));
         if let Some(took) = self.readers.on_confirmed(self.now, grant.id, grant.index) {
-            self.admission.on_round_trip(self.now, took);
+            // A write also travels between the leader and its nearest follower, which this read has not.
+            let has_shortcut = self.takes_shortcuts && self.is_one_of_three && !self.is_leader();
+            self.admission
+                .on_round_trip(self.now, if has_shortcut { took * 2 } else { took });
         }
         self.pace.on_confirmed(grant.index);
         if grant.index > self.applied {
@@ -256,6 +264,7 @@ impl<C: Clients> ReadyHandler for Work<C> {
             );
         }
         self.is_learner = status.role == RoleKind::Learner;
+        self.is_one_of_three = !self.is_learner && status.membership.voters.len() <= 3;
         self.is_removed |=
             status.membership.removed.contains(&self.me) && status.role != RoleKind::Leader;
         self.behaviour.on_raft_status_changed(self.now, &status);

@@ -135,6 +135,11 @@ impl FsFile for MemFile {
         Ok(())
     }
 
+    /// Every third KiB counts as not in memory, so that tests take both ways.
+    fn try_read_at(&self, offset: u64, buf: &mut [u8]) -> bool {
+        (offset >> 10) % 3 != 2 && self.read_at(offset, buf).is_ok()
+    }
+
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let mut disk = self.disk()?;
         let number = disk.operations;

@@ -6,7 +6,9 @@ use std::time::Duration;
 use super::Raft;
 use crate::limits::READS_WAITING_MAX;
 use crate::role::{PendingRead, ReadRound, Role};
-use crate::{Instant, LogIndex, MemberId, MessageBody, ReadError, ReadGrant, ReadId};
+use crate::{
+    Instant, LogIndex, MemberId, MessageBody, ReadError, ReadGrant, ReadId, ReadShortcuts,
+};
 
 impl Raft {
     /// Starts a linearizable read. It may be served when a [`crate::Ready`] contains its
@@ -55,10 +57,32 @@ impl Raft {
         Ok(())
     }
 
+    /// Sets the shortcuts for the next reads. There are none at first.
+    pub fn set_read_shortcuts(&mut self, shortcuts: ReadShortcuts) {
+        self.read_shortcuts = shortcuts;
+    }
+
+    /// The sender of a question was still in this term after its read had begun, and so is this leader. If the two
+    /// are a majority, no later leader existed then.
+    fn is_confirmed_by_question(&self, from: MemberId) -> bool {
+        self.read_shortcuts.counts_questions
+            && matches!(&self.role, Role::Leader(leader) if leader.pending_conf.is_none())
+            && !self.membership.is_joint()
+            && self.has_committed_in_term()
+            && self.reached_by_quorum(true, |id| id == from) == Some(true)
+    }
+
     /// A follower forwards a read. If too many reads are waiting, there is no answer, as if the
     /// message was lost.
     pub(super) fn on_read_index(&mut self, from: MemberId, id: ReadId) {
-        if let Role::Leader(leader) = &mut self.role
+        if self.is_confirmed_by_question(from) {
+            let index = self.log.commit();
+            (self.outbox).send(
+                from,
+                self.term,
+                MessageBody::ReadIndexResponse { id, index },
+            );
+        } else if let Role::Leader(leader) = &mut self.role
             && leader.reads.len() < READS_WAITING_MAX
         {
             leader.reads.waiting.push(PendingRead {
@@ -82,11 +106,12 @@ impl Raft {
     }
 
     /// Grants the waiting reads if the leader has a lease. Otherwise starts a heartbeat round for
-    /// them. While such a round is unanswered, they wait for the next one.
+    /// them. While too many such rounds are unanswered, they wait for the next one.
     pub(super) fn start_read_round(&mut self) {
         self.grant_reads_by_lease();
+        let overlapping = self.read_shortcuts.overlapping_rounds;
         let is_due = matches!(&self.role, Role::Leader(leader)
-            if !leader.reads.waiting.is_empty() && leader.reads.rounds.is_empty());
+            if !leader.reads.waiting.is_empty() && leader.reads.rounds.len() <= overlapping);
         if is_due && self.has_committed_in_term() {
             self.send_heartbeat_round(Duration::ZERO);
         }

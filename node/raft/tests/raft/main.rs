@@ -9,6 +9,7 @@ mod random;
 mod ready_eligibility;
 mod ready_follower;
 mod ready_leader;
+mod ready_reads;
 mod ready_snapshot;
 mod ready_timers;
 mod stories_disks;

@@ -18,12 +18,12 @@ use tokio::sync::OwnedSemaphorePermit;
 pub use self::range_stream::RangeStream;
 use crate::data::state_lock::State;
 use crate::error::RequestError;
-use crate::limits::answers::{AnswerBudget, ReservedMemory};
+use crate::limits::answers::{AnswerBudget, ReservedMemory, Turn};
 use crate::limits::caller::Caller;
 use crate::limits::pieces::Pieces;
 use crate::running::RunningMember;
 
-/// How many keys a read may visit on the thread that also sends heartbeats. Each may need the disk.
+/// How many keys a read may visit on the thread that also sends heartbeats.
 const FIRST_STEP_VISITS: usize = 100;
 /// How many keys each further step visits, which takes a millisecond or less.
 const STEP_VISITS: usize = 2_000;
@@ -107,7 +107,9 @@ pub(super) async fn read_range(
         let state = running.read_state().await;
         check(&state, login, Need::Read(&op.range))?;
         let mut read = state.store.begin_range(op.clone())?;
-        if read.step(&state.store, FIRST_STEP_VISITS)?
+        let cold = read.begin_step(&state.store, FIRST_STEP_VISITS)?;
+        if cold.is_empty()
+            && read.finish_step(cold)?
             && let Some(answer) = try_answer(&running.answers, read.into_result(), encode)
         {
             return Ok(answer);
@@ -222,7 +224,7 @@ pub(super) async fn answer_bytes(
     let estimate = move |running: &RunningMember, reservation: &mut Reservation<'_>| {
         op.answer_bytes(&mut |range| {
             let mut estimate = RangeEstimate::new(range);
-            run_in_steps(running, reservation, |_| {
+            run_in_steps(reservation, |_| {
                 Ok(estimate.step(&running.lock_state().store, STEP_VISITS))
             })
         })
@@ -239,7 +241,7 @@ pub(super) async fn scan<T: Send + 'static>(
     let step = Mutex::new(step);
     let scan = move |running: &RunningMember, reservation: &mut Reservation<'_>| {
         let mut step = step.lock().expect("no holder of the lock panics");
-        run_in_steps(running, reservation, |_| {
+        run_in_steps(reservation, |_| {
             Ok(step(&running.state.read_between_entries(), STEP_VISITS))
         })
     };
@@ -347,8 +349,12 @@ fn read_in_steps(
     let bytes_before = reservation.used;
     let mut pairs = Pieces::new();
     let mut encoded = Vec::new();
-    run_in_steps(running, reservation, |reservation| {
-        let step = read.step(&running.lock_state().store, STEP_VISITS);
+    run_in_steps(reservation, |reservation| {
+        let cold = read.begin_step(&running.lock_state().store, STEP_VISITS);
+        let step = cold.and_then(|cold| {
+            reservation.turn.take_if(|_| !cold.is_empty());
+            read.finish_step(cold)
+        });
         read.sort();
         for kv in read.take_pairs() {
             encoded.clear();
@@ -371,16 +377,12 @@ fn read_in_steps(
 /// Calls `step` until it returns a result, while the client waits. Other threads have their turns in
 /// between.
 fn run_in_steps<T>(
-    running: &RunningMember,
     reservation: &mut Reservation<'_>,
     mut step: impl FnMut(&mut Reservation<'_>) -> Result<Option<T>, ReadFailure>,
 ) -> Result<T, ReadFailure> {
-    let mut turn = running.answers.wait_for_turn();
     loop {
-        if turn.is_over() {
-            drop(turn);
-            turn = running.answers.wait_for_turn();
-        }
+        reservation.turn.take_if(|turn| turn.is_over());
+        (reservation.turn).get_or_insert_with(|| reservation.budget.wait_for_turn());
         if reservation.awaited_by.strong_count() == 0 {
             return Err(ReadFailure::Failed(RequestError::TimedOut));
         }
@@ -426,6 +428,8 @@ struct Reservation<'a> {
     used: u64,
     /// Exists while the client waits for the answer.
     awaited_by: Weak<()>,
+    /// A step gives it up before it waits for the disk.
+    turn: Option<Turn<'a>>,
 }
 
 impl Reservation<'_> {
@@ -490,6 +494,7 @@ async fn run_blocking<T: Send + 'static>(
                 reserved,
                 used: 0,
                 awaited_by,
+                turn: None,
             };
             let answer = read(&reader, &mut reservation)?;
             Ok((answer, reservation.finish()))

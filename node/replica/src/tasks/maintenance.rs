@@ -8,9 +8,11 @@
 //!                   after a compaction: free the compacted revisions, step by step
 //!                   if a segment contains mostly dead data: rewrite it, step by step
 //!                   (on a full disk, also if most of its data is alive)
+//!                   then a turn for outlines and the scrub
 //! ```
 //!
-//! If a client's read has found damaged data, this thread reports the error, which ends the process.
+//! If a client's read or the scrub has found damaged data, this thread reports the error, which ends
+//! the process.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -21,9 +23,10 @@ use std::time::{Duration, Instant};
 use raftery_fs::{Fs, RealFs};
 use raftery_raft::LogId;
 use raftery_state::{SpaceWork, StateError, log_id};
-use raftery_store::{Rewrite, RewriteNeeds};
+use raftery_store::{Rewrite, RewriteNeeds, StoreOptions, distrust_segment};
 use tracing::debug;
 
+use super::scans::Scans;
 use crate::data::state_lock::StateLock;
 use crate::events::EventSender;
 use crate::metrics::{Histogram, Metrics};
@@ -32,6 +35,14 @@ use crate::shared_status::SharedStatus;
 /// How often the store is synced. Until then, applied entries are only durable in the Raft log. A longer
 /// period means more memory, and more entries to replay after a restart.
 const SYNC_PERIOD: Duration = Duration::from_millis(250);
+/// While the files have no excess, only segments with less live data are rewritten. The rest of the others may yet
+/// die without being copied.
+const PATIENT_LIVE_PERCENT: u64 = 20;
+/// A rewrite leaves the disk to the log for a moment after each such part,
+const REWRITE_PART_BYTES: u64 = 1 << 20;
+const REWRITE_PAUSE: Duration = Duration::from_millis(20);
+/// unless the files have more excess than this.
+const PACED_EXCESS_SEGMENTS_MAX: u64 = 3;
 
 /// Events that this thread sends to the driver.
 #[derive(Debug)]
@@ -71,6 +82,7 @@ impl StoreMaintenance {
             "etcd_disk_backend_commit_duration_seconds",
             "Duration of the syncs of the store",
         );
+        let mut scans = Scans::new(metrics);
         let (stop, stopped) = mpsc::channel();
         let thread = thread::Builder::new()
             .name("store-maint".to_owned())
@@ -78,13 +90,21 @@ impl StoreMaintenance {
                 let mut wait = SYNC_PERIOD;
                 while stopped.recv_timeout(wait) == Err(RecvTimeoutError::Timeout) {
                     wait = SYNC_PERIOD;
-                    match run_once(&state, &log_dir, &driver, &shared, &sync_seconds) {
+                    let done = run_once(&state, &log_dir, &driver, &shared, &sync_seconds);
+                    let done = done.and_then(|is_done| {
+                        scans.take_turn(&state, shared.is_full())?;
+                        Ok(is_done)
+                    });
+                    match done {
                         Ok(true) => {}
                         Ok(false) => wait = Duration::ZERO,
                         Err(error) if error.is_out_of_space() => {
                             debug!(%error, "disk full: store maintenance will be retried");
                         }
                         Err(error) => {
+                            if let StateError::Store(error) = &error {
+                                distrust_segment(&RealFs, error);
+                            }
                             // An error means that the driver has ended already.
                             let _ = driver.send(MaintenanceEvent::Failed(error));
                             return;
@@ -160,7 +180,7 @@ fn checkpoint(state: &StateLock) -> Result<(), StateError> {
 /// true if nothing is left to do. The store remembers an unfinished rewrite.
 fn free_space(state: &StateLock, shared: &SharedStatus) -> Result<bool, StateError> {
     let until = Instant::now() + SYNC_PERIOD;
-    let mut rewrite = None;
+    let (mut rewrite, mut is_paced) = (None, false);
     // Don't stop while a rewrite syncs: applied entries wait in memory until it has finished.
     let is_syncing =
         |rewrite: &Option<Rewrite<_>>| rewrite.as_ref().is_some_and(Rewrite::is_syncing);
@@ -172,6 +192,12 @@ fn free_space(state: &StateLock, shared: &SharedStatus) -> Result<bool, StateErr
                 return Ok(true);
             }
             let since = Instant::now();
+            let excess = state.store.excess_segments();
+            is_paced = excess <= PACED_EXCESS_SEGMENTS_MAX && !shared.is_full();
+            state.store.set_live_percent_min(match excess {
+                0 if is_paced => PATIENT_LIVE_PERCENT,
+                _ => StoreOptions::default().live_percent_min,
+            });
             match state.next_space_work(shared.is_full()) {
                 SpaceWork::Swept => {}
                 SpaceWork::Rewrite(next) => rewrite = Some(next),
@@ -182,6 +208,9 @@ fn free_space(state: &StateLock, shared: &SharedStatus) -> Result<bool, StateErr
             yield_lock(held);
             continue;
         };
+        if is_paced && running.sync_copy_after(REWRITE_PART_BYTES)? {
+            thread::sleep(REWRITE_PAUSE);
+        }
         let held = match running.step()? {
             None => {
                 rewrite = None;

@@ -2,7 +2,7 @@
 //! so one system call reads them all.
 
 use bytes::Bytes;
-use raftery_fs::Fs;
+use raftery_fs::{Fs, FsFile};
 
 use super::{DecodedRecord, Log};
 use crate::error::StoreIoError;
@@ -43,42 +43,51 @@ impl Wanted<'_> {
 
 impl<F: Fs> Log<F> {
     /// Reads and verifies records like [`Log::read`]. Calls `found` for each, with its position in `writes`.
+    /// Returns false instead of waiting for the disk.
     pub(crate) fn read_many<'a>(
         &self,
-        writes: impl Iterator<Item = (&'a [u8], &'a RecordRef)>,
+        writes: impl ExactSizeIterator<Item = (&'a [u8], &'a RecordRef)>,
         mut found: impl FnMut(usize, DecodedRecord),
-    ) -> Result<(), StoreIoError> {
-        let wanted = writes.enumerate().map(|(place, (key, write))| Wanted {
+    ) -> Result<bool, StoreIoError> {
+        let mut wanted = writes.enumerate().map(|(place, (key, write))| Wanted {
             place,
             key,
             write,
             is_flushed: self.in_buffer(key, write).is_none(),
         });
+        if wanted.len() == 1
+            && let Some(only) = wanted.next()
+        {
+            return (self.damage).record_damage(self.read_group(&[only], &mut found));
+        }
         let mut wanted: Vec<_> = wanted.collect();
         wanted.sort_unstable_by_key(|one| (one.write.location.slot, one.start()));
         let neighbours = wanted.chunk_by(Wanted::is_read_with);
         for group in neighbours.flat_map(|all| all.chunks(RECORDS_PER_READ_MAX)) {
-            match group {
-                [only] => found(only.place, self.read(only.key, only.write)?),
-                _ => self
-                    .damage
-                    .record_damage(self.read_group(group, &mut found))?,
+            if !(self.damage).record_damage(self.read_group(group, &mut found))? {
+                return Ok(false);
             }
         }
-        Ok(())
+        Ok(true)
     }
 
-    /// Reads flushed records of one segment, which are sorted by their offsets.
+    /// Reads flushed records of one segment, which are sorted by their offsets, or one from the buffer.
     fn read_group(
         &self,
         group: &[Wanted<'_>],
         found: &mut impl FnMut(usize, DecodedRecord),
-    ) -> Result<(), StoreIoError> {
+    ) -> Result<bool, StoreIoError> {
         let (first, last) = (&group[0], &group[group.len() - 1]);
+        if !first.is_flushed {
+            found(first.place, self.read(first.key, first.write)?);
+            return Ok(true);
+        }
         let segment = &self.table.get(first.write.location.slot).segment;
         let at = |offset: u64| (offset - first.start()) as usize;
         let mut bytes = vec![0; at(last.end())];
-        segment.read(first.start(), &mut bytes)?;
+        if !segment.file.try_read_at(first.start(), &mut bytes) {
+            return Ok(false);
+        }
         let bytes = Bytes::from(bytes);
         for one in group {
             let record = bytes.slice(at(one.start())..at(one.end()));
@@ -87,6 +96,6 @@ impl<F: Fs> Log<F> {
                 DecodedRecord::decode(&record, segment, one.key, one.write)?,
             );
         }
-        Ok(())
+        Ok(true)
     }
 }

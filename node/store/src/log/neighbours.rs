@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
-use raftery_fs::Fs;
+use raftery_fs::{Fs, FsFile};
 
 use super::RecordReader;
 use crate::history::RecordRef;
@@ -12,6 +12,8 @@ use crate::segment::Segment;
 /// Reading so many unwanted bytes between two records costs less than another system call.
 const GAP_BYTES_MAX: u64 = 1 << 10;
 const STRETCH_BYTES_MAX: u64 = 64 << 10;
+/// A rented volume reads so many bytes for less than the price of another operation.
+const DISK_GAP_BYTES_MAX: u64 = 16 << 10;
 
 /// A part of a segment, which the first reader of one of its records reads for all.
 pub(super) struct Stretch {
@@ -64,5 +66,21 @@ pub(crate) fn share_reads<'a, F: Fs + 'a>(
             }
         }
         rest = later;
+    }
+}
+
+/// Asks the disk for all these records at once, and for neighbours in one operation.
+pub(crate) fn read_ahead<'a, F: Fs + 'a>(
+    readers: impl Iterator<Item = (&'a RecordReader<F>, Range<u64>)>,
+) {
+    let flushed = readers.filter(|(reader, _)| reader.in_buffer.is_none());
+    let mut places = Vec::from_iter(flushed.map(|(reader, place)| (&reader.segment, place)));
+    places.sort_unstable_by_key(|(segment, place)| (segment.id, place.start));
+    let runs = places.chunk_by(|(segment, place), (other, next)| {
+        segment.id == other.id && next.start <= place.end + DISK_GAP_BYTES_MAX
+    });
+    for run in runs {
+        let ((segment, first), (_, last)) = (&run[0], &run[run.len() - 1]);
+        segment.file.read_ahead(first.start..last.end);
     }
 }

@@ -2,6 +2,7 @@
 
 use raftery_fs::Fs;
 
+use super::cold::ColdPairs;
 use crate::answer::{PAIR_OVERHEAD_BYTES, pair_bytes, visits_for};
 use crate::error::{ReadError, StoreError};
 use crate::history::VisibleWrite;
@@ -65,6 +66,20 @@ impl ChunkedRange {
         visits_max: usize,
         chunk_bytes: u64,
     ) -> Result<Option<RangeChunk>, ReadError> {
+        let cold = self.begin_step(store, visits_max, chunk_bytes)?;
+        self.finish_step(cold, chunk_bytes)
+    }
+
+    /// The part of [`ChunkedRange::step`] that needs the store; see [`crate::RangeRead::begin_step`].
+    ///
+    /// # Errors
+    /// See [`ChunkedRange::step`].
+    pub fn begin_step<F: Fs>(
+        &mut self,
+        store: &Store<F>,
+        visits_max: usize,
+        chunk_bytes: u64,
+    ) -> Result<ColdPairs<F>, ReadError> {
         store.check_not_compacted(self.revision)?;
         let mut visits_left = visits_max;
         let mut wanted = Vec::new();
@@ -86,7 +101,19 @@ impl ChunkedRange {
                 last = Some(key);
             }
         }
-        store.read_pairs(&wanted, !self.keys_only, &mut self.pairs)?;
+        Ok(store.read_pairs(&wanted, !self.keys_only, &mut self.pairs)?)
+    }
+
+    /// The part of [`ChunkedRange::step`] that needs no lock on the store, and may wait for the disk.
+    ///
+    /// # Errors
+    /// [`ReadError::Io`] if a record can't be read.
+    pub fn finish_step<F: Fs>(
+        &mut self,
+        cold: ColdPairs<F>,
+        chunk_bytes: u64,
+    ) -> Result<Option<RangeChunk>, ReadError> {
+        cold.read_into(&mut self.pairs)?;
         if self.rest.is_some() {
             return Ok((self.pairs_bytes >= chunk_bytes).then(|| self.take_chunk(None)));
         }

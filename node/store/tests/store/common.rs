@@ -191,6 +191,7 @@ impl Node {
         };
         while let Some(needs) = rewrite.step()? {
             self.serve(&mut rewrite, needs)?;
+            rewrite.sync_copy_after(5_000)?;
         }
         Ok(true)
     }

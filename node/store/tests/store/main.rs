@@ -5,6 +5,7 @@ mod boundaries;
 mod common;
 mod damage;
 mod forged;
+mod outlines;
 mod real;
 mod rewrite;
 mod snapshot;

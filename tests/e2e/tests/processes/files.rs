@@ -164,6 +164,43 @@ async fn a_damaged_value_ends_the_node_that_reads_it() -> Outcome {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_scrub_finds_rot_that_nobody_reads_and_the_next_start_refuses_it() -> Outcome {
+    let mut cluster = Cluster::started(1).await?;
+    let node = &mut cluster.nodes[0];
+    node.process()?.kill()?;
+    node.set("segment-bytes", "1048576");
+    node.start()?;
+    cluster.leader(TIMEOUT).await?;
+    let node = &mut cluster.nodes[0];
+    let (store, client) = (node.data.join("store"), node.client().await?);
+    let value = MARK.repeat(10_000);
+    client.clone().put("marked", &*value, None).await?;
+    let ((file, offset), _) = wait::until("its segment has an outline", TIMEOUT, async || {
+        client.clone().put("other", vec![0; 100_000], None).await?;
+        let (file, offset) = find(&store, "log", MARK.as_bytes())?;
+        ensure!(file.with_extension("outline").metadata()?.len() > 0);
+        Ok((file, offset))
+    })
+    .await?;
+
+    let segment = fs::File::options().write(true).open(&file)?;
+    segment.sync_all()?;
+    rustix::fs::fadvise(&segment, 0, None, rustix::fs::Advice::DontNeed)?;
+    let cold = client.clone().get("marked", None).await?;
+    assert!(cold.kvs()[0].value() == value.as_bytes());
+
+    node.process()?.kill()?;
+    segment.write_all_at(b"A", offset as u64)?;
+    for reason in ["frame checksum mismatch", "a durable frame is damaged"] {
+        node.start()?;
+        let status = node.process()?.ended(TIMEOUT).await?;
+        assert_eq!(status.code(), Some(EXIT_DAMAGED), "{status}");
+        assert!(node.log().contains(reason), "{}", node.log());
+    }
+    Ok(())
+}
+
 /// Waits until all followers have synced the entries that the leader has now. Members that count as
 /// caught up may still lack some.
 async fn wait_until_followers_synced(cluster: &Cluster) -> Result<()> {

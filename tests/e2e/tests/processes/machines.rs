@@ -13,7 +13,7 @@ use tokio::process::Command;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const EXIT_DISK_FAILED: i32 = 11;
-const OPTIONAL_CALLS: &str = "pwritev2,fallocate,fadvise64,statfs,fstatfs,statx,renameat2,linkat,\
+const OPTIONAL_CALLS: &str = "preadv2,pwritev2,fallocate,fadvise64,statfs,fstatfs,statx,renameat2,linkat,\
     copy_file_range,getrandom,getpriority,setpriority,sched_getaffinity,prctl,madvise,rseq";
 /// So many values fill more than two segments.
 const VALUES: usize = 24;

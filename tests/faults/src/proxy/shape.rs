@@ -52,6 +52,8 @@ pub struct Shape {
     pub stalled_permille: u16,
     /// Bandwidth in bytes per second, if limited.
     pub bytes_per_second: Option<NonZeroU64>,
+    /// Whether a thread waits for each chunk. Otherwise delays are rounded up to whole milliseconds.
+    pub is_precise: bool,
 }
 
 /// One direction between two nodes.
@@ -81,6 +83,16 @@ impl Jitter {
         let age = time.saturating_duration_since(self.since);
         let slot = (age.as_millis() / JITTER_INTERVAL.as_millis()) as u64;
         Rng::with_seed(self.seed.wrapping_add(slot)).f64()
+    }
+}
+
+async fn sleep_until(time: Instant, is_precise: bool) {
+    if !is_precise {
+        tokio::time::sleep_until(time).await;
+    } else if time > Instant::now() {
+        // An error means that the runtime is shutting down.
+        let _ =
+            tokio::task::spawn_blocking(move || std::thread::sleep(time - Instant::now())).await;
     }
 }
 
@@ -121,7 +133,7 @@ impl ChunksInTransit {
                 Link::Shaped(shape) => {
                     let departure = self.departure_time(&shape, since, bytes, draw);
                     tokio::select! {
-                        () = tokio::time::sleep_until(departure) => {
+                        () = sleep_until(departure, shape.is_precise) => {
                             self.free_at = departure;
                             return Ok(());
                         }

@@ -2,4 +2,5 @@
 
 mod defects;
 mod liveness;
+mod reads;
 mod safety;

@@ -224,7 +224,11 @@ impl World<'_> {
             lease_clock_ms: state.cluster.leases.clock_ms(),
             first_renewal: 2 * FIRST_OWN_REQUEST + (process << 32),
         };
-        let mut running = Running::new(Driver::new(now, timers, parts), state, base, log.clone());
+        let mut driver = Driver::new(now, timers, parts);
+        if !self.options.takes_shortcuts {
+            driver.forgo_shortcuts();
+        }
+        let mut running = Running::new(driver, state, base, log.clone());
         running.report_changes(now);
         member.running = Some(running);
         let last = log.last().map_or(base, |entry| entry.id);

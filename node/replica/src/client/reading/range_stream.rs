@@ -57,8 +57,13 @@ impl Client {
                 let state = running.read_state().await;
                 check(&state, &self.login, Need::Read(&op.range))?;
                 let mut read = state.store.begin_chunks(&op)?;
-                let first = read.step(&state.store, FIRST_STEP_VISITS, CHUNK_BYTES)?;
-                (read, first)
+                let cold = read.begin_step(&state.store, FIRST_STEP_VISITS, CHUNK_BYTES)?;
+                if cold.is_empty() {
+                    let first = read.finish_step(cold, CHUNK_BYTES)?;
+                    (read, first)
+                } else {
+                    (state.store.begin_chunks(&op)?, None)
+                }
             };
             let is_small = |chunk: &RangeChunk| {
                 chunk.end.is_some() && pairs_bytes(&chunk.kvs) <= UNRESERVED_BYTES_MAX
@@ -113,8 +118,11 @@ impl RangeStream {
             let chunk = run_blocking(&running, move |running, reservation| {
                 let mut read = read.lock().expect("no holder of the lock panics");
                 // The stream's memory covers the chunk.
-                run_in_steps(running, reservation, |_| {
-                    Ok(read.step(&running.lock_state().store, STEP_VISITS, CHUNK_BYTES)?)
+                run_in_steps(reservation, |reservation| {
+                    let cold =
+                        read.begin_step(&running.lock_state().store, STEP_VISITS, CHUNK_BYTES)?;
+                    reservation.turn.take_if(|_| !cold.is_empty());
+                    Ok(read.finish_step(cold, CHUNK_BYTES)?)
                 })
             });
             Ok(chunk.await?.0)

@@ -1,0 +1,72 @@
+package main
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"syscall"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+const (
+	fillPutsMax  = 100
+	fillBytesMax = 1 << 20
+)
+
+// paced sends requests at random times with the mean rate, whether or not earlier ones have ended.
+func paced(send request) workload {
+	return func(r *run) error {
+		r.begin()
+		r.running.Go(func() {
+			pause := float64(time.Second) / float64(r.rate)
+			for due := time.Now(); due.Before(r.until); due = due.Add(time.Duration(rand.ExpFloat64() * pause)) {
+				sleepUntil(due)
+				r.running.Go(func() {
+					sent := time.Now()
+					if header, err := send(r, rand.Int()); r.record(sent, header, err) {
+						r.operations.Add(1)
+					}
+				})
+			}
+		})
+		return nil
+	}
+}
+
+// sleepUntil is more precise than Go's timers, which round to milliseconds.
+func sleepUntil(due time.Time) {
+	for time.Now().Before(due) {
+		rest := syscall.NsecToTimespec(max(0, int64(time.Until(due))))
+		_ = syscall.Nanosleep(&rest, nil)
+	}
+}
+
+// putAndCompact keeps a history of half to all of the size of the keys.
+func putAndCompact(r *run, client int) (*pb.ResponseHeader, error) {
+	header, err := put(r, client)
+	if kept := int64(r.keys/2 + 1); err == nil && header.Revision%kept == 0 && header.Revision > kept {
+		r.running.Go(func() {
+			if _, err := r.client(client).Compact(r.ctx, header.Revision-kept); err != nil {
+				r.fail(err)
+			}
+		})
+	}
+	return header, err
+}
+
+// fill writes each key once, in a random order, and measures nothing.
+func fill(r *run) error {
+	var puts []clientv3.Op
+	for done, number := range rand.Perm(r.keys) {
+		puts = append(puts, clientv3.OpPut(keyOf(number), r.value(r.valueBytes)))
+		if len(puts) == fillPutsMax || (len(puts)+1)*r.valueBytes > fillBytesMax || done == r.keys-1 {
+			if _, err := r.client(0).Txn(r.ctx).Then(puts...).Commit(); err != nil {
+				return fmt.Errorf("after %d keys: %w", done+1-len(puts), err)
+			}
+			puts = nil
+		}
+	}
+	return nil
+}

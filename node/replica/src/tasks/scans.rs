@@ -1,0 +1,82 @@
+//! Paces the scans of sealed segments, between two syncs of the store: outlines for a quick start, and the scrub.
+
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use raftery_fs::RealFs;
+use raftery_store::{Scan, StoreIoError};
+
+use crate::data::state_lock::StateLock;
+use crate::metrics::{Counter, Gauge, Metrics};
+
+/// A turn ends after this time, so that scans take at most a fifth of a slow disk.
+const TURN_TIME_MAX: Duration = Duration::from_millis(60);
+/// With four turns a second, this checks 30 GB in about two hours.
+const SCRUB_BYTES_PER_TURN: u64 = 1 << 20;
+/// From the end of a scrub to the next one. The first begins at the start, which has read no values.
+const SCRUB_PAUSE: Duration = Duration::from_secs(24 * 3600);
+
+pub(super) struct Scans {
+    outline: Option<Scan<RealFs>>,
+    scrub: Option<Scan<RealFs>>,
+    scrub_due: Instant,
+    scrubbed_bytes: Counter,
+    scrubbed_at: Gauge,
+}
+
+impl Scans {
+    pub(super) fn new(metrics: &Metrics) -> Self {
+        Self {
+            outline: None,
+            scrub: None,
+            scrub_due: Instant::now(),
+            scrubbed_bytes: metrics.get(
+                "raftery_store_scrubbed_bytes",
+                "Bytes of the store that the scrub has read from the disk and found intact",
+            ),
+            scrubbed_at: metrics.get(
+                "raftery_store_scrub_end_timestamp_seconds",
+                "When the scrub last ended a round over all sealed segments; 0 before the first",
+            ),
+        }
+    }
+
+    pub(super) fn take_turn(
+        &mut self,
+        state: &StateLock,
+        is_full: bool,
+    ) -> Result<(), StoreIoError> {
+        let until = Instant::now() + TURN_TIME_MAX;
+        self.scrub(state, until)?;
+        // At least one step, however long the scrub has taken.
+        while !is_full && self.outline(state)? && Instant::now() < until {}
+        Ok(())
+    }
+
+    /// Returns false if no outline is missing.
+    fn outline(&mut self, state: &StateLock) -> Result<bool, StoreIoError> {
+        let next = || state.write().store.next_outline();
+        let Some(mut scan) = self.outline.take().or_else(next) else {
+            return Ok(false);
+        };
+        self.outline = scan.step()?.map(|_| scan);
+        Ok(true)
+    }
+
+    fn scrub(&mut self, state: &StateLock, until: Instant) -> Result<(), StoreIoError> {
+        let mut bytes = 0;
+        while bytes < SCRUB_BYTES_PER_TURN && (self.scrub_due..until).contains(&Instant::now()) {
+            if let Some(read) = self.scrub.as_mut().map_or(Ok(None), Scan::step)? {
+                self.scrubbed_bytes.inc_by(read);
+                bytes += read;
+                continue;
+            }
+            self.scrub = state.read().store.next_scrub(self.scrub.as_ref());
+            if self.scrub.is_none() {
+                self.scrub_due = Instant::now() + SCRUB_PAUSE;
+                let now = SystemTime::now().duration_since(UNIX_EPOCH);
+                (self.scrubbed_at).set(now.unwrap_or_default().as_secs().cast_signed());
+            }
+        }
+        Ok(())
+    }
+}

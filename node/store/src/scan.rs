@@ -1,0 +1,121 @@
+//! Reads sealed segments in the background and verifies every frame: once to make the outline, and then now and
+//! again to find rot (a *scrub*).
+
+use std::fmt;
+use std::sync::{Arc, Weak};
+
+use raftery_fs::{Fs, FsFile};
+
+use crate::error::StoreIoError;
+use crate::frame::FrameDecoder;
+use crate::log::SegmentState;
+use crate::manifest::SealedSegment;
+use crate::outline::{Outline, SIZE_FRACTION};
+use crate::segment::{DATA_START, Segment};
+use crate::store::Store;
+
+/// An outline is given up early once it is so much larger than its share of what was read.
+const EXCESS_BYTES_MAX: u64 = 128 << 10;
+
+/// A pass over one segment. It needs no lock on the store, and doesn't keep a deleted segment's space in use.
+#[must_use = "nothing is read before its steps"]
+pub struct Scan<F: Fs> {
+    fs: Arc<F>,
+    segment: Weak<Segment<F>>,
+    sealed: SealedSegment,
+    offset: u64,
+    sequence: u64,
+    /// `None` in a scrub.
+    outline: Option<Outline>,
+}
+
+impl<F: Fs> fmt::Debug for Scan<F> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        (f.debug_struct("Scan").field("segment", &self.sealed.id)).finish_non_exhaustive()
+    }
+}
+
+impl<F: Fs> Store<F> {
+    /// Begins to make an outline, which lets a start skip the segment. Each segment gets one attempt while the
+    /// store is open. The newest comes first, since the page cache still has it.
+    pub fn next_outline(&mut self) -> Option<Scan<F>> {
+        let listed = &self.log.order[..self.log.listed().count()];
+        let slot = *(listed.iter()).rfind(|slot| self.log.table.get(**slot).wants_outline)?;
+        self.log.table.get_mut(slot).wants_outline = false;
+        let mut scan = self.scan(self.log.table.get(slot));
+        scan.outline = Some(Outline::new(&scan.sealed));
+        Some(scan)
+    }
+
+    /// Begins to scrub the segment before that of `previous`, or else the newest sealed one. So a round ends
+    /// however fast the log grows.
+    pub fn next_scrub(&self, previous: Option<&Scan<F>>) -> Option<Scan<F>> {
+        let before = previous.map_or(u64::MAX, |scan| scan.sealed.id.number);
+        let older = (self.log.listed()).take_while(|state| state.segment.id.number < before);
+        Some(self.scan(older.last()?))
+    }
+
+    fn scan(&self, state: &SegmentState<F>) -> Scan<F> {
+        Scan {
+            fs: Arc::clone(&self.log.fs),
+            segment: Arc::downgrade(&state.segment),
+            sealed: state.as_sealed_segment(),
+            offset: DATA_START,
+            sequence: state.segment.sequence,
+            outline: None,
+        }
+    }
+}
+
+impl<F: Fs> Scan<F> {
+    /// Verifies the next frames, and returns their size. Returns `None` once nothing is left to do.
+    ///
+    /// # Errors
+    /// If the segment is damaged or can't be read. A failure to write the outline is only logged.
+    pub fn step(&mut self) -> Result<Option<u64>, StoreIoError> {
+        let Some(segment) = self.segment.upgrade() else {
+            return Ok(None);
+        };
+        let (start, end) = (self.offset, self.sealed.bytes);
+        let size_max = (start / SIZE_FRACTION + EXCESS_BYTES_MAX).min(end / SIZE_FRACTION);
+        if self.outline.as_ref().is_some_and(|it| it.size() > size_max) {
+            return Ok(None);
+        }
+        if start == end {
+            self.write_outline(&segment);
+            return Ok(None);
+        }
+        let read = match self.outline {
+            Some(_) => F::File::read_at,
+            None => F::File::read_from_disk_at,
+        };
+        let frames = FrameDecoder {
+            path: &segment.path,
+            data: &segment.read_frames_with(read, start, self.sequence, end)?,
+            start,
+            salt: segment.salt,
+        };
+        while let Some(frame) = frames.decode_at(self.offset, self.sequence)? {
+            if let Some(outline) = &mut self.outline {
+                outline.add(&frame);
+            }
+            (self.offset, self.sequence) = (frame.next, self.sequence + 1);
+        }
+        if self.offset == start {
+            let reason = "frame checksum mismatch";
+            return Err(StoreIoError::damaged(&segment.path, start, reason));
+        }
+        Ok(Some(self.offset - start))
+    }
+
+    fn write_outline(&mut self, segment: &Segment<F>) {
+        // A reader may keep a segment open that was deleted.
+        if let Some(outline) = self.outline.take()
+            && self.fs.open_read_only(&segment.path).is_ok()
+            && let Err(error) = outline.write(&*self.fs, &segment.path)
+        {
+            let segment = segment.path.display();
+            tracing::warn!(%segment, %error, "cannot write an outline; the next start will read the whole segment");
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! Starts that read outlines instead of segments, and the scrub that finds what they don't.
+
+use std::io;
+use std::path::PathBuf;
+
+use raftery_fs::{Fs, FsFile, MemFs};
+use raftery_store::{StoreIoError, WriteOp, distrust_segment};
+
+use crate::common::{Entry, Generator, Node, create, dir, open, put, reopen};
+
+/// Applies entries of all kinds, among values that are large enough for outlines.
+fn write(node: &mut Node, draw: &mut Generator, rounds: usize) {
+    for _ in 0..rounds {
+        for _ in 0..4 {
+            node.apply(&draw.entry(node.store.revision())).unwrap();
+        }
+        let key = format!("large{}", draw.rng.u8(..6));
+        node.apply(&Entry::Write(put(&key, vec![b'L'; 3_000])))
+            .unwrap();
+    }
+    node.checkpoint().unwrap();
+}
+
+fn filled() -> (MemFs, Node) {
+    let fs = MemFs::new(1);
+    let mut node = create(&fs).unwrap();
+    write(&mut node, &mut Generator::new(1), 6);
+    (fs, node)
+}
+
+fn outline(node: &mut Node) -> Result<(), StoreIoError> {
+    while let Some(mut scan) = node.store.next_outline() {
+        while scan.step()?.is_some() {}
+    }
+    Ok(())
+}
+
+fn scrub(node: &Node) -> Result<(), StoreIoError> {
+    let mut previous = None;
+    while let Some(mut scan) = node.store.next_scrub(previous.as_ref()) {
+        while scan.step()?.is_some() {}
+        previous = Some(scan);
+    }
+    Ok(())
+}
+
+fn outlines(fs: &MemFs) -> Vec<PathBuf> {
+    let within = |dir: PathBuf| {
+        let names = fs.list(&dir).unwrap_or_default();
+        names.into_iter().map(move |name| dir.join(name))
+    };
+    let mut files = Vec::from_iter(within(dir().to_owned()).flat_map(within));
+    files.retain(|path| path.extension().is_some_and(|it| it == "outline"));
+    files.sort();
+    files
+}
+
+#[test]
+fn outlines_give_the_same_state_through_rewrites_and_snapshots() {
+    for seed in 0..40 {
+        let (fs, mut draw) = (MemFs::new(seed), Generator::new(seed));
+        let mut node = create(&fs).unwrap();
+        for round in 0..12 {
+            write(&mut node, &mut draw, 5);
+            outline(&mut node).unwrap();
+            assert!(!outlines(&fs).is_empty());
+            while draw.rng.bool() && node.rewrite().unwrap() {}
+            if round == 6 {
+                let snapshot = node.snapshot().unwrap();
+                node.install(&snapshot).unwrap();
+            }
+            outline(&mut node).unwrap();
+            for path in outlines(&fs) {
+                fs.open_read_only(&path.with_extension("log")).unwrap();
+            }
+            let state = node.state();
+            drop(node);
+            node = reopen(&fs);
+            node.store.check_invariants();
+            assert_eq!(node.state(), state, "seed {seed}, round {round}");
+            scrub(&node).unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_crash_or_an_error_at_each_write_of_an_outline_loses_nothing() {
+    let (fs, mut node) = filled();
+    let (first, state) = (fs.operations(), node.state());
+    outline(&mut node).unwrap();
+    let all = outlines(&fs);
+    assert!(all.len() > 1);
+    for at in first..=fs.operations() {
+        for stops in [true, false] {
+            let (fs, mut node) = filled();
+            if stops {
+                fs.stop_at(Some(at));
+            } else {
+                fs.fail_at(at, io::ErrorKind::StorageFull);
+            }
+            assert!(outline(&mut node).is_ok() || stops);
+            drop(node);
+            for (how, fs) in fs.crashes(6) {
+                let mut node = reopen(&fs);
+                assert_eq!(node.state(), state, "operation {at}: {how}");
+                outline(&mut node).unwrap();
+                assert_eq!(outlines(&fs), all);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_damaged_or_foreign_outline_is_made_again() {
+    let (fs, mut node) = filled();
+    outline(&mut node).unwrap();
+    let (state, all) = (node.state(), outlines(&fs));
+    drop(node);
+    let (path, intact) = (&all[0], fs.contents(&all[0]));
+    let check = || {
+        let mut node = reopen(&fs);
+        assert_eq!(node.state(), state);
+        outline(&mut node).unwrap();
+        assert_eq!(fs.contents(path), intact);
+        fs.open(path).unwrap().sync_data().unwrap();
+    };
+    check();
+    for at in 0..intact.len() {
+        fs.flip_bit(path, at as u64, 0);
+        check();
+        fs.set_len(path, at);
+        check();
+    }
+    fs.rename(&all[1], path).unwrap();
+    check();
+}
+
+#[test]
+fn rot_in_a_value_is_never_served_and_the_scrub_finds_it() {
+    for is_dead in [false, true] {
+        let fs = MemFs::new(1);
+        let mut node = create(&fs).unwrap();
+        for _ in 0..3 {
+            node.apply(&Entry::Write(put("key", vec![1; 8_000])))
+                .unwrap();
+        }
+        if is_dead {
+            node.apply(&Entry::Write(WriteOp::Compact { revision: 4 }))
+                .unwrap();
+        }
+        node.checkpoint().unwrap();
+        outline(&mut node).unwrap();
+        drop(node);
+        fs.flip_bit(&outlines(&fs)[0].with_extension("log"), 6_000, 0);
+        let node = reopen(&fs);
+        let error = scrub(&node).unwrap_err();
+        assert!(error.is_damage(), "{error}");
+        assert_eq!(node.store.hash().is_ok(), is_dead);
+        drop(node);
+        distrust_segment(&fs, &error);
+        assert!(open(&fs).err().unwrap().is_damage());
+    }
+}
+
+#[test]
+fn a_start_refuses_a_segment_that_is_shorter_than_its_outline_says() {
+    let (fs, mut node) = filled();
+    outline(&mut node).unwrap();
+    drop(node);
+    fs.set_len(&outlines(&fs)[0].with_extension("log"), 5_000);
+    assert!(open(&fs).err().unwrap().is_damage());
+}
