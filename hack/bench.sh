@@ -69,10 +69,11 @@ bench=$RAFTERY_BIN_DIR/raftery-bench
 commit="$(git describe --always --dirty --exclude '*' 2> /dev/null || echo "an unknown commit") ($build)"
 case $* in
   '')
-    "$bench" headline --write-docs docs/reference --commit "$commit"
+    "$bench" headline --playground-node "$RAFTERY_BIN_DIR/raftery-node" --write-docs docs/reference --commit "$commit"
+    "$bench" cloud --write-docs docs/reference --commit "$commit"
     exec "$bench" compare --growth --rounds 2 --seconds 4 --warm-up 1 --write-docs docs/reference --commit "$commit"
     ;;
   console) exec tests/console/run.sh bench ;;
-  faults* | headline* | compare*-docs*) exec "$bench" "$@" --commit "$commit" ;;
+  faults* | cloud* | headline* | compare*-docs*) exec "$bench" "$@" --commit "$commit" ;;
   *) exec "$bench" "$@" ;;
 esac

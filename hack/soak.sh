@@ -12,6 +12,7 @@ crashes    lost_while_members_are_killed        promised                a member
 starts     starts::                             promised                members are founded and restarted
 founding   killed_while_founding                SEED                            nodes are killed during their first start
 histories  anything_happens_to_anyone           operations:                     ten minutes of random faults, checked for linearizability
+zones      linearizable_across_zones            operations:                     the same on links with delays of 1 to 14 ms
 pauses     sleep_about_as_long                  operations:                     a hundred pauses, checked for linearizability
 healthy    healthy_members                      verdicts,                       ten healthy minutes
 mongodb    verify_agrees                        killed.*times|differences       MongoDB and leaders killed, connections cut

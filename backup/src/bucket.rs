@@ -332,6 +332,9 @@ impl Bucket {
         Object { name, bytes, .. }: Object,
     ) -> Result<EtcdFile> {
         let (path, mut sealed) = (name.to_string(), place.file()?);
+        // Unpacked, it takes at least as much again.
+        raftery_client::ensure_room(&sealed, bytes.saturating_mul(2))
+            .with_context(|| place.cannot_write())?;
         let parts = stream::iter(parts(bytes)).map(|range| self.store.get(&path, Some(range)));
         let (mut parts, mut done) = (parts.buffered(PARTS_AT_ONCE), 0);
         while let Some(part) = parts

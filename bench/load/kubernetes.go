@@ -1,7 +1,6 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync"
@@ -20,6 +19,7 @@ const (
 	podCount        = 10_000
 	objectBytesMin  = 1 << 10
 	objectBytesMax  = 8 << 10
+	writers         = 64
 	pageKeys        = 500
 	eventsPerLease  = 100
 	eventTTLSeconds = 5
@@ -31,7 +31,11 @@ const (
 type apiLoad struct {
 	*run
 	// The mod revision of each pod, as the watch cache would know it.
-	revisions [podCount]atomic.Int64
+	revisions                  []atomic.Int64
+	namespaces, compactSeconds int
+	objectBytes                func() int
+	// If it is set, each compaction leaves so many revisions.
+	keptRevisions int64
 	// The revision of the previous compaction request, up to which the next one compacts.
 	compactTo  atomic.Int64
 	leaseMutex sync.Mutex
@@ -41,10 +45,21 @@ type apiLoad struct {
 
 // kubernetes sends requests at a fixed rate, whether or not earlier ones are answered.
 func kubernetes(r *run) error {
-	l := &apiLoad{run: r}
+	l := &apiLoad{
+		run:            r,
+		revisions:      make([]atomic.Int64, podCount),
+		namespaces:     namespaces,
+		compactSeconds: compactEverySeconds,
+		objectBytes:    func() int { return objectBytesMin + rand.IntN(objectBytesMax-objectBytesMin+1) },
+	}
 	if err := l.createPods(); err != nil {
 		return err
 	}
+	return l.start()
+}
+
+func (l *apiLoad) start() error {
+	r := l.run
 	var channels []clientv3.WatchChan
 	for server := range apiServers {
 		for _, prefix := range []string{pods, events} {
@@ -81,31 +96,25 @@ func (r *run) atFixedRate(send func(number int) (*pb.ResponseHeader, error)) {
 }
 
 func (l *apiLoad) createPods() error {
-	const writers = 64
-	var group sync.WaitGroup
-	failures := make([]error, writers)
-	for writer := range writers {
-		group.Go(func() {
-			for pod := writer; pod < podCount; pod += writers {
-				answer, err := l.client(writer).Put(l.ctx, podKey(pod), l.object())
-				if err != nil {
-					failures[writer] = err
-					return
-				}
-				l.revisions[pod].Store(answer.Header.Revision)
-			}
-		})
-	}
-	group.Wait()
-	return errors.Join(failures...)
+	return inParallel(len(l.revisions), writers, func(pod int) error {
+		answer, err := l.client(pod).Put(l.ctx, l.podKey(pod), l.object())
+		if err == nil {
+			l.revisions[pod].Store(answer.Header.Revision)
+		}
+		return err
+	})
 }
 
-func podKey(pod int) string {
-	return fmt.Sprintf("%snamespace-%d/pod-%05d", pods, pod%namespaces, pod)
+func namespacePrefix(namespace int) string {
+	return fmt.Sprintf("%snamespace-%d/", pods, namespace)
+}
+
+func (l *apiLoad) podKey(pod int) string {
+	return fmt.Sprintf("%spod-%05d", namespacePrefix(pod%l.namespaces), pod)
 }
 
 func (l *apiLoad) object() string {
-	return l.value(objectBytesMin + rand.IntN(objectBytesMax-objectBytesMin+1))
+	return l.value(l.objectBytes())
 }
 
 // send makes 70 % of the requests updates, 20 % gets and 10 % new events, besides a list each second
@@ -113,26 +122,26 @@ func (l *apiLoad) object() string {
 func (l *apiLoad) send(number int) (*pb.ResponseHeader, error) {
 	client := l.client(number % apiServers)
 	switch {
-	case number%(compactEverySeconds*l.rate) == (l.rate+1)/2:
+	case number%(l.compactSeconds*l.rate) == (l.rate+1)/2:
 		return l.compact(client)
 	case number%l.rate == 0:
-		return l.list(client, number/l.rate%namespaces)
+		return l.list(client, number/l.rate%l.namespaces)
 	case number%10 == 1:
 		return l.createEvent(client, number)
 	case number%5 == 2:
-		answer, err := client.Get(l.ctx, podKey(rand.IntN(podCount)))
+		answer, err := client.Get(l.ctx, l.podKey(rand.IntN(len(l.revisions))))
 		if err != nil {
 			return nil, err
 		}
 		return answer.Header, nil
 	default:
-		return l.update(client, rand.IntN(podCount))
+		return l.update(client, rand.IntN(len(l.revisions)))
 	}
 }
 
 // update writes a pod if it hasn't changed, and otherwise reads it and tries again.
 func (l *apiLoad) update(client *clientv3.Client, pod int) (*pb.ResponseHeader, error) {
-	key, seen := podKey(pod), l.revisions[pod].Load()
+	key, seen := l.podKey(pod), l.revisions[pod].Load()
 	for {
 		answer, err := client.Txn(l.ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", seen)).
 			Then(clientv3.OpPut(key, l.object())).Else(clientv3.OpGet(key)).Commit()
@@ -182,7 +191,7 @@ func (l *apiLoad) sharedLease(client *clientv3.Client) (clientv3.LeaseID, error)
 
 // list reads a namespace in pages, all at the revision of the first.
 func (l *apiLoad) list(client *clientv3.Client, namespace int) (*pb.ResponseHeader, error) {
-	prefix := fmt.Sprintf("%snamespace-%d/", pods, namespace)
+	prefix := namespacePrefix(namespace)
 	from, revision, count := prefix, int64(0), 0
 	for {
 		page, err := client.Get(l.ctx, from, clientv3.WithRange(clientv3.GetPrefixRangeEnd(prefix)),
@@ -191,8 +200,8 @@ func (l *apiLoad) list(client *clientv3.Client, namespace int) (*pb.ResponseHead
 			return nil, err
 		}
 		if count += len(page.Kvs); !page.More {
-			if count != podCount/namespaces {
-				return nil, fmt.Errorf("%s lists %d pods instead of %d", prefix, count, podCount/namespaces)
+			if count != len(l.revisions)/l.namespaces {
+				return nil, fmt.Errorf("%s lists %d pods instead of %d", prefix, count, len(l.revisions)/l.namespaces)
 			}
 			return page.Header, nil
 		}
@@ -208,7 +217,11 @@ func (l *apiLoad) compact(client *clientv3.Client) (*pb.ResponseHeader, error) {
 	if err != nil {
 		return nil, err
 	}
-	if revision := l.compactTo.Swap(answer.Header.Revision); revision > 0 {
+	revision := l.compactTo.Swap(answer.Header.Revision)
+	if l.keptRevisions > 0 {
+		revision = answer.Header.Revision - l.keptRevisions
+	}
+	if revision > 0 {
 		_, err = client.Compact(l.ctx, revision)
 	}
 	return answer.Header, err

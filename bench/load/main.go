@@ -24,7 +24,8 @@ const connectTimeout = 5 * time.Second
 type settings struct {
 	endpoints, workload, pids                    string
 	callers, connections, keys, valueBytes, rate int
-	greedyPuts                                   int
+	apiURL, apiToken, apiCAFile                  string
+	greedyPuts, updates                          int
 	warmUp, measured                             time.Duration
 	tls                                          transport.TLSInfo
 }
@@ -46,6 +47,9 @@ var workloads = map[string]workload{
 	"paced-put":             paced(put),
 	"paced-get":             paced(get),
 	"paced-put-and-compact": paced(putAndCompact),
+	"large-fill":            largeFill,
+	"large-kubernetes":      largeKubernetes,
+	"api-server":            apiServer,
 }
 
 func main() {
@@ -59,6 +63,10 @@ func main() {
 	flag.IntVar(&s.valueBytes, "value-bytes", 256, "size of each value, except in kubernetes")
 	flag.IntVar(&s.rate, "rate", 1000, "requests a second in kubernetes, quiet, balanced and paced-*")
 	flag.IntVar(&s.greedyPuts, "greedy-puts", 0, "puts of -value-bytes that one more client keeps under way in quiet")
+	flag.IntVar(&s.updates, "updates", 1, "updates for each key in large-fill")
+	flag.StringVar(&s.apiURL, "api-url", "", "`URL` of the kube-apiserver in api-server")
+	flag.StringVar(&s.apiToken, "api-token", "", "its bearer token")
+	flag.StringVar(&s.apiCAFile, "api-ca-file", "", "its CA")
 	flag.DurationVar(&s.warmUp, "warm-up", 2*time.Second, "time before the measurement")
 	flag.DurationVar(&s.measured, "measured", 8*time.Second, "duration of the measurement")
 	flag.StringVar(&s.tls.CertFile, "cert-file", "", "the client's certificate")

@@ -182,6 +182,9 @@ pub(crate) struct HeadlineArgs {
     /// Requests a second of `kubernetes`, which runs once with each
     #[arg(long, value_name = "N,...", value_delimiter = ',', default_value = "300,1000", value_parser = clap::value_parser!(u32).range(10..=1_000_000))]
     pub(crate) rates: Vec<u32>,
+    /// Path of the raftery-node of `make run`, whose puts and gets are also measured
+    #[arg(long, value_name = "PATH")]
+    pub(crate) playground_node: Option<PathBuf>,
     /// Write benchmarks.md to this directory
     #[arg(long, value_name = "DIR", conflicts_with_all = ["parts", "only", "threads", "callers"])]
     pub(crate) write_docs: Option<PathBuf>,
@@ -200,7 +203,7 @@ pub(crate) struct CloudArgs {
     /// Leave etcd out
     #[arg(long)]
     pub(crate) without_etcd: bool,
-    /// The last three cases need root and cgroup v1
+    /// All but those with zones and api-server need root and cgroup v1
     #[arg(
         long,
         value_delimiter = ',',
@@ -210,15 +213,27 @@ pub(crate) struct CloudArgs {
     /// Number of runs of each case
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
     pub(crate) rounds: u32,
-    /// Size of the values in cold-data
+    /// Size of the values in cold-data, large-data and large-copies
     #[arg(long, value_name = "N", default_value_t = 3000, value_parser = clap::value_parser!(u64).range(1..=300_000))]
     pub(crate) megabytes: u64,
-    /// The member's memory in cold-data, with its page cache
+    /// The member's memory in these cases, with its page cache
     #[arg(long, value_name = "N", default_value_t = 2048, value_parser = clap::value_parser!(u64).range(64..=1_000_000))]
     pub(crate) memory_mib: u64,
+    /// Duration of the load in large-data
+    #[arg(long, value_name = "N", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=10_000))]
+    pub(crate) minutes: u64,
+    /// Number of pods in api-server
+    #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(100..=300_000))]
+    pub(crate) pods: u64,
+    /// Add or replace these cases in this directory's benchmarks.md
+    #[arg(long, value_name = "DIR", conflicts_with = "baseline")]
+    pub(crate) write_docs: Option<PathBuf>,
+    /// Commit and kind of the measured build, shown in the written page
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) commit: Option<String>,
 }
 
-#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, ValueEnum)]
 pub(crate) enum CloudCase {
     /// Round trips of 1.5 ms, syncs of 1 ms, 500 calls a second
     NearZones,
@@ -230,6 +245,12 @@ pub(crate) enum CloudCase {
     ColdData,
     /// 20 MB a second of random 100 kB values, with compactions
     LargeValues,
+    /// Kubernetes' load on objects of 20 kB and as much history, far beyond memory
+    LargeData,
+    /// A hash, a snapshot, a backup, a restore, a new member and a compaction of such data; only Raftery
+    LargeCopies,
+    /// A real kube-apiserver with 5,000 Nodes
+    ApiServer,
 }
 
 #[derive(Args, Debug)]

@@ -8,11 +8,9 @@ use anyhow::{Context, Result};
 
 use crate::certificates::Certificates;
 use crate::cli::CompareArgs;
-use crate::cluster::System;
 use crate::figures::Table;
 use crate::growth;
 use crate::keys::Keys;
-use crate::machine::{Machine, today};
 use crate::programs::Programs;
 use crate::progress::Progress;
 use crate::report;
@@ -43,14 +41,7 @@ pub(crate) async fn compare(mut args: CompareArgs) -> Result<ExitCode> {
         cluster.push_str(" with mutual TLS");
     }
     let mut results = ComparisonResults {
-        stamp: Stamp {
-            date: today(),
-            machine: Machine::this(programs.directory())?,
-            commit: args.commit.clone(),
-            raftery_version: programs.version(System::Raftery)?,
-            etcd_version: programs.version(System::Etcd)?,
-            rounds: args.rounds,
-        },
+        stamp: Stamp::new(&programs, args.commit.clone(), args.rounds)?,
         updates: BTreeMap::new(),
         seconds: args.seconds.as_secs_f64(),
         members: args.members,

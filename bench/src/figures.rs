@@ -186,6 +186,19 @@ impl Table {
         values.push(value);
     }
 
+    /// Adds the rows of another build of Raftery, beside this table's values of etcd.
+    pub(crate) fn add_variant(&mut self, variant: Self, suffix: &str) {
+        for mut row in variant.rows {
+            let same = self
+                .rows_of(&row.subject)
+                .find(|it| it.figure == row.figure);
+            row.etcd = same.map(|it| it.etcd.clone()).unwrap_or_default();
+            row.subject += suffix;
+            self.rows.push(row);
+        }
+        self.marks.extend(variant.marks);
+    }
+
     pub(crate) fn rows_of(&self, subject: &str) -> impl Iterator<Item = &Row> {
         self.rows.iter().filter(move |row| row.subject == subject)
     }

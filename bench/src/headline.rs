@@ -17,7 +17,6 @@ use crate::cores::Cores;
 use crate::figures::{FigureKind, Table};
 use crate::go_load::{GoLoad, Target};
 use crate::go_workload::GoWorkload;
-use crate::machine::{Machine, today};
 use crate::programs::Programs;
 use crate::progress::Progress;
 use crate::report;
@@ -44,14 +43,7 @@ pub(crate) async fn headline(args: HeadlineArgs) -> Result<ExitCode> {
     let cores = Cores::split(args.server_cores)?;
     let programs = Programs::new(args.paths.clone())?;
     let mut results = HeadlineResults {
-        stamp: Stamp {
-            date: today(),
-            machine: Machine::this(programs.directory())?,
-            commit: args.commit.clone(),
-            raftery_version: programs.version(System::Raftery)?,
-            etcd_version: programs.version(System::Etcd)?,
-            rounds: args.rounds,
-        },
+        stamp: Stamp::new(&programs, args.commit.clone(), args.rounds)?,
         seconds: args.seconds.as_secs_f64(),
         cores: (cores.servers.count(), cores.load.count()),
         keys: args.size.keys,
@@ -100,10 +92,21 @@ pub(crate) async fn headline(args: HeadlineArgs) -> Result<ExitCode> {
     };
     let (all, short) = (cases(GoWorkload::value_variants()), cases(&PUT_AND_GET));
     let has = |part| args.parts.is_empty() || args.parts.contains(&part);
+    let mut playground = Table::new("", "");
     for (round, system) in run.runner.measurement_order() {
         if has(HeadlinePart::Plain) {
             run.measure_cluster(&mut results.workloads, &all, system, round)
                 .await?;
+        }
+        if has(HeadlinePart::Plain) && system.is_raftery() && args.playground_node.is_some() {
+            run.runner
+                .programs
+                .paths
+                .raftery_node
+                .clone_from(&args.playground_node);
+            run.measure_cluster(&mut playground, &short, system, round)
+                .await?;
+            run.runner.programs.paths.clone_from(&args.paths);
         }
         if has(HeadlinePart::Tls) && !short.is_empty() {
             let programs = &mut run.runner.programs;
@@ -120,6 +123,9 @@ pub(crate) async fn headline(args: HeadlineArgs) -> Result<ExitCode> {
             steps::measure(&run, &mut results.steps, args.threads).await?;
         }
     }
+    results
+        .workloads
+        .add_variant(playground, ", as `make run` builds it");
     if has(HeadlinePart::Idle) {
         idle::measure(&run.runner, &mut results.idle).await?;
     }

@@ -14,7 +14,7 @@ use raftery_rig::procfs;
 const IN_MEMORY_FILE_SYSTEMS: [&str; 2] = ["tmpfs", "ramfs"];
 
 pub(crate) struct Programs {
-    paths: ProgramPaths,
+    pub(crate) paths: ProgramPaths,
     directory: PathBuf,
     /// If set, clusters use mutual TLS.
     pub(crate) certificates: Option<Certificates>,
@@ -113,6 +113,11 @@ impl Programs {
             .await
             .with_context(|| format!("cannot start {members} members of {system}"))
     }
+}
+
+/// Returns a program of hack/tools/build.sh.
+pub(crate) fn tool(name: &str) -> Result<PathBuf> {
+    locate_program(None, "RAFTERY_TOOLS", name, "it by running hack/bench.sh,")
 }
 
 /// Returns the path given by a command-line option, or else `file` in the directory that an

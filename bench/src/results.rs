@@ -1,4 +1,4 @@
-//! The results of `headline` and `compare`, as written to `benchmarks/headline.json` and `results.json`.
+//! The results of `headline`, `cloud` and `compare`, as written to `benchmarks/`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -7,9 +7,11 @@ use anyhow::{Context, Result, ensure};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::System;
 use crate::figures::Table;
 use crate::growth;
-use crate::machine::Machine;
+use crate::machine::{Machine, today};
+use crate::programs::Programs;
 use crate::workload::Workload;
 
 /// When and where a run took place, and which programs it measured.
@@ -23,6 +25,52 @@ pub(crate) struct Stamp {
     pub(crate) raftery_version: String,
     pub(crate) etcd_version: String,
     pub(crate) rounds: u32,
+}
+
+impl Stamp {
+    pub(crate) fn new(programs: &Programs, commit: Option<String>, rounds: u32) -> Result<Self> {
+        Ok(Self {
+            date: today(),
+            machine: Machine::this(programs.directory())?,
+            commit,
+            raftery_version: programs.version(System::Raftery)?,
+            etcd_version: programs.version(System::Etcd)?,
+            rounds,
+        })
+    }
+}
+
+/// One case of `cloud`.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct CloudResult {
+    pub(crate) name: String,
+    /// It has the sizes, so each size of a case is stored.
+    pub(crate) title: String,
+    #[serde(flatten)]
+    pub(crate) stamp: Stamp,
+    pub(crate) systems: Vec<String>,
+    pub(crate) rows: Vec<CloudRow>,
+    pub(crate) problems: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct CloudRow {
+    pub(crate) title: String,
+    /// For each system, the values of its runs.
+    pub(crate) values: Vec<Vec<f64>>,
+}
+
+impl CloudResult {
+    /// Each run has the same figures in the same order, but may lack the last ones.
+    pub(crate) fn add(&mut self, system: usize, figures: Vec<(String, f64)>) {
+        for (row, (title, value)) in figures.into_iter().enumerate() {
+            if row == self.rows.len() {
+                let values = vec![Vec::new(); self.systems.len()];
+                self.rows.push(CloudRow { title, values });
+            }
+            self.rows[row].values[system].push(value);
+        }
+    }
 }
 
 /// The subject of the table `steps` that is no step.

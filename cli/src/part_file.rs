@@ -56,6 +56,10 @@ impl PartFile {
             .with_context(|| self.cannot_write())
     }
 
+    pub(crate) fn ensure_room(&self, bytes: u64) -> Result<()> {
+        raftery_client::ensure_room(&self.file, bytes).with_context(|| self.cannot_write())
+    }
+
     pub(crate) fn appender(&self) -> Result<Appender> {
         Ok(Appender {
             file: self.file.try_clone().with_context(|| self.cannot_write())?,

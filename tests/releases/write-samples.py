@@ -6,6 +6,7 @@ need etcd beside ETCDCTL, or raftery beside NODE. imported and recovered need ve
 and the backups 0.7.0, and idle 0.9.0. cluster lasts until the ledger has filled its first block. See README.md.
 """
 import base64
+import hashlib
 import json
 import shutil
 import subprocess
@@ -22,6 +23,8 @@ from pathlib import Path
 NODE, ETCDCTL, OUTPUT = sys.argv[1], sys.argv[2], Path(sys.argv[3])
 RAFTERY = Path(NODE).with_name("raftery")
 SEGMENT_BYTES = 1 << 20
+# It takes at least 8 KiB of a segment, also where it is packed.
+FILLER = base64.b64encode(hashlib.shake_128().digest(6144)).decode() + "x" * 4096
 # The leases must outlast any test.
 YEAR_S = 365 * 24 * 3600
 # More than the 256 batches after which the ledger moves a block into the store.
@@ -138,7 +141,7 @@ def cluster(root, members):
     old, shared, revoked, unused = (first.grant(years) for years in (1, 2, 3, 4))
     for step in range(4):
         first.put([(f"lasting/{step}/{key}", f"value {step} {key}") for key in range(20)])
-        first.put([(f"filler/{step}/{key}", "x" * 8192) for key in range(100)])
+        first.put([(f"filler/{step}/{key}", FILLER) for key in range(100)])
     first.put([("leased/old", "from before the compaction")], lease=old)
     first.delete("filler/")
     compacted = first.compact()
@@ -236,7 +239,7 @@ def recovered(root: Path, members: list[Member]) -> None:
     start([survivor], "--force-new-cluster", "--bump-revision=1000000000")
     # A full segment causes a checkpoint.
     for step in range(3):
-        survivor.put([(f"filler/{step}/{key}", "x" * 8192) for key in range(50)])
+        survivor.put([(f"filler/{step}/{key}", FILLER) for key in range(50)])
     survivor.delete("filler/")
     time.sleep(10)
     survivor.kill()
@@ -253,7 +256,7 @@ def moved(root: Path, members: list[Member]) -> None:
     with tempfile.TemporaryDirectory() as directory, filled_etcd(Path(directory)) as (etcd, leases):
         # A full segment causes a checkpoint.
         for step in range(3):
-            etcd.put([(f"filler/{step}/{key}", "x" * 8192) for key in range(50)])
+            etcd.put([(f"filler/{step}/{key}", FILLER) for key in range(50)])
         etcd.delete("filler/")
         for member in members:
             member.start(members, "--wait-for-import")
@@ -298,7 +301,7 @@ def users(root: Path, members: list[Member]) -> None:
     first.put([("leased/old", "from before the checkpoint")], lease=leases[0])
     # A full segment causes a checkpoint.
     for step in range(3):
-        first.put([(f"filler/{step}/{key}", "x" * 8192) for key in range(50)])
+        first.put([(f"filler/{step}/{key}", FILLER) for key in range(50)])
     first.delete("filler/")
     first.compact()
     time.sleep(10)
@@ -355,7 +358,7 @@ def idle(root: Path, members: list[Member]) -> None:
     time.sleep(25)
     # A full segment causes a checkpoint.
     for step in range(3):
-        first.put([(f"filler/{step}/{key}", "x" * 8192) for key in range(50)])
+        first.put([(f"filler/{step}/{key}", FILLER) for key in range(50)])
     first.delete("filler/")
     first.compact()
     time.sleep(25)

@@ -65,9 +65,11 @@ impl Abandoned {
 }
 
 pub(super) fn parts(total: u64) -> impl Iterator<Item = Range<u64>> {
+    // S3 takes at most 10,000.
+    let bytes = PART_BYTES.max(total.div_ceil(10_000));
     (0..total)
-        .step_by(PART_BYTES as usize)
-        .map(move |start| start..total.min(start + PART_BYTES))
+        .step_by(bytes as usize)
+        .map(move |start| start..total.min(start + bytes))
 }
 
 pub(super) fn read_part(file: &File, range: &Range<u64>) -> std::io::Result<Bytes> {

@@ -6,7 +6,9 @@ use std::io::Write;
 use anyhow::{Context, Result, anyhow};
 use futures::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
-use raftery_client::{Authorized, Download, LONG_CALL_TIMEOUT, MESSAGE_BYTES_MAX, Session};
+use raftery_client::{
+    Authorized, Download, LONG_CALL_TIMEOUT, MESSAGE_BYTES_MAX, Session, ensure_room,
+};
 use raftery_etcd_file::{EtcdFile, Lease};
 use raftery_proto::etcdserverpb as pb;
 use raftery_proto::etcdserverpb::auth_client::AuthClient;
@@ -232,6 +234,9 @@ impl Reads for Session {
             anyhow!("cannot take a snapshot: {member}: {cause}")
         };
         while let Some(piece) = download.next_piece().await.map_err(give_up)? {
+            if download.done_bytes == piece.len() as u64 {
+                ensure_room(&bytes, download.total_bytes).with_context(|| place.cannot_write())?;
+            }
             bytes
                 .write_all(&piece)
                 .with_context(|| place.cannot_write())?;

@@ -149,6 +149,10 @@ impl Member {
 
     /// Waits until the member answers a linearizable read.
     pub(crate) async fn wait_until_ready(&mut self) -> Result<()> {
+        self.wait_until_ready_within(READY_TIMEOUT).await
+    }
+
+    pub(crate) async fn wait_until_ready_within(&mut self, limit: Duration) -> Result<()> {
         let began = Instant::now();
         loop {
             let process = self.process.as_mut().context("the member wasn't started")?;
@@ -163,13 +167,13 @@ impl Member {
             match tokio::time::timeout(READ_TIMEOUT, read).await {
                 Ok(Ok(())) => return Ok(()),
                 Ok(Err(error)) => ensure!(
-                    began.elapsed() < READY_TIMEOUT,
+                    began.elapsed() < limit,
                     "member {} isn't ready: {error:#}; end of its log:\n{}",
                     self.name,
                     process.last_log_lines()
                 ),
                 Err(_) => ensure!(
-                    began.elapsed() < READY_TIMEOUT,
+                    began.elapsed() < limit,
                     "member {} doesn't answer; end of its log:\n{}",
                     self.name,
                     process.last_log_lines()

@@ -1,15 +1,16 @@
 //! Writes `benchmarks.md`. Rates and latencies come from `headline` alone. `compare` has another
 //! load generator, so its rates appear only as ratios.
 
-use super::{VALUE_COLUMNS, markdown};
+use super::{VALUE_COLUMNS, cloud, markdown};
 use crate::figures::{FigureKind, Row, Spread, Table, format_with_thousands};
 use crate::growth::GrowthTables;
-use crate::results::{ComparisonResults, HeadlineResults, Stamp};
+use crate::results::{CloudResult, ComparisonResults, HeadlineResults, Stamp};
 use crate::workload::Workload;
 
 /// Returns the page, with the sections for which there are results.
 pub(super) fn page(
     headline: Option<&HeadlineResults>,
+    cases: &[CloudResult],
     comparison: Option<&ComparisonResults>,
 ) -> String {
     let mut page = "# Benchmarks
@@ -27,6 +28,9 @@ within each round. A difference within the ranges means nothing. CPU is the user
         page += &headline_sections(results);
         tables.extend([&results.workloads, &results.idle]);
     }
+    if !cases.is_empty() {
+        page += &cloud::section(cases);
+    }
     if let Some(results) = comparison {
         page += &scaling_section(results, headline.map(|it| &it.workloads));
         tables.extend([&results.workloads, &results.lists_leases_watches]);
@@ -34,8 +38,14 @@ within each round. A difference within the ranges means nothing. CPU is the user
     }
     page += "\n## Where Raftery loses\n\nThese are all the stored figures whose median is worse than etcd's.\n\n";
     page += &figures(&tables, is_loss);
+    page += &cloud::losses(cases);
     tables.extend(headline.iter().flat_map(|it| [&it.floor, &it.steps]));
-    page + &markdown::problems(tables.iter().flat_map(|table| table.marks.clone()))
+    let marks = tables.iter().flat_map(|table| &table.marks);
+    page + &markdown::problems(
+        marks
+            .chain(cases.iter().flat_map(|it| &it.problems))
+            .cloned(),
+    )
 }
 
 fn headline_sections(results: &HeadlineResults) -> String {

@@ -2,6 +2,7 @@
 
 pub(crate) mod bad_member;
 mod benchmarks;
+pub(crate) mod cloud;
 pub(crate) mod faults;
 mod markdown;
 mod timeline;
@@ -9,14 +10,16 @@ mod timeline;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use clap::ValueEnum;
 use comfy_table::presets::ASCII_FULL_CONDENSED;
 use comfy_table::{CellAlignment, Table as Grid};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::cli::CloudCase;
 use crate::fault_results::FaultResults;
 use crate::figures::Table;
-use crate::results::{self, ComparisonResults, HeadlineResults};
+use crate::results::{self, CloudResult, ComparisonResults, HeadlineResults};
 
 /// Directory of `headline.json` and `results.json`.
 const RESULTS_DIRECTORY: &str = "benchmarks";
@@ -72,6 +75,23 @@ pub(crate) fn write_docs(results: &ComparisonResults, directory: &Path) -> Resul
     store(results, &results_file(directory), directory)
 }
 
+fn cloud_file(directory: &Path) -> PathBuf {
+    directory.join(RESULTS_DIRECTORY).join("cloud.json")
+}
+
+fn read_cloud(directory: &Path) -> Result<Vec<CloudResult>> {
+    Ok(read_if_stored(&cloud_file(directory))?.unwrap_or_default())
+}
+
+/// Adds or replaces one case in `cloud.json`, and writes `benchmarks.md`.
+pub(crate) fn write_cloud(case: CloudResult, directory: &Path) -> Result<()> {
+    let mut cases = read_cloud(directory)?;
+    cases.retain(|it| it.title != case.title);
+    cases.push(case);
+    cases.sort_by_key(|it| (CloudCase::from_str(&it.name, false), it.title.len()));
+    store(&cases, &cloud_file(directory), directory)
+}
+
 /// Stores results of one kind, and writes the page from all that the directory has.
 fn store(results: &impl Serialize, file: &Path, directory: &Path) -> Result<()> {
     std::fs::create_dir_all(directory.join(RESULTS_DIRECTORY))?;
@@ -111,7 +131,7 @@ fn write_page(
     comparison: Option<&ComparisonResults>,
     directory: &Path,
 ) -> Result<()> {
-    let page = benchmarks::page(headline, comparison);
+    let page = benchmarks::page(headline, &read_cloud(directory)?, comparison);
     Ok(std::fs::write(directory.join("benchmarks.md"), page)?)
 }
 

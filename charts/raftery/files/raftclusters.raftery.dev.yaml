@@ -355,6 +355,16 @@ spec:
                     x-kubernetes-validations:
                     - message: must be a duration with the units d, h, m, s or ms, such as 100ms, 1m30s, 1.5h or 7d
                       rule: self.matches(r'^[0-9]+(\.[0-9]+)?(ms|s|m|h|d)([0-9]+(\.[0-9]+)?(ms|s|m|h))*$')
+                  scratchClaimName:
+                    description: |-
+                      Another existing PersistentVolumeClaim, for temporary files. They take five times the size of
+                      the data, and are not encrypted. Without it, they are on the disk of the Kubernetes node.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - message: must be a name of lower-case letters, digits, '-' and '.' that begins and ends with a letter or digit
+                      rule: self.matches(r'^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')
                   serviceAccountName:
                     description: |-
                       Service account of the pod, for its identity in the cloud. It must exist. Without it, the
@@ -756,6 +766,16 @@ spec:
                         format: int64
                         minimum: 1.0
                         type: integer
+                      scratchClaimName:
+                        description: |-
+                          Another existing PersistentVolumeClaim, for temporary files. They take five times the size of
+                          the data, and are not encrypted. Without it, they are on the disk of the Kubernetes node.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: must be a name of lower-case letters, digits, '-' and '.' that begins and ends with a letter or digit
+                          rule: self.matches(r'^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')
                       serviceAccountName:
                         description: |-
                           Service account of the pod, for its identity in the cloud. It must exist. Without it, the

@@ -15,7 +15,7 @@ use crate::target::Target;
 use crate::{login, signals};
 
 /// A member first finishes earlier snapshots, and measures this one. Pings find a dead member sooner.
-const START_TIMEOUT: Duration = Duration::from_secs(600);
+const START_TIMEOUT: Duration = Duration::from_secs(3600);
 
 enum Failure {
     /// Another member may do better.
@@ -86,8 +86,11 @@ async fn download(
     let mut download = begun.map_err(silent)?.map_err(|status| explain(&status))?;
     file.clear().map_err(Failure::File)?;
     while let Some(piece) = download.next_piece().await.map_err(Failure::Member)? {
-        file.append(&piece).map_err(Failure::File)?;
         let (done, total) = (download.done_bytes, download.total_bytes);
+        if done == piece.len() as u64 {
+            file.ensure_room(total).map_err(Failure::File)?;
+        }
+        file.append(&piece).map_err(Failure::File)?;
         progress.report("Receiving", Unit::Bytes, done, total);
     }
     Ok(download)

@@ -111,6 +111,10 @@ impl<T> Admission<T> {
         self.flights.push_back((id, ticket));
     }
 
+    pub(crate) fn has_waiting(&self) -> bool {
+        self.classes.iter().any(|class| !class.waiting.is_empty())
+    }
+
     pub(crate) fn has_flights(&self) -> bool {
         !self.flights.is_empty()
     }

@@ -5,13 +5,14 @@ mod pace;
 mod peers;
 mod proposals;
 mod ready;
+mod shortcuts;
 mod storage;
 mod windows;
 
 use std::time::Duration;
 
 use raftery_behaviour::{Felt, MaxTimers};
-use raftery_raft::{Instant, LogId, MemberId, Raft, ReadShortcuts, dispatch};
+use raftery_raft::{Instant, LogId, MemberId, Raft, dispatch};
 use raftery_state::{ClusterVersion, CommandStreams, LeaseClock, LogRetention, Settings};
 
 use self::disk_space::DiskSpace;
@@ -31,8 +32,6 @@ use crate::stall::StallGuard;
 const TURN_INTERVAL_MAX: Duration = Duration::from_millis(500);
 /// How often clients that have left are forgotten.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
-/// Limits the heartbeats for reads that a slow link has to carry in a round trip.
-const OVERLAPPING_ROUNDS_MAX: usize = 7;
 
 /// The driver's settings.
 #[derive(Clone, Copy, Debug)]
@@ -92,6 +91,7 @@ pub struct Driver<C: Clients> {
     transfer_tried_at: Instant,
     streams: CommandStreams,
     group_commit: GroupCommit<Pending<C::Writer>>,
+    announcements: shortcuts::Announcements,
     read_rush: Rush,
     /// The reads of clients, and the questions of followers, in this turn.
     new_reads: usize,
@@ -144,6 +144,7 @@ impl<C: Clients> Driver<C> {
             transfer_tried_at: Instant::default(),
             streams: CommandStreams::default(),
             group_commit: GroupCommit::new(),
+            announcements: shortcuts::Announcements::default(),
             read_rush: Rush::default(),
             new_reads: 0,
             queued_for_peers: 0,
@@ -205,6 +206,7 @@ impl<C: Clients> Driver<C> {
         while self.admit_waiting(now) {
             dispatch(&mut self.raft, &mut self.work);
         }
+        self.announce_durable_entries();
         self.work.fail_unanswered();
         self.adjust_timers(now);
         self.update_availability(now, facts.is_receiving_snapshot);
@@ -226,11 +228,6 @@ impl<C: Clients> Driver<C> {
     /// Returns the Raft value, for simulations that also take decisions at random.
     pub fn raft_mut(&mut self) -> &mut Raft {
         &mut self.raft
-    }
-
-    /// Lets batches and read rounds always wait for earlier ones, as in members before 0.10.0. For simulations.
-    pub fn forgo_shortcuts(&mut self) {
-        self.work.takes_shortcuts = false;
     }
 
     /// Returns the time by which leases expire.
@@ -260,16 +257,6 @@ impl<C: Clients> Driver<C> {
     /// Returns the clients whose commands may or may not be committed later, because the member stops.
     pub fn into_writers(self) -> impl Iterator<Item = C::Writer> {
         (self.work.entries.into_clients()).filter_map(Awaiting::into_client)
-    }
-
-    fn choose_read_shortcuts(&mut self, now: Instant) {
-        self.read_rush
-            .count(now, std::mem::take(&mut self.new_reads));
-        let overlaps = self.work.takes_shortcuts && !self.read_rush.is_on(now);
-        self.raft.set_read_shortcuts(ReadShortcuts {
-            overlapping_rounds: if overlaps { OVERLAPPING_ROUNDS_MAX } else { 0 },
-            counts_questions: self.work.takes_shortcuts,
-        });
     }
 
     /// Starts a read round: asks Raft to confirm the commit index for all reads that have arrived in

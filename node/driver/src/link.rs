@@ -42,7 +42,7 @@ pub enum Outgoing {
     Refusal(u64, Refusal),
     /// The leader has applied the renewals with this number. These are their times to live.
     Renewed(u64, Vec<u64>),
-    /// A note about behaviour.
+    /// A note.
     Note(Note),
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use raftery_behaviour::{Felt, LeaderRating, Mandate, Report, Verdict, Window};
-use raftery_raft::Term;
+use raftery_raft::{LogId, Term};
 
 /// A verdict that the leader sends to the judged member.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -27,7 +27,7 @@ pub struct FollowerReport {
     pub former_leader: Option<LeaderRating>,
 }
 
-/// A message about behaviour that the ledger doesn't store. Members of earlier releases ignore it.
+/// A message that is never stored, and may be lost. Members of earlier releases ignore it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Note {
     /// From a follower, at the end of each window.
@@ -36,6 +36,8 @@ pub enum Note {
     Shed(Felt),
     /// From the leader, before it asks the receiver to campaign.
     TakeOver(Mandate),
+    /// From the leader: see [`raftery_raft::Raft::announce`].
+    Durable(LogId),
 }
 
 /// How a member has served its clients in one window.

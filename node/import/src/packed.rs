@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use flate2::read::MultiGzDecoder;
 use raftery_etcd_file::{EtcdFile, FileError};
 
-/// Twice the largest database that etcd recommends.
-const UNPACKED_BYTES_MAX: u64 = 16 << 30;
+/// Twice the largest store that is measured.
+const UNPACKED_BYTES_MAX: u64 = 64 << 30;
 const PART_BYTES: u64 = 1 << 20;
 /// A database of bbolt has this number after the header of its first page.
 const MAGIC: [u8; 4] = 0xED0C_DAED_u32.to_le_bytes();

@@ -76,7 +76,8 @@ async fn send_patiently<F: Future<Output = Result<Progress, Status>>>(
     mut call: impl FnMut(StepRequest) -> F,
     mut on_progress: impl FnMut(&Progress),
 ) -> Result<Progress, SendError> {
-    let (mut done_bytes, mut give_up_at) = (0, Instant::now() + PATIENCE);
+    // Patience counts from a failure: the last step, and finding the place to resume, take long with much data.
+    let (mut done_bytes, mut give_up_at) = (0, Some(Instant::now() + PATIENCE));
     // The cluster checks the users once. When it has opened, it may refuse a message of their size.
     let mut unchecked = prepared.users.as_ref();
     loop {
@@ -86,12 +87,16 @@ async fn send_patiently<F: Future<Output = Result<Progress, Status>>>(
         let attempt = attempt(prepared, begin, &mut call, |progress| {
             unchecked = None;
             if progress.done_bytes > done_bytes {
-                (done_bytes, give_up_at) = (progress.done_bytes, Instant::now() + PATIENCE);
+                (done_bytes, give_up_at) = (progress.done_bytes, None);
             }
             on_progress(progress);
         });
         match attempt.await {
-            Err(SendError::Stalled(_)) if Instant::now() < give_up_at => sleep(RETRY_AFTER).await,
+            Err(SendError::Stalled(_))
+                if Instant::now() < *give_up_at.get_or_insert(Instant::now() + PATIENCE) =>
+            {
+                sleep(RETRY_AFTER).await;
+            }
             ended => return ended,
         }
     }

@@ -1,6 +1,7 @@
 //! The state of one Raft member, and its inputs and outputs. The submodules implement the roles.
 
 mod conf_change;
+mod early_commit;
 mod election;
 mod eligibility;
 mod follower;

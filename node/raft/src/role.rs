@@ -30,6 +30,8 @@ pub(crate) struct Follower {
     pub(crate) accepted: LogIndex,
     /// The highest index that this member has acknowledged to the leader.
     pub(crate) reported: LogIndex,
+    /// Entries up to this one are committed once this member has acknowledged them.
+    pub(crate) announced: LogIndex,
     /// An append arrived and is not answered yet, because its entries are not durable.
     pub(crate) needs_response: bool,
     /// Reads forwarded to the leader: the ID in the message, and the ID that the caller gave to the
@@ -138,6 +140,10 @@ pub(crate) struct PendingReads {
     pub(crate) waiting: Vec<PendingRead>,
     /// Heartbeat rounds with reads that are not confirmed yet, oldest first.
     pub(crate) rounds: VecDeque<ReadRound>,
+    /// Followers may have committed entries up to this one, see [`crate::Raft::announce`].
+    pub(crate) announced: LogIndex,
+    /// Confirmed reads whose index this leader has yet to commit.
+    pub(crate) held: Vec<(LogIndex, PendingRead)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -151,15 +157,16 @@ pub(crate) struct PendingRead {
 #[derive(Debug)]
 pub(crate) struct ReadRound {
     pub(crate) number: u64,
-    /// The commit index at the time when the round was sent.
+    /// The last entry that any member may have committed when the round was sent.
     pub(crate) index: LogIndex,
     pub(crate) reads: Vec<PendingRead>,
 }
 
 impl PendingReads {
-    /// Returns the number of reads that wait for a heartbeat round or for the answers to one.
+    /// Returns the number of reads that wait for a heartbeat round, for its answers or for a commit.
     pub(crate) fn len(&self) -> usize {
         self.waiting.len()
+            + self.held.len()
             + self
                 .rounds
                 .iter()

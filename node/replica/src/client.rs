@@ -52,6 +52,8 @@ struct Shared {
     handle: Handle,
     /// Locked while a snapshot is sent to a client.
     exporting: Arc<Mutex<()>>,
+    /// A backup needs these for each change of users, and can't wait for a large snapshot.
+    exporting_without_keys: Arc<Mutex<()>>,
     /// Has a permit for each write with `ignore_value` that may be under way.
     keeping_values: Arc<Semaphore>,
     long_txns: LongTxns,
@@ -65,6 +67,7 @@ impl Clients {
     pub fn new(handle: Handle) -> Self {
         Self(Arc::new(Shared {
             exporting: Arc::default(),
+            exporting_without_keys: Arc::default(),
             reporting_space: Arc::default(),
             keeping_values: Arc::new(Semaphore::new(KEEPING_WRITES_MAX)),
             long_txns: LongTxns::new(handle.config(), handle.metrics()),

@@ -75,6 +75,9 @@ pub struct SharedStatus {
     /// The number of snapshots that are being received.
     snapshots_incoming: AtomicU32,
 
+    // The senders of snapshots. The scrub clears it.
+    suspects_rot: AtomicBool,
+
     // The store's maintenance.
     /// The size of the store's files.
     file_bytes: AtomicU64,
@@ -154,6 +157,11 @@ impl SharedStatus {
 
     pub(crate) fn is_receiving_snapshot(&self) -> bool {
         self.snapshots_incoming.load(Ordering::Relaxed) > 0
+    }
+
+    /// Returns the previous value.
+    pub(crate) fn set_suspects_rot(&self, suspects: bool) -> bool {
+        self.suspects_rot.swap(suspects, Ordering::Relaxed)
     }
 
     pub(crate) fn set_file_bytes(&self, bytes: u64) {

@@ -29,7 +29,7 @@ use crate::data::identity::{LocalMember, random_id};
 use crate::data::moved::MovedMember;
 use crate::data::new_lineage::begin_lineage_if_forced;
 use crate::data::playground;
-use crate::data::recovery::{apply_committed, recover_if_requested};
+use crate::data::recovery::{apply_committed, recover_if_requested, request_path};
 use crate::data::reserve::{self, Reserve};
 use crate::data::state_lock::{State, StateLock};
 use crate::data::volume;
@@ -139,6 +139,10 @@ impl OpenedData {
             ..StoreOptions::default()
         };
         let version_max = cluster_version_max(config);
+        if config.force_new_cluster || request_path(config).exists() {
+            // The other members' copies are given up for this one.
+            State::distrust(&RealFs, &config.data_dir)?;
+        }
         let mut state = State::open(RealFs, &config.data_dir, options, version_max)?;
         let recovered = align_log_with_state(&mut wal, recovered, state.applied())?;
         let membership = state.cluster.membership.clone();
@@ -250,6 +254,7 @@ pub fn start(
         sheds_clients: config.shed_clients != ShedClients::Off,
         shared: Arc::clone(&shared),
         snapshots: SnapshotSender {
+            shared: Arc::clone(&shared),
             connector: connector.clone(),
             me: Arc::clone(&me),
             state: Arc::clone(&state),

@@ -356,7 +356,10 @@ impl WatchTask {
         // If the last revision isn't complete, it is read again.
         events.retain(|event| event.revision() < next);
         let read = move |event: &LocatedEvent<_>| event.read(needs_prev_kv).map(Arc::new);
-        let Some(events) = self.pace.read_all(events, read).await.transpose()? else {
+        let is_in_memory = move |event: &LocatedEvent<_>| event.is_in_memory(needs_prev_kv);
+        let ahead = move |rest: &[_]| LocatedEvent::read_ahead(rest, needs_prev_kv);
+        let events = self.pace.read_all(events, is_in_memory, ahead, read);
+        let Some(events) = events.await.transpose()? else {
             return Ok(true); // The node is stopping.
         };
         let queues = &mut self.queues;

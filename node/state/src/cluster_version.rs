@@ -9,6 +9,7 @@
 //! | 4 | [`crate::command::Command::Auth`], commands with a login, users in imports |
 //! | 5 | [`crate::ImportStep::Move`] |
 //! | 6 | an idle leader writes the lease clock and the ledger less often |
+//! | 7 | the store packs large values, and followers read and write in one round trip |
 //!
 //! Each member reports the highest version that it supports in its handshakes. The leader proposes a
 //! higher cluster version once all members that have ever started are connected and support it.
@@ -41,8 +42,12 @@ impl ClusterVersion {
     /// From this version on, an idle leader may write nothing for ten seconds. Earlier builds would take that for
     /// an outage, and would tell the remaining time of a lease from an old value of the lease clock.
     pub const IDLES: Self = Self(6);
+    /// From this version on, the store packs large values.
+    pub const PACKS: Self = Self(7);
+    /// From this version on, a follower's question confirms its leader, and a follower may commit first.
+    pub const TRUSTS_FOLLOWERS: Self = Self(7);
     /// The highest version that this build supports.
-    pub const HIGHEST: Self = Self(6);
+    pub const HIGHEST: Self = Self(7);
 }
 
 impl Default for ClusterVersion {

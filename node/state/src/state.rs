@@ -84,6 +84,14 @@ fn store_dir(data_dir: &Path) -> PathBuf {
 }
 
 impl<F: Fs + Clone> State<F> {
+    /// Makes the next [`State::open`] verify every byte.
+    ///
+    /// # Errors
+    /// The file system's errors.
+    pub fn distrust(fs: &F, data_dir: &Path) -> Result<(), StateError> {
+        Ok(raftery_store::distrust_store(fs, &store_dir(data_dir))?)
+    }
+
     /// Opens the state under `data_dir`, or creates an empty one. Everything in an opened state is
     /// durable. `cluster_version_max` is the highest cluster version that this node supports.
     ///
@@ -104,6 +112,7 @@ impl<F: Fs + Clone> State<F> {
             };
             state.drop_old_ledger_blocks();
             state.set_store_leases();
+            state.choose_store_format();
             return Ok(state);
         }
         let cluster = ClusterState::default();
@@ -227,6 +236,7 @@ impl<F: Fs + Clone> State<F> {
             state.store.add_lease(lease);
         }
         check_version(&state.cluster, state.cluster_version_max)?;
+        state.choose_store_format();
         state.drop_old_ledger_blocks();
         let revision = state.store.revision();
         Ok(Some(match outcome {
@@ -366,6 +376,14 @@ impl<F: Fs + Clone> State<F> {
         if !options.may_take_long && state.store.visits_more_than(QUICK_VISITS_MAX, op) {
             return Ok(None);
         }
+        let cold = state.store.cold_values(op, options.is_awaited);
+        if !cold.is_empty() {
+            if !options.may_take_long {
+                return Ok(None);
+            }
+            state.share_if(|_| true);
+            cold.fetch();
+        }
         let answering = AnswerOptions {
             is_awaited: options.is_awaited,
             bytes_max,
@@ -384,6 +402,12 @@ impl<F: Fs + Clone> State<F> {
             blobs: blobs.collect(),
             rows,
         }
+    }
+
+    fn choose_store_format(&mut self) {
+        let version = self.cluster.settings.cluster_version;
+        self.store
+            .set_packs_values(version >= ClusterVersion::PACKS);
     }
 
     /// Tells the store which leases exist. During an import none does yet, but the store must remember the
@@ -435,6 +459,7 @@ impl<F: Fs + Clone> State<F> {
         self.cluster = cluster;
         self.drop_old_ledger_blocks();
         self.set_store_leases();
+        self.choose_store_format();
         Ok(retired)
     }
 }

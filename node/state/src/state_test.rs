@@ -180,6 +180,36 @@ fn a_node_refuses_a_cluster_version_that_it_does_not_support() {
     assert_refused(open(ClusterVersion::HIGHEST));
 }
 
+#[test]
+fn values_are_packed_from_their_cluster_version_on_also_after_a_start() {
+    let StoredState { dir, mut state } = StoredState::new();
+    let is_packed = |state: &mut State<RealFs>, index| {
+        let (key, value, before) = (
+            "key".into(),
+            vec![7; 8_000].into(),
+            state.store.written_bytes(),
+        );
+        let put = write(WriteOp::Put(PutOp {
+            key,
+            value,
+            ..PutOp::default()
+        }));
+        state.apply(&entry(index, &put), FULL_OPTIONS).unwrap();
+        state.store.flush().unwrap();
+        state.store.written_bytes() - before < 8_000
+    };
+    for (index, version) in [(1, ClusterVersion::IDLES), (3, ClusterVersion::PACKS)] {
+        let raise = entry(index, &Command::SetClusterVersion { version });
+        state.apply(&raise, FULL_OPTIONS).unwrap();
+        assert_eq!(
+            is_packed(&mut state, index + 1),
+            version == ClusterVersion::PACKS
+        );
+    }
+    drop(state);
+    assert!(is_packed(&mut open(dir.path()), 5));
+}
+
 pub(super) fn write(op: WriteOp) -> Command {
     Command::Write {
         op,

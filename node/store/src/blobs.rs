@@ -79,6 +79,7 @@ pub(crate) fn blob_record<'a>(key: &'a [u8; 8], bytes: &'a [u8]) -> Record<'a> {
             version: 0,
             lease: 0,
             value: bytes,
+            plain_bytes: None,
         }),
     }
 }

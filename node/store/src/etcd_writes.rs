@@ -17,6 +17,9 @@ use raftery_fs::Fs;
 use crate::error::StoreIoError;
 use crate::frame::FrameDecoder;
 use crate::log::DamageReport;
+use crate::manifest::SealedSegment;
+use crate::outline::Outline;
+use crate::packing::unpack;
 use crate::record::{Namespace, Put, Record, Revision};
 use crate::segment::{DATA_START, Segment};
 use crate::store::Store;
@@ -40,6 +43,7 @@ pub(crate) struct ChosenWrites {
 /// Reads writes without the store. It keeps the files open, so later writes, rewrites and deletions don't
 /// affect it.
 pub struct EtcdWrites<F: Fs> {
+    fs: Arc<F>,
     parts: Vec<LogPart<F>>,
     chosen: ChosenWrites,
     /// `None` before the first step.
@@ -81,6 +85,7 @@ impl<F: Fs> Store<F> {
             }
         };
         EtcdWrites {
+            fs: Arc::clone(&log.fs),
             parts: log.order.iter().copied().map(part).collect(),
             chosen,
             at: None,
@@ -96,11 +101,27 @@ impl<F: Fs> EtcdWrites<F> {
     /// # Errors
     /// If the log can't be read, or if a write is missing that the index refers to.
     pub fn step(&mut self, each: impl FnMut(&[u8], &[u8])) -> Result<bool, StoreIoError> {
-        let read = self.read_next(each);
+        let read = self.read_next(true, each);
         self.damage.record_damage(read)
     }
 
-    fn read_next(&mut self, mut each: impl FnMut(&[u8], &[u8])) -> Result<bool, StoreIoError> {
+    /// Like [`EtcdWrites::step`], but only the lengths of the values are true. It reads outlines where it can.
+    ///
+    /// # Errors
+    /// See [`EtcdWrites::step`].
+    pub fn step_for_lengths(
+        &mut self,
+        each: impl FnMut(&[u8], &[u8]),
+    ) -> Result<bool, StoreIoError> {
+        let read = self.read_next(false, each);
+        self.damage.record_damage(read)
+    }
+
+    fn read_next(
+        &mut self,
+        needs_values: bool,
+        mut each: impl FnMut(&[u8], &[u8]),
+    ) -> Result<bool, StoreIoError> {
         let at = self.at.get_or_insert_with(|| {
             // This takes too long to be done while the store is locked.
             self.chosen.compacted.sort_unstable();
@@ -116,6 +137,36 @@ impl<F: Fs> EtcdWrites<F> {
             return Ok(false);
         };
         let (start, mut sequence) = at.frame.unwrap_or((DATA_START, segment.sequence));
+        let damaged = |reason| StoreIoError::damaged(&segment.path, start, reason);
+        let mut encoded = Vec::new();
+        let mut pass_on = |record: &Record<'_>| {
+            if !at.takes(&self.chosen, record) {
+                return Ok(());
+            }
+            let (mut record, plain) = (*record, plain_value(record, needs_values)?);
+            if let Some((put, plain)) = record.put.as_mut().zip(plain.as_ref()) {
+                (put.value, put.plain_bytes) = (plain, None);
+            }
+            encoded.clear();
+            let key_bytes = encode_etcd_write(&record, &mut encoded);
+            each(&encoded[..key_bytes], &encoded[key_bytes..]);
+            Ok(())
+        };
+        let sealed = SealedSegment {
+            id: segment.id,
+            salt: segment.salt,
+            bytes: *end,
+        };
+        if !needs_values
+            && start == DATA_START
+            && unwritten.is_empty()
+            && let Some(outline) = Outline::read(&*self.fs, &segment.path, &sealed)
+        {
+            let found = |record: &Record<'_>, _| pass_on(record);
+            outline.for_each_record(&sealed, found).map_err(damaged)?;
+            at.part += 1;
+            return Ok(true);
+        }
         let flushed = (start < *end).then(|| segment.read_frames(start, sequence, *end));
         let flushed = flushed.transpose()?;
         let frames = FrameDecoder {
@@ -124,16 +175,11 @@ impl<F: Fs> EtcdWrites<F> {
             start,
             salt: segment.salt,
         };
-        let damaged = |reason| StoreIoError::damaged(&segment.path, start, reason);
-        let (mut offset, mut encoded) = (start, Vec::new());
+        let mut offset = start;
         while let Some(frame) = frames.decode_at(offset, sequence)? {
             for (_, record) in frame.records() {
                 let (record, _) = record.ok_or_else(|| damaged("a record is malformed"))?;
-                if at.takes(&self.chosen, &record) {
-                    encoded.clear();
-                    let key_bytes = encode_etcd_write(&record, &mut encoded);
-                    each(&encoded[..key_bytes], &encoded[key_bytes..]);
-                }
+                pass_on(&record).map_err(damaged)?;
             }
             (offset, sequence) = (frame.next, sequence + 1);
         }
@@ -168,7 +214,20 @@ impl ReadPosition {
     }
 }
 
-/// Appends a write to `out` as etcd's database stores it: key, then value. Returns the end of the key.
+/// Unpacks the record's value if it is packed. Without `is_needed`, only its length is true.
+fn plain_value(record: &Record<'_>, is_needed: bool) -> Result<Option<Vec<u8>>, &'static str> {
+    match record
+        .put
+        .and_then(|put| Some((put.value, put.plain_bytes?)))
+    {
+        Some((packed, bytes)) if is_needed => unpack(packed, bytes)
+            .map(Some)
+            .ok_or("a packed value is malformed"),
+        other => Ok(other.map(|(_, bytes)| vec![0; bytes])),
+    }
+}
+
+/// Appends an unpacked write to `out` as etcd's database stores it: key, then value. Returns the end of the key.
 pub(crate) fn encode_etcd_write(record: &Record<'_>, out: &mut Vec<u8>) -> usize {
     let Revision { main, sub } = record.revision;
     out.extend_from_slice(&main.to_be_bytes());
@@ -184,6 +243,7 @@ pub(crate) fn encode_etcd_write(record: &Record<'_>, out: &mut Vec<u8>) -> usize
         version,
         lease,
         value,
+        ..
     }) = record.put.filter(|_| !record.key.is_empty())
     {
         encode_number(2, create_revision, out);

@@ -11,7 +11,7 @@ use crate::answer::visits_for;
 use crate::error::{StoreError, StoreIoError};
 use crate::history::RecordRef;
 use crate::key::Key;
-use crate::log::{RecordReader, share_reads};
+use crate::log::{RecordReader, read_ahead, share_reads};
 use crate::record::Revision;
 use crate::result::KeyValue;
 use crate::store::Store;
@@ -174,8 +174,32 @@ impl<F: Fs> LocatedEvent<F> {
         self.previous = None;
     }
 
+    /// Returns false if [`LocatedEvent::read`] would wait for the disk.
+    #[must_use]
+    pub fn is_in_memory(&self, with_previous: bool) -> bool {
+        (self.records(with_previous)).all(|it| it.reader.is_in_memory(&self.key, &it.write))
+    }
+
+    /// Asks the disk for the values of all these events at once.
+    pub fn read_ahead(events: &[Self], with_previous: bool) {
+        read_ahead(events.iter().flat_map(|event| {
+            event
+                .records(with_previous)
+                .map(|LocatedRecord { write, reader }| {
+                    let start = write.location.offset();
+                    (reader, start..start + write.record_bytes(&event.key))
+                })
+        }));
+    }
+
+    fn records(&self, with_previous: bool) -> impl Iterator<Item = &LocatedRecord<F>> {
+        self.put
+            .iter()
+            .chain(self.previous.as_ref().filter(|_| with_previous))
+    }
+
     fn bytes(&self) -> usize {
-        let records = self.put.iter().chain(&self.previous);
+        let records = self.records(true);
         let values = records.map(|record| record.write.value_bytes() as usize);
         self.key.len() + values.sum::<usize>()
     }

@@ -12,7 +12,7 @@
 //!     24    8  index of the Raft entry; 0 in a copy
 //!     32    4  length of the payload, in units of 8 bytes
 //!     36    1  kind: 1 entry, 2 copy
-//!     37    1  version of the payload: 1
+//!     37    1  version of the payload: 2 if a value is packed, otherwise 1
 //!     38    2  zero
 //!     40    …  payload
 //! ```
@@ -44,6 +44,7 @@ pub(crate) const FRAME_HEADER_BYTES: usize = 40;
 /// Size of the fixed part of a frame's payload, before the records.
 const PAYLOAD_PREFIX_BYTES: usize = 16;
 const FRAME_VERSION: u8 = 1;
+const PACKED_FRAME_VERSION: u8 = 2;
 const NO_META: u32 = u32::MAX;
 const NO_COMPACTION: i64 = -1;
 
@@ -58,6 +59,7 @@ pub(crate) enum FrameKind {
 pub(crate) struct FrameWriter {
     start: usize,
     records: u32,
+    has_packed: bool,
 }
 
 /// The fields of a frame's header, and its position.
@@ -73,13 +75,18 @@ impl FrameWriter {
     pub(crate) fn begin(buffer: &mut Vec<u8>) -> Self {
         let start = buffer.len();
         buffer.resize(start + FRAME_HEADER_BYTES + PAYLOAD_PREFIX_BYTES, 0);
-        Self { start, records: 0 }
+        Self {
+            start,
+            records: 0,
+            has_packed: false,
+        }
     }
 
     /// Appends a record to the frame. Returns the record's offset in the buffer.
     pub(crate) fn push_record(&mut self, buffer: &mut Vec<u8>, record: &Record<'_>) -> usize {
         let at = buffer.len();
         record.encode(buffer);
+        self.has_packed |= Record::is_packed(&buffer[at..]);
         self.records += 1;
         at
     }
@@ -88,6 +95,7 @@ impl FrameWriter {
     pub(crate) fn push_encoded_record(&mut self, buffer: &mut Vec<u8>, record: &[u8]) -> usize {
         let at = buffer.len();
         buffer.extend_from_slice(record);
+        self.has_packed |= Record::is_packed(&buffer[at..]);
         self.records += 1;
         at
     }
@@ -104,7 +112,7 @@ impl FrameWriter {
     /// Removes all records.
     pub(crate) fn clear(&mut self, buffer: &mut Vec<u8>) {
         buffer.truncate(self.start + FRAME_HEADER_BYTES + PAYLOAD_PREFIX_BYTES);
-        self.records = 0;
+        (self.records, self.has_packed) = (0, false);
     }
 
     pub(crate) fn finish(
@@ -131,7 +139,11 @@ impl FrameWriter {
         header[24..32].copy_from_slice(&frame.at.index.to_le_bytes());
         header[32..36].copy_from_slice(&payload_eighths.to_le_bytes());
         header[36] = frame.kind as u8;
-        header[37] = FRAME_VERSION;
+        header[37] = if self.has_packed {
+            PACKED_FRAME_VERSION
+        } else {
+            FRAME_VERSION
+        };
         let crc = header_crc(frame.salt, frame.offset, &header[4..]);
         header[..4].copy_from_slice(&crc.to_le_bytes());
     }
@@ -195,7 +207,7 @@ impl<'a> FrameDecoder<'a> {
             2 => FrameKind::Copy,
             other => return Err(unsupported("frame kind", other)),
         };
-        if header[37] != FRAME_VERSION {
+        if ![FRAME_VERSION, PACKED_FRAME_VERSION].contains(&header[37]) {
             return Err(unsupported("frame version", header[37]));
         }
         let body = self.slice(

@@ -383,6 +383,7 @@ mod tests {
                     version: 5,
                     lease,
                     value: b"value",
+                    plain_bytes: None,
                 }),
             };
             let mut encoded = Vec::new();

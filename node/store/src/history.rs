@@ -2,6 +2,7 @@
 
 use std::num::NonZeroU32;
 
+use crate::packing::ValueSize;
 use crate::record::{Record, Revision, record_bytes};
 
 /// Logical size of a write in addition to its key and value, for revisions, version, lease and
@@ -37,31 +38,22 @@ impl Location {
     }
 }
 
-/// The value of [`RecordRef::value_bytes`] for a tombstone.
-const TOMBSTONE_VALUE_BYTES: u32 = u32::MAX;
-
 /// Refers to the record of a readable write. There may be tens of millions of these, so it is
 /// packed into 24 bytes. The rest of an old write's metadata is only in its record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RecordRef {
     main: i64,
     sub: u32,
-    /// Length of the value; [`TOMBSTONE_VALUE_BYTES`] for a tombstone.
-    value_bytes: u32,
+    size: ValueSize,
     pub(crate) location: Location,
 }
 
 impl RecordRef {
     pub(crate) fn new(record: &Record<'_>, location: Location) -> Self {
-        let put = record.put.as_ref();
-        let length = |value: &[u8]| u32::try_from(value.len()).ok();
-        let value_bytes = put.map_or(Some(TOMBSTONE_VALUE_BYTES), |put| {
-            length(put.value).filter(|bytes| *bytes != TOMBSTONE_VALUE_BYTES)
-        });
         Self {
             main: record.revision.main,
             sub: record.revision.sub,
-            value_bytes: value_bytes.expect("requests are limited to far less than 4 GiB"),
+            size: record.value_size(),
             location,
         }
     }
@@ -74,16 +66,12 @@ impl RecordRef {
     }
 
     pub(crate) fn is_tombstone(&self) -> bool {
-        self.value_bytes == TOMBSTONE_VALUE_BYTES
+        self.size == ValueSize::TOMBSTONE
     }
 
     /// Returns the length of the value; 0 for a tombstone.
     pub(crate) fn value_bytes(&self) -> u32 {
-        if self.is_tombstone() {
-            0
-        } else {
-            self.value_bytes
-        }
+        self.size.plain_bytes()
     }
 
     pub(crate) fn logical_bytes(&self, key: &[u8]) -> u64 {
@@ -92,7 +80,7 @@ impl RecordRef {
 
     /// Returns the size of the record in the log.
     pub(crate) fn record_bytes(&self, key: &[u8]) -> u64 {
-        record_bytes(key.len(), self.value_bytes() as usize) as u64
+        record_bytes(key.len(), self.size.padded_bytes()) as u64
     }
 }
 
@@ -307,6 +295,7 @@ mod tests {
                 version: main,
                 lease: 0,
                 value: b"value",
+                plain_bytes: None,
             }),
         };
         let slot = Slot(NonZeroU32::MIN);

@@ -127,10 +127,10 @@ impl<F: Fs> Store<F> {
                     version: put.version,
                     lease: put.lease,
                     value: &put.value,
+                    plain_bytes: None,
                 }),
             };
-            let location = store.log.push(&record);
-            let pushed = store.index.push(&record, location);
+            let pushed = store.append(record);
             assert!(
                 pushed.is_some(),
                 "the write at revision {main} is out of order"

@@ -526,6 +526,7 @@ mod tests {
                 version: 1,
                 lease: 0,
                 value,
+                plain_bytes: None,
             });
             let at = Revision { main: 7, sub: 3 };
             let record = Record {

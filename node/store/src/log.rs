@@ -3,6 +3,7 @@
 
 mod many;
 mod neighbours;
+mod probe;
 
 use std::num::NonZeroU32;
 use std::path::PathBuf;
@@ -14,12 +15,14 @@ use raftery_fs::Fs;
 
 use self::neighbours::Stretch;
 pub(crate) use self::neighbours::{read_ahead, share_reads};
+pub(crate) use self::probe::CacheProbe;
 use crate::applied::AppliedId;
 use crate::error::StoreIoError;
 use crate::frame::{FrameInfo, FrameKind, FrameWriter};
 use crate::history::{Attributes, Location, RecordRef, Slot};
 use crate::manifest::SealedSegment;
-use crate::record::{Record, record_bytes};
+use crate::packing::unpack;
+use crate::record::Record;
 use crate::segment::{DATA_START, Segment, SegmentId};
 
 /// If the buffered entries of one batch exceed this size, they are written before the batch ends.
@@ -130,14 +133,21 @@ impl DecodedRecord {
         let record = Record::decode(bytes).map(|(record, _)| record);
         let record = record
             .filter(|record| record.key == key && RecordRef::new(record, write.location) == *write);
-        let Some(record) = record else {
-            return Err(StoreIoError::damaged(
-                &segment.path,
-                write.location.offset(),
-                "record checksum mismatch",
-            ));
-        };
+        let damaged =
+            |reason| StoreIoError::damaged(&segment.path, write.location.offset(), reason);
+        let record = record.ok_or_else(|| damaged("record checksum mismatch"))?;
         let attributes = Attributes::new(&record);
+        if let Some(put) = record.put
+            && let Some(plain_bytes) = put.plain_bytes
+        {
+            let value = unpack(put.value, plain_bytes)
+                .ok_or_else(|| damaged("a packed value is malformed"))?;
+            return Ok(Self {
+                key: Bytes::copy_from_slice(key),
+                value: value.into(),
+                attributes,
+            });
+        }
         let value_at = Record::value_at(key.len());
         let value_bytes = write.value_bytes() as usize;
         Ok(Self {
@@ -153,7 +163,7 @@ fn read_record<F: Fs>(
     key: &[u8],
     write: &RecordRef,
 ) -> Result<Vec<u8>, StoreIoError> {
-    let mut bytes = vec![0; record_bytes(key.len(), write.value_bytes() as usize)];
+    let mut bytes = vec![0; write.record_bytes(key) as usize];
     segment.read(write.location.offset(), &mut bytes)?;
     Ok(bytes)
 }
@@ -256,6 +266,8 @@ pub(crate) struct Log<F: Fs> {
     pub(crate) order: Vec<Slot>,
     /// Frames that haven't been written to the newest segment yet.
     pub(crate) buffer: Vec<u8>,
+    /// The bytes of all frames that were written since the log was opened.
+    pub(crate) written_bytes: u64,
     /// The unfinished frame at the end of the buffer.
     pub(crate) frame: Option<FrameWriter>,
     /// Sequence number of the next frame.
@@ -393,6 +405,7 @@ impl<F: Fs> Log<F> {
             let state = self.table.get_mut(slot);
             state.segment.write(state.bytes, &self.buffer)?;
             state.bytes += self.buffer.len() as u64;
+            self.written_bytes += self.buffer.len() as u64;
             self.buffer.clear();
             self.buffer.shrink_to(BUFFER_BYTES_MAX);
         }
@@ -437,7 +450,7 @@ impl<F: Fs> Log<F> {
         let at = write.location.offset().checked_sub(state.bytes);
         let at = at.filter(|_| write.location.slot == self.newest_slot())?;
         let at = usize::try_from(at).expect("the offset is in the buffer");
-        let bytes = record_bytes(key.len(), write.value_bytes() as usize);
+        let bytes = write.record_bytes(key) as usize;
         Some(&self.buffer[at..at + bytes])
     }
 

@@ -182,6 +182,7 @@ impl Model {
                 continue;
             }
             let put = event.kv.as_ref().map(|kv| Put {
+                plain_bytes: None,
                 create_revision: kv.create_revision,
                 version: kv.version,
                 lease: kv.lease,

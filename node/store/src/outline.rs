@@ -24,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::StoreIoError;
 use crate::frame::Frame;
 use crate::manifest::SealedSegment;
+use crate::packing::ValueSize;
 use crate::record::{Namespace, Put, Record, Revision};
 use crate::segment::SegmentId;
 
@@ -43,6 +44,7 @@ struct Line<'a> {
     revision: (i64, u32),
     /// Length of the value, create revision, version and lease.
     put: Option<(usize, i64, i64, i64)>,
+    plain_bytes: Option<usize>,
 }
 
 pub(crate) struct Outline {
@@ -74,6 +76,7 @@ impl Outline {
                 revision: (record.revision.main, record.revision.sub),
                 put: (record.put)
                     .map(|it| (it.value.len(), it.create_revision, it.version, it.lease)),
+                plain_bytes: record.put.and_then(|it| it.plain_bytes),
             };
             postcard::to_io(&line, &mut self.bytes).expect("numbers and bytes always encode");
         }
@@ -121,7 +124,9 @@ impl Outline {
             let line: Line<'_>;
             (line, rest) = postcard::take_from_bytes(rest).map_err(|_| MALFORMED)?;
             let value_bytes = line.put.map_or(0, |(bytes, ..)| bytes);
-            if line.offset.saturating_add(value_bytes as u64) > sealed.bytes {
+            if line.offset.saturating_add(value_bytes as u64) > sealed.bytes
+                || ValueSize::new(value_bytes, line.plain_bytes).is_none()
+            {
                 return Err(MALFORMED);
             }
             zeros.resize(zeros.len().max(value_bytes), 0);
@@ -139,6 +144,7 @@ impl Outline {
                     version,
                     lease,
                     value: &zeros[..value_bytes],
+                    plain_bytes: line.plain_bytes,
                 }),
             };
             found(&record, line.offset)?;

@@ -8,6 +8,7 @@ use raftery_fs::Fs;
 
 pub use self::chunks::{ChunkedRange, RangeChunk, RangeEnd};
 pub use self::cold::ColdPairs;
+pub(crate) use self::cold::ColdSearch;
 use crate::answer::visits_for;
 use crate::error::{ReadError, StoreError, StoreIoError};
 use crate::history::{Attributes, RecordRef, VisibleWrite};
@@ -16,7 +17,7 @@ use crate::key_range::KeyRange;
 use crate::log::DecodedRecord;
 use crate::op::RangeOp;
 use crate::result::{KeyValue, RangeResult};
-use crate::sort::Sorter;
+use crate::sort::{RUN_READ_VISITS, Sorter};
 use crate::store::Store;
 
 /// So many values of a sorted range are read together,
@@ -45,6 +46,8 @@ pub struct RangeRead {
     /// All pairs after those. `None` if the answer is in key order.
     sorter: Option<Box<Sorter>>,
     is_complete: bool,
+    /// Whether the records for the next step were just fetched.
+    has_fetched: bool,
 }
 
 impl RangeRead {
@@ -63,6 +66,7 @@ impl RangeRead {
             found: 0,
             more: false,
             is_complete: false,
+            has_fetched: false,
             pairs: Vec::new(),
         })
     }
@@ -74,7 +78,7 @@ impl RangeRead {
     /// [`StoreError::Compacted`] if the revision has been compacted since the previous step.
     /// [`ReadError::Io`] if a record can't be read.
     pub fn step<F: Fs>(&mut self, store: &Store<F>, visits_max: usize) -> Result<bool, ReadError> {
-        let cold = self.begin_step(store, visits_max)?;
+        let cold = self.visit_next(store, visits_max)?;
         self.finish_step(cold)
     }
 
@@ -87,12 +91,45 @@ impl RangeRead {
         Ok(self.is_complete)
     }
 
-    /// The part of [`RangeRead::step`] that needs the store. It waits for the disk only to sort, or for the
-    /// metadata of a key's older writes.
+    /// The part of [`RangeRead::step`] that needs the store. It rarely waits for the disk.
     ///
     /// # Errors
     /// See [`RangeRead::step`].
     pub fn begin_step<F: Fs>(
+        &mut self,
+        store: &Store<F>,
+        visits_max: usize,
+    ) -> Result<ColdPairs<F>, ReadError> {
+        if self.rest.is_some() && !std::mem::take(&mut self.has_fetched) {
+            let cold = self.look_ahead(store, visits_max);
+            if !cold.is_empty() {
+                self.has_fetched = true;
+                return Ok(cold);
+            }
+        }
+        self.visit_next(store, visits_max)
+    }
+
+    /// Finds the records that the next step would read with the store locked: to sort, or for the metadata of a
+    /// key's older writes.
+    fn look_ahead<F: Fs>(&self, store: &Store<F>, visits_max: usize) -> ColdPairs<F> {
+        let (op, mut search) = (&self.op, ColdSearch::new(store, visits_max));
+        let pairs = op.pairs_needed_max().saturating_sub(self.found);
+        let needs_metadata =
+            op.keys_only || op.min_create_revision != 0 || op.max_create_revision != 0;
+        match (&self.rest, &self.sorter) {
+            (Some(rest), Some(sorter)) => {
+                search.look_at(rest, self.revision, sorter.needs_value(op), pairs);
+            }
+            (Some(rest), None) if needs_metadata && self.revision < store.revision() => {
+                search.look_at(rest, self.revision, false, pairs);
+            }
+            _ => {}
+        }
+        search.finish()
+    }
+
+    fn visit_next<F: Fs>(
         &mut self,
         store: &Store<F>,
         visits_max: usize,
@@ -126,8 +163,9 @@ impl RangeRead {
             }
             self.sort();
         }
-        self.is_complete = self.merge(store, visits_left)?;
-        Ok(ColdPairs::none())
+        let mut cold = ColdPairs::none();
+        self.is_complete = self.merge(store, visits_left, &mut cold)?;
+        Ok(cold)
     }
 
     /// Returns the pairs that were read since the last call. Together they are in the requested order.
@@ -226,10 +264,12 @@ impl RangeRead {
     }
 
     /// Reads pairs again that weren't kept in memory for sorting. Returns true once all are read.
+    /// Stops at those that have to be fetched.
     fn merge<F: Fs>(
         &mut self,
         store: &Store<F>,
         mut visits_left: usize,
+        cold: &mut ColdPairs<F>,
     ) -> Result<bool, StoreIoError> {
         let Some(sorter) = &mut self.sorter else {
             return Ok(true);
@@ -239,14 +279,27 @@ impl RangeRead {
             if visits_left == 0 {
                 return Ok(false);
             }
-            if let Some((run, key)) = sorter.next_to_read() {
-                let seen = store.index.at(&key, self.revision);
-                let seen =
-                    seen.expect("the revision isn't compacted, so it still has all its keys");
-                let kv = store.read_pair(&key, seen, with_value)?;
-                visits_left = visits_left
-                    .saturating_sub(visits_for(key.len() + seen.value_bytes_read(with_value)));
-                sorter.merge(&self.op, run, kv);
+            if let Some((run, keys)) = sorter.next_to_read(&self.op) {
+                let (mut wanted, mut pairs, mut visits) = (Vec::new(), Vec::new(), 0);
+                for key in keys {
+                    let seen = store.index.at(key, self.revision);
+                    let seen =
+                        seen.expect("the revision isn't compacted, so it still has all its keys");
+                    wanted.push((key, seen));
+                    visits += visits_for(key.len() + seen.value_bytes_read(with_value));
+                    if visits >= RUN_READ_VISITS.min(visits_left) {
+                        break;
+                    }
+                }
+                let missing = store.read_pairs(&wanted, with_value, &mut pairs)?;
+                self.has_fetched = !missing.is_empty() && !self.has_fetched;
+                if self.has_fetched {
+                    *cold = missing.only_to_fetch();
+                    return Ok(false);
+                }
+                missing.read_into(&mut pairs)?;
+                visits_left = visits_left.saturating_sub(visits);
+                sorter.add_read(run, pairs);
             } else if let Some(kv) = sorter.take_next(&self.op) {
                 if sorter.merged > self.op.limit_or_max() {
                     self.more = true;

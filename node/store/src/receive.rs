@@ -15,6 +15,7 @@ use crate::files;
 use crate::manifest::{Manifest, PreparedManifest, epoch_dir};
 use crate::options::StoreOptions;
 use crate::recovery::{self, LoadedStore};
+use crate::scan::Scan;
 use crate::segment::Segment;
 use crate::snapshot::{
     SNAPSHOT_FORMAT_VERSION, SNAPSHOT_HEADER_BYTES, SNAPSHOT_MAGIC, SnapshotChunk, to_usize,
@@ -54,6 +55,8 @@ struct SnapshotFiles<F: Fs> {
     created: Vec<Segment<F>>,
     /// Bytes written to the last of these files.
     written: u64,
+    /// How many of them [`SnapshotReceiver::outline_whole_files`] has handled.
+    outlined: usize,
 }
 
 /// A complete snapshot: verified, durable, and with its index built. [`Store::install`] only has to
@@ -86,9 +89,15 @@ impl<F: Fs> Store<F> {
         let (fs, root) = (&self.log.fs, &self.manifest.root);
         let epoch = files::delete_other_epochs(&**fs, root, self.log.epoch)? + 1;
         let available = self.free_bytes()?.saturating_add(releasable);
-        if available < size.saturating_add(self.options.segment_bytes) {
+        let needed = size.saturating_add(self.options.segment_bytes);
+        if available < needed {
+            let sizes = format!(
+                "no storage space: {} MiB are needed, but {} MiB are free",
+                needed.div_ceil(1 << 20),
+                available >> 20
+            );
             return Err(StoreIoError::io("receive a snapshot in", root, 0)(
-                io::ErrorKind::StorageFull.into(),
+                io::Error::new(io::ErrorKind::StorageFull, sizes),
             ));
         }
         let dir = epoch_dir(root, epoch);
@@ -215,6 +224,29 @@ impl<F: Fs> SnapshotReceiver<F> {
         Ok(())
     }
 
+    /// Syncs, verifies and outlines the files that have become complete, while the page cache has them. Otherwise
+    /// [`SnapshotReceiver::finish`] reads them from the disk.
+    ///
+    /// # Errors
+    /// See [`SnapshotReceiver::finish`].
+    pub fn outline_whole_files(mut self) -> Result<Self, SnapshotError> {
+        while let ReceiverState::Files(files) = &mut self.state
+            && files.outlined + 1 < files.created.len()
+        {
+            let (at, dir) = (files.outlined, epoch_dir(&self.root, self.epoch));
+            let sealed = files.manifest.segments[at];
+            // Opening it again checks its header, and requires its lock.
+            files.created.remove(at).sync()?;
+            let segment = Arc::new(Segment::open(&*self.fs, &dir, sealed.id).map_err(load_error)?);
+            let mut scan = Scan::new(&self.fs, &segment, sealed).with_outline();
+            while scan.step().map_err(load_error)?.is_some() {}
+            let segment = Arc::into_inner(segment).expect("a scan doesn't keep its segment");
+            files.created.insert(at, segment);
+            files.outlined += 1;
+        }
+        Ok(self)
+    }
+
     /// Verifies all received data, makes it durable, and builds the index.
     ///
     /// # Errors
@@ -241,12 +273,7 @@ impl<F: Fs> SnapshotReceiver<F> {
         drop(created);
         let root = &self.root;
         let load = recovery::load(&self.fs, root, manifest, &self.options);
-        let loaded = load.map_err(|error| match error {
-            StoreIoError::Damaged { .. } | StoreIoError::Unsupported { .. } => {
-                SnapshotError::Damaged(error)
-            }
-            _ => SnapshotError::Io(error),
-        })?;
+        let loaded = load.map_err(load_error)?;
         // The disk may be full when the snapshot is installed, so write the manifest now.
         let manifest = loaded.manifest.prepare(&*self.fs, &loaded.log.dir)?;
         manifest.sync()?;
@@ -304,6 +331,15 @@ impl<F: Fs> SnapshotFiles<F> {
     }
 }
 
+fn load_error(error: StoreIoError) -> SnapshotError {
+    match error {
+        StoreIoError::Damaged { .. } | StoreIoError::Unsupported { .. } => {
+            SnapshotError::Damaged(error)
+        }
+        _ => SnapshotError::Io(error),
+    }
+}
+
 /// Returns how many bytes of the header and manifest are still missing.
 fn missing_head_bytes(head: &[u8]) -> Result<usize, SnapshotError> {
     if head.len() < SNAPSHOT_HEADER_BYTES {
@@ -351,6 +387,7 @@ fn parse_head<F: Fs>(
         manifest,
         created: Vec::new(),
         written: 0,
+        outlined: 0,
     })
 }
 

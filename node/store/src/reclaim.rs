@@ -11,6 +11,7 @@ use std::ops::Range;
 use raftery_fs::Fs;
 
 use crate::log::SegmentState;
+use crate::outline::SIZE_FRACTION;
 use crate::segment::DATA_START;
 use crate::store::Store;
 
@@ -43,11 +44,23 @@ impl SegmentUse {
 }
 
 impl<F: Fs> Store<F> {
-    /// Returns by how many segments the files exceed twice the size of the data, rounded up.
+    /// Returns by how many segments the files exceed twice the size of the data as it is stored, rounded up.
     #[must_use]
     pub fn excess_segments(&self) -> u64 {
-        let excess = self.disk_bytes().saturating_sub(2 * self.logical_bytes());
+        let (mut files, mut live) = (0, 0);
+        for state in self.log.order.iter().map(|slot| self.log.table.get(*slot)) {
+            // With the most that its outline takes.
+            files += state.bytes + state.bytes / SIZE_FRACTION;
+            live += state.live_bytes;
+        }
+        let excess = files.saturating_sub(2 * live.min(self.logical_bytes()));
         excess.div_ceil(self.log.segment_bytes)
+    }
+
+    /// Returns the bytes that entries have added to the files since the start, or since the last snapshot was installed.
+    #[must_use]
+    pub fn written_bytes(&self) -> u64 {
+        self.log.written_bytes
     }
 
     /// Changes [`crate::StoreOptions::live_percent_min`] for the next rewrites.

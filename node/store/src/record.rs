@@ -6,17 +6,17 @@
 //! ```text
 //! offset size
 //!      0    4  CRC-32C of bytes 4 to the end of the value
-//!      4    1  kind: 1 put, 2 tombstone, 3 blob: data of the caller
+//!      4    1  kind: 1 put, 2 tombstone, 3 blob: data of the caller, 4 put with a packed value
 //!      5    3  zero
 //!      8    4  length of the key in bytes
-//!     12    4  length of the value in bytes; 0 in a tombstone
+//!     12    4  length of the value in bytes, as it is stored; 0 in a tombstone
 //!     16    8  revision; in a blob its number, which is also its key, big-endian
 //!     24    4  position among the writes of this revision, from 0
-//!     28    4  zero
+//!     28    4  length of a packed value before packing; otherwise zero
 //!     32    8  create revision; 0 in a tombstone
 //!     40    8  version; 0 in a tombstone
 //!     48    8  lease; 0 for none
-//!     56    …  key, then value
+//!     56    …  key, then value; after a packed one, the zeros of [`crate::packing`]
 //! ```
 //!
 //! A record has its own checksum in addition to the frame's. A value can thus be read and verified
@@ -27,10 +27,13 @@ use crc32c::crc32c;
 
 use raftery_fs::le::{i64_at, u32_at};
 
+use crate::packing::ValueSize;
+
 const RECORD_HEADER_BYTES: usize = 56;
 const KIND_PUT: u8 = 1;
 const KIND_TOMBSTONE: u8 = 2;
 const KIND_BLOB: u8 = 3;
+const KIND_PACKED: u8 = 4;
 
 /// The highest revision and version that can be imported. Later writes can't overflow them.
 pub const IMPORTED_REVISION_MAX: i64 = 1 << 62;
@@ -68,6 +71,8 @@ pub(crate) struct Put<'a> {
     pub(crate) version: i64,
     pub(crate) lease: i64,
     pub(crate) value: &'a [u8],
+    /// Set if `value` is packed.
+    pub(crate) plain_bytes: Option<usize>,
 }
 
 /// Returns the size of an encoded record, padding included.
@@ -76,6 +81,21 @@ pub(crate) fn record_bytes(key: usize, value: usize) -> usize {
 }
 
 impl<'a> Record<'a> {
+    pub(crate) fn value_size(&self) -> ValueSize {
+        self.put.map_or(ValueSize::TOMBSTONE, |put| {
+            ValueSize::new(put.value.len(), put.plain_bytes)
+                .expect("requests are limited, and decoding checks the lengths")
+        })
+    }
+
+    pub(crate) fn encoded_bytes(&self) -> usize {
+        record_bytes(self.key.len(), self.value_size().padded_bytes())
+    }
+
+    pub(crate) fn is_packed(encoded: &[u8]) -> bool {
+        encoded[4] == KIND_PACKED
+    }
+
     /// Appends the record to `out`, whose length must be a multiple of 8.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         let start = out.len();
@@ -84,9 +104,11 @@ impl<'a> Record<'a> {
             version: 0,
             lease: 0,
             value: &[],
+            plain_bytes: None,
         });
         let mut header = [0; RECORD_HEADER_BYTES];
         header[4] = match (self.namespace, self.put) {
+            _ if put.plain_bytes.is_some() => KIND_PACKED,
             (Namespace::Keys, Some(_)) => KIND_PUT,
             (Namespace::Keys, None) => KIND_TOMBSTONE,
             (Namespace::Blobs, _) => KIND_BLOB,
@@ -95,6 +117,7 @@ impl<'a> Record<'a> {
         header[12..16].copy_from_slice(&length_u32(put.value).to_le_bytes());
         header[16..24].copy_from_slice(&self.revision.main.to_le_bytes());
         header[24..28].copy_from_slice(&self.revision.sub.to_le_bytes());
+        header[28..32].copy_from_slice(&(put.plain_bytes.unwrap_or(0) as u32).to_le_bytes());
         header[32..40].copy_from_slice(&put.create_revision.to_le_bytes());
         header[40..48].copy_from_slice(&put.version.to_le_bytes());
         header[48..56].copy_from_slice(&put.lease.to_le_bytes());
@@ -103,7 +126,7 @@ impl<'a> Record<'a> {
         out.extend_from_slice(put.value);
         let crc = crc32c(&out[start + 4..]);
         out[start..start + 4].copy_from_slice(&crc.to_le_bytes());
-        out.resize(out.len().next_multiple_of(8), 0);
+        out.resize(start + self.encoded_bytes(), 0);
     }
 
     /// Decodes the record at the start of `bytes`, and returns it with its length. Returns `None`
@@ -128,9 +151,11 @@ impl<'a> Record<'a> {
             version: i64_at(header, 40),
             lease: i64_at(header, 48),
             value,
+            plain_bytes: Self::is_packed(header).then(|| u32_at(header, 28) as usize),
         };
+        let size = ValueSize::new(value.len(), put.plain_bytes)?;
         let (namespace, put) = match header[4] {
-            KIND_PUT => (Namespace::Keys, Some(put)),
+            KIND_PUT | KIND_PACKED => (Namespace::Keys, Some(put)),
             KIND_TOMBSTONE => (Namespace::Keys, None),
             KIND_BLOB => (Namespace::Blobs, Some(put)),
             _ => return None,
@@ -145,7 +170,7 @@ impl<'a> Record<'a> {
             revision,
             put,
         };
-        let bytes_used = record_bytes(key.len(), value.len());
+        let bytes_used = record_bytes(key.len(), size.padded_bytes());
         (bytes_used <= bytes.len()).then_some((record, bytes_used))
     }
 
@@ -182,6 +207,7 @@ mod tests {
                 version: 3,
                 lease: 77,
                 value: b"value",
+                plain_bytes: None,
             }),
         }
     }

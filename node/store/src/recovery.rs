@@ -30,7 +30,7 @@ use crate::log::{DamageReport, Log, SegmentState, SegmentTable};
 use crate::manifest::{Manifest, SealedSegment, epoch_dir};
 use crate::options::StoreOptions;
 use crate::outline::Outline;
-use crate::record::{IMPORTED_REVISION_MAX, Namespace, Record, record_bytes};
+use crate::record::{IMPORTED_REVISION_MAX, Namespace, Record};
 use crate::segment::{DATA_START, Segment, SegmentId};
 
 /// Zeros with which the rest of a segment is overwritten after incomplete writes.
@@ -164,6 +164,7 @@ impl<F: Fs> LogLoader<F> {
             table,
             order,
             buffer: Vec::new(),
+            written_bytes: 0,
             frame: None,
             next_sequence: tail.next_sequence,
             applied,
@@ -324,10 +325,7 @@ impl<F: Fs> LogLoader<F> {
     }
 
     fn add_record(&mut self, record: &Record<'_>, location: Location) -> Result<(), &'static str> {
-        let bytes = record_bytes(
-            record.key.len(),
-            record.put.map_or(0, |put| put.value.len()),
-        );
+        let bytes = record.encoded_bytes();
         let state = self.table.get_mut(location.slot);
         state.record_bytes += bytes as u64;
         state.live_bytes += bytes as u64;

@@ -42,9 +42,7 @@ impl<F: Fs> Store<F> {
         let listed = &self.log.order[..self.log.listed().count()];
         let slot = *(listed.iter()).rfind(|slot| self.log.table.get(**slot).wants_outline)?;
         self.log.table.get_mut(slot).wants_outline = false;
-        let mut scan = self.scan(self.log.table.get(slot));
-        scan.outline = Some(Outline::new(&scan.sealed));
-        Some(scan)
+        Some(self.scan(self.log.table.get(slot)).with_outline())
     }
 
     /// Begins to scrub the segment before that of `previous`, or else the newest sealed one. So a round ends
@@ -56,18 +54,27 @@ impl<F: Fs> Store<F> {
     }
 
     fn scan(&self, state: &SegmentState<F>) -> Scan<F> {
-        Scan {
-            fs: Arc::clone(&self.log.fs),
-            segment: Arc::downgrade(&state.segment),
-            sealed: state.as_sealed_segment(),
-            offset: DATA_START,
-            sequence: state.segment.sequence,
-            outline: None,
-        }
+        Scan::new(&self.log.fs, &state.segment, state.as_sealed_segment())
     }
 }
 
 impl<F: Fs> Scan<F> {
+    pub(crate) fn new(fs: &Arc<F>, segment: &Arc<Segment<F>>, sealed: SealedSegment) -> Self {
+        Self {
+            fs: Arc::clone(fs),
+            segment: Arc::downgrade(segment),
+            sealed,
+            offset: DATA_START,
+            sequence: segment.sequence,
+            outline: None,
+        }
+    }
+
+    pub(crate) fn with_outline(mut self) -> Self {
+        self.outline = Some(Outline::new(&self.sealed));
+        self
+    }
+
     /// Verifies the next frames, and returns their size. Returns `None` once nothing is left to do.
     ///
     /// # Errors
@@ -78,7 +85,7 @@ impl<F: Fs> Scan<F> {
         };
         let (start, end) = (self.offset, self.sealed.bytes);
         let size_max = (start / SIZE_FRACTION + EXCESS_BYTES_MAX).min(end / SIZE_FRACTION);
-        if self.outline.as_ref().is_some_and(|it| it.size() > size_max) {
+        if start > end || self.outline.as_ref().is_some_and(|it| it.size() > size_max) {
             return Ok(None);
         }
         if start == end {

@@ -17,6 +17,9 @@ use crate::result::KeyValue;
 /// Memory for pairs that haven't been sorted into a run.
 const RUN_BYTES_MAX: u64 = if cfg!(test) { 600 } else { 4 << 20 };
 
+/// A merge reads about a 64th of a run at a time. A visit stands for a KiB.
+pub(crate) const RUN_READ_VISITS: usize = RUN_BYTES_MAX.div_ceil(64 << 10) as usize;
+
 /// More pairs than this are sorted in a step of their own.
 const SORTED_AT_ONCE_MAX: usize = if cfg!(test) { 2 } else { 1_000 };
 
@@ -28,6 +31,8 @@ pub(crate) struct Sorter {
     found_bytes: u64,
     /// For each run, the keys of the pairs that haven't been read again.
     runs: Vec<IntoIter<Key>>,
+    /// For each run, the pairs that were read again and aren't in `heads` yet.
+    ahead: Vec<IntoIter<KeyValue>>,
     is_complete: bool,
     /// The runs that have no pair in `heads`.
     unread: Vec<usize>,
@@ -71,7 +76,13 @@ impl Sorter {
     pub(crate) fn memory_bytes(&self) -> u64 {
         let keys: usize = self.runs.iter().map(IntoIter::len).sum();
         let heads: u64 = self.heads.iter().map(|(_, kv)| kv_bytes(kv)).sum();
-        self.found_bytes + heads + (keys * size_of::<Key>()) as u64
+        let ahead: u64 = self
+            .ahead
+            .iter()
+            .flat_map(IntoIter::as_slice)
+            .map(kv_bytes)
+            .sum();
+        self.found_bytes + heads + ahead + (keys * size_of::<Key>()) as u64
     }
 
     /// Sorts the found pairs, and makes them a run unless the limit leaves only few. Returns true if
@@ -118,6 +129,7 @@ impl Sorter {
         self.found_bytes = 0;
         self.unread.push(self.runs.len());
         self.runs.push(keys.into_iter());
+        self.ahead.push(IntoIter::default());
     }
 
     /// Returns true if no pair is left to merge.
@@ -130,18 +142,26 @@ impl Sorter {
         !op.keys_only || (op.sort_target == SortTarget::Value && self.runs.len() > 1)
     }
 
-    /// Returns a key whose pair must be read and then given to [`Sorter::merge`], with the number of
-    /// its run. If there is none, [`Sorter::take_next`] returns the next pair.
-    pub(crate) fn next_to_read(&mut self) -> Option<(usize, Key)> {
-        while let Some(run) = self.unread.pop() {
-            if let Some(key) = self.runs[run].next() {
-                return Some((run, key));
+    /// Returns the number of a run and its remaining keys, if the first pairs of these must be read and given to
+    /// [`Sorter::add_read`]. Otherwise [`Sorter::take_next`] returns the next pair.
+    pub(crate) fn next_to_read(&mut self, op: &RangeOp) -> Option<(usize, &[Key])> {
+        while let Some(&run) = self.unread.last() {
+            if let Some(kv) = self.ahead[run].next() {
+                self.merge(op, run, kv);
+            } else if self.runs[run].len() > 0 {
+                return Some((run, self.runs[run].as_slice()));
             }
+            self.unread.pop();
         }
         None
     }
 
-    pub(crate) fn merge(&mut self, op: &RangeOp, run: usize, kv: KeyValue) {
+    pub(crate) fn add_read(&mut self, run: usize, pairs: Vec<KeyValue>) {
+        self.runs[run].nth(pairs.len() - 1);
+        self.ahead[run] = pairs.into_iter();
+    }
+
+    fn merge(&mut self, op: &RangeOp, run: usize, kv: KeyValue) {
         // Of pairs with equal fields, those of earlier runs come first: they have smaller keys.
         let at = self.heads.partition_point(|(other_run, other)| {
             compare(op, other, &kv).then(other_run.cmp(&run)).is_gt()

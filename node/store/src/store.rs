@@ -42,6 +42,7 @@ pub struct Store<F: Fs> {
     pub(crate) options: StoreOptions,
     pub(crate) index: Index,
     pub(crate) operations: OperationCounts,
+    pub(crate) packs_values: bool,
     pub(crate) blobs: BlobIndex,
     pub(crate) log: Log<F>,
     pub(crate) manifest: Arc<ManifestFile<F>>,
@@ -127,6 +128,7 @@ impl<F: Fs> Store<F> {
             log,
             manifest,
             rewriting: None,
+            packs_values: false,
         };
         Ok(Some((store, opened)))
     }

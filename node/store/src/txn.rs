@@ -56,7 +56,7 @@ impl<F: Fs> Store<F> {
         Ok((succeeded, ranges))
     }
 
-    fn compares_hold(&self, compares: &[Compare]) -> Result<bool, StoreIoError> {
+    pub(crate) fn compares_hold(&self, compares: &[Compare]) -> Result<bool, StoreIoError> {
         for compare in compares {
             if !self.compare_holds(compare)? {
                 return Ok(false);

@@ -9,6 +9,7 @@ use crate::index::IndexedWrite;
 use crate::key::Key;
 use crate::op::{DeleteRangeOp, PutOp, RangeOp};
 use crate::operation_counts::OperationCounts;
+use crate::packing::pack;
 use crate::record::{Namespace, Put, Record, Revision};
 use crate::result::{DeleteRangeResult, KeyValue, PutResult, RangeResult};
 use crate::store::Store;
@@ -109,6 +110,7 @@ impl<'a, F: Fs, L: WriteLock<Target = Store<F>>> RunningWrite<'a, L> {
                 _ => op.lease,
             },
             value: kept_value.map_or(&op.value, |kv| &kv.value),
+            plain_bytes: None,
         };
         self.push(&op.key, Some(put));
         self.deleted.remove(&op.key);
@@ -169,8 +171,7 @@ impl<'a, F: Fs, L: WriteLock<Target = Store<F>>> RunningWrite<'a, L> {
             },
             put,
         };
-        let location = self.store.log.push(&record);
-        let pushed = self.store.index.push(&record, location);
+        let pushed = self.store.append(record);
         self.pushed
             .push(pushed.expect("no write is newer than the next revision"));
         self.store.pause();
@@ -199,6 +200,31 @@ impl<'a, F: Fs, L: WriteLock<Target = Store<F>>> RunningWrite<'a, L> {
 }
 
 impl<F: Fs> Store<F> {
+    /// Lets later writes pack large values. Builds before cluster version 7 can't read those. No answer, size or hash
+    /// depends on it.
+    pub fn set_packs_values(&mut self, packs_values: bool) {
+        self.packs_values = packs_values;
+    }
+
+    /// Adds a write to the current frame and to the index. Returns `None` if its key has a later one.
+    pub(crate) fn append(&mut self, record: Record<'_>) -> Option<IndexedWrite> {
+        let packed = record
+            .put
+            .filter(|_| self.packs_values)
+            .and_then(|put| pack(put.value));
+        let put = record.put.map(|put| match &packed {
+            Some(value) => Put {
+                value,
+                plain_bytes: Some(put.value.len()),
+                ..put
+            },
+            None => put,
+        });
+        let record = Record { put, ..record };
+        let location = self.log.push(&record);
+        self.index.push(&record, location)
+    }
+
     /// Checks what a put needs from the state: its lease, and the existing key if the put keeps a
     /// part of it.
     pub(crate) fn check_put(&self, op: &PutOp) -> Result<(), StoreError> {

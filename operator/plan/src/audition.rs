@@ -40,7 +40,7 @@ pub(crate) fn wait_for<'a>(view: &ClusterView<'a>, placed: PlacedMember<'a>) -> 
             "the data of {}, which runs a new image, is not compared yet",
             placed.member.name
         );
-        Decision::wait(summary).stalls_after(START_TIMEOUT)
+        Decision::wait(summary).stalls_after(START_TIMEOUT + view.time_for_data())
     })
 }
 
@@ -86,7 +86,8 @@ impl<'a> ClusterView<'a> {
         }
         let image = self.observed.images.get(&self.spec.template);
         let is_trusted = image.is_some() && image == self.spec.trusted_image.as_ref();
-        let is_overdue = self.time_compared(placed) >= Some(self.spec.patience());
+        let is_overdue =
+            self.time_compared(placed) >= Some(self.spec.patience() + self.time_for_data());
         let (is_equal, evidence) = match self.comparison(placed)? {
             Comparison::Equal(evidence) => (true, evidence.as_str()),
             Comparison::NotAsked | Comparison::Unknown(_) if is_trusted => (

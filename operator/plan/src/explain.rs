@@ -279,9 +279,8 @@ impl ClusterView<'_> {
             _ if !self.is_heard(placed) => {
                 wait("does not respond to the leader").advise(self.advise_network(&name))
             }
-            _ if !self.is_up_to_date(placed) => {
-                wait("is catching up with the leader").stalls_after(START_TIMEOUT)
-            }
+            _ if !self.is_up_to_date(placed) => wait("is catching up with the leader")
+                .stalls_after(START_TIMEOUT + self.time_for_data()),
             _ => wait("is not ready"),
         }
     }

@@ -162,6 +162,12 @@ impl ClusterView<'_> {
         self.observed.live_bytes.unwrap_or(space.data_bytes)
     }
 
+    /// Returns the time that a deadline adds for copying or hashing the data: a second for 10 MiB. The files may be
+    /// twice as large and be read twice, with half of a rented volume's speed.
+    pub(crate) fn time_for_data(&self) -> Duration {
+        Duration::from_secs(self.space().map_or(0, |it| it.data_bytes / (10 << 20)))
+    }
+
     fn space(&self) -> Option<Space> {
         self.leader?.identity.space
     }

@@ -67,6 +67,11 @@ pub(crate) struct BackupSettings {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = OBJECT_NAME))]
     pub(crate) volume_claim_name: Option<String>,
+    /// Another existing PersistentVolumeClaim, for temporary files. They take five times the size of
+    /// the data, and are not encrypted. Without it, they are on the disk of the Kubernetes node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253), regex(pattern = OBJECT_NAME))]
+    pub(crate) scratch_claim_name: Option<String>,
     /// Service account of the pod, for its identity in the cloud. It must exist. Without it, the
     /// pod has that of the members.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -165,6 +170,7 @@ impl BackupSettings {
             client_secret_ref: self.client_secret_ref.or(defaults.client_secret_ref),
             env: self.env.or(defaults.env),
             volume_claim_name: self.volume_claim_name.or(defaults.volume_claim_name),
+            scratch_claim_name: self.scratch_claim_name.or(defaults.scratch_claim_name),
             service_account_name: self.service_account_name.or(defaults.service_account_name),
             pod_metadata: self.pod_metadata.or(defaults.pod_metadata),
             resources: self.resources.or(defaults.resources),

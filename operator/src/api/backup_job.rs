@@ -134,6 +134,15 @@ impl BackupJob {
             field,
             "must have a volumeClaimName for its file:// URL",
         )?;
+        // A pod with two volumes of one claim never starts.
+        let own = spec.backup.as_ref().map(|it| &it.settings);
+        let is_scratch = |claim: &String| Some(claim) == settings.scratch_claim_name.as_ref();
+        require(
+            !(own.into_iter().chain([&settings]))
+                .any(|it| it.volume_claim_name.as_ref().is_some_and(is_scratch)),
+            field,
+            "must have different claims in scratchClaimName and volumeClaimName",
+        )?;
         require(
             settings.client_secret_ref.is_some() == has_client_ca,
             field,

@@ -560,6 +560,17 @@ async fn the_own_backup_on_a_volume_is_mounted_too() {
 }
 
 #[tokio::test]
+async fn temporary_files_can_have_a_volume() {
+    let mut world =
+        World::with_demo(&json!({"backup": {"url": URL, "scratchClaimName": "large"}})).await;
+    run(&mut world, &Model::founded(3), None).await;
+    assert_eq!(
+        world.object(&deployment_path())["spec"]["template"]["spec"]["volumes"][1],
+        json!({"name": "scratch", "persistentVolumeClaim": {"claimName": "large"}})
+    );
+}
+
+#[tokio::test]
 async fn the_pod_of_an_older_operator_keeps_running() {
     for model in [importing(), Model::founded(3)] {
         let spec = json!({"backup": {"url": URL}, "bootstrap": {"backup": {"url": "s3://old/a"}}});

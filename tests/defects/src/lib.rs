@@ -95,6 +95,10 @@ defects! { node {
     QuestionOfMinority,
     /// A leader answers a question at once before it has committed an entry of its term.
     QuestionBeforeOwnCommit,
+    /// Reads don't wait for the entries that a leader has announced.
+    ReadBelowAnnounced,
+    /// A follower commits announced entries that it hasn't persisted.
+    CommitAnnouncedUnsynced,
     /// A leader extends its lease with every message from a member, not only with promises.
     LeaseWithoutPromise,
     /// A member campaigns and votes although it has promised its leader not to.

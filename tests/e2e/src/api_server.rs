@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use anyhow::Result;
 use kube::config::{KubeConfigOptions, Kubeconfig};
+use raftery_rig::api_server::{Access, prepare};
 use serde_json::json;
 
 use crate::environment::tool;
 use crate::pki::Credentials;
-use crate::ports::free_port;
 use crate::process::{Process, run};
 use crate::wait;
 
@@ -19,8 +19,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(120);
 /// An API server that listens on the loopback address, and permits everything to its one user.
 pub struct ApiServer {
     directory: PathBuf,
-    port: u16,
-    token: String,
+    access: Access,
     _process: Process,
 }
 
@@ -36,42 +35,29 @@ impl ApiServer {
         store_urls: &[String],
         credentials: Option<&Credentials>,
     ) -> Result<Self> {
-        std::fs::create_dir_all(directory)?;
-        let (port, token) = (free_port(), format!("{:x}", fastrand::u128(..)));
-        let user = format!("{token},admin,admin,system:masters\n");
-        std::fs::write(directory.join("tokens.csv"), user)?;
-        let mut openssl = tokio::process::Command::new("openssl");
-        run(openssl
-            .current_dir(directory)
-            .args(["genrsa", "-out", "accounts.key"]))
-        .await?;
-        let mut command = Command::new(tool("kube-apiserver")?);
-        let file = |flag: &str, name: &str| format!("--{flag}={}", directory.join(name).display());
-        command.args([
-            format!("--etcd-servers={}", store_urls.join(",")),
-            format!("--secure-port={port}"),
-            file("cert-dir", "certificates"),
-            file("token-auth-file", "tokens.csv"),
-            file("service-account-key-file", "accounts.key"),
-            file("service-account-signing-key-file", "accounts.key"),
-        ]);
-        command.args([
-            "--bind-address=127.0.0.1",
-            "--advertise-address=127.0.0.1",
-            "--endpoint-reconciler-type=none",
-            "--service-cluster-ip-range=10.0.0.0/16",
-            "--service-account-issuer=https://kubernetes.default.svc",
-        ]);
-        if let Some(Credentials { ca, cert, key }) = credentials {
-            let files = [("ca", ca), ("cert", cert), ("key", key)];
-            command.args(files.map(|(flag, at)| format!("--etcd-{flag}file={}", at.display())));
-        }
+        let files = credentials
+            .map(|Credentials { ca, cert, key }| [("ca", ca), ("cert", cert), ("key", key)]);
+        let flags = files
+            .iter()
+            .flatten()
+            .map(|(flag, at)| format!("--etcd-{flag}file={}", at.display()));
+        Self::start_with_flags(directory, store_urls, &Vec::from_iter(flags)).await
+    }
+
+    /// Like `start`, with further flags.
+    pub async fn start_with_flags(
+        directory: &Path,
+        store_urls: &[String],
+        flags: &[String],
+    ) -> Result<Self> {
+        let (mut command, access) =
+            prepare(&tool("kube-apiserver")?, directory, store_urls).await?;
+        command.args(flags);
         let process = Process::start("kube-apiserver", &command, &directory.join("log"))?;
         let directory = directory.to_owned();
         let server = Self {
             directory,
-            port,
-            token,
+            access,
             _process: process,
         };
         wait::until("the API server is ready", START_TIMEOUT, async || {
@@ -85,14 +71,14 @@ impl ApiServer {
     #[must_use]
     pub fn kubeconfig(&self) -> serde_json::Value {
         let cluster = json!({
-            "server": format!("https://127.0.0.1:{}", self.port),
-            "certificate-authority": self.directory.join("certificates/apiserver.crt"),
+            "server": self.access.url,
+            "certificate-authority": self.access.ca_file,
         });
         json!({
             "apiVersion": "v1",
             "kind": "Config",
             "clusters": [{ "name": "own", "cluster": cluster }],
-            "users": [{ "name": "own", "user": { "token": self.token } }],
+            "users": [{ "name": "own", "user": { "token": self.access.token } }],
             "contexts": [{ "name": "own", "context": { "cluster": "own", "user": "own" } }],
             "current-context": "own",
         })
@@ -113,12 +99,9 @@ impl ApiServer {
         let path = |name| self.directory.join(name).display().to_string();
         command.args([
             "--kubeconfig=/dev/null".to_owned(),
-            format!("--server=https://127.0.0.1:{}", self.port),
-            format!("--token={}", self.token),
-            format!(
-                "--certificate-authority={}",
-                path("certificates/apiserver.crt")
-            ),
+            format!("--server={}", self.access.url),
+            format!("--token={}", self.access.token),
+            format!("--certificate-authority={}", self.access.ca_file.display()),
             format!("--cache-dir={}", path("cache")),
         ]);
         command.args(arguments);

@@ -256,7 +256,7 @@ fn value(key: &str, id: u64) -> String {
     };
     format!(
         "{id} {key} {}",
-        "v".repeat(usize::try_from(bytes).expect("small"))
+        crate::etcd::unpackable(usize::try_from(bytes).expect("small"))
     )
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -16,6 +17,17 @@ use crate::{environment, process, wait};
 
 /// Keys per request, chosen so that an answer stays well below the client's message limit.
 const PAGE_KEYS: i64 = 1000;
+
+/// Returns a value that takes its whole size on disk. It is the same for each call.
+#[must_use]
+pub fn unpackable(bytes: usize) -> String {
+    // LZ4 looks back by less than this.
+    static PART: LazyLock<String> = LazyLock::new(|| {
+        let mut rng = fastrand::Rng::with_seed(1);
+        (0..80_000).map(|_| rng.alphanumeric()).collect()
+    });
+    PART.repeat(bytes / PART.len()) + &PART[..bytes % PART.len()]
+}
 
 /// Returns a client of these members, which connects when it is first used.
 pub async fn client<E: AsRef<str>>(endpoints: &[E]) -> Result<Client> {

@@ -14,12 +14,13 @@
 //! - [`volume`]: disks of a fixed size.
 //! - [`procfs`]: CPU time and memory of processes.
 //! - [`wait`]: waits for a condition. [`http`]: reads a server's HTTP endpoints.
-//! - [`certificates`]: CAs and certificates in files.
+//! - [`certificates`]: CAs and certificates in files. [`api_server`]: the flags of a kube-apiserver.
 //! - [`linear`]: checks a history for linearizability. [`answers`]: compares two systems' answers. [`report`]: times.
 
 #![allow(missing_docs, reason = "only tests and benchmarks use this crate")]
 
 pub mod answers;
+pub mod api_server;
 pub mod certificates;
 pub mod http;
 pub mod linear;

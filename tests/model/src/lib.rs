@@ -25,13 +25,15 @@
 //!
 //! Each [`Defect`] breaks one rule, and a test for each shows that the models detect it.
 //!
-//! A third model, [`reads`], checks when a leader may answer a follower's read at once.
+//! Two more models check shortcuts: when a leader may answer a follower's read at once ([`reads`]), and when a
+//! follower may commit before its leader ([`writes`]).
 
 mod defect;
 pub mod liveness;
 pub mod reads;
 pub mod safety;
 mod types;
+pub mod writes;
 
 pub use defect::Defect;
 pub use types::{Id, MEMBERS, MemberSet, PROMISE_MAX, QUORUM, Term};

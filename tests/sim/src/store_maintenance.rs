@@ -4,7 +4,7 @@
 use std::fmt;
 
 use raftery_fs::MemFs;
-use raftery_state::{SpaceWork, State, StateError};
+use raftery_state::{ClusterVersion, SpaceWork, State, StateError};
 use raftery_store::{Checkpoint, Rewrite, RewriteNeeds, SyncPoint};
 
 /// The current maintenance task.
@@ -95,6 +95,13 @@ impl StoreMaintenance {
 
 /// Starts a sync if there is anything to sync, otherwise a rewrite if one is needed.
 fn begin(state: &mut State<MemFs>, is_full: bool) -> Result<StoreMaintenance, StateError> {
+    // Runs with older versions stand for older builds.
+    if !is_full
+        && state.cluster.settings.cluster_version >= ClusterVersion::PACKS
+        && let Some(mut scan) = state.store.next_outline()
+    {
+        while scan.step()?.is_some() {}
+    }
     let sync_point = state.next_sync()?;
     Ok(sync_point.map_or_else(|| rewrite(state, is_full), StoreMaintenance::Sync))
 }

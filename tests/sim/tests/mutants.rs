@@ -58,7 +58,10 @@ fn search(defect: Defect) -> Search {
             // The first seeds above show their defects only without them.
             takes_shortcuts: matches!(
                 defect,
-                Defect::QuestionOfMinority | Defect::QuestionBeforeOwnCommit
+                Defect::QuestionOfMinority
+                    | Defect::QuestionBeforeOwnCommit
+                    | Defect::ReadBelowAnnounced
+                    | Defect::CommitAnnouncedUnsynced
             ),
             ..Options::new(seed, EVENTS)
         };

@@ -44,6 +44,8 @@ pub(crate) struct Stragglers {
 struct Member {
     /// The entries that it lacked when its last help began; 0 once it has caught up, `None` after an interruption.
     last_lag: Option<u64>,
+    /// For so many more looks, the entries that an interruption has cost may not count as lag yet.
+    unsure_looks: usize,
     helped_since: Option<Instant>,
     /// Since when it has lagged although the links have room, and by how much at first.
     has_room_since: Option<(Instant, u64)>,
@@ -55,6 +57,7 @@ impl Stragglers {
     pub(crate) fn on_interrupted(&mut self, id: MemberId) {
         let member = self.members.entry(id).or_default();
         (member.last_lag, member.has_room_since) = (None, None);
+        member.unsure_looks = 2 * LOOKS;
     }
 
     /// `answering` has the last index of each member that answers. Returns the limit on writes, in bytes a second.
@@ -94,6 +97,7 @@ impl Stragglers {
 
 impl Member {
     fn update(&mut self, now: Instant, lag: u64, are_links_full: bool) {
+        self.unsure_looks = self.unsure_looks.saturating_sub(1);
         let first = self.has_room_since.or(Some((now, lag)));
         self.has_room_since = first.filter(|_| lag > 0 && !are_links_full);
         if (self.has_room_since)
@@ -103,6 +107,7 @@ impl Member {
         }
         let is_gaining = self.last_lag.is_none_or(|last| lag < last);
         match self.helped_since {
+            None if lag == 0 && self.unsure_looks > 0 => {}
             _ if lag == 0 => {
                 self.last_lag = Some(0);
                 self.end_help(now);
@@ -165,6 +170,15 @@ mod tests {
         assert_eq!(leader.run(5, 0, FULL), 0);
         leader.0.on_interrupted(OTHER);
         assert_eq!(leader.run_both(5, [0, 50], FULL), 5, "a rolling restart");
+    }
+
+    #[test]
+    fn an_interruption_counts_although_its_lag_shows_later() {
+        let mut leader = Leader::default();
+        leader.run(5, 0, FULL);
+        leader.0.on_interrupted(FOLLOWER);
+        assert_eq!(leader.run(1, 6, FULL), 0);
+        assert_eq!(leader.run(5, 50, FULL), 5);
     }
 
     #[test]

@@ -77,6 +77,7 @@ impl<C: Clients> Driver<C> {
     pub fn on_note(&mut self, now: Instant, from: MemberId, note: Note) {
         match note {
             Note::Service(service) => self.work.behaviour.on_service(from, service),
+            Note::Durable(last) => self.raft.on_announced(from, last),
             // The heartbeat that has made the leader known may belong to this turn.
             _ if self.raft.status().leader != Some(from) => {}
             Note::Shed(felt) => {
@@ -88,6 +89,7 @@ impl<C: Clients> Driver<C> {
 
     /// Called when `peer` has answered a ping after the time `took`.
     pub fn on_ping_answered(&mut self, peer: MemberId, took: Duration) {
+        self.announcements.on_round_trip(peer, took);
         self.work
             .behaviour
             .on_ping_answered(self.work.now, peer, took);

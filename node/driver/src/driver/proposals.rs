@@ -259,6 +259,7 @@ impl<C: Clients> Driver<C> {
                 if let Err(error) = self.append(now, data) {
                     return self.refuse(id, refusal_for(&error));
                 }
+                self.plan_announcement(now, id.origin);
             }
         }
         self.work.admission.on_admitted(now, id, bytes);

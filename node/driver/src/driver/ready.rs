@@ -88,6 +88,8 @@ pub(super) struct Work<C: Clients> {
     pub(super) is_removed: bool,
     is_rolled_back: bool,
     pub(super) takes_shortcuts: bool,
+    /// Whether the cluster version also allows those for followers.
+    pub(super) trusts_followers: bool,
     /// Whether this member and any other voter are a majority.
     is_one_of_three: bool,
     /// Peers to which a snapshot is being sent.
@@ -124,6 +126,7 @@ impl<C: Clients> Work<C> {
             is_removed: false,
             is_rolled_back: false,
             takes_shortcuts: true,
+            trusts_followers: false,
             is_one_of_three: false,
             sending: BTreeSet::new(),
         }
@@ -226,7 +229,7 @@ impl<C: Clients> ReadyHandler for Work<C> {
         self.observe(Observed::Confirmed(grant));
         if let Some(took) = self.readers.on_confirmed(self.now, grant.id, grant.index) {
             // A write also travels between the leader and its nearest follower, which this read has not.
-            let has_shortcut = self.takes_shortcuts && self.is_one_of_three && !self.is_leader();
+            let has_shortcut = self.trusts_followers && self.is_one_of_three && !self.is_leader();
             self.admission
                 .on_round_trip(self.now, if has_shortcut { took * 2 } else { took });
         }

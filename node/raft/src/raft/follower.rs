@@ -169,6 +169,7 @@ impl Raft {
             follower.needs_response &= !is_complete;
             let body = MessageBody::AppendAccepted { matched };
             self.outbox.send(leader, self.term, body);
+            self.commit_announced();
         }
     }
 }

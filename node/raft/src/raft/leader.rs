@@ -189,6 +189,7 @@ impl Raft {
         // majority.
         while let Some(index) = self.committable_index() {
             self.commit_to(index);
+            self.grant_held_reads();
         }
         self.leave_joint();
         if matches!(self.role, Role::Leader(_)) && !self.is_voter() {

@@ -62,11 +62,9 @@ impl Raft {
         self.read_shortcuts = shortcuts;
     }
 
-    /// The sender of a question was still in this term after its read had begun, and so is this leader. If the two
-    /// are a majority, no later leader existed then.
-    fn is_confirmed_by_question(&self, from: MemberId) -> bool {
-        self.read_shortcuts.counts_questions
-            && matches!(&self.role, Role::Leader(leader) if leader.pending_conf.is_none())
+    /// Returns true if this member leads and is a majority together with `from`, for all entries of its log.
+    pub(super) fn is_majority_with(&self, from: MemberId) -> bool {
+        matches!(&self.role, Role::Leader(leader) if leader.pending_conf.is_none())
             && !self.membership.is_joint()
             && self.has_committed_in_term()
             && self.reached_by_quorum(true, |id| id == from) == Some(true)
@@ -75,20 +73,18 @@ impl Raft {
     /// A follower forwards a read. If too many reads are waiting, there is no answer, as if the
     /// message was lost.
     pub(super) fn on_read_index(&mut self, from: MemberId, id: ReadId) {
-        if self.is_confirmed_by_question(from) {
-            let index = self.log.commit();
-            (self.outbox).send(
-                from,
-                self.term,
-                MessageBody::ReadIndexResponse { id, index },
-            );
-        } else if let Role::Leader(leader) = &mut self.role
+        // The sender was still in this term after its read had begun, and so is this leader. If the two are a
+        // majority, no later leader existed then.
+        let is_confirmed = self.read_shortcuts.counts_questions && self.is_majority_with(from);
+        if let Role::Leader(leader) = &mut self.role
             && leader.reads.len() < READS_WAITING_MAX
         {
-            leader.reads.waiting.push(PendingRead {
-                id,
-                from: Some(from),
-            });
+            let (from, index) = (Some(from), self.log.commit().max(leader.reads.announced));
+            if is_confirmed {
+                self.grant_reads(vec![PendingRead { id, from }], index, None);
+            } else {
+                leader.reads.waiting.push(PendingRead { id, from });
+            }
         }
     }
 
@@ -118,7 +114,7 @@ impl Raft {
     }
 
     /// Grants all waiting reads if the leader has a lease. Then every write that any member has
-    /// acknowledged before now is committed here. Reads forwarded by followers need only the index,
+    /// acknowledged before now is committed or announced here. Reads forwarded by followers need only the index,
     /// since they started before this answer.
     fn grant_reads_by_lease(&mut self) {
         let until = self.valid_lease_until();
@@ -127,16 +123,33 @@ impl Raft {
         };
         if until.is_some() {
             let reads = std::mem::take(&mut leader.reads.waiting);
-            self.grant_reads(reads, self.log.commit(), until);
+            let index = self.log.commit().max(leader.reads.announced);
+            self.grant_reads(reads, index, until);
         }
     }
 
+    pub(super) fn grant_held_reads(&mut self) {
+        if let Role::Leader(leader) = &mut self.role {
+            let is_due = |(index, _): &mut (LogIndex, _)| *index <= self.log.commit();
+            for (index, read) in Vec::from_iter(leader.reads.held.extract_if(.., is_due)) {
+                self.grant_reads(vec![read], index, None);
+            }
+        }
+    }
+
+    /// Holds the reads until `index` is committed. Members take a grant as a proof of that, when they judge their lag
+    /// and when they tell an outage.
     fn grant_reads(
         &mut self,
         reads: Vec<PendingRead>,
         index: LogIndex,
         valid_until: Option<Instant>,
     ) {
+        if let Role::Leader(leader) = &mut self.role
+            && index > self.log.commit()
+        {
+            return (leader.reads.held).extend(reads.into_iter().map(|read| (index, read)));
+        }
         for PendingRead { id, from } in reads {
             match from {
                 None => self.reads.push(ReadGrant {
@@ -165,7 +178,7 @@ impl Raft {
         if has_committed && !leader.reads.waiting.is_empty() {
             leader.reads.rounds.push_back(ReadRound {
                 number: leader.heartbeat_round,
-                index: self.log.commit(),
+                index: self.log.commit().max(leader.reads.announced),
                 reads: std::mem::take(&mut leader.reads.waiting),
             });
         }

@@ -1,10 +1,12 @@
-//! A leader's shortcuts for reads.
+//! Shortcuts for reads, and for the writes of followers.
 
 use bytes::Bytes;
-use raftery_raft::{ConfChange, LogIndex, MemberId, MessageBody, Raft, ReadId, ReadShortcuts};
+use raftery_raft::{
+    ConfChange, LogIndex, MemberId, MessageBody, Payload, Raft, ReadId, ReadShortcuts,
+};
 
-use crate::cluster::{A, B, D};
-use crate::member::{accepted, at, leader, message, persisted, step};
+use crate::cluster::{A, B, C, D};
+use crate::member::{accepted, append, at, data, leader, log_id, member, message, persisted, step};
 
 fn with_shortcuts() -> Raft {
     let mut raft = leader();
@@ -60,4 +62,40 @@ fn rounds_overlap_up_to_the_limit() {
         raft.take_ready().unwrap_or_default().messages.len()
     });
     assert_eq!(heartbeats, [2, 2, 0]);
+}
+
+#[test]
+fn reads_wait_until_the_leader_has_committed_what_it_announced() {
+    let mut raft = with_shortcuts();
+    commit(&mut raft, 2);
+    raft.propose(at(20), Payload::Data("x".into())).unwrap();
+    let _ = raft.take_ready();
+    assert_eq!(raft.announce(B), None);
+    let _ = persisted(&mut raft, 3);
+    assert_eq!(raft.announce(D), None);
+    assert_eq!(answer_at_once(&mut raft, C), Some(2));
+    assert_eq!(raft.announce(B), Some(log_id(3, 2)));
+    assert_eq!(answer_at_once(&mut raft, C), None);
+    let (id, index) = (ReadId(1), LogIndex(3));
+    let answer = message(A, C, 2, MessageBody::ReadIndexResponse { id, index });
+    let ready = step(&mut raft, message(B, A, 2, accepted(3)));
+    assert!(ready.messages.contains(&answer));
+}
+
+#[test]
+fn a_follower_commits_what_it_and_the_leader_of_its_term_have_persisted() {
+    let mut raft = member(B);
+    let entries = vec![data(2, 3), data(3, 3)];
+    let _ = step(
+        &mut raft,
+        message(A, B, 3, append(log_id(1, 1), entries, 1)),
+    );
+    raft.on_announced(A, log_id(2, 3));
+    assert_eq!(raft.commit(), LogIndex(1));
+    assert_eq!(persisted(&mut raft, 1).committed, [data(2, 3)]);
+    raft.on_announced(A, log_id(3, 2));
+    raft.on_announced(C, log_id(3, 3));
+    assert_eq!(raft.commit(), LogIndex(2));
+    raft.on_announced(A, log_id(9, 3));
+    assert_eq!(raft.commit(), LogIndex(3));
 }

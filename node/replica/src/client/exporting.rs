@@ -18,6 +18,7 @@ use super::Client;
 use crate::data::state_lock::State;
 use crate::error::RequestError;
 use crate::handle::Header;
+use crate::limits::disk_share::DiskShare;
 use crate::running::RunningMember;
 use crate::user_table;
 
@@ -63,7 +64,11 @@ impl Client {
     pub async fn snapshot(&self, has_keys: bool) -> Result<(Header, SnapshotStream), RequestError> {
         let running = Arc::clone(self.handle().running_and_open()?);
         self.authorize(Need::Backup).await?;
-        let turn = Arc::clone(&self.shared.exporting).lock_owned().await;
+        let turns = match has_keys {
+            true => &self.shared.exporting,
+            false => &self.shared.exporting_without_keys,
+        };
+        let turn = Arc::clone(turns).lock_owned().await;
         let header = running.header();
         let (sender, chunks) = mpsc::channel(CHUNKS_QUEUED_MAX);
         let (result, ended) = oneshot::channel();
@@ -112,21 +117,27 @@ fn export(
     let (revision, contents, mut writes) = find_writes(running, has_keys);
     // The state isn't locked from here on, so nobody waits for this thread. A failure costs only latency.
     let _ = rustix::process::nice(10);
-    let mut pass = |mut writer: SnapshotWriter, output: &mut Output| {
+    let mut share = DiskShare::default();
+    let mut pass = |layout: Option<Layout>, output: &mut Output| {
+        let mut writer = layout.map_or_else(SnapshotWriter::measuring, SnapshotWriter::new);
         let unreadable =
             |error: raftery_store::StoreIoError| RequestError::Unreadable(error.to_string());
-        while let Some(writes) = &mut writes
-            && writes
-                .step(|key, value| writer.push(key, value))
-                .map_err(unreadable)?
-        {
+        while let Some(writes) = &mut writes {
+            let push = |key: &[u8], value: &[u8]| writer.push(key, value);
+            let step = || match layout {
+                None => writes.step_for_lengths(push),
+                Some(_) => writes.step(push),
+            };
+            if !share.step(&running.shared, step).map_err(unreadable)? {
+                break;
+            }
             output.send(writer.take())?;
         }
         Ok::<_, RequestError>(writer.finish(&contents))
     };
-    let (layout @ Layout { bytes, .. }, ..) = pass(SnapshotWriter::measuring(), output)?;
+    let (layout @ Layout { bytes, .. }, ..) = pass(None, output)?;
     output.remaining_bytes = bytes;
-    let (written, rest, checksum) = pass(SnapshotWriter::new(layout), output)?;
+    let (written, rest, checksum) = pass(Some(layout), output)?;
     assert_eq!(written, layout, "both passes read the same frames");
     output.send(rest)?;
     output.send(checksum.to_vec())?;

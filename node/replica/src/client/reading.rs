@@ -170,6 +170,7 @@ pub(super) async fn execute_read_txn(
         check(&state, login, Need::ReadTxn(&op))?;
         if !state.store.txn_visits_more_than(FIRST_STEP_VISITS, &op)
             && state.store.txn_answer_bytes(&op) <= QUICK_TXN_BYTES_MAX
+            && state.store.cold_txn_values(&op).is_empty()
         {
             return Ok(ReadAnswer::Small(state.store.read_txn(&op)?));
         }
@@ -177,6 +178,8 @@ pub(super) async fn execute_read_txn(
     let (permit, login) = (Mutex::new(permit), login.clone());
     let read = move |running: &RunningMember, reservation: &mut Reservation<'_>| {
         let permit = permit.lock().ok().and_then(|mut permit| permit.take());
+        let cold = running.lock_state().store.cold_txn_values(&op);
+        cold.fetch();
         let state = running.state.read_between_entries();
         check(&state, &login, Need::ReadTxn(&op))?;
         let revision = state.store.revision();

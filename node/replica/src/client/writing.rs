@@ -1,6 +1,7 @@
 //! Replicates the writes of clients.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use raftery_state::auth::Need;
 use raftery_state::command::{Command, Outcome};
@@ -13,6 +14,8 @@ use crate::handle::Header;
 use crate::limits::answers::{ReservedMemory, SMALL_ANSWER_BYTES_MAX, UNRESERVED_BYTES_MAX};
 use crate::limits::caller::Caller;
 use crate::running::RunningMember;
+
+const FETCH_WAIT_MAX: Duration = Duration::from_millis(500);
 
 impl Client {
     /// Replicates a client's write and waits until it is applied here. A large response comes with the
@@ -77,6 +80,9 @@ impl Client {
         if op.adds() && !self.fits_quota(running, op.added_bytes()) {
             Box::pin(self.wait_for_quota(running, op.added_bytes())).await?;
         }
+        if op.reads_values(true) {
+            Box::pin(fetch_values(running, &op)).await;
+        }
         if op.returns_several_pairs() {
             return Box::pin(self.write_with_large_answer(running, op)).await;
         }
@@ -124,6 +130,24 @@ impl Client {
                 _ => return Err(RequestError::LeaderChanged),
             }
         }
+    }
+}
+
+/// Brings the values that a write will read into memory. Once it is in the log, all later writes would wait for that.
+async fn fetch_values(running: &RunningMember, op: &WriteOp) {
+    let cold = running.read_state().await.store.cold_values(op, true);
+    if cold.is_empty() {
+        return;
+    }
+    // Long reads may have all threads, and a write must not wait for them.
+    let thread = running.answers.threads.take(Caller::current(), 1);
+    if let Ok(thread) = tokio::time::timeout(FETCH_WAIT_MAX, thread).await {
+        // An error means that the node is stopping.
+        let _ = tokio::task::spawn_blocking(move || {
+            let _thread = thread;
+            cold.fetch();
+        })
+        .await;
     }
 }
 

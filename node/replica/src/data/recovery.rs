@@ -124,7 +124,7 @@ pub(crate) fn recover_if_requested(
     Ok((wal, log))
 }
 
-fn request_path(config: &NodeConfig) -> PathBuf {
+pub(crate) fn request_path(config: &NodeConfig) -> PathBuf {
     config.data_dir.join(REQUEST_FILE)
 }
 

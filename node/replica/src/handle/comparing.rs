@@ -8,6 +8,7 @@ mod audition;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use futures::FutureExt;
 use futures::future::join_all;
 use raftery_proto::peer as proto;
 use raftery_raft::MemberId;
@@ -25,6 +26,8 @@ use crate::transport::failure_reason;
 
 /// Time in which a member must hash its keys. It reads its whole store.
 const HASH_TIMEOUT: Duration = Duration::from_secs(600);
+/// It gets another second for each such part of the data.
+const HASHED_BYTES_PER_SECOND_MIN: u64 = 10 << 20;
 
 /// Stands for the whole cluster if no majority of the members has the same data.
 const ALL_MEMBERS: MemberId = MemberId(0);
@@ -101,30 +104,29 @@ impl Handle {
         data: ComparedData,
     ) -> Result<BTreeSet<MemberId>, RequestError> {
         let running = self.running()?;
-        let revision = match data {
-            // 0 stands for the newest one.
-            ComparedData::Newest => 0,
-            ComparedData::Compacted => running.read_state().await.store.compact_revision().max(0),
+        let revision = {
+            let store = &running.read_state().await.store;
+            match data {
+                ComparedData::Compacted if store.compact_revision() > 0 => store.compact_revision(),
+                ComparedData::Compacted | ComparedData::Newest => store.revision(),
+            }
         };
-        let own = self.hash_own_keys(revision).await?;
         let members: Vec<MemberId> = running.raft_status().membership.members().collect();
-        let mut hashes = BTreeMap::from([(running.me.id, own.hash)]);
         let others = members.iter().copied().filter(|id| *id != running.me.id);
         // All at once: after the next compaction, the hashes couldn't be compared any more.
-        let answers = join_all(others.map(async |id| {
-            let answer = timeout(HASH_TIMEOUT, ask_for_hash(running, id, own.revision));
-            (id, answer.await)
-        }));
-        for (id, answer) in answers.await {
+        let answers =
+            join_all(others.map(async |id| (id, ask_for_hash(running, id, revision).await)));
+        let (own, answers) = tokio::try_join!(self.hash_own_keys(revision), answers.map(Ok))?;
+        let mut hashes = BTreeMap::from([(running.me.id, own.hash)]);
+        for (id, answer) in answers {
             match answer {
-                Ok(Ok(hash)) if hash.compact_revision == own.compact_revision => {
+                Ok(hash) if hash.compact_revision == own.compact_revision => {
                     hashes.insert(id, hash.hash);
                 }
-                Ok(Ok(_)) => debug!(member = %id, "not compared: it has compacted other revisions"),
-                Ok(Err(status)) => {
+                Ok(_) => debug!(member = %id, "not compared: it has compacted other revisions"),
+                Err(status) => {
                     debug!(member = %id, reason = failure_reason(&status), "member not compared");
                 }
-                Err(_) => debug!(member = %id, "not compared: it took too long"),
             }
         }
         let (compared, revision) = (hashes.len(), own.revision);
@@ -159,7 +161,13 @@ async fn ask_for_hash(
         lineage: running.me.lineage,
         revision,
     };
-    Ok(client.hash_keys(request).await?.into_inner())
+    let seconds = running.shared.logical_bytes() / HASHED_BYTES_PER_SECOND_MIN;
+    let answer = timeout(
+        HASH_TIMEOUT + Duration::from_secs(seconds),
+        client.hash_keys(request),
+    );
+    let late = |_| Status::deadline_exceeded("it took too long");
+    Ok(answer.await.map_err(late)??.into_inner())
 }
 
 /// Returns the members whose hash isn't that of a majority of all `members`. If there is no such hash,

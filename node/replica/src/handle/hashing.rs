@@ -6,6 +6,7 @@ use raftery_store::KvHash;
 use tokio::sync::{OwnedMutexGuard, oneshot};
 
 use crate::error::RequestError;
+use crate::limits::disk_share::DiskShare;
 use crate::running::RunningMember;
 
 /// Returns the hash of all keys up to `revision`. Stops early if the caller has given up waiting.
@@ -31,7 +32,7 @@ fn compute_hash(
     reply: &oneshot::Sender<Result<KvHash, RequestError>>,
 ) -> Result<KvHash, RequestError> {
     let mut scope = running.lock_state().store.hash_kv(revision)?;
-    let mut hasher = None;
+    let (mut hasher, mut share) = (None, DiskShare::default());
     while !reply.is_closed() {
         let Some(hasher) = &mut hasher else {
             hasher = running
@@ -41,7 +42,7 @@ fn compute_hash(
                 .visit_keys(&mut scope)?;
             continue;
         };
-        let step = hasher.step();
+        let step = share.step(&running.shared, || hasher.step());
         if let Some(hash) = step.map_err(|error| RequestError::Unreadable(error.to_string()))? {
             return Ok(hash);
         }

@@ -6,10 +6,11 @@ use std::time::{Duration, Instant};
 
 use raftery_behaviour::Score;
 use raftery_driver::{Committed, Waiter};
+use raftery_fs::RealFs;
 use raftery_raft::{LogId, LogIndex, Payload};
 use raftery_state::command::{self, ClientRequestId, Outcome};
 use raftery_state::{Alarms, ApplyOptions, ClusterState, Members, Settings, StateError};
-use raftery_store::WriteLock;
+use raftery_store::{WriteLock, distrust_segment};
 use tokio::sync::{mpsc, watch};
 use tracing::{info, warn};
 
@@ -311,7 +312,12 @@ impl ApplyTask {
                 }
                 true
             }
-            Err(error) => return Err(error),
+            Err(error) => {
+                if let StateError::Store(error) = &error {
+                    distrust_segment(&RealFs, error);
+                }
+                return Err(error);
+            }
         };
         if is_full != reported.is_full {
             reported.is_full = is_full;

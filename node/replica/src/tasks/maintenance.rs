@@ -2,7 +2,7 @@
 //! background.
 //!
 //! ```text
-//! 4 times a second: sync ─> report it to the driver, which can then cut the Raft log
+//! every 50–250 ms:  sync ─> report it to the driver, which can then cut the Raft log
 //!                   then, for at most a quarter of a second:
 //!                   after a segment was sealed: write a checkpoint (manifest)
 //!                   after a compaction: free the compacted revisions, step by step
@@ -29,15 +29,20 @@ use tracing::debug;
 use super::scans::Scans;
 use crate::data::state_lock::StateLock;
 use crate::events::EventSender;
+use crate::limits::disk_share::DiskShare;
 use crate::metrics::{Histogram, Metrics};
 use crate::shared_status::SharedStatus;
 
 /// How often the store is synced. Until then, applied entries are only durable in the Raft log. A longer
 /// period means more memory, and more entries to replay after a restart.
 const SYNC_PERIOD: Duration = Duration::from_millis(250);
-/// While the files have no excess, only segments with less live data are rewritten. The rest of the others may yet
-/// die without being copied.
-const PATIENT_LIVE_PERCENT: u64 = 20;
+/// The log's writes queue behind a sync. So under heavy writes the store is synced after about so many bytes,
+const SYNC_BYTES: u64 = 1 << 20;
+/// but no more often than this.
+const SYNC_PERIOD_MIN: Duration = Duration::from_millis(50);
+/// With an excess of none, one and two segments, only those with less live data are rewritten. The rest of the others
+/// may yet die without being copied.
+const PATIENT_LIVE_PERCENT: [u64; 3] = [20, 25, 35];
 /// A rewrite leaves the disk to the log for a moment after each such part,
 const REWRITE_PART_BYTES: u64 = 1 << 20;
 const REWRITE_PAUSE: Duration = Duration::from_millis(20);
@@ -87,12 +92,16 @@ impl StoreMaintenance {
         let thread = thread::Builder::new()
             .name("store-maint".to_owned())
             .spawn(move || {
-                let mut wait = SYNC_PERIOD;
+                let (mut wait, mut written, mut since) = (SYNC_PERIOD, 0, Instant::now());
                 while stopped.recv_timeout(wait) == Err(RecvTimeoutError::Timeout) {
-                    wait = SYNC_PERIOD;
-                    let done = run_once(&state, &log_dir, &driver, &shared, &sync_seconds);
+                    let before =
+                        std::mem::replace(&mut written, state.read().store.written_bytes());
+                    wait = sync_period(written.saturating_sub(before), since.elapsed());
+                    since = Instant::now();
+                    let done = sync(&state, &log_dir, &driver, &shared, &sync_seconds);
+                    let done = done.and_then(|()| free_space(&state, &shared, wait));
                     let done = done.and_then(|is_done| {
-                        scans.take_turn(&state, shared.is_full())?;
+                        scans.take_turn(&state, &shared)?;
                         Ok(is_done)
                     });
                     match done {
@@ -129,15 +138,20 @@ impl Drop for StoreMaintenance {
     }
 }
 
-/// Syncs the store, writes a checkpoint if one is due, and frees space. Returns true if nothing is left
-/// to do.
-fn run_once(
+/// Returns the time until the next sync, if so many bytes were written `within` the time since the last one.
+fn sync_period(bytes: u64, within: Duration) -> Duration {
+    let period = within.mul_f64(SYNC_BYTES as f64 / bytes.max(1) as f64);
+    period.clamp(SYNC_PERIOD_MIN, SYNC_PERIOD)
+}
+
+/// Syncs the store, and writes a checkpoint if one is due.
+fn sync(
     state: &StateLock,
     log_dir: &Path,
     driver: &EventSender<MaintenanceEvent>,
     shared: &SharedStatus,
     sync_seconds: &Histogram,
-) -> Result<bool, StateError> {
+) -> Result<(), StateError> {
     let sync_point = state.write().next_sync()?;
     if let Some(sync_point) = sync_point {
         let began = Instant::now();
@@ -159,14 +173,14 @@ fn run_once(
     let wants_checkpoint = state.read().store.wants_checkpoint();
     if wants_checkpoint {
         match checkpoint(state) {
-            // The rewrite below may free enough space.
+            // A rewrite may free enough space.
             Err(error) if error.is_out_of_space() => {
                 debug!(%error, "disk full: the checkpoint will be retried");
             }
             done => done?,
         }
     }
-    free_space(state, shared)
+    Ok(())
 }
 
 fn checkpoint(state: &StateLock) -> Result<(), StateError> {
@@ -178,13 +192,17 @@ fn checkpoint(state: &StateLock) -> Result<(), StateError> {
 
 /// Frees compacted revisions and rewrites segments, step by step, until the next sync is due. Returns
 /// true if nothing is left to do. The store remembers an unfinished rewrite.
-fn free_space(state: &StateLock, shared: &SharedStatus) -> Result<bool, StateError> {
-    let until = Instant::now() + SYNC_PERIOD;
+fn free_space(
+    state: &StateLock,
+    shared: &SharedStatus,
+    period: Duration,
+) -> Result<bool, StateError> {
+    let (began, mut share) = (Instant::now(), DiskShare::default());
     let (mut rewrite, mut is_paced) = (None, false);
     // Don't stop while a rewrite syncs: applied entries wait in memory until it has finished.
     let is_syncing =
         |rewrite: &Option<Rewrite<_>>| rewrite.as_ref().is_some_and(Rewrite::is_syncing);
-    while Instant::now() < until || is_syncing(&rewrite) {
+    while began.elapsed() < if is_paced { period } else { SYNC_PERIOD } || is_syncing(&rewrite) {
         let Some(running) = &mut rewrite else {
             let mut state = state.write();
             if !shared.has_watched_until(state.store.compact_revision()) {
@@ -194,10 +212,11 @@ fn free_space(state: &StateLock, shared: &SharedStatus) -> Result<bool, StateErr
             let since = Instant::now();
             let excess = state.store.excess_segments();
             is_paced = excess <= PACED_EXCESS_SEGMENTS_MAX && !shared.is_full();
-            state.store.set_live_percent_min(match excess {
-                0 if is_paced => PATIENT_LIVE_PERCENT,
-                _ => StoreOptions::default().live_percent_min,
-            });
+            let patient = PATIENT_LIVE_PERCENT
+                .get(excess as usize)
+                .filter(|_| is_paced);
+            let percent = patient.map_or(StoreOptions::default().live_percent_min, |it| *it);
+            state.store.set_live_percent_min(percent);
             match state.next_space_work(shared.is_full()) {
                 SpaceWork::Swept => {}
                 SpaceWork::Rewrite(next) => rewrite = Some(next),
@@ -211,7 +230,11 @@ fn free_space(state: &StateLock, shared: &SharedStatus) -> Result<bool, StateErr
         if is_paced && running.sync_copy_after(REWRITE_PART_BYTES)? {
             thread::sleep(REWRITE_PAUSE);
         }
-        let held = match running.step()? {
+        let needs = match is_paced && !running.is_syncing() {
+            true => share.step(shared, || running.step()),
+            false => running.step(),
+        };
+        let held = match needs? {
             None => {
                 rewrite = None;
                 continue;

@@ -7,9 +7,11 @@ use raftery_store::{Scan, StoreIoError};
 
 use crate::data::state_lock::StateLock;
 use crate::metrics::{Counter, Gauge, Metrics};
+use crate::shared_status::SharedStatus;
 
 /// A turn ends after this time, so that scans take at most a fifth of a slow disk.
 const TURN_TIME_MAX: Duration = Duration::from_millis(60);
+const TURN_PAUSE: Duration = Duration::from_millis(240);
 /// With four turns a second, this checks 30 GB in about two hours.
 const SCRUB_BYTES_PER_TURN: u64 = 1 << 20;
 /// From the end of a scrub to the next one. The first begins at the start, which has read no values.
@@ -18,7 +20,10 @@ const SCRUB_PAUSE: Duration = Duration::from_secs(24 * 3600);
 pub(super) struct Scans {
     outline: Option<Scan<RealFs>>,
     scrub: Option<Scan<RealFs>>,
+    turn_due: Instant,
     scrub_due: Instant,
+    /// Whether a snapshot was refused, so that no member can join until this round has found the cause.
+    is_urgent: bool,
     scrubbed_bytes: Counter,
     scrubbed_at: Gauge,
 }
@@ -28,7 +33,9 @@ impl Scans {
         Self {
             outline: None,
             scrub: None,
+            turn_due: Instant::now(),
             scrub_due: Instant::now(),
+            is_urgent: false,
             scrubbed_bytes: metrics.get(
                 "raftery_store_scrubbed_bytes",
                 "Bytes of the store that the scrub has read from the disk and found intact",
@@ -43,12 +50,19 @@ impl Scans {
     pub(super) fn take_turn(
         &mut self,
         state: &StateLock,
-        is_full: bool,
+        shared: &SharedStatus,
     ) -> Result<(), StoreIoError> {
+        if Instant::now() < self.turn_due {
+            return Ok(());
+        }
+        if !self.is_urgent && shared.set_suspects_rot(false) {
+            (self.scrub, self.scrub_due, self.is_urgent) = (None, Instant::now(), true);
+        }
         let until = Instant::now() + TURN_TIME_MAX;
         self.scrub(state, until)?;
         // At least one step, however long the scrub has taken.
-        while !is_full && self.outline(state)? && Instant::now() < until {}
+        while !shared.is_full() && self.outline(state)? && Instant::now() < until {}
+        self.turn_due = Instant::now() + TURN_PAUSE;
         Ok(())
     }
 
@@ -64,7 +78,9 @@ impl Scans {
 
     fn scrub(&mut self, state: &StateLock, until: Instant) -> Result<(), StoreIoError> {
         let mut bytes = 0;
-        while bytes < SCRUB_BYTES_PER_TURN && (self.scrub_due..until).contains(&Instant::now()) {
+        while (self.is_urgent || bytes < SCRUB_BYTES_PER_TURN)
+            && (self.scrub_due..until).contains(&Instant::now())
+        {
             if let Some(read) = self.scrub.as_mut().map_or(Ok(None), Scan::step)? {
                 self.scrubbed_bytes.inc_by(read);
                 bytes += read;
@@ -72,7 +88,7 @@ impl Scans {
             }
             self.scrub = state.read().store.next_scrub(self.scrub.as_ref());
             if self.scrub.is_none() {
-                self.scrub_due = Instant::now() + SCRUB_PAUSE;
+                (self.scrub_due, self.is_urgent) = (Instant::now() + SCRUB_PAUSE, false);
                 let now = SystemTime::now().duration_since(UNIX_EPOCH);
                 (self.scrubbed_at).set(now.unwrap_or_default().as_secs().cast_signed());
             }

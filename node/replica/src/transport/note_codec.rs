@@ -1,9 +1,11 @@
-//! Encodes notes about behaviour as protobuf, and decodes them.
+//! Encodes notes as protobuf, and decodes them.
 
 use raftery_behaviour::{Felt, Mandate};
 use raftery_driver::{Note, Service};
 use raftery_proto::peer as proto;
 use raftery_proto::peer::note::{self, Kind};
+
+use super::codec::{decode_log_id, encode_log_id};
 
 pub(super) fn encode_note(note: Note) -> proto::Note {
     let kind = match note {
@@ -18,6 +20,7 @@ pub(super) fn encode_note(note: Note) -> proto::Note {
         }),
         Note::TakeOver(Mandate::Chosen(micros)) => Kind::ChosenUs(micros),
         Note::TakeOver(Mandate::Relieves(micros)) => Kind::RelievesUs(micros),
+        Note::Durable(last) => Kind::Durable(encode_log_id(last)),
     };
     proto::Note { kind: Some(kind) }
 }
@@ -36,5 +39,6 @@ pub(super) fn decode_note(note: proto::Note) -> Option<Note> {
         }),
         Kind::ChosenUs(micros) => Note::TakeOver(Mandate::Chosen(micros)),
         Kind::RelievesUs(micros) => Note::TakeOver(Mandate::Relieves(micros)),
+        Kind::Durable(last) => Note::Durable(decode_log_id(Some(last)).ok()?),
     })
 }

@@ -5,8 +5,9 @@
 //! sender                                   receiver
 //! hello (ID and size)     ───────────────>
 //!                         <─────────────── bytes received before
-//! chunks                  ───────────────> written to new files beside the live state
-//! end of stream           ───────────────> verify, sync and build the index
+//! chunks                  ───────────────> written to new files beside the live state; each is synced and outlined
+//! end of stream           ───────────────> verify the rest and build the index
+//!                         <─────────────── still working, now and then
 //!                         <─────────────── complete ──> driver ──> Raft decides
 //! ```
 
@@ -36,6 +37,8 @@ use crate::shared_status::SharedStatus;
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a new snapshot stream waits for the replaced stream to write its last chunk.
 const REPLACE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often the sender hears that the index is still being built. With many keys that takes minutes.
+const WORKING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Events of snapshot transfers for the driver.
 #[derive(Debug)]
@@ -275,7 +278,11 @@ impl IncomingSnapshot {
             (receiver, written) = run_blocking(move || {
                 let mut receiver = receiver;
                 let written = receiver.write(&chunk);
-                Ok((receiver, written))
+                let receiver = receiver.outline_whole_files();
+                Ok((
+                    receiver.map_err(|error| Status::data_loss(error.to_string()))?,
+                    written,
+                ))
             })
             .await?;
             match written {
@@ -292,7 +299,18 @@ impl IncomingSnapshot {
             let why = format!("truncated: {received} of {} bytes", self.hello.bytes);
             return Err(broken.unwrap_or_else(|| Status::data_loss(why)));
         }
-        let finished = run_blocking(move || Ok(receiver.finish())).await?;
+        let mut finishing = std::pin::pin!(run_blocking(move || Ok(receiver.finish())));
+        let finished = loop {
+            match tokio::time::timeout(WORKING_INTERVAL, &mut finishing).await {
+                Ok(finished) => break finished?,
+                Err(_) => {
+                    _ = self.progress.try_send(Ok(proto::SnapshotProgress {
+                        received,
+                        is_whole: false,
+                    }));
+                }
+            }
+        };
         let state = finished.map_err(|error| self.refusal(&error))?;
         let received_state = Box::new(ReceivedState {
             state,

@@ -10,7 +10,7 @@ use raftery_state::StateError;
 use raftery_store::Snapshot;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming};
+use tonic::{Code, Status, Streaming};
 use tracing::{info, warn};
 
 use super::connector::{PeerConnector, failure_reason};
@@ -19,6 +19,8 @@ use super::{codec, membership_codec};
 use crate::data::identity::LocalMember;
 use crate::data::state_lock::StateLock;
 use crate::events::EventSender;
+use crate::limits::disk_share::DiskShare;
+use crate::shared_status::SharedStatus;
 
 /// The size of a snapshot chunk. The receiver waits only 30 s for each.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -28,8 +30,8 @@ const CHUNKS_IN_FLIGHT: usize = 8;
 const ATTEMPTS_MAX: u32 = 5;
 /// How long to wait before an interrupted transfer is resumed.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// How long the sender waits for an answer of the receiver. The receiver needs seconds to build the
-/// index.
+/// How long the sender waits for an answer of the receiver. One before 0.10.0 is silent while it builds
+/// the index.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Sends snapshots of this member's state to peers.
@@ -42,6 +44,7 @@ pub struct SnapshotSender {
     /// Receives the result of each transfer.
     pub events: EventSender<SnapshotEvent>,
     pub(crate) connector: PeerConnector,
+    pub(crate) shared: Arc<SharedStatus>,
 }
 
 /// The reason why a snapshot wasn't sent.
@@ -59,6 +62,14 @@ enum SendError {
     Silence,
     #[error("a task panicked or was cancelled: {0}")]
     Task(#[from] tokio::task::JoinError),
+}
+
+impl SendError {
+    /// Only the receiver verifies the files.
+    fn may_be_rot(&self) -> bool {
+        matches!(self, Self::State(_))
+            || matches!(self, Self::Peer(status) if status.code() == Code::DataLoss)
+    }
 }
 
 impl From<Status> for SendError {
@@ -115,6 +126,9 @@ impl SnapshotSender {
                 }
                 Err(error) => {
                     warn!(peer = %to, url, attempt, %error, "sending the snapshot was interrupted");
+                    if error.may_be_rot() {
+                        self.shared.set_suspects_rot(true);
+                    }
                     failure = error;
                 }
             }
@@ -166,11 +180,18 @@ impl SnapshotSender {
         let mut progress = opened.map_err(|_| SendError::Silence)??.into_inner();
         let mut offset = next_progress(&mut progress).await?.received;
         *received = offset.max(*received);
+        let mut share = DiskShare::default();
         loop {
-            let snapshot = Arc::clone(snapshot);
-            let read =
-                tokio::task::spawn_blocking(move || snapshot.read_chunk(offset, CHUNK_BYTES));
-            let chunk = read.await?.map_err(StateError::Store)?;
+            let (snapshot, shared) = (Arc::clone(snapshot), Arc::clone(&self.shared));
+            let read = tokio::task::spawn_blocking(move || {
+                (
+                    share.step(&shared, || snapshot.read_chunk(offset, CHUNK_BYTES)),
+                    share,
+                )
+            });
+            let chunk;
+            (chunk, share) = read.await?;
+            let chunk = chunk.map_err(StateError::Store)?;
             if chunk.bytes.is_empty() {
                 break;
             }

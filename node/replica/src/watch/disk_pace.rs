@@ -1,7 +1,8 @@
 //! Decides whether events are read on the thread that also sends heartbeats.
 //!
 //! A few events in the page cache take less time than waking another thread. But previous values can be old,
-//! and then each needs the disk. So reads begin on this thread and leave it when they take long.
+//! and then each needs the disk. So reads begin on this thread, and leave it at the first value that isn't in memory.
+//! Some file systems can't tell that, so they also leave it when they take long.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -24,15 +25,18 @@ impl DiskPace {
     pub(super) async fn read_all<I: Send + 'static, T: Send + 'static, E: Send + 'static>(
         self: &Arc<Self>,
         items: Vec<I>,
+        is_in_memory: impl Fn(&I) -> bool,
+        read_ahead: impl FnOnce(&[I]) + Send + 'static,
         read: impl Fn(&I) -> Result<T, E> + Send + 'static,
     ) -> Option<Result<Vec<T>, E>> {
-        let mut values = match self.read_quickly(&items, &read) {
+        let mut values = match self.read_quickly(&items, is_in_memory, &read) {
             Ok(values) if values.len() < items.len() => values,
             complete_or_failed => return Some(complete_or_failed),
         };
         let pace = Arc::clone(self);
         let rest = tokio::task::spawn_blocking(move || {
             let (began, rest) = (Instant::now(), &items[values.len()..]);
+            read_ahead(rest);
             for item in rest {
                 values.push(read(item)?);
             }
@@ -46,6 +50,7 @@ impl DiskPace {
     pub(super) fn read_quickly<I, T, E>(
         &self,
         items: &[I],
+        is_in_memory: impl Fn(&I) -> bool,
         read: impl Fn(&I) -> Result<T, E>,
     ) -> Result<Vec<T>, E> {
         let mut values = Vec::with_capacity(items.len());
@@ -53,7 +58,7 @@ impl DiskPace {
         if self.slow_until().is_some_and(|until| began < until) {
             return Ok(values);
         }
-        for item in items {
+        for item in items.iter().take_while(|item| is_in_memory(item)) {
             values.push(read(item)?);
             if began.elapsed() > QUICK_TIME_MAX {
                 self.observe(began, values.len());
@@ -85,6 +90,15 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    async fn no_value_from_the_disk_is_read_on_this_thread() {
+        let (pace, here) = (Arc::new(DiskPace::default()), thread::current().id());
+        let read = move |_: &bool| Ok::<_, Infallible>(thread::current().id() == here);
+        let ahead = |rest: &[bool]| assert_eq!(rest, [false, true]);
+        let all = pace.read_all(vec![true, false, true], |it| *it, ahead, read);
+        assert_eq!(all.await, Some(Ok(vec![true, false, false])));
+    }
+
+    #[tokio::test]
     async fn only_the_first_slow_read_blocks_this_thread() {
         let pace = Arc::new(DiskPace::default());
         let here = thread::current().id();
@@ -92,9 +106,15 @@ mod tests {
             thread::sleep(2 * QUICK_TIME_MAX);
             Ok::<_, Infallible>((*item, thread::current().id() == here))
         };
-        let Ok(first) = pace.read_all(vec![1, 2, 3], read).await.unwrap();
+        let Ok(first) = pace
+            .read_all(vec![1, 2, 3], |_| true, |_| {}, read)
+            .await
+            .unwrap();
         assert_eq!(first, [(1, true), (2, false), (3, false)]);
-        let Ok(next) = pace.read_all(vec![4], read).await.unwrap();
+        let Ok(next) = pace
+            .read_all(vec![4], |_| true, |_| {}, read)
+            .await
+            .unwrap();
         assert_eq!(next, [(4, false)]);
     }
 }

@@ -153,7 +153,10 @@ impl HistoryReader {
             Ok(_) | Err(_) => return Ok(None),
         };
         let read = |event: &LocatedEvent<_>| event.read(catch_up.needs_prev_kv());
-        let events = self.pace.read_quickly(&located.events, read)?;
+        let is_in_memory = |event: &LocatedEvent<_>| event.is_in_memory(catch_up.needs_prev_kv());
+        let events = self
+            .pace
+            .read_quickly(&located.events, is_in_memory, read)?;
         let is_complete = events.len() == located.events.len();
         let mut part = Part::new(located.next, None);
         events.into_iter().for_each(|event| part.push(event));
@@ -194,8 +197,12 @@ impl HistoryReader {
                 }
             };
             let last = if is_fragment { catch_up.from() } else { newest };
+            let with_previous = catch_up.needs_prev_kv();
+            if (located.events.last()).is_some_and(|event| !event.is_in_memory(with_previous)) {
+                LocatedEvent::read_ahead(&located.events, with_previous);
+            }
             for event in located.events.iter().take_while(|it| it.revision() <= last) {
-                part.push(event.read(catch_up.needs_prev_kv())?);
+                part.push(event.read(with_previous)?);
             }
             part.next = located.next;
             if !part.try_reserve(&self.memory, room) {

@@ -23,6 +23,10 @@ pub(super) struct Stretch {
 }
 
 impl Stretch {
+    pub(super) fn is_read(&self) -> bool {
+        self.content.get().is_some()
+    }
+
     /// Returns a copy, so that a value in the queue of a slow watcher doesn't keep the whole stretch.
     pub(super) fn record<F: Fs>(
         &self,

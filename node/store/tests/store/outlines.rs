@@ -4,9 +4,12 @@ use std::io;
 use std::path::PathBuf;
 
 use raftery_fs::{Fs, FsFile, MemFs};
-use raftery_store::{StoreIoError, WriteOp, distrust_segment};
+use raftery_store::{
+    ExportVisit, ImportedPut, ImportedWrite, SnapshotError, Store, StoreIoError, WriteOp,
+    distrust_segment,
+};
 
-use crate::common::{Entry, Generator, Node, create, dir, open, put, reopen};
+use crate::common::{Entry, Generator, Node, at, create, dir, open, put, reopen};
 
 /// Applies entries of all kinds, among values that are large enough for outlines.
 fn write(node: &mut Node, draw: &mut Generator, rounds: usize) {
@@ -169,4 +172,119 @@ fn a_start_refuses_a_segment_that_is_shorter_than_its_outline_says() {
     drop(node);
     fs.set_len(&outlines(&fs)[0].with_extension("log"), 5_000);
     assert!(open(&fs).err().unwrap().is_damage());
+}
+
+fn receive(from: &mut Node, to: &mut Node) -> Result<(), SnapshotError> {
+    let snapshot = from.snapshot()?;
+    let mut receiver = to.store.receive_snapshot(snapshot.size(), 0)?;
+    while receiver.received() < snapshot.size() {
+        receiver.write(&snapshot.read_chunk(receiver.received(), 3_000)?)?;
+        receiver = receiver.outline_whole_files()?;
+    }
+    Ok(to.store.install(receiver.finish()?)?.1.remove()?)
+}
+
+#[test]
+fn a_snapshot_is_outlined_as_it_arrives_and_its_rot_is_refused() {
+    let ((fs, mut sender), other) = (filled(), MemFs::new(2));
+    receive(&mut sender, &mut create(&other).unwrap()).unwrap();
+    assert!(!outlines(&other).is_empty());
+    for (how, crashed) in other.crashes(6) {
+        assert_eq!(reopen(&crashed).state(), sender.state(), "{how}");
+    }
+    outline(&mut sender).unwrap();
+    fs.flip_bit(&outlines(&fs)[0].with_extension("log"), 6_000, 0);
+    let refusal = receive(&mut sender, &mut create(&MemFs::new(3)).unwrap());
+    assert!(matches!(refusal, Err(SnapshotError::Damaged(_))));
+}
+
+#[test]
+fn an_export_is_measured_without_its_values() {
+    let (fs, mut node) = filled();
+    outline(&mut node).unwrap();
+    let ExportVisit::Done(mut writes) = node.store.visit_for_export(node.store.export()) else {
+        panic!("one visit is enough for these keys");
+    };
+    let (mut read, mut measured) = (Vec::new(), Vec::new());
+    while writes
+        .step(|key, value| read.push((key.to_vec(), value.len())))
+        .unwrap()
+    {}
+    fs.set_len(&outlines(&fs)[0].with_extension("log"), 0);
+    while writes
+        .step_for_lengths(|key, value| measured.push((key.to_vec(), value.len())))
+        .unwrap()
+    {}
+    assert!(read.iter().any(|(_, bytes)| *bytes > 3_000));
+    assert_eq!(measured, read);
+}
+
+fn exported(node: &Node) -> Vec<Vec<u8>> {
+    let ExportVisit::Done(mut writes) = node.store.visit_for_export(node.store.export()) else {
+        panic!("one visit is enough for these keys");
+    };
+    let (mut read, mut lengths) = (Vec::new(), Vec::new());
+    while writes.step(|_, value| read.push(value.to_vec())).unwrap() {}
+    while writes
+        .step_for_lengths(|_, value| lengths.push(value.len()))
+        .unwrap()
+    {}
+    assert!(read.iter().map(Vec::len).eq(lengths));
+    read
+}
+
+#[test]
+fn packed_values_change_nothing_but_the_size_of_the_files() {
+    for seed in 0..10 {
+        let [plain, packed] = [false, true].map(|packs| {
+            let (fs, mut draw) = (MemFs::new(seed), Generator::new(seed));
+            let (mut node, mut seen, mut written) = (create(&fs).unwrap(), Vec::new(), 0);
+            for round in 0..12 {
+                node.store.set_packs_values(packs && round > 0);
+                for key in ["a", "b", "c"] {
+                    let mut value = vec![0; draw.rng.usize(1_500..20_000)];
+                    let random = value.len() / draw.rng.usize(1..8);
+                    draw.rng.fill(&mut value[..random]);
+                    node.apply(&Entry::Write(put(key, value))).unwrap();
+                }
+                write(&mut node, &mut draw, 2);
+                written += node.store.written_bytes();
+                while node.rewrite().unwrap() {}
+                if round == 6 {
+                    let snapshot = node.snapshot().unwrap();
+                    node.install(&snapshot).unwrap();
+                }
+                outline(&mut node).unwrap();
+                drop(node);
+                node = reopen(&fs);
+                node.store.check_invariants();
+                scrub(&node).unwrap();
+                seen.push((node.state(), node.store.logical_bytes(), exported(&node)));
+            }
+            (seen, written)
+        });
+        assert!(plain.0 == packed.0, "seed {seed}");
+        assert!(packed.1 < plain.1 * 2 / 3, "seed {seed}");
+    }
+}
+
+#[test]
+fn imported_values_are_packed_too() {
+    let mut node = create(&MemFs::new(1)).unwrap();
+    node.store.set_packs_values(true);
+    let put = Some(ImportedPut {
+        create_revision: 2,
+        version: 1,
+        lease: 0,
+        value: vec![7; 8_000].into(),
+    });
+    let write = ImportedWrite {
+        position: (2, 0),
+        key: "key".into(),
+        put,
+    };
+    Store::import(&mut node.store, at(1), &[write], None, None).unwrap();
+    node.checkpoint().unwrap();
+    assert!(node.store.written_bytes() < 1_000);
+    assert!(exported(&node)[0].ends_with(&[7; 8_000]));
 }

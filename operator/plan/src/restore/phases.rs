@@ -14,8 +14,8 @@ use crate::view::ClusterView;
 
 /// A dry run suspends the retention for so long. A later confirmation repeats the proof.
 const PROOF_VALID_FOR: Duration = Duration::from_secs(3600);
-/// A pod that reports no error gets so long for a trial restore.
-const WORK_TIME_MAX: Duration = Duration::from_secs(3600);
+/// A pod that reports no error gets so long for a trial restore, or a second for each MiB of the quota if that is more.
+const WORK_TIME: Duration = Duration::from_secs(3600);
 /// Pods need this time to end and to start, even if the spec has less patience.
 const RESTART_TIME: Duration = Duration::from_secs(90);
 /// Elections take less time.
@@ -306,9 +306,17 @@ fn overdue(view: &ClusterView<'_>, note: &mut Note, trouble: Option<String>) -> 
         .as_ref()
         .map(|_| note.troubled_since.unwrap_or(view.now));
     let lasted = note.troubled_since.map(|since| view.time_since(since));
-    let slow = || "the backup's pod has not finished within an hour".to_owned();
+    let limit = WORK_TIME.max(Duration::from_secs(
+        view.observed.restore.room.quota_bytes.unsigned_abs() >> 20,
+    ));
+    let slow = || {
+        format!(
+            "the backup's pod has not finished within {} minutes",
+            limit.as_secs() / 60
+        )
+    };
     (trouble.filter(|_| lasted >= Some(view.spec.patience().max(RESTART_TIME))))
-        .or_else(|| (view.time_since(note.since) >= WORK_TIME_MAX).then(slow))
+        .or_else(|| (view.time_since(note.since) >= limit).then(slow))
 }
 
 fn check_cluster(view: &ClusterView<'_>, note: &Note) -> Result<(), String> {

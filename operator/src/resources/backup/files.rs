@@ -85,8 +85,16 @@ impl Files {
             ..ProjectedVolumeSource::default()
         };
         files.add(mount(ETC_VOLUME, ETC_MOUNT_PATH, true)).projected = Some(secrets);
-        files.add(mount("scratch", SCRATCH_PATH, false)).empty_dir =
-            Some(EmptyDirVolumeSource::default());
+        let scratch = files.add(mount("scratch", SCRATCH_PATH, false));
+        match job.settings.scratch_claim_name.clone() {
+            Some(claim_name) => {
+                scratch.persistent_volume_claim = Some(PersistentVolumeClaimVolumeSource {
+                    claim_name,
+                    read_only: None,
+                });
+            }
+            None => scratch.empty_dir = Some(EmptyDirVolumeSource::default()),
+        }
         files.mount_claim("backup", BACKUP_ROOT, job, job.is_restore());
         if let Some(own) = own_backup {
             // A pod with two volumes of one claim never starts.

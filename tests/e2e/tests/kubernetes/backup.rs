@@ -158,6 +158,8 @@ async fn a_backup_is_added_and_restored_to_a_time() -> Outcome {
     demo.patch(&json!({ "backup": null })).await?;
 
     let mut restore = place;
+    create_claim(kube, "scratch").await?;
+    restore["scratchClaimName"] = json!("scratch");
     restore["time"] = json!(time);
     let spec = json!({ "replicas": 1, "bootstrap": { "backup": restore } });
     let copy = clusters::create(kube, "copy", &spec).await?;
@@ -167,12 +169,15 @@ async fn a_backup_is_added_and_restored_to_a_time() -> Outcome {
     Ok(())
 }
 
-/// Creates the claim `backups`.
 async fn create_volume(kube: &Kube) -> Result<()> {
+    create_claim(kube, "backups").await
+}
+
+async fn create_claim(kube: &Kube, name: &str) -> Result<()> {
     let claim = json!({
         "apiVersion": "v1",
         "kind": "PersistentVolumeClaim",
-        "metadata": { "name": "backups" },
+        "metadata": { "name": name },
         "spec": { "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } } },
     });
     kube.apply(&claim.to_string()).await.map(drop)

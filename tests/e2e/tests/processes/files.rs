@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use raftery_e2e::bare::Cluster;
+use raftery_e2e::bare::{Cluster, Node};
+use raftery_e2e::etcd::unpackable;
 use raftery_e2e::outcome::Outcome;
 use raftery_rig::wait;
 
@@ -164,8 +165,8 @@ async fn a_damaged_value_ends_the_node_that_reads_it() -> Outcome {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_scrub_finds_rot_that_nobody_reads_and_the_next_start_refuses_it() -> Outcome {
+/// Returns one member that has scrubbed its store, after which the value of `marked` has rotted.
+async fn with_hidden_rot() -> Result<Cluster> {
     let mut cluster = Cluster::started(1).await?;
     let node = &mut cluster.nodes[0];
     node.process()?.kill()?;
@@ -174,10 +175,13 @@ async fn the_scrub_finds_rot_that_nobody_reads_and_the_next_start_refuses_it() -
     cluster.leader(TIMEOUT).await?;
     let node = &mut cluster.nodes[0];
     let (store, client) = (node.data.join("store"), node.client().await?);
-    let value = MARK.repeat(10_000);
+    let value = MARK.to_owned() + &unpackable(380_000);
     client.clone().put("marked", &*value, None).await?;
     let ((file, offset), _) = wait::until("its segment has an outline", TIMEOUT, async || {
-        client.clone().put("other", vec![0; 100_000], None).await?;
+        client
+            .clone()
+            .put("other", unpackable(100_000), None)
+            .await?;
         let (file, offset) = find(&store, "log", MARK.as_bytes())?;
         ensure!(file.with_extension("outline").metadata()?.len() > 0);
         Ok((file, offset))
@@ -190,14 +194,64 @@ async fn the_scrub_finds_rot_that_nobody_reads_and_the_next_start_refuses_it() -
     let cold = client.clone().get("marked", None).await?;
     assert!(cold.kvs()[0].value() == value.as_bytes());
 
-    node.process()?.kill()?;
+    wait::until("the first scrub ends", TIMEOUT, async || {
+        ensure!(
+            node.metric("raftery_store_scrub_end_timestamp_seconds")
+                .await?
+                > 0
+        );
+        Ok(())
+    })
+    .await?;
     segment.write_all_at(b"A", offset as u64)?;
+    Ok(cluster)
+}
+
+async fn ends_damaged(node: &mut Node, reason: &str) -> Result<()> {
+    let status = node.process()?.ended(TIMEOUT).await?;
+    ensure!(
+        status.code() == Some(EXIT_DAMAGED) && node.log().contains(reason),
+        "{status}: {}",
+        node.log()
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_scrub_finds_rot_that_nobody_reads_and_the_next_start_refuses_it() -> Outcome {
+    let node = &mut with_hidden_rot().await?.nodes[0];
+    node.kill()?;
     for reason in ["frame checksum mismatch", "a durable frame is damaged"] {
         node.start()?;
-        let status = node.process()?.ended(TIMEOUT).await?;
-        assert_eq!(status.code(), Some(EXIT_DAMAGED), "{status}");
-        assert!(node.log().contains(reason), "{}", node.log());
+        ends_damaged(node, reason).await?;
     }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_refuses_the_rot_that_a_write_has_found() -> Outcome {
+    let node = &mut with_hidden_rot().await?.nodes[0];
+    let options = etcd_client::PutOptions::new().with_prev_key();
+    assert!(
+        node.client()
+            .await?
+            .put("marked", "", Some(options))
+            .await
+            .is_err()
+    );
+    ends_damaged(node, "record checksum mismatch").await?;
+    node.start()?;
+    Ok(ends_damaged(node, "a durable frame is damaged").await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_with_rot_does_not_continue_alone() -> Outcome {
+    let node = &mut with_hidden_rot().await?.nodes[0];
+    node.kill()?;
+    node.set("force-new-cluster", "true");
+    node.start()?;
+    ends_damaged(node, "a durable frame is damaged").await?;
+    assert!(!node.data.join("forced-lineage").exists());
     Ok(())
 }
 

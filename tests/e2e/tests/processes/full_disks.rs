@@ -8,6 +8,7 @@ use etcd_client::{DeleteOptions, Error};
 use raftery_e2e::bare::{Cluster, Node};
 use raftery_e2e::churn::{Churn, ChurnOptions};
 use raftery_e2e::environment::is_soak;
+use raftery_e2e::etcd::unpackable;
 use raftery_e2e::etcd::{self, Etcdctl};
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::report::Progress;
@@ -153,7 +154,7 @@ impl Soak {
         for volume in &self.volumes {
             volume.leave_free(self.scale.volume_bytes)?;
         }
-        let value = "s".repeat(SPARE_VALUE_BYTES);
+        let value = unpackable(SPARE_VALUE_BYTES);
         let endpoints = self.cluster.client_urls();
         for number in 0..self.scale.spare_bytes / SPARE_VALUE_BYTES {
             let key = format!("{SPARE}{number}");
@@ -212,7 +213,7 @@ impl Soak {
         let refused = async || {
             let mut client = etcd::client(&endpoints).await?;
             match client
-                .put("refused?", "x".repeat(SPARE_VALUE_BYTES), None)
+                .put("refused?", unpackable(SPARE_VALUE_BYTES), None)
                 .await
             {
                 Ok(_) => bail!("a put was accepted"),

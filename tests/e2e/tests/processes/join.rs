@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use etcd_client::GetOptions;
 use raftery_e2e::bare::{Cluster, Node};
 use raftery_e2e::environment::is_soak;
-use raftery_e2e::etcd;
+use raftery_e2e::etcd::{self, unpackable};
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::proxy::{Link, Network, Shape};
 use raftery_e2e::wait;
@@ -66,7 +66,7 @@ async fn a_member_that_needs_a_snapshot_catches_up_while_clients_write() -> Outc
         .filter(|index| *index != late)
         .map(|index| cluster.nodes[index].client_url())
         .collect();
-    let value = vec![b'x'; form.value_bytes];
+    let value = unpackable(form.value_bytes).into_bytes();
     Load::start(&others, "state", &value, None)
         .until(form.state_bytes)
         .await?;

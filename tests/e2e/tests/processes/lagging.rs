@@ -9,6 +9,7 @@ use anyhow::{Context, Result, ensure};
 use etcd_client::{Client, Error, GetOptions, MemberAddOptions};
 use raftery_e2e::bare::{Cluster, Node};
 use raftery_e2e::environment::{self, is_soak};
+use raftery_e2e::etcd::unpackable;
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::process::Process;
 use raftery_e2e::report::Figure;
@@ -150,7 +151,7 @@ impl Observed {
         let newest = self.writes.to_string();
         ensure!(read.kvs()[0].value_str()? == newest, "an old value");
         println!("the member has kept up without its disk");
-        let value = "x".repeat(1 << 20);
+        let value = unpackable(1 << 20);
         for _ in 0..40 {
             self.writer.put("large", &*value, None).await?;
         }
@@ -186,7 +187,7 @@ async fn watches_and_sessions_leave_a_member_with_a_full_disk() -> Outcome {
     let waiting = tokio::spawn(async move { client.lock("lock", options(waiter)).await });
 
     // Another program takes all space, also what the member frees.
-    let value = "x".repeat(1 << 20);
+    let value = unpackable(1 << 20);
     for _ in 0..60 {
         volume.leave_free(0)?;
         observed.writer.put("large", &*value, None).await?;
@@ -278,7 +279,7 @@ async fn a_restarted_member_holds_calls_until_it_has_caught_up() -> Outcome {
     lagging.client().await?.get("config", None).await?;
     logs_ready(lagging, 1).await?;
     lagging.kill()?;
-    let value = "x".repeat(1 << 20);
+    let value = unpackable(1 << 20);
     for _ in 0..100 {
         writer.put("large", &*value, None).await?;
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use raftery_e2e::bare::{Cluster, Node};
 use raftery_e2e::environment::checkout;
+use raftery_e2e::etcd::unpackable;
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::{etcd, process, wait};
 use rustix::io::Errno;
@@ -179,7 +180,7 @@ async fn check_values(node: &mut Node) -> Result<()> {
 }
 
 fn value(number: usize) -> String {
-    format!("{number:04}").repeat(VALUE_BYTES / 4)
+    format!("{number:04}{}", unpackable(VALUE_BYTES - 4))
 }
 
 async fn check_stops(node: &mut Node) -> Result<()> {

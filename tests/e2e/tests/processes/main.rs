@@ -38,6 +38,7 @@ mod membership;
 mod metrics;
 mod moved;
 mod non_voters;
+mod overrides;
 mod peers;
 mod quota;
 mod range_stream;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use etcd_client::GetOptions;
 use raftery_e2e::bare::{Cluster, LOOPBACK};
+use raftery_e2e::etcd::unpackable;
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::peer_proxy::{PeerProxies, SnapshotFault};
 use raftery_e2e::wait;
@@ -43,7 +44,7 @@ async fn a_spoiled_or_broken_snapshot_is_refused_and_counted_and_a_whole_one_is_
     let mut client = cluster.nodes[leader].client().await?;
     for number in 0..VALUES {
         client
-            .put(format!("big-{number}"), vec![b'x'; 1 << 20], None)
+            .put(format!("big-{number}"), unpackable(1 << 20), None)
             .await?;
     }
     // After a restart, the log contains only entries that the store may lack, so the lagging member
@@ -92,7 +93,7 @@ async fn a_spoiled_or_broken_snapshot_is_refused_and_counted_and_a_whole_one_is_
     assert_eq!(usize::try_from(found.count())?, VALUES);
     let first = GetOptions::new().with_serializable();
     let first = client.get("big-0", Some(first)).await?;
-    assert_eq!(first.kvs()[0].value(), vec![b'x'; 1 << 20]);
+    assert_eq!(first.kvs()[0].value(), unpackable(1 << 20).as_bytes());
     Ok(())
 }
 

@@ -10,6 +10,7 @@ use etcd_client::{Client, GetOptions, KeyValue};
 use futures::future::{join_all, try_join_all};
 use raftery_e2e::bare::{Cluster, Node};
 use raftery_e2e::environment::is_soak;
+use raftery_e2e::etcd::unpackable;
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::proxy::{ConnectionKind, Link, Network};
 use raftery_e2e::{http, wait};
@@ -208,7 +209,7 @@ async fn a_follower_keeps_its_clients_while_a_value_arrives() -> Outcome {
     let bandwidth = NonZeroU64::new(125_000);
     proxied.network.limit_bandwidth(proxied.follower, bandwidth);
     let mut writer = nodes[proxied.leader].client().await?;
-    writer.put("large", vec![b'x'; 750_000], None).await?;
+    writer.put("large", unpackable(750_000), None).await?;
 
     let mut reader = nodes[proxied.follower].client().await?;
     let local = GetOptions::new().with_serializable();
@@ -231,7 +232,7 @@ async fn a_renewal_overtakes_a_value_that_its_member_forwards() -> Outcome {
     let bandwidth = NonZeroU64::new(125_000);
     proxied.network.limit_bandwidth(proxied.follower, bandwidth);
     // It takes 12 s to reach the leader.
-    let put = writer.put("large", vec![b'x'; 1_500_000], None);
+    let put = writer.put("large", unpackable(1_500_000), None);
     assert!(timeout(Duration::from_secs(1), put).await.is_err());
 
     // Opening the stream includes a renewal.
@@ -318,7 +319,7 @@ impl Greed {
             let mut client = client.kv_client();
             async move {
                 while Instant::now() < end {
-                    let value = vec![b'x'; self.value_bytes];
+                    let value = unpackable(self.value_bytes);
                     match client.put(format!("greedy/{caller}"), value, None).await {
                         Ok(_) => written_bytes.set(written_bytes.get() + self.value_bytes as u64),
                         Err(_) => sleep(PAUSE).await,
@@ -368,7 +369,7 @@ async fn write_steadily(node: &Node, end: Instant) -> Result<()> {
     let mut ticks = tokio::time::interval(Duration::from_millis(200));
     while Instant::now() < end {
         ticks.tick().await;
-        client.put("steady", vec![b'x'; 32 << 10], None).await?;
+        client.put("steady", unpackable(32 << 10), None).await?;
     }
     Ok(())
 }

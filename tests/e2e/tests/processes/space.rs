@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail, ensure};
 use etcd_client::{CompactionOptions, DeleteOptions, Error};
 use raftery_e2e::bare::{Cluster, Node};
 use raftery_e2e::environment::slowfs;
-use raftery_e2e::etcd;
+use raftery_e2e::etcd::{self, unpackable};
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::slowfs::{Fault, SlowFs};
 use raftery_e2e::{http, wait};
@@ -158,7 +158,7 @@ async fn writes_are_refused_while_a_majority_is_full_and_no_member_ends() -> Out
     // followers answer, so the first is large enough by itself.
     let mut first_client = client.clone();
     let first = tokio::spawn(async move {
-        let value = "x".repeat(FIRST_BYTES);
+        let value = unpackable(FIRST_BYTES);
         first_client.put("big-first", value, None).await
     });
     wait::until("the leader has proposed the put", TIMEOUT, async || {
@@ -171,7 +171,7 @@ async fn writes_are_refused_while_a_majority_is_full_and_no_member_ends() -> Out
         cluster.nodes[index].thaw()?;
     }
     first.await??;
-    let (value, mut accepted) = ("x".repeat(VALUE_BYTES), 1);
+    let (value, mut accepted) = (unpackable(VALUE_BYTES), 1);
     let error = loop {
         match client.put(format!("big-{accepted}"), &*value, None).await {
             Ok(_) => accepted += 1,
@@ -234,7 +234,7 @@ async fn deletes_and_a_compaction_make_room_on_disks_that_are_all_full() -> Outc
         disk.inject(Fault::Room(ROOM_BYTES))?;
     }
     let before = processes(&mut cluster)?;
-    let value = "x".repeat(VALUE_BYTES);
+    let value = unpackable(VALUE_BYTES);
     let mut accepted = 0;
     let mut refusals = 0;
     while refusals < 5 {
@@ -284,7 +284,7 @@ async fn a_reached_quota_refuses_puts_and_clears_by_itself_after_deletes_and_a_c
     assert_eq!(etcdctl.run(&["alarm", "list"]).await?, "");
 
     let mut client = cluster.nodes[0].client().await?;
-    let value = "x".repeat(VALUE_BYTES);
+    let value = unpackable(VALUE_BYTES);
     let mut accepted = 0;
     let error = loop {
         match client.put(format!("big-{accepted}"), &*value, None).await {

@@ -7,6 +7,7 @@ use anyhow::{Context, Result, ensure};
 use etcd_client::{Client, DeleteOptions, Txn, TxnOp};
 use raftery_e2e::bare::{Cluster, Node};
 use raftery_e2e::environment::is_soak;
+use raftery_e2e::etcd::unpackable;
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::{procfs, wait};
 
@@ -148,7 +149,7 @@ async fn measure(scale: &Scale, rounds: usize) -> Result<[u64; 4]> {
     cluster.nodes[0].set("segment-bytes", &scale.segment_bytes.to_string());
     cluster.start().await?;
     let node = &mut cluster.nodes[0];
-    let value = "x".repeat(scale.lasting_value_bytes);
+    let value = unpackable(scale.lasting_value_bytes);
     put_keys(
         &mut node.client().await?,
         "/lasting/",

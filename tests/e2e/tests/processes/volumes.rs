@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, bail, ensure};
 use etcd_client::{Client, DeleteOptions, Error, Txn, TxnOp};
 use raftery_e2e::bare::Cluster;
+use raftery_e2e::etcd::unpackable;
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::volume::Volume;
 use raftery_e2e::wait;
@@ -21,7 +22,7 @@ fn is_no_space(error: &Error) -> bool {
 
 /// Writes until that is refused.
 async fn fill(client: &mut Client) -> Result<()> {
-    let value = "x".repeat(256 << 10);
+    let value = unpackable(256 << 10);
     for number in 0..4_000 {
         match client.put(format!("fill/{number}"), &*value, None).await {
             Ok(_) => {}
@@ -114,9 +115,9 @@ async fn the_quota_counts_the_request_itself() -> Outcome {
     cluster.nodes[0].set("quota-backend-bytes", "200000");
     cluster.start().await?;
     let mut client = cluster.nodes[0].client().await?;
-    let refused = client.put("key", "x".repeat(200_000), None).await;
+    let refused = client.put("key", unpackable(200_000), None).await;
     assert!(refused.is_err_and(|error| is_no_space(&error)));
-    let put = |key| TxnOp::put(key, "x".repeat(120_000), None);
+    let put = |key| TxnOp::put(key, unpackable(120_000), None);
     let refused = client.txn(Txn::new().and_then([put("a"), put("b")])).await;
     assert!(refused.is_err_and(|error| is_no_space(&error)));
     // Only one branch runs.

@@ -4,3 +4,4 @@ mod defects;
 mod liveness;
 mod reads;
 mod safety;
+mod writes;

@@ -64,7 +64,10 @@ impl World<'_> {
             self.propose_own(id, &Command::OpenCluster, Writer::Operator)?;
         }
         if is_upgraded {
-            let version = ClusterVersion::HIGHEST;
+            let version = match self.options.takes_shortcuts {
+                true => ClusterVersion::HIGHEST,
+                false => ClusterVersion::IDLES,
+            };
             self.input(id, |it, now| {
                 it.raise_cluster_version(now, version, expected);
             })?;

@@ -166,3 +166,19 @@ fn a_person_can_exempt_one_image() {
         assert_eq!(model.plan().is_rolled_out, is_rolled_out);
     }
 }
+
+#[test]
+fn much_data_gets_more_time_for_its_comparison() {
+    let mut model = before_comparison(3, "image-mute");
+    model.run(2);
+    model.now += std::time::Duration::from_secs(600);
+    for (gib, is_given_up) in [(0, true), (30, false)] {
+        let plan = plan_with(&model, |observed| {
+            for ordinal in 0..3 {
+                let space = identity(observed, ordinal).space.as_mut().unwrap();
+                (space.data_bytes, space.quota_bytes) = (gib << 30, 64 << 30);
+            }
+        });
+        assert_eq!(plan.notes.audition.is_some(), is_given_up, "{gib} GiB");
+    }
+}

@@ -4,15 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use raftery_raft::MemberId;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
-use tonic::Status;
+use tokio::time::sleep;
 use tracing::{error, info};
 
-use super::{HASH_TIMEOUT, ask_for_hash};
+use super::ask_for_hash;
 use crate::error::RequestError;
 use crate::handle::Handle;
 use crate::transport::failure_reason;
@@ -98,18 +97,15 @@ impl Handle {
 
     async fn compare_with(&self, others: &BTreeSet<MemberId>) -> Result<Comparison, RequestError> {
         let running = self.running()?;
-        let own = self.hash_keys_for_peer(0).await?;
-        let revision = own.revision;
+        self.linearizable_barrier().await?;
+        let revision = running.read_state().await.store.revision();
         let mut answers = FuturesUnordered::new();
         for &id in others {
-            answers.push(async move {
-                let answer = timeout(HASH_TIMEOUT, ask_for_hash(running, id, revision)).await;
-                (
-                    id,
-                    answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("it took too long"))),
-                )
-            });
+            answers.push(async move { (id, ask_for_hash(running, id, revision).await) });
         }
+        // All begin at once, since a hash of much data outlasts the next compaction.
+        let (own, first) = tokio::try_join!(self.hash_own_keys(revision), answers.next().map(Ok))?;
+        let mut answers = futures::stream::iter(first).chain(answers);
         let mut evidence = vec![format!("its hash at revision {revision} is {}", own.hash)];
         let mut groups: BTreeMap<Option<u32>, Vec<MemberId>> = BTreeMap::new();
         while let Some((id, answer)) = answers.next().await {

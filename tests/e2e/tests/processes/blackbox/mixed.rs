@@ -36,7 +36,37 @@ async fn histories_are_linearizable_while_anything_happens_to_anyone() -> Outcom
     Ok(trial.finish().await?)
 }
 
+/// Followers commit before their leader here. Uneven links let a read overtake their acknowledgements.
+#[tokio::test(flavor = "multi_thread")]
+async fn history_is_linearizable_across_zones() -> Outcome {
+    let mut trial = Trial::with_disks().await?;
+    trial.spread_over_zones();
+    let lasts = Duration::from_secs(if is_soak() { 600 } else { 20 });
+    while trial.progress.elapsed() < lasts {
+        trial.wait(1_000..4_000).await;
+        trial.inject_random_fault().await?;
+        trial.wait(0..1_000).await;
+        trial.heal().await?;
+        trial.wait_until_recovered(None).await?;
+    }
+    for index in 0..MEMBERS {
+        trial.wait_until_recovered(Some(index)).await?;
+    }
+    Ok(trial.finish().await?)
+}
+
 impl Trial {
+    /// Gives each link a delay of its own, also after each healing.
+    fn spread_over_zones(&mut self) {
+        self.has_zones = true;
+        for from in 0..MEMBERS {
+            for to in (0..MEMBERS).filter(|to| *to != from) {
+                let delay = Duration::from_millis(self.rng.u64(1..15));
+                self.network.set(from, to, Link::delayed(delay));
+            }
+        }
+    }
+
     /// Injects a random fault, with a preference for the leader if there is one.
     async fn inject_random_fault(&mut self) -> Result<()> {
         let victim = match self.rng.bool() {
@@ -109,6 +139,9 @@ impl Trial {
             self.recorder.send_reads(index, READS).await?;
         }
         self.network.heal();
+        if self.has_zones {
+            self.spread_over_zones();
+        }
         for disk in &mut self.disks {
             disk.heal()?;
         }

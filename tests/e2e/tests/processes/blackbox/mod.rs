@@ -42,6 +42,7 @@ struct Trial {
     /// cluster, because a process that waits for a frozen disk can't be killed.
     disks: Vec<SlowFs>,
     network: Network,
+    has_zones: bool,
     cluster: Cluster,
 }
 
@@ -84,6 +85,7 @@ impl Trial {
             recorder,
             disks,
             network,
+            has_zones: false,
             cluster,
         };
         trial.wait_until_all_ready().await?;

@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use etcd_client::GetOptions;
 use raftery_e2e::bare::{Cluster, Node};
 use raftery_e2e::environment::checkout;
+use raftery_e2e::etcd::unpackable;
 use raftery_e2e::mongo::MongodbServer;
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::ports::free_port;
@@ -61,7 +62,7 @@ async fn members_of_e2a9e84_that_were_killed_under_load_lose_nothing() -> Outcom
     let mut client = cluster.nodes[0].client().await?;
     let mut compacted = 0;
     for round in 0..FILLER_MIB {
-        let put = client.put("filler", vec![b'x'; 1 << 20], None).await?;
+        let put = client.put("filler", unpackable(1 << 20), None).await?;
         if round % 70 == 69 {
             compacted = put.header().context("no header")?.revision();
             client.compact(compacted, None).await?;

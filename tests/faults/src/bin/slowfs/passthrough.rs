@@ -407,7 +407,12 @@ impl Filesystem for Passthrough {
         });
         let delay = self.faults.read_delay();
         let answer = move || {
-            std::thread::sleep(delay);
+            if !delay.is_zero() {
+                // One at a time, as on a volume whose budget is used up.
+                static TURN: Mutex<()> = Mutex::new(());
+                let _turn = TURN.lock();
+                std::thread::sleep(delay);
+            }
             answer!(reply, read, bytes => reply.data(&bytes));
         };
         // A slow read must not block other operations.

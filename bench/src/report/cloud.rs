@@ -1,0 +1,67 @@
+//! The section of `benchmarks.md` on zones, rented volumes and large data.
+
+use super::markdown;
+use crate::figures::{Spread, format_three_digits};
+use crate::results::{CloudResult, CloudRow};
+
+pub(super) fn section(cases: &[CloudResult]) -> String {
+    let mut text = "
+## Zones, rented volumes and large data
+
+`hack/bench.sh cloud --case NAME` measures a table, with Go's client on the members' cores. Less is better, and ratios are those of the
+medians. A failed call fails the run. [cloud.json](benchmarks/cloud.json) has all values and machines.
+
+A *rented volume* is a cgroup that allows 3,000 operations and 125 MB a second. It is kinder than a real one: reads and writes have a
+budget each, and only synced writes count. A limit of memory includes the page cache.
+"
+    .to_owned();
+    for case in cases {
+        let (stamp, CloudResult { name, title, .. }) = (&case.stamp, case);
+        let commit = stamp.commit.as_deref().unwrap_or(&stamp.raftery_version);
+        text += &format!(
+            "\n**`{name}`**: {title}. Runs: {}, at {commit}.\n\n{}",
+            stamp.rounds,
+            table(case)
+        );
+    }
+    text
+}
+
+pub(crate) fn table(case: &CloudResult) -> String {
+    let mut head = vec!["", &case.systems[0]];
+    head.extend(case.systems[1..].iter().flat_map(|name| [name, "ratio"]));
+    let line = |row: &CloudRow| {
+        let mut cells = vec![row.title.clone(), show(&row.values[0])];
+        for (column, values) in row.values.iter().enumerate().skip(1) {
+            cells.extend([
+                show(values),
+                ratio(row, column).map_or_else(String::new, |it| format!("{it:.2}x")),
+            ]);
+        }
+        cells
+    };
+    markdown::table(&head, 1, case.rows.iter().map(line))
+}
+
+/// Returns further lines for the table of losses.
+pub(super) fn losses(cases: &[CloudResult]) -> String {
+    let mut text = String::new();
+    for case in cases
+        .iter()
+        .filter(|it| it.systems.get(1).is_some_and(|name| name == "etcd"))
+    {
+        for row in case.rows.iter().filter(|row| ratio(row, 1) >= Some(1.005)) {
+            let (own, etcd) = (show(&row.values[0]), show(&row.values[1]));
+            text += &format!("| `{}` | {} | {own} | {etcd} |\n", case.name, row.title);
+        }
+    }
+    text
+}
+
+fn show(values: &[f64]) -> String {
+    Spread::of(values).map_or("–".to_owned(), |it| it.show(format_three_digits))
+}
+
+fn ratio(row: &CloudRow, column: usize) -> Option<f64> {
+    Some(Spread::of(&row.values[0])?.median / Spread::of(&row.values[column])?.median)
+}
