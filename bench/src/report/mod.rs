@@ -144,7 +144,12 @@ mod tests {
     fn the_published_pages_follow_from_the_stored_results() {
         let published = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference");
         let copy = tempfile::tempdir().unwrap();
-        for file in [results_file, headline_file, faults::results_file] {
+        for file in [
+            results_file,
+            headline_file,
+            cloud_file,
+            faults::results_file,
+        ] {
             std::fs::create_dir_all(file(copy.path()).parent().unwrap()).unwrap();
             std::fs::copy(file(&published), file(copy.path())).unwrap();
         }
