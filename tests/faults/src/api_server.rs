@@ -8,7 +8,7 @@ use anyhow::Result;
 use crate::ports::free_port;
 use crate::process::run;
 
-/// What a client needs.
+/// The server's address, and the credentials for its clients.
 pub struct Access {
     pub url: String,
     pub token: String,

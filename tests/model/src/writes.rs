@@ -37,7 +37,7 @@ pub struct State {
     members: [Member; MEMBERS],
     /// For each term: the leader that has sent an entry of its own, and whether it has announced it.
     sent: [Option<(usize, bool)>; TERM_MAX as usize + 1],
-    /// The entry that a follower's client was told of. The leader hasn't heard of that.
+    /// The entry that a follower has acknowledged to its client before the leader committed it.
     acknowledged: u8,
 }
 
