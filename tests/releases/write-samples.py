@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
 """write-samples.py NODE ETCDCTL DIRECTORY SAMPLE...: lets a released raftery-node write samples of its data.
 
-The samples are cluster, tombstones, imported, recovered, users, moved, idle, backup-restored and backup-gap. Several
-need etcd beside ETCDCTL, or raftery beside NODE. imported and recovered need version 0.5.0 or later, users 0.6.0, moved
-and the backups 0.7.0, and idle 0.9.0. cluster lasts until the ledger has filled its first block. See README.md.
+The samples are cluster, tombstones, imported, recovered, users, moved, idle, packed, backup-restored and backup-gap.
+Several need etcd beside ETCDCTL, or raftery beside NODE. imported and recovered need version 0.5.0 or later, users 0.6.0, moved
+and the backups 0.7.0, idle 0.9.0 and packed 0.10.0. cluster lasts until the ledger has filled its first block.
+See README.md.
 """
 import base64
 import hashlib
@@ -375,6 +376,36 @@ def idle(root: Path, members: list[Member]) -> None:
     pack("idle", root, members, commands)
 
 
+def packed(root: Path, members: list[Member]) -> None:
+    """Packed values are in a rewritten segment, in segments with outlines, and in the open one."""
+    leases = import_and_write(members)
+    first = members[0]
+    # The members must first agree on a cluster version that packs.
+    time.sleep(5)
+
+    def fill_segments(name: str) -> None:
+        for step in range(6):
+            first.put([(f"packed/{name}/{step}", f"{name} {step} " * 2000)])
+            first.put([(f"filler/{key}", FILLER) for key in range(50)])
+
+    fill_segments("rewritten")
+    first.delete("filler/")
+    first.compact()
+    time.sleep(15)
+    fill_segments("sealed")
+    first.delete("filler/")
+    time.sleep(15)
+    # The last member misses the last writes.
+    members[2].kill()
+    time.sleep(3)
+    first.put([("leased/late", "late " * 3000)], lease=leases[-1])
+    # The hash covers the filler, which would take megabytes in each answer.
+    commands = [["get", "l", *it[2:]] if it[0] == "get" else it for it in questions(first, leases)]
+    assert any(first.data.glob("store/*/*.outline"))
+    first.ctl("snapshot", "save", str(root / "saved.db"))
+    pack("packed", root, members, commands)
+
+
 def backup_command(root: Path, verb: str, *more: str) -> list[str]:
     return [str(RAFTERY), "backup", verb, str(root / "objects"), *more]
 
@@ -519,6 +550,7 @@ SAMPLES = {
     "users": (users, (17, 18, 19)),
     "moved": (moved, (20, 21, 22)),
     "idle": (idle, (23, 24, 25)),
+    "packed": (packed, (29, 30, 31)),
     "backup-restored": (backup_restored, (26, 27)),
     "backup-gap": (backup_gap, (28,)),
 }

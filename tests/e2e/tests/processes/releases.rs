@@ -134,6 +134,13 @@ async fn a_snapshot_that_55d917d_has_saved_is_imported_whole() -> Outcome {
     Ok(check_snapshot(&Sample::unpack("55d917d/idle", 3).await?).await?)
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_of_017d173_with_packed_values_opens_whole() -> Outcome {
+    let mut sample = Sample::unpack("017d173/packed", 3).await?;
+    check_snapshot(&sample).await?;
+    Ok(check_opens_whole(&mut sample).await?)
+}
+
 /// Checks the sample of a member that has continued alone twice after an import.
 async fn check_recovered(name: &str) -> Result<()> {
     let mut sample = Sample::unpack(name, 1).await?;

@@ -32,6 +32,12 @@ async fn a_backup_of_55d917d_with_a_gap_is_continued() -> Outcome {
     Ok(check("55d917d/backup-gap").await?)
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn backups_of_017d173_with_labels_are_continued() -> Outcome {
+    check("017d173/backup-restored").await?;
+    Ok(check("017d173/backup-gap").await?)
+}
+
 async fn check(sample: &str) -> Result<()> {
     let backup = Backup::in_directory()?;
     let archive = checkout(&format!("tests/releases/{sample}.tar.gz"));
