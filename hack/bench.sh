@@ -13,7 +13,7 @@
 #   hack/bench.sh backup
 #   hack/bench.sh console                                                      # the times of its pages, in Chromium
 #   hack/bench.sh faults --case leader-killed --times 3
-#   hack/bench.sh faults --case bad-member --at-once 6
+#   hack/bench.sh faults --case bad-member --members 3 --rounds 1
 #   hack/bench.sh compare --only put --rounds 5 --update-docs docs/reference   # renews one workload on the page
 #   hack/bench.sh report                                                       # the pages, from the stored results
 set -euo pipefail
@@ -71,7 +71,7 @@ case $* in
   '')
     "$bench" headline --playground-node "$RAFTERY_BIN_DIR/raftery-node" --write-docs docs/reference --commit "$commit"
     "$bench" cloud --write-docs docs/reference --commit "$commit"
-    exec "$bench" compare --growth --rounds 2 --seconds 4 --warm-up 1 --write-docs docs/reference --commit "$commit"
+    exec "$bench" compare --growth --rounds 5 --seconds 2 --warm-up 1 --write-docs docs/reference --commit "$commit"
     ;;
   console) exec tests/console/run.sh bench ;;
   faults* | cloud* | headline* | compare*-docs*) exec "$bench" "$@" --commit "$commit" ;;

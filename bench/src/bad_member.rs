@@ -136,6 +136,9 @@ impl Cell {
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct CellResult {
     pub(crate) cell: Cell,
+    /// Counts the runs of the cell from 0.
+    #[serde(default)]
+    pub(crate) round: u32,
     /// Date of the measurement, in UTC.
     pub(crate) date: String,
     pub(crate) commit: Option<String>,

@@ -80,7 +80,7 @@ Examples:
   raftery-bench faults --case leader-killed --times 3   time until puts succeed again, all systems
   raftery-bench faults --systems raftery --case jitter --minutes 1
   raftery-bench faults --case greedy-large --rounds 1   quiet clients beside a greedy writer
-  raftery-bench faults --case bad-member --at-once 6    Go's client while one member stays bad
+  raftery-bench faults --case bad-member --rounds 1     Go's client while one member stays bad
   raftery-bench faults --times 100 --write-docs docs/reference   all cases: many hours
 
 Traffic between members passes through proxies, and data directories are on a FUSE file system, so
@@ -90,7 +90,7 @@ for a while (--settle). Clients are spread evenly over the members. After a fail
 a client doesn't retry it but connects to the next member at once. The cases with a greedy writer
 or a wide network measure quiet clients instead: they use etcd's Go client and stay with their
 members. In the cases of bad-member, Go's client knows all members, Raftery runs with
---shed-clients=hold, and each cluster is measured once, under a load that no option changes. The exit
+--shed-clients=hold, and each run has a new cluster, under a load that no option changes. The exit
 code is 1 if an acknowledged put was lost, a read was stale, or a case couldn't be measured.")]
     Faults(FaultsArgs),
     /// Write benchmarks.md, faults.md and their plots again from the stored results; measures nothing
@@ -424,13 +424,13 @@ pub(crate) struct FaultsArgs {
     #[arg(long, value_name = "DIR")]
     pub(crate) keep_logs: Option<PathBuf>,
     /// Repetitions in cases that measure the time until puts succeed again
-    #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(crate) times: u32,
-    /// Repetitions in cases that measure throughput or quiet clients under a fault
-    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    /// Repetitions in all other cases
+    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(crate) rounds: u32,
     /// Duration in minutes of cases in which the leader should stay the same
-    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(crate) minutes: u32,
     /// Measured time in cases that measure quiet clients, and before and under the fault of
     /// bad-member, in seconds

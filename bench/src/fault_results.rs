@@ -136,7 +136,7 @@ impl MeasuredQuantity {
 }
 
 /// Formats values as `median (min–max)`.
-fn format_spread(values: &[f64], show: impl Fn(f64) -> String) -> String {
+pub(crate) fn format_spread(values: &[f64], show: impl Fn(f64) -> String) -> String {
     let spread = crate::figures::Spread::of(values);
     spread.map_or_else(|| "–".to_owned(), |spread| spread.show(show))
 }
@@ -288,9 +288,10 @@ impl FaultResults {
         self.cases.sort_by_key(|result| result.case);
     }
 
-    /// Like `put`, for one cell of the table of bad members.
+    /// Adds a run to a cell of the table of bad members. A first run replaces all others.
     pub(crate) fn put_cell(&mut self, result: CellResult) {
-        self.bad_members.retain(|known| known.cell != result.cell);
+        self.bad_members
+            .retain(|known| known.cell != result.cell || known.round < result.round);
         self.bad_members.push(result);
         self.bad_members.sort_by_key(|result| result.cell);
     }

@@ -204,14 +204,21 @@ impl FaultSuite {
             }
         }
         let mut is_good = true;
-        for cells in cells.chunks(args.at_once.into()) {
+        let waves = |round| {
+            cells
+                .chunks(args.at_once.into())
+                .map(move |cells| (round, cells))
+        };
+        for (round, cells) in (0..args.rounds).flat_map(waves) {
             let names: Vec<_> = cells.iter().map(|cell| cell.name()).collect();
-            self.progress.print(&names.join(", "));
+            self.progress
+                .print(&format!("round {}: {}", round + 1, names.join(", ")));
             let mut measured = Vec::new();
             for (&cell, outcome) in cells.iter().zip(wave.measure(cells).await) {
                 is_good &= outcome.is_ok();
                 let result = CellResult {
                     cell,
+                    round,
                     date: today(),
                     commit: self.commit.clone(),
                     versions: self.versions.clone(),
@@ -277,7 +284,8 @@ impl FaultSuite {
                 self.settings.quiet_time.as_secs_f64()
             ),
             MeasurementKind::Stability => format!(
-                "{} min; undisturbed before the fault: {settles}",
+                "repetitions: {} of {} min; undisturbed before each fault: {settles}",
+                self.settings.rounds,
                 self.settings.stability_time.as_secs() / 60
             ),
         }

@@ -16,7 +16,7 @@ const DEFAULT_PUT_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct FaultSettings {
     /// Repetitions of cases that measure recovery.
     pub(crate) times: u32,
-    /// Repetitions of cases that measure throughput or quiet clients.
+    /// Repetitions of all other cases.
     pub(crate) rounds: u32,
     /// Duration of the fault in cases that measure stability.
     pub(crate) stability_time: Duration,

@@ -104,8 +104,7 @@ impl<'a> Trial<'a> {
     ) -> Result<()> {
         let repetitions = match self.case.measurement_kind() {
             MeasurementKind::Recovery => self.settings.times,
-            MeasurementKind::Throughput | MeasurementKind::QuietClients => self.settings.rounds,
-            MeasurementKind::Stability => 1,
+            _ => self.settings.rounds,
         };
         for repetition in 1..=repetitions {
             let summary = match self.case.measurement_kind() {

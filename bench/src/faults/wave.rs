@@ -32,7 +32,7 @@ pub(super) struct Wave<'a> {
     pub(super) warm_up: Duration,
     /// Length of the baseline, and of the measurement under the fault.
     pub(super) measured: Duration,
-    /// Gets a directory of logs for each cell.
+    /// Gets a directory of logs for each cell, with those of its last run.
     pub(super) logs: Option<&'a Path>,
 }
 
@@ -61,7 +61,7 @@ impl Wave<'_> {
 
     pub(super) fn describe(&self, clusters: usize) -> String {
         format!(
-            "one run: {} s of warm-up, {} s measured before and under the fault; clusters at a time on the same cores: {clusters}",
+            "{} s of warm-up, {} s measured before and under the fault; clusters at a time on the same cores: {clusters}",
             self.warm_up.as_secs_f64(),
             self.measured.as_secs_f64(),
         )

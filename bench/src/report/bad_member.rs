@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::markdown;
 use crate::bad_member::{CALL_RATE, CallFigures, CellFigures, CellResult, REACTION_TIME};
-use crate::fault_results::format_seconds;
+use crate::fault_results::{format_seconds, format_spread};
 
 /// Formats all figures of a cell for the terminal.
 pub(crate) fn format_for_terminal(result: &CellResult) -> String {
@@ -21,7 +21,7 @@ pub(crate) fn format_for_terminal(result: &CellResult) -> String {
     match &result.outcome {
         Ok(figures) => format!(
             "{name}: {}; leader changes: {}\n  before:     {}\n  first {} s: {}\n  afterwards: {}",
-            cell(figures),
+            cell(&[figures]),
             figures.leader_changes,
             period(figures.baseline),
             REACTION_TIME.as_secs(),
@@ -38,25 +38,34 @@ pub(super) fn section(results: &[CellResult]) -> String {
         return String::new();
     }
     let contenders = BTreeSet::from_iter(results.iter().map(|one| one.cell.contender));
-    let mut head = vec!["case", "members"];
+    let mut head = vec!["case", "members", "runs"];
     head.extend(contenders.iter().map(|contender| contender.title()));
     let row_of = |one: &CellResult| (one.cell.case, one.cell.members);
     let rows = results.chunk_by(|a, b| row_of(a) == row_of(b)).map(|row| {
-        let mut cells = vec![row[0].cell.case.title(), row[0].cell.members.to_string()];
-        cells.extend(contenders.iter().map(|contender| {
-            let result = row.iter().find(|one| one.cell.contender == *contender);
-            let figures = result.and_then(|result| result.outcome.as_ref().ok());
-            figures.map_or_else(|| "–".to_owned(), cell)
-        }));
+        let runs = contenders.iter().map(|contender| {
+            let own = row.iter().filter(|one| one.cell.contender == *contender);
+            Vec::from_iter(own.flat_map(|one| &one.outcome))
+        });
+        let mut counts = Vec::from_iter(runs.clone().map(|runs| runs.len().to_string()));
+        if counts.iter().all(|count| *count == counts[0]) {
+            counts.truncate(1);
+        }
+        let (case, members) = row_of(&row[0]);
+        let mut cells = vec![case.title(), members.to_string(), counts.join("; ")];
+        cells.extend(runs.map(|runs| cell(&runs)));
         cells
     });
-    let early_failures = contenders.iter().map(|contender| {
+    let early = contenders.iter().map(|contender| {
         let own = results
             .iter()
             .filter(|one| one.cell.contender == *contender);
-        let figures = own.flat_map(|one| &one.outcome);
-        let failed: usize = figures.map(|one| one.reacting.failed_calls).sum();
-        format!("{}: {failed}", contender.title())
+        let runs = Vec::from_iter(own.flat_map(|one| &one.outcome));
+        let failed: usize = runs.iter().map(|one| one.reacting.failed_calls).sum();
+        vec![
+            contender.title().to_owned(),
+            latencies(&runs, |run| run.baseline),
+            format!("{failed} in {} runs", runs.len()),
+        ]
     });
     format!(
         "## One bad member
@@ -65,35 +74,39 @@ pub(super) fn section(results: &[CellResult]) -> String {
 puts and linearizable gets in turn. **Raftery runs with `--shed-clients=hold`**, which is not its default, and with log segments of
 16 MiB, which a new member prepares sooner. Only the cases with a slow disk use FUSE.
 
-Each cell has the p99 of puts / of gets **from {reaction} s after the fault**, and in parentheses its ratio to the p99 before the fault.
-A failed call counts as its deadline of 5 s. A cell names failed calls if there were any. At this rate a p99 rests on the slowest
-few calls, so small ratios vary from run to run. A ratio far below 1 is no gain: clusters that start together disturb the time before the fault.
-Several clusters of tuned etcd can overload two cores, so its figures may be too high.
+Each cell has the p99 of puts / of gets **from {reaction} s after the fault**. A failed call counts as its deadline of 5 s, and a cell names
+the failed calls of all its runs. At this rate a p99 rests on the slowest few calls.
 
 {table}
-Calls that failed within the first {reaction} s, in all rows together: {early_failures}.
+Before that, in all rows together:
 
+{early}
 ",
         reaction = REACTION_TIME.as_secs(),
         table = markdown::table(&head, 1, rows),
-        early_failures = Vec::from_iter(early_failures).join("; "),
+        early = markdown::table(&["", "p99 before the fault", "failed calls while the cluster reacts"], 1, early),
     )
 }
 
-fn cell(figures: &CellFigures) -> String {
-    let compare = |p99: fn(CallFigures) -> f64| {
-        let ratio = p99(figures.faulty) / p99(figures.baseline);
-        let digits = usize::from(ratio < 10.0);
-        format!(
-            "{} ({ratio:.digits$}x)",
-            format_seconds(p99(figures.faulty))
-        )
-    };
-    let puts = compare(|calls| calls.put_p99_seconds);
-    let gets = compare(|calls| calls.get_p99_seconds);
-    match figures.faulty.failed_calls {
-        0 => format!("{puts} / {gets}"),
-        failed => format!("{puts} / {gets}, **{failed} failed**"),
+fn latencies(runs: &[&CellFigures], period: fn(&CellFigures) -> CallFigures) -> String {
+    let calls = runs.iter().map(|run| period(run));
+    let (puts, gets): (Vec<_>, Vec<_>) = calls
+        .map(|it| (it.put_p99_seconds, it.get_p99_seconds))
+        .unzip();
+    [puts, gets]
+        .map(|values| format_spread(&values, format_seconds))
+        .join(" / ")
+}
+
+fn cell(runs: &[&CellFigures]) -> String {
+    let latencies = latencies(runs, |run| run.faulty);
+    match runs
+        .iter()
+        .map(|run| run.faulty.failed_calls)
+        .sum::<usize>()
+    {
+        0 => latencies,
+        failed => format!("{latencies}, **{failed} failed**"),
     }
 }
 
@@ -113,10 +126,13 @@ mod tests {
             serving_members: 3,
         };
         let mut results = FaultResults::default();
-        for (members, contender, faulty) in [
-            (3, Raftery, calls(1.0, 1)),
-            (5, Etcd, calls(5.0, 7)),
-            (3, Raftery, calls(0.015, 0)),
+        for (members, contender, round, faulty) in [
+            (3, Raftery, 0, calls(1.0, 1)),
+            (3, Raftery, 1, calls(1.0, 1)),
+            (3, Raftery, 2, calls(1.0, 1)),
+            (5, Etcd, 0, calls(5.0, 7)),
+            (3, Raftery, 0, calls(0.015, 0)),
+            (3, Raftery, 1, calls(0.025, 0)),
         ] {
             let case = BadMemberCase::FollowerStutter;
             results.put_cell(CellResult {
@@ -125,6 +141,7 @@ mod tests {
                     members,
                     contender,
                 },
+                round,
                 date: String::new(),
                 commit: None,
                 versions: Vec::new(),
@@ -138,11 +155,14 @@ mod tests {
             });
         }
         let expected = "--:|
-| Follower runs 200 of 800 ms | 3 | 15 ms (1.5x) / 2.0 ms (1.0x) | – |
-| Follower runs 200 of 800 ms | 5 | – | 5.00 s (500x) / 2.0 ms (1.0x), **7 failed** |
-
-Calls that failed within the first 30 s, in all rows together: raftery: 2; etcd: 2.";
+| Follower runs 200 of 800 ms | 3 | 2; 0 | 20 ms (15 ms–25 ms) / 2.0 ms | – / – |
+| Follower runs 200 of 800 ms | 5 | 0; 1 | – / – | 5.00 s / 2.0 ms, **7 failed** |
+";
         let text = section(&results.bad_members);
         assert!(text.contains(expected), "{text}");
+        assert!(
+            text.contains("| raftery | 10 ms / 2.0 ms | 4 in 2 runs |"),
+            "{text}"
+        );
     }
 }

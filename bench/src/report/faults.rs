@@ -273,7 +273,7 @@ fn runs(results: &FaultResults) -> String {
         *cells.entry((way, result.cell.contender)).or_default() += 1;
     }
     for ((way, contender), count) in cells {
-        let name = format!("`bad-member` ({}; cells: {count})", contender.title());
+        let name = format!("`bad-member` ({}; runs: {count})", contender.title());
         groups.entry(way).or_default().push(name);
     }
     let lines = groups.into_iter().map(|((settings, commit), names)| {
