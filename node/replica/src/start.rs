@@ -143,7 +143,10 @@ impl OpenedData {
             // The other members' copies are given up for this one.
             State::distrust(&RealFs, &config.data_dir)?;
         }
-        let mut state = State::open(RealFs, &config.data_dir, options, version_max)?;
+        // The log drops only entries that are durable in the store.
+        let dropped = recovered.base.index.0;
+        let mut state =
+            State::open_reaching(RealFs, &config.data_dir, options, version_max, dropped)?;
         let recovered = align_log_with_state(&mut wal, recovered, state.applied())?;
         let membership = state.cluster.membership.clone();
         let log = begin_lineage_if_forced(config, wal, recovered, membership)?;

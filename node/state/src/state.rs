@@ -103,8 +103,24 @@ impl<F: Fs + Clone> State<F> {
         options: StoreOptions,
         cluster_version_max: ClusterVersion,
     ) -> Result<Self, StateError> {
+        Self::open_reaching(fs, data_dir, options, cluster_version_max, 0)
+    }
+
+    /// Like [`State::open`], with the check of [`Store::open_reaching`].
+    ///
+    /// # Errors
+    /// See [`StateError`].
+    pub fn open_reaching(
+        fs: F,
+        data_dir: &Path,
+        options: StoreOptions,
+        cluster_version_max: ClusterVersion,
+        durable_index: u64,
+    ) -> Result<Self, StateError> {
         let dir = store_dir(data_dir);
-        if let Some((store, opened)) = Store::open(fs.clone(), &dir, options)? {
+        if let Some((store, opened)) =
+            Store::open_reaching(fs.clone(), &dir, options, durable_index)?
+        {
             let mut state = Self {
                 store,
                 cluster: recover_cluster_state(&opened, cluster_version_max)?,

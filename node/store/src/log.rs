@@ -283,6 +283,8 @@ pub(crate) struct Log<F: Fs> {
     pub(crate) syncing: Arc<()>,
     /// All segments with a smaller number than this are synced.
     pub(crate) synced_before: u64,
+    /// The segment with that number is synced up to this offset.
+    pub(crate) synced_bytes: u64,
     /// The directory was synced after the segment with this number was created.
     pub(crate) dir_synced_up_to: u64,
     /// The durable manifest lists all segments with a smaller number.

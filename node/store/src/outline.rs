@@ -172,7 +172,10 @@ fn path_for(segment: &Path) -> PathBuf {
 
 pub(crate) fn remove<F: Fs>(fs: &F, segment: &Path) {
     let path = path_for(segment);
-    if fs.open_read_only(&path).is_ok() {
+    if !fs
+        .open_read_only(&path)
+        .is_err_and(|it| it.kind() == io::ErrorKind::NotFound)
+    {
         // A start deletes an outline without a segment, and checks any other before it uses it.
         let _ = fs.remove_file(&path);
     }

@@ -6,8 +6,8 @@
 //! after the manifest's `applied` entry; the manifest contains the result of the earlier ones. If a
 //! frame is missing or invalid, there are two cases:
 //!
-//! - The frame was durable: it is in a sealed segment, or its sequence number is below
-//!   `durable_before`. This is damage. Nothing is changed.
+//! - The frame was durable: it is in a sealed segment, its sequence number is below
+//!   `durable_before`, or the caller knows that its entry was. This is damage. Nothing is changed.
 //! - The frame may not have been durable: it belongs to writes after the last sync, of which the
 //!   disk may have kept any part. Every prefix of frames is a valid earlier state, so the log is
 //!   cut there. The rest is durably overwritten with zeros before anything new is written.
@@ -33,6 +33,8 @@ use crate::outline::Outline;
 use crate::record::{IMPORTED_REVISION_MAX, Namespace, Record};
 use crate::segment::{DATA_START, Segment, SegmentId};
 
+const DAMAGED_FRAME: &str = "a durable frame is damaged or missing";
+
 /// Zeros with which the rest of a segment is overwritten after incomplete writes.
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 
@@ -54,6 +56,7 @@ pub(crate) fn load<F: Fs>(
     root: &Path,
     manifest: Manifest,
     options: &StoreOptions,
+    durable_index: u64,
 ) -> Result<LoadedStore<F>, StoreIoError> {
     let dir = epoch_dir(root, manifest.epoch);
     let mut reader = LogLoader::new(&manifest);
@@ -61,11 +64,16 @@ pub(crate) fn load<F: Fs>(
         reader.read_sealed(&**fs, &dir, sealed)?;
     }
     let tail = reader.read_tail(&**fs, &dir, manifest.next_number, manifest.next_sequence)?;
-    if tail.next_sequence < manifest.durable_before {
-        let reason = "the log ends before the last durable frame";
-        return Err(StoreIoError::damaged(&dir, 0, reason));
+    if tail.next_sequence < manifest.durable_before || reader.applied.index < durable_index {
+        let missing = "the log ends before the last durable frame; files were lost or replaced by older copies";
+        return Err(match &tail.torn {
+            Some(torn) => StoreIoError::damaged(&torn.segment.path, torn.from, DAMAGED_FRAME),
+            None => StoreIoError::damaged(&dir, 0, missing),
+        });
     }
     if let Some(torn) = &tail.torn {
+        let (segment, offset) = (torn.segment.path.display(), torn.from);
+        tracing::warn!(%segment, offset, "discarded incomplete writes at the end of the store; their entries will be applied again");
         overwrite_with_zeros(torn)?;
     }
     let next = SegmentId::first(tail.next_number);
@@ -154,6 +162,9 @@ impl<F: Fs> LogLoader<F> {
         // Sorting the keys can use this memory.
         drop(data);
         index.finish_loading();
+        let synced_bytes = order
+            .last()
+            .map_or(DATA_START, |slot| table.get(*slot).bytes);
         let log = Log {
             fs,
             dir,
@@ -174,6 +185,7 @@ impl<F: Fs> LogLoader<F> {
             damage: DamageReport::default(),
             syncing: Arc::new(()),
             synced_before: tail.next_number,
+            synced_bytes,
             dir_synced_up_to: tail
                 .next_number
                 .saturating_sub(u64::from(tail.needs_new_segment)),
@@ -221,8 +233,7 @@ impl<F: Fs> LogLoader<F> {
         let sequence = segment.sequence;
         let read = self.read_segment(segment, sealed.bytes, sequence)?;
         if read.end != sealed.bytes {
-            let reason = "a durable frame is damaged or missing";
-            return Err(StoreIoError::damaged(&read.path, read.end, reason));
+            return Err(StoreIoError::damaged(&read.path, read.end, DAMAGED_FRAME));
         }
         Ok(())
     }
@@ -387,10 +398,6 @@ impl<F: Fs> LogLoader<F> {
             .unwrap_or_default()
             .iter()
             .any(|byte| *byte != 0);
-        if is_torn {
-            let (segment, offset) = (read.path.display(), read.end);
-            tracing::warn!(%segment, offset, "discarded incomplete writes at the end of the log; they were never durable");
-        }
         Ok(LogTail {
             torn: is_torn.then(|| TornTail {
                 segment: Arc::clone(&self.table.get(read.slot).segment),

@@ -1,4 +1,4 @@
-//! Reads sealed segments in the background and verifies every frame: once to make the outline, and then now and
+//! Reads segments in the background and verifies every frame: once to make the outline, and then now and
 //! again to find rot (a *scrub*).
 
 use std::fmt;
@@ -45,12 +45,19 @@ impl<F: Fs> Store<F> {
         Some(self.scan(self.log.table.get(slot)).with_outline())
     }
 
-    /// Begins to scrub the segment before that of `previous`, or else the newest sealed one. So a round ends
-    /// however fast the log grows.
+    /// Begins to scrub the segment before that of `previous`, or else the newest one, as far as it is synced. So a
+    /// round ends however fast the log grows.
     pub fn next_scrub(&self, previous: Option<&Scan<F>>) -> Option<Scan<F>> {
-        let before = previous.map_or(u64::MAX, |scan| scan.sealed.id.number);
-        let older = (self.log.listed()).take_while(|state| state.segment.id.number < before);
-        Some(self.scan(older.last()?))
+        let log = &self.log;
+        let before = previous
+            .map_or(u64::MAX, |scan| scan.sealed.id.number)
+            .min(log.synced_before + 1);
+        let mut segments = log.order.iter().map(|slot| log.table.get(*slot));
+        let mut scan = self.scan(segments.rfind(|state| state.segment.id.number < before)?);
+        if scan.sealed.id.number == log.synced_before {
+            scan.sealed.bytes = log.synced_bytes;
+        }
+        Some(scan)
     }
 
     fn scan(&self, state: &SegmentState<F>) -> Scan<F> {

@@ -95,6 +95,19 @@ impl<F: Fs> Store<F> {
         dir: &Path,
         options: StoreOptions,
     ) -> Result<Option<(Self, Opened)>, StoreIoError> {
+        Self::open_reaching(fs, dir, options, 0)
+    }
+
+    /// Like [`Store::open`], for a caller who knows that the entries up to `durable_index` were durable.
+    ///
+    /// # Errors
+    /// The same. Damage in those entries is never taken for incomplete writes, which are cut off.
+    pub fn open_reaching(
+        fs: F,
+        dir: &Path,
+        options: StoreOptions,
+        durable_index: u64,
+    ) -> Result<Option<(Self, Opened)>, StoreIoError> {
         if !store_exists(&fs, dir)? {
             return Ok(None);
         }
@@ -105,7 +118,7 @@ impl<F: Fs> Store<F> {
         let Some(manifest) = Manifest::read(&*fs, dir)? else {
             return Ok(None);
         };
-        let loaded = recovery::load(&fs, dir, manifest, &options)?;
+        let loaded = recovery::load(&fs, dir, manifest, &options, durable_index)?;
         let LoadedStore {
             index,
             blobs,

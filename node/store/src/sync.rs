@@ -37,6 +37,7 @@ pub struct Synced {
     /// All frames with a smaller sequence number are durable.
     pub(crate) sequence: u64,
     newest_number: u64,
+    newest_bytes: u64,
 }
 
 impl<F: Fs> SyncPoint<F> {
@@ -58,6 +59,7 @@ impl<F: Fs> SyncPoint<F> {
                 at: log.flushed_applied,
                 sequence: log.flushed_sequence,
                 newest_number,
+                newest_bytes: log.table.get(log.newest_slot()).bytes,
             },
         }
     }
@@ -100,7 +102,8 @@ impl<F: Fs> Log<F> {
             return;
         }
         self.durable = self.durable.max(synced.at);
-        self.synced_before = self.synced_before.max(synced.newest_number);
+        (self.synced_before, self.synced_bytes) = (self.synced_before, self.synced_bytes)
+            .max((synced.newest_number, synced.newest_bytes));
         self.dir_synced_up_to = self.dir_synced_up_to.max(synced.newest_number);
     }
 }

@@ -75,13 +75,13 @@ impl Client {
         running: &Arc<RunningMember>,
         op: WriteOp,
     ) -> Result<(Header, WriteResult, Option<ReservedMemory>), RequestError> {
+        if op.reads_values(true) {
+            Box::pin(fetch_values(running, &op)).await?;
+        }
         // The quota is checked before the write is proposed, as in etcd. A write that is in the log is
         // always executed.
         if op.adds() && !self.fits_quota(running, op.added_bytes()) {
             Box::pin(self.wait_for_quota(running, op.added_bytes())).await?;
-        }
-        if op.reads_values(true) {
-            Box::pin(fetch_values(running, &op)).await;
         }
         if op.returns_several_pairs() {
             return Box::pin(self.write_with_large_answer(running, op)).await;
@@ -134,21 +134,24 @@ impl Client {
 }
 
 /// Brings the values that a write will read into memory. Once it is in the log, all later writes would wait for that.
-async fn fetch_values(running: &RunningMember, op: &WriteOp) {
+async fn fetch_values(running: &RunningMember, op: &WriteOp) -> Result<(), RequestError> {
     let cold = running.read_state().await.store.cold_values(op, true);
     if cold.is_empty() {
-        return;
+        return Ok(());
     }
     // Long reads may have all threads, and a write must not wait for them.
     let thread = running.answers.threads.take(Caller::current(), 1);
     if let Ok(thread) = tokio::time::timeout(FETCH_WAIT_MAX, thread).await {
-        // An error means that the node is stopping.
-        let _ = tokio::task::spawn_blocking(move || {
+        let fetched = tokio::task::spawn_blocking(move || {
             let _thread = thread;
             cold.fetch();
-        })
-        .await;
+        });
+        tokio::time::timeout(running.request_timeout, fetched)
+            .await
+            .map_err(|_| RequestError::TimedOut)?
+            .map_err(|_| RequestError::Stopped)?;
     }
+    Ok(())
 }
 
 /// Reserves memory for the answer to a write, unless it is tiny. The write waits for that, rather than its

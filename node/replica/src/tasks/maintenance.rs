@@ -265,3 +265,16 @@ fn free_space(
 fn yield_lock(held: Duration) {
     thread::sleep(held * 2);
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn syncs_come_sooner_the_more_is_written() {
+        for (mib_per_second, ms) in [(0, 250), (4, 250), (8, 125), (1_000, 50)] {
+            let period = sync_period(mib_per_second << 20, Duration::from_secs(1));
+            assert_eq!(period, Duration::from_millis(ms));
+        }
+    }
+}

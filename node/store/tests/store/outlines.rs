@@ -9,7 +9,7 @@ use raftery_store::{
     distrust_segment,
 };
 
-use crate::common::{Entry, Generator, Node, at, create, dir, open, put, reopen};
+use crate::common::{Entry, Generator, Node, OPTIONS, at, create, dir, open, put, reopen};
 
 /// Applies entries of all kinds, among values that are large enough for outlines.
 fn write(node: &mut Node, draw: &mut Generator, rounds: usize) {
@@ -68,6 +68,7 @@ fn outlines_give_the_same_state_through_rewrites_and_snapshots() {
             outline(&mut node).unwrap();
             assert!(!outlines(&fs).is_empty());
             while draw.rng.bool() && node.rewrite().unwrap() {}
+            scrub(&node).unwrap();
             if round == 6 {
                 let snapshot = node.snapshot().unwrap();
                 node.install(&snapshot).unwrap();
@@ -163,6 +164,28 @@ fn rot_in_a_value_is_never_served_and_the_scrub_finds_it() {
         distrust_segment(&fs, &error);
         assert!(open(&fs).err().unwrap().is_damage());
     }
+}
+
+#[test]
+fn rot_in_the_open_segment_is_found_and_not_cut_off() {
+    let fs = MemFs::new(1);
+    let mut node = create(&fs).unwrap();
+    node.apply(&Entry::Write(put("key", vec![1; 3_000])))
+        .unwrap();
+    node.sync().unwrap();
+    scrub(&node).unwrap();
+    let state = node.state();
+    let path = dir().join("0000000000000001/0000000000000001-0000000000000000.log");
+    fs.flip_bit(&path, 6_000, 0);
+    assert!(scrub(&node).unwrap_err().is_damage());
+    drop(node);
+    let opened = Store::open_reaching(fs.clone(), dir(), OPTIONS, state.applied.index);
+    assert!(matches!(
+        opened,
+        Err(StoreIoError::Damaged { offset: 4096, .. })
+    ));
+    fs.flip_bit(&path, 6_000, 0);
+    assert_eq!(reopen(&fs).state(), state);
 }
 
 #[test]

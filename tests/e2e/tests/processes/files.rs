@@ -188,6 +188,23 @@ async fn with_hidden_rot() -> Result<Cluster> {
     })
     .await?;
 
+    // A new member must need a snapshot.
+    wait::until("the log has lost its start", TIMEOUT, async || {
+        let (mut client, value) = (node.client().await?, "x".repeat(500_000));
+        for _ in 0..16 {
+            client.put("other", &*value, None).await?;
+        }
+        // The store syncs four times a second.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        node.kill()?;
+        node.start()?;
+        node.serves(TIMEOUT).await?;
+        ensure!(node.admin()?.status().await?.base_index > 0);
+        Ok(())
+    })
+    .await?;
+    let client = node.client().await?;
+
     let segment = fs::File::options().write(true).open(&file)?;
     segment.sync_all()?;
     rustix::fs::fadvise(&segment, 0, None, rustix::fs::Advice::DontNeed)?;
@@ -242,6 +259,20 @@ async fn a_start_refuses_the_rot_that_a_write_has_found() -> Outcome {
     ends_damaged(node, "record checksum mismatch").await?;
     node.start()?;
     Ok(ends_damaged(node, "a durable frame is damaged").await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_finds_its_rot_when_a_new_member_refuses_the_snapshot() -> Outcome {
+    let mut cluster = with_hidden_rot().await?;
+    cluster.add_node();
+    let urls = format!("--peer-urls={}", cluster.nodes[1].peer_url());
+    let add = ["member", "add", "m2", "--learner", &urls];
+    cluster.etcdctl().run(&add).await?;
+    cluster.nodes[1].start()?;
+    ends_damaged(&mut cluster.nodes[0], "frame checksum mismatch").await?;
+    let log = cluster.nodes[1].log();
+    assert!(!log.contains("installed the leader's snapshot"), "{log}");
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
