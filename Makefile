@@ -48,7 +48,7 @@ promises: ## measure the promised times and sizes on a quiet machine; fails if o
 	@hack/promises.sh
 
 faults: ## compare Raftery and etcd under faults, for hours; writes docs/reference/faults.md; CASE=leader-killed TIMES=100
-	@hack/bench.sh faults --write-docs docs/reference $(if $(CASE),--case $(CASE)) $(if $(TIMES),--times $(TIMES))
+	@hack/bench.sh faults --write-docs docs/reference $(if $(CASE),--case $(CASE)) --times $(or $(TIMES),5) --rounds $(or $(TIMES),5) --minutes 1
 
 verify: ## check formatting, lints, generated files, licences and the chart; changes nothing
 	@hack/verify.sh
