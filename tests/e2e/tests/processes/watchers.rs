@@ -162,18 +162,18 @@ async fn idle_watchers_take_little_memory() -> Outcome {
 async fn idle_watchers_take_no_time_from_puts() -> Outcome {
     const PERCENT_MAX: f64 = 5.0;
     const TURNS: usize = 8;
-    let rounds = if is_soak() { 10 } else { 5 };
+    let rounds = if is_soak() { 19 } else { 9 };
     let (mut watched, mut unwatched) = (start_warm_member().await?, start_warm_member().await?);
     let (watched, unwatched) = (&mut watched.nodes[0], &mut unwatched.nodes[0]);
     let _streams = add_idle_watchers(watched).await?;
     let mut ratios = Vec::new();
     for _ in 0..rounds {
         // The speed of a shared machine varies by more than the limit within seconds. So the two members
-        // take many short turns.
+        // work at the same time, in many short turns.
         let (mut with, mut without) = (Duration::ZERO, Duration::ZERO);
         for _ in 0..TURNS {
-            with += cpu_time_of_puts(watched).await?;
-            without += cpu_time_of_puts(unwatched).await?;
+            let times = tokio::try_join!(cpu_time_of_puts(watched), cpu_time_of_puts(unwatched))?;
+            (with, without) = (with + times.0, without + times.1);
         }
         ratios.push(with.as_secs_f64() / without.as_secs_f64());
     }
