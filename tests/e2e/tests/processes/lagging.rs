@@ -155,7 +155,14 @@ impl Observed {
         for _ in 0..40 {
             self.writer.put("large", &*value, None).await?;
         }
-        self.watch_sees_a_write().await
+        // The leader may make it shed the watch before it counts itself as behind.
+        let urls = [self.cluster.nodes[self.faulty].client_url()];
+        let behind = wait::until("the member is behind", TIMEOUT / 3, async || {
+            let status = etcd::client(&urls).await?.status().await?;
+            ensure!(status.errors().iter().any(|error| error.contains(BEHIND)));
+            Ok(())
+        });
+        tokio::try_join!(behind, self.watch_sees_a_write()).map(drop)
     }
 
     async fn check_recovery(&mut self) -> Result<()> {
