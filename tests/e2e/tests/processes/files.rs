@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use etcd_client::{Txn, TxnOp};
 use raftery_e2e::bare::{Cluster, Node};
 use raftery_e2e::etcd::unpackable;
 use raftery_e2e::outcome::Outcome;
@@ -165,14 +166,57 @@ async fn a_damaged_value_ends_the_node_that_reads_it() -> Outcome {
     Ok(())
 }
 
-/// Returns one member that has scrubbed its store, after which the value of `marked` has rotted.
-async fn with_hidden_rot() -> Result<Cluster> {
+async fn with_small_segments() -> Result<Cluster> {
     let mut cluster = Cluster::started(1).await?;
     let node = &mut cluster.nodes[0];
     node.process()?.kill()?;
     node.set("segment-bytes", "1048576");
     node.start()?;
     cluster.leader(TIMEOUT).await?;
+    Ok(cluster)
+}
+
+/// Fills the log with puts that aren't executed, and so seal no segment of the store, until it has lost this entry.
+async fn drop_from_log(node: &mut Node, index: u64) -> Result<()> {
+    wait::until("the log has lost its start", TIMEOUT, async || {
+        let (mut client, value) = (node.client().await?, "x".repeat(500_000));
+        for _ in 0..16 {
+            let put = TxnOp::put("other", &*value, None);
+            client.txn(Txn::new().or_else([put])).await?;
+        }
+        // The store syncs four times a second.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        node.kill()?;
+        node.start()?;
+        node.serves(TIMEOUT).await?;
+        ensure!(node.admin()?.status().await?.base_index >= index);
+        Ok(())
+    })
+    .await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_does_not_cut_off_rot_that_the_log_cannot_repair() -> Outcome {
+    let node = &mut with_small_segments().await?.nodes[0];
+    node.client().await?.put("marked", MARK, None).await?;
+    let marked = node.admin()?.status().await?.last_index;
+    drop_from_log(node, marked).await?;
+    node.kill()?;
+
+    let (file, offset) = find(&node.data.join("store"), "log", MARK.as_bytes())?;
+    let mut bytes = fs::read(&file)?;
+    bytes[offset] ^= 1;
+    fs::write(&file, &bytes)?;
+    node.start()?;
+    node.process()?.ended(TIMEOUT).await?;
+    assert!(fs::read(&file)? == bytes, "the damaged file was modified");
+    Ok(ends_damaged(node, "a durable frame is damaged").await?)
+}
+
+/// Returns one member that has scrubbed its store, after which the value of `marked` has rotted.
+async fn with_hidden_rot() -> Result<Cluster> {
+    let mut cluster = with_small_segments().await?;
     let node = &mut cluster.nodes[0];
     let (store, client) = (node.data.join("store"), node.client().await?);
     let value = MARK.to_owned() + &unpackable(380_000);
@@ -189,20 +233,7 @@ async fn with_hidden_rot() -> Result<Cluster> {
     .await?;
 
     // A new member must need a snapshot.
-    wait::until("the log has lost its start", TIMEOUT, async || {
-        let (mut client, value) = (node.client().await?, "x".repeat(500_000));
-        for _ in 0..16 {
-            client.put("other", &*value, None).await?;
-        }
-        // The store syncs four times a second.
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        node.kill()?;
-        node.start()?;
-        node.serves(TIMEOUT).await?;
-        ensure!(node.admin()?.status().await?.base_index > 0);
-        Ok(())
-    })
-    .await?;
+    drop_from_log(node, 1).await?;
     let client = node.client().await?;
 
     let segment = fs::File::options().write(true).open(&file)?;
