@@ -20,7 +20,16 @@ if find_browser; then exit; fi
 needs="the tests of the console need Chromium or Chrome, and chromedriver, on the PATH and not as a snap"
 if command -v dnf > /dev/null; then die "$needs: sudo dnf install chromium chromedriver"; fi
 grep -qsx ID=debian /etc/os-release || die "$needs"
-install=(apt-get install --no-install-recommends --no-remove chromium chromium-driver fonts-dejavu-core)
-if ((EUID != 0)) || ! command -v apt-get > /dev/null; then die "$needs: sudo ${install[*]}"; fi
-{ apt-get update -q && DEBIAN_FRONTEND=noninteractive "${install[@]}" -y -q; } >&2 || die "$needs, and this failed: ${install[*]}"
-find_browser || die "$needs"
+install=(apt-get install --no-install-recommends --no-remove fonts-dejavu-core)
+if ((EUID != 0)) || ! command -v apt-get > /dev/null; then die "$needs: sudo ${install[*]} chromium chromium-driver"; fi
+# One unreachable source fails the update, although the others may have the packages.
+apt-get update -q >&2 || true
+# Chromium changes every week, and a mirror may list a version before it has its files. That of the release stays.
+for release in "" "/$(grep -oP '^VERSION_CODENAME=\K.*' /etc/os-release)"; do
+  if output=$(DEBIAN_FRONTEND=noninteractive "${install[@]}" -y -q -o DPkg::Lock::Timeout=120 chromium{,-common,-driver}"$release" 2>&1); then
+    find_browser || die "$needs"
+    exit
+  fi
+  say "$output" >&2
+done
+die "$needs, and apt-get can't install them ($(grep -m 1 '^E:' <<< "$output"))"

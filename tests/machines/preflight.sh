@@ -40,6 +40,15 @@ fails_with '^error: promtool is missing[[:print:]]+$' check hack/tools/promtool.
 program chromedriver :
 program chromium-browser 'exec /snap/bin/chromium'
 fails_with '^error: [[:print:]]+not as a snap[[:print:]]+$' check hack/tools/browser.sh
+if ((EUID == 0)) && grep -qsx ID=debian /etc/os-release; then
+  rm "$work/bin/dnf"
+  program apt-get 'echo "E: Failed to fetch chromium.deb  404" >&2; exit 100'
+  fails_with 'error: [[:print:]]+Failed to fetch chromium.deb  404\)$' check hack/tools/browser.sh
+  # One source is unreachable, and the mirror lacks the files of the newest version.
+  program apt-get "[[ \$* == install*chromium/* ]] && ln -s true $work/bin/chromium"
+  [ "$(check hack/tools/browser.sh)" = "$work/bin/chromium" ] || die "Chromium of the release is not installed"
+  rm "$work/bin/chromium"
+fi
 program google-chrome :
 [ "$(check hack/tools/browser.sh)" = "$work/bin/google-chrome" ] || die "Chrome is not accepted"
 say "the checks demand only what is used"
