@@ -19,8 +19,9 @@ budget each, and only synced writes count. A limit of memory includes the page c
         let (stamp, CloudResult { name, title, .. }) = (&case.stamp, case);
         let commit = stamp.commit.as_deref().unwrap_or(&stamp.raftery_version);
         text += &format!(
-            "\n**`{name}`**: {title}. Runs: {}, at {commit}.\n\n{}",
+            "\n**`{name}`**: {title}. Runs: {}, at {commit}, on {}.\n\n{}",
             stamp.rounds,
+            stamp.machine.processor,
             table(case)
         );
     }
