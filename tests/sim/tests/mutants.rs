@@ -23,12 +23,34 @@ const CLOUD_SEEDS_MAX: u64 = 1_000;
 /// The result of the search for one defect.
 struct Search {
     defect: Defect,
+    /// The place of the last seed that was tried, counted from 1.
     seeds: u64,
     /// Runs that ended with a panic. They don't count, because the product's own assertions must
     /// not be what detects a defect.
     panics: u64,
     found: Option<Violation>,
     took: Duration,
+}
+
+/// Returns the place among its seeds at which the search for a rare defect begins: the column "seeds" of a run that has
+/// found it. The seeds before that place come last, so a change of the simulator costs only time.
+fn first_try(defect: Defect) -> usize {
+    match defect {
+        Defect::AppendInLaterTerm => 63,
+        Defect::CommitAnnouncedUnsynced => 368,
+        Defect::CutBeyondDurable => 79,
+        Defect::CutOnOldAppend => 900,
+        Defect::DropTombstone => 1_416,
+        Defect::ForgetLateRounds => 13,
+        Defect::LeaseAtOldTime => 281,
+        Defect::NoWaitAfterStart => 137,
+        Defect::OverlookFullLinks => 428,
+        Defect::QuestionOfMinority => 61,
+        Defect::RepeatProbe | Defect::RepeatProbeAfterRestart | Defect::StarveStraggler => 24,
+        Defect::StallWhileSending => 106,
+        Defect::TakeOldTerms => 188,
+        _ => 1,
+    }
 }
 
 fn search(defect: Defect) -> Search {
@@ -46,12 +68,13 @@ fn search(defect: Defect) -> Search {
     };
     let can_show =
         |seed: &u64| defect != Defect::OverlookFullLinks || has_straggler_beside_few_bytes(*seed);
-    let mut candidates = (first + 1..).filter(can_show);
+    let candidates = (first + 1..).filter(can_show).zip(1..=seeds_max);
+    let passed_over = first_try(defect) - 1;
+    let mut candidates = (candidates.clone().skip(passed_over)).chain(candidates.take(passed_over));
     while found.is_none()
-        && seeds < seeds_max
-        && let Some(seed) = candidates.next()
+        && let Some((seed, place)) = candidates.next()
     {
-        seeds += 1;
+        seeds = place;
         let options = Options {
             // Refused writes would only make the other defects rarer.
             has_users: matches!(defect, Defect::ApplyWithoutRight | Defect::ForgetUsers),
