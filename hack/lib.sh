@@ -90,7 +90,7 @@ own_target() {
   local mark=$CARGO_TARGET_DIR/checkout
   if [ "$(cat "$mark" 2> /dev/null)" = "$ROOT" ]; then return; fi
   mkdir -p "$CARGO_TARGET_DIR"
-  rm -rf "$CARGO_TARGET_DIR"/{debug,release}/.fingerprint/raftery-* "$CARGO_TARGET_DIR"/*/{debug,release}/.fingerprint/raftery-*
+  rm -rf "$CARGO_TARGET_DIR"/{,*/,*/*/}{debug,release}/.fingerprint/raftery-*
   printf '%s\n' "$ROOT" > "$mark"
 }
 

@@ -45,7 +45,8 @@ done
   die "can't apply ${failed[*]}. Add the missing parts to the copy, then run: hack/mutants.sh save"
 
 cd "$copy"
-# Not in the shared target directory, where other builds would use these artifacts.
-export CARGO_TARGET_DIR=$CHECKOUT_CACHE/defects/target
+own_target
+# In a directory of their own, so that no other build uses these artifacts.
+CARGO_TARGET_DIR+=/defects
 # Without --locked, because the patches add dependencies on raftery-defects.
 cargo test -p raftery-sim -p raftery-walks -p raftery-backup-walks --test mutants -- --nocapture

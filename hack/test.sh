@@ -6,6 +6,7 @@
 #
 #   DEPTH=full      also the tests that take minutes; .ci/run sets it
 #   SKIPS=fail      a skipped test counts as failed; .ci/run sets it
+#   HURRY_AT=TIME   if the tests in the development cluster begin after this Unix time, the long ones are left out, and named
 #   test.sh unit    only unit tests, simulations and deliberate defects
 set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
@@ -15,7 +16,7 @@ cd "$ROOT"
   die "usage: [DEPTH=full] [SKIPS=fail] test.sh [unit]"
 hack/preflight.sh build
 start_log test
-passed=0 failed=0 skipped=0 done= mutants= has_cluster=
+passed=0 failed=0 skipped=0 done= mutants= has_cluster= left_out=
 # For each need: why this machine lacks it, or nothing; and the names of the tests that were skipped for it.
 declare -A lack=() skips=()
 # Use a separate development cluster, so that the one of `make demo` is neither used nor removed.
@@ -34,6 +35,7 @@ finish() {
   sed -nE 's/^ +(PASS|FAIL|LEAK|TIMEOUT) \[ *([0-9]+)\.[0-9]+s\] +(\([ 0-9/]+\) )?raftery-/\2 /p' "$LOG_DIR"/*.log |
     sort -rn | awk '!seen[$2, $3]++ && ++n <= 10 { printf "%5d s  %s %s\n", $1, $2, $3 }' || true
   for need in "${!skips[@]}"; do printf '\nSkipped, because %s:\n%s' "${lack[$need]}" "${skips[$need]}"; done
+  [ -z "$left_out" ] || printf '\nNOT RUN, because this machine has taken too long to get to them:\n%s\n' "$left_out"
   say
   [ "$DEPTH" = full ] || say "DEPTH=full adds the tests that take minutes"
   say "took $(((SECONDS - STEPS_BEGAN) / 60)) min $(((SECONDS - STEPS_BEGAN) % 60)) s; logs: $LOG_DIR"
@@ -127,11 +129,11 @@ unchanged_host() { "$devcluster/hoststate" | diff "$LOG_DIR/host-before" -; }
 
 # The search for deliberate defects runs beside other steps, with the CPU time that they leave.
 start_mutants() {
-  # Job control gives it a process group of its own, which `finish` can kill as a whole.
-  set -m
-  { nice -n 19 hack/mutants.sh && touch "$LOG_DIR/mutants.passed"; } > "$LOG_DIR/mutants.out" 2>&1 < /dev/null &
+  # Linux may share the CPU equally among sessions, such as those of the cluster's programs. So it gets a session with a
+  # low priority, which `finish` can kill as a whole.
+  setsid bash -c 'echo 19 2> /dev/null > /proc/self/autogroup; nice -n 19 hack/mutants.sh && touch "$0"' \
+    "$LOG_DIR/mutants.passed" > "$LOG_DIR/mutants.out" 2>&1 < /dev/null &
   mutants=$!
-  set +m
 }
 
 mutants_passed() {
@@ -194,6 +196,7 @@ check_with browser "the console and the playground in Chromium" tests/console/ru
 start_mutants
 check "micromamba is downloaded" tests/machines/micromamba.sh
 check "missing requirements are reported" tests/machines/preflight.sh
+check "a clone reuses only crates of the same files" tests/machines/reuse-build.sh
 check_with devcluster "only the cluster's changes of the host count" tests/machines/hoststate.sh
 check_with static "only images need static glibc" tests/machines/linker.sh
 check_with static "every user can use the images" tests/release/image-modes.sh
@@ -212,6 +215,15 @@ installations() {
   [ "$DEPTH" = full ] || return 0
   check_with devcluster "install.yaml of the release" "$devcluster/run" tests/release/cluster.sh "$dist"
   check_with devcluster "the guides for installing and connecting" "$devcluster/run" tests/manual/guides.sh "$dist"
+}
+
+# Call this after select_tests.
+hurry_if_late() {
+  ((EPOCHSECONDS > ${HURRY_AT:-EPOCHSECONDS})) || return 0
+  mv "$LOG_DIR"/kubernetes.{tests,all}
+  list_tests kubernetes --profile hurried
+  left_out=$(grep -vxFf "$LOG_DIR"/kubernetes.{tests,all} | sed 's/^/    /')
+  kubernetes=(hack/nextest.sh --test kubernetes --profile hurried)
 }
 
 if [ "${RAFTERY_USE_KUBECONFIG:-}" = 1 ]; then
@@ -236,6 +248,7 @@ else
   # There is no internet access inside the cluster's network, so Cargo must not try to fetch anything.
   export CARGO_NET_OFFLINE=true
   installations
+  hurry_if_late
   suite "Kubernetes" "$devcluster/run" "${kubernetes[@]}" --filterset "$allowed"
   ((failed == before)) || evidence
   check "removing the development cluster" "$devcluster/down"
