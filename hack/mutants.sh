@@ -1,6 +1,6 @@
 #!/bin/bash
 # Checks that the simulator and the walks detect deliberate defects. Prints which check
-# detected each defect, and after how many seeds. DEFECT=name,name tests only these.
+# detected each defect. DEFECT=name,name tests only these.
 #
 # The defects are patches in tests/defects. Each run applies them to a new copy of the checkout and
 # builds them all at once. To add a defect, or to renew a patch that no longer applies:

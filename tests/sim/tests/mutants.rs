@@ -16,15 +16,14 @@ use raftery_sim::{
 const EVENTS: u64 = 10_000;
 const THREADS: usize = 2;
 /// Most defects take fewer than 200 seeds, the rarest one about 7,000.
-const SEEDS_MAX: u64 = 15_000;
+const SEEDS_MAX: usize = 15_000;
 /// A run in a cloud takes much longer.
-const CLOUD_SEEDS_MAX: u64 = 1_000;
+const CLOUD_SEEDS_MAX: usize = 1_000;
 
 /// The result of the search for one defect.
 struct Search {
     defect: Defect,
-    /// The place of the last seed that was tried, counted from 1.
-    seeds: u64,
+    last_seed: u64,
     /// Runs that ended with a panic. They don't count, because the product's own assertions must
     /// not be what detects a defect.
     panics: u64,
@@ -32,49 +31,50 @@ struct Search {
     took: Duration,
 }
 
-/// Returns the place among its seeds at which the search for a rare defect begins: the column "seeds" of a run that has
-/// found it. The seeds before that place come last, so a change of the simulator costs only time.
-fn first_try(defect: Defect) -> usize {
+/// Returns the seed at which the search begins. For a rare defect, it is one that has found it: the column "seed" of
+/// an earlier run, or a line of `past_seeds.txt`.
+fn first_seed(defect: Defect) -> u64 {
     match defect {
         Defect::AppendInLaterTerm => 63,
         Defect::CommitAnnouncedUnsynced => 368,
         Defect::CutBeyondDurable => 79,
         Defect::CutOnOldAppend => 900,
         Defect::DropTombstone => 1_416,
-        Defect::ForgetLateRounds => 13,
+        Defect::EndRepairEarly => 429_385_545_486,
         Defect::LeaseAtOldTime => 281,
         Defect::NoWaitAfterStart => 137,
-        Defect::OverlookFullLinks => 428,
         Defect::QuestionOfMinority => 61,
-        Defect::RepeatProbe | Defect::RepeatProbeAfterRestart | Defect::StarveStraggler => 24,
-        Defect::StallWhileSending => 106,
         Defect::TakeOldTerms => 188,
+        Defect::BurstsAreWorseLinks => 1_000_300_000_001_253,
+        Defect::MixUpRate => 1_000_300_000_000_444,
+        Defect::RateOfStandstill => 1_000_018_831_388_912,
+        Defect::RenewBehindWrites => 1_000_200_000_000_326,
+        Defect::ForgetLateRounds => FIRST_CLOUD_SEED + 13,
+        Defect::OverlookFullLinks => FIRST_CLOUD_SEED + 30_871,
+        Defect::RepeatProbe | Defect::RepeatProbeAfterRestart | Defect::StarveStraggler => {
+            FIRST_CLOUD_SEED + 24
+        }
+        Defect::StallWhileSending => FIRST_CLOUD_SEED + 106,
+        _ if Defect::CLOUD.contains(&defect) => FIRST_CLOUD_SEED + 1,
         _ => 1,
     }
 }
 
 fn search(defect: Defect) -> Search {
     let begun = Instant::now();
-    let (mut seeds, mut panics, mut found) = (0, 0, None);
-    let (first, seeds_max) = match defect {
-        // These take thousands of seeds, so the search begins at those of `past_seeds.txt`.
-        Defect::RateOfStandstill => (1_000_018_831_388_911, CLOUD_SEEDS_MAX),
-        Defect::RenewBehindWrites => (1_000_200_000_000_325, CLOUD_SEEDS_MAX),
-        Defect::MixUpRate => (1_000_300_000_000_443, CLOUD_SEEDS_MAX),
-        Defect::BurstsAreWorseLinks => (1_000_300_000_001_252, CLOUD_SEEDS_MAX),
-        Defect::EndRepairEarly => (429_385_545_485, SEEDS_MAX),
-        _ if Defect::CLOUD.contains(&defect) => (FIRST_CLOUD_SEED, CLOUD_SEEDS_MAX),
-        _ => (0, SEEDS_MAX),
-    };
+    let (mut last_seed, mut panics, mut found) = (0, 0, None);
+    let is_cloud = Defect::CLOUD.contains(&defect);
     let can_show =
         |seed: &u64| defect != Defect::OverlookFullLinks || has_straggler_beside_few_bytes(*seed);
-    let candidates = (first + 1..).filter(can_show).zip(1..=seeds_max);
-    let passed_over = first_try(defect) - 1;
-    let mut candidates = (candidates.clone().skip(passed_over)).chain(candidates.take(passed_over));
+    let mut candidates = (first_seed(defect)..).filter(can_show).take(if is_cloud {
+        CLOUD_SEEDS_MAX
+    } else {
+        SEEDS_MAX
+    });
     while found.is_none()
-        && let Some((seed, place)) = candidates.next()
+        && let Some(seed) = candidates.next()
     {
-        seeds = place;
+        last_seed = seed;
         let options = Options {
             // Refused writes would only make the other defects rarer.
             has_users: matches!(defect, Defect::ApplyWithoutRight | Defect::ForgetUsers),
@@ -99,7 +99,7 @@ fn search(defect: Defect) -> Search {
     let took = begun.elapsed();
     Search {
         defect,
-        seeds,
+        last_seed,
         panics,
         found,
         took,
@@ -136,8 +136,8 @@ fn every_defect_is_found_by_a_property() {
     });
     let _ = panic::take_hook();
     println!(
-        "\n{:24} {:36} {:>6} {:>7} {:>7}",
-        "defect", "found by", "seeds", "panics", "time"
+        "\n{:24} {:36} {:>16} {:>7} {:>7}",
+        "defect", "found by", "seed", "panics", "time"
     );
     let mut missed = Vec::new();
     for search in searches.into_inner().expect("no panics here").values() {
@@ -147,8 +147,8 @@ fn every_defect_is_found_by_a_property() {
             .as_ref()
             .map_or("NOTHING", |found| found.property);
         println!(
-            "{defect:24} {by:36} {:>6} {:>7} {took:>6.1}s",
-            search.seeds, search.panics
+            "{defect:24} {by:36} {:>16} {:>7} {took:>6.1}s",
+            search.last_seed, search.panics
         );
         if let Some(found) = &search.found {
             println!("{:24} {}", "", found.what);
