@@ -85,12 +85,16 @@ find_test_packages() {
 }
 
 install_packages() {
-  local output
+  local output waiting=()
   ((${#packages[@]} && ${#install[@]})) || return 0
   say "installing ${packages[*]}"
-  # One unreachable source fails the update, although the others may have the packages.
-  if has apt-get; then as_root apt-get update -qq || true; fi
-  if output=$(umask 022 && as_root DEBIAN_FRONTEND=noninteractive "${install[@]}" -y -q "${packages[@]}" 2>&1); then
+  if has apt-get; then
+    # One unreachable source fails the update, although the others may have the packages.
+    as_root apt-get update -qq || true
+    # On a machine that has just started, automatic upgrades may hold the lock.
+    waiting=(-o DPkg::Lock::Timeout=120)
+  fi
+  if output=$(umask 022 && as_root DEBIAN_FRONTEND=noninteractive "${install[@]}" "${waiting[@]}" -y -q "${packages[@]}" 2>&1); then
     packages=()
   else
     tail -n 15 <<< "$output" >&2
