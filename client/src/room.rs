@@ -10,9 +10,9 @@ pub fn ensure_room(file: &File, bytes: u64) -> io::Result<()> {
         Some(free) if free < bytes => Err(io::Error::new(
             io::ErrorKind::StorageFull,
             format!(
-                "No space left on device: {} MB are needed, but {} MB are free",
-                bytes.div_ceil(1_000_000),
-                free / 1_000_000
+                "No space left on device: {} MiB are needed, but {} MiB are free. Make room, or use another volume",
+                bytes.div_ceil(1 << 20),
+                free >> 20
             ),
         )),
         _ => Ok(()),
@@ -27,9 +27,9 @@ mod tests {
     fn the_refusal_names_the_need() {
         let directory = File::open(std::env::temp_dir()).unwrap();
         ensure_room(&directory, 1).unwrap();
-        let error = ensure_room(&directory, 10_u64.pow(19)).unwrap_err();
+        let error = ensure_room(&directory, 10_u64.pow(13) << 20).unwrap_err();
         assert!(
-            error.to_string().contains("10000000000000 MB are needed"),
+            error.to_string().contains("10000000000000 MiB are needed"),
             "{error}"
         );
     }

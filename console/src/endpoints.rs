@@ -10,8 +10,9 @@ use serde::Deserialize;
 
 use crate::cluster::{Cluster, Finding, Level, Supervision};
 
-const REMEDY: &str = "Check its process and its network. If it is gone for good, replace it with `etcdctl member remove` and \
-                      `member add`. That needs a majority; without one, see \"Recover from a lost quorum\" in the manual.";
+const REMEDY: &str = "Check its process, its network, and its peer URL in `etcdctl member list`. If it is gone for good, \
+                      replace it with `etcdctl member remove` and `member add`. \
+                      That needs a majority; without one, see \"Recover from a lost quorum\" in the manual.";
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Applies to a backup that doesn't say whether it is current. The default interval is far shorter.
 const LAG_SECONDS_MAX: f64 = 300.0;

@@ -108,6 +108,18 @@ impl RunError {
             Self::DiskReplaced { .. } | Self::JoinRefused { .. } => 13,
         }
     }
+
+    /// Returns the sentences that follow an error of the log or the store, which know nothing of members.
+    pub(crate) fn remedy(&self) -> &'static str {
+        match self.exit_code() {
+            11 => ". Check the disk. If it has failed, replace this member",
+            12 => {
+                ". Check --data-dir and the disk, and replace this member. If no other member has the data, \
+                 keep this directory and restore a backup or a snapshot"
+            }
+            _ => "",
+        }
+    }
 }
 
 /// The search for old data is the first access to the log, so its errors may have nothing to do with a conversion.

@@ -124,8 +124,8 @@ fn run(config: NodeConfig) -> anyhow::Result<ExitCode> {
         }
         Err(RunError::FirstStart(error)) => refuse_settings(&error),
         Err(error) => {
-            let code = error.exit_code();
-            tracing::error!("node failed: {:#}", anyhow::Error::new(error));
+            let (code, remedy) = (error.exit_code(), error.remedy());
+            tracing::error!("node failed: {:#}{remedy}", anyhow::Error::new(error));
             ExitCode::from(code)
         }
     })

@@ -79,7 +79,7 @@ async fn download(
     file: &mut PartFile,
     progress: &Progress,
 ) -> Result<Download, Failure> {
-    progress.wait("Waiting for the member to begin");
+    progress.wait("Waiting for the member, which sends one snapshot at a time");
     let begin = connection.call(user, async |channel| Download::begin(channel, true).await);
     let silent = |_| Failure::Member(format!("it has sent nothing for {START_TIMEOUT:?}"));
     let begun = tokio::time::timeout(START_TIMEOUT, begin).await;

@@ -38,8 +38,17 @@ pub enum SendError {
     #[error("{}", .0.message())]
     Refused(Status),
     /// The cluster may take the rest later.
-    #[error("no progress for {PATIENCE:?}: {}. Repeat the import to continue it", .0.message())]
+    #[error("no progress for {PATIENCE:?}: {}. {}Repeat the import to continue it", .0.message(), remedy(.0))]
     Stalled(Status),
+}
+
+/// etcd's error for a lack of space reads as if only the quota could cause it.
+fn remedy(status: &Status) -> &'static str {
+    if status.message().contains("database space exceeded") {
+        "A member's disk or the quota is full, and `raftery status` says which. Make room there. "
+    } else {
+        ""
+    }
 }
 
 /// Imports a file, or the rest of it. `call` is `Import.Step`. Returns the cluster's last answer.
@@ -237,5 +246,17 @@ pub fn encode(
         version: put.version,
         lease: put.lease,
         value: put.value,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_lack_of_space_is_blamed_on_the_disk() {
+        let text = |cause| classify(Status::resource_exhausted(cause)).to_string();
+        assert!(text("etcdserver: mvcc: database space exceeded").contains("disk or the quota"));
+        assert!(text("etcdserver: too many requests").contains("requests. Repeat"));
     }
 }

@@ -258,7 +258,9 @@ async fn with_hidden_rot() -> Result<Cluster> {
 async fn ends_damaged(node: &mut Node, reason: &str) -> Result<()> {
     let status = node.process()?.ended(TIMEOUT).await?;
     ensure!(
-        status.code() == Some(EXIT_DAMAGED) && node.log().contains(reason),
+        status.code() == Some(EXIT_DAMAGED)
+            && node.log().contains(reason)
+            && node.log().contains("restore a backup"),
         "{status}: {}",
         node.log()
     );
