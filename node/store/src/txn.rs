@@ -7,15 +7,20 @@
 
 use std::cmp::Ordering;
 
+use bytes::Bytes;
 use raftery_fs::Fs;
 
 use crate::error::{ReadError, StoreError, StoreIoError};
-use crate::history::Attributes;
+use crate::history::{Attributes, VisibleWrite};
+use crate::key::Key;
 use crate::op::{Compare, CompareResult, CompareTarget, RangeOp, TxnOp, TxnRequestOp};
 use crate::result::{TxnResponseOp, TxnResult};
 use crate::store::Store;
 use crate::write::RunningWrite;
 use crate::write_lock::WriteLock;
+
+/// A compare reads about so many bytes of records at once.
+const COMPARED_BYTES_AT_ONCE: u64 = 64 << 10;
 
 impl<F: Fs> Store<F> {
     /// Executes a read-only transaction.
@@ -76,15 +81,47 @@ impl<F: Fs> Store<F> {
             let order = number_compared(compare, 0, Attributes::default());
             return Ok(order.is_some_and(|order| satisfies_compare(compare, order)));
         }
+        if let CompareTarget::Value(value) = &compare.target {
+            return self.all_values(pairs, |found| satisfies_compare(compare, found.cmp(value)));
+        }
         for (key, seen) in pairs {
             let mod_revision = seen.write.revision().main;
             let number = number_compared(compare, mod_revision, self.read_attributes(key, seen)?);
-            let order = match (number, &compare.target) {
-                (None, CompareTarget::Value(value)) => self.key_value(key, seen)?.value.cmp(value),
-                (order, _) => order.expect("all other targets are numbers"),
-            };
-            if !satisfies_compare(compare, order) {
+            if !satisfies_compare(compare, number.expect("all other targets are numbers")) {
                 return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns true if the values of all `pairs` pass. All writes wait for this, so neighbours are read at once.
+    fn all_values<'a>(
+        &self,
+        mut pairs: impl Iterator<Item = (&'a Key, VisibleWrite<'a>)>,
+        passes: impl Fn(&Bytes) -> bool,
+    ) -> Result<bool, StoreIoError> {
+        while let Some(first) = pairs.next() {
+            let mut batch = vec![first];
+            let mut bytes = first.1.write.record_bytes(first.0);
+            while bytes < COMPARED_BYTES_AT_ONCE
+                && let Some((key, seen)) = pairs.next()
+            {
+                bytes += seen.write.record_bytes(key);
+                batch.push((key, seen));
+            }
+            let writes = batch.iter().map(|(key, seen)| (&key[..], seen.write));
+            let mut all_pass = true;
+            let is_in_memory =
+                (self.log).read_many(writes, |_, record| all_pass &= passes(&record.value))?;
+            if !all_pass {
+                return Ok(false);
+            }
+            if !is_in_memory {
+                for (key, seen) in batch {
+                    if !passes(&self.key_value(key, seen)?.value) {
+                        return Ok(false);
+                    }
+                }
             }
         }
         Ok(true)
@@ -205,5 +242,38 @@ fn satisfies_compare(compare: &Compare, ordering: Ordering) -> bool {
         CompareResult::NotEqual => ordering != Ordering::Equal,
         CompareResult::Greater => ordering == Ordering::Greater,
         CompareResult::Less => ordering == Ordering::Less,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::TestStore;
+    use crate::{KeyRange, PutOp, WriteOp};
+
+    #[test]
+    fn a_compare_of_many_values_finds_the_only_one_that_differs() {
+        // They fill three batches. `MemFs` lets some reads wait for the disk.
+        const KEYS: usize = 150;
+        let value = |byte| Bytes::from(vec![byte; 1_000]);
+        let compare = [Compare {
+            range: KeyRange::From("key".into()),
+            result: CompareResult::Equal,
+            target: CompareTarget::Value(value(0)),
+        }];
+        for other in 0..=KEYS {
+            let mut store = TestStore::new();
+            for number in 0..KEYS {
+                let op = PutOp {
+                    key: format!("key-{number:03}").into(),
+                    value: value(u8::from(number == other)),
+                    ..PutOp::default()
+                };
+                store.apply(&WriteOp::Put(op)).expect("valid");
+            }
+            store.sync();
+            let holds = store.compares_hold(&compare).expect("readable");
+            assert_eq!(holds, other == KEYS, "key {other} differs");
+        }
     }
 }
