@@ -19,13 +19,25 @@ budget each, and only synced writes count. A limit of memory includes the page c
         let (stamp, CloudResult { name, title, .. }) = (&case.stamp, case);
         let commit = stamp.commit.as_deref().unwrap_or(&stamp.raftery_version);
         text += &format!(
-            "\n**`{name}`**: {title}. Runs: {}, at {commit}, on {}.\n\n{}",
+            "\n**`{name}`**: {title}. Runs: {}, at {commit}, on {}.{}\n\n{}",
             stamp.rounds,
             stamp.machine.processor,
+            failed_runs(&case.systems, &case.problems),
             table(case)
         );
     }
     text
+}
+
+/// Says which columns rest on fewer runs than the table.
+fn failed_runs(systems: &[String], problems: &[String]) -> String {
+    let sentence = |name: &String| {
+        let label = format!(", {name}: ");
+        let count = problems.iter().filter(|it| it.contains(&label)).count();
+        (count > 0)
+            .then(|| format!(" **Of {name}'s runs, {count} failed**; its column has the others."))
+    };
+    systems.iter().filter_map(sentence).collect()
 }
 
 pub(crate) fn table(case: &CloudResult) -> String {
@@ -36,7 +48,7 @@ pub(crate) fn table(case: &CloudResult) -> String {
         for (column, values) in row.values.iter().enumerate().skip(1) {
             cells.extend([
                 show(values),
-                ratio(row, column).map_or_else(String::new, |it| format!("{it:.2}x")),
+                ratio(row, column).map_or_else(String::new, show_ratio),
             ]);
         }
         cells
@@ -63,6 +75,27 @@ fn show(values: &[f64]) -> String {
     Spread::of(values).map_or("–".to_owned(), |it| it.show(format_three_digits))
 }
 
+fn show_ratio(ratio: f64) -> String {
+    let decimals = if ratio < 0.01 { 3 } else { 2 };
+    format!("{ratio:.decimals$}x")
+}
+
 fn ratio(row: &CloudRow, column: usize) -> Option<f64> {
     Some(Spread::of(&row.values[0])?.median / Spread::of(&row.values[column])?.median)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failed_runs_are_named_beside_their_table() {
+        let systems = ["raftery", "etcd"].map(str::to_owned);
+        let problems = [1, 3].map(|round| format!("large-values, round {round}, etcd: timed out"));
+        assert_eq!(failed_runs(&systems, &[]), "");
+        assert_eq!(
+            failed_runs(&systems, &problems),
+            " **Of etcd's runs, 2 failed**; its column has the others."
+        );
+    }
 }
