@@ -31,8 +31,8 @@ struct Search {
     took: Duration,
 }
 
-/// Returns the seed at which the search begins. For a rare defect, it is one that has found it: the column "seed" of
-/// an earlier run, or a line of `past_seeds.txt`.
+/// Returns the seed at which the search begins. For a rare defect, it is a seed that shows it. `make mutants` prints
+/// these in its column "seed".
 fn first_seed(defect: Defect) -> u64 {
     match defect {
         Defect::AppendInLaterTerm => 63,
