@@ -133,11 +133,28 @@ impl Archive {
         let before = i64::try_from(last_index.saturating_add(1)).unwrap_or(i64::MAX);
         self.raise(&lineage, doc! { "dropped_before_index": before })
             .await?;
+        self.drop_up_to(&lineage, last_index).await?;
+        Ok(true)
+    }
+
+    /// Deletes what [`Archive::drop_oldest`] has recorded as dropped, in case it was interrupted.
+    pub(crate) async fn finish_drops(&self) -> Result<(), ExportError> {
+        for lineage in self.own_lineages(INTERVALS_COLLECTION).await? {
+            let record = self.read_record(&lineage).await?.unwrap_or_default();
+            if let Ok(before @ 1..) = record.get_i64("dropped_before_index") {
+                self.drop_up_to(&lineage, before.cast_unsigned() - 1)
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn drop_up_to(&self, lineage: &str, last_index: u64) -> Result<(), ExportError> {
         for collection in EXPIRING_COLLECTIONS {
-            let filter = id_range(&lineage, 0, last_index);
+            let filter = id_range(lineage, 0, last_index);
             self.delete(collection, filter).await?;
         }
-        Ok(true)
+        Ok(())
     }
 
     /// Returns the lineages whose documents this cluster may delete. Nothing in a document tells an

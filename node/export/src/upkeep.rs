@@ -40,6 +40,14 @@ impl Upkeep {
             let never = DateTime::from_millis(0);
             archive.record_expiry(archive.lineage(), never).await?;
         }
+        // A failure must not stop the export, since there may be room by now.
+        if drops_oldest && let Err(error) = archive.finish_drops().await {
+            let error = with_causes(&error);
+            tracing::warn!(
+                error,
+                "cannot delete dropped documents; the next drop begins with them"
+            );
+        }
         Ok(Self {
             archive: archive.clone(),
             retention,

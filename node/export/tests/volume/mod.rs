@@ -6,7 +6,9 @@ use raftery_export::{
 };
 use raftery_rig::volume::Volume;
 
-use super::{Duration, FOLLOWERS, LINEAGE, MongoServer, OTHER_LINEAGE, TestLoop, count, rows};
+use super::{
+    Duration, FOLLOWERS, LINEAGE, MongoServer, OTHER_LINEAGE, TestLoop, count, doc, rows, run,
+};
 
 const MIB: u64 = 1 << 20;
 const VOLUME_BYTES: u64 = 1_024 * MIB;
@@ -37,8 +39,11 @@ impl Setup {
             "--syncdelay=1",
             "--wiredTigerEngineConfigString=log=(prealloc=false)",
         ];
-        let flags: &[&str] = if is_soak() { &[] } else { &short };
-        let server = MongoServer::start_in(data, flags);
+        let mut flags = vec!["--setParameter=enableTestCommands=1"];
+        if !is_soak() {
+            flags.extend(short);
+        }
+        let server = MongoServer::start_in(data, &flags);
         let other = Exporter::connect(&server.uri(), OTHER_LINEAGE, None).await;
         other.unwrap().export(&rows(0, 10)).await.unwrap();
         if !is_soak() {
@@ -49,6 +54,18 @@ impl Setup {
             volume,
             _directory: directory,
         }
+    }
+
+    /// Returns how many of so many batches count as dropped. Exactly the others must be stored.
+    async fn assert_dropped(&self, batches: u64) -> u64 {
+        let archive = Archive::connect(&self.server.uri(), LINEAGE).await;
+        let expiry = archive.unwrap().expiry(REWARDS_COLLECTION).await.unwrap();
+        let dropped = expiry.before_index - 10;
+        for name in [REWARDS_COLLECTION, INTERVALS_COLLECTION] {
+            let stored = count(&self.server, name, LINEAGE).await;
+            assert_eq!(stored, (batches - dropped) * FOLLOWERS, "{name}");
+        }
+        dropped
     }
 
     async fn assert_others_are_kept(&self) {
@@ -109,14 +126,9 @@ async fn dropping_the_oldest_lets_three_times_the_capacity_pass() {
         .wait_for(|status| status.exported_index == last);
     assert!(tokio::time::timeout(PAUSE_MAX, exported).await.is_ok());
 
-    let archive = Archive::connect(&setup.server.uri(), LINEAGE).await;
-    let expiry = archive.unwrap().expiry(REWARDS_COLLECTION).await.unwrap();
-    let dropped = expiry.before_index - 10;
+    let dropped = setup.assert_dropped(windows + STEP).await;
     let kept = windows + STEP - dropped;
     assert!(dropped > kept, "{dropped} dropped, {kept} kept");
-    for name in [REWARDS_COLLECTION, INTERVALS_COLLECTION] {
-        assert_eq!(count(&setup.server, name, LINEAGE).await, kept * FOLLOWERS);
-    }
     setup.assert_others_are_kept().await;
     println!(
         "figure: {} MiB of documents passed; {dropped} batches dropped, {kept} kept; never less \
@@ -124,6 +136,27 @@ async fn dropping_the_oldest_lets_three_times_the_capacity_pass() {
         3 * capacity / MIB,
         least_free / MIB
     );
+}
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn an_interrupted_drop_is_finished() {
+    let setup = Setup::new().await;
+    let mut export = TestLoop::leading(&setup.server.uri(), |settings| {
+        settings.drops_oldest = true;
+    });
+    setup.volume.leave_free(VOLUME_BYTES).unwrap();
+    feed(&mut export, 0).await;
+    setup.volume.leave_free(RESERVE_BYTES - 32 * MIB).unwrap();
+    let fault = doc! { "failCommands": ["delete"], "closeConnection": true };
+    let fail = doc! { "configureFailPoint": "failCommand", "mode": { "times": 1 }, "data": fault };
+    run(&setup.server, "admin", fail).await;
+    // The attempt after the failure takes fewer batches, and so makes less room.
+    export.lead_again().await;
+    export.source.append(STEP, STEP + 232);
+    export.until_exported(STEP + 231).await;
+    assert!(setup.assert_dropped(STEP + 232).await >= 232);
+    setup.assert_others_are_kept().await;
 }
 
 #[tokio::test]
