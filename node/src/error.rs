@@ -112,7 +112,9 @@ impl RunError {
     /// Returns the sentences that follow an error of the log or the store, which know nothing of members.
     pub(crate) fn remedy(&self) -> &'static str {
         match self.exit_code() {
-            11 => ". Check the disk. If it has failed, replace this member",
+            11 => {
+                ". If the disk is full, free space and start again. If it has failed, replace this member"
+            }
             12 => {
                 ". Check --data-dir and the disk, and replace this member. If no other member has the data, \
                  keep this directory and restore a backup or a snapshot"
@@ -215,7 +217,9 @@ mod tests {
             let (path, cause) = (PathBuf::new(), errno.into());
             let store = StartError::State(StoreIoError::Sync { path, cause }.into());
             for error in [log, store] {
-                assert_eq!(RunError::from(error).exit_code(), code);
+                let error = RunError::from(error);
+                assert_eq!(error.exit_code(), code);
+                assert_eq!(error.remedy().contains("free space"), code == 11);
             }
         }
     }
