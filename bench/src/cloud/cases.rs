@@ -75,10 +75,13 @@ impl Trial<'_> {
         )?;
         let outcome = self.load(url, "paced-put-and-compact", size).await?;
         self.note_latency("puts", &outcome);
-        self.note(
-            "bytes on the volume for each",
-            volume.moved_bytes("Total")? / (60.0 * 20e6),
-        );
+        for (title, way) in [
+            ("bytes on the volume for each", "Total"),
+            ("of them written", "Write"),
+            ("of them discards of deleted files", "Discard"),
+        ] {
+            self.note(title, volume.moved_bytes(way)? / (60.0 * 20e6));
+        }
         Ok(())
     }
 

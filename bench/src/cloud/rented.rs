@@ -34,7 +34,7 @@ impl Limit {
         Ok(limit)
     }
 
-    /// Returns the bytes that the volume has moved; `way` is `Read`, `Write` or `Total`.
+    /// Returns the bytes that the volume has moved; `way` is `Read`, `Write`, `Discard` or `Total`.
     pub(super) fn moved_bytes(&self, way: &str) -> Result<f64> {
         let text = fs::read_to_string(self.group.join("blkio.throttle.io_service_bytes"))?;
         let lines = (text.lines()).filter_map(|line| line.split_once(' ')?.1.strip_prefix(way));

@@ -81,7 +81,8 @@ fn show_ratio(ratio: f64) -> String {
 }
 
 fn ratio(row: &CloudRow, column: usize) -> Option<f64> {
-    Some(Spread::of(&row.values[0])?.median / Spread::of(&row.values[column])?.median)
+    let other = Spread::of(&row.values[column])?.median;
+    Some(Spread::of(&row.values[0])?.median / other).filter(|ratio| ratio.is_finite())
 }
 
 #[cfg(test)]
