@@ -71,7 +71,7 @@ case $* in
   '')
     "$bench" headline --playground-node "$RAFTERY_BIN_DIR/raftery-node" --write-docs docs/reference --commit "$commit"
     "$bench" cloud --write-docs docs/reference --commit "$commit"
-    exec "$bench" compare --growth --rounds 5 --seconds 2 --warm-up 1 --write-docs docs/reference --commit "$commit"
+    exec "$bench" compare --growth --rounds 5 --seconds 2 --warm-up 1 --keys 10000 --write-docs docs/reference --commit "$commit"
     ;;
   console) exec tests/console/run.sh bench ;;
   faults* | cloud* | headline* | compare*-docs*) exec "$bench" "$@" --commit "$commit" ;;

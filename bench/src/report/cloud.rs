@@ -12,7 +12,8 @@ pub(super) fn section(cases: &[CloudResult]) -> String {
 medians. A failed call fails the run. [cloud.json](benchmarks/cloud.json) has all values and machines.
 
 A *rented volume* is a cgroup that allows 3,000 operations and 125 MB a second. It is kinder than a real one: reads and writes have a
-budget each, and only synced writes count. A limit of memory includes the page cache.
+budget each, and only synced writes count. Its bytes include discards, if the file system is mounted with that option.
+A limit of memory includes the page cache.
 "
     .to_owned();
     for case in cases {
