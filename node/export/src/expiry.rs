@@ -141,7 +141,10 @@ impl Archive {
     pub(crate) async fn finish_drops(&self) -> Result<(), ExportError> {
         for lineage in self.own_lineages(INTERVALS_COLLECTION).await? {
             let record = self.read_record(&lineage).await?.unwrap_or_default();
-            if let Ok(before @ 1..) = record.get_i64("dropped_before_index") {
+            // The highest number stands for a whole lineage, whose cluster may have written more since.
+            if let Ok(before @ 1..) = record.get_i64("dropped_before_index")
+                && before < i64::MAX
+            {
                 self.drop_up_to(&lineage, before.cast_unsigned() - 1)
                     .await?;
             }

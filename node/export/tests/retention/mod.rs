@@ -84,3 +84,20 @@ async fn expired_documents_do_not_count_as_missing() {
     exporter.export(&all[3..]).await.unwrap();
     assert!(!exporter.has_missing_documents(&all).await.unwrap());
 }
+
+#[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
+async fn a_lineage_that_was_dropped_whole_keeps_later_documents() {
+    let server = MongoServer::start();
+    let records = super::collection(&server, "lineages").await;
+    let record = super::doc! { "_id": LINEAGE, "dropped_before_index": i64::MAX };
+    records.insert_one(record).await.unwrap();
+    let mut export = TestLoop::leading(&server.uri(), |settings| settings.drops_oldest = true);
+    for window in 0..2 {
+        let fresh = rows_of_age(window, window + 1, Duration::ZERO);
+        export.source.append_rows(fresh);
+        export.until_exported(window).await;
+        export.lead_again().await;
+    }
+    assert_eq!(count(&server, INTERVALS_COLLECTION, LINEAGE).await, 4);
+}
