@@ -22,6 +22,7 @@ use raftery_replica::answers::ReservedMemory;
 use raftery_replica::caller::Caller;
 use raftery_replica::client::{LargeRange, LargeTxn};
 use raftery_replica::error::RequestError;
+use raftery_replica::request_threads;
 use raftery_store::KeyValue;
 use tonic::{Response, Status};
 
@@ -63,7 +64,7 @@ pub(crate) async fn respond<M: Message + Default + 'static>(
 ) -> Result<Response<M>, Status> {
     let is_large = (reserved.as_ref()).is_some_and(|held| held.amount() > QUICK_BYTES_MAX);
     let frame = if is_large {
-        let frame = tokio::task::spawn_blocking(move || encode_grpc_frame(&message()));
+        let frame = request_threads::spawn(move || encode_grpc_frame(&message()));
         frame.await.map_err(|_| RequestError::Stopped)??
     } else {
         let message = message();

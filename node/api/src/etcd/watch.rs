@@ -30,6 +30,7 @@ use raftery_proto::etcdserverpb::watch_request::RequestUnion;
 use raftery_replica::client::{WatchReceiver, WatchSender};
 use raftery_replica::error::RequestError;
 use raftery_replica::handle::Handle;
+use raftery_replica::request_threads;
 use raftery_store::Event;
 use raftery_watch::{EventList, NO_WATCH_ID, WatchContent, WatchOptions, WatchResponse};
 use tokio::sync::oneshot;
@@ -252,7 +253,7 @@ impl AnswerStream {
         }
         let fragment_bytes_max = message_bytes_max(self.handle.config());
         let encode = move || encode_large(head, &list, options, fragment_bytes_max);
-        let encoded = tokio::task::spawn_blocking(encode).await;
+        let encoded = request_threads::spawn(encode).await;
         self.fragments = encoded.map_err(|_| RequestError::Stopped)?;
         let first = self.fragments.pop_front();
         first.ok_or_else(|| Status::internal("a watch response has no events"))

@@ -6,6 +6,7 @@ use raftery_replica::caller::Caller;
 use raftery_replica::error::RequestError;
 use raftery_replica::handle::Handle;
 use raftery_replica::pool::Pool;
+use raftery_replica::request_threads;
 
 /// How many threads may convert large messages. Further messages wait.
 pub(super) const THREADS_MAX: u64 = 2;
@@ -32,7 +33,7 @@ impl Resources {
             return Ok(conversion());
         }
         let thread = self.threads.take(self.caller, 1).await;
-        let converted = tokio::task::spawn_blocking(move || (conversion(), thread)).await;
+        let converted = request_threads::spawn(move || (conversion(), thread)).await;
         converted
             .map(|(result, _thread)| result)
             .map_err(|_| RequestError::Stopped)

@@ -10,6 +10,7 @@ use raftery_replica::caller::Caller;
 use raftery_replica::error::RequestError;
 use raftery_replica::metrics::Metrics;
 use raftery_replica::pool::Pool;
+use raftery_replica::request_threads;
 use tonic::Status;
 
 /// Messages up to this size, packed and unpacked, are unpacked on the thread that also sends heartbeats.
@@ -70,8 +71,7 @@ impl Unpacker {
             return Ok(message);
         }
         let thread = self.0.take(caller, 1).await;
-        let unpacked =
-            tokio::task::spawn_blocking(move || (unpack(prefix, &packed, bytes_max), thread));
+        let unpacked = request_threads::spawn(move || (unpack(prefix, &packed, bytes_max), thread));
         let (message, _thread) = unpacked.await.map_err(|_| RequestError::Stopped)?;
         message?.ok_or_else(|| {
             Status::resource_exhausted(format!(

@@ -10,6 +10,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::error::RequestError;
 use crate::limits::caller::Caller;
 use crate::limits::pool::Pool;
+use crate::limits::request_threads;
 use crate::metrics::Metrics;
 use crate::running::RunningMember;
 
@@ -76,7 +77,7 @@ impl LongTxns {
         drop(half.map_err(stopped)?);
         let (running, op) = (Arc::clone(running), op.clone());
         // This may skip millions of deleted keys, which would delay heartbeats.
-        let measured = tokio::task::spawn_blocking(move || {
+        let measured = request_threads::spawn(move || {
             let state = running.state.read_between_entries();
             (state.store.visits_in_one_step(keys_max, &op), turn)
         });

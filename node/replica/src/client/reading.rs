@@ -21,6 +21,7 @@ use crate::error::RequestError;
 use crate::limits::answers::{AnswerBudget, ReservedMemory, Turn};
 use crate::limits::caller::Caller;
 use crate::limits::pieces::Pieces;
+use crate::limits::request_threads;
 use crate::running::RunningMember;
 
 /// How many keys a read may visit on the thread that also sends heartbeats.
@@ -489,7 +490,7 @@ async fn run_blocking<T: Send + 'static>(
         let thread = running.answers.threads.take(caller, 1).await;
         let awaited_by = Arc::downgrade(&request);
         let (reader, read) = (Arc::clone(running), Arc::clone(&read));
-        let done = tokio::task::spawn_blocking(move || {
+        let done = request_threads::spawn(move || {
             let _thread = thread;
             let mut reservation = Reservation {
                 budget: &reader.answers,

@@ -13,6 +13,7 @@ use crate::error::RequestError;
 use crate::handle::Header;
 use crate::limits::answers::{ReservedMemory, SMALL_ANSWER_BYTES_MAX, UNRESERVED_BYTES_MAX};
 use crate::limits::caller::Caller;
+use crate::limits::request_threads;
 use crate::running::RunningMember;
 
 const FETCH_WAIT_MAX: Duration = Duration::from_millis(500);
@@ -142,7 +143,7 @@ async fn fetch_values(running: &RunningMember, op: &WriteOp) -> Result<(), Reque
     // Long reads may have all threads, and a write must not wait for them.
     let thread = running.answers.threads.take(Caller::current(), 1);
     if let Ok(thread) = tokio::time::timeout(FETCH_WAIT_MAX, thread).await {
-        let fetched = tokio::task::spawn_blocking(move || {
+        let fetched = request_threads::spawn(move || {
             let _thread = thread;
             cold.fetch();
         });

@@ -5,6 +5,8 @@ use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError};
 use std::time::{Duration, Instant};
 
+use crate::limits::request_threads;
+
 use raftery_fs::RealFs;
 use raftery_ledger::DecodedRows;
 use raftery_state::{LocatedRows, StateError};
@@ -189,7 +191,7 @@ pub(crate) async fn lock_for_reading(state: &Arc<StateLock>) -> RwLockReadGuard<
         }
         let state = Arc::clone(state);
         // An error means that the runtime is shutting down.
-        let _ = tokio::task::spawn_blocking(move || drop(state.read())).await;
+        let _ = request_threads::spawn(move || drop(state.read())).await;
     }
 }
 
@@ -206,6 +208,6 @@ fn if_free<G>(locked: Result<G, TryLockError<G>>) -> Option<G> {
 /// # Errors
 /// See [`LocatedRows::read`].
 pub(crate) async fn read_rows(rows: LocatedRows<RealFs>) -> Result<DecodedRows, StateError> {
-    let read = tokio::task::spawn_blocking(move || rows.read());
+    let read = request_threads::spawn(move || rows.read());
     read.await.unwrap_or(Err(StateError::Stopped))
 }

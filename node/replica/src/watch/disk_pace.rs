@@ -7,6 +7,8 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use crate::limits::request_threads;
+
 /// How long events may be read before the rest is left to another thread.
 const QUICK_TIME_MAX: Duration = Duration::from_millis(2);
 /// Reads that take this long on average don't come from the page cache.
@@ -34,7 +36,7 @@ impl DiskPace {
             complete_or_failed => return Some(complete_or_failed),
         };
         let pace = Arc::clone(self);
-        let rest = tokio::task::spawn_blocking(move || {
+        let rest = request_threads::spawn(move || {
             let (began, rest) = (Instant::now(), &items[values.len()..]);
             read_ahead(rest);
             for item in rest {

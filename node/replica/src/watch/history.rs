@@ -13,6 +13,7 @@ use super::queue::{BLOCK_BYTES, EVENT_COPIES, Room};
 use crate::data::state_lock::{self, State, StateLock};
 use crate::limits::answers::AnswerBudget;
 use crate::limits::pool::{Held, Pool};
+use crate::limits::request_threads;
 use crate::metrics::Metrics;
 
 /// How many writes may be visited on the thread that also sends heartbeats. Each may need the disk.
@@ -117,7 +118,7 @@ impl HistoryReader {
         loop {
             let thread = self.threads.take(room.caller, 1).await;
             let (reader, for_room) = (Arc::clone(self), Arc::clone(room));
-            let read = tokio::task::spawn_blocking(move || {
+            let read = request_threads::spawn(move || {
                 let _thread = thread;
                 let attempt = reader.read_in_steps(&catch_up, &for_room, memory);
                 (catch_up, attempt)
