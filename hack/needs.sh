@@ -14,7 +14,7 @@ ext4       processes  backups::current::a_shorter_retention_frees backups::store
 ext4       mongodb    volume::
 btrfs      processes  volumes::a_full_btrfs
 cgroup     processes  shares::memory::
-mounts     processes  machines::a_mount_
+mounts     processes  machines::a_mount_ machines::few_threads_
 network    processes  discovery::
 ipv6       processes  settings::wildcards_serve_ipv4_and_ipv6 tls::issued::peers_verify_each_other_over_ipv6
 files      processes  connections::idle_connections tls::flood::others_are_served

@@ -76,6 +76,9 @@ pub(crate) async fn run(
     let (assignments, mut assignments_in) = mpsc::channel(1);
     let handle = Handle::new(config.clone(), incarnation, metrics, assignments);
     let data = log.map(|log| OpenedData::open(&config, log)).transpose()?;
+    // Tokio panics if it has no blocking thread and can't start one. So it gets one before the member's own threads
+    // start, which fail with an error. The measuring of the volume then keeps it.
+    let _ = tokio::task::spawn_blocking(|| ()).await;
     let mut _locked_copy = None;
     let resumed = match data {
         Some(data) => match data.moved(&config) {

@@ -154,7 +154,9 @@ impl Worker {
                 drop(turn);
                 let _ = sender.send(result);
             });
-            started.map_err(drop)?;
+            started.map_err(|error| {
+                tracing::warn!(%error, "cannot start a thread for a login; raise the limit on processes (pids.max, ulimit -u)");
+            })?;
             result.await.map_err(drop)
         };
         Ok(job.boxed().shared())

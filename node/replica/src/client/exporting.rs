@@ -86,7 +86,10 @@ impl Client {
         let spawned = std::thread::Builder::new()
             .name("snapshot".to_owned())
             .spawn(export);
-        spawned.map_err(|_| RequestError::TooManyRequests)?;
+        spawned.map_err(|error| {
+            warn!(%error, "cannot start a thread for a snapshot; raise the limit on processes (pids.max, ulimit -u)");
+            RequestError::TooManyRequests
+        })?;
         Ok((
             header,
             SnapshotStream {

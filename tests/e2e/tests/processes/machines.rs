@@ -65,6 +65,42 @@ async fn a_mount_of_proc_or_sys_is_not_needed() -> Outcome {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn few_threads_end_the_start_or_suffice_for_reads() -> Outcome {
+    let mut cluster = small(1)?;
+    let node = &mut cluster.nodes[0];
+    node.set("runtime-threads", "1");
+    start_and_write(node).await?;
+    for threads in 1..32 {
+        node.kill()?;
+        node.launcher = with_threads_max(threads);
+        node.start()?;
+        let (has_ended, _) = wait::until("the node ends or serves", TIMEOUT, async || {
+            if node.process()?.exit_status()?.is_some() {
+                return Ok(true);
+            }
+            node.client().await?.get("0", None).await?;
+            Ok(false)
+        })
+        .await?;
+        if !has_ended {
+            break;
+        }
+    }
+    let mut client = node.client().await?;
+    client.hash_kv(0).await?;
+    let all = etcd_client::GetOptions::new().with_all_keys();
+    assert_eq!(client.get("", Some(all)).await?.kvs().len(), VALUES);
+
+    assert!(client.snapshot().await.is_err(), "a thread was left");
+    let log = node.log();
+    assert!(
+        log.contains("cannot start a thread for a snapshot"),
+        "{log}"
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_member_logs_the_signals_of_hooks_and_continues() -> Outcome {
     let mut cluster = small(1)?;
     let node = &mut cluster.nodes[0];
@@ -136,6 +172,18 @@ fn after(commands: &str) -> Vec<String> {
 fn after_mounts(commands: &str) -> Vec<String> {
     let unshare = ["unshare", "--map-root-user", "--mount"].map(String::from);
     [unshare.into(), after(commands)].concat()
+}
+
+/// Returns a launcher under which only the node's threads count. The limit doesn't hold for the real user root.
+fn with_threads_max(threads: usize) -> Vec<String> {
+    let alone = if rustix::process::geteuid().is_root() {
+        let user = 61_000 + std::process::id() % 4_000;
+        format!("setpriv --ruid={user} --bounding-set=-all --inh-caps=-all")
+    } else {
+        "unshare --map-root-user".to_owned()
+    };
+    let words = format!("{alone} prlimit --nproc={threads}");
+    words.split(' ').map(String::from).collect()
 }
 
 fn small(size: usize) -> Result<Cluster> {
