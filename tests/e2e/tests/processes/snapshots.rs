@@ -43,7 +43,8 @@ pub(crate) async fn start_waiting(cluster: &mut Cluster) -> Result<()> {
     cluster.nodes.iter_mut().try_for_each(Node::start)?;
     for node in &cluster.nodes {
         let waits = async || import_status(node).await;
-        wait::until("the node waits for an import", TIMEOUT, waits).await?;
+        let waited = wait::until("the node waits for an import", TIMEOUT, waits).await;
+        waited.with_context(|| node.log())?;
     }
     Ok(())
 }
