@@ -22,6 +22,7 @@ pub mod grpc_status;
 pub mod handle;
 mod limits;
 pub mod metrics;
+pub mod request_threads;
 mod requests;
 mod running;
 mod shared_status;
@@ -35,7 +36,7 @@ pub use raftery_driver::availability;
 
 pub use self::data::boots::BOOT_COUNT_FILE;
 pub use self::data::{identity, moved, recovery, reserve, volume};
-pub use self::limits::{accounts, answers, caller, log_limit, memory, pool, request_threads};
+pub use self::limits::{accounts, answers, caller, log_limit, memory, pool};
 pub use self::metrics::steps;
 pub use self::running::RunningMember;
 pub use self::tasks::driver::ExitReason;

@@ -9,4 +9,3 @@ pub mod memory;
 pub(crate) mod pieces;
 pub mod pool;
 pub(crate) mod quota;
-pub mod request_threads;

@@ -10,8 +10,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::error::RequestError;
 use crate::limits::caller::Caller;
 use crate::limits::pool::Pool;
-use crate::limits::request_threads;
 use crate::metrics::Metrics;
+use crate::request_threads;
 use crate::running::RunningMember;
 
 const POOL: &str = "long_txns";

@@ -21,7 +21,7 @@ use crate::error::RequestError;
 use crate::limits::answers::{AnswerBudget, ReservedMemory, Turn};
 use crate::limits::caller::Caller;
 use crate::limits::pieces::Pieces;
-use crate::limits::request_threads;
+use crate::request_threads;
 use crate::running::RunningMember;
 
 /// How many keys a read may visit on the thread that also sends heartbeats.

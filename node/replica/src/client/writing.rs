@@ -13,7 +13,7 @@ use crate::error::RequestError;
 use crate::handle::Header;
 use crate::limits::answers::{ReservedMemory, SMALL_ANSWER_BYTES_MAX, UNRESERVED_BYTES_MAX};
 use crate::limits::caller::Caller;
-use crate::limits::request_threads;
+use crate::request_threads;
 use crate::running::RunningMember;
 
 const FETCH_WAIT_MAX: Duration = Duration::from_millis(500);

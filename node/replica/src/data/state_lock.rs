@@ -5,13 +5,13 @@ use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError};
 use std::time::{Duration, Instant};
 
-use crate::limits::request_threads;
-
 use raftery_fs::RealFs;
 use raftery_ledger::DecodedRows;
 use raftery_state::{LocatedRows, StateError};
 use raftery_store::WriteLock;
 use tokio::sync::Notify;
+
+use crate::request_threads;
 
 /// The replicated state on this member's disk.
 pub(crate) type State = raftery_state::State<RealFs>;

@@ -7,7 +7,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::limits::request_threads;
+use crate::request_threads;
 
 /// How long events may be read before the rest is left to another thread.
 const QUICK_TIME_MAX: Duration = Duration::from_millis(2);

@@ -13,8 +13,8 @@ use super::queue::{BLOCK_BYTES, EVENT_COPIES, Room};
 use crate::data::state_lock::{self, State, StateLock};
 use crate::limits::answers::AnswerBudget;
 use crate::limits::pool::{Held, Pool};
-use crate::limits::request_threads;
 use crate::metrics::Metrics;
+use crate::request_threads;
 
 /// How many writes may be visited on the thread that also sends heartbeats. Each may need the disk.
 const FIRST_STEP_VISITS: usize = 100;
