@@ -3,7 +3,7 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 # Targets share the build and its outputs: in `make -j dist push`, push must wait.
 .NOTPARALLEL:
-.PHONY: help run demo demo-down check test test-unit sim mutants soak bench promises faults verify advisories fix crds image dist push devcluster-up devcluster-down
+.PHONY: help run demo demo-down check test test-unit sim mutants soak bench promises faults verify advisories fix crds docs image dist push devcluster-up devcluster-down
 
 help: ## list all commands
 	@echo "Raftery: an etcd-compatible Raft cluster for Kubernetes that judges its own members."
@@ -62,6 +62,9 @@ fix: crds ## fix formatting and regenerate files that verify checks
 
 crds: ## generate the CRD in crds/ and in the chart from the Rust types
 	@hack/crds.sh
+
+docs: ## build the manual as a searchable site, and print where it is
+	@hack/docs.sh
 
 image: ## build both images as docker archives, without Docker or a registry
 	@hack/preflight.sh build && hack/image.sh product

@@ -30,6 +30,9 @@ trap 'rm -rf "$work"' EXIT
 # `out` is what the Dockerfile's stage "build" would produce.
 out=$work/build/out files=$work/files
 mkdir -p "$out/data" "$files"
+# Before the long build, because a dead link fails it.
+say "building the manual"
+"$ROOT/hack/docs.sh" "$work/manual" > /dev/null
 if [ -z "$programs" ]; then
   node=$("$ROOT/hack/optimized-node.sh")
   others=$(PROFILE=release "$ROOT/hack/build.sh" --static raftery-operator raftery)
@@ -59,6 +62,7 @@ archive() {
   "$out/raftery" completion zsh > "$top/completions/_raftery"
   cp "$ROOT/packaging/raftery-node.service" "$top/systemd/"
   cp -r "$out"/{LICENSE,licenses} "$top/"
+  mv "$work/manual" "$top/"
   pack_archive "$work" "raftery-$suffix" > "$files/raftery-$suffix.tar.gz"
 }
 

@@ -78,6 +78,7 @@ if [ "${1:-}" != quick ]; then
   check "Go" go_vet
   check "CRDs are up to date" hack/crds.sh --check
   check "nothing that was released is gone" hack/surface.sh
+  check "the site of the manual" hack/docs.sh
   check "the chart and its README" hack/chart.sh
   check "each alert fires for its fault" tests/monitoring/alerts.py
   check "licences, bans and sources" hack/deny.sh licenses bans sources

@@ -16,6 +16,7 @@ case ${1:-} in
   linters) packages=(actionlint=1.7.12 cargo-deny=0.19.0 mypy=2.3.0 ruff=0.16.9 shellcheck=0.11.0) ;;
   llvm) packages=(llvm-tools=22.1.2) ;;
   macos) packages=(rust=1.96.0 rust-std-aarch64-apple-darwin=1.96.0 zig=0.15.2) ;;
+  mdbook) packages=(mdbook=0.5.2) ;;
   minio) packages=(minio-server=2025.01.20.14.49.07) ;;
   mongodb) packages=("mongodb=$MONGODB_VERSION") home=$MONGODB_HOME ;;
   nextest) packages=(cargo-nextest=0.9.132) ;;
