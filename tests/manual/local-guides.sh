@@ -10,7 +10,7 @@ set -euo pipefail
 # The guides wait in loops without an end. All their processes end with process 1.
 if [ $$ != 1 ]; then
   ((EUID == 0)) || mapped=1
-  exec timeout --signal=KILL 5m unshare ${mapped:+--map-root-user} --net --pid --fork --kill-child --mount-proc "${BASH_SOURCE[0]}"
+  exec timeout --signal=KILL 10m unshare ${mapped:+--map-root-user} --net --pid --fork --kill-child --mount-proc "${BASH_SOURCE[0]}"
 fi
 ip link set lo up
 
@@ -21,6 +21,8 @@ finish() {
   if ((status != 0)); then
     say "FAILED: $place"
     cat "$work/output"
+    # The guides redirect the logs of their servers to files.
+    find . -maxdepth 1 -name '*.log' -exec tail --verbose --lines=5 {} +
   fi
   end_servers
   rm -rf "$work"
@@ -40,12 +42,55 @@ end_servers() {
   wait
 }
 
-# The member of recover.md reads its settings from the working directory.
-prepare_following "one machine" /etc/raftery/ ''
+# The default timeouts are too short for a busy machine. Unlike environment variables, flags let a guide set its own.
+etcdctl() { command etcdctl --dial-timeout=1m --command-timeout=1m "$@"; }
+
+# start_member NAME: starts a member of the cluster in without-kubernetes.md.
+start_member() {
+  raftery-node --config-file="$1.yaml" 2>> "$1.log" &
+  member_pids[$1]=$!
+}
+
+# stop_member NAME SIGNAL
+stop_member() {
+  kill "-$2" "${member_pids[$1]}"
+  wait "${member_pids[$1]}" 2> /dev/null || [ "$2" = KILL ]
+}
+
+# configure_member NAME ADDRESS: adapts the guide's node.yaml. All members share one directory and one network interface,
+# on which a connection has the address of its target as its source.
+configure_member() {
+  ip address add "$2/32" dev lo
+  sed -e "s,^name: a,name: $1,; s,/etc/raftery/a-,$1-,; s,/etc/raftery/,,; s,/var/lib/raftery/data,$1," \
+    -e "/^initial-cluster:/! s,10.0.0.1,$2," -e '$ a peer-skip-client-san-verification: true' node.yaml > "$1.yaml"
+}
+
+# The test's members are no services of systemd, and have no user of their own. The reader is on the host of `local_member`.
+sudo() {
+  case $* in
+    "systemctl enable --now --no-block raftery-node")
+      configure_member a 10.0.0.1 && configure_member b 10.0.0.2 && configure_member c 10.0.0.3
+      start_member a && start_member b && start_member c
+      ;;
+    "systemctl start raftery-node")
+      start_member "$local_member"
+      until etcdctl endpoint health > /dev/null 2>&1; do sleep 0.1; done
+      ;;
+    "systemctl stop raftery-node") stop_member "$local_member" TERM ;;
+    "-u raftery raftery-node "*) exec "${@:3}" ;;
+    "kill "*) "$@" ;;
+    *) die "the test doesn't know the command: sudo $*" ;;
+  esac
+}
+
+# The commands must work with a list of endpoints, so the single member of these guides is listed three times.
+endpoint=http://127.0.0.1:2379
+prepare_following "one machine" "ETCDCTL_ENDPOINTS=$endpoint" "ETCDCTL_ENDPOINTS=$endpoint,$endpoint,$endpoint"
 exec 3>&2
 trap finish EXIT
-unset "${!ETCDCTL_@}" "${!ETCD_@}"
-export PATH=$RAFTERY_BIN_DIR:$PATH
+unset "${!ETCDCTL_@}" "${!ETCD_@}" "${!KUBERNETES_@}" RAFTERY_ENDPOINT
+# `raftery status` prefers a RaftCluster to the endpoints.
+export PATH=$RAFTERY_BIN_DIR:$PATH KUBECONFIG=$work/no-kubeconfig
 for page in backup.md snapshots.md move-from-etcd.md json.md users.md; do
   mkdir "$work/$page"
   cd "$work/$page"
@@ -53,17 +98,25 @@ for page in backup.md snapshots.md move-from-etcd.md json.md users.md; do
   end_servers
 done
 
-place="the preparation of a survivor"
-echo "data-dir: survivor" > node.yaml
-raftery-node --config-file=node.yaml > "$work/output" 2>&1 &
-until etcdctl put greeting hello > /dev/null 2>&1; do sleep 0.1; done
-# The test's member is no service of systemd, and has no user of its own.
-sudo() {
-  case $* in
-    "systemctl stop raftery-node") end_servers ;;
-    "-u raftery raftery-node "*) exec "${@:3}" ;;
-    *) die "the test doesn't know the command: sudo $*" ;;
-  esac
-}
+mkdir "$work/cluster"
+cd "$work/cluster"
+declare -A member_pids
+local_member=c
+follow without-kubernetes.md
+
+place="the start of the replaced member"
+rm -r c
+echo "initial-cluster-state: existing" | tee --append a.yaml b.yaml >> c.yaml
+start_member c
+until [ "$(etcdctl member list | grep -c ', started, .*, false$')" = 3 ]; do sleep 0.1; done
+
+place="the loss of the quorum"
+# A linearizable read makes sure that the survivor has the key.
+until ETCDCTL_ENDPOINTS=https://10.0.0.1:2379 etcdctl get greeting > /dev/null; do sleep 0.1; done
+stop_member b KILL
+stop_member c KILL
+until curl --silent --cacert client-ca.crt --cert client.crt --key client.key https://10.0.0.1:2379/metrics |
+  grep '^etcd_server_has_leader 0' > /dev/null; do sleep 0.1; done
+local_member=a example=/etc/raftery/node.yaml replacement=a.yaml
 follow recover.md
 say "$blocks code blocks of the guides work ($SECONDS s)"
