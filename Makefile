@@ -38,8 +38,8 @@ sim: ## simulate clusters with faults, with new seeds for FOR=180 seconds; SEED=
 mutants: ## check that the simulator detects deliberate defects; DEFECT=VoteTwice tests one of them
 	@hack/mutants.sh
 
-soak: ## run the long tests, for hours; CASE=disks runs one of them (see hack/soak.sh)
-	@CASE="$(CASE)" FOR=$(FOR) hack/soak.sh
+soak: ## run the long tests, for hours; CASE=disks runs one case of tests/table.toml, BUDGET=120 the stalest within 120 minutes
+	@CASE="$(CASE)" FOR=$(FOR) BUDGET=$(BUDGET) hack/soak.sh
 
 bench: ## compare the performance of Raftery and etcd, for over an hour; writes docs/reference/benchmarks.md
 	@hack/bench.sh
@@ -58,6 +58,7 @@ advisories: ## check the Rust dependencies for known vulnerabilities; needs acce
 
 fix: crds ## fix formatting and regenerate files that verify checks
 	@. hack/lib.sh && provide go && cargo fmt --all && gofmt -w hack/tools hack/devcluster hack/cycles bench/load
+	@. hack/lib.sh && provide python && config=$$(table nextest) && say "$$config" > .config/nextest.toml
 	@cd console && "$$(../hack/tools/conda.sh web-linters)/biome" check --write
 
 crds: ## generate the CRD in crds/ and in the chart from the Rust types

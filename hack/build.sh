@@ -26,10 +26,13 @@ mkdir -p "$programs"
 for name in "$@"; do
   program=$built/$name
   if [ -n "$static" ]; then program=$(static_twin "$program"); fi
-  # Replace the file by a rename, so that running processes keep the old one.
-  cp --reflink=auto "$program" "$programs/$name.$$"
-  mv "$programs/$name.$$" "$programs/$name"
+  # An unchanged file stays in place, because tests may be running it while `make verify` calls this script.
+  if ! cmp --silent "$program" "$programs/$name"; then
+    # Replace the file by a rename, so that running processes keep the old one.
+    cp --reflink=auto "$program" "$programs/$name.$$"
+    mv "$programs/$name.$$" "$programs/$name"
+  fi
   # kubectl finds its plugins by this name.
-  if [ "$name" = raftery ]; then ln -sfn raftery "$programs/kubectl-raftery"; fi
+  if [[ $name = raftery && ! -L $programs/kubectl-raftery ]]; then ln -sfn raftery "$programs/kubectl-raftery"; fi
 done
 say "$programs"

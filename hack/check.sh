@@ -17,7 +17,7 @@ git rev-parse --quiet --verify "$base^{commit}" > /dev/null || die "$base is no 
 affected_by() {
   local directory=$1
   case $1 in
-    Cargo.toml | Cargo.lock | .cargo/* | .config/*) say 'all()' && return ;;
+    Cargo.toml | Cargo.lock | .cargo/* | .config/* | tests/table.toml) say 'all()' && return ;;
   esac
   while [[ $directory == */* ]]; do
     directory=${directory%/*}

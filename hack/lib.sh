@@ -104,29 +104,67 @@ copy_checkout() {
   (cd "$1" && find . -name .git -prune -o -type d -exec touch --reference="$ROOT/{}" {} \;)
 }
 
-STEP_NUMBER=0
-STEP_PID=
-STEPS_BEGAN=$SECONDS
-# A line for each step that has ended: its seconds and its name.
-STEP_TIMES=()
+# table COMMAND...: reads tests/table.toml. Run `provide python` first.
+table() { python3 -B "$ROOT/hack/table.py" "$@"; }
 
-# step NAME COMMAND...: runs COMMAND with its output in a log file. Prints the latest line of the
-# log every ten seconds, and the end of the log if COMMAND fails. Returns the status of COMMAND.
+# shellcheck source=hack/timed.sh
+. "$ROOT/hack/timed.sh"
+STEP_NUMBER=0
+STEPS_BEGAN=$SECONDS
+# A line for each step that has ended: its wall and CPU seconds, and its name.
+STEP_TIMES=()
+# The process and the log of each step that has been started but not awaited, by its name.
+declare -gA STEP_PIDS STEP_LOGS
+# Background work holds a shared lock on this file, so that tests that need a quiet machine can wait for it.
+BACKGROUND_LOCK=$CHECKOUT_CACHE/background.lock
+
+# step NAME COMMAND...: runs COMMAND with its output in a log file, and appends its times to times.tsv. Prints the latest
+# line of the log every ten seconds, and the end of the log if COMMAND fails. Returns the status of COMMAND.
 step() {
-  local name=$1 log status=0 began=$SECONDS shown=$SECONDS pid last
-  shift
+  start_step "$@"
+  await_step "$1"
+}
+
+# start_step NAME COMMAND...: starts a step, which runs in the background until `await_step NAME`.
+start_step() {
   STEP_NUMBER=$((STEP_NUMBER + 1))
   mkdir -p "$LOG_DIR"
-  log=$LOG_DIR/$(printf %02d $STEP_NUMBER)-${name//[^a-zA-Z0-9]/-}.log
-  STEP_LOG=$log
-  printf '[%4ds] %s\n' $((SECONDS - STEPS_BEGAN)) "$name"
+  STEP_LOG=$LOG_DIR/$(printf %02d $STEP_NUMBER)-${1//[^a-zA-Z0-9]/-}.log
+  rm -f "$STEP_LOG.end"
+  : > "$STEP_LOG"
+  printf '[%4ds] %s\n' $((SECONDS - STEPS_BEGAN)) "$1"
   # Job control gives the command a process group of its own, which stop_step can kill as a whole.
   set -m
-  RAFTERY_IN_STEP=1 "$@" > "$log" 2>&1 < /dev/null &
-  pid=$!
+  (
+    set +em
+    export RAFTERY_IN_STEP=1 RAFTERY_TIMES=$LOG_DIR/times.tsv
+    began=$EPOCHREALTIME
+    (
+      set -e
+      "${@:2}"
+    )
+    status=$?
+    record=$STEP_LOG.times
+    RAFTERY_TIMES=$record record_times "$1" $status "$began"
+    cat "$record" >> "$RAFTERY_TIMES"
+    mv "$record" "$STEP_LOG.end"
+  ) > "$STEP_LOG" 2>&1 < /dev/null &
+  STEP_PIDS[$1]=$! STEP_LOGS[$1]=$STEP_LOG
   set +m
-  STEP_PID=$pid
-  while kill -0 $pid 2> /dev/null; do
+}
+
+# start_background_step NAME SHELL-COMMAND: starts a step that tests wait for if they need a quiet machine.
+start_background_step() { start_step "$1" flock --shared --close "$BACKGROUND_LOCK" bash -c "$2"; }
+
+# step_runs NAME: the file is checked first, because the process ID of a step that has ended long ago may be reused.
+step_runs() { [ ! -e "${STEP_LOGS[$1]}.end" ] && kill -0 "${STEP_PIDS[$1]}" 2> /dev/null; }
+
+# await_step NAME: waits for a step and returns its status. Sets STEP_LOG to its log.
+await_step() {
+  # The times and the status remain as they are if the step has been killed.
+  local name=$1 log=${STEP_LOGS[$1]} wall=0 cpu=0 status=137 began=$SECONDS shown=$SECONDS last
+  if [ "$log" != "$STEP_LOG" ] && step_runs "$name"; then say "        waiting for: $name"; fi
+  while step_runs "$name"; do
     sleep 0.2
     if ((SECONDS - shown >= 10)); then
       shown=$SECONDS
@@ -136,22 +174,28 @@ step() {
       printf '          ... %ds  %s\n' $((SECONDS - began)) "$last"
     fi
   done
-  wait $pid || status=$?
-  STEP_PID=
-  STEP_TIMES+=("$(printf '%5d s  %s' $((SECONDS - began)) "$name")")
+  if [ -e "$log.end" ]; then
+    read -r wall cpu status _ < "$log.end"
+    rm "$log.end"
+  fi
+  STEP_PIDS[$name]='' STEP_LOG=$log wall=${wall%.*}
+  STEP_TIMES+=("$(printf '%5d s %5d s  %s' "$wall" "${cpu%.*}" "$name")")
   if ((status != 0)); then
-    printf '\nFAILED after %ds: %s (exit status %d). End of %s:\n\n' $((SECONDS - began)) "$name" $status "$log" >&2
+    printf '\nFAILED after %ds: %s (exit status %d). End of %s:\n\n' "$wall" "$name" $status "$log" >&2
     { grep -nE '^(error|FAILED|failures:|test .* FAILED| +(FAIL|TIMEOUT|SIG[A-Z]+) \[)' "$log" | head -n 10 || true
       tail -n 40 "$log"; } | sed 's/^/    /' >&2
-  elif ((SECONDS - began >= 10)); then
-    printf '          done in %ds\n' $((SECONDS - began))
+  elif ((wall >= 10)); then
+    printf '          done in %ds: %s\n' "$wall" "$name"
   fi
   return $status
 }
 
-# For the EXIT trap of scripts with steps: kills the running step.
+# For the EXIT trap of scripts with steps: kills the running steps.
 stop_step() {
-  if [ -n "$STEP_PID" ]; then kill -TERM -- "-$STEP_PID" 2> /dev/null || true; fi
+  local name
+  for name in "${!STEP_PIDS[@]}"; do
+    if [ -n "${STEP_PIDS[$name]}" ] && step_runs "$name"; then kill -TERM -- "-${STEP_PIDS[$name]}" 2> /dev/null || true; fi
+  done
 }
 
 # start_log KIND: creates an empty directory for the logs of this run.

@@ -1,24 +1,6 @@
 # shellcheck shell=bash
-# Sourced by hack/test.sh: what tests need of a machine, beyond the programs that go into the cache.
-
-# NEED BINARY PREFIX...: the tests of this binary whose names start with a PREFIX. hack/test.sh fails if a PREFIX names
-# no test. `CASE=minimal-debian make soak` fails if a test that needs root is missing here.
-# shellcheck disable=SC2034 # hack/test.sh reads it.
-NEEDS="\
-fuse       processes  blackbox::disks:: blackbox::mixed:: behaviour::a_leader_whose_disk shares::slow_reads::
-fuse       processes  space::a_leader_with_a_full_disk space::writes_are_refused space::deletes_and_a_compaction
-fuse       processes  lagging::watches_and_sessions_leave_a_member_whose_disk_hangs
-ext4       processes  lagging::watches_and_sessions_leave_a_member_with_a_full_disk
-ext4       processes  full_disks:: volumes::half_of_a_small_volume volumes::a_full_volume
-ext4       processes  backups::current::a_shorter_retention_frees backups::stores::directories::a_full_disk
-ext4       mongodb    volume::
-btrfs      processes  volumes::a_full_btrfs
-cgroup     processes  shares::memory::
-mounts     processes  machines::a_mount_ machines::few_threads_
-network    processes  discovery::
-ipv6       processes  settings::wildcards_serve_ipv4_and_ipv6 tls::issued::peers_verify_each_other_over_ipv6
-files      processes  connections::idle_connections tls::flood::others_are_served
-devcluster kubernetes alone:: store:: backup::the_same_manifest"
+# Sourced by hack/test.sh: probes the features of a machine that tests/table.toml lists under `needs`.
+# `CASE=minimal-debian make soak` fails if a test needs root and the table doesn't say so.
 
 # probe NEED: fails if this user doesn't have it. The last line of the output then says why.
 probe() (

@@ -1,62 +1,48 @@
 #!/bin/bash
-# Runs tests that take too long for `make test`, one after the other. CASE=NAME runs a single one.
-# fuzz takes three hours, each of the others less than 90 minutes.
+# Runs the cases of tests/table.toml, which take too long for `make test`, one after the other. Continues after a
+# failure, remembers each result in the cache, and ends with a summary.
+#
+#   CASE="NAME..."  runs only these cases
+#   BUDGET=MINUTES  runs the cases that have not run for the longest time, as far as they are expected to fit
+#   soak.sh list    prints the cases and their latest results
 set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 cd "$ROOT"
 
-# CASE TEST PATTERN DESCRIPTION: the long forms of tests. PATTERN must match the output of the test.
-cases="
-leaders    see_no_error_while_leaders           promised                64 clients write and read, leaders are killed and stopped
-crashes    lost_while_members_are_killed        promised                a member restarts, then the leader is killed
-starts     starts::                             promised                members are founded and restarted
-founding   killed_while_founding                SEED                            nodes are killed during their first start
-histories  anything_happens_to_anyone           operations:                     ten minutes of random faults, checked for linearizability
-zones      linearizable_across_zones            operations:                     the same on links with delays of 1 to 14 ms
-pauses     sleep_about_as_long                  operations:                     a hundred pauses, checked for linearizability
-healthy    healthy_members                      verdicts,                       ten healthy minutes
-mongodb    verify_agrees                        killed.*times|differences       MongoDB and leaders killed, connections cut
-join       catches_up_while_clients_write       caught.up.in                    a member fetches 2 GB while clients write
-reads      large_reads::                        promised                the largest reads and transactions beside small puts, and compared with etcd
-disks      nothing_is_lost_on_full_disks        hash                            an hour on nearly full disks, members killed and replaced
-steady     keys_that_come_and_go                figure:                 lasting keys beside 400,000 that come and go, and four times as many
-lagging    watches_and_sessions_leave           promised                kube-apiserver and a Go session while one member's disk fills or hangs
-slow-links slow_links::                         figure:                 greedy writers on narrow links, a distant and a lagging follower, connections that hang
-leases     leases_survive                       promised                10,000 leases, 50 changes of leader
-watcher    reads_nothing                        promised                a watcher that reads nothing for two minutes
-watchers   idle_watchers                        promised                100,000 idle watchers, ten times
-memory     members_with_a_memory_limit          figure:                 the worst requests on members limited to 512 MiB
-answers    random_requests_are_answered         SEED                            random requests to Raftery and to etcd
-users      requests_of_random_users             SEED|figure:            200,000 requests of random users to Raftery and to etcd
-upgrade    upgraded_one_by_one                  figure:                 members are upgraded from the newest release under load, and back
-upgrade-oldest c1f489c_are_upgraded             figure:                 the same from c1f489c
-conversion members_of_e2a9e84                   figure:                 members of e2a9e84 are killed under load and converted, or mixed with new ones
-snapshots  snapshots::round_trips::             figure:                 1,000 histories from etcd to Raftery and back, and 100 each with etcd 3.4 to 3.6
-etcd-data  snapshots::directories::             figure:                 the data directories of etcd 3.4 to 3.7 are imported
-etcd-users snapshots::users::                   figure:                 users and roles go from etcd 3.4 to 3.7 to Raftery, and back
-snapshot-speed snapshots::speed::               figure:                 2,000 MB, or MEGABYTES, and a tenth go in and out, beside etcd
-move       live_move::kubernetes::              figure:                 kube-apiserver and 1,000 MB, or MEGABYTES, move from a running etcd under 1,000 writes a second
-move-faults live_move::interruptions::          test.result.*ok..[1-9]  moves between clusters of three are interrupted at each step
-move-etcds live_move::contents::                figure:                 history, leases and users move from a running etcd 3.4 to 3.7
-restores   backups::kills::                     figure:                 1,000 restores while backup processes, members and the S3 server are killed
-large-deletes backups::following::              figure:                 a delete and an expiry of a million keys, and a delete of 100,000 in etcd, are backed up
-move-setbacks live_move::setbacks::             test.result.*ok..[1-9]  a move goes on after a delete of 100,000 keys, and after outages of both clusters
-backup-etcds backups::etcd::                    figure:                 backups of etcd 3.4 to 3.7 are restored into etcd and into Raftery
-buckets    backups::stores::                    test.result.*ok..[1-9]  backups in a directory, MinIO, Azurite and SeaweedFS; an outage of 50 s
-patroni    patroni_fails_over                   figure:                 Patroni and two PostgreSQL servers: our leader is killed ten times, then the primary
-logins     logins::                             promised|figure:        5,000 logins at once, a flood of wrong passwords, 200 declared users
-etcdctl    etcdctl_prints                       1.passed                        etcdctl, with its own test of performance
-"
 cargo_tests=(cargo test --locked --workspace --no-fail-fast)
 processes=("${cargo_tests[@]}" --test processes)
 
-# long_form NAME: runs one of the cases above.
-long_form() {
-  local name test pattern description
-  read -r name test pattern description <<< "$(grep "^$1 " <<< "$cases")"
-  RAFTERY_SOAK=1 step "$description" "${processes[@]}" -- --test-threads=1 --show-output --include-ignored "$test"
-  grep -E "$pattern" "$STEP_LOG" | tail -n 12 || die "$name: the test didn't run"
+# The table's `run` commands call the functions below. These variables describe the running case: CASE_ABOUT,
+# CASE_EXPECT, and its tests as the array CASE_TESTS for `cargo test` and as CASE_FILTER for nextest.
+
+# script COMMAND...: runs the only or the last step of a case, and shows the expected lines of its output.
+script() {
+  step "$CASE_ABOUT" "$@"
+  [ -z "$CASE_EXPECT" ] || grep -E "$CASE_EXPECT" "$STEP_LOG" | tail -n 100 || die "no line of $STEP_LOG matches $CASE_EXPECT"
 }
+
+long_form() { RAFTERY_SOAK=1 script "${processes[@]}" -- --test-threads=1 --show-output --include-ignored "${CASE_TESTS[@]}"; }
+
+older_etcds() { step "providing etcd 3.4, 3.5 and 3.6" hack/tools/older-etcds.sh; }
+
+buckets() {
+  step "installing Azurite" hack/tools/azurite.sh
+  step "installing SeaweedFS" hack/tools/conda.sh seaweedfs
+  long_form
+}
+
+matrix() {
+  step "installing all clients of the matrix" hack/tools/matrix-clients.sh soak
+  long_form
+}
+
+patroni() {
+  step "installing Patroni and PostgreSQL" hack/tools/patroni.sh
+  RAFTERY_PATRONI=$(tail -n 1 "$STEP_LOG") long_form
+}
+
+# The allocator must return freed memory at once, which would otherwise hide the member's own use.
+steady() { MIMALLOC_PURGE_DELAY=0 long_form; }
 
 # Simulates new seeds for an hour, or for FOR=seconds.
 simulator() {
@@ -115,7 +101,7 @@ founders() {
 fleet() {
   PROFILE=release step "building the operator as for a release" hack/build.sh --static raftery-operator
   RAFTERY_MEASURED_OPERATOR=$RAFTERY_BIN_DIR/release/static/raftery-operator RAFTERY_SOAK=1 step "200 RaftClusters with stand-ins for their pods" \
-    "${cargo_tests[@]}" --test kubernetes -- --include-ignored --test-threads=1 --nocapture fleet::
+    "${cargo_tests[@]}" --test kubernetes -- --include-ignored --test-threads=1 --nocapture "${CASE_TESTS[@]}"
   grep -o 'figure: .*' "$STEP_LOG" || die "fleet: the tests didn't run"
 }
 
@@ -146,7 +132,7 @@ store-move() {
   "$devcluster/down"
   step "starting a cluster with the store etcd-3" env STORE=etcd-3 "$devcluster/up"
   CARGO_NET_OFFLINE=true step "raftery-node starts with etcd's flags" \
-    "$devcluster/run" "${cargo_tests[@]}" --test kubernetes -- --ignored --nocapture store::from_etcd::
+    "$devcluster/run" "${cargo_tests[@]}" --test kubernetes -- --ignored --nocapture "${CASE_TESTS[@]}"
   grep -o 'figure: .*' "$STEP_LOG" || die "the test didn't run"
   "$devcluster/down"
 }
@@ -162,90 +148,61 @@ all_kubernetes_tests() {
   "$devcluster/down"
 }
 
-# The newest Kubernetes, on Raftery.
-kubernetes() { KUBERNETES=newest all_kubernetes_tests raftery; }
-
-# If a test fails on Raftery but not here, the store is the cause.
-kubernetes-etcd() { all_kubernetes_tests etcd; }
-
-# some_kubernetes_tests FILTER [ARCHIVE...]: runs tests, ignored ones too, on a new cluster with the product's images
-# and these archives.
+# some_kubernetes_tests [ARCHIVE...]: runs the tests of CASE_FILTER, ignored ones too, on a new cluster with the
+# product's images and these archives.
 some_kubernetes_tests() {
   local devcluster=$RAFTERY_DEVCLUSTER
   step "building images" hack/image.sh product
   step "building the tests" hack/nextest.sh --no-run --test kubernetes
   "$devcluster/down"
-  step "starting a cluster" "$devcluster/up" "$IMAGES_DIR"/raftery-{node,operator}.tar "${@:2}"
-  CARGO_NET_OFFLINE=true step "tests with Kubernetes" "$devcluster/run" \
-    hack/nextest.sh --test kubernetes --profile kubernetes --run-ignored all --success-output final --filterset "$1"
+  step "starting a cluster" "$devcluster/up" "$IMAGES_DIR"/raftery-{node,operator}.tar "$@"
+  CARGO_NET_OFFLINE=true step "tests with Kubernetes" "$devcluster/run" hack/nextest.sh --test kubernetes \
+    --profile kubernetes --ignore-default-filter --run-ignored all --success-output final --filterset "$CASE_FILTER"
   grep -E '^ +PASS ' "$STEP_LOG" | sort -u
   grep -o 'figure: .*' "$STEP_LOG" | sort -u || true
   "$devcluster/down"
 }
 
-# Clusters are founded and heal on other networks. The first test of each case shows that the network is as intended.
-healing='test(frozen_and_emptied_members)'
-ipv6() { IP_FAMILY=ipv6 some_kubernetes_tests "test(networks::members_serve) or $healing"; }
-dual-stack() { IP_FAMILY=dual some_kubernetes_tests "test(networks::members_serve) or $healing"; }
-dns-cache() { DNS_CACHE=30 some_kubernetes_tests "test(networks::dns_remembers) or $healing"; }
-
-growing-volumes() { some_kubernetes_tests 'test(/^growth::/)'; }
-drains() { some_kubernetes_tests 'test(/^drains::/)'; }
+disruptions() {
+  step "building all images" hack/image.sh
+  some_kubernetes_tests "${TEST_IMAGES[@]}"
+}
 
 # The examples run with enforced NetworkPolicies, cert-manager and the Prometheus Operator.
 neighbours() {
   command -v ipset > /dev/null || die "the case neighbours needs the program ipset; install the package of that name"
-  step "installing MinIO" hack/tools/conda.sh minio
   step "building kube-router, cert-manager and the Prometheus Operator" hack/neighbours/build.sh
-  some_kubernetes_tests 'test(/^neighbours::/)'
+  some_kubernetes_tests
 }
 
-# tests_with_release COMMIT FILTER: runs tests that install the chart and the images of an earlier release.
+# tests_with_release COMMIT: runs tests that install the chart and the images of an earlier release.
 tests_with_release() {
   local commit=$1 release
   step "building the release $commit" hack/released-operator.sh "$commit"
   release=$(tail -n 1 "$STEP_LOG")
   step "building MongoDB's image" hack/image.sh mongodb-any-kernel
-  RAFTERY_RELEASE=$release some_kubernetes_tests "$2" "$release"/images/*.tar "$IMAGES_DIR/mongodb-any-kernel.tar"
+  RAFTERY_RELEASE=$release some_kubernetes_tests "$release"/images/*.tar "$IMAGES_DIR/mongodb-any-kernel.tar"
 }
-
-# Upgrades the operator and the chart of c1f489c, or of RELEASE=COMMIT, while their examples run.
-operator-upgrade() { tests_with_release "${RELEASE:-c1f489c}" 'test(/^released::/)'; }
-
-# Upgrades the operator of 55d917de under a running backup, and then the members.
-backup-upgrade() { tests_with_release 55d917de 'test(/^backup::upgrade::/)'; }
-
-# Upgrades the chart of e2a9e84, and takes its running example over.
-takeover() { tests_with_release e2a9e84 'test(/^takeover::/)'; }
 
 # A namespace with 1,000 MB is deleted, and its manifest is applied again. Two namespaces share a URL, a cluster stops
 # while its backup fails, and a new Kubernetes restores from the bucket of an earlier one.
 disaster() {
-  step "installing MinIO" hack/tools/conda.sh minio
-  RAFTERY_SOAK=1 some_kubernetes_tests 'test(backup::the_same_manifest)'
+  local first='test(backup::the_same_manifest)' last='test(a_new_kubernetes_restores)'
+  CASE_FILTER=$first RAFTERY_SOAK=1 some_kubernetes_tests
   local -x RAFTERY_KEPT_BUCKET=$CHECKOUT_CACHE/kept-bucket
   rm -rf "$RAFTERY_KEPT_BUCKET"
   mkdir -p "$RAFTERY_KEPT_BUCKET"
-  some_kubernetes_tests 'test(/^backup::.*(two_namespaces|a_failing_backup|leaves_only_its_bucket)/)'
-  some_kubernetes_tests 'test(a_new_kubernetes_restores)'
+  CASE_FILTER="($CASE_FILTER) and not ($first or $last)" some_kubernetes_tests
+  CASE_FILTER=$last some_kubernetes_tests
   rm -rf "$RAFTERY_KEPT_BUCKET"
 }
 
 # Restores in place. One of the tests kills the operator, so each runs alone.
-restore-in-place() {
-  step "installing MinIO" hack/tools/conda.sh minio
-  NEXTEST_TEST_THREADS=1 some_kubernetes_tests 'test(/^backup::in_place::/)'
-}
+restore-in-place() { NEXTEST_TEST_THREADS=1 some_kubernetes_tests; }
 
 mongodb-volume() {
   RAFTERY_SOAK=1 step "MongoDB's volume is fed three times its size" "${cargo_tests[@]}" --test mongodb -- --ignored --show-output volume::
   grep '^figure: ' "$STEP_LOG" || die "mongodb-volume: the test didn't run"
-}
-
-# Faults of a real cluster last until Prometheus fires their alerts.
-alerts() {
-  RAFTERY_SOAK=1 step "alerts fire from real faults" tests/monitoring/scrape.sh
-  grep '^figure: ' "$STEP_LOG"
 }
 
 # The tests with processes run on the node of a real release.
@@ -253,61 +210,84 @@ optimized() {
   step "building the node as for a release" hack/optimized-node.sh
   install "$(hack/optimized-node.sh)" "$RAFTERY_BIN_DIR/"
   step "installing the Python client" hack/tools/python-client.sh
-  step "installing MinIO" hack/tools/conda.sh minio
+  step "building the clients of the matrix" hack/tools/matrix-clients.sh
   step "tests with processes" hack/nextest.sh --test processes --profile processes
   step "building the usual node again" hack/build.sh
 }
 
-cargo-install() { step "cargo install --git" tests/release/cargo-install.sh; }
-dockerfile() { step "the Dockerfile, and its images under the operator" tests/machines/dockerfile.sh; }
-macos() { step "cargo check for macOS, and krew" tests/machines/macos.sh; }
+# run_case NAME: runs in a subshell, which ends at the first failure.
+run_case() {
+  set +m
+  # The case runs in the background, where sudo can't ask for a password.
+  export RAFTERY_IN_STEP=1
+  trap stop_step EXIT
+  start_log "soak/$1"
+  variables=$(table case "$1")
+  eval "$variables"
+  # This also replaces a node that a failed case has left.
+  step "building node and tools" hack/build.sh
+  eval "$CASE_RUN"
+}
 
-others="simulator sound-hours fuzz fuzz-files fuzz-json walks backup-walks founders fleet kubernetes kubernetes-etcd store store-kills cargo-install"
-others+=" mongodb-volume ipv6 dual-stack dns-cache operator-upgrade backup-upgrade takeover disaster store-move alerts optimized"
-others+=" restore-in-place growing-volumes drains neighbours dockerfile macos"
-others+=" guest arm64"
-others+=" sudo-demo"
-others+=" minimal-debian workflows"
-names="$(awk 'NF { print $1 }' <<< "$cases") $others"
-chosen=${CASE:-$names}
-for name in $chosen; do
-  grep -qxF -- "$name" <(printf '%s\n' $names) || die "unknown case $name; expected one of:" $names
-done
+finish() {
+  local status=$?
+  stop_step
+  if [ -n "$running" ]; then
+    kill -TERM "$running" 2> /dev/null || true
+    wait "$running" || true
+    summary+=("interrupted  $name")
+  fi
+  "$RAFTERY_DEVCLUSTER/down" || status=1
+  printf '\nCases of commit %s:\n' "$commit"
+  printf '%s\n' "${summary[@]}"
+  say "results of all runs: $results; logs: $LOG_DIR"
+  say "$passed passed, $failed failed"
+  exit $((status != 0 || failed != 0))
+}
 
-start_log soak
+[[ ${BUDGET:-1} =~ ^[1-9][0-9]*$ && $* =~ ^(list)?$ ]] || die 'usage: [CASE="NAME..."] [BUDGET=MINUTES] soak.sh [list]'
+provide python
+# Each line has the name of a case, its result, the commit, the Unix time of its end, and its seconds.
+results=$RAFTERY_CACHE/soak/results.tsv
+if [ "${1:-}" = list ]; then table results "$results"; exit; fi
+plan=$(table plan "$results" ${BUDGET:+--stalest-first} --cases="${CASE:-}")
+commit=$(git describe --always --dirty --exclude '*' 2> /dev/null || say unknown)
+passed=0 failed=0 running= summary=()
+
+# The logs of cases that don't run now are kept.
+start_log soak/preparation
+mkdir -p "${results%/*}"
 # Use a separate development cluster, so that the one of `make demo` is neither used nor removed.
 export RAFTERY_DEVCLUSTER_NAME=soak
-trap 'stop_step; "$RAFTERY_DEVCLUSTER/down"' EXIT
+trap finish EXIT
+trap 'exit 1' INT TERM
 own_target
 prepare_host
+step "finding or installing Go, OpenSSL, procps and protoc" provide go openssl procps protoc
 step "building etcdctl and other Go programs" hack/tools/build.sh
 step "installing MongoDB" hack/tools/mongodb.sh
+step "installing MinIO" hack/tools/conda.sh minio
+step "installing MinIO" hack/tools/conda.sh minio
 step "building node and tools" hack/build.sh
 step "building the tests" "${processes[@]}" --no-run
-for name in $chosen; do
-  case $name in
-    simulator | sound-hours | fuzz* | walks | backup-walks | founders | fleet | kubernetes* | store* | cargo-install) "$name" ;;
-    mongodb-volume | ipv6 | dual-stack | dns-cache | operator-upgrade | backup-upgrade | takeover | disaster | alerts | optimized) "$name" ;;
-    minimal-debian | workflows) step "without root: $name" "tests/machines/$name.sh"; grep -E '^(figure|ok|skipped): ' "$STEP_LOG" ;;
-    restore-in-place | growing-volumes | drains | neighbours | dockerfile | macos) "$name" ;;
-    sudo-demo) step "make demo as a user with sudo" tests/machines/sudo-demo.sh ;;
-    guest | arm64) step "on an emulated machine: $name" "tests/machines/$name.sh"; grep -E "^ok: |^skipped: |Summary" "$STEP_LOG" ;;
-    snapshots | backup-etcds | etcd-data | etcd-users | move-etcds)
-      step "providing etcd 3.4, 3.5 and 3.6" hack/tools/older-etcds.sh
-      long_form "$name"
-      ;;
-    buckets)
-      step "installing Azurite" hack/tools/azurite.sh
-      step "installing SeaweedFS" hack/tools/conda.sh seaweedfs
-      long_form "$name"
-      ;;
-    patroni)
-      step "installing Patroni and PostgreSQL" hack/tools/patroni.sh
-      RAFTERY_PATRONI=$(tail -n 1 "$STEP_LOG") long_form "$name"
-      ;;
-    # Otherwise the freed memory that the allocator keeps would hide the member's own.
-    steady) MIMALLOC_PURGE_DELAY=0 long_form "$name" ;;
-    *) long_form "$name" ;;
-  esac
-done
-say "all passed after $(((SECONDS - STEPS_BEGAN) / 60)) min"
+LOG_DIR=${LOG_DIR%/*}
+
+while read -r -u 3 name expected; do
+  if [ -n "${BUDGET:-}" ] && ((SECONDS - STEPS_BEGAN + expected > BUDGET * 60)); then
+    summary+=("postponed    $name, which is expected to take $(((expected + 59) / 60)) min")
+    continue
+  fi
+  printf '\n== %s\n' "$name"
+  began=$SECONDS
+  # Without job control, the case and its tests would ignore SIGINT.
+  set -m
+  run_case "$name" 3<&- < /dev/null &
+  running=$!
+  set +m
+  if wait $running; then result=passed passed=$((passed + 1)); else result=FAILED failed=$((failed + 1)); fi
+  running=
+  printf '%s\t%s\t%s\t%d\t%d\n' "$name" $result "$commit" $EPOCHSECONDS $((SECONDS - began)) >> "$results"
+  summary+=("$result       $name, in $(((SECONDS - began) / 60)) min $(((SECONDS - began) % 60)) s")
+  if [ $result = FAILED ]; then "$RAFTERY_DEVCLUSTER/down" || true; fi
+done 3<<< "$plan"
+((passed + failed > 0)) || die "no case fits into BUDGET=$BUDGET minutes"

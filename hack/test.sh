@@ -2,23 +2,30 @@
 # Runs every kind of test: unit tests and simulations, deliberate defects, processes on this machine, the release
 # archive, and a real Kubernetes cluster. This is the development cluster, or with RAFTERY_USE_KUBECONFIG=1 the cluster
 # of KUBECONFIG. Only the development cluster uses sudo. Tests that this machine doesn't allow are skipped; see
-# hack/needs.sh. Ends with the times of its steps, the slowest tests, the skipped ones, and the line "N passed, N failed".
+# tests/table.toml. Ends with the times of its steps, the slowest tests, the skipped ones, and the line
+# "N passed, N failed". The file times.tsv among the logs has the wall and CPU time of every step and test.
 #
-#   DEPTH=full      also the tests that take minutes; .ci/run sets it
+#   DEPTH=full      also the tests that the table reserves for CI; .ci/run sets it
 #   SKIPS=fail      a skipped test counts as failed; .ci/run sets it
-#   HURRY_AT=TIME   if the tests in the development cluster begin after this Unix time, the long ones are left out, and named
 #   test.sh unit    only unit tests, simulations and deliberate defects
+#   test.sh table   runs no test, but builds them all and compares them with the table
+#
+# Builds run at a low priority while light tests wait. Tests that need a quiet machine run last.
 set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 . "$ROOT/hack/needs.sh"
 cd "$ROOT"
-[[ "${DEPTH:=normal} ${SKIPS:=list} $*" =~ ^(normal|full)\ (list|fail)\ (unit)?$ ]] ||
-  die "usage: [DEPTH=full] [SKIPS=fail] test.sh [unit]"
+[[ "${DEPTH:=normal} ${SKIPS:=list} $*" =~ ^(normal|full)\ (list|fail)\ (unit|table)?$ ]] ||
+  die "usage: [DEPTH=full] [SKIPS=fail] test.sh [unit|table]"
 hack/preflight.sh build
 start_log test
-passed=0 failed=0 skipped=0 done= mutants= has_cluster= left_out=
+passed=0 failed=0 skipped=0 done= has_cluster= background=()
 # For each need: why this machine lacks it, or nothing; and the names of the tests that were skipped for it.
 declare -A lack=() skips=()
+# For each suite: a filterset for the tests that run.
+declare -A allowed=()
+# The names of all tests that must have run at the end.
+expected=$LOG_DIR/expected-tests
 # Use a separate development cluster, so that the one of `make demo` is neither used nor removed.
 export RAFTERY_DEVCLUSTER_NAME=test
 devcluster=$RAFTERY_DEVCLUSTER
@@ -26,16 +33,13 @@ devcluster=$RAFTERY_DEVCLUSTER
 finish() {
   local status=$? need
   stop_step
-  if [ -n "${mutants:-}" ]; then kill -TERM -- "-$mutants" 2> /dev/null || true; fi
   if [ -z "${done:-}" ] && ((status == 0 || failed == 0)); then failed=$((failed + 1)); fi
   if [ -n "${has_cluster:-}" ]; then "$devcluster/down" || failed=$((failed + 1)); fi
-  printf '\nSteps:\n'
+  printf '\nSteps, with wall and CPU time:\n'
   printf '%s\n' "${STEP_TIMES[@]}"
-  printf '\nSlowest tests:\n'
-  sed -nE 's/^ +(PASS|FAIL|LEAK|TIMEOUT) \[ *([0-9]+)\.[0-9]+s\] +(\([ 0-9/]+\) )?raftery-/\2 /p' "$LOG_DIR"/*.log |
-    sort -rn | awk '!seen[$2, $3]++ && ++n <= 10 { printf "%5d s  %s %s\n", $1, $2, $3 }' || true
+  printf '\nSlowest tests, with wall and CPU time:\n'
+  sort -rn "$LOG_DIR/times.tsv" | awk -F '\t' '$4 ~ /^raftery-/ && ++n <= 10 { printf "%5d s %5d s  %s\n", $1, $2, $4 }' || true
   for need in "${!skips[@]}"; do printf '\nSkipped, because %s:\n%s' "${lack[$need]}" "${skips[$need]}"; done
-  [ -z "$left_out" ] || printf '\nNOT RUN, because this machine has taken too long to get to them:\n%s\n' "$left_out"
   say
   [ "$DEPTH" = full ] || say "DEPTH=full adds the tests that take minutes"
   say "took $(((SECONDS - STEPS_BEGAN) / 60)) min $(((SECONDS - STEPS_BEGAN) % 60)) s; logs: $LOG_DIR"
@@ -52,8 +56,13 @@ trap finish EXIT
 
 # suite NAME COMMAND...: a step that runs nextest; a failure is counted, not fatal.
 suite() {
+  start_step "$@"
+  await_suite "$1"
+}
+
+await_suite() {
   local status=0 run p f
-  step "$@" || status=$?
+  await_step "$1" || status=$?
   read -r run p <<< "$(sed -nE 's/^ +Summary .*[] /]([0-9]+) tests? run: ([0-9]+) passed.*/\1 \2/p' "$STEP_LOG")"
   p=${p:-0} f=$((${run:-0} - p))
   # The build failed, or nextest itself.
@@ -64,7 +73,12 @@ suite() {
 
 # check NAME COMMAND...: a step that is one test.
 check() {
-  if step "$@"; then passed=$((passed + 1)); else failed=$((failed + 1)); fi
+  start_step "$@"
+  await_check "$1"
+}
+
+await_check() {
+  if await_step "$1"; then passed=$((passed + 1)); else failed=$((failed + 1)); fi
 }
 
 # has NEED: probes once.
@@ -77,40 +91,81 @@ has() {
   [ -z "${lack[$1]}" ]
 }
 
-# skip NEED NAME...
-skip() {
-  local name
-  for name in "${@:2}"; do skips[$1]+="    $name"$'\n' skipped=$((skipped + 1)); done
-}
-
-# check_with NEEDS NAME COMMAND...
-check_with() {
+# admit NAME NEED...: expects a test to run if this machine has all its needs. Otherwise skips it, and fails.
+admit() {
   local need
-  for need in $1; do has "$need" || { skip "$need" "$2" && return; }; done
-  check "${@:2}"
+  for need in "${@:2}"; do
+    has "$need" && continue
+    skips[$need]+="    $1"$'\n' skipped=$((skipped + 1))
+    return 1
+  done
+  say "$1" >> "$expected"
 }
 
-# list_tests BINARY OPTION...: writes the names of its tests into the file BINARY.tests. Builds as hack/nextest.sh does.
+# list_tests SUITE OPTION...: writes all its tests into the file SUITE.json. Builds as hack/nextest.sh does.
 list_tests() {
-  "$(hack/tools/conda.sh nextest)/cargo-nextest" nextest list --locked --workspace --cargo-quiet --color never \
-    --message-format oneline --test "$@" > "$LOG_DIR/$1.tests"
+  own_target
+  "$(hack/tools/conda.sh nextest)/cargo-nextest" nextest list --locked --workspace --message-format json \
+    --run-ignored all --ignore-default-filter "${@:2}" > "$LOG_DIR/$1.json"
 }
 
-# select_tests BINARY OPTION...: skips those of its tests whose needs are lacking. Sets `allowed` to a filter for all others.
+# compare_with_table SUITE
+compare_with_table() {
+  local target=()
+  [ "$1" = unit ] || target=(--test "$1")
+  step "listing the tests of the suite $1" list_tests "$1" "${target[@]}"
+  check "the table fits the suite $1" table compare "$1" "$LOG_DIR/$1.json"
+}
+
+# select_tests SUITE [NEED]: admits the tests of this depth, which all have this additional need. Sets allowed[SUITE].
 select_tests() {
-  local need binary prefixes prefix names
-  allowed='all()'
-  list_tests "$@" --ignore-default-filter
-  while read -r need binary prefixes; do
-    [ "$binary" = "$1" ] || continue
-    for prefix in $prefixes; do
-      mapfile -t names < <(grep -F " $prefix" "$LOG_DIR/$1.tests")
-      ((${#names[@]})) || die "hack/needs.sh: no test of $1 has a name that starts with $prefix"
-      if has "$need"; then continue; fi
-      skip "$need" "${names[@]}"
-      allowed+=" and not (binary($1) and test(/^$prefix/))"
-    done
-  done <<< "$NEEDS"
+  local tests binary name needs lacking='none()'
+  compare_with_table "$1"
+  tests=$(table tests "$1" $when "$LOG_DIR/$1.json")
+  while read -r binary name needs; do
+    admit "$binary $name" ${2:-} $needs || lacking+=" or (binary_id(=$binary) and test(=$name))"
+  done <<< "$tests"
+  allowed[$1]="($(table filter "$1" $when)) and not ($lacking)"
+}
+
+# run_scripts LIST WEIGHT: runs the scripts of the table that have this weight. Background scripts are only started.
+run_scripts() {
+  local rows row weight needs name command running=() limit=1
+  if [ "$2" = light ]; then limit=3; fi
+  rows=$(table scripts "$1" $when)
+  mapfile -t rows <<< "$rows"
+  for row in "${rows[@]}"; do
+    IFS='|' read -r weight needs name command <<< "$row"
+    if [ "$weight" != "$2" ] || ! admit "$name" $needs; then continue; fi
+    if [ "$weight" = background ]; then
+      start_background_step "$name" "$command"
+      background+=("$name")
+      continue
+    fi
+    start_step "$name" eval "$command"
+    running+=("$name")
+    while ((${#running[@]} >= limit)); do collect_scripts; done
+  done
+  while ((${#running[@]})); do collect_scripts; done
+}
+
+# Counts the scripts in `running` that have ended, and removes them. With a limit of one, waits for the script.
+collect_scripts() {
+  local name others=()
+  sleep 0.2
+  for name in "${running[@]}"; do
+    if ((limit > 1)) && step_runs "$name"; then others+=("$name"); else await_check "$name"; fi
+  done
+  running=("${others[@]}")
+}
+
+# Counts each test as failed that was admitted but has left no line in times.tsv.
+count_missing_tests() {
+  local missing
+  missing=$(comm -23 <(sort -u "$expected") <(cut -f 4 "$LOG_DIR/times.tsv" | sort -u))
+  [ -n "$missing" ] || return 0
+  printf '\nFAILED, because they did not run to their end:\n%s\n' "$(sed 's/^/    /' <<< "$missing")"
+  failed=$((failed + $(wc -l <<< "$missing")))
 }
 
 # Saves the state of the cluster after a failed test, before the cluster is removed.
@@ -127,44 +182,46 @@ evidence() {
 
 unchanged_host() { "$devcluster/hoststate" | diff "$LOG_DIR/host-before" -; }
 
-# The search for deliberate defects runs beside other steps, with the CPU time that they leave.
-start_mutants() {
-  # Linux may share the CPU equally among sessions, such as those of the cluster's programs. So it gets a session with a
-  # low priority, which `finish` can kill as a whole.
-  setsid bash -c 'echo 19 2> /dev/null > /proc/self/autogroup; nice -n 19 hack/mutants.sh && touch "$0"' \
-    "$LOG_DIR/mutants.passed" > "$LOG_DIR/mutants.out" 2>&1 < /dev/null &
-  mutants=$!
-}
-
-mutants_passed() {
-  tail --lines=+1 --follow --pid="$mutants" "$LOG_DIR/mutants.out"
-  rm "$LOG_DIR/mutants.passed"
-}
-
-# Unit tests are ignored if they need other programs, so that a plain `cargo test` passes.
-unit=(hack/nextest.sh --run-ignored all)
-kubernetes=(hack/nextest.sh --test kubernetes --profile kubernetes)
+# The filtersets of the table replace the default filters of the profiles.
+nextest=(hack/nextest.sh --ignore-default-filter)
 if [ "$DEPTH" = full ]; then
-  unit+=(--ignore-default-filter) kubernetes+=(--ignore-default-filter)
+  when="ci"
 else
+  when="test"
   # One defect of each patch.
   export DEFECT=AnswerVoteBeforeSync,AppendFromOldStream,AdmitAtOnce,BurstsAreWorseLinks,DropTombstone,AcknowledgeBeforeSync,DeleteReadyPod,LossIsGap
 fi
 
 unit_tests() {
-  step "finding or installing Go, OpenSSL, procps and protoc" provide go openssl procps protoc
-  step "installing MongoDB" hack/tools/mongodb.sh
-  step "building the tests" hack/nextest.sh --no-run
-  select_tests mongodb --run-ignored all
-  suite "unit tests and simulations" "${unit[@]}" --filterset "$allowed"
+  select_tests unit
+  # Unit tests are ignored if they need other programs, so that a plain `cargo test` passes.
+  suite "unit tests and simulations" "${nextest[@]}" --run-ignored all --filterset "${allowed[unit]}"
 }
 
-if [ "${1:-}" = unit ]; then
-  unit_tests
-  check "deliberate defects are found" hack/mutants.sh
-  done=1
-  exit
-fi
+provide_programs() {
+  step "finding or installing Go, OpenSSL, procps, protoc and Python" provide go openssl procps protoc python
+  table nextest | cmp --silent .config/nextest.toml || die ".config/nextest.toml differs from tests/table.toml; run: make fix"
+}
+
+case ${1:-} in
+  table)
+    provide_programs
+    for name in unit processes kubernetes; do compare_with_table $name; done
+    done=1
+    exit
+    ;;
+  unit)
+    provide_programs
+    start_step "installing MongoDB" hack/tools/mongodb.sh
+    step "building the tests" hack/nextest.sh --no-run
+    await_step "installing MongoDB"
+    unit_tests
+    check "deliberate defects are found" hack/mutants.sh
+    count_missing_tests
+    done=1
+    exit
+    ;;
+esac
 
 # First, because sudo may ask for a password.
 if [ "${RAFTERY_USE_KUBECONFIG:-}" = 1 ]; then
@@ -178,82 +235,81 @@ else
 fi
 has devcluster || say "Some tests will be skipped, because ${lack[devcluster]}."
 
-step "finding or installing protoc and Python" provide protoc python
-step "installing Kubernetes and Helm, building etcd" hack/tools/build.sh
-step "installing the Python client" hack/tools/python-client.sh
-step "installing MinIO" hack/tools/conda.sh minio
-step "installing Prometheus" hack/tools/conda.sh prometheus
+tools_and_clients() {
+  if has devcluster; then hack/tools/build.sh coredns; else hack/tools/build.sh; fi
+  hack/tools/python-client.sh
+  hack/tools/matrix-clients.sh
+}
+
+downloads() {
+  hack/tools/mongodb.sh
+  hack/tools/conda.sh minio
+  hack/tools/conda.sh prometheus
+  # The probe repeats this later, and reports why there is no browser.
+  hack/tools/browser.sh || true
+}
+
+provide_programs
+start_step "installing Kubernetes and Helm, building etcd and clients" tools_and_clients
+start_step "installing MongoDB, MinIO, Prometheus and a browser" downloads
 step "building node and operator" hack/build.sh
-unit_tests
 # These have `test = false`, so they are only built and run when they are named.
 step "building the end-to-end tests" hack/nextest.sh --no-run --test processes --test kubernetes
+await_step "installing Kubernetes and Helm, building etcd and clients"
+await_step "installing MongoDB, MinIO, Prometheus and a browser"
 select_tests processes
-suite "tests with processes" hack/nextest.sh --test processes --profile processes --filterset "$allowed"
-check_with network "the guides that need no Kubernetes" tests/manual/local-guides.sh
-check "Prometheus scrapes a cluster and the operator" tests/monitoring/scrape.sh
-say "        looking for a browser"
-check_with browser "the console and the playground in Chromium" tests/console/run.sh
-start_mutants
-check "micromamba is downloaded" tests/machines/micromamba.sh
-check "missing requirements are reported" tests/machines/preflight.sh
-check "a clone reuses only crates of the same files" tests/machines/reuse-build.sh
-check_with devcluster "only the cluster's changes of the host count" tests/machines/hoststate.sh
-check_with static "only images need static glibc" tests/machines/linker.sh
-check_with static "every user can use the images" tests/release/image-modes.sh
-check "the archives and the manifest for krew" tests/release/krew.sh
-check "the release is pushed to a registry" tests/release/push.sh
+if [ "${RAFTERY_USE_KUBECONFIG:-}" = 1 ]; then select_tests kubernetes; else select_tests kubernetes devcluster; fi
+
+heavy=$(table heavy processes)
+processes=("${nextest[@]}" --test processes --profile processes --filterset)
+start_step "light tests with processes" "${processes[@]}" "${allowed[processes]} and not ($heavy)"
+# nextest needs Cargo's lock until it starts the tests.
+while step_runs "light tests with processes" && ! grep -q 'Starting.* test' "$STEP_LOG"; do sleep 0.2; done
+start_step "building the unit tests" hack/idle.sh hack/nextest.sh --no-run
+await_suite "light tests with processes"
+before=$failed
+await_check "building the unit tests"
+
+run_scripts scripts background
+((failed > before)) || unit_tests
+
 dist=$CHECKOUT_CACHE/dist static=$RAFTERY_BIN_DIR/static
 if has static; then
   step "linking static programs" hack/build.sh --static raftery-node raftery-operator raftery
   # With the code of the tests. `make soak CASE=optimized` tests the node of a real release.
-  step "building the release" env -u REGISTRY DIST="$dist" PROGRAMS="$static" hack/dist.sh
+  check "building the release" env -u REGISTRY DIST="$dist" PROGRAMS="$static" hack/dist.sh
 fi
-check_with static "the release archive serves" tests/release/archive.sh "$dist"
-check_with "static mounts" "static programs look up names" tests/release/name-lookup.sh "$static"
+has_kubernetes() { [ "${RAFTERY_USE_KUBECONFIG:-}" = 1 ] || has devcluster; }
+if has_kubernetes; then start_step "building images" hack/idle.sh hack/image.sh; fi
+run_scripts scripts light
+run_scripts scripts alone
+if has_kubernetes; then await_check "building images"; fi
 
-installations() {
-  [ "$DEPTH" = full ] || return 0
-  check_with devcluster "install.yaml of the release" "$devcluster/run" tests/release/cluster.sh "$dist"
-  check_with devcluster "the guides for installing and connecting" "$devcluster/run" tests/manual/guides.sh "$dist"
-}
-
-# Call this after select_tests.
-hurry_if_late() {
-  ((EPOCHSECONDS > ${HURRY_AT:-EPOCHSECONDS})) || return 0
-  mv "$LOG_DIR"/kubernetes.{tests,all}
-  list_tests kubernetes --profile hurried
-  left_out=$(grep -vxFf "$LOG_DIR"/kubernetes.{tests,all} | sed 's/^/    /')
-  kubernetes=(hack/nextest.sh --test kubernetes --profile hurried)
-}
-
-if [ "${RAFTERY_USE_KUBECONFIG:-}" = 1 ]; then
-  step "building images" hack/image.sh
-  installations
-  unset RAFTERY_DEVCLUSTER
-  select_tests kubernetes
-  suite "Kubernetes (of $KUBECONFIG)" "${kubernetes[@]}" --filterset "$allowed"
-elif ! has devcluster; then
-  installations
-  list_tests kubernetes --ignore-default-filter
-  mapfile -t names < "$LOG_DIR/kubernetes.tests"
-  skip devcluster "${names[@]}"
-else
-  step "building images" hack/image.sh
-  select_tests kubernetes
+kubernetes=("${nextest[@]}" --test kubernetes --profile kubernetes --filterset "${allowed[kubernetes]}")
+if has devcluster; then
   "$devcluster/down"
   "$devcluster/hoststate" > "$LOG_DIR/host-before"
-  has_cluster=1
-  step "starting a cluster that stores its objects in Raftery" env STORE=raftery "$devcluster/up" "${TEST_IMAGES[@]}"
-  before=$failed
-  # There is no internet access inside the cluster's network, so Cargo must not try to fetch anything.
-  export CARGO_NET_OFFLINE=true
-  installations
-  hurry_if_late
-  suite "Kubernetes" "$devcluster/run" "${kubernetes[@]}" --filterset "$allowed"
-  ((failed == before)) || evidence
+  has_cluster=1 before=$failed
+  check "starting a cluster that stores its objects in Raftery" env STORE=raftery "$devcluster/up" "${TEST_IMAGES[@]}"
+  if ((failed == before)); then
+    # There is no internet access inside the cluster's network, so Cargo must not try to fetch anything.
+    export CARGO_NET_OFFLINE=true
+    run_scripts cluster_scripts alone
+    suite "Kubernetes" "$devcluster/run" "${kubernetes[@]}"
+    ((failed == before)) || evidence
+  fi
   check "removing the development cluster" "$devcluster/down"
   check "the host's state is unchanged" unchanged_host
+else
+  # This only lists them as skipped.
+  run_scripts cluster_scripts alone
+  if has_kubernetes; then suite "Kubernetes (of $KUBECONFIG)" env -u RAFTERY_DEVCLUSTER "${kubernetes[@]}"; fi
 fi
-check "deliberate defects are found" mutants_passed
-mutants=
+
+for name in "${background[@]}"; do await_check "$name"; done
+# In CI, `make verify` may still be running. Data that builds have left in the page cache would delay the tests' fsync.
+step "waiting for a quiet machine" flock "$BACKGROUND_LOCK" sync --file-system "$CHECKOUT_CACHE"
+suite "heavy tests with processes" "${processes[@]}" "${allowed[processes]} and ($heavy)"
+run_scripts scripts quiet
+count_missing_tests
 done=1

@@ -1,6 +1,8 @@
 #!/bin/bash
 # Checks everything that a change must satisfy besides the tests. Doesn't modify the checkout; `make
 # fix` does. `verify.sh quick` leaves out the checks that few changes affect.
+#
+# This script can run during builds and tests, as it does in CI. Long checks without timeouts have a low priority.
 set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 cd "$ROOT"
@@ -21,9 +23,9 @@ syntax() {
 go_vet() {
   local module
   # With the settings of the builds, so that nothing is compiled again.
-  for module in hack/devcluster/{mongodb,provisioner} hack/cycles hack/tools; do CGO_ENABLED=0 go -C $module vet -trimpath . || return; done
+  for module in hack/devcluster/{mongodb,provisioner} hack/cycles hack/tools; do CGO_ENABLED=0 hack/idle.sh go -C $module vet -trimpath . || return; done
   local unformatted
-  CGO_ENABLED=0 go -C bench/load vet -trimpath . || return
+  CGO_ENABLED=0 hack/idle.sh go -C bench/load vet -trimpath . || return
   CGO_ENABLED=0 go -C bench/load test -trimpath . || return
   unformatted=$(gofmt -l hack/tools hack/devcluster hack/neighbours hack/cycles bench/load)
   [ -z "$unformatted" ] || { say "not formatted: $unformatted"; return 1; }
@@ -42,13 +44,10 @@ defects() {
   return $status
 }
 
-# A test that was renamed would silently leave its group.
-test_groups() {
-  local name
-  for name in $(grep -oP 'test\(\K\w+(?=\))' .config/nextest.toml); do
-    git grep --quiet --untracked "fn \w*$name" -- '*.rs' || die ".config/nextest.toml: no test has $name in its name"
-  done
-}
+nextest_config() { table nextest | diff .config/nextest.toml - || die ".config/nextest.toml is out of date; run: make fix"; }
+
+# Cargo locks its target directory, so clippy has its own, in which it doesn't block builds.
+clippy() { CARGO_TARGET_DIR=$CARGO_TARGET_DIR/clippy hack/idle.sh cargo clippy --locked --workspace "$@" -- -D warnings; }
 
 hack/preflight.sh build
 step "finding or installing Go, protoc and Python" provide go protoc python
@@ -63,24 +62,24 @@ same_features() {
 failed=0
 check() { step "$@" || failed=1; }
 check "shell scripts" syntax
-check "shellcheck, ruff, mypy, actionlint, biome and tsc" hack/lint.sh
+check "shellcheck, ruff, mypy, actionlint, biome and tsc" hack/idle.sh hack/lint.sh
 check "patches with deliberate defects apply" defects
 check "the patch for operator-next applies" git apply --check tests/e2e/operator-next.patch
-check "the tests that nextest.toml names exist" test_groups
+check "nextest.toml agrees with the test table" nextest_config
 check "programs and tests share their libraries" same_features
 check "rustfmt" cargo fmt --all --check
 check "no import cycles within a crate" cycles
-check "clippy" cargo clippy --locked --workspace --all-targets -- -D warnings
+check "clippy" clippy --all-targets
 # --all-targets excludes tests that only run when they are named.
-check "clippy for other tests" cargo clippy --locked --workspace --test processes --test kubernetes --test mutants -- -D warnings
+check "clippy for other tests" clippy --test processes --test kubernetes --test mutants
 check "links of the manual" tests/manual/links.py
 if [ "${1:-}" != quick ]; then
   check "Go" go_vet
   check "CRDs are up to date" hack/crds.sh --check
   check "nothing that was released is gone" hack/surface.sh
   check "the site of the manual" hack/docs.sh
-  check "the chart and its README" hack/chart.sh
-  check "each alert fires for its fault" tests/monitoring/alerts.py
+  check "the chart and its README" hack/idle.sh hack/chart.sh
+  check "each alert fires for its fault" hack/idle.sh tests/monitoring/alerts.py
   check "licences, bans and sources" hack/deny.sh licenses bans sources
 fi
 if ((failed)); then die "verify failed"; fi

@@ -12,6 +12,7 @@ import yaml
 # Patterns in the command or the variables of a step, and why it is skipped. Each must match a step.
 SKIPS = {
     r"^rustup toolchain install": "the user has a copy of the host's Rust",
+    r"\bmake soak": "it would start this test again",
     r"\bsudo ": "it needs root",
     r"^make advisories": "it needs GitHub",
     r"github\.token": "it needs GitHub",

@@ -1,0 +1,51 @@
+# Runs the soak cases that have not run for the longest time. The cache carries their results from one run to the next.
+name: soak
+on:
+  schedule:
+  - cron: "37 1 * * *"
+  workflow_dispatch:
+    inputs:
+      case:
+        description: The cases to choose from, separated by spaces (default is all)
+permissions:
+  contents: read
+concurrency:
+  group: soak
+jobs:
+  soak:
+    runs-on: ubuntu-24.04
+    # BUDGET only decides which cases start, so the job needs time beyond it.
+    timeout-minutes: 350
+    steps:
+    - uses: actions/checkout@v5
+      with:
+        persist-credentials: false
+        # Some cases build earlier releases.
+        fetch-depth: 0
+    - uses: actions/cache/restore@v4
+      with:
+        path: ~/.cache/raftery/soak
+        key: soak-${{ github.run_id }}-${{ github.run_attempt }}
+        restore-keys: soak-
+    - run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt,llvm-tools && rustup default 1.95
+    - run: >-
+        sudo apt-get update && sudo apt-get install --yes --no-install-recommends
+        ipset mmdebstrap qemu-system-x86 qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross
+    # Several cases mount loop devices or create users, which only root can do.
+    - run: sudo env HOME="$HOME" PATH="$PATH" make soak BUDGET=240 CASE="$CASE"
+      # The remaining steps must still run if a case hangs.
+      timeout-minutes: 330
+      env:
+        CASE: ${{ inputs.case }}
+    - if: always()
+      uses: actions/cache/save@v4
+      with:
+        path: ~/.cache/raftery/soak
+        key: soak-${{ github.run_id }}-${{ github.run_attempt }}
+    - if: failure()
+      uses: actions/upload-artifact@v6
+      with:
+        name: logs-soak
+        path: ~/.cache/raftery/checkouts/*/log/soak
+        # The cache is a hidden directory.
+        include-hidden-files: true

@@ -1,0 +1,254 @@
+"""Tests the test table and its runners: hack/test.sh, hack/soak.sh and .ci/run.
+
+Each test copies them into a small checkout with its own table. Shell scripts stand in for builds, for the development
+cluster and for test binaries. nextest is the real one, so it evaluates the generated configuration and filters.
+"""
+
+import json
+import os
+import shutil
+import signal
+import subprocess
+import tempfile
+import time
+import unittest
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+NEXTEST = subprocess.check_output([ROOT / "hack/tools/conda.sh", "nextest"], text=True).strip() + "/cargo-nextest"
+
+TABLE = """
+unit = [{ tests = "search", when = "ci" }]
+processes = [
+  { tests = "disks::", needs = "fuse", early = true },
+  { tests = "load::", weight = "busy" },
+]
+kubernetes = [{ tests = "alone::", when = "soak", reason = "slow", weight = "alone", timeout = 30 }]
+commands = [
+  { name = "verify", run = "until [ -e demo-ran ]; do sleep 0.1; done; note verify", when = "ci", weight = "background" },
+  { name = "demo", run = "note demo; touch demo-ran", when = "ci", weight = "alone" },
+]
+scripts = [
+  { name = "defects", run = "hack/idle.sh note defects", weight = "background" },
+  { name = "first", run = "until [ -e second-ran ]; do sleep 0.1; done; note first" },
+  { name = "second", run = "touch second-ran; note second" },
+  { name = "console", run = "note console", weight = "quiet" },
+]
+cluster_scripts = [{ name = "install", run = "note install", when = "ci", needs = "devcluster", weight = "alone" }]
+
+[soak]
+broken = { about = "fails halfway", run = "step failing false; note unreachable" }
+long = { about = "a long form", processes = "benchmark", expect = "^figure: .* benchmark$" }
+cluster = { about = "a cluster", kubernetes = "alone::", run = "some_kubernetes_tests", minutes = 50 }
+"""
+
+# The tests of each binary. Those that end with ! are ignored.
+TESTS = {
+    "unit": "adds search needs_mongodb!",
+    "processes": "puts disks::fill load::floods load::benchmark!",
+    "kubernetes": "heals alone::drains",
+}
+
+STAND_INS = {
+    # Records that something has run. It fails if FAIL names it, and hangs if HANG does.
+    "hack/bin/note": """echo "$1" >> "$WORK/notes"
+        if [ "$1" = "${HANG:-}" ]; then echo $$ > "$WORK/hanging"; exec sleep 300; fi
+        if [ "$1" = "${CRASH:-}" ]; then kill -KILL $$; fi
+        [ "$1" != "${FAIL:-}" ]""",
+    "hack/bin/cargo": 'if [ "$1" = test ]; then echo "figure: $RAFTERY_SOAK ${*: -1}"; fi',
+    "hack/tools/conda.sh": 'echo "$WORK"',
+    "hack/devcluster/run": 'if [ "$1" = hack/nextest.sh ]; then exec "$@"; fi',
+    "hack/devcluster/up": "exec note up",
+    "hack/devcluster/down": "exec note down",
+    "hack/build.sh": "exec note build",
+    "hack/preflight.sh": 'if [[ $1 = possible && ${LACK:-} = devcluster ]]; then echo "it needs root"; exit 1; fi',
+    "cargo-nextest": f"""suite=unit arguments=()
+        while (($#)); do
+          case $1 in
+            --no-run) exit ;;
+            --test) suite=$2 && shift ;;
+            --locked | --workspace) ;;
+            *) arguments+=("$1") ;;
+          esac
+          shift
+        done
+        exec {NEXTEST} "${{arguments[@]}}" --cargo-metadata=metadata.json --binaries-metadata=$suite.json""",
+}
+SUCCEEDING = """hack/dist.sh hack/image.sh hack/mutants.sh hack/devcluster/env.sh hack/devcluster/hoststate hack/bin/sudo
+    hack/tools/browser.sh hack/tools/build.sh hack/tools/mongodb.sh hack/tools/provide.sh hack/tools/python-client.sh
+    hack/tools/matrix-clients.sh"""
+
+
+class Checkout(unittest.TestCase):
+    def setUp(self):
+        self.work = Path(self.enterContext(tempfile.TemporaryDirectory())).resolve()
+        for directory in ("hack", ".ci", ".config"):
+            shutil.copytree(ROOT / directory, self.work / directory)
+        shutil.copy(ROOT / "Makefile", self.work)
+        for path, script in (STAND_INS | dict.fromkeys(SUCCEEDING.split(), ":")).items():
+            self.write(path, f"#!/bin/bash\n{script}\n")
+        self.write("hack/needs.sh", 'probe() { [ "$1" != "${LACK:-}" ] || { echo "$1 is missing"; false; }; }')
+        self.environment = {name: os.environ[name] for name in ("PATH", "HOME", "RUSTUP_HOME") if name in os.environ}
+        self.environment |= {"WORK": str(self.work), "RAFTERY_CACHE": str(self.work / "cache")}
+        self.write_test_binaries()
+        self.write_table(TABLE)
+
+    def write(self, path, text):
+        file = self.work / path
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(text)
+        file.chmod(0o755)
+
+    def write_table(self, text):
+        self.write("tests/table.toml", text)
+        self.write(".config/nextest.toml", self.run_command("python3 -B hack/table.py nextest"))
+
+    def write_test_binaries(self):
+        self.write("Cargo.toml", '[package]\nname = "raftery-e2e"\nedition = "2024"\n[workspace]\n')
+        for suite in TESTS:
+            self.write(f"tests/{suite}.rs", "")
+        metadata = self.run_command("cargo metadata --offline --format-version=1 2> /dev/null")
+        self.write("metadata.json", metadata)
+        for suite, tests in TESTS.items():
+            ignored = " ".join(name for name in tests.split() if name.endswith("!"))
+            script = f"""#!/bin/bash
+                case $* in
+                  *--list*--ignored*) names="{ignored}" ;;
+                  *--list*) names="{tests}" ;;
+                  *) exec note "$NEXTEST_TEST_NAME" ;;
+                esac
+                for name in $names; do echo "${{name%!}}: test"; done"""
+            self.write(f"target/{suite}", script)
+            binary = {
+                "binary-id": f"raftery-e2e::{suite}",
+                "binary-name": suite,
+                "package-id": json.loads(metadata)["packages"][0]["id"],
+                "kind": "test",
+                "binary-path": f"{self.work}/target/{suite}",
+                "build-platform": "target",
+            }
+            build = {"target-directory": f"{self.work}/target", "non-test-binaries": {}}
+            build |= {"base-output-directories": [], "linked-paths": []}
+            listing = {"rust-build-meta": build, "rust-binaries": {binary["binary-id"]: binary}}
+            self.write(f"{suite}.json", json.dumps(listing))
+
+    def start(self, command):
+        options = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True, "start_new_session": True}
+        return subprocess.Popen(["bash", "-c", command], cwd=self.work, env=self.environment, **options)
+
+    def run_command(self, command, fails=False):
+        self.write("notes", "")
+        process = self.start(command)
+        try:
+            output = process.communicate(timeout=300)[0]
+        except subprocess.TimeoutExpired:
+            os.killpg(process.pid, signal.SIGTERM)
+            raise
+        self.assertEqual(process.returncode != 0, fails, output)
+        return output
+
+    def notes(self, *left_out):
+        return [note for note in (self.work / "notes").read_text().split() if note not in left_out]
+
+    def interrupt(self, command):
+        """Sends SIGTERM as soon as the stand-in that HANG names is running, and checks that the stand-in ends."""
+        process, file = self.start(command), self.work / "hanging"
+        self.eventually(lambda: file.exists() and file.read_text())
+        os.killpg(process.pid, signal.SIGTERM)
+        output = process.communicate(timeout=60)[0]
+        self.assertNotEqual(process.returncode, 0, output)
+        self.eventually(lambda: not Path(f"/proc/{int(file.read_text())}/cwd").exists())
+        return output
+
+    def eventually(self, condition):
+        deadline = time.monotonic() + 120
+        while not condition():
+            self.assertLess(time.monotonic(), deadline)
+            time.sleep(0.1)
+
+
+class MakeTest(Checkout):
+    def test_ci_runs_everything_but_soak_and_quiet_tests_last(self):
+        output = self.run_command(".ci/run")
+        self.assertEqual(output.splitlines()[-1], "23 passed, 0 failed")
+        notes = self.notes("build", "up", "down")
+        expected = "demo verify puts disks::fill defects adds search needs_mongodb first second install heals"
+        self.assertCountEqual(notes[:-2], expected.split())
+        self.assertEqual(notes[-2:], ["load::floods", "console"])
+        [times] = self.work.glob("cache/checkouts/*/log/test/times.tsv")
+        self.assertRegex(times.read_text(), r"\n\d+\.\d\d\t\d+\.\d\d\t0\traftery-e2e::processes disks::fill\n")
+        self.assertRegex(times.read_text(), r"\n\d+\.\d\d\t\d+\.\d\d\t0\tbuilding images\n")
+
+    def test_ci_counts_failures_crashes_and_skips_and_continues(self):
+        self.write_table(TABLE.replace("note verify", "false").replace("note defects", "false"))
+        output = self.run_command("FAIL=second CRASH=puts LACK=fuse .ci/run", fails=True)
+        self.assertEqual(output.splitlines()[-1], "18 passed, 5 failed")
+        self.assertRegex(output, "SIGKILL.* puts")
+
+    def test_tests_that_did_not_run_count_as_failed(self):
+        output = self.run_command("FAIL=up hack/test.sh", fails=True)
+        self.assertIn("did not run to their end:\n    raftery-e2e::kubernetes heals\n", output)
+        self.assertRegex(output, r"passed, 2 failed\n$")
+
+    def test_a_user_without_root_gets_a_list_of_skipped_tests(self):
+        output = self.run_command("LACK=devcluster make test")
+        self.assertIn("Skipped, because it needs root:\n    raftery-e2e::kubernetes heals\n", output)
+        self.assertFalse({"heals", "search", "install", "up"} & set(self.notes()))
+
+    def test_an_interruption_ends_background_work(self):
+        self.interrupt("HANG=defects exec hack/test.sh")
+
+    def test_a_table_that_does_not_fit_the_tests_fails(self):
+        self.write_table(TABLE.replace("disks::", "disks:: gone::").replace('"benchmark"', '"puts"'))
+        output = self.run_command("hack/test.sh table", fails=True)
+        self.assertIn("no test of the suite processes matches gone::", output)
+        self.assertIn("load::benchmark never runs", output)
+        self.write_table(TABLE.replace('kubernetes = "alone::"', 'kubernetes = "heals"'))
+        self.assertIn("alone::drains never runs", self.run_command("hack/test.sh table", fails=True))
+
+    def test_mistakes_in_the_table_are_named(self):
+        for old, new, message in [
+            ("early", "erly", "erly"),
+            ('"busy"', '"heavy"', "unknown `when` or `weight`"),
+            (', reason = "slow"', "", "needs a reason"),
+            ("[soak]", "[sok]", "the section 'soak' is missing"),
+        ]:
+            self.write("tests/table.toml", TABLE.replace(old, new))
+            self.assertIn(message, self.run_command("python3 -B hack/table.py nextest", fails=True))
+        self.write("tests/table.toml", TABLE.replace('"busy"', '"quiet"'))
+        self.assertIn("run: make fix", self.run_command("make test-unit", fails=True))
+
+
+class MakeSoak(Checkout):
+    def results(self):
+        return [line.split("\t")[:2] for line in (self.work / "cache/soak/results.tsv").read_text().splitlines()]
+
+    def test_soak_continues_after_a_failure_and_remembers_results(self):
+        output = self.run_command("make soak", fails=True)
+        self.assertIn("2 passed, 1 failed", output)
+        self.assertIn("figure: 1 benchmark", output)
+        self.assertEqual(self.notes("build", "up", "down"), ["alone::drains"])
+        self.assertEqual(self.results(), [["broken", "FAILED"], ["long", "passed"], ["cluster", "passed"]])
+        self.assertRegex(self.run_command("hack/soak.sh list"), r"broken +FAILED \d{4}-")
+
+    def test_a_budget_chooses_the_stalest_cases_that_fit(self):
+        self.write("cache/soak/results.tsv", "broken\tpassed\ta\t300\t5\nlong\tpassed\ta\t200\t5\n")
+        output = self.run_command("make soak BUDGET=40", fails=True)
+        self.assertIn("postponed    cluster, which is expected to take 50 min", output)
+        self.assertEqual(self.results()[2:], [["long", "passed"], ["broken", "FAILED"]])
+        self.assertIn("no case fits", self.run_command("make soak BUDGET=40 CASE=cluster", fails=True))
+
+    def test_a_case_fails_without_its_expected_output(self):
+        self.write_table(TABLE.replace("^figure", "^absent"))
+        self.assertIn("no line of", self.run_command("make soak CASE=long", fails=True))
+        self.assertIn("unknown case lung", self.run_command("make soak CASE=lung", fails=True))
+        self.assertEqual(self.notes(), [])
+
+    def test_an_interruption_ends_the_case_and_records_nothing(self):
+        self.assertIn("interrupted  cluster", self.interrupt("HANG=alone::drains CASE=cluster exec hack/soak.sh"))
+        self.assertEqual(self.notes()[-1], "down")
+        self.assertFalse((self.work / "cache/soak/results.tsv").exists())
+
+
+if __name__ == "__main__":
+    unittest.main()
