@@ -31,6 +31,12 @@ WEIGHTS: dict[str, dict[str, object]] = {
     "alone": {"threads-required": "num-test-threads", "priority": -20},
     "quiet": {"threads-required": 2, "priority": -30},
 }
+# The long process tests all start at once and each causes some load, so only five of them run at a time.
+EARLY: dict[str, dict[str, object]] = {
+    "unit": {"priority": 10},
+    "processes": {"priority": 10, "threads-required": 2},
+    "kubernetes": {"priority": 10},
+}
 # The time that BUDGET reserves for a soak case that has never passed.
 UNKNOWN_CASE_SECONDS = 30 * 60
 
@@ -199,7 +205,7 @@ class Table:
         for suite, rows in self.rows.items():
             scope = "not package(raftery-e2e)" if suite == "unit" else f"binary({suite})"
             groups = [([row for row in rows if row.weight == name], settings) for name, settings in WEIGHTS.items()]
-            groups.append(([row for row in rows if row.early], {"priority": 10}))
+            groups.append(([row for row in rows if row.early], EARLY[suite]))
             for members, settings in groups:
                 if members and settings:
                     yield f"\n[[profile.default.overrides]]\nfilter = '''{scope} and ({any_of(members)})'''"
