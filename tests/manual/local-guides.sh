@@ -108,7 +108,7 @@ place="the start of the replaced member"
 rm -r c
 echo "initial-cluster-state: existing" | tee --append a.yaml b.yaml >> c.yaml
 start_member c
-until [ "$(etcdctl member list | grep -c ', started, .*, false$')" = 3 ]; do sleep 0.1; done
+until [ "$(etcdctl member list 2> /dev/null | grep -c ', started, .*, false$')" = 3 ]; do sleep 0.1; done
 
 place="the loss of the quorum"
 # A linearizable read makes sure that the survivor has the key.
