@@ -279,7 +279,7 @@ monitoring:
     assert variables(objects)["RAFTERY_PROMETHEUS_NAMESPACE"] == "2026"
     assert "RAFTERY_METRICS_ON_PROBE_PORT" not in variables(objects)
     url = alerts(objects)["RafteryNoLeader"]["annotations"]["runbook_url"]
-    assert url == "https://git.example/a%20b/docs/guides/troubleshoot.md#no-leader"
+    assert url == "https://git.example/a%20b/docs/guides/runbooks.md#rafterynoleader"
     assert "RafteryScoreLow" not in alerts(objects)
     assert all(group["rules"] for group in only(objects, "PrometheusRule")["spec"]["groups"])
     dashboard = only(objects, "ConfigMap")["metadata"]

@@ -18,6 +18,26 @@ RULES = {text.split()[0]: text for path in FILES for text in path.read_text().sp
 MEMBERS = "demo-0", "demo-1", "demo-2"
 PENALTIES = 'raftery_verdicts_total kind="penalty"'
 
+# The alerts of releases up to 0.10.0 link to these sections. tests/manual/links.py checks that they exist.
+#   docs/guides/backup.md#choose-after-a-fork
+#   docs/guides/backup.md#monitor-the-backup
+#   docs/guides/backup.md#verification
+#   docs/guides/certificates.md#renewal
+#   docs/guides/mongodb.md#verify-the-export
+#   docs/guides/monitor.md#a-target-is-down
+#   docs/guides/monitor.md#the-condition-monitoringready
+#   docs/guides/troubleshoot.md#a-member-cannot-keep-up
+#   docs/guides/troubleshoot.md#different-data
+#   docs/guides/troubleshoot.md#mongodb-gets-no-verdicts
+#   docs/guides/troubleshoot.md#no-leader
+#   docs/guides/troubleshoot.md#no-space
+#   docs/guides/troubleshoot.md#the-backup-is-not-current
+#   docs/guides/troubleshoot.md#the-cluster-is-slow
+#   docs/guides/troubleshoot.md#the-operator-needs-you
+#   docs/guides/troubleshoot.md#the-status-is-stale
+#   docs/guides/troubleshoot.md#tls-fails
+#   docs/healing.md#slow-members
+
 MEMBER = {
     "up": 1,
     "etcd_server_has_leader": 1,
@@ -235,14 +255,24 @@ def members_up():
     return [case("Members up", 1, changes, [(f"({query}) == bool {share}", ["{}"])]) for share, changes in shares]
 
 
+def check_manual():
+    """Each alert is listed in the guide, and links to a complete runbook under its own name."""
+    guide = (ROOT / "docs/guides/monitor.md").read_text()
+    listed = dict(re.findall(r"^\| \[`(Raftery\w+)`\]\((\S+)\)", guide, re.MULTILINE))
+    assert listed == {alert: f"runbooks.md#{alert.lower()}" for alert in RULES}, "the guide lists other alerts or links"
+    page = (ROOT / "docs/guides/runbooks.md").read_text()
+    runbooks = dict(re.findall(r"^### (\w+)\n(.*?)(?=^##|\Z)", page, re.MULTILINE | re.DOTALL))
+    assert runbooks.keys() == RULES.keys(), f"an alert or its runbook is missing: {runbooks.keys() ^ RULES.keys()}"
+    for alert, text in RULES.items():
+        assert f"runbook_url: docs/guides/{listed[alert]}\n" in text, f"{alert} does not link to its runbook"
+        parts = re.findall(r"^\*\*(Symptom|Check|Fix|Verify)\b", runbooks[alert], re.MULTILINE)
+        assert parts == ["Symptom", "Check", "Fix", "Verify"], f"the runbook of {alert} has the parts {parts}"
+
+
 def main():
     untested = RULES.keys() - {alert for alert, _, _ in FAULTS}
     assert not untested, f"FAULTS has no case for {untested}"
-    guide = (ROOT / "docs/guides/monitor.md").read_text()
-    assert set(re.findall(r"^\| `(Raftery\w+)`", guide, re.MULTILINE)) == RULES.keys(), "the guide lists other alerts"
-    for alert, text in RULES.items():
-        # tests/manual/links.py checks that the page has this anchor.
-        assert re.search(r"runbook_url: docs/[\w/-]+\.md#[\w-]+\n", text), f"{alert} has no link to the manual"
+    check_manual()
     tests = [fault(*each) for each in FAULTS] + [case(*each, [(EVER_FIRED, [])]) for each in HARMLESS] + members_up()
     promtool = subprocess.check_output([ROOT / "hack/tools/promtool.sh"], text=True).strip()
     subprocess.run([promtool, "check", "rules", *FILES], check=True)

@@ -18,7 +18,7 @@ groups:
     annotations:
       summary: Prometheus cannot scrape a member.
       description: Member {{ $labels.instance }} of {{ $labels.raftcluster }} is down, or does not admit Prometheus.
-      runbook_url: docs/guides/monitor.md#a-target-is-down
+      runbook_url: docs/guides/runbooks.md#rafterymemberdown
   - alert: RafteryNoLeader
     # The term is 0 until a new cluster is founded.
     expr: >-
@@ -29,7 +29,7 @@ groups:
     annotations:
       summary: A cluster has no leader.
       description: No member of {{ $labels.raftcluster }} knows a leader, so clients cannot write. Delete no volume.
-      runbook_url: docs/guides/troubleshoot.md#no-leader
+      runbook_url: docs/guides/runbooks.md#rafterynoleader
   - alert: RafteryMemberBehind
     expr: raftery_caught_up == 0
     for: 15m
@@ -37,14 +37,14 @@ groups:
     annotations:
       summary: A member does not keep up with its cluster.
       description: Member {{ $labels.instance }} of {{ $labels.raftcluster }} lacks committed entries, and serves no clients.
-      runbook_url: docs/guides/troubleshoot.md#a-member-cannot-keep-up
+      runbook_url: docs/guides/runbooks.md#rafterymemberbehind
   - alert: RafteryDataCorrupt
     expr: max by (namespace, raftcluster) (raftery_alarm{alarm="CORRUPT"}) == 1
     labels: {severity: critical}
     annotations:
       summary: Members have different data.
       description: The alarm CORRUPT is active in {{ $labels.raftcluster }}, which refuses writes.
-      runbook_url: docs/guides/troubleshoot.md#different-data
+      runbook_url: docs/guides/runbooks.md#rafterydatacorrupt
 
 - name: raftery-scores
   rules:
@@ -62,7 +62,7 @@ groups:
       description: >-
         Member {{ $labels.instance }} of {{ $labels.raftcluster }} has a Slowness of {{ $value | humanize }}.
         `raftery ledger why` shows the measurements.
-      runbook_url: docs/guides/troubleshoot.md#the-cluster-is-slow
+      runbook_url: docs/guides/runbooks.md#rafterymemberslow
   - alert: RafteryMemberShedding
     # A member that is behind has an alert of its own.
     expr: raftery_shedding_delay_seconds and raftery_shedding_clients == 1 and raftery_caught_up == 1
@@ -73,7 +73,7 @@ groups:
       description: >-
         Clients wait {{ $value | humanizeDuration }} at member {{ $labels.instance }} of {{ $labels.raftcluster }},
         far longer than at the others.
-      runbook_url: docs/guides/troubleshoot.md#the-cluster-is-slow
+      runbook_url: docs/guides/runbooks.md#rafterymembershedding
   - alert: RafteryScoreLow
     expr: raftery_score <= -500
     for: 15m
@@ -83,7 +83,7 @@ groups:
       description: >-
         Member {{ $labels.instance }} of {{ $labels.raftcluster }} has a Score of {{ $value | humanize }}:
         it has often been slow, away or restarted.
-      runbook_url: docs/healing.md#slow-members
+      runbook_url: docs/guides/runbooks.md#rafteryscorelow
 
 - name: raftery-space
   rules:
@@ -97,7 +97,7 @@ groups:
     annotations:
       summary: The data nears the quota.
       description: The data of {{ $labels.raftcluster }} takes {{ $value | humanizePercentage }} of the quota.
-      runbook_url: docs/guides/troubleshoot.md#no-space
+      runbook_url: docs/guides/runbooks.md#rafteryquotanearlyfull
   - alert: RafteryVolumeNearlyFull
     expr: raftery_volume_free_bytes / raftery_volume_size_bytes < 0.05
     for: 5m
@@ -106,7 +106,7 @@ groups:
       summary: The volume of a member is nearly full.
       description: >-
         Member {{ $labels.instance }} of {{ $labels.raftcluster }} has {{ $value | humanizePercentage }} of its volume left.
-      runbook_url: docs/guides/troubleshoot.md#no-space
+      runbook_url: docs/guides/runbooks.md#rafteryvolumenearlyfull
   - alert: RafteryNoSpace
     expr: max by (namespace, raftcluster) (raftery_alarm{alarm="NOSPACE"}) == 1
     for: 1m
@@ -114,7 +114,7 @@ groups:
     annotations:
       summary: A cluster is out of space.
       description: The alarm NOSPACE is active in {{ $labels.raftcluster }}, which accepts only deletes and compactions.
-      runbook_url: docs/guides/troubleshoot.md#no-space
+      runbook_url: docs/guides/runbooks.md#rafterynospace
 
 - name: raftery-certificates
   rules:
@@ -131,7 +131,7 @@ groups:
       summary: A certificate was not renewed in time.
       description: >-
         A certificate of member {{ $labels.instance }} of {{ $labels.raftcluster }} has {{ $value | printf "%.1f" }} days left.
-      runbook_url: docs/guides/certificates.md#renewal
+      runbook_url: docs/guides/runbooks.md#rafterycertificateexpiring
   - alert: RafteryCertificateUnusable
     expr: max without (port) (raftery_tls_reload_failing) == 1
     for: 15m
@@ -140,7 +140,7 @@ groups:
       summary: A member cannot load its TLS files.
       description: >-
         Member {{ $labels.instance }} of {{ $labels.raftcluster }} still uses their previous content, and could not restart.
-      runbook_url: docs/guides/troubleshoot.md#tls-fails
+      runbook_url: docs/guides/runbooks.md#rafterycertificateunusable
 
 - name: raftery-ledger
   rules:
@@ -151,7 +151,7 @@ groups:
     annotations:
       summary: The export of the ledger fails.
       description: MongoDB gets no verdicts from {{ $labels.raftcluster }}. Clients are not affected.
-      runbook_url: docs/guides/troubleshoot.md#mongodb-gets-no-verdicts
+      runbook_url: docs/guides/runbooks.md#rafteryledgerexportfailing
   - alert: RafteryLedgerBacklog
     # Members keep 43,200 batches.
     expr: min by (namespace, raftcluster) (raftery_ledger_pending and raftery_ledger_export_configured == 1) > 21600
@@ -160,7 +160,7 @@ groups:
     annotations:
       summary: Verdicts will be dropped before their export.
       description: '{{ $value | printf "%.0f" }} batches of {{ $labels.raftcluster }} wait for MongoDB. Members keep 43200.'
-      runbook_url: docs/guides/troubleshoot.md#mongodb-gets-no-verdicts
+      runbook_url: docs/guides/runbooks.md#rafteryledgerbacklog
   - alert: RafteryLedgerLost
     # The gauge never falls, so the alert ends an hour after the last loss.
     expr: >-
@@ -170,7 +170,7 @@ groups:
     annotations:
       summary: Verdicts were dropped before their export.
       description: '{{ $value | printf "%.0f" }} batches of {{ $labels.raftcluster }} were lost in the last hour.'
-      runbook_url: docs/guides/mongodb.md#verify-the-export
+      runbook_url: docs/guides/runbooks.md#rafteryledgerlost
 
 - name: raftery-backup
   rules:
@@ -181,7 +181,7 @@ groups:
     annotations:
       summary: Prometheus cannot scrape a backup.
       description: The backup of {{ $labels.raftcluster }} does not run, or does not admit Prometheus.
-      runbook_url: docs/guides/monitor.md#a-target-is-down
+      runbook_url: docs/guides/runbooks.md#rafterybackupdown
   - alert: RafteryBackupFailing
     expr: max by (namespace, raftcluster) (raftery_backup_errors) > 0
     for: 10m
@@ -189,7 +189,7 @@ groups:
     annotations:
       summary: A backup reports errors.
       description: The backup of {{ $labels.raftcluster }} fails or has a flaw. Its log and its /status have the reason.
-      runbook_url: docs/guides/backup.md#monitor-the-backup
+      runbook_url: docs/guides/runbooks.md#rafterybackupfailing
   - alert: RafteryBackupForked
     expr: max by (namespace, raftcluster) (raftery_backup_forks) > 0
     for: 1m
@@ -198,7 +198,7 @@ groups:
       summary: A backup has writes that its cluster lacks.
       description: >-
         {{ $labels.raftcluster }} has gone back, or has started empty. Restore the other history, or choose the present one.
-      runbook_url: docs/guides/backup.md#choose-after-a-fork
+      runbook_url: docs/guides/runbooks.md#rafterybackupforked
   - alert: RafteryBackupBehind
     # A backup may store its changes only once an hour.
     expr: time() - max by (namespace, raftcluster) (raftery_backup_recovery_point_timestamp_seconds) > 300
@@ -207,7 +207,7 @@ groups:
     annotations:
       summary: Recent writes cannot be restored.
       description: The backup of {{ $labels.raftcluster }} lacks the writes of more than an hour.
-      runbook_url: docs/guides/troubleshoot.md#the-backup-is-not-current
+      runbook_url: docs/guides/runbooks.md#rafterybackupbehind
   - alert: RafteryBackupUnverified
     expr: time() - max by (namespace, raftcluster) (raftery_backup_verified_timestamp_seconds) > 2 * 86400
     for: 1h
@@ -215,4 +215,4 @@ groups:
     annotations:
       summary: A backup is not verified.
       description: No restore has confirmed the backup of {{ $labels.raftcluster }} in the last two days.
-      runbook_url: docs/guides/backup.md#verification
+      runbook_url: docs/guides/runbooks.md#rafterybackupunverified

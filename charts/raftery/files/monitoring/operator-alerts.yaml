@@ -12,7 +12,7 @@ groups:
       description: >-
         The operator is down, or Prometheus cannot scrape it. Clusters keep serving, but without an operator no member is
         replaced, no certificate is renewed, and no alert on a condition fires.
-      runbook_url: docs/guides/troubleshoot.md#the-status-is-stale
+      runbook_url: docs/guides/runbooks.md#rafteryoperatordown
   - alert: RafteryStalled
     expr: >-
       max by (raftcluster_namespace, raftcluster) (
@@ -25,7 +25,7 @@ groups:
       description: >-
         The operator cannot continue by itself. The status names the cause and the next command.
         Run `kubectl raftery status {{ $labels.raftcluster }} -n {{ $labels.raftcluster_namespace }}`.
-      runbook_url: docs/guides/troubleshoot.md#the-operator-needs-you
+      runbook_url: docs/guides/runbooks.md#rafterystalled
   - alert: RafteryNotWritable
     expr: >-
       max by (raftcluster_namespace, raftcluster) (
@@ -40,7 +40,7 @@ groups:
       description: >-
         The cluster has no leader, no space, members with different data, or a restore that cannot go on.
         Run `kubectl raftery status {{ $labels.raftcluster }} -n {{ $labels.raftcluster_namespace }}`.
-      runbook_url: docs/guides/troubleshoot.md#the-operator-needs-you
+      runbook_url: docs/guides/runbooks.md#rafterynotwritable
   - alert: RafteryStorageCannotGrow
     expr: >-
       max by (raftcluster_namespace, raftcluster) (
@@ -53,7 +53,7 @@ groups:
       description: >-
         The volumes have reached storage.maxSize, their storage does not expand them, or a larger quota is not rolled out.
         Run `kubectl raftery status {{ $labels.raftcluster }} -n {{ $labels.raftcluster_namespace }}`.
-      runbook_url: docs/guides/troubleshoot.md#no-space
+      runbook_url: docs/guides/runbooks.md#rafterystoragecannotgrow
   - alert: RafteryBackupNotCurrent
     expr: >-
       max by (raftcluster_namespace, raftcluster) (
@@ -66,7 +66,7 @@ groups:
       description: >-
         The backup does not run, fails or lags, or may lack the last writes of a stopped cluster.
         Run `kubectl raftery status {{ $labels.raftcluster }} -n {{ $labels.raftcluster_namespace }}`.
-      runbook_url: docs/guides/troubleshoot.md#the-backup-is-not-current
+      runbook_url: docs/guides/runbooks.md#rafterybackupnotcurrent
   - alert: RafteryLedgerNotExported
     expr: >-
       max by (raftcluster_namespace, raftcluster) (
@@ -79,7 +79,7 @@ groups:
       description: >-
         MongoDB does not run, or the members lack its Secret. Clients are not affected.
         Run `kubectl raftery status {{ $labels.raftcluster }} -n {{ $labels.raftcluster_namespace }}`.
-      runbook_url: docs/guides/troubleshoot.md#mongodb-gets-no-verdicts
+      runbook_url: docs/guides/runbooks.md#rafteryledgernotexported
   - alert: RafteryNotMonitored
     expr: >-
       max by (raftcluster_namespace, raftcluster) (
@@ -92,4 +92,4 @@ groups:
       description: >-
         The operator cannot write a PodMonitor for the members, so their alerts cannot fire.
         Run `kubectl raftery status {{ $labels.raftcluster }} -n {{ $labels.raftcluster_namespace }}`.
-      runbook_url: docs/guides/monitor.md#the-condition-monitoringready
+      runbook_url: docs/guides/runbooks.md#rafterynotmonitored
