@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use raftery_proto::admin::{Role, StatusResponse};
+use raftery_rig::launcher::{self, PortRetry};
 use tempfile::TempDir;
 
 use crate::etcd::Etcdctl;
@@ -17,12 +18,14 @@ use crate::pki::Pki;
 use crate::proxy::NodeAddress;
 use crate::wait;
 pub use managed::{add_learner, add_voter, found};
-pub use node::{FlagStyle, LOOPBACK, Node, Program};
+pub use node::{Node, Program};
+pub use raftery_rig::launcher::{FlagStyle, LOOPBACK};
 
 /// Time limit for a new cluster of three to elect a leader and answer reads.
 const CLUSTER_START_TIMEOUT: Duration = Duration::from_secs(30);
+const TOKEN: &str = "e2e";
 
-/// Nodes that form a cluster.
+/// Nodes that form a cluster. On a busy machine, its leader may change at any time, unless its timers are fixed.
 pub struct Cluster {
     /// The nodes `m1`, `m2` and so on.
     pub nodes: Vec<Node>,
@@ -36,11 +39,23 @@ impl Cluster {
         Self::running(Program::Raftery, size)
     }
 
-    /// Like `new`, with the product's default: timers adapt. On a busy machine, the leader may then change.
+    /// The same as `new`.
     pub fn adaptive(size: usize) -> Result<Self> {
+        Self::new(size)
+    }
+
+    /// Like `new`, followed by `fix_timers`.
+    pub fn with_fixed_timers(size: usize, reason: &'static str) -> Result<Self> {
+        let mut cluster = Self::new(size)?;
+        cluster.fix_timers(reason);
+        Ok(cluster)
+    }
+
+    /// Like `new`, but the product chooses the size of segments.
+    pub fn with_default_segments(size: usize) -> Result<Self> {
         let mut cluster = Self::new(size)?;
         for node in &mut cluster.nodes {
-            node.set("adaptive-timers", "true");
+            node.unset("segment-bytes");
         }
         Ok(cluster)
     }
@@ -57,7 +72,7 @@ impl Cluster {
             directory,
             pki: None,
         };
-        cluster.set_initial_cluster();
+        launcher::bootstrap(&mut cluster.nodes, TOKEN);
         Ok(cluster)
     }
 
@@ -70,7 +85,7 @@ impl Cluster {
             node.use_tls(&pki, number)?;
         }
         cluster.pki = Some(pki);
-        cluster.set_initial_cluster();
+        launcher::bootstrap(&mut cluster.nodes, TOKEN);
         Ok(cluster)
     }
 
@@ -101,9 +116,14 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Like `started`, with timers that adapt.
+    /// The same as `started`.
     pub async fn started_adaptive(size: usize) -> Result<Self> {
-        let mut cluster = Self::adaptive(size)?;
+        Self::started(size).await
+    }
+
+    /// Like `started`, with `fix_timers` before the start.
+    pub async fn started_with_fixed_timers(size: usize, reason: &'static str) -> Result<Self> {
+        let mut cluster = Self::with_fixed_timers(size, reason)?;
         cluster.start().await?;
         Ok(cluster)
     }
@@ -111,30 +131,21 @@ impl Cluster {
     /// Starts all nodes and waits until each answers reads. If another process has taken a port in
     /// the meantime, tries again with other ports.
     pub async fn start(&mut self) -> Result<()> {
-        for attempts_left in (0..3).rev() {
-            for node in &mut self.nodes {
-                node.start()?;
-            }
-            match self.wait_until_all_ready(CLUSTER_START_TIMEOUT).await {
-                Err(_) if attempts_left > 0 && self.had_port_conflict() => {
-                    for node in &mut self.nodes {
-                        node.kill()?;
-                        let _ = std::fs::remove_dir_all(&node.data);
-                        let _ = std::fs::remove_file(&node.log);
-                        let settings = node.settings.clone();
-                        node.choose_ports();
-                        for (flag, value) in
-                            settings.iter().filter(|(flag, _)| !flag.contains("url"))
-                        {
-                            node.set(flag, value);
-                        }
-                    }
-                    self.set_initial_cluster();
-                }
-                answer => return answer,
+        let mut retry = PortRetry::default();
+        loop {
+            self.nodes.iter_mut().try_for_each(Node::start)?;
+            let ready = self.wait_until_all_ready(CLUSTER_START_TIMEOUT).await;
+            if ready.is_ok() || !retry.prepare(&mut self.nodes)? {
+                return ready;
             }
         }
-        unreachable!("the last attempt returns")
+    }
+
+    /// Calls [`Node::fix_timers`] for all nodes.
+    pub fn fix_timers(&mut self, reason: &'static str) {
+        for node in &mut self.nodes {
+            node.fix_timers(reason);
+        }
     }
 
     /// Sets a flag of all nodes. Takes effect at their next start.
@@ -161,12 +172,6 @@ impl Cluster {
         self.wait_until_all_ready(CLUSTER_START_TIMEOUT).await
     }
 
-    fn had_port_conflict(&self) -> bool {
-        let mut logs = self.nodes.iter().map(Node::log);
-        // etcd writes it in lower case.
-        logs.any(|log| log.contains("ddress already in use") || log.contains("os error 98"))
-    }
-
     /// Creates another node without starting it. It can join after its peer URL was added to the cluster.
     pub fn add_node(&mut self) {
         let number = self.nodes.len() + 1;
@@ -177,43 +182,23 @@ impl Cluster {
                 .expect("certificates can be written");
         }
         self.nodes.push(node);
-        let members = self.initial_cluster();
+        let members = launcher::initial_cluster(&self.nodes);
         if let Some(node) = self.nodes.last_mut() {
             node.set("initial-cluster", &members);
             node.set("initial-cluster-state", "existing");
-            node.set("initial-cluster-token", "e2e");
-        }
-    }
-
-    fn initial_cluster(&self) -> String {
-        let nodes = self.nodes.iter();
-        let members = nodes.map(|node| format!("{}={}", node.name, node.peer_url()));
-        members.collect::<Vec<_>>().join(",")
-    }
-
-    fn set_initial_cluster(&mut self) {
-        let members = self.initial_cluster();
-        for node in &mut self.nodes {
-            node.set("initial-cluster", &members);
-            node.set("initial-cluster-state", "new");
-            node.set("initial-cluster-token", "e2e");
+            node.set("initial-cluster-token", TOKEN);
         }
     }
 
     /// Makes the nodes advertise these peer ports, which belong to proxies in front of them.
     pub fn advertise(&mut self, ports: &[u16]) {
-        for (node, port) in self.nodes.iter_mut().zip(ports) {
-            node.advertised = Some(*port);
-            let url = node.peer_url();
-            node.set("initial-advertise-peer-urls", &url);
-        }
-        self.set_initial_cluster();
+        launcher::advertise(&mut self.nodes, ports);
     }
 
     /// Process IDs and peer ports of the nodes, for proxies between them.
     #[must_use]
     pub fn node_addresses(&self) -> Vec<Arc<NodeAddress>> {
-        self.nodes.iter().map(Node::node_address).collect()
+        launcher::node_addresses(&self.nodes)
     }
 
     /// The directory that contains the files of all nodes.

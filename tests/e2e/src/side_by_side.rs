@@ -68,17 +68,28 @@ impl SideBySide {
 
     /// Like `start`, with additional flags for all members.
     pub async fn start_with(size: usize, flags: &[(&str, &str)]) -> Result<Self> {
+        Self::start_after(size, |cluster| {
+            for (flag, value) in flags {
+                cluster.set(flag, value);
+            }
+        })
+        .await
+    }
+
+    /// Like `start`, with [`Cluster::fix_timers`] for Raftery.
+    pub async fn start_with_fixed_timers(size: usize, reason: &'static str) -> Result<Self> {
+        Self::start_after(size, |cluster| {
+            if cluster.nodes[0].program() == Program::Raftery {
+                cluster.fix_timers(reason);
+            }
+        })
+        .await
+    }
+
+    async fn start_after(size: usize, configure: impl Fn(&mut Cluster)) -> Result<Self> {
         let start = async |program| {
             let mut cluster = Cluster::running(program, size)?;
-            for node in &mut cluster.nodes {
-                if matches!(program, Program::Raftery) {
-                    // Both systems get the same timers.
-                    node.set("adaptive-timers", "false");
-                }
-                for (flag, value) in flags {
-                    node.set(flag, value);
-                }
-            }
+            configure(&mut cluster);
             System::start(cluster, program).await
         };
         let (etcd, raftery) =

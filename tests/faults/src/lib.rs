@@ -1,12 +1,13 @@
 //! Fault injection on one machine: processes, network links and disks that fail on demand. The
 //! end-to-end tests and the benchmarks share this crate.
 //!
-//! Except for [`proxy::ConnectionKind`], it knows nothing about nodes, so that etcd can be given the
+//! Except for [`proxy::ConnectionKind`], it treats Raftery and etcd alike, so that both can be given the
 //! same faults. It has few dependencies, so that the benchmarks needn't compile Kubernetes
 //! clients.
 //!
 //! - [`process`]: child processes that are killed when the test or benchmark ends. [`ports`]: free
 //!   ports for them.
+//! - [`launcher`]: servers of Raftery or etcd as such processes, bootstrapped into a cluster.
 //! - [`proxy`]: network links that can be slow, lossy, held or cut, in one or both directions;
 //!   a bandwidth for each node; connections that hang.
 //! - [`slowfs`]: disks that can be slow, fail, fill up or freeze. They are served by the program
@@ -23,6 +24,7 @@ pub mod answers;
 pub mod api_server;
 pub mod certificates;
 pub mod http;
+pub mod launcher;
 pub mod linear;
 pub mod ports;
 pub mod process;

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use raftery_proto::admin::{AddLearnerRequest, AssignRequest, OpenRequest, PromoteRequest, Role};
 
 use super::node::Node;
+use crate::admin::Admin;
 use crate::wait;
 
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -16,13 +17,19 @@ const FIRST_MEMBER_ID: u64 = 0x3e3b_e250_96af_0001;
 /// Makes all nodes voters and opens the cluster. They must run with `--managed` and blank disks.
 pub(super) async fn form(nodes: &[Node]) -> Result<()> {
     found(nodes).await?;
-    let mut admin = nodes[0].admin()?.client();
-    let open = async || Ok(admin.open(OpenRequest {}).await?);
+    let members = Vec::from_iter(nodes);
+    let open = async || {
+        Ok(leader(&members)
+            .await?
+            .client()
+            .open(OpenRequest {})
+            .await?)
+    };
     wait::until("the cluster is open", STEP_TIMEOUT, open).await?;
     Ok(())
 }
 
-/// Makes managed nodes with blank disks the voters of a cluster that isn't open yet. The first one leads.
+/// Makes managed nodes with blank disks the voters of a cluster that isn't open yet. The first one is its first leader.
 pub async fn found(nodes: &[Node]) -> Result<()> {
     let founder = &nodes[0];
     let identity = AssignRequest {
@@ -33,16 +40,28 @@ pub async fn found(nodes: &[Node]) -> Result<()> {
         creates_cluster: true,
     };
     founder.admin()?.client().assign(identity).await?;
+    let mut members = vec![founder];
     for (id, node) in (FIRST_MEMBER_ID..).zip(nodes).skip(1) {
-        add_voter(founder, node, id).await?;
+        join(&members, node, id).await?;
+        promote(&members, node, id).await?;
+        members.push(node);
     }
     Ok(())
 }
 
 /// Makes a managed node with a blank disk the learner `id` in the cluster of `leader`.
 pub async fn add_learner(leader: &Node, node: &Node, id: u64) -> Result<()> {
-    let cluster = leader.wait_for_status(STEP_TIMEOUT).await?;
-    let mut leader = leader.admin()?.client();
+    join(&[leader], node, id).await
+}
+
+/// Makes a managed node with a blank disk the voter `id` in the cluster of `leader`.
+pub async fn add_voter(leader: &Node, node: &Node, id: u64) -> Result<()> {
+    join(&[leader], node, id).await?;
+    promote(&[leader], node, id).await
+}
+
+async fn join(members: &[&Node], node: &Node, id: u64) -> Result<()> {
+    let cluster = members[0].wait_for_status(STEP_TIMEOUT).await?;
     let incarnation = node.wait_for_status(STEP_TIMEOUT).await?.incarnation;
     let learner = AddLearnerRequest {
         id,
@@ -52,7 +71,13 @@ pub async fn add_learner(leader: &Node, node: &Node, id: u64) -> Result<()> {
         client_urls: vec![node.client_url()],
         expected_config_index: 0,
     };
-    let add = async || Ok(leader.add_learner(learner.clone()).await?);
+    let add = async || {
+        Ok(leader(members)
+            .await?
+            .client()
+            .add_learner(learner.clone())
+            .await?)
+    };
     wait::until("the learner is added", STEP_TIMEOUT, add).await?;
     let identity = AssignRequest {
         incarnation,
@@ -65,15 +90,12 @@ pub async fn add_learner(leader: &Node, node: &Node, id: u64) -> Result<()> {
     Ok(())
 }
 
-/// Makes a managed node with a blank disk the voter `id` in the cluster of `leader`.
-pub async fn add_voter(leader: &Node, node: &Node, id: u64) -> Result<()> {
-    add_learner(leader, node, id).await?;
-    let mut leader = leader.admin()?.client();
+async fn promote(members: &[&Node], node: &Node, id: u64) -> Result<()> {
     let voter = PromoteRequest {
         id,
         expected_config_index: 0,
     };
-    let promote = async || Ok(leader.promote(voter).await?);
+    let promote = async || Ok(leader(members).await?.client().promote(voter).await?);
     wait::until("the member is a voter", STEP_TIMEOUT, promote).await?;
     // The member refuses writes until it has heard of its promotion.
     let knows = async || {
@@ -83,4 +105,15 @@ pub async fn add_voter(leader: &Node, node: &Node, id: u64) -> Result<()> {
     };
     wait::until("the member knows that it votes", STEP_TIMEOUT, knows).await?;
     Ok(())
+}
+
+/// Returns a client of the member that leads now. The leader may change between two steps.
+async fn leader(members: &[&Node]) -> Result<Admin> {
+    for member in members {
+        let admin = member.admin()?;
+        if admin.status().await?.role() == Role::Leader {
+            return Ok(admin);
+        }
+    }
+    bail!("no member reports that it leads")
 }

@@ -1,24 +1,32 @@
 //! A node as a process on this machine.
 
+use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use raftery_proto::admin::StatusResponse;
+use raftery_rig::launcher::{LOOPBACK, Server, TlsPorts};
 use raftery_tls::{Profile, Usage};
 use rustix::process::Signal;
 
 use crate::admin::Admin;
 use crate::pki::{Credentials, Pki, profile};
-use crate::ports::free_port;
-use crate::process::Process;
 use crate::proxy::NodeAddress;
-use crate::{environment, etcd, http, wait};
+use crate::{environment, etcd, wait};
 
-/// The address on which nodes listen, and from which their connections come.
-pub const LOOPBACK: &str = "127.0.0.1";
+/// A member fills each new segment with zeros. With the default size, every test cluster would write
+/// hundreds of megabytes to the disk whose latency other tests measure.
+const SMALL_SEGMENT_BYTES: u64 = 4 << 20;
+
+/// The values that turn off adaptive timers, leader placement and client shedding.
+const FEATURES_OFF: [(&str, &str); 3] = [
+    ("adaptive-timers", "false"),
+    ("leader-placement", "false"),
+    ("shed-clients", "off"),
+];
+const TIMER_FLAGS: [&str; 2] = ["heartbeat-interval", "election-timeout"];
 
 /// The program that runs as a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -37,49 +45,33 @@ impl Program {
     }
 }
 
-/// How settings are passed to a node.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum FlagStyle {
-    /// `--flag=value`
-    Joined,
-    /// `--flag value`
-    Separate,
-    /// `ETCD_FLAG=value` in the environment
-    Environment,
-}
-
-/// A node with its settings and its data, and its process while it runs.
+/// A [`Server`] with the clients and certificates that tests use.
+///
+/// It has the product's defaults, except for small segments. It refuses to start with other timers or with a
+/// feature turned off, unless the test has given a reason to [`Node::override_default`].
 pub struct Node {
-    /// Name of the member.
-    pub name: String,
+    server: Server,
     pub(super) program: Program,
     /// The file to run instead of the program's usual one, such as an earlier release.
     pub executable: Option<PathBuf>,
-    /// Data directory.
-    pub data: PathBuf,
-    /// Flags, without the leading dashes, and their values.
-    pub settings: Vec<(String, String)>,
-    pub flag_style: FlagStyle,
-    /// The process's hard limit on open files, if it isn't that of the test. The soft limit is half of it.
-    pub open_files_max: Option<u64>,
-    /// The directory of the control group in which the process starts, if it isn't that of the test.
-    pub control_group: Option<PathBuf>,
-    /// A command that runs the program, such as `env NAME=VALUE`. Usually empty.
-    pub launcher: Vec<String>,
-    pub(super) log: PathBuf,
-    client_port: u16,
-    address: Arc<NodeAddress>,
-    /// The peer port that the node advertises, if a proxy is in front of its own.
-    pub(super) advertised: Option<u16>,
-    metrics_port: u16,
-    admin_port: u16,
-    peer_host: String,
+    override_reason: Option<&'static str>,
     /// What the test presents to the client port and to the admin port, if the node uses TLS.
     user: Option<Credentials>,
     operator: Option<Credentials>,
-    /// The client port has no TLS, even if the others have.
-    has_plain_clients: bool,
-    process: Option<Process>,
+}
+
+impl Deref for Node {
+    type Target = Server;
+
+    fn deref(&self) -> &Server {
+        &self.server
+    }
+}
+
+impl DerefMut for Node {
+    fn deref_mut(&mut self) -> &mut Server {
+        &mut self.server
+    }
 }
 
 impl Node {
@@ -93,53 +85,17 @@ impl Node {
     #[must_use]
     pub fn running(program: Program, directory: &Path, name: &str) -> Self {
         let mut node = Self {
-            name: name.to_owned(),
+            server: Server::new(directory, name),
             program,
             executable: None,
-            data: directory.join(name),
-            settings: Vec::new(),
-            flag_style: FlagStyle::Joined,
-            open_files_max: None,
-            control_group: None,
-            launcher: Vec::new(),
-            log: directory.join(format!("{name}.log")),
-            client_port: 0,
-            address: Arc::default(),
-            advertised: None,
-            metrics_port: 0,
-            admin_port: 0,
-            peer_host: LOOPBACK.to_owned(),
+            override_reason: None,
             user: None,
             operator: None,
-            has_plain_clients: false,
-            process: None,
         };
-        node.choose_ports();
+        node.environment = vec![("RAFTERY_ALLOW_TEST_FLAGS".to_owned(), "1".to_owned())];
+        node.set("listen-metrics-urls", &node.metrics_url());
+        node.switch_to(program);
         node
-    }
-
-    pub(super) fn choose_ports(&mut self) {
-        self.client_port = free_port();
-        let peer_port = free_port();
-        self.address.set_peer_port(peer_port);
-        self.metrics_port = free_port();
-        self.admin_port = free_port();
-        let data = self.data.display().to_string();
-        self.settings.clear();
-        for (flag, value) in [
-            ("name", self.name.clone()),
-            ("data-dir", data),
-            ("listen-client-urls", self.client_url()),
-            ("advertise-client-urls", self.client_url()),
-            ("listen-peer-urls", self.url(&self.peer_host, peer_port)),
-            ("initial-advertise-peer-urls", self.peer_url()),
-            ("listen-metrics-urls", self.metrics_url()),
-            ("heartbeat-interval", "100".to_owned()),
-            ("election-timeout", "1000".to_owned()),
-        ] {
-            self.set(flag, &value);
-        }
-        self.switch_to(self.program);
     }
 
     /// Returns the program that runs as this node.
@@ -160,8 +116,7 @@ impl Node {
         for (flag, value) in [
             ("listen-admin-urls", self.admin_url().as_str()),
             ("runtime-threads", threads),
-            // With short timeouts, the load of other tests would cause elections.
-            ("adaptive-timers", "false"),
+            ("segment-bytes", SMALL_SEGMENT_BYTES.to_string().as_str()),
         ] {
             match program {
                 Program::Raftery => self.set(flag, value),
@@ -170,28 +125,32 @@ impl Node {
         }
     }
 
-    /// Moves all ports to mutual TLS, and the peer port to an address of its own. Resets all flags.
-    pub(super) fn use_tls(&mut self, pki: &Pki, number: usize) -> Result<()> {
-        self.peer_host = format!("127.0.0.{}", 10 + number);
-        (self.user, self.operator) = (Some(pki.user()), Some(pki.operator()));
-        self.choose_ports();
-        self.issue_certificates(pki)
+    /// Sets a flag that turns off a feature or changes a timer. `reason` says why the test cannot use the default.
+    pub fn override_default(&mut self, flag: &str, value: &str, reason: &'static str) {
+        self.override_reason = Some(reason);
+        self.set(flag, value);
     }
 
-    /// Makes peers call this node at `host`, and its peer port listen on all addresses, as in a pod.
-    pub fn set_peer_host(&mut self, host: &str) {
-        host.clone_into(&mut self.peer_host);
-        let everywhere = self.url("0.0.0.0", self.address.peer_port());
-        self.set("listen-peer-urls", &everywhere);
-        self.set("initial-advertise-peer-urls", &self.peer_url());
-    }
-
-    /// Takes TLS off the client port alone. Takes effect at the next start.
-    pub fn serve_clients_in_plaintext(&mut self) {
-        self.has_plain_clients = true;
-        for flag in ["listen-client-urls", "advertise-client-urls"] {
-            self.set(flag, &self.client_url());
+    /// Turns off adaptive timers, leader placement and client shedding, so that the load of other tests moves
+    /// neither leadership nor clients.
+    pub fn fix_timers(&mut self, reason: &'static str) {
+        for (flag, value) in FEATURES_OFF {
+            self.override_default(flag, value, reason);
         }
+    }
+
+    /// Moves all ports to mutual TLS, and the peer port to an address of its own.
+    pub(super) fn use_tls(&mut self, pki: &Pki, number: usize) -> Result<()> {
+        let all = TlsPorts {
+            client: true,
+            peer: true,
+            metrics_and_admin: true,
+        };
+        self.set_urls(all, &format!("127.0.0.{}", 10 + number));
+        self.set("listen-metrics-urls", &self.metrics_url());
+        self.switch_to(self.program);
+        (self.user, self.operator) = (Some(pki.user()), Some(pki.operator()));
+        self.issue_certificates(pki)
     }
 
     /// Writes new certificates for all ports of this node.
@@ -211,7 +170,7 @@ impl Node {
     /// Describes the certificate of the peer port.
     #[must_use]
     pub fn peer_profile(&self) -> Profile {
-        profile(&self.name, &[&self.peer_host, LOOPBACK], Usage::Both)
+        profile(&self.name, &[self.peer_host(), LOOPBACK], Usage::Both)
     }
 
     /// Describes the certificate of the admin port.
@@ -229,68 +188,19 @@ impl Node {
 
     /// Sets the value of a flag. Takes effect at the next start.
     pub fn set(&mut self, flag: &str, value: &str) {
-        self.unset(flag);
-        self.settings.push((flag.to_owned(), value.to_owned()));
-    }
-
-    /// Returns the value of a flag.
-    #[must_use]
-    pub fn flag(&self, flag: &str) -> Option<&str> {
-        let found = self.settings.iter().find(|(known, _)| known == flag);
-        found.map(|(_, value)| value.as_str())
-    }
-
-    /// Removes a flag. Takes effect at the next start.
-    pub fn unset(&mut self, flag: &str) {
-        self.settings.retain(|(known, _)| known != flag);
+        self.server.set(flag, value);
     }
 
     /// The URL for clients.
     #[must_use]
     pub fn client_url(&self) -> String {
-        if self.has_plain_clients {
-            return format!("http://{LOOPBACK}:{}", self.client_port);
-        }
-        self.url(LOOPBACK, self.client_port)
-    }
-
-    /// The URL for peers.
-    #[must_use]
-    pub fn peer_url(&self) -> String {
-        self.url(
-            &self.peer_host,
-            self.advertised.unwrap_or(self.address.peer_port()),
-        )
+        self.server.client_url()
     }
 
     /// The node's process ID and peer port, which are updated when the node restarts.
     #[must_use]
     pub fn node_address(&self) -> Arc<NodeAddress> {
-        Arc::clone(&self.address)
-    }
-
-    /// Changes the parent of the data directory.
-    pub fn set_data_parent(&mut self, directory: &Path) {
-        self.data = directory.join(&self.name);
-        self.set("data-dir", &self.data.display().to_string());
-    }
-
-    /// The port of the admin service.
-    #[must_use]
-    pub fn admin_port(&self) -> u16 {
-        self.admin_port
-    }
-
-    /// The URL of the admin service.
-    #[must_use]
-    pub fn admin_url(&self) -> String {
-        self.url(LOOPBACK, self.admin_port)
-    }
-
-    /// The URL of probes, metrics and the ledger.
-    #[must_use]
-    pub fn metrics_url(&self) -> String {
-        self.url(LOOPBACK, self.metrics_port)
+        self.server.node_address()
     }
 
     /// Returns a client of the node's admin service.
@@ -309,9 +219,10 @@ impl Node {
 
     /// Returns an etcd client that uses only this node.
     pub async fn client(&self) -> Result<etcd_client::Client> {
-        let user = self.user.as_ref().filter(|_| !self.has_plain_clients);
+        let url = self.client_url();
+        let user = self.user.as_ref().filter(|_| url.starts_with("https"));
         let tls = user.map(etcd::tls_options).transpose()?;
-        etcd::client_with(&[self.client_url()], tls).await
+        etcd::client_with(&[url], tls).await
     }
 
     /// Starts the node with `--managed`.
@@ -324,64 +235,25 @@ impl Node {
 
     /// Starts the node's process.
     pub fn start(&mut self) -> Result<()> {
-        let program = self
-            .executable
-            .clone()
-            .map_or_else(|| self.program.path(), Ok)?;
-        let mut command = match self.open_files_max {
-            None => Command::new(program),
-            Some(files) => {
-                let mut limited = Command::new("prlimit");
-                limited
-                    .arg(format!("--nofile={}:{files}", files / 2))
-                    .arg(program);
-                limited
-            }
-        };
-        if let [launcher, arguments @ ..] = &self.launcher[..] {
-            let inner = std::mem::replace(&mut command, Command::new(launcher));
-            command.args(arguments).arg(inner.get_program());
-            command.args(inner.get_args());
-        }
-        if let Some(group) = &self.control_group {
-            let inner = std::mem::replace(&mut command, Command::new("sh"));
-            command.args(["-c", r#"echo $$ > "$0/cgroup.procs" && exec "$@""#]);
-            command.arg(group).arg(inner.get_program());
-            command.args(inner.get_args());
-        }
-        for (name, _) in std::env::vars_os() {
-            if name.to_string_lossy().starts_with("ETCD_") {
-                command.env_remove(name);
-            }
-        }
-        command.env("RAFTERY_ALLOW_TEST_FLAGS", "1");
-        // With fixed timers, the load of other tests must move neither leadership nor clients. These are variables,
-        // since earlier releases would refuse the flags.
-        if self.flag("adaptive-timers") == Some("false") {
-            for (flag, value) in [("leader-placement", "false"), ("shed-clients", "off")] {
-                if self.flag(flag).is_none() {
-                    command.env(variable_of(flag), value);
-                }
-            }
-        }
-        for (flag, value) in &self.settings {
-            match self.flag_style {
-                FlagStyle::Joined => command.arg(format!("--{flag}={value}")),
-                FlagStyle::Separate => command.arg(format!("--{flag}")).arg(value),
-                FlagStyle::Environment => command.env(variable_of(flag), value),
-            };
-        }
-        let process = Process::start(&self.name, &command, &self.log)?;
-        self.address.set_process_id(process.id());
-        self.process = Some(process);
-        Ok(())
+        self.check_overrides()?;
+        let program = (self.executable.clone()).map_or_else(|| self.program.path(), Ok)?;
+        self.server.start(&program)
     }
 
-    pub fn process(&mut self) -> Result<&mut Process> {
-        let name = &self.name;
-        self.process
-            .as_mut()
-            .with_context(|| format!("node {name} was never started"))
+    /// Prints one line for each test that overrides a default, so that a run's output shows how many tests do.
+    fn check_overrides(&self) -> Result<()> {
+        static PRINTED: Once = Once::new();
+        let overridden = self.settings.iter().find(|(flag, value)| {
+            FEATURES_OFF.contains(&(flag.as_str(), value.as_str()))
+                || TIMER_FLAGS.contains(&flag.as_str())
+        });
+        if let (Program::Raftery, Some((flag, value))) = (self.program, overridden) {
+            let reason = self.override_reason.with_context(|| {
+                format!("--{flag}={value} needs a reason: use `fix_timers` or `override_default`")
+            })?;
+            PRINTED.call_once(|| println!("this test overrides defaults: {reason}"));
+        }
+        Ok(())
     }
 
     pub fn kill(&mut self) -> Result<()> {
@@ -401,7 +273,7 @@ impl Node {
     /// Returns the whole log of this node, including earlier processes.
     #[must_use]
     pub fn log(&self) -> String {
-        std::fs::read_to_string(&self.log).unwrap_or_default()
+        self.server.log()
     }
 
     /// Reads a metric that is a whole number. Its labels are part of `name`.
@@ -412,12 +284,7 @@ impl Node {
     /// Reads the value of any metric.
     pub async fn metric_text(&self, name: &str) -> Result<String> {
         let tls = self.user.as_ref().map(Credentials::tls).transpose()?;
-        let url = format!("{}/metrics", self.metrics_url());
-        let (_, page) = http::get_with(&url, tls.as_ref().map(|tls| (tls, LOOPBACK))).await?;
-        let mut lines = page.lines();
-        let value = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-        let value = value.with_context(|| format!("the node exports no metric {name}"))?;
-        Ok(value.to_owned())
+        self.server.metric_text(name, tls.as_ref()).await
     }
 
     /// Waits until the node answers a linearizable read.
@@ -437,13 +304,4 @@ impl Node {
         .await?;
         Ok(took)
     }
-
-    fn url(&self, host: &str, port: u16) -> String {
-        let scheme = if self.user.is_some() { "https" } else { "http" };
-        format!("{scheme}://{host}:{port}")
-    }
-}
-
-fn variable_of(flag: &str) -> String {
-    format!("ETCD_{}", flag.replace('-', "_").to_uppercase())
 }

@@ -64,7 +64,8 @@ async fn a_raised_alarm_refuses_writes_on_every_member_until_it_is_disarmed() ->
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_whose_data_differs_from_the_others_is_reported_as_corrupt() -> Outcome {
-    let mut cluster = Cluster::new(3)?;
+    let mut cluster =
+        Cluster::with_fixed_timers(3, "the member with the false hash must be a follower")?;
     for node in &mut cluster.nodes {
         node.set("corrupt-check-time", "1s");
     }

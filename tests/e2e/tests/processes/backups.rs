@@ -36,11 +36,9 @@ const BUMP: i64 = 1_000_000_000;
 /// The interval of most tests.
 const QUICK: &str = "--interval=200ms";
 
-/// Creates members that elect a leader soon and hash passwords quickly.
+/// Creates members that hash passwords quickly.
 fn quick_cluster(size: usize) -> Result<Cluster> {
     let mut cluster = Cluster::new(size)?;
-    cluster.set("heartbeat-interval", "50");
-    cluster.set("election-timeout", "500");
     cluster.set("bcrypt-cost", "4");
     Ok(cluster)
 }

@@ -34,11 +34,7 @@ const HEALTHY_SOAK: Duration = Duration::from_secs(600);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_whose_disk_alone_is_slow_hands_over_and_the_ledger_says_why() -> Outcome {
-    let mut cluster = Cluster::new(3)?;
-    for node in &mut cluster.nodes {
-        // Only scores may move leadership here, not a short stall of the machine.
-        node.set("adaptive-timers", "false");
-    }
+    let mut cluster = Cluster::with_fixed_timers(3, "only scores may move leadership")?;
     let mut disks = disks(&mut cluster)?;
     cluster.start().await?;
     let writer = Writer::start(cluster.client_urls(), "w", PUTS_PER_SECOND);
@@ -99,7 +95,7 @@ async fn a_leader_whose_disk_alone_is_slow_hands_over_and_the_ledger_says_why() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_whose_disk_hangs_is_replaced_while_its_process_lives() -> Outcome {
-    let mut cluster = Cluster::adaptive(3)?;
+    let mut cluster = Cluster::new(3)?;
     let mut disks = disks(&mut cluster)?;
     cluster.start().await?;
     let writer = Writer::start(cluster.client_urls(), "w", PUTS_PER_SECOND);
@@ -138,7 +134,7 @@ async fn a_leader_whose_disk_hangs_is_replaced_while_its_process_lives() -> Outc
 
 #[tokio::test(flavor = "multi_thread")]
 async fn healthy_members_under_load_are_rewarded_alike_and_the_leader_stays() -> Outcome {
-    let cluster = Cluster::started_adaptive(3).await?;
+    let cluster = Cluster::started(3).await?;
     let progress = Progress::default();
     let (leader, before) = cluster.leader(TIMEOUT).await?;
     let writer = Writer::start(cluster.client_urls(), "w", PUTS_PER_SECOND_HEALTHY);
@@ -199,8 +195,8 @@ async fn healthy_members_under_load_are_rewarded_alike_and_the_leader_stays() ->
 
 #[tokio::test(flavor = "multi_thread")]
 async fn timers_follow_what_is_measured_unless_they_are_fixed() -> Outcome {
-    let mut cluster = Cluster::adaptive(3)?;
-    cluster.nodes[2].set("adaptive-timers", "false");
+    let mut cluster = Cluster::new(3)?;
+    cluster.nodes[2].override_default("adaptive-timers", "false", "tests this flag");
     cluster.start().await?;
     wait::until("the timeout falls", ADAPTATION_LIMIT, async || {
         let leader = cluster.leader(TIMEOUT).await?.0;

@@ -108,11 +108,9 @@ async fn a_flood_of_connections_takes_no_files_from_a_member_that_writes() -> Ou
     const FILES: u64 = 256;
     const FLOOD: usize = 300;
     const ROUNDS: usize = 10;
-    let mut cluster = Cluster::new(3)?;
+    let mut cluster = Cluster::with_fixed_timers(3, "asserts that the term is unchanged")?;
     for node in &mut cluster.nodes {
         node.open_files_max = Some(FILES);
-        // A short stall of the machine must not cause an election.
-        node.set("adaptive-timers", "false");
         // The log and the store begin a new file after each 1 MiB.
         node.set("segment-bytes", &(1 << 20).to_string());
     }

@@ -23,7 +23,7 @@ async fn clients_of_followers_see_no_error_while_leaders_are_killed() -> Outcome
         "longest time until an answer when the leader is killed",
         Duration::from_millis(500),
     );
-    let mut cluster = Cluster::started_adaptive(3).await?;
+    let mut cluster = Cluster::started(3).await?;
     let clients = Clients::start(cluster.client_urls());
     for kill in 1..=kills {
         tokio::time::sleep(UNDISTURBED).await;
@@ -57,7 +57,7 @@ async fn no_acknowledged_write_is_lost_while_members_are_killed() -> Outcome {
         "next acknowledged put when the leader is killed 3 s after another member's restart",
         Duration::from_millis(350),
     );
-    let mut cluster = Cluster::started_adaptive(3).await?;
+    let mut cluster = Cluster::started(3).await?;
     // Unlike in the test above, clients use the killed members, too.
     let writer = Writer::start(cluster.client_urls(), "crash", PUTS_PER_SECOND);
     for round in 0..rounds {

@@ -16,9 +16,6 @@ const SHORT_TIMEOUT: Duration = Duration::from_secs(10);
 async fn nodes_started_with_flags_in_all_three_forms_form_a_cluster_that_etcdctl_uses() -> Outcome {
     let mut cluster = Cluster::new(3)?;
     cluster.nodes[1].flag_style = FlagStyle::Separate;
-    // As in etcd, a switch takes its value only after `=`.
-    let settings = &mut cluster.nodes[1].settings;
-    settings.retain(|(flag, _)| flag != "adaptive-timers");
     cluster.nodes[2].flag_style = FlagStyle::Environment;
     cluster.start().await?;
     cluster.wait_until_names_published(SHORT_TIMEOUT).await?;
@@ -65,7 +62,7 @@ async fn nodes_started_with_flags_in_all_three_forms_form_a_cluster_that_etcdctl
 
 #[tokio::test(flavor = "multi_thread")]
 async fn etcdctl_sees_one_leader_and_moves_it_to_every_member() -> Outcome {
-    let cluster = Cluster::started(3).await?;
+    let cluster = Cluster::started_with_fixed_timers(3, "asserts who leads").await?;
     let (first, _) = cluster.leader(SHORT_TIMEOUT).await?;
     for step in 1..=3 {
         let target = &cluster.nodes[(first + step) % 3];

@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 #[tokio::test(flavor = "multi_thread")]
 async fn a_frozen_leader_is_replaced_and_serves_no_stale_read_when_it_thaws() -> Outcome {
     let mut replaced = Figure::new("a new leader serves after SIGSTOP", Duration::from_secs(2));
-    let mut cluster = Cluster::started_adaptive(3).await?;
+    let mut cluster = Cluster::started(3).await?;
     for round in 0..5 {
         let (old, before) = cluster.leader(TIMEOUT).await?;
         cluster.nodes[old]
@@ -72,7 +72,8 @@ async fn a_frozen_leader_is_replaced_and_serves_no_stale_read_when_it_thaws() ->
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_notices_a_frozen_follower_and_shows_it_as_inactive() -> Outcome {
-    let mut cluster = Cluster::started(3).await?;
+    let mut cluster =
+        Cluster::started_with_fixed_timers(3, "one leader must judge the follower").await?;
     cluster.wait_until_caught_up(TIMEOUT).await?;
     let (leader, _) = cluster.leader(TIMEOUT).await?;
     let follower = (leader + 1) % 3;
@@ -137,10 +138,14 @@ async fn a_stall_of_all_members_does_not_change_the_leader() -> Outcome {
     // A stall raises the election timeouts, so each round needs a new cluster.
     let mut changes = 0;
     for _ in 0..3 {
-        let mut cluster = Cluster::adaptive(3)?;
+        let mut cluster = Cluster::new(3)?;
         for node in &mut cluster.nodes {
             // The leader steps down after this time. The followers' timers adapt and expire earlier.
-            node.set("election-timeout", "3000");
+            node.override_default(
+                "election-timeout",
+                "3000",
+                "the leader must outlast the stall",
+            );
         }
         cluster.start().await?;
         let ((leader, before), _) = wait::until("the timeouts fall", 3 * TIMEOUT, async || {

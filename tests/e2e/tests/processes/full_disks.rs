@@ -120,7 +120,7 @@ struct Soak {
 
 impl Soak {
     async fn start(scale: Scale) -> Result<Self> {
-        let mut cluster = Cluster::adaptive(MEMBERS)?;
+        let mut cluster = Cluster::new(MEMBERS)?;
         let mut volumes = Vec::new();
         let directory = cluster.directory().to_owned();
         for node in &mut cluster.nodes {

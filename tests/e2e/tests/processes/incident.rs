@@ -12,7 +12,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_command_line_follows_a_cluster_until_its_quorum_is_lost() -> Outcome {
-    let mut cluster = Cluster::new(3)?;
+    let mut cluster = Cluster::with_fixed_timers(3, "asserts who leads")?;
     cluster.set("bcrypt-cost", "4");
     cluster.start().await?;
     cluster.wait_until_names_published(TIMEOUT).await?;

@@ -50,7 +50,7 @@ const LONG: Scale = Scale {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_needs_a_snapshot_catches_up_while_clients_write() -> Outcome {
     let form = if is_soak() { LONG } else { SHORT };
-    let mut cluster = Cluster::new(3)?;
+    let mut cluster = Cluster::with_fixed_timers(3, "a new leader would send another snapshot")?;
     // The default quota is 2 GiB, as etcd's.
     let quota_bytes = 4 * form.state_bytes;
     for node in &mut cluster.nodes {

@@ -181,7 +181,7 @@ fn check_refused<T>(answer: Result<T, Error>) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn watches_and_sessions_leave_a_member_with_a_full_disk() -> Outcome {
-    let mut cluster = Cluster::adaptive(3)?;
+    let mut cluster = Cluster::with_default_segments(3)?;
     let volume = Volume::mount(cluster.directory(), "m3", 64 << 20)?;
     cluster.nodes[2].set_data_parent(volume.directory());
     let mut observed = Observed::start(cluster, 2, false).await?;
@@ -213,7 +213,7 @@ async fn watches_and_sessions_leave_a_member_with_a_full_disk() -> Outcome {
 
 /// `m1` has four threads, the others have one.
 async fn disk_hangs(faulty: usize, is_leader: bool, is_syncing: bool) -> Result<()> {
-    let mut cluster = Cluster::adaptive(3)?;
+    let mut cluster = Cluster::new(3)?;
     let mut disk = SlowFs::mount(&environment::slowfs()?, cluster.directory(), "faulty")?;
     cluster.nodes[faulty].set_data_parent(disk.directory());
     let mut observed = Observed::start(cluster, faulty, is_leader).await?;

@@ -35,7 +35,7 @@ const SORTED_MEMORY_MIB: u64 = 512;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_largest_reads_neither_delay_puts_nor_depose_the_leader() -> Outcome {
-    let mut cluster = Cluster::started_adaptive(3).await?;
+    let mut cluster = Cluster::started(3).await?;
     let (leader, _) = cluster.leader(TIMEOUT).await?;
     fill(&cluster.nodes[leader].client().await?, KEYS).await?;
     Ok(put_beside(
@@ -48,7 +48,7 @@ async fn the_largest_reads_neither_delay_puts_nor_depose_the_leader() -> Outcome
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_longest_transactions_neither_delay_puts_nor_depose_the_leader() -> Outcome {
-    let mut cluster = Cluster::started_adaptive(3).await?;
+    let mut cluster = Cluster::started(3).await?;
     let (leader, _) = cluster.leader(TIMEOUT).await?;
     let mut client = Client::connect([cluster.nodes[leader].client_url()], None).await?;
     fill(&client, KEYS).await?;
@@ -60,7 +60,7 @@ async fn the_longest_transactions_neither_delay_puts_nor_depose_the_leader() -> 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_reads_a_huge_answer_stays_leader() -> Outcome {
-    let cluster = Cluster::started_adaptive(3).await?;
+    let cluster = Cluster::started(3).await?;
     let (leader, _) = cluster.leader(TIMEOUT).await?;
     let client = Client::connect([cluster.nodes[leader].client_url()], None).await?;
     fill(&client, 3 * KEYS).await?;
@@ -140,7 +140,7 @@ async fn sorting_all_keys_is_as_fast_as_in_etcd_and_needs_little_memory() -> Out
     println!("figure: transactions of sorted ranges in etcd: {theirs:?}, memory {mib} MiB");
     drop(etcd);
 
-    let mut cluster = Cluster::started_adaptive(3).await?;
+    let mut cluster = Cluster::started(3).await?;
     let (leader, _) = cluster.leader(TIMEOUT).await?;
     fill(&cluster.nodes[leader].client().await?, SORTED_KEYS).await?;
     // Only elections during the reads count.

@@ -101,11 +101,7 @@ async fn rolling_restarts_give_no_lease_more_time() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_crashes_and_returns_restarts_no_lease() -> Outcome {
-    let mut cluster = Cluster::new(3)?;
-    for node in &mut cluster.nodes {
-        // The leader is back before the others time out.
-        node.set("adaptive-timers", "false");
-    }
+    let cluster = Cluster::with_fixed_timers(3, "the leader must be back before an election")?;
     let (mut cluster, _) = start_with_lease(cluster).await?;
     let (mut crashes, mut restarts) = (0, 0);
     // A split vote can make an election so long that it is an outage, so one restart is allowed.
@@ -128,7 +124,11 @@ async fn a_leader_that_crashes_and_returns_restarts_no_lease() -> Outcome {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_idle_cluster_writes_rarely_and_keeps_the_time() -> Outcome {
     let granted_from = Instant::now();
-    let (mut cluster, lease) = start_with_lease(Cluster::new(3)?).await?;
+    let (mut cluster, lease) = start_with_lease(Cluster::with_fixed_timers(
+        3,
+        "an election would end the silence",
+    )?)
+    .await?;
     let granted_by = Instant::now();
     let check_time = async |node: &Node| {
         let least = granted_by.elapsed();
@@ -160,7 +160,11 @@ async fn an_idle_cluster_writes_rarely_and_keeps_the_time() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_idle_cluster_notices_an_outage() -> Outcome {
-    let (mut cluster, lease) = start_with_lease(Cluster::new(3)?).await?;
+    let (mut cluster, lease) = start_with_lease(Cluster::with_fixed_timers(
+        3,
+        "an election would end the silence",
+    )?)
+    .await?;
     wait_for_silence(&cluster).await?;
     cluster.nodes.iter_mut().try_for_each(Node::freeze)?;
     tokio::time::sleep(OUTAGE).await;

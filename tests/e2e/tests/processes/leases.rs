@@ -36,7 +36,7 @@ const RENEWAL_TIMEOUT: Duration = Duration::from_secs(1);
 #[tokio::test(flavor = "multi_thread")]
 async fn leases_survive_changes_of_leader_but_not_their_holders() -> Outcome {
     let changes = if is_soak() { 50 } else { 4 };
-    let mut cluster = Cluster::started_adaptive(3).await?;
+    let mut cluster = Cluster::started(3).await?;
     let renewed = Arc::new(AtomicU64::new(0));
     let mut holders = JoinSet::new();
     for holder in 0..HOLDERS {

@@ -27,7 +27,8 @@ type Windows = BTreeMap<u64, BTreeSet<u64>>;
 async fn rewards_and_intervals_equal_the_ledger_after_mongodb_was_gone_and_leaders_died() -> Outcome
 {
     let progress = Progress::default();
-    let mut cluster = Cluster::new(3)?;
+    let mut cluster =
+        Cluster::with_fixed_timers(3, "counts windows, which each election interrupts")?;
     let mut mongodb =
         MongodbServer::start(free_port(), &cluster.directory().join("mongodb")).await?;
     cluster.export_to(&mongodb.uri())?;
@@ -277,11 +278,7 @@ async fn without_mongodb_the_ledger_is_read_from_every_node() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn another_way_of_judging_is_the_same_on_all_members_and_stands_in_the_ledger() -> Outcome {
-    let mut cluster = Cluster::new(3)?;
-    // A short stall must not change the leader: each leader records the settings again.
-    for node in &mut cluster.nodes {
-        node.set("adaptive-timers", "false");
-    }
+    let mut cluster = Cluster::with_fixed_timers(3, "each new leader records the settings again")?;
     cluster.start().await?;
     let (leader, before) = cluster.leader(TIMEOUT).await?;
     let leader = cluster.nodes[leader].admin()?;

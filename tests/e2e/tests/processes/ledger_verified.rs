@@ -31,7 +31,7 @@ const BATCHES_MIN: u64 = 6;
 async fn verify_agrees_after_mongodb_and_leaders_died_many_times_and_every_connection_was_cut()
 -> Outcome {
     let progress = Progress::default();
-    let mut cluster = Cluster::adaptive(3)?;
+    let mut cluster = Cluster::new(3)?;
     let mut mongodb =
         MongodbServer::start(free_port(), &cluster.directory().join("mongodb")).await?;
     let cutter = CuttingProxy::in_front_of(&mongodb).await?;

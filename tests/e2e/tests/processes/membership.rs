@@ -53,7 +53,7 @@ async fn a_member_is_added_and_removed_with_etcdctl_and_a_removed_one_ends() -> 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_was_away_follows_a_leader_that_was_added_meanwhile() -> Outcome {
-    let mut cluster = Cluster::started(3).await?;
+    let mut cluster = Cluster::started_with_fixed_timers(3, "asserts who leads").await?;
     cluster.wait_until_names_published(TIMEOUT).await?;
     cluster.wait_until_caught_up(TIMEOUT).await?;
     let (leader, _) = cluster.leader(TIMEOUT).await?;
@@ -101,7 +101,8 @@ async fn two_members_can_be_added_before_the_first_is_started() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_living_member_can_not_be_removed_while_another_is_down() -> Outcome {
-    let mut cluster = Cluster::started(3).await?;
+    let mut cluster =
+        Cluster::started_with_fixed_timers(3, "a new leader takes all members for alive").await?;
     cluster.wait_until_caught_up(TIMEOUT).await?;
     let (leader, _) = cluster.leader(TIMEOUT).await?;
     let [down, living] = [(leader + 1) % 3, (leader + 2) % 3];
@@ -203,7 +204,8 @@ async fn a_removed_leader_hands_over_and_the_rest_goes_on() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_can_be_removed_right_after_a_change_of_leader() -> Outcome {
-    let mut cluster = Cluster::started(4).await?;
+    let mut cluster =
+        Cluster::started_with_fixed_timers(4, "only the test may move leadership").await?;
     cluster.wait_until_names_published(TIMEOUT).await?;
     while cluster.nodes.len() > 2 {
         cluster.wait_until_caught_up(TIMEOUT).await?;

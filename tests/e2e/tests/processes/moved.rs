@@ -23,7 +23,9 @@ const MOVED: &str = "copy from another address";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_best_copy_continues_beside_the_undisturbed_original() -> Outcome {
-    let mut original = managed(3).await?;
+    let mut original = small(3)?;
+    original.fix_timers("asserts that the term is unchanged");
+    original.start_managed().await?;
     let mut copies = small(3)?;
     for index in [2, 0, 1] {
         put(&original.nodes[index], &format!("key-{index}")).await?;
@@ -187,7 +189,6 @@ async fn a_learner_without_entries_is_neither_moved_nor_recovered() -> Outcome {
     refuses(node, 0, 0).await?;
     node.admin()?.client().assign(identity).await?;
     node.kill()?;
-    node.set("election-timeout", "500");
     node.start()?;
     let status = node.wait_for_status(TIMEOUT).await?;
     assert_eq!((status.blank, status.moved_from.as_str()), (false, ""));

@@ -26,11 +26,7 @@ async fn a_spoiled_or_broken_snapshot_is_refused_and_counted_and_a_whole_one_is_
     /// Number of values of 1 MiB, which need more than one segment of the log.
     const VALUES: usize = 160;
     const INSTALLED: &str = "installed the leader's snapshot";
-    let mut cluster = Cluster::new(3)?;
-    // A short stall must not change the leader: that would break off one more snapshot.
-    for node in &mut cluster.nodes {
-        node.set("adaptive-timers", "false");
-    }
+    let mut cluster = Cluster::with_fixed_timers(3, "a new leader would break off a snapshot")?;
     let proxies = PeerProxies::in_front_of(&mut cluster).await?;
     cluster.start().await?;
     cluster.wait_until_caught_up(TIMEOUT).await?;
@@ -100,7 +96,8 @@ async fn a_spoiled_or_broken_snapshot_is_refused_and_counted_and_a_whole_one_is_
 #[tokio::test(flavor = "multi_thread")]
 async fn what_no_member_of_the_cluster_would_say_is_refused_and_counted_and_changes_nothing()
 -> Outcome {
-    let mut cluster = Cluster::started(3).await?;
+    let mut cluster =
+        Cluster::started_with_fixed_timers(3, "sends messages in the leader's name").await?;
     cluster.wait_until_caught_up(TIMEOUT).await?;
     let (leader, status) = cluster.leader(TIMEOUT).await?;
     let index = (leader + 1) % 3;
@@ -207,7 +204,7 @@ async fn what_no_member_of_the_cluster_would_say_is_refused_and_counted_and_chan
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_members_word_neither_ends_another_nor_takes_its_vote() -> Outcome {
-    let mut cluster = Cluster::new(3)?;
+    let mut cluster = Cluster::with_fixed_timers(3, "the member that lies must be a follower")?;
     let proxies = PeerProxies::in_front_of(&mut cluster).await?;
     cluster.start().await?;
     cluster.wait_until_caught_up(TIMEOUT).await?;
@@ -305,7 +302,7 @@ async fn a_stream_in_another_members_name_does_not_cut_off_its_clients() -> Outc
 async fn a_write_that_is_lost_on_the_way_to_the_leader_is_sent_again() -> Outcome {
     /// Well below the time that a request may take: 5 s and two election timeouts.
     const SHORT_TIMEOUT: Duration = Duration::from_secs(3);
-    let mut cluster = Cluster::new(3)?;
+    let mut cluster = Cluster::with_fixed_timers(3, "the proxy of the leader drops the write")?;
     let proxies = PeerProxies::in_front_of(&mut cluster).await?;
     cluster.start().await?;
     cluster.wait_until_names_published(TIMEOUT).await?;
@@ -330,9 +327,7 @@ async fn a_write_that_is_lost_on_the_way_to_the_leader_is_sent_again() -> Outcom
 async fn a_member_catches_up_from_a_leader_that_has_moved() -> Outcome {
     const NEW_HOST: &str = "127.0.0.21";
     let mut cluster = Cluster::with_tls(3)?;
-    for node in &mut cluster.nodes {
-        node.set("adaptive-timers", "false");
-    }
+    cluster.fix_timers("the member that has moved must lead");
     cluster.start().await?;
     let (leader, _) = cluster.leader(TIMEOUT).await?;
     let (moved, lagging) = ((leader + 1) % 3, (leader + 2) % 3);

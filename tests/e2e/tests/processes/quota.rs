@@ -18,7 +18,7 @@ const COMPACTIONS: &str = "raftery_quota_compactions_total";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn overwriting_a_key_never_fills_one_member() -> Outcome {
-    let cluster = started(1, "quota").await?;
+    let cluster = start(Cluster::new(1)?, "quota").await?;
     let node = &cluster.nodes[0];
     overwrite(&[node], LARGE_BYTES).await?;
     overwrite(&[node; SMALL_CLIENTS], SMALL_BYTES).await?;
@@ -27,7 +27,8 @@ async fn overwriting_a_key_never_fills_one_member() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn overwriting_a_key_never_fills_three_members() -> Outcome {
-    let cluster = started(3, "quota").await?;
+    let cluster = Cluster::with_fixed_timers(3, "no put may fail while both cores are busy")?;
+    let cluster = start(cluster, "quota").await?;
     let (leader, _) = cluster.leader(TIMEOUT).await?;
     for index in [leader, (leader + 1) % 3] {
         overwrite(&[&cluster.nodes[index]], LARGE_BYTES).await?;
@@ -39,7 +40,7 @@ async fn overwriting_a_key_never_fills_three_members() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn live_data_raises_the_alarm_and_keeps_its_history() -> Outcome {
-    let cluster = started(1, "quota").await?;
+    let cluster = start(Cluster::new(1)?, "quota").await?;
     let node = &cluster.nodes[0];
     let mut client = node.client().await?;
     // Half of this history is less than a tenth of the quota.
@@ -61,7 +62,7 @@ async fn live_data_raises_the_alarm_and_keeps_its_history() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_full_of_history_recovers_when_the_mode_is_turned_on() -> Outcome {
-    let mut cluster = started(3, "periodic").await?;
+    let mut cluster = start(Cluster::new(3)?, "periodic").await?;
     let written = fill(&cluster.nodes[0], |_| "key".to_owned()).await?;
     wait_for_alarms(&cluster, 3).await?;
     for node in &mut cluster.nodes {
@@ -82,8 +83,7 @@ async fn a_cluster_full_of_history_recovers_when_the_mode_is_turned_on() -> Outc
     Ok(())
 }
 
-async fn started(size: usize, mode: &str) -> Result<Cluster> {
-    let mut cluster = Cluster::new(size)?;
+async fn start(mut cluster: Cluster, mode: &str) -> Result<Cluster> {
     for node in &mut cluster.nodes {
         node.set("quota-backend-bytes", &QUOTA_BYTES.to_string());
         node.set("auto-compaction-mode", mode);

@@ -204,7 +204,11 @@ async fn a_distant_founder_joins_with_tls() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_keeps_its_clients_while_a_value_arrives() -> Outcome {
-    let proxied = Proxied::start(Cluster::new(MEMBERS)?).await?;
+    let proxied = Proxied::start(Cluster::with_fixed_timers(
+        MEMBERS,
+        "the slow member must be a follower",
+    )?)
+    .await?;
     let nodes = &proxied.cluster.nodes;
     let bandwidth = NonZeroU64::new(125_000);
     proxied.network.limit_bandwidth(proxied.follower, bandwidth);
@@ -225,7 +229,11 @@ async fn a_follower_keeps_its_clients_while_a_value_arrives() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_renewal_overtakes_a_value_that_its_member_forwards() -> Outcome {
-    let proxied = Proxied::start(Cluster::new(MEMBERS)?).await?;
+    let proxied = Proxied::start(Cluster::with_fixed_timers(
+        MEMBERS,
+        "the slow member must be a follower",
+    )?)
+    .await?;
     let follower = &proxied.cluster.nodes[proxied.follower];
     let (mut writer, mut holder) = (follower.client().await?, follower.client().await?);
     let lease = holder.lease_grant(600, None).await?.id();
@@ -279,8 +287,8 @@ impl Greed {
     async fn check(self, at: At) -> Outcome {
         // The long form has the machine to itself, so its timers can adapt.
         let cluster = match is_soak() {
-            true => Cluster::adaptive(MEMBERS)?,
-            false => Cluster::new(MEMBERS)?,
+            true => Cluster::new(MEMBERS)?,
+            false => Cluster::with_fixed_timers(MEMBERS, "asserts that the term is unchanged")?,
         };
         let proxied = Proxied::start(cluster).await?;
         let nodes = &proxied.cluster.nodes;
@@ -376,7 +384,11 @@ async fn write_steadily(node: &Node, end: Instant) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_renewed_at_a_lagging_follower_lives() -> Outcome {
-    let proxied = Proxied::start(Cluster::new(MEMBERS)?).await?;
+    let proxied = Proxied::start(Cluster::with_fixed_timers(
+        MEMBERS,
+        "the slow member must be a follower",
+    )?)
+    .await?;
     let cluster = &proxied.cluster;
     let lease = Lease::grant(cluster, proxied.follower).await?;
     // The follower may end its streams once it lags by 12 s: after 24 s, or 64 s in the long form.

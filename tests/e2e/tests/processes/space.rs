@@ -22,7 +22,8 @@ const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_with_a_full_disk_hands_over_to_one_with_room_and_recovers_without_a_restart()
 -> Outcome {
-    let mut cluster = Cluster::new(3)?;
+    let mut cluster = Cluster::with_default_segments(3)?;
+    cluster.fix_timers("asserts who leads");
     let mut disks = disks(&mut cluster)?;
     start_and_set_space_aside(&mut cluster).await?;
     let (first, _) = cluster.leader(TIMEOUT).await?;
@@ -132,12 +133,11 @@ async fn check(node: &Node) -> Result<()> {
 async fn writes_are_refused_while_a_majority_is_full_and_no_member_ends() -> Outcome {
     const FIRST_BYTES: usize = 8 << 20;
     const VALUE_BYTES: usize = 1 << 20;
-    let mut cluster = Cluster::new(3)?;
+    let mut cluster = Cluster::with_default_segments(3)?;
+    cluster.fix_timers("the leader must keep its place while its followers are frozen");
     let mut disks = disks(&mut cluster)?;
     for node in &mut cluster.nodes {
-        // The leader must keep its place while its followers are frozen.
         node.set("election-timeout", "3000");
-        node.set("adaptive-timers", "false");
         node.set("max-request-bytes", &(2 * FIRST_BYTES).to_string());
     }
     start_and_set_space_aside(&mut cluster).await?;
@@ -227,7 +227,7 @@ async fn writes_are_refused_while_a_majority_is_full_and_no_member_ends() -> Out
 async fn deletes_and_a_compaction_make_room_on_disks_that_are_all_full() -> Outcome {
     const VALUE_BYTES: usize = 1 << 20;
     const ROOM_BYTES: u64 = 300 << 20;
-    let mut cluster = Cluster::new(3)?;
+    let mut cluster = Cluster::with_default_segments(3)?;
     let mut disks = disks(&mut cluster)?;
     start_and_set_space_aside(&mut cluster).await?;
     for disk in &mut disks {

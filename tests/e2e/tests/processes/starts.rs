@@ -24,7 +24,7 @@ const KEYS: usize = 10_000;
 async fn three_new_members_answer_reads_soon() -> Outcome {
     let mut founded = Figure::new("three new members answer reads", Duration::from_secs(1));
     for _ in 0..rounds() {
-        let mut cluster = Cluster::adaptive(3)?;
+        let mut cluster = Cluster::with_default_segments(3)?;
         founded.add(start(&mut cluster.nodes).await?);
     }
     founded.print();
@@ -41,7 +41,8 @@ async fn restarted_members_answer_reads_soon_and_have_all_data() -> Outcome {
         "a member restarted into a live cluster answers reads",
         Duration::from_millis(500),
     );
-    let mut cluster = Cluster::started_adaptive(3).await?;
+    let mut cluster = Cluster::with_default_segments(3)?;
+    cluster.start().await?;
     let id = cluster.leader(TIMEOUT).await?.1.cluster_id;
     let writer = start_writing(&cluster, "keys", KEYS).await?;
     let mut records = vec![writer.stop().await];

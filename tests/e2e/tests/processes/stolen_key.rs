@@ -78,10 +78,7 @@ async fn at_its_address_a_stolen_key_speaks_for_one_member() -> Outcome {
 
 async fn start_cluster() -> Result<Cluster> {
     let mut cluster = Cluster::with_tls(3)?;
-    // A short stall must not change the leader.
-    for node in &mut cluster.nodes {
-        node.set("adaptive-timers", "false");
-    }
+    cluster.fix_timers("asserts that the term is unchanged");
     cluster.start_managed().await?;
     let mut client = cluster.nodes[0].client().await?;
     client.put("kept", "value", None).await?;

@@ -21,14 +21,11 @@ async fn clients_of_followers_see_no_error_while_leaders_stop() -> Outcome {
     /// Time from the restart of a member until the next leader stops. The member votes by then.
     const UNDISTURBED: Duration = Duration::from_secs(1);
     let stops = if is_soak() { 20 } else { 5 };
-    let mut cluster = Cluster::new(3)?;
-    for node in &mut cluster.nodes {
-        node.set(
-            "election-timeout",
-            &ELECTION_TIMEOUT.as_millis().to_string(),
-        );
-        node.set("adaptive-timers", "false");
-    }
+    let mut cluster = Cluster::with_fixed_timers(3, "an election must be slower than a transfer")?;
+    cluster.set(
+        "election-timeout",
+        &ELECTION_TIMEOUT.as_millis().to_string(),
+    );
     cluster.start().await?;
     let mut pause = Figure::new(
         "pause of writes when the leader is asked to stop",

@@ -47,7 +47,7 @@ async fn make_room(client: &mut Client) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn half_of_a_small_volume_is_available_for_data() -> Outcome {
-    let mut cluster = Cluster::new(1)?;
+    let mut cluster = Cluster::with_default_segments(1)?;
     let volume = Volume::mount(cluster.directory(), "m1", 128 << 20)?;
     let capacity = usize::try_from(volume.free_bytes()?)?;
     cluster.nodes[0].set_data_parent(volume.directory());

@@ -13,7 +13,7 @@ use super::{TIMEOUT, TRANSFER_LIMIT, penalised, shorten_windows};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_distant_leader_hands_over_unless_a_person_chose_it() -> Outcome {
-    let mut cluster = Cluster::new(3)?;
+    let mut cluster = Cluster::with_fixed_timers(3, "only leader placement may move leadership")?;
     cluster.set("leader-placement", "true");
     let (network, ports) = Network::between(cluster.node_addresses()).await?;
     cluster.advertise(&ports);
@@ -53,7 +53,7 @@ async fn a_distant_leader_hands_over_unless_a_person_chose_it() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_leader_is_replaced_at_once_and_its_restart_counts() -> Outcome {
-    let mut cluster = Cluster::new(3)?;
+    let mut cluster = Cluster::with_fixed_timers(3, "no timer may elect the successor")?;
     // Only the first member can win an election by its timer.
     for node in &mut cluster.nodes[1..] {
         node.set("election-timeout", "50000");

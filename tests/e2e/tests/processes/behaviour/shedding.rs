@@ -22,7 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns a cluster, its leader and a follower.
 async fn start(mode: &str) -> Result<(Cluster, usize, usize)> {
-    let mut cluster = Cluster::new(3)?;
+    let mut cluster = Cluster::with_fixed_timers(3, "the member that sheds must stay a follower")?;
     cluster.set("shed-clients", mode);
     cluster.start().await?;
     let leader = shorten_windows(&cluster).await?;

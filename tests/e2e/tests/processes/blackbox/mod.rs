@@ -48,12 +48,12 @@ struct Trial {
 
 impl Trial {
     async fn start() -> Result<Self> {
-        Self::with(Vec::new(), Cluster::adaptive(MEMBERS)?).await
+        Self::with(Vec::new(), Cluster::new(MEMBERS)?).await
     }
 
     /// Starts members that serve reads by a lease.
     async fn with_leases() -> Result<Self> {
-        let mut cluster = Cluster::adaptive(MEMBERS)?;
+        let mut cluster = Cluster::new(MEMBERS)?;
         for node in &mut cluster.nodes {
             node.set("lease-reads", "true");
         }
@@ -62,7 +62,7 @@ impl Trial {
 
     /// Starts members whose disks can fail.
     async fn with_disks() -> Result<Self> {
-        let mut cluster = Cluster::adaptive(MEMBERS)?;
+        let mut cluster = Cluster::new(MEMBERS)?;
         let directory = cluster.directory().to_owned();
         let mut disks = Vec::new();
         for node in &mut cluster.nodes {

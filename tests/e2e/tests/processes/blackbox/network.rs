@@ -68,7 +68,11 @@ async fn histories_are_linearizable_while_links_are_cut_one_way() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_isolated_follower_comes_back_without_disturbing_the_leader() -> Outcome {
-    let mut trial = Trial::with(Vec::new(), Cluster::new(super::MEMBERS)?).await?;
+    let mut trial = Trial::with(
+        Vec::new(),
+        Cluster::with_fixed_timers(super::MEMBERS, "asserts that the term is unchanged")?,
+    )
+    .await?;
     for link in [Link::Cut, Link::Holds] {
         let (leader, before) = trial.cluster.leader(TIMEOUT).await?;
         let follower = trial.follower().await?;

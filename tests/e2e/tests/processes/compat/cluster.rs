@@ -209,7 +209,7 @@ async fn promote(system: &System) -> Result<Vec<Member>, Status> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn voters_are_added_and_removed_as_in_etcd() -> Outcome {
-    let mut both = SideBySide::start(3).await?;
+    let mut both = SideBySide::start_with_fixed_timers(3, "the first member must lead").await?;
     // A follower of etcd can answer before its leader is ready for the next change, which is then dropped.
     for system in [&both.etcd, &both.raftery] {
         let leader = &system.cluster.nodes[system.leader().await?];

@@ -122,7 +122,7 @@ async fn alarms(both: &mut SideBySide, alarm: AlarmType) {
 
 #[tokio::test(flavor = "multi_thread")]
 pub(super) async fn a_leader_and_its_followers_answer_as_those_of_etcd() -> Outcome {
-    let mut both = SideBySide::start(3).await?;
+    let mut both = SideBySide::start_with_fixed_timers(3, "compares responses by role").await?;
     for role in [Role::Follower, Role::Leader] {
         both.ask(role).await?;
         both.same(StatusRequest {}).await;

@@ -22,7 +22,7 @@ const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_members_cost_what_they_cost_in_etcd() -> Outcome {
-    let mut both = SideBySide::start(3).await?;
+    let mut both = SideBySide::start_with_fixed_timers(3, "compares responses by role").await?;
     both.same(put("a", "1")).await;
     both.ask(Role::Leader).await?;
     for system in [&mut both.etcd, &mut both.raftery] {

@@ -31,6 +31,7 @@ fn declare(passwords: &[&str]) -> DeclareUsersRequest {
 #[tokio::test(flavor = "multi_thread")]
 async fn declared_users_keep_their_tokens_while_their_passwords_stay() -> Outcome {
     let mut cluster = cluster(3)?;
+    cluster.fix_timers("only the test may move leadership");
     cluster.start_managed().await?;
     wait_for_users(&cluster).await?;
     let (first, _) = cluster.leader(TIMEOUT).await?;

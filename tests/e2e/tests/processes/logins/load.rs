@@ -134,7 +134,7 @@ fn flood(members: &[Member], stop: &CancellationToken) -> JoinSet<Result<Answers
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "a benchmark: CASE=logins make soak"]
 async fn floods_of_logins_disturb_nobody_else() -> Outcome {
-    let mut cluster = Cluster::adaptive(3)?;
+    let mut cluster = Cluster::new(3)?;
     start_with_root(&mut cluster).await?;
     let (leader, before) = cluster.leader(TIMEOUT).await?;
     let connect = |count| {

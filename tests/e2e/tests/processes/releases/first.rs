@@ -158,6 +158,7 @@ async fn old_cluster() -> Result<Cluster> {
     for node in &mut cluster.nodes {
         node.executable = Some(released.clone());
         node.unset("runtime-threads");
+        node.unset("segment-bytes");
     }
     Ok(cluster)
 }

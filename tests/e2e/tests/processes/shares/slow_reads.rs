@@ -21,12 +21,8 @@ const READ_DELAY: Duration = Duration::from_millis(100);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_reads_for_watchers_do_not_depose_the_leader() -> Outcome {
-    let mut cluster = Cluster::new(3)?;
+    let mut cluster = Cluster::with_fixed_timers(3, "asserts that the term is unchanged")?;
     let mut disks = disks(&mut cluster)?;
-    for node in &mut cluster.nodes {
-        // A short stall of the machine must not cause an election.
-        node.set("adaptive-timers", "false");
-    }
     cluster.start().await?;
     for number in (0..KEYS).rev() {
         fill(&cluster.nodes[0], &format!("old/{number:02}"), 1, 1).await?;

@@ -143,9 +143,14 @@ async fn managed_nodes_wait_for_an_import_across_restarts() -> Outcome {
     etcd.save(&source.nodes[0], &file).await?;
     cluster.start_blank()?;
     found(&cluster.nodes).await?;
-    let mut admin = cluster.nodes[0].admin()?.client();
-    let awaits = async || Ok(admin.await_import(AwaitImportRequest {}).await?);
-    wait::until("the leader waits for an import", TIMEOUT, awaits).await?;
+    let (mut admin, _) = wait::until("the leader waits for an import", TIMEOUT, async || {
+        let mut admin = cluster.nodes[cluster.leader(TIMEOUT).await?.0]
+            .admin()?
+            .client();
+        admin.await_import(AwaitImportRequest {}).await?;
+        Ok(admin)
+    })
+    .await?;
     assert!(admin.open(OpenRequest {}).await.is_err());
 
     cluster.nodes.iter_mut().try_for_each(Node::kill)?;

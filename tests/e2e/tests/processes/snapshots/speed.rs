@@ -78,10 +78,10 @@ async fn write_file(etcd: &Etcd, file: &Path, megabytes: usize) -> Result<i64> {
 async fn restore(etcd: &Etcd, program: Program, file: &Path) -> Result<(Cluster, Duration)> {
     let mut cluster = Cluster::running(program, 3)?;
     cluster.set("quota-backend-bytes", &(8_u64 << 30).to_string());
-    cluster
-        .nodes
-        .iter_mut()
-        .for_each(|node| node.unset("runtime-threads"));
+    for node in &mut cluster.nodes {
+        node.unset("runtime-threads");
+        node.unset("segment-bytes");
+    }
     // The pages that earlier steps have left in the cache must not be written during this one.
     rustix::fs::sync();
     let began = Instant::now();

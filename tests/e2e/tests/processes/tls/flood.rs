@@ -26,9 +26,8 @@ const BYTE_PAUSE: Duration = Duration::from_millis(500);
 async fn others_are_served_during_two_thousand_bad_handshakes() -> Outcome {
     raise_open_files_limit()?;
     let mut cluster = Cluster::with_tls(3)?;
+    cluster.fix_timers("asserts that the term is unchanged");
     for node in &mut cluster.nodes {
-        // The attackers use the same cores, and a short stall of the machine must not cause an election.
-        node.set("adaptive-timers", "false");
         node.set("runtime-threads", "1");
     }
     cluster.start().await?;
