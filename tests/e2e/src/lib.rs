@@ -15,8 +15,8 @@
 //!   history for linearizability.
 //! - [`environment`]: paths of programs. [`report`], [`wait`]: times and time limits.
 //!
-//! Tests assert safety strictly, based on recorded histories. Times are only reported
-//! ([`report::Figure`]).
+//! Tests assert safety strictly, based on recorded histories. A time fails a test only if it is far beyond
+//! its promise ([`report::Figure`]).
 //! Errors are `anyhow` here, unlike in the product, because people read them and no code matches on
 //! them.
 

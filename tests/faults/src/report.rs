@@ -1,10 +1,14 @@
-//! Prints times and sizes beside their promises. No test fails because of a time: `make promises` runs these
-//! tests on a quiet machine, and fails on each line that begins with `missed:`.
+//! Prints times and sizes beside their promises. A test fails only if it misses a promise by far. `make promises`
+//! runs these tests on a quiet machine, and fails on each line that begins with `missed:`.
 
 use std::time::{Duration, Instant};
 
 /// A test fails if a member takes this many times the promised memory. No load on the machine explains that.
 const MEMORY_TOLERANCE: u64 = 3;
+/// A test fails if the median of its measurements is this many times the promised time.
+const TIME_TOLERANCE: u32 = 10;
+/// A busy machine can stall a process for seconds, so a shorter time never fails a test.
+const STALL_MAX: Duration = Duration::from_secs(3);
 
 /// Prints a measurement that the documentation promises.
 pub fn print_promise(text: &str, is_kept: bool) {
@@ -40,7 +44,8 @@ impl Figure {
         self.measured.push(measured);
     }
 
-    /// Prints the measurements, and whether their median keeps the promise. Panics if there are none.
+    /// Prints the measurements, and whether their median keeps the promise. Panics if there are none, or
+    /// if the median is far beyond the promise.
     pub fn print(&self) {
         let longest = self.measured.iter().max();
         let text = format!(
@@ -52,6 +57,8 @@ impl Figure {
             self.promised,
         );
         print_promise(&text, self.is_kept());
+        let limit = STALL_MAX.max(self.promised * TIME_TOLERANCE);
+        assert!(self.median() <= limit, "{text} exceeds {limit:?}");
     }
 
     fn is_kept(&self) -> bool {
@@ -107,5 +114,17 @@ mod tests {
         assert!(figure.is_kept());
         figure.add(Duration::from_millis(1001));
         assert!(!figure.is_kept());
+    }
+
+    #[test]
+    fn a_figure_fails_beyond_ten_times_its_promise_and_a_stall() {
+        for (promised_ms, limit_ms) in [(1_000, 10_000), (10, 3_000)] {
+            let passes = |ms| {
+                let mut figure = Figure::new("x", Duration::from_millis(promised_ms));
+                figure.add(Duration::from_millis(ms));
+                std::panic::catch_unwind(|| figure.print()).is_ok()
+            };
+            assert!(passes(limit_ms) && !passes(limit_ms + 1), "{promised_ms}");
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! Large requests must not delay small writes, must not cost the leader its place, and must not take much
 //! memory.
 
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -24,6 +25,9 @@ const PUTS_PER_TXN: usize = 120;
 const CLIENTS: usize = 20;
 /// How much memory a member may take in addition while it answers large reads.
 const GROWTH_MIB: u64 = 256;
+/// One client's puts follow each other. If they waited in a queue with the large requests, no more than two
+/// could begin and end during one of these.
+const OVERTAKING_PUTS_MIN: usize = 5;
 const MEASURED: Duration = Duration::from_secs(5);
 const MEASURED_SOAK: Duration = Duration::from_secs(60);
 
@@ -34,7 +38,7 @@ const SORTED_TXNS: usize = 3;
 const SORTED_MEMORY_MIB: u64 = 512;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_largest_reads_neither_delay_puts_nor_depose_the_leader() -> Outcome {
+async fn the_largest_reads_let_puts_pass_and_keep_the_leader() -> Outcome {
     let mut cluster = Cluster::started(3).await?;
     let (leader, _) = cluster.leader(TIMEOUT).await?;
     fill(&cluster.nodes[leader].client().await?, KEYS).await?;
@@ -47,7 +51,7 @@ async fn the_largest_reads_neither_delay_puts_nor_depose_the_leader() -> Outcome
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_longest_transactions_neither_delay_puts_nor_depose_the_leader() -> Outcome {
+async fn the_longest_transactions_let_puts_pass_and_keep_the_leader() -> Outcome {
     let mut cluster = Cluster::started(3).await?;
     let (leader, _) = cluster.leader(TIMEOUT).await?;
     let mut client = Client::connect([cluster.nodes[leader].client_url()], None).await?;
@@ -60,24 +64,35 @@ async fn the_longest_transactions_neither_delay_puts_nor_depose_the_leader() -> 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_reads_a_huge_answer_stays_leader() -> Outcome {
+    // A slow machine needs longer for the larger answer than a request may take. It must deliver the smaller one.
+    let is_answered = delete_with_values(3 * KEYS).await? || delete_with_values(KEYS).await?;
+    assert!(is_answered, "deleting {KEYS} keys timed out");
+    Ok(())
+}
+
+/// Deletes this many keys in a new cluster, and checks that the leader stays. Returns true if the answer had all
+/// values, and false if the request timed out.
+async fn delete_with_values(keys: usize) -> Result<bool> {
     let cluster = Cluster::started(3).await?;
     let (leader, _) = cluster.leader(TIMEOUT).await?;
     let client = Client::connect([cluster.nodes[leader].client_url()], None).await?;
-    fill(&client, 3 * KEYS).await?;
+    fill(&client, keys).await?;
     let (leader, before) = cluster.leader(TIMEOUT).await?;
     let client = Client::connect([cluster.nodes[leader].client_url()], None).await?;
     // Only the member that answers reads the deleted values, so its followers finish much sooner.
     let all = DeleteOptions::new().with_prefix().with_prev_key();
     let mut kv = client.kv_client().max_decoding_message_size(usize::MAX);
-    match kv.delete("key-", Some(all)).await {
-        Ok(answer) => assert_eq!(answer.prev_kvs().len(), 3 * KEYS),
-        // A slow machine needs longer than a request may take.
-        Err(error) => assert!(error.to_string().contains("timed out"), "{error}"),
-    }
+    let deleted = match kv.delete("key-", Some(all)).await {
+        Ok(answer) => Some(answer.prev_kvs().len()),
+        Err(error) if error.to_string().contains("timed out") => None,
+        Err(error) => return Err(error.into()),
+    };
+    println!("deleting {keys} keys returned {deleted:?} values");
+    assert!(deleted.is_none_or(|deleted| deleted == keys));
     cluster.wait_until_caught_up(3 * TIMEOUT).await?;
     let (_, after) = cluster.leader(TIMEOUT).await?;
     assert_eq!(after.term, before.term, "the leader changed");
-    Ok(())
+    Ok(deleted.is_some())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -196,27 +211,42 @@ async fn put_beside<F: Future<Output = Result<bool>> + Send + 'static>(
         // Unlike the other clients of these tests, this one waits as long as it takes.
         let client = Client::connect([cluster.nodes[leader].client_url()], None).await?;
         readers.spawn(async move {
-            let mut answered = 0;
+            let mut answered = Vec::new();
             while Instant::now() < end {
-                answered += usize::from(request(client.clone(), number).await?);
+                let began = Instant::now();
+                if request(client.clone(), number).await? {
+                    answered.push(began..Instant::now());
+                }
             }
             Ok::<_, anyhow::Error>(answered)
         });
     }
-    let mut times = Vec::new();
+    let mut puts = Vec::new();
     while Instant::now() < end {
         let began = Instant::now();
         client.kv_client().put("small", "x", None).await?;
-        times.push(began.elapsed());
+        puts.push(began..Instant::now());
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    let answered: usize = readers.join_all().await.into_iter().sum::<Result<_>>()?;
-    assert!(answered > 0, "none of the {name} was answered");
+    let answered = readers.join_all().await.into_iter();
+    let answered = answered.collect::<Result<Vec<_>>>()?.concat();
+    let overtaking = answered.iter().map(|large| {
+        let is_within = |put: &&Range<_>| large.contains(&put.start) && large.contains(&put.end);
+        puts.iter().filter(is_within).count()
+    });
+    let overtaking =
+        (overtaking.max()).with_context(|| format!("none of the {name} was answered"))?;
+    println!(
+        "{} {name}, {} puts, up to {overtaking} during one of them",
+        answered.len(),
+        puts.len()
+    );
+    assert!(overtaking >= OVERTAKING_PUTS_MIN, "puts wait for {name}");
+    let mut times = Vec::from_iter(puts.iter().map(|put| put.end - put.start));
     times.sort_unstable();
     let mut small_puts = Figure::new(figure, Duration::from_millis(100));
     small_puts.add(times[times.len() * 99 / 100]);
     small_puts.print();
-    println!("{answered} {name}, {} puts", times.len());
     let process = cluster.nodes[leader].process()?;
     let grown = process.peak_memory_mib()?.saturating_sub(memory_before);
     judge_memory(&format!("growth during {name}"), grown, GROWTH_MIB);

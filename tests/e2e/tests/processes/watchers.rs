@@ -28,7 +28,7 @@ const WRITER_PAUSE: Duration = Duration::from_millis(10);
 const VALUE_BYTES: usize = 4 << 10;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watcher_that_reads_nothing_delays_no_other_and_misses_no_event() -> Outcome {
+async fn a_watcher_that_reads_nothing_blocks_no_other_and_misses_no_event() -> Outcome {
     let (rounds, seconds) = if is_soak() { (3, 60) } else { (1, 8) };
     let mut figure = Figure::new(
         "p99 of events that an unread watcher costs others",
@@ -42,21 +42,30 @@ async fn a_watcher_that_reads_nothing_delays_no_other_and_misses_no_event() -> O
     Ok(())
 }
 
-/// Writes for one phase without and one with a watcher that doesn't read, and checks that it misses
-/// no event. Returns by how much the p99 of the other watchers grew.
+/// Writes for one phase without and one with a watcher that doesn't read, and checks that the others
+/// get all events before it reads, and that it misses none. Returns by how much the p99 of the other watchers grew.
 async fn cost_of_unread_watcher(cluster: &Cluster, phase: Duration) -> Result<Duration> {
     let (leader, _) = cluster.leader(TIMEOUT).await?;
     let node = &cluster.nodes[leader];
     let began = Instant::now();
     let delays = Arc::new(Mutex::new(Vec::new()));
-    let mut tasks = JoinSet::new();
+    let (mut readers, mut writers) = (JoinSet::new(), JoinSet::new());
+    let mut revisions = Vec::new();
     for _ in 0..READERS {
         let client = node.client().await?;
         let stream = watch(&client).await?;
-        tasks.spawn(measure_delays(client, stream, began, Arc::clone(&delays)));
+        let (seen, revision) = tokio::sync::watch::channel(0);
+        revisions.push(revision);
+        readers.spawn(measure_delays(
+            client,
+            stream,
+            began,
+            Arc::clone(&delays),
+            seen,
+        ));
     }
     for writer in 0..WRITERS {
-        tasks.spawn(write(node.client().await?, writer, began));
+        writers.spawn(write(node.client().await?, writer, began));
     }
     tokio::time::sleep(phase).await;
     let before = p99(&mut delays.lock().await)?;
@@ -71,12 +80,17 @@ async fn cost_of_unread_watcher(cluster: &Cluster, phase: Duration) -> Result<Du
     other.compact(compacted, None).await?;
     tokio::time::sleep(phase / 2).await;
     let beside = p99(&mut delays.lock().await)?;
-    if let Some(ended) = tasks.try_join_next() {
+    if let Some(ended) = (readers.try_join_next()).or_else(|| writers.try_join_next()) {
         ended??;
     }
-    tasks.shutdown().await;
+    writers.shutdown().await;
     let read = other.get("x", None).await?;
     let newest = read.header().context("no header")?.revision();
+    for revision in &mut revisions {
+        let complete = revision.wait_for(|seen| *seen >= newest);
+        let complete = tokio::time::timeout(TIMEOUT, complete).await;
+        complete.context("a watcher waits for the one that reads nothing")??;
+    }
 
     // Each revision is one put, so the events have consecutive revisions.
     let mut seen = 0;
@@ -125,14 +139,16 @@ async fn measure_delays(
     mut stream: WatchStream,
     began: Instant,
     delays: Arc<Mutex<Vec<Duration>>>,
+    seen: tokio::sync::watch::Sender<i64>,
 ) -> Result<()> {
     while let Some(message) = stream.message().await? {
         let now = began.elapsed();
         let mut delays = delays.lock().await;
         for event in message.events() {
             ensure!(event.event_type() == EventType::Put, "nothing was deleted");
-            let value = event.kv().context("no key")?.value();
-            let put = u64::from_be_bytes(value[..8].try_into()?);
+            let pair = event.kv().context("no key")?;
+            seen.send_replace(pair.mod_revision());
+            let put = u64::from_be_bytes(pair.value()[..8].try_into()?);
             delays.push(now.saturating_sub(Duration::from_micros(put)));
         }
     }
