@@ -141,6 +141,18 @@ async fn a_cluster_of_017d173_with_packed_values_opens_whole() -> Outcome {
     Ok(check_opens_whole(&mut sample).await?)
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_killed_cluster_of_2722d14_opens_whole() -> Outcome {
+    let mut sample = Sample::unpack("2722d14/packed", 3).await?;
+    check_snapshot(&sample).await?;
+    Ok(check_opens_whole(&mut sample).await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_killed_cluster_of_2722d14_keeps_passwords_and_rights() -> Outcome {
+    Ok(check_opens_whole(&mut Sample::unpack("2722d14/users", 3).await?).await?)
+}
+
 /// Checks the sample of a member that has continued alone twice after an import.
 async fn check_recovered(name: &str) -> Result<()> {
     let mut sample = Sample::unpack(name, 1).await?;

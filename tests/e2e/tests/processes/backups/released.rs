@@ -38,6 +38,11 @@ async fn backups_of_017d173_with_labels_are_continued() -> Outcome {
     Ok(check("017d173/backup-gap").await?)
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_of_2722d14_with_a_restore_is_continued() -> Outcome {
+    Ok(check("2722d14/backup-restored").await?)
+}
+
 async fn check(sample: &str) -> Result<()> {
     let backup = Backup::in_directory()?;
     let archive = checkout(&format!("tests/releases/{sample}.tar.gz"));
