@@ -53,8 +53,53 @@ pub(crate) struct Inputs {
 impl Inputs {
     /// Checks that nodes of this version know all options. They refuse to start with another one.
     pub(crate) fn check_version(&self) -> Result<(), InvalidSpec> {
-        let (version, options) = (&self.version, &self.options);
-        if self.taken_over.is_some() && !is_at_least(version, V0_4) {
+        // Neither pattern has `..`, so a new field doesn't compile until it is in the table below. A field that is
+        // ignored here is known to all versions, or never reaches a node's options.
+        let Self {
+            version,
+            options,
+            plain_metrics,
+            ledger_drops_oldest,
+            taken_over,
+            image: _,
+            quota_bytes: _,
+            resources: _,
+            pod_template: _,
+            client_access: _,
+            peer_secret: _,
+            server_secret: _,
+            client_ca_secret: _,
+            skips_peer_addresses: _,
+            mongodb_uri: _,
+            mongodb_ca: _,
+            mongodb_tls_optional: _,
+            mongodb_client_secret: _,
+            retention: _,
+            restart: _,
+            rollout_restart: _,
+        } = self;
+        let OptionsSpec {
+            max_txn_keys,
+            pool_memory_bytes,
+            shed_clients,
+            leader_placement,
+            heartbeat_interval: _,
+            election_timeout: _,
+            adaptive_timers: _,
+            log_level: _,
+            auto_compaction: _,
+            max_request_bytes: _,
+            max_response_bytes: _,
+            max_txn_ops: _,
+            max_concurrent_streams: _,
+            watch_progress_notify_interval: _,
+            corrupt_check_time: _,
+            grpc_keepalive_min_time: _,
+            grpc_keepalive_interval: _,
+            segment_bytes: _,
+            lease_reads: _,
+        } = options;
+        if taken_over.is_some() && !is_at_least(version, V0_4) {
             let rule = format!(
                 "is {version}, but a cluster that was taken over needs 0.4.0 or later: remove \
                  spec.image and spec.version, or set both to a later version"
@@ -62,30 +107,18 @@ impl Inputs {
             return Err(InvalidSpec::new("spec.version", rule));
         }
         for (field, is_set, first) in [
-            ("spec.plainMetrics", self.plain_metrics.is_some(), V0_3),
-            (
-                "spec.ledger.whenFull",
-                self.ledger_drops_oldest.is_some(),
-                V0_3,
-            ),
-            (
-                "spec.options.maxTxnKeys",
-                options.max_txn_keys.is_some(),
-                V0_2,
-            ),
+            ("spec.plainMetrics", plain_metrics.is_some(), V0_3),
+            ("spec.ledger.whenFull", ledger_drops_oldest.is_some(), V0_3),
+            ("spec.options.maxTxnKeys", max_txn_keys.is_some(), V0_2),
             (
                 "spec.options.poolMemoryBytes",
-                options.pool_memory_bytes.is_some(),
+                pool_memory_bytes.is_some(),
                 V0_2,
             ),
-            (
-                "spec.options.shedClients",
-                options.shed_clients.is_some(),
-                V0_10,
-            ),
+            ("spec.options.shedClients", shed_clients.is_some(), V0_10),
             (
                 "spec.options.leaderPlacement",
-                options.leader_placement.is_some(),
+                leader_placement.is_some(),
                 V0_10,
             ),
         ] {
