@@ -215,7 +215,7 @@ impl<C: Clients> Driver<C> {
 
     /// Moves the effects into `effects`, which must be empty. Its memory is used for the next ones.
     pub fn take_effects(&mut self, effects: &mut Vec<Effect<C>>) {
-        debug_assert!(effects.is_empty());
+        assert!(effects.is_empty());
         std::mem::swap(effects, &mut self.work.effects);
     }
 

@@ -93,3 +93,13 @@ pub struct ReadShortcuts {
     /// A follower's question counts as its answer to a round.
     pub counts_questions: bool,
 }
+
+/// How often a member has saved a round trip since its start.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct ShortcutCounts {
+    /// Entries that it has committed as a follower before its leader reported the commit.
+    pub early_commits: u64,
+    /// Reads of followers that it has confirmed as the leader without a round of heartbeats.
+    pub reads_without_round: u64,
+}

@@ -51,7 +51,7 @@ mod status;
 mod tracker;
 mod types;
 
-pub use config::{RaftConfig, ReadShortcuts, RecoveredState, Timers};
+pub use config::{RaftConfig, ReadShortcuts, RecoveredState, ShortcutCounts, Timers};
 pub use error::{ConfChangeError, ProposeError, ReadError, StepError, TransferError};
 pub use host::{ReadyHandler, dispatch};
 pub use limits::{

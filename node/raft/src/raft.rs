@@ -22,7 +22,7 @@ mod validation;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::config::ReadShortcuts;
+use crate::config::{ReadShortcuts, ShortcutCounts};
 use crate::limits::HEARTBEATS_AWAITED_AFTER_START;
 use crate::log::Log;
 use crate::promise::Promises;
@@ -75,6 +75,7 @@ pub struct Raft {
     /// Extra election delay that the last leader asked for.
     election_delay: Duration,
     read_shortcuts: ReadShortcuts,
+    shortcut_counts: ShortcutCounts,
     stall_detector: StallDetector,
     promises: Promises,
     /// Whether this member has ever promised a leader not to vote for another member.
@@ -186,6 +187,7 @@ impl Raft {
             has_promised,
             election_delay: Duration::ZERO,
             read_shortcuts: ReadShortcuts::default(),
+            shortcut_counts: ShortcutCounts::default(),
             stall_detector: StallDetector::default(),
             pending_install: None,
             repair_until,

@@ -6,7 +6,7 @@
 
 use super::Raft;
 use crate::role::Role;
-use crate::{LogId, LogIndex, MemberId};
+use crate::{LogId, LogIndex, MemberId, ShortcutCounts};
 
 /// Reads wait for announced entries, so those must not take long to send.
 const ANNOUNCED_BYTES_MAX: usize = 64 << 10;
@@ -16,6 +16,12 @@ impl Raft {
     #[must_use]
     pub fn durable_index(&self) -> LogIndex {
         self.log.durable()
+    }
+
+    /// Returns how often this member has taken the shortcuts for followers.
+    #[must_use]
+    pub fn shortcut_counts(&self) -> ShortcutCounts {
+        self.shortcut_counts
     }
 
     /// Returns the entry that this leader may pass to [`Raft::on_announced`] of the member `to`, if there is one.
@@ -47,10 +53,12 @@ impl Raft {
     }
 
     pub(super) fn commit_announced(&mut self) {
+        let before = self.log.commit();
         if let Role::Follower(follower) = &self.role
             && self.pending_install.is_none()
         {
             self.commit_to(follower.announced.min(follower.reported));
         }
+        self.shortcut_counts.early_commits += self.log.commit().0 - before.0;
     }
 }

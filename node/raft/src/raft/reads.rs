@@ -81,6 +81,7 @@ impl Raft {
         {
             let (from, index) = (Some(from), self.log.commit().max(leader.reads.announced));
             if is_confirmed {
+                self.shortcut_counts.reads_without_round += 1;
                 self.grant_reads(vec![PendingRead { id, from }], index, None);
             } else {
                 leader.reads.waiting.push(PendingRead { id, from });

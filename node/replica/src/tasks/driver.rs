@@ -203,6 +203,7 @@ impl DriverTask {
             Some(_) | None if is_due => {
                 let window = self.driver.write_window_bytes();
                 self.outputs.metrics.set_write_window(window);
+                (self.outputs.metrics).set_shortcuts(self.driver.raft().shortcut_counts());
                 self.driver.raft().status()
             }
             Some(status) => *status,

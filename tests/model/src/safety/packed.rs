@@ -15,7 +15,7 @@ struct Bits {
 
 impl Bits {
     fn push(&mut self, value: u8, len: u32) {
-        debug_assert!(value >> len == 0, "the value has more bits than its field");
+        assert!(value >> len == 0, "the value has more bits than its field");
         self.value |= u128::from(value) << self.len;
         self.len += len;
     }
@@ -83,7 +83,7 @@ impl Hash for State {
         bits.push_flag(self.violations.two_leaders);
         bits.push_flag(self.violations.promise_broken);
         bits.push_flag(self.violations.write_lost);
-        debug_assert!(bits.len <= u128::BITS, "a state doesn't fit");
+        assert!(bits.len <= u128::BITS, "a state doesn't fit");
         hasher.write_u128(bits.value);
     }
 }

@@ -37,7 +37,7 @@ impl DriverTask {
                 let received = self.received.take();
                 let received =
                     received.expect("Raft only installs a snapshot that was just received");
-                debug_assert_eq!(received.state.at(), applied_id(meta.last));
+                assert_eq!(received.state.at(), applied_id(meta.last));
                 let _ = outputs.apply.send(ApplyWork::Install(received));
             }
             Effect::ReadOldEntries(to, entries) => outputs.old_entries.read(to, entries),

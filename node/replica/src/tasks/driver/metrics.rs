@@ -2,7 +2,7 @@
 
 use raftery_behaviour::Felt;
 use raftery_driver::{Observed, Shedding};
-use raftery_raft::Timers;
+use raftery_raft::{ShortcutCounts, Timers};
 
 use crate::metrics::verdict_metrics::VerdictMetrics;
 use crate::metrics::{Counter, FloatGauge, Gauge, Histogram, Metrics};
@@ -19,6 +19,8 @@ pub(crate) struct DriverMetrics {
     write_window: Gauge,
     queued_writes: Counter,
     hand_overs: Counter,
+    early_commits: Counter,
+    reads_without_round: Counter,
     shedding: Gauge,
     shedding_delay: FloatGauge,
     shedding_usual_delay: FloatGauge,
@@ -64,6 +66,14 @@ impl DriverMetrics {
                 "raftery_hand_overs",
                 "Number of times that this member asked another to lead because it was slow",
             ),
+            early_commits: metrics.get(
+                "raftery_early_commits",
+                "Number of entries that this member committed as a follower before the leader reported the commit",
+            ),
+            reads_without_round: metrics.get(
+                "raftery_follower_reads_without_round",
+                "Number of read requests of followers that this member confirmed as the leader without a round of heartbeats",
+            ),
             shedding: metrics.get(
                 "raftery_shedding_clients",
                 "1 while this member asks its clients to connect to another one",
@@ -99,6 +109,15 @@ impl DriverMetrics {
         self.shedding.set(shedding.is_some().into());
         self.shedding_delay.set(felt.delay_micros as f64 / 1e6);
         (self.shedding_usual_delay).set(felt.usual_micros as f64 / 1e6);
+    }
+
+    pub(super) fn set_shortcuts(&self, counts: ShortcutCounts) {
+        for (counter, total) in [
+            (&self.early_commits, counts.early_commits),
+            (&self.reads_without_round, counts.reads_without_round),
+        ] {
+            counter.inc_by(total.saturating_sub(counter.get()));
+        }
     }
 
     pub(super) fn set_write_window(&self, bytes: usize) {

@@ -15,6 +15,8 @@ use super::{MEMBERS, TIMEOUT, Trial};
 const READS: usize = 10;
 /// How often members that have exited are looked for while no write is acknowledged.
 const RESTART_INTERVAL: Duration = Duration::from_secs(2);
+/// Time in which the members must have taken each shortcut for followers.
+const SHORTCUT_TIMEOUT: Duration = Duration::from_secs(180);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn histories_are_linearizable_while_anything_happens_to_anyone() -> Outcome {
@@ -42,8 +44,16 @@ async fn history_is_linearizable_across_zones() -> Outcome {
     let mut trial = Trial::with_disks().await?;
     trial.spread_over_zones();
     let lasts = Duration::from_secs(if is_soak() { 600 } else { 20 });
-    while trial.progress.elapsed() < lasts {
+    // Members take no shortcut while the machine is so busy that round trips are long.
+    let mut unseen = vec![
+        "raftery_early_commits_total",
+        "raftery_follower_reads_without_round_total",
+    ];
+    while trial.progress.elapsed() < lasts || !unseen.is_empty() {
         trial.wait(1_000..4_000).await;
+        trial.remove_counted(&mut unseen).await;
+        let is_in_time = unseen.is_empty() || trial.progress.elapsed() < SHORTCUT_TIMEOUT;
+        assert!(is_in_time, "no member has counted {unseen:?}");
         trial.inject_random_fault().await?;
         trial.wait(0..1_000).await;
         trial.heal().await?;
@@ -56,6 +66,17 @@ async fn history_is_linearizable_across_zones() -> Outcome {
 }
 
 impl Trial {
+    /// Removes the counters that are above zero at some member. A member that is restarting doesn't answer.
+    async fn remove_counted(&self, counters: &mut Vec<&str>) {
+        for node in &self.cluster.nodes {
+            for counter in counters.clone() {
+                if node.metric(counter).await.is_ok_and(|count| count > 0) {
+                    counters.retain(|other| *other != counter);
+                }
+            }
+        }
+    }
+
     /// Gives each link a delay of its own, also after each healing.
     fn spread_over_zones(&mut self) {
         self.has_zones = true;
