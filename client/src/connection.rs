@@ -200,6 +200,12 @@ pub fn describe(status: &Status) -> String {
     }
 }
 
+/// Limits the unread bytes of each stream, and so the memory of a connection.
+const STREAM_WINDOW_BYTES: u32 = 2 << 20;
+/// The HTTP/2 library closes a connection whose unread small frames cost more than half of this, at up to 256 bytes
+/// each. etcd sends a frame for each event, so this must cover full stream windows of them.
+const CONNECTION_WINDOW_BYTES: u32 = 1 << 30;
+
 fn channel(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, url: &Uri) -> Channel {
     let mut stream = Some(TokioIo::new(stream));
     let connector = tower::service_fn(move |_| {
@@ -212,7 +218,54 @@ fn channel(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, url: &U
     let endpoint = Endpoint::from(url.clone())
         .user_agent(USER_AGENT)
         .expect("a valid header")
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .http2_keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIMEOUT);
     Channel::new(connector, endpoint)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
+    use tonic::codegen::http::Request;
+    use tower::{Service, ServiceExt};
+
+    use super::*;
+
+    const HEADERS: u8 = 1;
+    const PING: u8 = 6;
+
+    /// Skips frames up to one of this kind, and fails at GOAWAY.
+    async fn read_until(server: &mut DuplexStream, kind: u8) {
+        loop {
+            let mut head = [0; 9];
+            server.read_exact(&mut head).await.unwrap();
+            let mut payload = vec![0; usize::from(u16::from_be_bytes([head[1], head[2]]))];
+            server.read_exact(&mut payload).await.unwrap();
+            assert_ne!(head[3], 7, "{}", String::from_utf8_lossy(&payload));
+            if head[3] == kind {
+                return;
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_full_window_of_unread_small_events_keeps_the_connection() {
+        let (near, mut server) = duplex(8 << 20);
+        let mut channel = channel(near, &Uri::from_static("http://etcd"));
+        let ready = channel.ready().await.unwrap();
+        let _unread = ready.call(Request::new(tonic::body::Body::empty()));
+        server.read_exact(&mut [0; 24]).await.unwrap();
+        server.write_all(b"\0\0\0\x04\0\0\0\0\0").await.unwrap();
+        read_until(&mut server, HEADERS).await;
+        let event = [&b"\0\0\x20\0\0\0\0\0\x01"[..], &[0; 32]].concat();
+        let frames = [
+            &b"\0\0\x01\x01\x04\0\0\0\x01\x88"[..],
+            &event.repeat(STREAM_WINDOW_BYTES as usize / 32),
+            b"\0\0\x08\x06\0\0\0\0\0any ping",
+        ];
+        server.write_all(&frames.concat()).await.unwrap();
+        read_until(&mut server, PING).await;
+    }
 }
