@@ -37,7 +37,7 @@ if [ ! -e .complete ]; then
   take helm helm
   say "building etcd" >&2
   go -C "$ROOT/hack/tools" build -trimpath -ldflags "-s -w" -o "$PWD/devtools" .
-  for name in etcd etcdctl etcdutl etcd-concurrency etcd-observer etcd-writer; do ln -sfn devtools $name; done
+  for name in etcd etcdctl etcdutl etcd-concurrency etcd-holder etcd-observer etcd-writer; do ln -sfn devtools $name; done
   touch .complete
 fi
 if [ "${1:-}" = coredns ] && [ ! -e coredns ]; then

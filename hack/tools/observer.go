@@ -33,7 +33,7 @@ func observe(endpoints []string) error {
 	}
 	defer client.Close()
 	ctx := clientv3.WithRequireLeader(context.Background())
-	events := client.Watch(ctx, "watched/", clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithCreatedNotify())
+	events := client.Watch(ctx, "watched/", clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithCreatedNotify(), clientv3.WithProgressNotify())
 	if created := <-events; !created.Created {
 		return fmt.Errorf("the watch wasn't created: %w", created.Err())
 	}

@@ -1,12 +1,13 @@
 //! The only way in for clients. A call passes these steps in order:
 //!
 //! 1. its row in [`crate::methods`] is looked up; it gets a meter, a deadline, and a place among the calls
-//! 2. it waits while a move ends, and while the member catches up
+//! 2. it waits while the cluster bootstraps, while a move ends, and while the member catches up
 //! 3. its login is established, and becomes a [`Client`]
 //! 4. its message arrives, within the limits
 //! 5. the member must be able to serve it, and the client must have the right that the row names
 
 mod admission;
+mod bootstrap;
 mod login;
 mod meter;
 mod slow;
@@ -36,10 +37,12 @@ use raftery_state::auth::{Login, Need};
 use raftery_state::command::COMMAND_BYTES_MAX;
 use raftery_tls::Remote;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tower::Service as _;
 
 use self::admission::{Admission, unless_behind};
+use self::bootstrap::Bootstrap;
 use self::meter::{ConnectionMeters, Meters};
 pub(crate) use self::small_call::Call;
 use crate::etcd::EtcdServices;
@@ -50,6 +53,7 @@ use crate::methods::{
 };
 use crate::server::long_stream::{StreamPlaces, requires_leader};
 use crate::server::messages::{Messages, Reception};
+use crate::server::stream_move::{GO_CLIENT_VERSION, StreamMove};
 use crate::server::tls::NodeTls;
 use crate::server::{deadline, gzip};
 
@@ -62,6 +66,8 @@ pub(crate) struct Entrance {
     port: Arc<ClientPort>,
     caller: Caller,
     places: StreamPlaces,
+    /// Cancelled when the connection has got GOAWAY because the member sheds clients.
+    sent_away: CancellationToken,
     /// The login of the connection's certificate.
     certificate: Login,
     meters: Arc<ConnectionMeters>,
@@ -70,6 +76,7 @@ pub(crate) struct Entrance {
 /// The services and the pools that all connections share.
 struct ClientPort {
     handle: Handle,
+    bootstrap: Bootstrap,
     clients: Clients,
     logins: Arc<Logins>,
     services: EtcdServices,
@@ -111,6 +118,7 @@ impl Entrance {
             streams: Arc::new(Pool::shared("streams", streams, metrics)),
             calls: (plan.calls_max()).map(|calls| Arc::new(Pool::shared("calls", calls, metrics))),
             hashes: Arc::new(Pool::in_turns("hashes", 1, metrics)),
+            bootstrap: Bootstrap::new(handle.clone()),
             handle,
         };
         Self {
@@ -118,6 +126,7 @@ impl Entrance {
             meters: Arc::new(ConnectionMeters::new(&port.meters, "")),
             port: Arc::new(port),
             caller: Caller::default(),
+            sent_away: CancellationToken::new(),
             certificate: Login::Anonymous,
         }
     }
@@ -127,6 +136,7 @@ impl Entrance {
         let name = client.map_or("", |client| &client.certificate().common_name);
         Self {
             caller: Caller::unique(),
+            sent_away: CancellationToken::new(),
             places: StreamPlaces::new(self.port.handle.config()),
             certificate: Login::of_certificate(name),
             meters: Arc::new(ConnectionMeters::new(&self.port.meters, address)),
@@ -143,7 +153,7 @@ impl Entrance {
     }
 
     pub(crate) fn move_streams(&self) {
-        self.places.move_streams();
+        self.sent_away.cancel();
     }
 
     /// Returns the pool `requests`.
@@ -212,8 +222,8 @@ impl Entrance {
         terms: Terms<'_>,
         login: Option<Login>,
     ) -> Result<Call, Status> {
-        let admission = Admission::of(self.handle(), terms.method);
-        if admission.is_none()
+        if Admission::of(self.handle(), terms.method).is_none()
+            && !self.port.bootstrap.holds(terms.method)
             && !self.handle().holds_clients()
             && let Some(login) = login
         {
@@ -227,7 +237,7 @@ impl Entrance {
                 deadline,
                 account: &account,
             };
-            match entrance.wait_and_route(admission, request, terms).await {
+            match entrance.wait_and_route(request, terms).await {
                 Ok(call) => call.await,
                 Err(status) => Ok(status.into_http()),
             }
@@ -236,14 +246,14 @@ impl Entrance {
 
     async fn wait_and_route(
         &self,
-        admission: Option<Admission>,
         request: Request<Body>,
         terms: Terms<'_>,
     ) -> Result<Call, Status> {
+        self.port.bootstrap.wait(terms.method).await;
         if self.handle().holds_clients() && terms.method.waits_for_move() {
             self.handle().hold_ended().await?;
         }
-        if let Some(admission) = admission {
+        if let Some(admission) = Admission::of(self.handle(), terms.method) {
             admission.wait(self.handle()).await?;
         }
         let (logins, headers) = (&self.port.logins, request.headers());
@@ -287,6 +297,12 @@ impl Entrance {
             client = client.for_stream().with_account(Arc::clone(account));
         }
         if method.kind == Kind::TwoWay {
+            let token = login::token(method, request.headers());
+            if let Some(moves) =
+                StreamMove::new(request.headers(), &self.sent_away, &port.logins, token)
+            {
+                request.extensions_mut().insert(moves);
+            }
             request = login::extending_token(&port.logins, method, request);
         }
         let request = request.map(|body| {
@@ -345,7 +361,7 @@ impl ClientPort {
         if self.handle.moved().is_some() {
             return Err(RequestError::Moved);
         }
-        let client_version = request.headers().get("client-api-version");
+        let client_version = request.headers().get(GO_CLIENT_VERSION);
         if client_version.is_some_and(|version| std::str::from_utf8(version.as_bytes()).is_err()) {
             return Err(RequestError::InvalidClientVersion);
         }

@@ -5,6 +5,7 @@
 //! | `/health` | x | x | etcd's JSON; 503 if a linearizable read fails or an alarm is active |
 //! | `/livez` | x | x | succeeds if the driver makes progress; never needs a quorum |
 //! | `/readyz` | x | x | succeeds if this member can serve linearizable reads, is no learner, has valid certificates and data isn't corrupt |
+//! | `/trafficz` | x | x | for load balancers: like `/readyz`, and fails while this member sheds its clients |
 //! | `/livez/CHECK`, `/readyz/CHECK` | x | x | one check of the two |
 //! | `/version` | x | | etcd's JSON |
 //! | `/metrics` | x | x | Prometheus text |
@@ -12,7 +13,7 @@
 //!
 //! None of these needs a user when authentication is on, so none may show a key or a value.
 //!
-//! The probe port is open to anyone. It has only `/livez` and `/readyz`, and tells no reasons. With
+//! The probe port is open to anyone. It has only `/livez`, `/readyz` and `/trafficz`, and tells no reasons. With
 //! `--probe-metrics`, it also has `/metrics`, and if no client URL has TLS, `/health` and `/ledger`.
 //!
 //! Load balancers also ask with HEAD and OPTIONS, and HAProxy's default is `OPTIONS /`. They get the
@@ -43,6 +44,7 @@ use self::metrics::metrics_page;
 pub(crate) use self::metrics::resident_bytes;
 pub(crate) use self::serving::{CannotServe, can_serve};
 use self::serving::{linearizable_read, no_member};
+use crate::server::shedding;
 use crate::server::tls::NodeTls;
 use crate::server::unread::UnreadAnswers;
 use crate::unknown_path;
@@ -72,6 +74,7 @@ pub fn metrics_router(handle: Handle, tls: NodeTls) -> Router {
         .route("/livez/{check}", on(CHECK, checks::livez))
         .route("/readyz", on(CHECK, checks::readyz))
         .route("/readyz/{check}", on(CHECK, checks::readyz))
+        .route("/trafficz", on(CHECK, checks::trafficz))
         .route("/metrics", get(metrics))
         .route("/ledger", get(ledger))
         .route_layer((Extension(unread), Extension(tls)))
@@ -86,6 +89,13 @@ pub fn probe_router(handle: Handle, tls: NodeTls) -> Router {
         let passes = checks::is_ready(handle, own_tls);
         probe_response(check.get(Instant::now(), passes.boxed()).await)
     };
+    let is_ready = readyz.clone();
+    let trafficz = |State(handle): State<Handle>| async move {
+        match shedding::reason(&handle) {
+            Some(_) => probe_response(false),
+            None => is_ready(State(handle)).await,
+        }
+    };
     let (page, own_tls) = (Arc::new(SharedResult::default()), tls.clone());
     let metrics = |State(handle): State<Handle>| async move {
         let encoded = metrics_page(handle, own_tls).boxed();
@@ -93,7 +103,8 @@ pub fn probe_router(handle: Handle, tls: NodeTls) -> Router {
     };
     let mut router = Router::new()
         .route("/livez", on(CHECK, livez))
-        .route("/readyz", on(CHECK, readyz));
+        .route("/readyz", on(CHECK, readyz))
+        .route("/trafficz", on(CHECK, trafficz));
     let config = handle.config();
     if config.probe_metrics {
         router = router.route("/metrics", get(metrics));

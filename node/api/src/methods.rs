@@ -191,7 +191,7 @@ impl Method {
         matches!(self.service, Kv | Watch | Lease | Lock | Election)
     }
 
-    /// Returns true if a call waits for the end of a move. Status doesn't, so that a mover can tell who answers.
+    /// Returns true if a call waits for the end of a move or a bootstrap. Status doesn't, so that a mover can tell who answers.
     pub(crate) fn waits_for_move(&self) -> bool {
         self.is_etcds() && self.path != "/etcdserverpb.Maintenance/Status"
     }

@@ -169,6 +169,9 @@ mod tests {
     }
 
     fn node_with(config: NodeConfig) -> Handle {
+        // Any other blank node would hold requests until its cluster has been bootstrapped.
+        let start = raftery_config::ClusterStart::Managed;
+        let config = NodeConfig { start, ..config };
         Handle::new(config, 1, Arc::new(Metrics::new()), mpsc::channel(1).0)
     }
 

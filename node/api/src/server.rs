@@ -4,6 +4,7 @@ mod authority;
 mod caller_address;
 mod connection;
 pub(crate) mod deadline;
+mod frame_head;
 pub(crate) mod framing;
 mod gathered;
 pub(crate) mod gzip;
@@ -18,10 +19,13 @@ mod pings;
 mod places;
 mod port_metrics;
 pub(crate) mod request_body;
-mod shedding;
+pub(crate) mod shedding;
+mod small_frames;
 mod standby;
+pub(crate) mod stream_move;
 pub(crate) mod tls;
 pub(crate) mod unread;
+mod unread_frames;
 
 #[cfg(test)]
 mod gzip_test;

@@ -131,6 +131,13 @@ fn write_first_entries(config: &NodeConfig) {
     drop(Wal::create(RealFs, &dir, identity, options, base, &first, hard_state).unwrap());
 }
 
+impl Channel {
+    /// Acts as if the member had sent GOAWAY because it sheds clients.
+    pub(crate) fn send_away(&self) {
+        self.0.move_streams();
+    }
+}
+
 impl Service<Request<tonic::body::Body>> for Channel {
     type Response = Response<Body>;
     type Error = std::convert::Infallible;

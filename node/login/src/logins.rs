@@ -151,6 +151,15 @@ impl Logins {
         }
     }
 
+    /// Returns true if every member would accept the token for a new stream during the next `margin`. The use of a
+    /// simple token extends its life only at the member that it was sent to.
+    #[must_use]
+    pub fn is_valid_everywhere(&self, token: &[u8], margin: Duration) -> bool {
+        let margin_ms = u64::try_from(margin.as_millis()).unwrap_or(u64::MAX);
+        let at_ms = now_ms().saturating_add(margin_ms);
+        (self.tokens).is_valid_everywhere(token, &self.handle.auth(), at_ms)
+    }
+
     /// Catches up with the cluster, and reads a token that was [`Reading::Ahead`]. Returns `None` if
     /// authentication is off.
     ///

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use raftery_state::auth::{Auth, Login, Proof, TokenKey};
+use raftery_state::auth::{Auth, Login, Need, Proof, TokenKey};
 
 use crate::jwt::{Jwt, JwtKeys};
 use crate::recent::Recent;
@@ -72,10 +72,7 @@ impl Tokens {
     /// Verifies a token. If `is_latest`, `auth` has all changes from before the request, and the token is
     /// never [`Reading::Ahead`].
     pub(crate) fn read(&self, token: &[u8], auth: &Auth, is_latest: bool, now_ms: u64) -> Reading {
-        let claimed = match &self.jwt {
-            None => SimpleToken::parse(token).map(Claimed::Simple),
-            Some(keys) => Jwt::parse(token).map(|jwt| Claimed::Jwt(jwt, keys)),
-        };
+        let claimed = self.parse(token);
         let revision = claimed.as_ref().map(|claimed| match claimed {
             Claimed::Simple(token) => token.revision,
             Claimed::Jwt(token, _) => token.revision(),
@@ -97,6 +94,24 @@ impl Tokens {
         let bytes = ENTRY_BYTES + 2 * token.len();
         (self.in_use(key).tokens).insert(token.into(), verified, bytes);
         Reading::Login(login)
+    }
+
+    /// Returns true if a member that has never seen the token would accept it for keys at `at_ms`.
+    pub(crate) fn is_valid_everywhere(&self, token: &[u8], auth: &Auth, at_ms: u64) -> bool {
+        let verified = self
+            .parse(token)
+            .and_then(|it| self.verify(&it, auth, at_ms));
+        let login = verified.map_or(Login::InvalidToken, |it| it.login);
+        // Any change of users or roles ends a JSON web token, but only for calls that use keys.
+        let is_old = matches!(login, Login::User { proof: Proof::Jwt { revision }, .. } if revision < auth.revision());
+        !is_old && auth.check(&login, Need::AnyName).is_ok()
+    }
+
+    fn parse<'a>(&'a self, token: &'a [u8]) -> Option<Claimed<'a>> {
+        match &self.jwt {
+            None => SimpleToken::parse(token).map(Claimed::Simple),
+            Some(keys) => Jwt::parse(token).map(|jwt| Claimed::Jwt(jwt, keys)),
+        }
     }
 
     fn verify(&self, claimed: &Claimed<'_>, auth: &Auth, now_ms: u64) -> Option<Verified> {

@@ -145,6 +145,32 @@ fn use_does_not_extend_a_jwt() {
 }
 
 #[test]
+fn a_token_is_valid_everywhere_only_as_it_was_issued() {
+    let auth = with_root(Some(KEY));
+    let (tokens, token) = (
+        Tokens::new(None, TTL),
+        simple::issue(&KEY, ROOT, REVISION, 1_000),
+    );
+    assert_ne!(read(&tokens, &token, &auth, 10_000), INVALID);
+    assert!(tokens.is_valid_everywhere(token.as_bytes(), &auth, 10_999));
+    assert!(!tokens.is_valid_everywhere(token.as_bytes(), &auth, 11_000));
+    assert!(tokens.is_valid_everywhere(token.as_bytes(), &with_root(None), 11_000));
+
+    let token = jwt::complete(&secret(), &jwt::content(&secret(), ROOT, REVISION, 1_500)).unwrap();
+    let tokens = Tokens::new(Some(secret()), TTL);
+    assert!(tokens.is_valid_everywhere(token.as_bytes(), &auth, 10_999));
+    assert!(!tokens.is_valid_everywhere(token.as_bytes(), &auth, 11_000));
+    let name = "another".to_owned();
+    let changed = auth
+        .apply(AuthChange::AddUser {
+            name,
+            password: None,
+        })
+        .unwrap();
+    assert!(!tokens.is_valid_everywhere(token.as_bytes(), &changed, 2_000));
+}
+
+#[test]
 fn a_jwt_needs_its_claims_and_the_configured_method() {
     const HEADER: &str = r#"{"alg":"HS256"}"#;
     const CLAIMS: &str = r#"{"username":"root","revision":3}"#;

@@ -63,7 +63,7 @@ pub(super) fn extending_token(
     })
 }
 
-fn token<'a>(method: &Method, headers: &'a HeaderMap) -> Option<&'a [u8]> {
+pub(super) fn token<'a>(method: &Method, headers: &'a HeaderMap) -> Option<&'a [u8]> {
     if method.right == Right::Nothing {
         return None;
     }

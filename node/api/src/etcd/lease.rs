@@ -11,13 +11,13 @@ use raftery_replica::error::RequestError;
 use raftery_replica::grpc_status::for_resuming;
 use raftery_replica::handle::Header;
 use raftery_state::auth::AuthError;
-use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{client_of, open};
 use crate::etcd::convert;
 use crate::etcd::large::respond;
-use crate::server::long_stream::{moved, moving, serve_long};
+use crate::server::long_stream::serve_long;
+use crate::server::stream_move::{StreamMove, moved};
 use crate::server::unread::UnreadAnswers;
 
 /// The most renewals that have arrived on one stream and are handled together.
@@ -73,15 +73,15 @@ async fn keep_alive(client: Client, requests: Vec<KeepAliveRequest>) -> Vec<Keep
     }
 }
 
-/// Ends a stream that is `moving` right after a renewal, when its client has the most time to resume it.
+/// Ends a stream that may move right after a renewal, when its client has the most time to resume it.
 fn end_if_moving(
-    moving: CancellationToken,
+    moves: Option<StreamMove>,
 ) -> impl FnMut(Vec<KeepAliveResponse>) -> Vec<KeepAliveResponse> {
     let mut has_short_lease = false;
     move |mut answers| {
         let mut renewed = answers.iter().flatten();
         has_short_lease |= renewed.any(|it| (1..MOVED_TTL_SECONDS_MIN).contains(&it.ttl));
-        if !has_short_lease && moving.is_cancelled() {
+        if !has_short_lease && moves.as_ref().is_some_and(StreamMove::is_due) {
             answers.push(Err(moved()));
         }
         answers
@@ -124,12 +124,12 @@ impl Lease for LeaseService {
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let client = client_of(&request)?;
         let leader_lost = serve_long(client.handle().clone(), &request, stream::pending());
-        let moving = moving(&request);
+        let moves = StreamMove::of(&request);
         let groups = request.into_inner().ready_chunks(RENEWALS_TOGETHER_MAX);
         let answers = groups
             .map(move |group| keep_alive(client.clone(), group))
             .buffered(RENEWAL_GROUPS_MAX)
-            .map(end_if_moving(moving))
+            .map(end_if_moving(moves))
             .flat_map(stream::iter);
         // Unlike a stream of watchers, this one ends when the client sends no more requests.
         let answers = answers.map(Some).chain(stream::once(ready(None)));

@@ -4,13 +4,13 @@
 //! the HTTP body itself instead of using the generated service. In protobuf, a message may be sent in parts:
 //! the response without its events, then the encoded events.
 
+mod departure;
+
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::pin::Pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
-use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
@@ -32,27 +32,25 @@ use raftery_replica::error::RequestError;
 use raftery_replica::handle::Handle;
 use raftery_replica::request_threads;
 use raftery_store::Event;
-use raftery_watch::{EventList, NO_WATCH_ID, WatchContent, WatchOptions, WatchResponse};
+use raftery_watch::{EventList, WatchContent, WatchOptions, WatchResponse};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep_until};
-use tokio_util::sync::CancellationToken;
+use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::codec::Codec;
 use tonic::{Status, Streaming};
 
+use self::departure::{Delivery, SETTLED_AFTER, WatchDeparture};
 use super::{client_of, convert};
 use crate::methods::message_bytes_max;
 use crate::server::framing::grpc_frame_head;
-use crate::server::long_stream::{moved, moving, serve_long};
+use crate::server::long_stream::serve_long;
+use crate::server::stream_move::{StreamMove, moved};
 use crate::server::unread::{FIRST_PIECE_BYTES, droppable, next_piece_bytes};
 
 /// More events than this are encoded on a blocking thread.
 const QUICK_EVENT_BYTES_MAX: usize = 1 << 20;
 /// The size of a response without its events, at most.
 const HEAD_BYTES_MAX: usize = 64;
-/// A stream moves only after so long without a new watcher. Go's client resumes its watchers one by one, and could
-/// otherwise never reach the last ones.
-const SETTLED_AFTER: Duration = Duration::from_secs(1);
 
 /// Builds the route of the Watch service.
 pub(crate) fn routes() -> Router {
@@ -146,12 +144,12 @@ fn start_stream(request: tonic::Request<Streaming<pb::WatchRequest>>) -> Result<
     let client = client_of(&request)?;
     let (handle, (requests, responses)) = (client.handle(), client.watch()?);
     let transfer = responses.transfer();
-    let (moving, is_leaving) = (moving(&request), Arc::<AtomicBool>::default());
+    let movable = StreamMove::of(&request).map(Movable::new);
     let answers = AnswerStream {
         handle: handle.clone(),
         responses,
         fragments: VecDeque::new(),
-        is_leaving: Arc::clone(&is_leaving),
+        movable: movable.clone(),
         has_left: false,
     };
     let answers = stream::unfold(answers, |mut answers| async move {
@@ -161,7 +159,7 @@ fn start_stream(request: tonic::Request<Streaming<pb::WatchRequest>>) -> Result<
     let (failed, failure) = oneshot::channel();
     let messages = request.into_inner();
     let forwarding = AbortOnDropHandle::new(tokio::spawn(async move {
-        if let Err(status) = forward_requests(messages, requests, &moving, &is_leaving).await {
+        if let Err(status) = forward_requests(messages, requests, movable.as_deref()).await {
             // Ignore a client that has left.
             let _ = failed.send(status);
         }
@@ -178,26 +176,47 @@ fn start_stream(request: tonic::Request<Streaming<pb::WatchRequest>>) -> Result<
     Ok(droppable(transfer, body))
 }
 
+/// The state of a stream whose client can resume it, which its requests and its responses share.
+struct Movable {
+    moves: StreamMove,
+    departure: Mutex<WatchDeparture>,
+}
+
+impl Movable {
+    fn new(moves: StreamMove) -> Arc<Self> {
+        let departure = Mutex::new(WatchDeparture::new(moves.resumption, Instant::now()));
+        Arc::new(Self { moves, departure })
+    }
+
+    fn departure(&self) -> MutexGuard<'_, WatchDeparture> {
+        (self.departure.lock()).unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Completes when the member should request a progress notification, in order to end the stream after it.
+    async fn needs_progress(movable: Option<&Self>) {
+        if let Some(movable) = movable {
+            movable.moves.wanted().await;
+            sleep(SETTLED_AFTER).await;
+            if movable.departure().may_request_progress() && movable.moves.is_due() {
+                return;
+            }
+        }
+        std::future::pending().await
+    }
+}
+
 async fn forward_requests(
     mut messages: Streaming<pb::WatchRequest>,
     mut requests: WatchSender,
-    moving: &CancellationToken,
-    is_leaving: &AtomicBool,
+    movable: Option<&Movable>,
 ) -> Result<(), Status> {
-    let mut busy_at = Instant::now();
     loop {
-        let may_leave = async {
-            moving.cancelled().await;
-            sleep_until(busy_at + SETTLED_AFTER).await;
-        };
         let message = tokio::select! {
             biased;
             message = messages.message() => message?,
-            () = may_leave => {
-                is_leaving.store(true, Ordering::Relaxed);
+            // There is no answer while a watcher lags, so this repeats.
+            () = Movable::needs_progress(movable) => {
                 requests.request_progress().await?;
-                // There is no answer while a watcher lags, so this repeats.
-                busy_at = Instant::now();
                 continue;
             }
         };
@@ -206,11 +225,18 @@ async fn forward_requests(
         };
         match message.request_union {
             Some(RequestUnion::CreateRequest(create)) => {
+                if let Some(movable) = movable {
+                    (movable.departure()).on_create(create.progress_notify, Instant::now());
+                }
                 requests.create(convert::watch_request(create)).await?;
-                busy_at = Instant::now();
             }
             Some(RequestUnion::CancelRequest(cancel)) => requests.cancel(cancel.watch_id).await?,
-            Some(RequestUnion::ProgressRequest(_)) => requests.request_progress().await?,
+            Some(RequestUnion::ProgressRequest(_)) => {
+                if let Some(movable) = movable {
+                    movable.departure().on_progress_request();
+                }
+                requests.request_progress().await?;
+            }
             None => {}
         }
     }
@@ -222,9 +248,7 @@ struct AnswerStream {
     responses: WatchReceiver,
     /// The rest of a response that was split.
     fragments: VecDeque<EncodedResponse>,
-    /// The stream ends once all its watchers have been told their progress. A quiet one would otherwise resume at a
-    /// revision that may be compacted.
-    is_leaving: Arc<AtomicBool>,
+    movable: Option<Arc<Movable>>,
     has_left: bool,
 }
 
@@ -236,10 +260,16 @@ impl AnswerStream {
         if self.has_left {
             return Err(moved());
         }
-        let response = self.responses.next().await?;
-        self.has_left = response.watch_id == NO_WATCH_ID
-            && matches!(response.content, WatchContent::Progress)
-            && self.is_leaving.load(Ordering::Relaxed);
+        let response = loop {
+            let response = self.responses.next().await?;
+            let delivery = self.movable.as_ref().map_or(Delivery::Send, |it| {
+                (it.departure()).on_response(&response, Instant::now(), || it.moves.is_due())
+            });
+            self.has_left = delivery == Delivery::SendAndEnd;
+            if delivery != Delivery::Drop {
+                break response;
+            }
+        };
         let head = response_head(&self.handle, &response);
         let (WatchContent::Events(list, options) | WatchContent::Fragment(list, options)) =
             response.content

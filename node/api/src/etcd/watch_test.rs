@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Code, Request, Streaming};
 
-use crate::testing::{Channel, TestMember};
+use crate::testing::{Channel, TestMember, run_for};
 
 /// A client with one watch stream.
 struct Client {
@@ -21,9 +21,17 @@ struct Client {
 
 impl Client {
     async fn new(member: &TestMember) -> Self {
+        Self::on(member.channel(), member, None).await
+    }
+
+    /// Opens the stream on this connection, as this version of Go's client.
+    async fn on(channel: Channel, member: &TestMember, go_version: Option<&str>) -> Self {
         let (requests, requests_in) = mpsc::unbounded_channel();
-        let mut watch = WatchClient::new(member.channel());
-        let requests_in = Request::new(UnboundedReceiverStream::new(requests_in));
+        let mut watch = WatchClient::new(channel);
+        let mut requests_in = Request::new(UnboundedReceiverStream::new(requests_in));
+        if let Some(version) = go_version {
+            (requests_in.metadata_mut()).insert("client-api-version", version.parse().unwrap());
+        }
         Self {
             kv: KvClient::new(member.channel()),
             requests,
@@ -201,4 +209,45 @@ async fn a_stream_without_room_on_its_connection_is_refused() {
     let mut watch = WatchClient::new(channel);
     let requests = tokio_stream::pending::<pb::WatchRequest>();
     assert!(watch.watch(requests).await.is_ok());
+}
+
+#[tokio::test]
+async fn shedding_moves_only_the_streams_that_cannot_notice_it() {
+    let member = TestMember::start().await;
+    let channel = member.channel();
+    let mut clients = Vec::new();
+    for (version, progress_notify) in [("3.7", true), ("3.7", false), ("3.4", true)] {
+        let mut client = Client::on(channel.clone(), &member, Some(version)).await;
+        let request = pb::WatchCreateRequest {
+            progress_notify,
+            ..watch("key", 0)
+        };
+        client.create(request).await;
+        clients.push(client);
+    }
+    clients[0].put("key").await;
+    for client in &mut clients {
+        assert_eq!(client.next().await.1.events.len(), 1);
+    }
+    let [notified, plain, old] = &mut clients[..] else {
+        unreachable!()
+    };
+    let moves_at = async |client: &mut Client| {
+        let (revision, progress) = client.next().await;
+        assert_eq!((progress.watch_id, progress.events.len()), (-1, 0));
+        let end = client.responses.message().await.unwrap_err();
+        assert_eq!(end.code(), Code::Unavailable);
+        revision
+    };
+
+    channel.send_away();
+    moves_at(notified).await;
+    run_for(Duration::from_secs(1)).await;
+    // The old client would get the put again after a notification at its revision.
+    let later = plain.put("other").await;
+    assert_eq!(moves_at(old).await, later);
+    plain.put("key").await;
+    assert_eq!(plain.next().await.1.events.len(), 1);
+    plain.send(RequestUnion::ProgressRequest(pb::WatchProgressRequest {}));
+    moves_at(plain).await;
 }

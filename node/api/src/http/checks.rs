@@ -1,4 +1,4 @@
-//! `/livez` and `/readyz`: named checks, which can be excluded or asked one by one, as in etcd.
+//! `/livez`, `/readyz` and `/trafficz`: named checks, which can be excluded or asked one by one, as in etcd.
 
 use std::fmt::Write as _;
 
@@ -10,6 +10,7 @@ use raftery_raft::RoleKind;
 use raftery_replica::handle::Handle;
 
 use super::serving::{CannotServe, can_serve, linearizable_read, takes_part};
+use crate::server::shedding;
 use crate::server::tls::NodeTls;
 use crate::unknown_path;
 
@@ -25,6 +26,7 @@ enum Check {
     NoLearner,
     NoCorruption,
     Certificates,
+    KeepsClients,
 }
 
 /// A route with its checks by their names.
@@ -52,6 +54,12 @@ const READYZ: Probe = Probe {
     ],
 };
 
+/// What `/trafficz` checks in addition to `/readyz`. A leader never sheds, so a cluster keeps a member in rotation.
+const TRAFFICZ: Probe = Probe {
+    name: "trafficz",
+    checks: &[("shedding", Check::KeepsClients)],
+};
+
 /// The name of a check, and its result with the reason for a failure.
 type CheckResult = (&'static str, Result<(), String>);
 type Parameters = Vec<(String, String)>;
@@ -72,6 +80,17 @@ pub(super) async fn readyz(
     Query(query): Query<Parameters>,
 ) -> Response {
     READYZ.answer(&handle, &tls, only, &query).await
+}
+
+pub(super) async fn trafficz(
+    State(handle): State<Handle>,
+    Extension(tls): Extension<NodeTls>,
+    Query(query): Query<Parameters>,
+) -> Response {
+    let is_chosen = |name: &str| !is_excluded(name, &query);
+    let mut results = READYZ.run(&handle, &tls, is_chosen).await;
+    results.extend(TRAFFICZ.run(&handle, &tls, is_chosen).await);
+    response(TRAFFICZ.name, &results, is_verbose(&query))
 }
 
 /// Returns true if all checks of `/readyz` pass.
@@ -95,8 +114,7 @@ impl Probe {
         if only.is_some() && results.is_empty() {
             return unknown_path(HeaderMap::new()).await;
         }
-        let is_verbose = query.iter().any(|(name, _)| name == "verbose");
-        response(self.name, &results, is_verbose)
+        response(self.name, &results, is_verbose(query))
     }
 
     async fn run(
@@ -113,6 +131,10 @@ impl Probe {
         }
         results
     }
+}
+
+fn is_verbose(query: &Parameters) -> bool {
+    query.iter().any(|(name, _)| name == "verbose")
 }
 
 /// `driver` and `serving` repeat etcd's checks of reads, so they are excluded together with those. Otherwise
@@ -154,6 +176,10 @@ impl Check {
                 "alarm activated: CORRUPT",
             ),
             Self::Certificates => tls.check_ready(),
+            Self::KeepsClients => fails_if(
+                shedding::reason(handle).is_some(),
+                "this member is slow and asks its clients to use another one",
+            ),
         }
     }
 }

@@ -24,6 +24,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::server::Services;
 use crate::server::authority::{AuthorityRepair, Next};
+use crate::server::frame_head::PREFACE as HTTP2_PREFACE;
 use crate::server::gathered::Gathered;
 use crate::server::handshakes::Handshakes;
 use crate::server::head_timer::{HeadTimer, IDLE_TIME_MAX};
@@ -33,6 +34,8 @@ use crate::server::pings::PingLimit;
 use crate::server::places::Place;
 use crate::server::request_body::REQUEST_HEAD_BYTES_MAX;
 use crate::server::shedding::{self, Departure};
+use crate::server::small_frames::Paced;
+use crate::server::unread_frames::RequestBodies;
 
 /// Time in which open connections may finish their requests when the node shuts down.
 const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_secs(1);
@@ -196,6 +199,8 @@ impl<S: Services> Server<S> {
             let departure = Arc::clone(&departure);
             AbortOnDropHandle::new(tokio::spawn(async move { departure.due(&handle).await }))
         }));
+        let bodies = link.is_none().then(RequestBodies::default);
+        let connection = Paced::new(connection, bodies.clone());
         let service = service_fn(move |mut request: Request<Incoming>| {
             departure.note_request(request.headers());
             if services.sends_away(request.uri().path()) && opened_at.elapsed() > SEND_AWAY_AFTER {
@@ -204,7 +209,10 @@ impl<S: Services> Server<S> {
             if let Some(link) = &link {
                 request.extensions_mut().insert(link.clone());
             }
-            services.call(request.map(Body::new))
+            services.call(request.map(|body| match &bodies {
+                Some(bodies) => Body::new(bodies.add(body)),
+                None => Body::new(body),
+            }))
         });
         let mut served = pin!(http.serve_connection(TokioIo::new(connection), service));
         // Errors only say how the client has left.
@@ -235,9 +243,6 @@ impl<S: Services> Server<S> {
 }
 
 type Stream = Either<Accepted, Box<TlsStream<Accepted>>>;
-
-/// The first bytes of every HTTP/2 connection.
-const HTTP2_PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// A connection that offers no vectored writes. The HTTP/2 library then copies small answers into one buffer
 /// and sends them with one TLS record and one system call. With vectored writes, each answer of 256

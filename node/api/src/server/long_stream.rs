@@ -9,7 +9,6 @@ use raftery_config::NodeConfig;
 use raftery_replica::error::RequestError;
 use raftery_replica::handle::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 /// So many ordinary calls of a connection need no place in a pool.
@@ -31,7 +30,6 @@ pub(crate) struct StreamPlaces {
     total: u32,
     /// The calls of the connection that need no place in a pool.
     free_calls: Arc<Semaphore>,
-    moving: CancellationToken,
 }
 
 /// A place that a stream or a waiting request takes until it ends. It travels in the extensions of the
@@ -39,7 +37,6 @@ pub(crate) struct StreamPlaces {
 #[derive(Clone)]
 struct StreamPlace {
     _permit: Arc<OwnedSemaphorePermit>,
-    moving: CancellationToken,
 }
 
 impl StreamPlaces {
@@ -50,13 +47,7 @@ impl StreamPlaces {
             places: Arc::new(Semaphore::new(total as usize)),
             total,
             free_calls: Arc::new(Semaphore::new(FREE_CALLS)),
-            moving: CancellationToken::new(),
         }
-    }
-
-    /// Tells the streams that the connection has been sent away.
-    pub(crate) fn move_streams(&self) {
-        self.moving.cancel();
     }
 
     /// Takes one of the places for ordinary calls that each connection has, whatever others do.
@@ -78,25 +69,9 @@ impl StreamPlaces {
         })?;
         request.extensions_mut().insert(StreamPlace {
             _permit: Arc::new(permit),
-            moving: self.moving.clone(),
         });
         Ok(())
     }
-}
-
-/// Returns a token that is cancelled when a stream should end with [`moved`], as soon as that does no harm.
-///
-/// That happens only to Go's client, which sends `client-api-version`. Most others pass the error to their application.
-pub(crate) fn moving<M>(request: &tonic::Request<M>) -> CancellationToken {
-    let resumes = request.metadata().contains_key("client-api-version");
-    let place = request.extensions().get::<StreamPlace>();
-    let place = place.filter(|_| resumes);
-    place.map(|it| it.moving.clone()).unwrap_or_default()
-}
-
-/// Returns the error after which a client resumes its stream.
-pub(crate) fn moved() -> Status {
-    Status::unavailable("etcdserver: this member is slow: resume the stream on a new connection")
 }
 
 /// Keeps the place of a long stream until `answers` ends. The stream fails once this member can't keep up

@@ -5,9 +5,8 @@
 
 use std::time::{Duration, Instant};
 
-const FRAME_HEADER_BYTES: usize = 9;
-const HEADERS_TYPE: u8 = 1;
-const PING_TYPE: u8 = 6;
+use crate::server::frame_head::{FrameScanner, HEADERS, PING};
+
 const ACKNOWLEDGEMENT: u8 = 1;
 /// The size of an answered ping, which is the largest frame that isn't an answer to a request.
 const PING_BYTES: usize = 17;
@@ -23,10 +22,7 @@ const STREAM_ID_MASK: u32 = u32::MAX >> 1;
 /// Counts the pings in what a client sends.
 pub(crate) struct PingLimit {
     interval_min: Duration,
-    /// Bytes to skip before the next frame header.
-    skipped: usize,
-    header: [u8; FRAME_HEADER_BYTES],
-    header_len: usize,
+    scanner: FrameScanner,
     last_ping: Option<Instant>,
     early_pings: u32,
     /// The highest ID of a stream that the client has opened.
@@ -39,9 +35,7 @@ impl PingLimit {
     pub(crate) fn new(interval_min: Duration) -> Self {
         Self {
             interval_min,
-            skipped: 0,
-            header: [0; FRAME_HEADER_BYTES],
-            header_len: 0,
+            scanner: FrameScanner::after(0),
             last_ping: None,
             early_pings: 0,
             last_stream: 0,
@@ -84,28 +78,12 @@ impl PingLimit {
     /// Reads the frame headers in `bytes`, which may begin and end anywhere.
     fn count_pings(&mut self, mut bytes: &[u8]) -> usize {
         let mut pings = 0;
-        while !bytes.is_empty() {
-            if self.skipped > 0 {
-                let skipped = self.skipped.min(bytes.len());
-                self.skipped -= skipped;
-                bytes = &bytes[skipped..];
-                continue;
+        while let Some(head) = self.scanner.next_head(&mut bytes) {
+            if head.kind == HEADERS {
+                let stream = u32::from_be_bytes(head.stream) & STREAM_ID_MASK;
+                self.last_stream = self.last_stream.max(stream);
             }
-            let (next, rest) =
-                bytes.split_at((FRAME_HEADER_BYTES - self.header_len).min(bytes.len()));
-            self.header[self.header_len..][..next.len()].copy_from_slice(next);
-            self.header_len += next.len();
-            bytes = rest;
-            if self.header_len == FRAME_HEADER_BYTES {
-                let [a, b, c, kind, flags, stream @ ..] = self.header;
-                if kind == HEADERS_TYPE {
-                    let stream = u32::from_be_bytes(stream) & STREAM_ID_MASK;
-                    self.last_stream = self.last_stream.max(stream);
-                }
-                self.skipped = u32::from_be_bytes([0, a, b, c]) as usize;
-                self.header_len = 0;
-                pings += usize::from(kind == PING_TYPE && flags & ACKNOWLEDGEMENT == 0);
-            }
+            pings += usize::from(head.kind == PING && head.flags & ACKNOWLEDGEMENT == 0);
         }
         pings
     }
@@ -118,17 +96,17 @@ mod tests {
     /// A frame of this kind with a payload of so many bytes.
     fn frame(kind: u8, flags: u8, payload: u8) -> Vec<u8> {
         let head = [0, 0, payload, kind, flags, 0, 0, 0, 0];
-        [&head[..], &vec![PING_TYPE; payload.into()]].concat()
+        [&head[..], &vec![PING; payload.into()]].concat()
     }
 
     #[test]
     fn pings_are_found_wherever_the_bytes_are_split() {
         let frames = [
             frame(1, 4, 30),
-            frame(PING_TYPE, 0, 8),
-            frame(PING_TYPE, ACKNOWLEDGEMENT, 8),
+            frame(PING, 0, 8),
+            frame(PING, ACKNOWLEDGEMENT, 8),
             frame(0, 1, 200),
-            frame(PING_TYPE, 0, 8),
+            frame(PING, 0, 8),
         ]
         .concat();
         for size in [1, 5, 9, 100, frames.len()] {

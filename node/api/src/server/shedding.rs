@@ -4,17 +4,19 @@
 //! may then choose another member. A client that lists all members leaves only while its handshake doesn't complete.
 
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use axum::http::HeaderMap;
-use axum::http::header::USER_AGENT;
-use raftery_config::ShedClients;
+use axum::http::header::{AUTHORIZATION, USER_AGENT};
+use raftery_config::{ShedClients, TokenKind};
 use raftery_replica::availability::Shedding;
 use raftery_replica::handle::Handle;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy, sink};
 use tokio::time::{sleep, timeout};
 
 use crate::server::authority::has_request;
+use crate::server::stream_move::GO_CLIENT_VERSION;
 
 /// No younger connection is sent away, so that a client that comes back causes few handshakes.
 const AGE_MIN: Duration = Duration::from_secs(4);
@@ -32,11 +34,15 @@ const START_AGAIN: &[u8] = b"\0\0\0\x04\0\0\0\0\0\0\0\x08\x07\0\0\0\0\0\0\0\0\0\
 pub(super) struct Departure {
     opened_at: Instant,
     library: OnceLock<Library>,
+    /// A client other than Go's has sent a token.
+    has_token: AtomicBool,
 }
 
 /// What a client does after GOAWAY.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Library {
+    /// It makes its next call on a new connection, and logs in again if its token is refused there.
+    Go,
     /// It makes its next call on a new connection.
     Usual,
     /// It fails its next call, and then connects again.
@@ -50,19 +56,26 @@ impl Departure {
         Self {
             opened_at: Instant::now(),
             library: OnceLock::new(),
+            has_token: AtomicBool::new(false),
         }
     }
 
-    /// Reads only the first request of the connection.
+    /// The first request of the connection tells the library.
     pub(super) fn note_request(&self, headers: &HeaderMap) {
-        self.library.get_or_init(|| {
+        let library = self.library.get_or_init(|| {
             let agent = headers.get(USER_AGENT).and_then(|it| it.to_str().ok());
             match agent.unwrap_or_default() {
                 agent if agent.starts_with("raftery ") => Library::Tool,
                 agent if agent.contains("tonic/") => Library::Tonic,
+                _ if headers.contains_key(GO_CLIENT_VERSION) => Library::Go,
                 _ => Library::Usual,
             }
         });
+        if *library == Library::Usual
+            && (headers.contains_key("token") || headers.contains_key(AUTHORIZATION))
+        {
+            self.has_token.store(true, Ordering::Relaxed);
+        }
     }
 
     /// Completes when the connection should get GOAWAY.
@@ -73,7 +86,11 @@ impl Departure {
             // The last digits of the age serve as a random number.
             let jitter = SPREAD * (1 + age.subsec_micros() % 100) / 100;
             sleep(AGE_MIN.saturating_sub(age) + jitter).await;
+            // Use extends a simple token only at this member, and some libraries never log in again.
+            let would_lose_login = self.has_token.load(Ordering::Relaxed)
+                && matches!(handle.config().auth.token, TokenKind::Simple);
             match (reason(handle), self.library.get()) {
+                (Some(Shedding::Slow(_)), _) if would_lose_login => {}
                 (None, _) | (Some(Shedding::Slow(_)), Some(Library::Tonic)) => {}
                 (Some(_), Some(Library::Tool)) => std::future::pending().await,
                 (Some(_), _) => return,
@@ -124,7 +141,7 @@ pub(super) async fn hold(
 }
 
 /// A leader keeps its clients: if all disks are full, only it takes the deletes that free them.
-fn reason(handle: &Handle) -> Option<Shedding> {
+pub(crate) fn reason(handle: &Handle) -> Option<Shedding> {
     handle.shedding().filter(|_| !handle.is_running_leader())
 }
 

@@ -8,6 +8,8 @@ mod alarms;
 mod backups;
 mod behaviour;
 mod blackbox;
+mod bootstrap;
+mod bursts;
 mod clients;
 mod compat;
 mod connections;

@@ -2,8 +2,8 @@
 
 use loona_hpack::{Decoder, Encoder};
 
-use super::frames::{CONTINUATION, END_HEADERS, HEADERS, PADDED, PRIORITY};
 use super::*;
+use crate::server::frame_head::{CONTINUATION, END_HEADERS, HEADERS, PADDED, PRIORITY};
 
 const DATA: u8 = 0;
 const END_STREAM: u8 = 1;

@@ -1,16 +1,11 @@
 //! Finds the blocks of headers among the frames of HTTP/2, and puts new ones into frames.
 
+use crate::server::frame_head::{
+    CONTINUATION, END_HEADERS, HEAD_BYTES, HEADERS, Head, PADDED, PAYLOAD_BYTES_MAX, PRIORITY,
+};
 use crate::server::request_body::REQUEST_HEAD_BYTES_MAX;
 
-const HEAD_BYTES: usize = 9;
-pub(super) const HEADERS: u8 = 1;
-pub(super) const CONTINUATION: u8 = 9;
-pub(super) const END_HEADERS: u8 = 0x4;
-pub(super) const PADDED: u8 = 0x8;
-pub(super) const PRIORITY: u8 = 0x20;
 const PRIORITY_BYTES: usize = 5;
-/// The largest payload that the library accepts.
-const PAYLOAD_BYTES_MAX: usize = 16 << 10;
 /// Size limit for a block, encoded and decoded. It leaves room for those that the library refuses with status 431.
 pub(super) const BLOCK_BYTES_MAX: usize = 2 * REQUEST_HEAD_BYTES_MAX as usize;
 /// Limit on the frames of a block.
@@ -36,26 +31,6 @@ pub(super) struct HeaderBlock {
     pub(super) fields: Vec<u8>,
     flags: u8,
     stream: [u8; 4],
-}
-
-#[derive(Clone, Copy)]
-struct Head {
-    payload_bytes: usize,
-    kind: u8,
-    flags: u8,
-    stream: [u8; 4],
-}
-
-impl Head {
-    fn read(bytes: &[u8]) -> Option<Self> {
-        let [a, b, c, kind, flags, stream @ ..] = *bytes.first_chunk::<HEAD_BYTES>()?;
-        Some(Self {
-            payload_bytes: u32::from_be_bytes([0, a, b, c]) as usize,
-            kind,
-            flags,
-            stream,
-        })
-    }
 }
 
 /// Reads the first frame of `bytes`, and those that continue it.
@@ -123,9 +98,13 @@ impl HeaderBlock {
             if rest.is_empty() {
                 flags |= END_HEADERS;
             }
-            let [_, a, b, c] = (payload.len() as u32).to_be_bytes();
-            frames.extend([a, b, c, kind, flags]);
-            frames.extend(self.stream);
+            let head = Head {
+                payload_bytes: payload.len(),
+                kind,
+                flags,
+                stream: self.stream,
+            };
+            frames.extend(head.encode());
             frames.extend_from_slice(payload);
             if rest.is_empty() {
                 return frames;

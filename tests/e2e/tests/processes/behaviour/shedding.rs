@@ -114,6 +114,14 @@ async fn gos_client_leaves_a_holding_member_and_comes_back() -> Outcome {
         let (status, page) = http::get(&format!("{}/readyz", node.client_url())).await?;
         ensure!(status == 200, "{page}");
         node.client().await?.status().await?;
+        let (status, page) = http::get(&format!("{}/trafficz", node.client_url())).await?;
+        ensure!(status == 503 && page.contains("[-]shedding"), "{page}");
+        Ok(())
+    })
+    .await?;
+    wait::until("load balancers take the member back", TIMEOUT, async || {
+        let (status, page) = http::get(&format!("{}/trafficz", node.client_url())).await?;
+        ensure!(status == 200, "{page}");
         Ok(())
     })
     .await?;

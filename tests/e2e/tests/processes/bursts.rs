@@ -1,0 +1,136 @@
+//! A client that sends many small messages, each in a frame of its own, is slowed down and never disconnected.
+
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use bytes::{Buf, Bytes, BytesMut};
+use raftery_e2e::bare::Cluster;
+use raftery_e2e::environment::{self, is_soak};
+use raftery_e2e::outcome::Outcome;
+use raftery_e2e::process::Process;
+use raftery_e2e::wait;
+use raftery_proto::etcdserverpb as pb;
+use raftery_proto::etcdserverpb::watch_request::RequestUnion;
+use tokio::time::{sleep, timeout};
+
+use crate::shares::raw_client::{RawClient, frame};
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Sends all requests on one stream before it reads anything, and returns a response for each.
+async fn burst<R: prost::Message + Default>(
+    client: &RawClient,
+    path: &str,
+    requests: Vec<Bytes>,
+) -> Result<Vec<R>> {
+    let (response, mut stream) = client.send(path, &[], Bytes::new(), false).await?;
+    for request in &requests {
+        stream.send_data(request.clone(), false)?;
+    }
+    let mut body = response.await?.into_body();
+    let (mut arrived, mut responses) = (BytesMut::new(), Vec::new());
+    while responses.len() < requests.len() {
+        let data = timeout(TIMEOUT, body.data()).await?;
+        let data = data.context("the stream has ended")?;
+        let data = data.with_context(|| format!("after {} responses", responses.len()))?;
+        body.flow_control().release_capacity(data.len())?;
+        arrived.extend_from_slice(&data);
+        while let Some(mut length) = arrived.get(1..5)
+            && let end = 5 + length.get_u32() as usize
+            && arrived.len() >= end
+        {
+            responses.push(R::decode(&arrived.split_to(end)[5..])?);
+        }
+    }
+    Ok(responses)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keep_alives_beyond_the_window_are_all_answered_in_order() -> Outcome {
+    let cluster = Cluster::started(1).await?;
+    let mut granting = cluster.nodes[0].client().await?;
+    let mut leases = Vec::new();
+    for _ in 0..3 {
+        leases.push(granting.lease_grant(600, None).await?.id());
+    }
+    let ids: Vec<i64> = leases.into_iter().cycle().take(200_000).collect();
+    let requests = ids
+        .iter()
+        .map(|&id| frame(&pb::LeaseKeepAliveRequest { id }));
+    let client = RawClient::connect(&cluster.nodes[0]).await?;
+    let path = "/etcdserverpb.Lease/LeaseKeepAlive";
+    let renewed: Vec<pb::LeaseKeepAliveResponse> = burst(&client, path, requests.collect()).await?;
+    let renewed = renewed.iter().map(|it| (it.id, it.ttl));
+    assert!(renewed.eq(ids.iter().map(|id| (*id, 600))));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn watchers_are_created_and_cancelled_in_one_burst() -> Outcome {
+    const WATCHERS: i64 = 10_000;
+    let cluster = Cluster::started(1).await?;
+    let create = |watch_id: i64| {
+        RequestUnion::CreateRequest(pb::WatchCreateRequest {
+            key: format!("key/{watch_id}").into(),
+            watch_id,
+            ..Default::default()
+        })
+    };
+    let cancel = |watch_id| RequestUnion::CancelRequest(pb::WatchCancelRequest { watch_id });
+    let requests = (1..=WATCHERS).map(create).chain((1..=WATCHERS).map(cancel));
+    let requests = requests
+        .map(Some)
+        .map(|request_union| frame(&pb::WatchRequest { request_union }));
+    let client = RawClient::connect(&cluster.nodes[0]).await?;
+    let path = "/etcdserverpb.Watch/Watch";
+    let responses: Vec<pb::WatchResponse> = burst(&client, path, requests.collect()).await?;
+    let expected = |created: bool| (1..=WATCHERS).map(move |id| (id, created, !created));
+    let responses = responses
+        .iter()
+        .map(|it| (it.watch_id, it.created, it.canceled));
+    assert!(responses.eq(expected(true).chain(expected(false))));
+    Ok(())
+}
+
+/// All leases are due when the member returns, so Go's client renews them in one burst.
+#[tokio::test(flavor = "multi_thread")]
+async fn many_leases_of_one_go_client_survive_an_outage() -> Outcome {
+    // A lease is renewed after a third of its time to live. So the long form lasts longer than that time, twice.
+    let (leases, ttl, outage, rounds) = match is_soak() {
+        true => (50_000, 60, 15, 5),
+        false => (10_000, 30, 10, 1),
+    };
+    let mut cluster = Cluster::started(1).await?;
+    let mut command = Command::new(environment::tool("etcd-holder")?);
+    command.args([format!("-leases={leases}"), format!("-ttl={ttl}")]);
+    let log = cluster.directory().join("holder.log");
+    let holder = Process::start("holder", command.args(cluster.client_urls()), &log)?;
+    let reaches_round = async |round: usize| {
+        let is_done = async || {
+            let is_done = holder.output().contains(&format!("round {round}."));
+            ensure!(is_done, "{}", holder.last_log_lines());
+            Ok(())
+        };
+        wait::until("all leases are renewed", 2 * TIMEOUT, is_done).await
+    };
+    let connections = || {
+        holder
+            .output()
+            .lines()
+            .filter(|it| *it == "connected")
+            .count()
+    };
+
+    reaches_round(rounds).await?;
+    assert_eq!(connections(), 1);
+    cluster.nodes[0].kill()?;
+    sleep(Duration::from_secs(outage)).await;
+    cluster.nodes[0].start()?;
+    reaches_round(2 * rounds).await?;
+    cluster.wait_until_all_ready(TIMEOUT).await?;
+    let left = cluster.nodes[0].client().await?.leases().await?;
+    assert_eq!((left.leases().len(), connections()), (leases, 2));
+    println!("figure: {leases} leases of one client are alive after an outage of {outage} s");
+    Ok(())
+}
