@@ -267,7 +267,6 @@ step "finding or installing Go, OpenSSL, procps and protoc" provide go openssl p
 step "building etcdctl and other Go programs" hack/tools/build.sh
 step "installing MongoDB" hack/tools/mongodb.sh
 step "installing MinIO" hack/tools/conda.sh minio
-step "installing MinIO" hack/tools/conda.sh minio
 step "building node and tools" hack/build.sh
 step "building the tests" "${processes[@]}" --no-run
 LOG_DIR=${LOG_DIR%/*}

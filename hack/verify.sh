@@ -77,6 +77,7 @@ if [ "${1:-}" != quick ]; then
   check "Go" go_vet
   check "CRDs are up to date" hack/crds.sh --check
   check "nothing that was released is gone" hack/surface.sh
+  check "the reference of flags is up to date" hack/flags.py --check
   check "the site of the manual" hack/docs.sh
   check "the chart and its README" hack/idle.sh hack/chart.sh
   check "each alert fires for its fault" hack/idle.sh tests/monitoring/alerts.py
