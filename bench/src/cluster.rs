@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use raftery_rig::ports::free_port;
+use raftery_rig::launcher::{self, PortRetry};
 use raftery_rig::process::Process;
 use raftery_rig::proxy::{Network, NodeAddress};
 use serde::{Deserialize, Serialize};
@@ -21,10 +21,6 @@ use crate::certificates::Certificates;
 use crate::wire::Connection;
 use member::Member;
 use raftery_rig::procfs;
-
-/// Maximum number of attempts to start a cluster. An attempt fails if another process takes a
-/// chosen port first; the next attempt uses other ports.
-const START_ATTEMPTS_MAX: u32 = 3;
 
 /// A measured system.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -67,16 +63,6 @@ pub(crate) struct ClusterSettings<'a> {
     pub(crate) has_proxies: bool,
     /// If they are given, the client and peer ports use mutual TLS.
     pub(crate) certificates: Option<&'a Certificates>,
-}
-
-impl ClusterSettings<'_> {
-    /// Returns the URL of a client or peer port.
-    fn url(&self, port: u16) -> String {
-        match self.certificates {
-            Some(_) => format!("https://127.0.0.1:{port}"),
-            None => loopback_url(port),
-        }
-    }
 }
 
 /// A running cluster. When dropped, it kills the members and removes their data.
@@ -124,17 +110,14 @@ impl Drop for ProxyThread {
 impl Cluster {
     /// Starts members with empty data directories and waits until each answers reads.
     pub(crate) async fn start(settings: ClusterSettings<'_>) -> Result<Self> {
-        let mut attempt = 1;
-        loop {
-            let mut cluster = Self::prepare(settings).await?;
-            match cluster.start_members().await {
-                Err(_) if attempt < START_ATTEMPTS_MAX && cluster.had_port_conflict() => {
-                    attempt += 1;
-                }
-                Err(error) => return Err(error),
-                Ok(()) => return Ok(cluster),
+        let mut cluster = Self::prepare(settings).await?;
+        let mut retry = PortRetry::default();
+        while let Err(error) = cluster.start_members().await {
+            if !retry.prepare(&mut cluster.members)? {
+                return Err(error);
             }
         }
+        Ok(cluster)
     }
 
     async fn prepare(settings: ClusterSettings<'_>) -> Result<Self> {
@@ -144,49 +127,15 @@ impl Cluster {
             .with_context(|| {
                 format!("cannot create a directory in {}", settings.parent.display())
             })?;
-        let mut ports = FreePorts::default();
-        let mut addresses = Vec::new();
-        for _ in 0..settings.members {
-            let member = NodeAddress::default();
-            member.set_peer_port(ports.next());
-            addresses.push(Arc::new(member));
-        }
-        let mut advertised_ports: Vec<u16> = addresses.iter().map(|m| m.peer_port()).collect();
+        let mut members = (1..=settings.members)
+            .map(|number| Member::prepare(settings, directory.path(), &format!("m{number}")))
+            .collect::<Result<Vec<_>>>()?;
+        launcher::bootstrap(&mut members, "bench");
         let mut links = None;
         if settings.has_proxies {
-            let (proxies, proxy_ports) = PeerLinks::start(addresses.clone()).await?;
-            (links, advertised_ports) = (Some(proxies), proxy_ports);
-        }
-        let initial_cluster: Vec<String> = advertised_ports
-            .iter()
-            .enumerate()
-            .map(|(index, port)| format!("{}={}", member_name(index), settings.url(*port)))
-            .collect();
-        let initial_cluster = initial_cluster.join(",");
-        let mut members = Vec::new();
-        for (index, (address, advertised_port)) in
-            addresses.into_iter().zip(advertised_ports).enumerate()
-        {
-            let mut arguments = vec![
-                format!("--listen-peer-urls={}", settings.url(address.peer_port())),
-                format!(
-                    "--initial-advertise-peer-urls={}",
-                    settings.url(advertised_port)
-                ),
-                format!("--initial-cluster={initial_cluster}"),
-            ];
-            if let Some(certificates) = settings.certificates {
-                arguments.extend_from_slice(&certificates.arguments);
-                if settings.system == System::Etcd {
-                    // Otherwise etcd serves gRPC over TLS through Go's HTTP server, and warns that this is
-                    // not recommended for production.
-                    let url = settings.url(ports.next());
-                    arguments.push(format!("--listen-client-http-urls={url}"));
-                }
-            }
-            let urls = [settings.url(ports.next()), ports.url(), ports.url()];
-            let member = Member::prepare(settings, directory.path(), index, urls, address)?;
-            members.push(member.with_arguments(arguments));
+            let (proxies, ports) = PeerLinks::start(launcher::node_addresses(&members)).await?;
+            launcher::advertise(&mut members, &ports);
+            links = Some(proxies);
         }
         Ok(Self {
             members,
@@ -205,17 +154,9 @@ impl Cluster {
         Ok(())
     }
 
-    fn had_port_conflict(&self) -> bool {
-        let mut processes = self.members.iter().filter_map(|m| m.process.as_ref());
-        processes.any(|process| {
-            let log = process.last_log_lines().to_lowercase();
-            log.contains("address already in use") || log.contains("os error 98")
-        })
-    }
-
     /// Client URLs of the members.
     pub(crate) fn endpoints(&self) -> Vec<String> {
-        self.members.iter().map(|m| m.client_url.clone()).collect()
+        self.members.iter().map(|m| m.client_url()).collect()
     }
 
     /// Process IDs of the members.
@@ -233,7 +174,8 @@ impl Cluster {
     pub(crate) async fn restart_follower(&mut self) -> Result<Duration> {
         let mut follower = None;
         for (index, member) in self.members.iter().enumerate() {
-            let mut connection = Connection::open(&member.client_url, member.tls.as_ref()).await?;
+            let mut connection =
+                Connection::open(&member.client_url(), member.tls.as_ref()).await?;
             let status = connection.status().await?;
             let id = status.header.unwrap_or_default().member_id;
             if status.leader != 0 && status.leader != id {
@@ -282,35 +224,5 @@ impl Cluster {
         Ok(&links
             .context("the cluster was started without fault injection")?
             .network)
-    }
-}
-
-fn member_name(index: usize) -> String {
-    format!("m{}", index + 1)
-}
-
-fn loopback_url(port: u16) -> String {
-    format!("http://127.0.0.1:{port}")
-}
-
-/// Free ports of the loopback address. Returns each port only once.
-#[derive(Default)]
-struct FreePorts {
-    used: Vec<u16>,
-}
-
-impl FreePorts {
-    fn next(&mut self) -> u16 {
-        loop {
-            let port = free_port();
-            if !self.used.contains(&port) {
-                self.used.push(port);
-                return port;
-            }
-        }
-    }
-
-    fn url(&mut self) -> String {
-        loopback_url(self.next())
     }
 }
