@@ -1,16 +1,16 @@
 //! `backup`: the recovery point and the memory of a continuous backup, and what it costs the cluster.
 
-mod paced;
 mod runner;
 
+use std::collections::HashMap;
 use std::process::ExitCode;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use raftery_rig::procfs;
+use raftery_rig::writer::{Pace, Settings, Writer};
 
-use self::paced::PacedLoad;
 use self::runner::BackupProcess;
 use crate::cli::BackupArgs;
 use crate::cluster::{Cluster, System};
@@ -19,8 +19,12 @@ use crate::keys::Keys;
 use crate::load::{LoadGenerator, RunSettings};
 use crate::programs::Programs;
 use crate::progress::Progress;
+use crate::wire::Connection;
 use crate::workload::Workload;
+use crate::writer::Puts;
 
+/// The callers of the constant load. Each has one request at a time.
+const CALLERS: usize = 256;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Those of the first base, of its chain, and of the second base.
 const VERIFICATIONS_MIN: usize = 3;
@@ -94,11 +98,11 @@ async fn filled_cluster(
 /// Backs up a cluster under a constant load, until a second base is verified.
 async fn follow(args: &BackupArgs, programs: &Programs, count: u32) -> Result<String> {
     let (cluster, _, keys) = filled_cluster(args, programs, count).await?;
-    let load = PacedLoad::start(&cluster.endpoints(), &keys, args.rate).await?;
+    let load = start_writer(cluster.endpoints(), keys, args.rate).await?;
     let base_interval = format!("--base-interval={}ms", args.seconds.as_millis() / 2);
     let backup = BackupProcess::start(args, programs, &cluster, &[&base_interval])?;
     backup.wait_for("recoverableUntil").await?;
-    let (began, puts_before) = (Instant::now(), load.puts()?);
+    let (began, puts_before) = (Instant::now(), load.acknowledged());
     let cpu_before = procfs::cpu_time(&[backup.process.id()])?;
     let (mut worst_lag, mut verifications) = (0.0_f64, Vec::new());
     while began.elapsed() < args.seconds || verifications.len() < VERIFICATIONS_MIN {
@@ -117,15 +121,37 @@ async fn follow(args: &BackupArgs, programs: &Programs, count: u32) -> Result<St
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     let cpu = procfs::cpu_time(&[backup.process.id()])? - cpu_before;
+    load.history().check_no_failure()?;
     Ok(format!(
         "{count} keys, {:.0} puts a second for {:.0} s, {} verifications: recovery point at most {worst_lag:.1} s \
          old; the backup used at most {} MiB, and {:.0} % of a core",
-        (load.puts()? - puts_before) as f64 / began.elapsed().as_secs_f64(),
+        (load.acknowledged() - puts_before) as f64 / began.elapsed().as_secs_f64(),
         began.elapsed().as_secs_f64(),
         verifications.len(),
         backup.process.peak_memory_mib()?,
         100.0 * cpu.div_duration_f64(began.elapsed()),
     ))
+}
+
+/// Puts random keys at a constant rate. The callers share one connection to each member.
+async fn start_writer(endpoints: Vec<String>, keys: Rc<Keys>, rate: u32) -> Result<Writer> {
+    let mut shared = HashMap::new();
+    for endpoint in &endpoints {
+        shared.insert(endpoint.clone(), Connection::open(endpoint, None).await?);
+    }
+    let values = Rc::clone(&keys);
+    let key = move || keys.key(fastrand::usize(..keys.count()));
+    let puts = Puts {
+        key: Box::new(move |_| String::from_utf8_lossy(&key()).into_owned()),
+        value: Box::new(move |_| values.value(&mut fastrand::Rng::new())),
+        shared,
+    };
+    let settings = Settings {
+        clients: CALLERS,
+        pace: Pace::Sequential(rate),
+        timeout: Duration::MAX,
+    };
+    Ok(puts.start(endpoints, settings))
 }
 
 /// Returns the most puts a second that a new cluster takes.

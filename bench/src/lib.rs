@@ -41,6 +41,7 @@ mod steady;
 mod train;
 mod wire;
 mod workload;
+mod writer;
 
 use std::process::ExitCode;
 use std::rc::Rc;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use tokio::task::JoinSet;
 
-use super::record::ObservedLeaders;
+use super::observed_leaders::ObservedLeaders;
 use crate::wire::Connection;
 
 /// Time limit for a member's answer to a poll. A member that doesn't answer in time counts as

@@ -3,15 +3,14 @@
 //! - [`trial`] runs a fault case on one cluster, repeatedly. [`crate::fault_case`] lists the cases.
 //! - [`wave`] runs the cases of [`crate::bad_member`], on several clusters at once.
 //! - [`clients`] put keys. [`readers`] detect stale reads. [`watch`] observes the leader.
-//! - [`record`] derives figures from the results of the puts. [`crate::fault_results`] stores these
-//!   figures in `results.json` and formats them for tables.
+//! - [`crate::fault_results`] stores the figures in `results.json` and formats them for tables.
 
 mod ailments;
 mod calls;
 mod clients;
 pub(crate) mod leader_polls;
+mod observed_leaders;
 mod readers;
-mod record;
 mod settings;
 pub(crate) mod trial;
 mod wave;

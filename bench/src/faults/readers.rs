@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use raftery_proto::etcdserverpb::RangeRequest;
+use raftery_rig::writer::Writer;
 use tokio::task::JoinSet;
 
 use crate::wire::Connection;
@@ -29,19 +30,15 @@ struct ReadCounts {
 }
 
 impl Readers {
-    /// Starts the readers. `acknowledged` holds the highest revision of an acknowledged put so far.
-    pub(crate) fn start(
-        endpoints: &[String],
-        deadline: Duration,
-        acknowledged: &Rc<Cell<i64>>,
-    ) -> Self {
+    /// Starts the readers. They compare their revisions with those of the writer's puts.
+    pub(crate) fn start(endpoints: &[String], deadline: Duration, writer: &Rc<Writer>) -> Self {
         let counts = Rc::new(ReadCounts::default());
         let mut tasks = JoinSet::new();
         for endpoint in endpoints {
             let reader = Reader {
                 endpoint: endpoint.clone(),
                 deadline,
-                acknowledged: Rc::clone(acknowledged),
+                writer: Rc::clone(writer),
                 counts: Rc::clone(&counts),
             };
             tasks.spawn_local(reader.read());
@@ -61,7 +58,7 @@ impl Readers {
 struct Reader {
     endpoint: String,
     deadline: Duration,
-    acknowledged: Rc<Cell<i64>>,
+    writer: Rc<Writer>,
     counts: Rc<ReadCounts>,
 }
 
@@ -69,7 +66,7 @@ impl Reader {
     async fn read(self) {
         let mut connection = None;
         loop {
-            let before = self.acknowledged.get();
+            let before = self.writer.history().revision;
             let read = read_revision(&mut connection, &self.endpoint);
             match tokio::time::timeout(self.deadline, read).await {
                 Ok(Ok(revision)) => {

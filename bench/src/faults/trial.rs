@@ -7,11 +7,13 @@ use crate::fault_results::{
 };
 use std::ops::Range;
 use std::path::Path;
+use std::rc::Rc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
+use raftery_rig::writer::Writer;
 
-use super::clients::PutClients;
+use super::clients::{count_lost_puts, start_writer};
 use super::leader_polls::{LeaderReport, LeaderWatcher};
 use super::readers::Readers;
 use super::settings::FaultSettings;
@@ -48,7 +50,7 @@ pub(crate) struct Trial<'a> {
     progress: &'a Progress,
     case: FaultCase,
     contender: Contender,
-    clients: PutClients,
+    clients: Rc<Writer>,
     /// Present only in cases that measure recovery.
     readers: Option<Readers>,
     watcher: LeaderWatcher,
@@ -73,14 +75,18 @@ impl<'a> Trial<'a> {
         let cluster = programs
             .start(contender.system(), MEMBER_COUNT, arguments, Some(slowfs))
             .await?;
-        let began = Instant::now();
         let endpoints = cluster.endpoints();
         let (demand, deadline) = settings.put_load(case.measurement_kind());
         let value_bytes = settings.value_bytes;
-        let clients = PutClients::start(endpoints.clone(), demand, deadline, value_bytes, began);
+        let clients = Rc::new(start_writer(
+            endpoints.clone(),
+            demand,
+            deadline,
+            value_bytes,
+        ));
+        let began = clients.history().began;
         let reads = case.measurement_kind() == MeasurementKind::Recovery;
-        let readers =
-            reads.then(|| Readers::start(&endpoints, deadline, &clients.highest_revision()));
+        let readers = reads.then(|| Readers::start(&endpoints, deadline, &clients));
         Ok(Self {
             settings,
             progress,
@@ -142,14 +148,14 @@ impl<'a> Trial<'a> {
             let now = self.now();
             let next = self
                 .clients
-                .put_history()
+                .history()
                 .time_until_next_acknowledged(fault, now);
             if now >= limit || (next.is_some() && now >= fault + FAULT_DURATION_MIN) {
                 break next;
             }
         };
         let healed = self.end_fault()?;
-        let pause = self.clients.put_history().longest_pause(fault, healed);
+        let pause = self.clients.history().longest_pause(fault, healed);
         let other = self.time_until_other_leader(id, fault, healed);
         let next = next.map(|next| next.as_secs_f64());
         outcome.add(MeasuredQuantity::NextPut, next);
@@ -172,10 +178,8 @@ impl<'a> Trial<'a> {
         .await;
 
         self.wait_until_healthy().await?;
-        let (lost, checked) = self
-            .clients
-            .count_lost_puts(fault - TIMELINE_BEFORE_FAULT, healed)
-            .await?;
+        let (endpoints, from) = (self.cluster.endpoints(), fault - TIMELINE_BEFORE_FAULT);
+        let (lost, checked) = count_lost_puts(&self.clients, &endpoints[0], from, healed).await?;
         outcome.add(MeasuredQuantity::Lost, Some(lost as f64));
         if lost > 0 {
             let note = format!("{lost} of {checked} acknowledged puts were lost");
@@ -209,7 +213,7 @@ impl<'a> Trial<'a> {
         tokio::time::sleep(ADAPTATION_TIME + THROUGHPUT_MEASURED_TIME).await;
         let end = self.now();
         let (healthy, faulty) = {
-            let record = self.clients.put_history();
+            let record = self.clients.history();
             let healthy = record.rate(fault - THROUGHPUT_MEASURED_TIME, fault);
             (healthy, record.rate(end - THROUGHPUT_MEASURED_TIME, end))
         };
@@ -258,7 +262,7 @@ impl<'a> Trial<'a> {
         let terms = (self.term()? - term) as f64;
         let healed = self.end_fault()?;
         let (pause, healthy, faulty) = {
-            let record = self.clients.put_history();
+            let record = self.clients.history();
             (
                 record.longest_pause(fault, end).as_secs_f64(),
                 record.rate(fault - TIMELINE_BEFORE_FAULT, fault),
@@ -366,12 +370,12 @@ impl<'a> Trial<'a> {
     /// member. Returns the leader's index and ID.
     async fn run_undisturbed(&mut self) -> Result<(usize, u64)> {
         self.wait_until_healthy().await?;
-        self.clients.return_to_first_members();
+        self.clients.spread_over(self.cluster.endpoints()).await;
         tokio::time::sleep(self.settings.settle_time(self.contender)).await;
         let settle = self.wait_until_healthy().await?;
         let now = self.now();
         let before = now.saturating_sub(TIMELINE_BEFORE_FAULT.max(THROUGHPUT_MEASURED_TIME));
-        self.clients.put_history().forget_before(before);
+        self.clients.history().forget_before(before);
         Ok(settle)
     }
 
@@ -397,7 +401,7 @@ impl<'a> Trial<'a> {
         before: Range<Duration>,
         under: Range<Duration>,
     ) -> [Option<f64>; 2] {
-        let record = self.clients.put_history();
+        let record = self.clients.history();
         [before, under].map(|time| {
             let latency = record.median_latency(time.start, time.end);
             latency.map(|latency| latency.as_secs_f64())
@@ -436,7 +440,7 @@ impl<'a> Trial<'a> {
         let timeline = PutRateTimeline {
             from: relative(from),
             width: width.as_secs_f64(),
-            rates: self.clients.put_history().rates(from, to, width),
+            rates: self.clients.history().rates(from, to, width),
             leaders,
             healed: Some(relative(healed)),
             penalties,

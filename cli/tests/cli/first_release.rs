@@ -19,7 +19,6 @@ use serde_json::Value;
 use tokio::process::Command;
 
 use crate::mock::serve;
-use crate::verify::server::MongoServer;
 
 /// Answers like the node that wrote the sample.
 pub(crate) async fn page(query: Query<HashMap<String, u64>>) -> Json<Value> {
@@ -66,7 +65,7 @@ fn extends(new: &Value, old: &Value) -> bool {
 #[tokio::test]
 #[ignore = "needs MongoDB; `make test` runs it"]
 async fn old_documents_are_verified_and_no_output_has_changed() {
-    let server = MongoServer::start();
+    let server = raftery_rig::mongodb::MongodbServer::start().unwrap();
     sample::load(&server.uri()).await;
     for (words, old) in sample::json()["outputs"].as_object().unwrap() {
         let new = String::from_utf8(raftery(words, &server.uri()).await).unwrap();

@@ -5,13 +5,6 @@
     reason = "helpers of tests fail like the tests themselves"
 )]
 
-#[path = "../../../node/export/tests/server/mod.rs"]
-#[expect(
-    dead_code,
-    reason = "shared with the exporter's tests, which need more of it"
-)]
-pub(crate) mod server;
-
 use std::collections::HashMap;
 use std::process::Stdio;
 use std::sync::{Arc, Mutex};
@@ -26,8 +19,8 @@ use raftery_export::{COLLECTIONS, Exporter, LINEAGES_COLLECTION};
 use raftery_ledger::{
     ChainHash, Gap, Ledger, LedgerBatch, LedgerPage, LedgerRow, MemberJson, RowJson, StandingJson,
 };
+use raftery_rig::mongodb::MongodbServer;
 use serde_json::Value;
-use server::MongoServer;
 
 const LINEAGE: &str = "00000000000000aa";
 const MEMBERS: [MemberId; 2] = [MemberId(0xa1), MemberId(0xb2)];
@@ -152,7 +145,7 @@ async fn page(
 
 /// A node, and a MongoDB server with all its batches.
 struct Setup {
-    server: MongoServer,
+    server: MongodbServer,
     node: FakeNode,
     endpoint: String,
     uri_file: tempfile::NamedTempFile,
@@ -160,7 +153,7 @@ struct Setup {
 
 impl Setup {
     async fn new() -> Self {
-        let server = MongoServer::start();
+        let server = MongodbServer::start().unwrap();
         let node = FakeNode::new();
         let exporter = Exporter::connect(&server.uri(), LINEAGE, None)
             .await

@@ -14,7 +14,6 @@ mod journal;
 mod losses;
 mod retention;
 mod schema_2;
-mod server;
 mod tls;
 mod volume;
 
@@ -32,8 +31,8 @@ use raftery_export::{
     Exporter, INTERVALS_COLLECTION, MongodbTls, REWARDS_COLLECTION, ReadError, SCHEMA_VERSION,
 };
 use raftery_ledger::{ChainHash, Ledger, LedgerBatch, LedgerRow, Rows};
+use raftery_rig::mongodb::MongodbServer;
 use raftery_rig::ports::free_port;
-use server::MongoServer;
 use tokio::sync::{Notify, watch};
 
 const LINEAGE: &str = "00000000000000aa";
@@ -93,19 +92,19 @@ fn rows_of_age(from: u64, to: u64, age: Duration) -> Vec<LedgerRow> {
     rows
 }
 
-async fn run(server: &MongoServer, database: &str, command: Document) {
+async fn run(server: &MongodbServer, database: &str, command: Document) {
     let client = Client::with_uri_str(server.uri()).await.unwrap();
     let database = client.database(database);
     database.run_command(command).await.unwrap();
 }
 
-async fn count(server: &MongoServer, name: &str, lineage: &str) -> u64 {
+async fn count(server: &MongodbServer, name: &str, lineage: &str) -> u64 {
     let collection = collection(server, name).await;
     let filter = doc! { "_id.lineage": lineage };
     collection.count_documents(filter).await.unwrap()
 }
 
-async fn collection(server: &MongoServer, name: &str) -> Collection<Document> {
+async fn collection(server: &MongodbServer, name: &str) -> Collection<Document> {
     collection_at(&server.uri(), name).await
 }
 
@@ -115,7 +114,7 @@ async fn collection_at(uri: &str, name: &str) -> Collection<Document> {
 }
 
 /// Returns the window of each stored document, sorted.
-async fn stored_windows(server: &MongoServer, name: &str) -> Vec<i64> {
+async fn stored_windows(server: &MongodbServer, name: &str) -> Vec<i64> {
     stored_windows_at(&server.uri(), name).await
 }
 
@@ -137,7 +136,7 @@ async fn stored_windows_at(uri: &str, name: &str) -> Vec<i64> {
 }
 
 /// Asserts that both collections have one document for each follower and window of `0..count`.
-async fn assert_stored_once(server: &MongoServer, count: i64) {
+async fn assert_stored_once(server: &MongodbServer, count: i64) {
     let expected: Vec<i64> = (0..count)
         .flat_map(|window| [window; FOLLOWERS as usize])
         .collect();
@@ -152,7 +151,7 @@ async fn assert_stored_once(server: &MongoServer, count: i64) {
 #[tokio::test]
 #[ignore = "needs MongoDB; `make test` runs it"]
 async fn exporting_twice_leaves_no_duplicates() {
-    let server = MongoServer::start();
+    let server = MongodbServer::start().unwrap();
     let exporter = Exporter::connect(&server.uri(), LINEAGE, None)
         .await
         .unwrap();
@@ -169,7 +168,7 @@ async fn exporting_twice_leaves_no_duplicates() {
 #[tokio::test]
 #[ignore = "needs MongoDB; `make test` runs it"]
 async fn batches_of_different_lineages_do_not_collide() {
-    let server = MongoServer::start();
+    let server = MongodbServer::start().unwrap();
     for lineage in [LINEAGE, OTHER_LINEAGE] {
         let exporter = Exporter::connect(&server.uri(), lineage, None)
             .await
@@ -182,7 +181,7 @@ async fn batches_of_different_lineages_do_not_collide() {
 #[tokio::test]
 #[ignore = "needs MongoDB; `make test` runs it"]
 async fn a_foreign_document_under_our_id_is_an_error() {
-    let server = MongoServer::start();
+    let server = MongodbServer::start().unwrap();
     let exporter = Exporter::connect(&server.uri(), LINEAGE, None)
         .await
         .unwrap();
@@ -218,10 +217,10 @@ async fn a_foreign_document_under_our_id_is_an_error() {
 #[tokio::test]
 #[ignore = "needs MongoDB; `make test` runs it"]
 async fn the_database_is_the_one_that_the_uri_names() {
-    let server = MongoServer::start();
+    let server = MongodbServer::start().unwrap();
     let uri = format!(
         "mongodb://127.0.0.1:{}/elsewhere?directConnection=true",
-        server.port()
+        server.address().port()
     );
     let exporter = Exporter::connect(&uri, LINEAGE, None).await.unwrap();
     exporter.export(&rows(0, 2)).await.unwrap();
@@ -274,14 +273,14 @@ async fn errors_name_the_cause_and_never_the_password() {
 #[tokio::test]
 #[ignore = "needs MongoDB; `make test` runs it"]
 async fn a_wrong_password_and_a_stopped_server_give_different_errors() {
-    let mut server = MongoServer::start();
+    let mut server = MongodbServer::start().unwrap();
     let client = Client::with_uri_str(server.uri()).await.unwrap();
     let roles = ["readWriteAnyDatabase"];
     let user = doc! { "createUser": "exporter", "pwd": "right", "roles": roles.as_slice(), "writeConcern": { "w": 1, "j": true } };
     client.database("admin").run_command(user).await.unwrap();
-    server.restart_with(&["--auth"]);
+    server.restart_with(&["--auth"]).unwrap();
     let uri = |password: &str| {
-        let port = server.port();
+        let port = server.address().port();
         format!("mongodb://exporter:{password}@127.0.0.1:{port}/?directConnection=true")
     };
     let error = Exporter::connect(&uri("wr0ng"), LINEAGE, None)
@@ -298,12 +297,12 @@ async fn a_wrong_password_and_a_stopped_server_give_different_errors() {
 #[tokio::test]
 #[ignore = "needs MongoDB; `make test` runs it"]
 async fn a_server_that_hangs_causes_an_error_in_time() {
-    let mut server = MongoServer::start();
+    let mut server = MongodbServer::start().unwrap();
     let exporter = Exporter::connect(&server.uri(), LINEAGE, None)
         .await
         .unwrap();
     exporter.export(&rows(0, 2)).await.unwrap();
-    server.freeze();
+    server.freeze().unwrap();
     let error = tokio::time::timeout(TIMEOUT, exporter.export(&rows(2, 4)))
         .await
         .unwrap();
@@ -313,7 +312,7 @@ async fn a_server_that_hangs_causes_an_error_in_time() {
         ExportError::TimedOut { .. } | ExportError::Unreachable { .. }
     );
     assert!(is_expected, "{error:?}");
-    server.thaw();
+    server.thaw().unwrap();
     let exporter = Exporter::connect(&server.uri(), LINEAGE, None)
         .await
         .unwrap();
@@ -479,17 +478,17 @@ impl TestLoop {
 #[tokio::test]
 #[ignore = "needs MongoDB; `make test` runs it"]
 async fn killing_the_server_during_the_export_loses_nothing() {
-    let mut server = MongoServer::start();
+    let mut server = MongodbServer::start().unwrap();
     let mut export = TestLoop::start(&server.uri());
     export.is_leading.send_replace(true);
     export.source.append(0, 4_000);
     for killed_at in [500, 1_500, 2_500] {
         export.until_exported(killed_at).await;
-        server.kill();
+        server.kill().unwrap();
         export
             .until("the failure", |status| status.last_error.is_some())
             .await;
-        server.restart_with(&[]);
+        server.restart_with(&[]).unwrap();
     }
     export.until_exported(3_999).await;
     let status = export.status.borrow().clone();
@@ -501,7 +500,7 @@ async fn killing_the_server_during_the_export_loses_nothing() {
 #[tokio::test]
 #[ignore = "needs MongoDB; `make test` runs it"]
 async fn only_the_leader_exports_and_a_deposed_one_stops() {
-    let server = MongoServer::start();
+    let server = MongodbServer::start().unwrap();
     let mut export = TestLoop::start(&server.uri());
     export.source.append(0, 10);
     export.is_leading.send_replace(true);
@@ -526,7 +525,7 @@ async fn only_the_leader_exports_and_a_deposed_one_stops() {
 #[tokio::test]
 #[ignore = "needs MongoDB; `make test` runs it"]
 async fn a_wrong_address_is_reported_until_the_file_is_corrected() {
-    let server = MongoServer::start();
+    let server = MongodbServer::start().unwrap();
     let wrong = format!("mongodb://127.0.0.1:{}/", free_port());
     let mut export = TestLoop::start(&wrong);
     export.is_leading.send_replace(true);

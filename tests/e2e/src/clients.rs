@@ -1,14 +1,11 @@
 //! Clients that put and read through members that stay alive. Every error counts.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use etcd_client::{Client, KeyValue};
-use tokio::sync::RwLock;
-use tokio::task::JoinSet;
-use tokio_util::sync::CancellationToken;
+use raftery_rig::writer::{Pace, Protocol, Put, Settings, Writer, value_of};
+use tokio::sync::watch;
 
 use crate::bare::Cluster;
 use crate::{etcd, wait};
@@ -27,28 +24,11 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// Clients that put one key after the other, each key once, and read it back. They stop when this
 /// is dropped.
 pub struct Clients {
-    shared: Arc<SharedState>,
-    stop: CancellationToken,
-    tasks: JoinSet<Result<()>>,
-}
-
-struct SharedState {
-    /// The members that the clients use. Each client holds a read lock during its requests. So a
-    /// change waits for the requests under way.
-    endpoints: RwLock<Vec<String>>,
-    results: Mutex<Results>,
-}
-
-#[derive(Default)]
-struct Results {
-    /// Keys whose puts were acknowledged.
-    acknowledged: Vec<String>,
-    /// The highest revision of an acknowledged put.
-    revision: i64,
-    /// Error messages with their number.
-    failed: BTreeMap<String, usize>,
-    delays: Delays,
-    last_put: Option<Instant>,
+    writer: Writer,
+    /// When the clients last left a leader.
+    since: watch::Sender<Instant>,
+    /// The highest latency of a read since then.
+    slowest_read: watch::Sender<Duration>,
 }
 
 /// The longest delays since the clients last left a leader.
@@ -64,19 +44,21 @@ impl Clients {
     /// Starts the clients, spread evenly over these members.
     #[must_use]
     pub fn start(endpoints: Vec<String>) -> Self {
-        let shared = Arc::new(SharedState {
-            endpoints: RwLock::new(endpoints),
-            results: Mutex::default(),
-        });
-        let stop = CancellationToken::new();
-        let mut tasks = JoinSet::new();
-        for number in 0..CLIENT_COUNT {
-            tasks.spawn(Arc::clone(&shared).run(number, stop.clone()));
-        }
+        let slowest_read = watch::Sender::default();
+        let protocol = PutsAndReads {
+            slowest_read: slowest_read.clone(),
+        };
+        let settings = Settings {
+            clients: CLIENT_COUNT,
+            pace: Pace::ClosedLoop,
+            timeout: TIMEOUT,
+        };
         Self {
-            shared,
-            stop,
-            tasks,
+            writer: Writer::start(protocol, endpoints, settings, |tasks, client| {
+                tasks.spawn(client.run())
+            }),
+            since: watch::Sender::new(Instant::now()),
+            slowest_read,
         }
     }
 
@@ -88,149 +70,98 @@ impl Clients {
             let (leader, _) = cluster.leader(TIMEOUT).await?;
             let mut followers = cluster.client_urls();
             followers.remove(leader);
-            *self.shared.endpoints.write().await = followers;
+            self.writer.spread_over(followers).await;
             tokio::time::sleep(SETTLING_TIME).await;
             let (now, _) = cluster.leader(TIMEOUT).await?;
             ensure!(now == leader, "another member leads now");
             Ok(leader)
         })
         .await?;
-        let mut results = self.shared.results();
-        results.delays = Delays::default();
-        results.last_put = None;
+        self.since.send_replace(Instant::now());
+        self.slowest_read.send_replace(Duration::ZERO);
         Ok(leader)
     }
 
     /// Waits until all requests under way are answered. Returns the delays since the clients left
     /// the leader.
     pub async fn delays(&self) -> Delays {
-        let _no_requests = self.shared.endpoints.write().await;
-        self.shared.results().delays
+        let _paused = self.writer.pause().await;
+        let history = self.writer.history();
+        let puts = history.since(*self.since.borrow());
+        let latencies = puts.iter().map(|put| put.at - put.begun);
+        let gaps = puts.windows(2).map(|pair| pair[1].at - pair[0].at);
+        Delays {
+            answer: latencies.fold(*self.slowest_read.borrow(), Duration::max),
+            puts: gaps.max().unwrap_or_default(),
+        }
     }
 
     /// Returns the number of errors so far.
     #[must_use]
     pub fn errors(&self) -> usize {
-        self.shared.results().failed.values().sum()
+        self.writer.history().failed.values().sum()
     }
 
     /// Stops the clients after their last answers. Fails if there was any error, or if one of these
     /// members lacks an acknowledged put or has applied a put twice.
     pub async fn finish(self, members: &[String]) -> Result<()> {
-        self.stop.cancel();
-        self.tasks
-            .join_all()
-            .await
-            .into_iter()
-            .collect::<Result<()>>()?;
-        let results = std::mem::take(&mut *self.shared.results());
-        println!("{} puts acknowledged", results.acknowledged.len());
+        let history = self.writer.stop().await;
+        println!("{} puts acknowledged", history.acknowledged.len());
         for member in members {
-            results.check_member(member).await?;
+            etcd::wait_for_revision(member, history.revision, TIMEOUT).await?;
+            let pairs = etcd::read_pairs_locally(member, PREFIX).await?;
+            // Puts without an answer count, too: they may be missing, but not be applied twice.
+            let repeated = pairs.iter().find(|pair| pair.version() != 1);
+            ensure!(
+                repeated.is_none(),
+                "{member} has applied a put more than once: {repeated:?}"
+            );
+            let checked = history.check_values(&etcd::texts(&pairs)?);
+            checked.with_context(|| format!("member at {member}"))?;
         }
-        ensure!(
-            results.failed.is_empty(),
-            "requests failed: {:?}",
-            results.failed
-        );
-        Ok(())
+        history.check_no_failure()
     }
 }
 
-impl SharedState {
-    fn results(&self) -> MutexGuard<'_, Results> {
-        self.results
-            .lock()
-            .expect("no thread panics while it holds the lock")
+struct PutsAndReads {
+    slowest_read: watch::Sender<Duration>,
+}
+
+impl Protocol for PutsAndReads {
+    type Connection = Client;
+
+    async fn connect(&self, endpoint: &str) -> Result<Client> {
+        etcd::client(&[endpoint]).await
     }
 
-    async fn run(self: Arc<Self>, number: usize, stop: CancellationToken) -> Result<()> {
-        let mut connection: Option<(String, Client)> = None;
-        for sequence in 0_u32.. {
-            let pause = Duration::from_millis(fastrand::u64(..PAUSE_MS_MAX));
-            tokio::time::sleep(pause).await;
-            if stop.is_cancelled() {
-                break;
-            }
-            let endpoints = self.endpoints.read().await;
-            let endpoint = &endpoints[number % endpoints.len()];
-            let mut client = match connection.take() {
-                Some((connected, client)) if connected == *endpoint => client,
-                _ => etcd::client(&[endpoint]).await?,
-            };
-            let key = format!("{PREFIX}{number}/{sequence}");
-            match self.put_and_read(&mut client, &key).await {
-                Ok(()) => connection = Some((endpoint.clone(), client)),
-                Err(error) => self.results().on_error(format!("{error:#}")),
-            }
-        }
-        Ok(())
+    fn key(&self, client: usize, sequence: u64) -> String {
+        format!("{PREFIX}{client}/{sequence}")
     }
 
-    async fn put_and_read(&self, client: &mut Client, key: &str) -> Result<()> {
-        let begun = Instant::now();
-        let answer = client.put(key, key, None).await.context("put")?;
-        let header = answer.header().context("the answer has no header")?;
-        self.results().on_put(key, header.revision(), begun);
+    async fn put(&self, client: &mut Client, Put { key, .. }: &Put) -> Result<i64> {
+        let answer = client
+            .put(&**key, value_of(key), None)
+            .await
+            .context("put")?;
+        Ok(answer
+            .header()
+            .context("the answer has no header")?
+            .revision())
+    }
 
+    async fn read_back(&self, client: &mut Client, Put { key, .. }: &Put) -> Result<()> {
         let begun = Instant::now();
-        let answer = client.get(key, None).await.context("read")?;
-        self.results().on_answer(begun);
-        let is_found = answer.kvs().iter().any(|pair| is_put_once(pair, key));
+        let answer = client.get(&**key, None).await.context("read")?;
+        self.slowest_read
+            .send_modify(|it| *it = begun.elapsed().max(*it));
+        let is_put_once =
+            |pair: &KeyValue| pair.version() == 1 && pair.value() == value_of(key).as_bytes();
+        let is_found = answer.kvs().iter().any(is_put_once);
         ensure!(is_found, "a read didn't return the put before it");
         Ok(())
     }
-}
 
-/// Returns whether the key has the value of its only put.
-fn is_put_once(pair: &KeyValue, key: &str) -> bool {
-    pair.version() == 1 && pair.value() == key.as_bytes()
-}
-
-impl Results {
-    fn on_put(&mut self, key: &str, revision: i64, begun: Instant) {
-        self.on_answer(begun);
-        self.acknowledged.push(key.to_owned());
-        self.revision = self.revision.max(revision);
-        let now = Instant::now();
-        if let Some(last) = self.last_put.replace(now) {
-            self.delays.puts = self.delays.puts.max(now - last);
-        }
-    }
-
-    fn on_answer(&mut self, begun: Instant) {
-        self.delays.answer = self.delays.answer.max(begun.elapsed());
-    }
-
-    fn on_error(&mut self, message: String) {
-        *self.failed.entry(message).or_default() += 1;
-    }
-
-    /// Checks that this member has every acknowledged put, and none twice. Reads from this member
-    /// alone, after waiting until it has caught up.
-    async fn check_member(&self, endpoint: &str) -> Result<()> {
-        etcd::wait_for_revision(endpoint, self.revision, TIMEOUT).await?;
-        let pairs = etcd::read_pairs_locally(endpoint, PREFIX).await?;
-        // Puts without an answer count, too: they may be missing, but not be applied twice.
-        let repeated = pairs.iter().find(|pair| pair.version() != 1);
-        ensure!(
-            repeated.is_none(),
-            "{endpoint} has applied a put more than once: {repeated:?}"
-        );
-        let found: BTreeMap<&[u8], &KeyValue> =
-            pairs.iter().map(|pair| (pair.key(), pair)).collect();
-        let is_lost = |key: &&String| {
-            let pair = found.get(key.as_bytes());
-            !pair.is_some_and(|pair| is_put_once(pair, key))
-        };
-        let lost: Vec<&String> = self.acknowledged.iter().filter(is_lost).collect();
-        ensure!(
-            lost.is_empty(),
-            "{} of {} acknowledged puts are missing on {endpoint}; the first is {}",
-            lost.len(),
-            self.acknowledged.len(),
-            lost[0]
-        );
-        Ok(())
+    fn think_time(&self, _: usize) -> Option<Duration> {
+        Some(Duration::from_millis(fastrand::u64(..PAUSE_MS_MAX)))
     }
 }

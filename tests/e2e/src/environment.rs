@@ -4,6 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
+pub use raftery_rig::mongodb::mongod;
 
 /// Whether to run the long form of tests that have one. `make soak` sets this.
 #[must_use]
@@ -72,18 +73,6 @@ pub fn tool(name: &str) -> Result<PathBuf> {
     existing(
         Path::new(&directory).join(name),
         "`make test` builds it; to build it yourself, run hack/tools/build.sh",
-    )
-}
-
-/// Returns the path of `mongod`.
-pub fn mongod() -> Result<PathBuf> {
-    let path = std::env::var_os("RAFTERY_MONGOD").context(
-        "RAFTERY_MONGOD (the path of mongod) is not set; `make test` sets it; to set it yourself: \
-         RAFTERY_MONGOD=$(hack/tools/mongodb.sh)",
-    )?;
-    existing(
-        PathBuf::from(path),
-        "`make test` installs it; to install it yourself, run hack/tools/mongodb.sh",
     )
 }
 

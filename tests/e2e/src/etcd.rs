@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use etcd_client::{
-    Certificate, Client, ConnectOptions, GetOptions, Identity, KeyValue, TlsOptions,
+    Certificate, Client, ConnectOptions, GetOptions, Identity, KeyValue, TlsOptions, Txn, TxnOp,
 };
+use futures::{StreamExt, TryStreamExt, stream};
 use tokio::process::Command;
 
 use crate::pki::Credentials;
@@ -56,13 +57,38 @@ pub fn tls_options(files: &Credentials) -> Result<TlsOptions> {
         .identity(Identity::from_pem(cert?, key?)))
 }
 
+/// Sends `put(0)` to `put(count - 1)` in transactions of `per_txn` puts, of which `in_flight` run
+/// at a time. Returns the highest revision.
+pub async fn fill(
+    client: &Client,
+    count: usize,
+    per_txn: usize,
+    in_flight: usize,
+    mut put: impl FnMut(usize) -> TxnOp,
+) -> Result<i64> {
+    let send = |first| {
+        let puts = Vec::from_iter((first..count).take(per_txn).map(&mut put));
+        let mut client = client.kv_client();
+        async move {
+            let answer = client.txn(Txn::new().and_then(puts)).await?;
+            anyhow::Ok(answer.header().context("no header")?.revision())
+        }
+    };
+    let txns = stream::iter((0..count).step_by(per_txn)).map(send);
+    let revisions: Result<Vec<i64>> = txns.buffer_unordered(in_flight).try_collect().await;
+    Ok(revisions?.into_iter().max().unwrap_or_default())
+}
+
 /// Reads all keys with this prefix from one member, without asking the leader.
 pub async fn read_locally(endpoint: &str, prefix: &str) -> Result<BTreeMap<String, String>> {
     read_texts(client(&[endpoint]).await?, prefix).await
 }
 
 pub(crate) async fn read_texts(member: Client, prefix: &str) -> Result<BTreeMap<String, String>> {
-    let pairs = read_pairs(member, prefix).await?;
+    texts(&read_pairs(member, prefix).await?)
+}
+
+pub(crate) fn texts(pairs: &[KeyValue]) -> Result<BTreeMap<String, String>> {
     let text = |pair: &KeyValue| Ok((pair.key_str()?.to_owned(), pair.value_str()?.to_owned()));
     pairs.iter().map(text).collect()
 }

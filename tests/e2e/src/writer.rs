@@ -1,71 +1,32 @@
-//! Clients that put keys at a fixed rate and record the acknowledged puts.
+//! The rig's writer with the Rust client of etcd. It puts keys at a fixed rate.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::{Duration, Instant};
+use std::ops::Deref;
+use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use etcd_client::{Client, ConnectOptions, TlsOptions};
-use tokio::sync::{Semaphore, watch};
-use tokio::task::JoinSet;
-use tokio_util::sync::CancellationToken;
+use raftery_rig::writer::{self, History, Pace, Protocol, Put, Settings, value_of};
+pub use raftery_rig::writer::{Acknowledged, p99};
+use tokio::sync::watch;
 
-use crate::{etcd, wait};
+use crate::etcd;
 
 /// Number of connections, spread over the endpoints.
-const CONNECTION_COUNT: u32 = 6;
+const CONNECTION_COUNT: usize = 6;
 /// A put without an answer after this has an unknown outcome.
 const PUT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum number of unanswered puts on one connection.
-const PUTS_IN_FLIGHT_MAX: usize = 64;
 
 /// Puts keys at a fixed rate, each key once, and records every acknowledged put. A failed
 /// connection is replaced by one to the next endpoint.
 pub struct Writer {
-    shared: Arc<SharedState>,
-    stop: CancellationToken,
-    tasks: JoinSet<()>,
-}
-
-/// A put that was acknowledged.
-#[derive(Clone, Debug)]
-pub struct Acknowledged {
-    pub key: String,
-    pub begun: Instant,
-    pub at: Instant,
-    /// Revision in the answer.
-    pub revision: i64,
+    prefix: String,
+    writer: writer::Writer,
 }
 
 /// The results of a stopped writer.
 pub struct Record {
     prefix: String,
-    /// Acknowledged puts, in the order of their answers.
-    pub acknowledged: Vec<Acknowledged>,
-    /// Error messages of puts with an unknown outcome, with their number.
-    pub failed: BTreeMap<String, usize>,
-}
-
-struct SharedState {
-    prefix: String,
-    endpoints: Vec<String>,
-    tls: Option<watch::Receiver<TlsOptions>>,
-    acknowledged: Mutex<Vec<Acknowledged>>,
-    failed: Mutex<BTreeMap<String, usize>>,
-}
-
-impl SharedState {
-    fn acknowledged(&self) -> MutexGuard<'_, Vec<Acknowledged>> {
-        self.acknowledged
-            .lock()
-            .expect("no thread panics while it holds the lock")
-    }
-
-    fn failed(&self) -> MutexGuard<'_, BTreeMap<String, usize>> {
-        self.failed
-            .lock()
-            .expect("no thread panics while it holds the lock")
-    }
+    history: History,
 }
 
 impl Writer {
@@ -83,205 +44,34 @@ impl Writer {
         prefix: &str,
         puts_per_second: u32,
     ) -> Self {
-        let shared = Arc::new(SharedState {
-            prefix: format!("{prefix}/"),
-            endpoints,
-            tls,
-            acknowledged: Mutex::default(),
-            failed: Mutex::default(),
-        });
-        let stop = CancellationToken::new();
-        let mut tasks = JoinSet::new();
-        let interval = Duration::from_secs(1) * CONNECTION_COUNT / puts_per_second;
-        for number in 0..CONNECTION_COUNT {
-            let connection = Connection {
-                number,
-                shared: shared.clone(),
-                in_flight: Arc::new(Semaphore::new(PUTS_IN_FLIGHT_MAX)),
-                current: Mutex::new((number as usize, None)),
-            };
-            tasks.spawn(Arc::new(connection).write(interval, stop.clone()));
-        }
-        Self {
-            shared,
-            stop,
-            tasks,
-        }
-    }
-
-    /// Returns the number of acknowledged puts.
-    #[must_use]
-    pub fn acknowledged(&self) -> usize {
-        self.shared.acknowledged().len()
-    }
-
-    /// Waits until a put is acknowledged that was sent after `since`. Returns the time from `since`
-    /// to the acknowledgement.
-    pub async fn wait_for_put_after(&self, since: Instant, limit: Duration) -> Result<Duration> {
-        let what = "a put is acknowledged";
-        let (at, _) = wait::until(what, limit, async || {
-            let acknowledged = self.shared.acknowledged();
-            let newest_first = acknowledged.iter().rev().take_while(|ack| ack.at >= since);
-            newest_first
-                .filter(|ack| ack.begun >= since)
-                .map(|ack| ack.at)
-                .min()
-                .with_context(|| {
-                    format!(
-                        "puts fail, most often with {:?}",
-                        most_frequent(&self.shared.failed())
-                    )
-                })
-        })
-        .await?;
-        Ok(at - since)
+        let prefix = format!("{prefix}/");
+        let settings = Settings {
+            clients: CONNECTION_COUNT,
+            pace: Pace::Probing(puts_per_second),
+            timeout: PUT_TIMEOUT,
+        };
+        let writer = start(endpoints, tls, &prefix, 0, settings);
+        Self { prefix, writer }
     }
 
     /// Stops after the last answers.
-    pub async fn stop(mut self) -> Record {
-        self.stop.cancel();
-        while self.tasks.join_next().await.is_some() {}
+    pub async fn stop(self) -> Record {
         Record {
-            prefix: self.shared.prefix.clone(),
-            acknowledged: std::mem::take(&mut *self.shared.acknowledged()),
-            failed: std::mem::take(&mut *self.shared.failed()),
+            prefix: self.prefix,
+            history: self.writer.stop().await,
         }
     }
 }
 
-fn most_frequent(failed: &BTreeMap<String, usize>) -> Option<&String> {
-    failed
-        .iter()
-        .max_by_key(|(_, times)| **times)
-        .map(|(message, _)| message)
-}
+impl Deref for Writer {
+    type Target = writer::Writer;
 
-struct Connection {
-    number: u32,
-    shared: Arc<SharedState>,
-    in_flight: Arc<Semaphore>,
-    /// The current endpoint as a number that only grows (modulo the number of endpoints), and the
-    /// client once connected.
-    current: Mutex<(usize, Option<Client>)>,
-}
-
-impl Connection {
-    /// Sends puts at fixed times, even if earlier ones are unanswered. So a slow cluster doesn't
-    /// reduce the rate at which it is probed.
-    async fn write(self: Arc<Self>, interval: Duration, stop: CancellationToken) {
-        let mut clock = tokio::time::interval(interval);
-        clock.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
-        let mut puts = JoinSet::new();
-        let mut tls = self.shared.tls.clone();
-        for sequence in 0u64.. {
-            tokio::select! {
-                () = stop.cancelled() => break,
-                _ = clock.tick() => {}
-            }
-            if tls
-                .as_mut()
-                .is_some_and(|tls| tls.borrow_and_update().has_changed())
-            {
-                self.current().1 = None;
-            }
-            while puts.try_join_next().is_some() {}
-            if let Ok(permit) = self.in_flight.clone().try_acquire_owned() {
-                let this = self.clone();
-                puts.spawn(async move {
-                    this.put(sequence).await;
-                    drop(permit);
-                });
-            }
-        }
-        while puts.join_next().await.is_some() {}
+    fn deref(&self) -> &Self::Target {
+        &self.writer
     }
-
-    async fn put(&self, sequence: u64) {
-        let key = format!("{}{}-{sequence:06}", self.shared.prefix, self.number);
-        let begun = Instant::now();
-        let endpoint_number = self.current().0;
-        let answer = tokio::time::timeout(PUT_TIMEOUT, async {
-            let mut client = self.client().await?;
-            Ok::<_, anyhow::Error>(client.put(key.clone(), value(&key), None).await?)
-        });
-        let message = match answer.await {
-            Ok(Ok(answer)) => {
-                self.shared.acknowledged().push(Acknowledged {
-                    key,
-                    begun,
-                    at: Instant::now(),
-                    revision: answer.header().map_or(0, |header| header.revision()),
-                });
-                return;
-            }
-            Ok(Err(error)) => format!("{error:#}"),
-            Err(_) => format!("no answer within {PUT_TIMEOUT:?}"),
-        };
-        *self.shared.failed().entry(message).or_default() += 1;
-        let mut current = self.current();
-        if current.0 == endpoint_number {
-            *current = (endpoint_number + 1, None);
-        }
-    }
-
-    async fn client(&self) -> Result<Client> {
-        let endpoint_number = {
-            let current = self.current();
-            if let Some(client) = &current.1 {
-                return Ok(client.clone());
-            }
-            current.0
-        };
-        let endpoint = &self.shared.endpoints[endpoint_number % self.shared.endpoints.len()];
-        let mut options = ConnectOptions::new().with_connect_timeout(Duration::from_millis(500));
-        if let Some(tls) = &self.shared.tls {
-            options = options.with_tls(tls.borrow().clone());
-        }
-        let client = Client::connect([endpoint], Some(options)).await?;
-        let mut current = self.current();
-        if current.0 == endpoint_number {
-            current.1 = Some(client.clone());
-        }
-        Ok(client)
-    }
-
-    fn current(&self) -> MutexGuard<'_, (usize, Option<Client>)> {
-        self.current
-            .lock()
-            .expect("no thread panics while it holds the lock")
-    }
-}
-
-fn value(key: &str) -> String {
-    format!("value of {key}")
 }
 
 impl Record {
-    /// Returns the longest time between two acknowledgements.
-    #[must_use]
-    pub fn longest_gap(&self) -> Duration {
-        let pairs = self.acknowledged.windows(2);
-        pairs
-            .map(|pair| pair[1].at - pair[0].at)
-            .max()
-            .unwrap_or_default()
-    }
-
-    /// Checks that no two acknowledged writes have the same revision.
-    pub fn check_revisions(&self) -> Result<()> {
-        let mut seen = BTreeMap::new();
-        for ack in &self.acknowledged {
-            if let Some(other) = seen.insert(ack.revision, &ack.key) {
-                bail!(
-                    "{} and {other} were both acknowledged at revision {}",
-                    ack.key,
-                    ack.revision
-                );
-            }
-        }
-        Ok(())
-    }
-
     /// Checks that this member has every acknowledged write. Reads from this member alone, after
     /// waiting until it has caught up.
     pub async fn check_member(&self, endpoint: &str) -> Result<()> {
@@ -291,37 +81,67 @@ impl Record {
 
     /// Like `check_member`, with a client of that member.
     pub async fn check_through(&self, member: Client) -> Result<()> {
-        let last = self.acknowledged.iter().map(|ack| ack.revision).max();
-        let last = last.context("nothing was acknowledged")?;
-        etcd::wait_until_applied(member.clone(), last, Duration::from_secs(30)).await?;
-        let found = etcd::read_texts(member, &self.prefix).await?;
-        let mut missing = Vec::new();
-        for ack in &self.acknowledged {
-            if found.get(&ack.key) != Some(&value(&ack.key)) {
-                missing.push((&ack.key, ack.revision, found.get(&ack.key)));
-            }
+        ensure!(!self.acknowledged.is_empty(), "nothing was acknowledged");
+        etcd::wait_until_applied(member.clone(), self.revision, Duration::from_secs(30)).await?;
+        self.check_values(&etcd::read_texts(member, &self.prefix).await?)
+    }
+}
+
+impl Deref for Record {
+    type Target = History;
+
+    fn deref(&self) -> &History {
+        &self.history
+    }
+}
+
+/// Starts a writer with other settings. It appends incompressible padding to each value.
+#[must_use]
+pub fn start(
+    endpoints: Vec<String>,
+    tls: Option<watch::Receiver<TlsOptions>>,
+    prefix: &str,
+    padding_bytes: usize,
+    settings: Settings,
+) -> writer::Writer {
+    let puts = Puts {
+        prefix: prefix.to_owned(),
+        padding: etcd::unpackable(padding_bytes),
+        tls,
+    };
+    writer::Writer::start(puts, endpoints, settings, |tasks, it| tasks.spawn(it.run()))
+}
+
+struct Puts {
+    prefix: String,
+    padding: String,
+    tls: Option<watch::Receiver<TlsOptions>>,
+}
+
+impl Protocol for Puts {
+    /// The receiver shows whether the TLS options have changed since the client was created.
+    type Connection = (Client, Option<watch::Receiver<TlsOptions>>);
+
+    async fn connect(&self, endpoint: &str) -> Result<Self::Connection> {
+        let mut options = ConnectOptions::new().with_connect_timeout(Duration::from_millis(500));
+        let mut tls = self.tls.clone();
+        if let Some(tls) = &mut tls {
+            options = options.with_tls(tls.borrow_and_update().clone());
         }
-        ensure!(
-            missing.is_empty(),
-            "{} of {} acknowledged writes are missing; the first is {:?}",
-            missing.len(),
-            self.acknowledged.len(),
-            missing[0],
-        );
-        Ok(())
+        Ok((Client::connect([endpoint], Some(options)).await?, tls))
     }
 
-    /// Summarises the results in one line.
-    #[must_use]
-    pub fn summary(&self) -> String {
-        format!(
-            "{} puts acknowledged, longest gap {:.2} s, {} with an unknown outcome{}",
-            self.acknowledged.len(),
-            self.longest_gap().as_secs_f64(),
-            self.failed.values().sum::<usize>(),
-            most_frequent(&self.failed)
-                .map(|m| format!(" (most frequent: {m})"))
-                .unwrap_or_default(),
-        )
+    fn key(&self, client: usize, sequence: u64) -> String {
+        format!("{}{client}-{sequence:06}", self.prefix)
+    }
+
+    async fn put(&self, (client, _): &mut Self::Connection, put: &Put) -> Result<i64> {
+        let value = value_of(&put.key) + &self.padding;
+        let answer = client.put(&*put.key, value, None).await?;
+        Ok(answer.header().map_or(0, |header| header.revision()))
+    }
+
+    fn must_reconnect(&self, _: usize, (_, tls): &Self::Connection) -> bool {
+        tls.as_ref().is_some_and(|tls| tls.borrow().has_changed())
     }
 }

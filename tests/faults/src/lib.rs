@@ -9,10 +9,12 @@
 //!   ports for them.
 //! - [`launcher`]: servers of Raftery or etcd as such processes, bootstrapped into a cluster.
 //! - [`proxy`]: network links that can be slow, lossy, held or cut, in one or both directions;
-//!   a bandwidth for each node; connections that hang.
+//!   a bandwidth for each node; connections that hang, or break after a number of bytes.
 //! - [`slowfs`]: disks that can be slow, fail, fill up or freeze. They are served by the program
 //!   `slowfs`.
 //! - [`volume`]: disks of a fixed size.
+//! - [`writer`]: clients that put keys in the background, and the checks of their history.
+//! - [`mongodb`]: a MongoDB server.
 //! - [`procfs`]: CPU time and memory of processes.
 //! - [`wait`]: waits for a condition. [`http`]: reads a server's HTTP endpoints.
 //! - [`certificates`]: CAs and certificates in files. [`api_server`]: the flags of a kube-apiserver.
@@ -26,6 +28,7 @@ pub mod certificates;
 pub mod http;
 pub mod launcher;
 pub mod linear;
+pub mod mongodb;
 pub mod ports;
 pub mod process;
 pub mod procfs;
@@ -34,3 +37,4 @@ pub mod report;
 pub mod slowfs;
 pub mod volume;
 pub mod wait;
+pub mod writer;

@@ -12,10 +12,13 @@
 //! held, bytes in the other direction still pass, as in a network that loses packets one way.
 //!
 //! A node can also have a bandwidth that all its connections share, and single connections can hang.
+//!
+//! A [`CuttingProxy`] breaks the connections between a server and its clients.
 
 mod address;
 mod bandwidth;
 mod connections;
+mod cutting;
 mod forward;
 mod port;
 mod shape;
@@ -34,6 +37,7 @@ pub use address::NodeAddress;
 use bandwidth::{Card, Cards};
 pub use connections::ConnectionKind;
 use connections::Connections;
+pub use cutting::{CutAfter, CuttingProxy};
 use forward::{Route, forward_connection};
 use port::Port;
 use shape::{Direction, Jitter};

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use mongodb::bson::{Bson, Document};
 use raftery_export::{COLLECTIONS, documents};
 
-use super::{LINEAGE, MongoServer, collection};
+use super::{LINEAGE, MongodbServer, collection};
 
 const QUERIES: usize = 10;
 const QUERIES_PAGE: &str = "examples/ledger/README.md";
@@ -41,7 +41,7 @@ fn assert_content(name: &str, expected: &str) {
 #[tokio::test]
 #[ignore = "needs MongoDB; `make test` runs it"]
 async fn the_documented_queries_return_the_documented_results() {
-    let server = MongoServer::start();
+    let server = MongodbServer::start().unwrap();
     for name in COLLECTIONS {
         let file = format!("examples/ledger/{name}.jsonl");
         assert_content(&file, &sample_data(name));
@@ -93,7 +93,7 @@ fn every_field_of_a_document_is_documented() {
 }
 
 /// Runs a query of the form `db.COLLECTION.aggregate([...])`, as mongosh would.
-async fn results(server: &MongoServer, query: &str) -> Vec<String> {
+async fn results(server: &MongodbServer, query: &str) -> Vec<String> {
     let (name, stages) = query
         .strip_prefix("db.")
         .unwrap()

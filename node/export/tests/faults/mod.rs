@@ -1,13 +1,13 @@
 //! Servers that hang, send half a response, or return errors. The status must name the cause, and
 //! connections must not pile up.
 
-mod cut;
 mod fake;
 
 use mongodb::bson::doc;
 use raftery_export::{COLLECTIONS, ExportError, Exporter};
+use raftery_rig::proxy::{CutAfter, CuttingProxy};
 
-use super::{Duration, LINEAGE, MongoServer, TestLoop, assert_stored_once, collection, rows};
+use super::{Duration, LINEAGE, MongodbServer, TestLoop, assert_stored_once, collection, rows};
 use fake::{FakeServer, Fault};
 
 /// The driver's connections of one attempt (two for operations, others that monitor the server),
@@ -78,9 +78,13 @@ async fn a_slow_server_gets_all_documents_with_majority_write_concern() {
 #[tokio::test]
 #[ignore = "needs MongoDB; `make test` runs it"]
 async fn a_backlog_gets_through_although_connections_keep_breaking() {
-    let server = MongoServer::start();
-    let uri = cut::start_proxy(server.port(), 48 << 10).await;
-    let mut export = TestLoop::start(&uri);
+    let server = MongodbServer::start().unwrap();
+    let limits = || CutAfter {
+        request_bytes: 48 << 10,
+        response_bytes: u64::MAX,
+    };
+    let proxy = CuttingProxy::start(server.address(), limits).await.unwrap();
+    let mut export = TestLoop::start(&format!("mongodb://{}/", proxy.address()));
     export.source.append(0, 300);
     export.is_leading.send_replace(true);
     export.until_exported(299).await;

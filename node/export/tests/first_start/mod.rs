@@ -14,7 +14,7 @@ use raftery_rig::ports::free_port;
 use raftery_rig::process::Process;
 use raftery_rig::wait;
 
-use super::{Duration, LINEAGE, MongoServer, TIMEOUT, TestLoop, rows, server, stored_windows_at};
+use super::{Duration, LINEAGE, MongodbServer, TIMEOUT, TestLoop, rows, stored_windows_at};
 
 const CREATE_USER: &str = r#"db.getSiblingDB("raftery").runCommand({"createUser":"raftery","pwd":"pw","roles":["readWrite"]});"#;
 /// Runs in place of each program that the script calls. A call that it has not seen before kills the
@@ -49,7 +49,7 @@ impl Image {
             .current_dir(checkout("hack/devcluster/mongodb"));
         assert!(go.status().unwrap().success());
         symlink("docker-entrypoint.sh", bin.join("mongosh")).unwrap();
-        symlink(server::binary(), bin.join("mongod")).unwrap();
+        symlink(raftery_rig::mongodb::mongod().unwrap(), bin.join("mongod")).unwrap();
         fs::create_dir(&sabotage).unwrap();
         for name in ["mongod", "mongosh", "mkdir", "mv", "rm", "rmdir", "sync"] {
             fs::write(sabotage.join(name), SABOTEUR).unwrap();
@@ -172,10 +172,10 @@ async fn a_first_start_may_be_killed_at_each_step() {
 #[ignore = "needs Go"]
 async fn an_existing_database_keeps_its_documents_and_gets_its_users() {
     let (image, data) = (Image::build(), tempfile::tempdir().unwrap());
-    let mut old = MongoServer::start_in(tempfile::tempdir_in(&data).unwrap(), &[]);
+    let mut old = MongodbServer::start_in(tempfile::tempdir_in(&data).unwrap(), &[]).unwrap();
     let exporter = Exporter::connect(&old.uri(), LINEAGE, None).await.unwrap();
     exporter.export(&rows(0, 5)).await.unwrap();
-    old.kill();
+    old.kill().unwrap();
     let database = fs::read_dir(&data).unwrap().next().unwrap().unwrap().path();
 
     // The entrypoint alone never completes a database without users.

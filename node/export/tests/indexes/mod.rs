@@ -4,11 +4,11 @@ use mongodb::bson::doc;
 use raftery_export::{Archive, Exporter, REWARDS_COLLECTION};
 
 use super::{
-    Duration, HOUR, LINEAGE, MongoServer, OTHER_LINEAGE, TestLoop, assert_stored_once, collection,
-    rows, rows_of_age, run,
+    Duration, HOUR, LINEAGE, MongodbServer, OTHER_LINEAGE, TestLoop, assert_stored_once,
+    collection, rows, rows_of_age, run,
 };
 
-async fn create_ttl_index(server: &MongoServer, name: &str) {
+async fn create_ttl_index(server: &MongodbServer, name: &str) {
     let index = doc! { "name": name, "key": { "at": 1 }, "expireAfterSeconds": 3_600 };
     let command = doc! { "createIndexes": REWARDS_COLLECTION, "indexes": [index] };
     run(server, "raftery", command).await;
@@ -30,7 +30,7 @@ async fn export_until_warning(export: &mut TestLoop, words: Option<&str>) {
     panic!("expected {words:?}, got {:?}", export.warning());
 }
 
-async fn assert_indexes(server: &MongoServer, on_time: &str) {
+async fn assert_indexes(server: &MongodbServer, on_time: &str) {
     let rewards = collection(server, REWARDS_COLLECTION).await;
     let mut names = Vec::new();
     for _ in 0..600 {
@@ -46,7 +46,7 @@ async fn assert_indexes(server: &MongoServer, on_time: &str) {
 #[tokio::test]
 #[ignore = "needs MongoDB; `make test` runs it"]
 async fn an_old_ttl_index_stays_until_its_cluster_is_upgraded() {
-    let server = MongoServer::start();
+    let server = MongodbServer::start().unwrap();
     create_ttl_index(&server, "retention").await;
     let old_cluster = Exporter::connect(&server.uri(), OTHER_LINEAGE, None).await;
     let fresh = rows_of_age(0, 2, Duration::ZERO);
@@ -74,7 +74,7 @@ async fn an_old_ttl_index_stays_until_its_cluster_is_upgraded() {
 #[tokio::test]
 #[ignore = "needs MongoDB; `make test` runs it"]
 async fn an_administrators_ttl_index_is_kept_and_reported() {
-    let server = MongoServer::start();
+    let server = MongodbServer::start().unwrap();
     create_ttl_index(&server, "at_1").await;
     let mut export = TestLoop::leading(&server.uri(), |_| {});
     export_until_warning(&mut export, Some("TTL index at_1")).await;
@@ -95,7 +95,7 @@ async fn an_index_that_is_refused_or_hangs_only_causes_a_warning() {
             "still building",
         ),
     ] {
-        let server = MongoServer::start_in(tempfile::tempdir().unwrap(), &flags);
+        let server = MongodbServer::start_in(tempfile::tempdir().unwrap(), &flags).unwrap();
         fault.insert("failCommands", ["createIndexes"].as_slice());
         let fail = doc! { "configureFailPoint": "failCommand", "mode": "alwaysOn", "data": fault };
         run(&server, "admin", fail).await;

@@ -4,7 +4,7 @@ use mongodb::bson::doc;
 use raftery_export::{Archive, Exporter};
 
 use super::{
-    Duration, HOUR, INTERVALS_COLLECTION, LINEAGE, MongoServer, TIMEOUT, TestLoop,
+    Duration, HOUR, INTERVALS_COLLECTION, LINEAGE, MongodbServer, TIMEOUT, TestLoop,
     assert_stored_once, count, rows, run,
 };
 
@@ -14,9 +14,9 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// Returns a server that has the collections, their indexes and windows 0 to 2, and whose journal
 /// is paused.
-async fn paused_server() -> MongoServer {
+async fn paused_server() -> MongodbServer {
     let flags = ["--setParameter", "enableTestCommands=1"];
-    let server = MongoServer::start_in(tempfile::tempdir().unwrap(), &flags);
+    let server = MongodbServer::start_in(tempfile::tempdir().unwrap(), &flags).unwrap();
     let mut export = TestLoop::leading(&server.uri(), |_| {});
     export.source.append(0, 3);
     export.until_exported(2).await;
@@ -28,7 +28,7 @@ async fn paused_server() -> MongoServer {
     server
 }
 
-async fn resume(server: &MongoServer) {
+async fn resume(server: &MongodbServer) {
     let resume = doc! { "configureFailPoint": FAIL_POINT, "mode": "off" };
     run(server, "admin", resume).await;
 }
@@ -55,7 +55,7 @@ async fn an_export_succeeds_only_after_the_journal_is_written() {
     }
     resume(&server).await;
     exporter.export(&rows(3, 5)).await.unwrap();
-    server.restart_with(&[]);
+    server.restart_with(&[]).unwrap();
     assert_stored_once(&server, 5).await;
 }
 

@@ -3,7 +3,7 @@
 use mongodb::bson::doc;
 use raftery_export::{COLLECTIONS, Exporter, REWARDS_COLLECTION, SCORINGS_COLLECTION};
 
-use super::{Duration, LINEAGE, MongoServer, TestLoop, assert_stored_once, collection, rows};
+use super::{Duration, LINEAGE, MongodbServer, TestLoop, assert_stored_once, collection, rows};
 
 /// More seconds than between two checks of the exporter.
 const CHECK_SECONDS: u64 = 12;
@@ -11,7 +11,7 @@ const CHECK_SECONDS: u64 = 12;
 #[tokio::test]
 #[ignore = "needs MongoDB; `make test` runs it"]
 async fn dropped_collections_are_restored_with_their_indexes() {
-    let server = MongoServer::start();
+    let server = MongodbServer::start().unwrap();
     let mut export = TestLoop::start(&server.uri());
     export.is_leading.send_replace(true);
     export.source.append(0, 600);
@@ -37,7 +37,7 @@ async fn dropped_collections_are_restored_with_their_indexes() {
 #[tokio::test]
 #[ignore = "needs MongoDB; `make test` runs it"]
 async fn the_next_leader_completes_a_restored_backup() {
-    let server = MongoServer::start();
+    let server = MongodbServer::start().unwrap();
     let mut export = TestLoop::start(&server.uri());
     export.is_leading.send_replace(true);
     export.source.append(0, 900);
@@ -60,7 +60,7 @@ async fn the_next_leader_completes_a_restored_backup() {
 #[tokio::test]
 #[ignore = "needs MongoDB; `make test` runs it"]
 async fn a_single_missing_document_is_detected() {
-    let server = MongoServer::start();
+    let server = MongodbServer::start().unwrap();
     let exporter = Exporter::connect(&server.uri(), LINEAGE, None)
         .await
         .unwrap();

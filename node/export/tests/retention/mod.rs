@@ -5,12 +5,12 @@ use raftery_export::{
 };
 
 use super::{
-    Duration, HOUR, LINEAGE, MongoServer, OTHER_LINEAGE, TestLoop, count, rows, rows_of_age,
+    Duration, HOUR, LINEAGE, MongodbServer, OTHER_LINEAGE, TestLoop, count, rows, rows_of_age,
 };
 
 /// Exports 1,500 old batches of [`LINEAGE`] with a retention and 10 of [`OTHER_LINEAGE`] without,
 /// and lets both loops make their checks after that.
-async fn export_two_lineages(server: &MongoServer, options: &str) {
+async fn export_two_lineages(server: &MongodbServer, options: &str) {
     let uri = format!("{}{options}", server.uri());
     let mut short = TestLoop::leading(&uri, |settings| settings.retention = Some(HOUR));
     let mut forever = TestLoop::leading(&server.uri(), |settings| {
@@ -38,7 +38,7 @@ async fn export_two_lineages(server: &MongoServer, options: &str) {
 #[tokio::test]
 #[ignore = "needs MongoDB; `make test` runs it"]
 async fn a_retention_deletes_no_document_of_another_cluster() {
-    let server = MongoServer::start();
+    let server = MongodbServer::start().unwrap();
     export_two_lineages(&server, "").await;
     for name in [REWARDS_COLLECTION, INTERVALS_COLLECTION] {
         assert_eq!(count(&server, name, LINEAGE).await, 2 * (1 + 3), "{name}");
@@ -61,7 +61,7 @@ async fn a_retention_deletes_no_document_of_another_cluster() {
 #[tokio::test]
 #[ignore = "needs MongoDB; `make test` runs it"]
 async fn earlier_lineages_expire_in_an_exclusive_database() {
-    let server = MongoServer::start();
+    let server = MongodbServer::start().unwrap();
     export_two_lineages(&server, "&appName=raftery-exclusive").await;
     for name in [REWARDS_COLLECTION, INTERVALS_COLLECTION] {
         assert_eq!(count(&server, name, OTHER_LINEAGE).await, 0, "{name}");
@@ -72,7 +72,7 @@ async fn earlier_lineages_expire_in_an_exclusive_database() {
 #[tokio::test]
 #[ignore = "needs MongoDB; `make test` runs it"]
 async fn expired_documents_do_not_count_as_missing() {
-    let server = MongoServer::start();
+    let server = MongodbServer::start().unwrap();
     let exporter = Exporter::connect(&server.uri(), LINEAGE, Some(HOUR))
         .await
         .unwrap();
@@ -88,7 +88,7 @@ async fn expired_documents_do_not_count_as_missing() {
 #[tokio::test]
 #[ignore = "needs MongoDB; `make test` runs it"]
 async fn a_lineage_that_was_dropped_whole_keeps_later_documents() {
-    let server = MongoServer::start();
+    let server = MongodbServer::start().unwrap();
     let records = super::collection(&server, "lineages").await;
     let record = super::doc! { "_id": LINEAGE, "dropped_before_index": i64::MAX };
     records.insert_one(record).await.unwrap();

@@ -11,7 +11,7 @@ use raftery_export::{
 };
 use raftery_ledger::{LedgerPage, LedgerRow};
 
-use super::{Duration, MongoServer, TestLoop, collection, count, rows_of_age};
+use super::{Duration, MongodbServer, TestLoop, collection, count, rows_of_age};
 
 /// Returns the lineage and the batches of the sample.
 fn ledger() -> (String, Vec<LedgerRow>) {
@@ -21,14 +21,14 @@ fn ledger() -> (String, Vec<LedgerRow>) {
     (page.lineage, rows)
 }
 
-async fn server_with_sample() -> MongoServer {
-    let server = MongoServer::start();
+async fn server_with_sample() -> MongodbServer {
+    let server = MongodbServer::start().unwrap();
     sample::load(&server.uri()).await;
     server
 }
 
 /// Leads a converted cluster until it has exported a new batch, after the old ones once more.
-async fn continue_export(server: &MongoServer, retention: Option<Duration>) -> TestLoop {
+async fn continue_export(server: &MongodbServer, retention: Option<Duration>) -> TestLoop {
     let (lineage, rows) = ledger();
     let mut export = TestLoop::leading(&server.uri(), |settings| {
         (settings.lineage, settings.retention) = (lineage, retention);
@@ -46,7 +46,7 @@ async fn export_new_batch(export: &mut TestLoop, window: u64) {
     export.until_exported(window).await;
 }
 
-async fn assert_sample_is_stored(server: &MongoServer) {
+async fn assert_sample_is_stored(server: &MongodbServer) {
     let (lineage, rows) = ledger();
     let archive = Archive::connect(&server.uri(), &lineage).await.unwrap();
     let bytes =

@@ -8,7 +8,7 @@ use mongodb::bson::doc;
 use raftery_export::{ExportError, ExportStatus, Exporter, MongodbTls};
 use raftery_tls::{Authority, Profile, Usage, valid_for};
 
-use super::{LINEAGE, MongoServer, TestLoop, rows};
+use super::{LINEAGE, MongodbServer, TestLoop, rows};
 
 /// Writes `ca.pem`, `server.pem`, `client.pem` and `stranger.pem`. All but the first contain a
 /// certificate and its key, because MongoDB and its drivers expect both in one file.
@@ -33,7 +33,7 @@ fn write_certificates(directory: &Path) {
 }
 
 /// Restarts the server with TLS. It then requires client certificates.
-fn restart_with_tls(server: &mut MongoServer, certificates: &Path, flags: &[&str]) {
+fn restart_with_tls(server: &mut MongodbServer, certificates: &Path, flags: &[&str]) {
     let file = |name: &str| certificates.join(name).display().to_string();
     let (certificate, ca) = (file("server.pem"), file("ca.pem"));
     let tls = [
@@ -44,7 +44,7 @@ fn restart_with_tls(server: &mut MongoServer, certificates: &Path, flags: &[&str
         "--tlsCAFile",
         &ca,
     ];
-    server.restart_with(&[&tls, flags].concat());
+    server.restart_with(&[&tls, flags].concat()).unwrap();
 }
 
 #[tokio::test]
@@ -53,7 +53,7 @@ async fn a_client_certificate_can_replace_user_and_password() {
     let files = tempfile::tempdir().unwrap();
     write_certificates(files.path());
     let file = |name: &str| files.path().join(name).display().to_string();
-    let mut server = MongoServer::start();
+    let mut server = MongodbServer::start().unwrap();
     let client = Client::with_uri_str(server.uri()).await.unwrap();
     let role = doc! { "role": "readWriteAnyDatabase", "db": "admin" };
     let is_durable = doc! { "w": 1, "j": true };
@@ -65,7 +65,7 @@ async fn a_client_certificate_can_replace_user_and_password() {
         format!(
             "mongodb://127.0.0.1:{}/?directConnection=true&tls=true&tlsCAFile={}\
              &tlsCertificateKeyFile={}&authMechanism=MONGODB-X509&authSource=%24external",
-            server.port(),
+            server.address().port(),
             file("ca.pem"),
             file(certificate)
         )
@@ -88,11 +88,11 @@ async fn a_private_authority_and_a_client_certificate_work_together() {
     let files = tempfile::tempdir().unwrap();
     write_certificates(files.path());
     let file = |name: &str| files.path().join(name).display().to_string();
-    let mut server = MongoServer::start();
+    let mut server = MongodbServer::start().unwrap();
     restart_with_tls(&mut server, files.path(), &[]);
     let base = format!(
         "mongodb://127.0.0.1:{}/?directConnection=true",
-        server.port()
+        server.address().port()
     );
     let ca = file("ca.pem");
     let client = file("client.pem");
@@ -123,7 +123,7 @@ async fn a_private_authority_and_a_client_certificate_work_together() {
 #[ignore = "needs MongoDB; `make test` runs it"]
 async fn the_export_picks_up_late_and_replaced_certificates() {
     let files = tempfile::tempdir().unwrap();
-    let mut server = MongoServer::start();
+    let mut server = MongodbServer::start().unwrap();
     let tls = MongodbTls {
         is_required: true,
         ca_file: Some(files.path().join("ca.pem")),

@@ -7,7 +7,7 @@ use raftery_export::{
 use raftery_rig::volume::Volume;
 
 use super::{
-    Duration, FOLLOWERS, LINEAGE, MongoServer, OTHER_LINEAGE, TestLoop, count, doc, rows, run,
+    Duration, FOLLOWERS, LINEAGE, MongodbServer, OTHER_LINEAGE, TestLoop, count, doc, rows, run,
 };
 
 const MIB: u64 = 1 << 20;
@@ -22,7 +22,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(180);
 
 /// A server on a volume, with a few documents of another cluster. The fields drop in this order.
 struct Setup {
-    server: MongoServer,
+    server: MongodbServer,
     volume: Volume,
     _directory: tempfile::TempDir,
 }
@@ -43,7 +43,7 @@ impl Setup {
         if !is_soak() {
             flags.extend(short);
         }
-        let server = MongoServer::start_in(data, &flags);
+        let server = MongodbServer::start_in(data, &flags).unwrap();
         let other = Exporter::connect(&server.uri(), OTHER_LINEAGE, None).await;
         other.unwrap().export(&rows(0, 10)).await.unwrap();
         if !is_soak() {
@@ -179,7 +179,7 @@ async fn the_export_warns_pauses_and_resumes_when_there_is_room() {
     assert!(was_warned);
     assert!(error.contains("whenFull: DropOldest"), "{error}");
     // What is left suffices to recover from a crash.
-    setup.server.restart_with(&[]);
+    setup.server.restart_with(&[]).unwrap();
 
     setup.volume.leave_free(VOLUME_BYTES).unwrap();
     export.until_exported(windows - 1).await;

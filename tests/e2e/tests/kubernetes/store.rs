@@ -18,6 +18,7 @@ use raftery_e2e::kube::Sandbox;
 use raftery_e2e::machines::node;
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::report::Progress;
+use raftery_e2e::writer::p99;
 use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::{interval, sleep};
@@ -323,14 +324,6 @@ async fn list(pods: Api<Pod>, has_ended: Arc<AtomicBool>) -> Result<Seen> {
         sleep(LIST_INTERVAL).await;
     }
     Ok(seen)
-}
-
-fn p99(mut times: Vec<Duration>) -> Result<Duration> {
-    times.sort_unstable();
-    times
-        .get(times.len() * 99 / 100)
-        .copied()
-        .context("no request succeeded")
 }
 
 /// Returns the CPU time that a member of the store has used.

@@ -104,7 +104,7 @@ async fn turn_on_under_load(demo: &RaftCluster, users: Value) -> Result<()> {
     writer
         .wait_for_put_after(Instant::now(), READY_LIMIT)
         .await?;
-    let mut failed = writer.stop().await.failed;
+    let mut failed = writer.stop().await.failed.clone();
     // On a busy machine, the writer gives up on a put that is only late.
     failed.retain(|error, _| !error.starts_with("no answer within"));
     ensure!(failed.is_empty(), "{failed:?}");

@@ -1,19 +1,16 @@
 //! Test of a member that needs a snapshot while clients write.
 
 use std::num::NonZeroU64;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use etcd_client::GetOptions;
 use raftery_e2e::bare::{Cluster, Node};
 use raftery_e2e::environment::is_soak;
-use raftery_e2e::etcd::{self, unpackable};
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::proxy::{Link, Network, Shape};
-use raftery_e2e::wait;
-use tokio::task::JoinSet;
+use raftery_e2e::{etcd, wait, writer};
+use raftery_rig::writer::{Pace, Settings};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Number of writers, each with one put at a time.
@@ -66,10 +63,19 @@ async fn a_member_that_needs_a_snapshot_catches_up_while_clients_write() -> Outc
         .filter(|index| *index != late)
         .map(|index| cluster.nodes[index].client_url())
         .collect();
-    let value = unpackable(form.value_bytes).into_bytes();
-    Load::start(&others, "state", &value, None)
-        .until(form.state_bytes)
-        .await?;
+    let start_writer = |prefix, pace| {
+        let settings = Settings {
+            clients: WRITERS,
+            pace,
+            timeout: TIMEOUT,
+        };
+        writer::start(others.clone(), None, prefix, form.value_bytes, settings)
+    };
+    let state = start_writer("state/", Pace::ClosedLoop);
+    while state.acknowledged() * form.value_bytes < form.state_bytes {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    state.stop().await;
     // After a restart, the log contains only entries that the store may lack, so the late member
     // needs a snapshot.
     for (index, node) in cluster.nodes.iter_mut().enumerate() {
@@ -89,12 +95,15 @@ async fn a_member_that_needs_a_snapshot_catches_up_while_clients_write() -> Outc
         ..Shape::default()
     };
     network.set_inbound(late, Link::Shaped(slow));
-    let load = Load::start(&others, "load", &value, Some(form.written_per_second));
+    let pace = Pace::Sequential((form.written_per_second / form.value_bytes) as u32);
+    let load = start_writer("load/", pace);
     let began = Instant::now();
     cluster.nodes[late].start()?;
     wait_until_following(&cluster.nodes[late], &others, form.limit).await?;
     let took = began.elapsed();
-    let written = load.stop().await?;
+    // Puts may fail during a leader change. They aren't counted.
+    let written = load.acknowledged() * form.value_bytes;
+    drop(load);
     let sent: usize = cluster
         .nodes
         .iter()
@@ -135,59 +144,4 @@ async fn wait_until_following(node: &Node, others: &[String], limit: Duration) -
     })
     .await?;
     Ok(())
-}
-
-/// Clients that write new keys.
-struct Load {
-    written: Arc<AtomicUsize>,
-    writers: JoinSet<Result<()>>,
-}
-
-impl Load {
-    /// Starts writing, at this many bytes per second or as fast as possible.
-    fn start(urls: &[String], prefix: &str, value: &[u8], per_second: Option<usize>) -> Self {
-        let written = Arc::new(AtomicUsize::new(0));
-        let mut writers = JoinSet::new();
-        for writer in 0..WRITERS {
-            let (written, value) = (Arc::clone(&written), value.to_vec());
-            let (urls, prefix) = (urls.to_vec(), format!("{prefix}/{writer}"));
-            writers.spawn(async move {
-                let mut client = etcd::client(&urls).await?;
-                let began = Instant::now();
-                for number in 0_u32.. {
-                    if let Some(per_second) = per_second {
-                        let share = per_second as f64 / WRITERS as f64;
-                        let due = f64::from(number) * value.len() as f64 / share;
-                        tokio::time::sleep_until((began + Duration::from_secs_f64(due)).into())
-                            .await;
-                    }
-                    // Puts may fail during a leader change. They aren't counted.
-                    if client
-                        .put(format!("{prefix}/{number}"), &*value, None)
-                        .await
-                        .is_ok()
-                    {
-                        written.fetch_add(value.len(), Ordering::Relaxed);
-                    }
-                }
-                Ok(())
-            });
-        }
-        Self { written, writers }
-    }
-
-    /// Waits until this many bytes are written, then stops.
-    async fn until(self, bytes: usize) -> Result<()> {
-        while self.written.load(Ordering::Relaxed) < bytes {
-            ensure!(!self.writers.is_empty(), "all writers have ended");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-        self.stop().await.map(drop)
-    }
-
-    /// Stops and returns the number of acknowledged bytes.
-    async fn stop(mut self) -> Result<usize> {
-        self.writers.shutdown().await;
-        Ok(self.written.load(Ordering::Relaxed))
-    }
 }

@@ -10,9 +10,9 @@ use etcd_client::{
     TxnOp, TxnOpResponse,
 };
 use raftery_e2e::bare::{Cluster, Program};
-use raftery_e2e::environment;
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::report::{Figure, judge_memory};
+use raftery_e2e::{environment, etcd};
 use tokio::task::JoinSet;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -303,19 +303,9 @@ async fn fill(client: &Client, keys: usize) -> Result<()> {
         let value = format!("{:0VALUE_BYTES$}", number * 7_919 % 1_000_003);
         TxnOp::put(key(number), value, None)
     };
-    let mut writers = JoinSet::new();
-    for first in 0..CLIENTS {
-        let client = client.clone();
-        writers.spawn(async move {
-            for batch in (first..keys / PUTS_PER_TXN).step_by(CLIENTS) {
-                let numbers = batch * PUTS_PER_TXN..(batch + 1) * PUTS_PER_TXN;
-                let puts: Vec<_> = numbers.map(put).collect();
-                client.kv_client().txn(Txn::new().and_then(puts)).await?;
-            }
-            Ok::<_, anyhow::Error>(())
-        });
-    }
-    writers.join_all().await.into_iter().collect()
+    etcd::fill(client, keys, PUTS_PER_TXN, CLIENTS, put)
+        .await
+        .map(drop)
 }
 
 /// Sends one of the most expensive reads that are allowed. Returns false if it was refused because

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use etcd_client::{DeleteOptions, PutOptions, Txn, TxnOp};
+use etcd_client::{DeleteOptions, PutOptions, TxnOp};
 use futures::channel::mpsc;
 use raftery_e2e::bare::{Cluster, Node};
 use raftery_e2e::outcome::Outcome;
-use raftery_e2e::wait;
+use raftery_e2e::{etcd, wait};
 use raftery_proto::etcdserverpb::watch_client::WatchClient;
 use raftery_proto::etcdserverpb::watch_create_request::FilterType;
 use raftery_proto::etcdserverpb::watch_request::RequestUnion;
@@ -35,21 +35,15 @@ pub(crate) async fn limited_member() -> Result<Cluster> {
 
 /// Puts keys of 80 bytes, most of them random. Returns the last revision.
 pub(crate) async fn fill(node: &Node, keys: usize, lease: i64) -> Result<i64> {
-    let (mut client, mut revision) = (node.client().await?, 0);
-    for first in (0..keys).step_by(KEYS_PER_TXN) {
-        let put = |number| {
-            let [a, b] = [fastrand::u128(..), fastrand::u128(..)];
-            TxnOp::put(
-                format!("many/{number:010}/{a:032x}{b:032x}"),
-                "v",
-                Some(PutOptions::new().with_lease(lease)),
-            )
-        };
-        let puts = Vec::from_iter((first..keys).take(KEYS_PER_TXN).map(put));
-        let answer = client.txn(Txn::new().and_then(puts)).await?;
-        revision = answer.header().context("no header")?.revision();
-    }
-    Ok(revision)
+    let put = |number| {
+        let [a, b] = [fastrand::u128(..), fastrand::u128(..)];
+        TxnOp::put(
+            format!("many/{number:010}/{a:032x}{b:032x}"),
+            "v",
+            Some(PutOptions::new().with_lease(lease)),
+        )
+    };
+    etcd::fill(&node.client().await?, keys, KEYS_PER_TXN, 1, put).await
 }
 
 /// Deletes these keys, and returns the revision.

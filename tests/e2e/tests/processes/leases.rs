@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use etcd_client::{Client, GetOptions, LeaseGrantOptions, PutOptions, Txn, TxnOp};
+use etcd_client::{Client, GetOptions, LeaseGrantOptions, PutOptions, TxnOp};
 use futures::channel::mpsc;
 use futures::{StreamExt, TryStreamExt};
 use raftery_e2e::bare::Cluster;
@@ -116,18 +116,11 @@ async fn grant_all(cluster: &Cluster, leases: &[i64]) -> Result<()> {
         .buffer_unordered(256)
         .try_collect::<Vec<()>>()
         .await?;
-    let puts: Vec<TxnOp> = leases
-        .iter()
-        .map(|lease| {
-            let options = PutOptions::new().with_lease(*lease);
-            TxnOp::put(format!("{KEPT}{lease}"), "", Some(options))
-        })
-        .collect();
-    let txns = puts.chunks(KEYS_PER_TXN).map(|puts| {
-        let (mut kv, txn) = (client.kv_client(), Txn::new().and_then(puts));
-        async move { kv.txn(txn).await }
-    });
-    futures::future::try_join_all(txns).await?;
+    let put = |index: usize| {
+        let options = PutOptions::new().with_lease(leases[index]);
+        TxnOp::put(format!("{KEPT}{}", leases[index]), "", Some(options))
+    };
+    etcd::fill(&client, leases.len(), KEYS_PER_TXN, usize::MAX, put).await?;
     Ok(())
 }
 

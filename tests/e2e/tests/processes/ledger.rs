@@ -29,8 +29,7 @@ async fn rewards_and_intervals_equal_the_ledger_after_mongodb_was_gone_and_leade
     let progress = Progress::default();
     let mut cluster =
         Cluster::with_fixed_timers(3, "counts windows, which each election interrupts")?;
-    let mut mongodb =
-        MongodbServer::start(free_port(), &cluster.directory().join("mongodb")).await?;
+    let mut mongodb = MongodbServer::start()?;
     cluster.export_to(&mongodb.uri())?;
     cluster.start().await?;
     wait::until("rows arrive", TIMEOUT, async || {
@@ -41,7 +40,7 @@ async fn rewards_and_intervals_equal_the_ledger_after_mongodb_was_gone_and_leade
     .await?;
 
     progress.print("MongoDB is stopped");
-    mongodb.stop();
+    mongodb.kill()?;
     let stopped = unix_ms();
     tokio::time::sleep(OUTAGE / 2).await;
     // A leader that was just elected has no error until its first attempt has failed.
@@ -66,7 +65,7 @@ async fn rewards_and_intervals_equal_the_ledger_after_mongodb_was_gone_and_leade
     cluster.nodes[leader].start()?;
     tokio::time::sleep(OUTAGE / 4).await;
     let started = unix_ms();
-    mongodb.restart().await?;
+    mongodb.restart_with(&[])?;
     progress.print("MongoDB runs again; a leader is killed during the export of the backlog");
     tokio::time::sleep(Duration::from_secs(1)).await;
     let (leader, _) = cluster.leader(TIMEOUT).await?;

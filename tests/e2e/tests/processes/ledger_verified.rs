@@ -1,15 +1,16 @@
 //! MongoDB and leaders are killed repeatedly during the export, and every connection to MongoDB is
 //! cut after a while. `raftery ledger verify` checks the exported data.
 
+use std::ops::RangeInclusive;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use raftery_e2e::bare::{Cluster, Node};
-use raftery_e2e::mongo::{CuttingProxy, MongodbServer};
+use raftery_e2e::mongo::{self, MongodbServer};
 use raftery_e2e::outcome::Outcome;
-use raftery_e2e::ports::free_port;
+use raftery_e2e::proxy::{CutAfter, CuttingProxy};
 use raftery_e2e::report::Progress;
 use raftery_e2e::{environment, wait};
 use serde_json::Value;
@@ -26,16 +27,26 @@ const LEADER_KILLED_EVERY: u32 = 2;
 /// Minimum number of exported batches. New leaders judge from their second window on, so some
 /// rounds produce no batch.
 const BATCHES_MIN: u64 = 6;
+/// A connection is cut after a random number of bytes: at most two to the power of a random
+/// exponent from this range. A handshake takes some hundred bytes, a window's documents some
+/// thousand, and a backlog some hundred thousand.
+const CUT_AFTER_BITS: RangeInclusive<u32> = 7..=20;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn verify_agrees_after_mongodb_and_leaders_died_many_times_and_every_connection_was_cut()
 -> Outcome {
     let progress = Progress::default();
     let mut cluster = Cluster::new(3)?;
-    let mut mongodb =
-        MongodbServer::start(free_port(), &cluster.directory().join("mongodb")).await?;
-    let cutter = CuttingProxy::in_front_of(&mongodb).await?;
-    cluster.export_to(&cutter.uri())?;
+    let mut mongodb = MongodbServer::start()?;
+    let limits = || {
+        let bytes = || fastrand::u64(1..1 << fastrand::u32(CUT_AFTER_BITS));
+        CutAfter {
+            request_bytes: bytes(),
+            response_bytes: bytes(),
+        }
+    };
+    let cutter = CuttingProxy::start(mongodb.address(), limits).await?;
+    cluster.export_to(&mongo::uri(cutter.address()))?;
     cluster.start().await?;
     let kills = match environment::is_soak() {
         true => MONGODB_KILLS_SOAK,
@@ -45,7 +56,7 @@ async fn verify_agrees_after_mongodb_and_leaders_died_many_times_and_every_conne
     for round in 0..kills {
         // Kill MongoDB at a random point of the export.
         tokio::time::sleep(Duration::from_millis(fastrand::u64(100..1_200))).await;
-        mongodb.stop();
+        mongodb.kill()?;
         if round % LEADER_KILLED_EVERY == 0 {
             let (leader, _) = cluster.leader(TIMEOUT).await?;
             cluster.nodes[leader].kill()?;
@@ -57,7 +68,7 @@ async fn verify_agrees_after_mongodb_and_leaders_died_many_times_and_every_conne
             ));
         }
         tokio::time::sleep(Duration::from_millis(fastrand::u64(0..1_000))).await;
-        mongodb.restart().await?;
+        mongodb.restart_with(&[])?;
     }
     cluster.wait_until_caught_up(TIMEOUT).await?;
     let (_, status) = cluster.leader(TIMEOUT).await?;

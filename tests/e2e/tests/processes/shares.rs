@@ -14,7 +14,7 @@ use anyhow::{Context, Result, ensure};
 use etcd_client::{Client, Compare, CompareOp, GetOptions, PutOptions, Txn, TxnOp, WatchOptions};
 use futures::future::try_join_all;
 use raftery_e2e::bare::{Cluster, Node};
-use raftery_e2e::etcd::unpackable;
+use raftery_e2e::etcd::{self, unpackable};
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::wait;
 
@@ -216,13 +216,10 @@ async fn delete(node: &Node, prefix: &str) -> Result<i64> {
 }
 
 async fn fill(node: &Node, prefix: &str, keys: usize, value_bytes: usize) -> Result<()> {
-    let mut client = Client::connect([node.client_url()], None).await?;
+    let client = Client::connect([node.client_url()], None).await?;
     let put = |number| TxnOp::put(format!("{prefix}{number}"), unpackable(value_bytes), None);
-    let puts: Vec<_> = (0..keys).map(put).collect();
-    for puts in puts.chunks(((1 << 20) / value_bytes).clamp(1, 128)) {
-        client.txn(Txn::new().and_then(puts)).await?;
-    }
-    Ok(())
+    let per_txn = ((1 << 20) / value_bytes).clamp(1, 128);
+    etcd::fill(&client, keys, per_txn, 1, put).await.map(drop)
 }
 
 async fn pool_metric(node: &Node, name: &str, pool: &str) -> Result<u64> {

@@ -4,10 +4,10 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use etcd_client::{Client, DeleteOptions, Txn, TxnOp};
+use etcd_client::{Client, DeleteOptions, TxnOp};
 use raftery_e2e::bare::{Cluster, Node};
 use raftery_e2e::environment::is_soak;
-use raftery_e2e::etcd::unpackable;
+use raftery_e2e::etcd::{fill, unpackable};
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::{procfs, wait};
 
@@ -50,11 +50,8 @@ fn bytes_below(path: &Path) -> Result<u64> {
 }
 
 async fn put_keys(client: &mut Client, prefix: &str, count: usize, value: &str) -> Result<()> {
-    for first in (0..count).step_by(KEYS_PER_TXN) {
-        let put = |number| TxnOp::put(format!("{prefix}{number:08}"), value, None);
-        let puts: Vec<_> = (first..first + KEYS_PER_TXN).map(put).collect();
-        client.txn(Txn::new().and_then(puts)).await?;
-    }
+    let put = |number| TxnOp::put(format!("{prefix}{number:08}"), value, None);
+    fill(client, count, KEYS_PER_TXN, 1, put).await?;
     Ok(())
 }
 

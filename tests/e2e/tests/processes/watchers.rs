@@ -68,7 +68,7 @@ async fn cost_of_unread_watcher(cluster: &Cluster, phase: Duration) -> Result<Du
         writers.spawn(write(node.client().await?, writer, began));
     }
     tokio::time::sleep(phase).await;
-    let before = p99(&mut delays.lock().await)?;
+    let before = p99(&delays.lock().await)?;
 
     let client = node.client().await?;
     let mut unread = watch(&client).await?;
@@ -79,7 +79,7 @@ async fn cost_of_unread_watcher(cluster: &Cluster, phase: Duration) -> Result<Du
     let compacted = read.header().context("no header")?.revision();
     other.compact(compacted, None).await?;
     tokio::time::sleep(phase / 2).await;
-    let beside = p99(&mut delays.lock().await)?;
+    let beside = p99(&delays.lock().await)?;
     if let Some(ended) = (readers.try_join_next()).or_else(|| writers.try_join_next()) {
         ended??;
     }
@@ -155,10 +155,9 @@ async fn measure_delays(
     anyhow::bail!("a watcher that reads was cancelled")
 }
 
-fn p99(delays: &mut [Duration]) -> Result<Duration> {
-    delays.sort_unstable();
+fn p99(delays: &[Duration]) -> Result<Duration> {
     ensure!(delays.len() > 1_000, "too few events: {}", delays.len());
-    Ok(delays[delays.len() * 99 / 100])
+    raftery_e2e::writer::p99(delays.to_vec())
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,16 +6,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use jiff::Timestamp;
-use raftery_e2e::bare::{Cluster, LOOPBACK};
+use raftery_e2e::bare::Cluster;
 use raftery_e2e::environment::is_soak;
 use raftery_e2e::outcome::Outcome;
-use raftery_e2e::ports::free_port;
+use raftery_e2e::proxy::{CutAfter, CuttingProxy};
 use raftery_e2e::wait;
 use rustix::process::Signal;
 use serde_json::Value;
-use tokio::io::AsyncReadExt;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::program::{Backup, Runner};
@@ -197,11 +194,15 @@ async fn a_restore_to_a_time_within_a_stall_warns() -> Outcome {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_error_of_the_watch_stays_until_it_advances() -> Outcome {
     let (cluster, backup) = (single().await?, Backup::in_directory()?);
-    let listener = TcpListener::bind((LOOPBACK, free_port())).await?;
-    let endpoints = format!("--endpoints=http://{}", listener.local_addr()?);
     let member = cluster.nodes[0].client_url().replace("http://", "");
     let bytes_max = Arc::new(AtomicU64::new(256 << 10));
-    tokio::spawn(forward(listener, member, Arc::clone(&bytes_max)));
+    let current = Arc::clone(&bytes_max);
+    let limits = move || CutAfter {
+        request_bytes: u64::MAX,
+        response_bytes: current.load(Ordering::Relaxed),
+    };
+    let proxy = CuttingProxy::start(member.parse()?, limits).await?;
+    let endpoints = format!("--endpoints=http://{}", proxy.address());
     let runner = backup.follow(&cluster, &[QUICK, &endpoints]).await?;
     let revision = write_large(&cluster.nodes[0], "large", 1).await?;
     runner.until("the watch fails", has_watch_error).await?;
@@ -235,20 +236,4 @@ async fn until_verified(runner: &Runner, bases: usize) -> Result<()> {
 
 fn has_watch_error(status: &Value) -> bool {
     status["errors"].to_string().contains("cannot watch")
-}
-
-/// Closes each connection after `bytes_max` from the member.
-async fn forward(listener: TcpListener, member: String, bytes_max: Arc<AtomicU64>) -> Result<()> {
-    let mut connections = JoinSet::new();
-    loop {
-        let (mut requests, mut client) = listener.accept().await?.0.into_split();
-        let (answers, mut server) = TcpStream::connect(&member).await?.into_split();
-        let mut answers = answers.take(bytes_max.load(Ordering::Relaxed));
-        connections.spawn(async move {
-            tokio::select! {
-                _ = tokio::io::copy(&mut requests, &mut server) => {}
-                _ = tokio::io::copy(&mut answers, &mut client) => {}
-            }
-        });
-    }
 }

@@ -5,8 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use etcd_client::{Client, CompactionOptions, GetOptions, Txn, TxnOp};
-use futures::{StreamExt, TryStreamExt, stream};
+use etcd_client::{Client, CompactionOptions, GetOptions, TxnOp};
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::Api;
 use kube::api::{ListParams, ObjectMeta, PostParams};
@@ -185,17 +184,15 @@ async fn kube_apiserver_moves_without_listing_again() -> Outcome {
 }
 
 async fn fill(member: &Client, megabytes: usize) -> Result<()> {
-    let send = async |batch: usize| {
-        let puts = (0..PUTS_PER_TXN).map(|number| {
-            let mut value = vec![0; VALUE_BYTES];
-            fastrand::fill(&mut value);
-            TxnOp::put(format!("filler/{batch}/{number}"), value, None)
-        });
-        let txn = Txn::new().and_then(Vec::from_iter(puts));
-        member.kv_client().txn(txn).await.map(drop)
+    let put = |number| {
+        let mut value = vec![0; VALUE_BYTES];
+        fastrand::fill(&mut value);
+        TxnOp::put(format!("filler/{number}"), value, None)
     };
-    let batches = stream::iter(0..megabytes * 1_000_000 / (PUTS_PER_TXN * VALUE_BYTES));
-    Ok(batches.map(send).buffer_unordered(2).try_collect().await?)
+    let keys = megabytes * 1_000_000 / VALUE_BYTES;
+    etcd::fill(member, keys, PUTS_PER_TXN, 2, put)
+        .await
+        .map(drop)
 }
 
 /// Compacts etcd, and never the target.

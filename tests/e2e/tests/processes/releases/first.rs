@@ -11,7 +11,6 @@ use raftery_e2e::environment::checkout;
 use raftery_e2e::etcd::unpackable;
 use raftery_e2e::mongo::MongodbServer;
 use raftery_e2e::outcome::Outcome;
-use raftery_e2e::ports::free_port;
 use raftery_e2e::writer::{Record, Writer};
 use raftery_e2e::{process, wait};
 use raftery_state::ClusterVersion;
@@ -52,7 +51,7 @@ async fn a_killed_cluster_of_e2a9e84_opens_whole() -> Outcome {
 #[ignore = "builds an earlier release: CASE=conversion make soak"]
 async fn members_of_e2a9e84_that_were_killed_under_load_lose_nothing() -> Outcome {
     let mut cluster = old_cluster().await?;
-    let mongodb = MongodbServer::start(free_port(), &cluster.directory().join("mongodb")).await?;
+    let mongodb = MongodbServer::start()?;
     cluster.export_to(&mongodb.uri())?;
     cluster.nodes.iter_mut().try_for_each(Node::start)?;
     cluster.wait_until_all_ready(TIMEOUT).await?;

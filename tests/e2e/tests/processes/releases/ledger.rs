@@ -4,7 +4,6 @@ use anyhow::{Context, Result, ensure};
 use raftery_e2e::environment::checkout;
 use raftery_e2e::mongo::{self, MongodbServer};
 use raftery_e2e::outcome::Outcome;
-use raftery_e2e::ports::free_port;
 use raftery_e2e::{http, wait};
 use serde_json::{Value, json};
 
@@ -15,7 +14,7 @@ use crate::ledger_verified::verify;
 async fn the_ledger_of_55d917d_keeps_scores_and_documents() -> Outcome {
     let mut sample = Sample::unpack("55d917d/idle", 3).await?;
     let directory = sample.cluster.directory().to_owned();
-    let mongodb = MongodbServer::start(free_port(), &directory.join("mongodb")).await?;
+    let mongodb = MongodbServer::start()?;
     let (uri, uri_file) = (mongodb.uri(), directory.join("uri"));
     std::fs::write(&uri_file, &uri)?;
     sample.cluster.export_to(&uri)?;

@@ -114,7 +114,7 @@ async fn upgrade_from(release: &str) -> Result<()> {
     let puts: usize = records.iter().map(|record| record.acknowledged.len()).sum();
     let gap = records
         .iter()
-        .map(Record::longest_gap)
+        .map(|record| record.longest_gap())
         .max()
         .unwrap_or_default();
     println!(

@@ -4,12 +4,13 @@ use std::ops::Range;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
-use etcd_client::{Txn, TxnOp};
+use anyhow::{Context, Result};
+use etcd_client::TxnOp;
 use raftery_e2e::bare::{Cluster, Node, Program};
+use raftery_e2e::etcd::fill;
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::procfs;
-use raftery_e2e::writer::{Record, Writer};
+use raftery_e2e::writer::{self, Record, Writer};
 
 use super::etcds::Etcd;
 use super::{TIMEOUT, import, start_waiting};
@@ -58,18 +59,13 @@ async fn restores_and_snapshots_are_timed_beside_etcd() -> Outcome {
 /// Saves a snapshot of etcd with values of this total size. Returns its revision.
 async fn write_file(etcd: &Etcd, file: &Path, megabytes: usize) -> Result<i64> {
     let source = etcd.single(None).await?;
-    let (mut client, mut value) = (source.nodes[0].client().await?, [0; VALUE_BYTES]);
-    let (mut rng, mut revision) = (fastrand::Rng::with_seed(1), 0);
-    for first in (0..megabytes * 1_000_000 / VALUE_BYTES).step_by(PUTS_PER_TXN) {
-        let puts = (first..first + PUTS_PER_TXN).map(|number| {
-            rng.fill(&mut value);
-            TxnOp::put(format!("/registry/objects/{number:08}"), value, None)
-        });
-        let answer = client
-            .txn(Txn::new().and_then(puts.collect::<Vec<_>>()))
-            .await?;
-        revision = answer.header().context("no header")?.revision();
-    }
+    let (mut rng, mut value) = (fastrand::Rng::with_seed(1), [0; VALUE_BYTES]);
+    let put = |number| {
+        rng.fill(&mut value);
+        TxnOp::put(format!("/registry/objects/{number:08}"), value, None)
+    };
+    let keys = megabytes * 1_000_000 / VALUE_BYTES;
+    let revision = fill(&source.nodes[0].client().await?, keys, PUTS_PER_TXN, 1, put).await?;
     etcd.save(&source.nodes[0], file).await?;
     Ok(revision)
 }
@@ -133,12 +129,5 @@ fn p99(record: &Record, period: Range<Instant>) -> Result<Duration> {
         .acknowledged
         .iter()
         .filter(|put| period.contains(&put.begun));
-    let mut times: Vec<Duration> = puts.map(|put| put.at - put.begun).collect();
-    ensure!(
-        !times.is_empty(),
-        "no put was acknowledged: {:?}",
-        record.failed
-    );
-    times.sort_unstable();
-    Ok(times[times.len() * 99 / 100])
+    writer::p99(puts.map(|put| put.at - put.begun).collect()).with_context(|| record.summary())
 }

@@ -1,18 +1,15 @@
 //! Clients that write and read through every member, and record each failure.
 
 use std::error::Error;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use raftery_e2e::bare::Cluster;
 use raftery_e2e::wait;
 use raftery_proto::etcdserverpb::kv_client::KvClient;
 use raftery_proto::etcdserverpb::{PutRequest, RangeRequest};
+use raftery_rig::writer::{Pace, Protocol, Put, Settings, Writer};
 use raftery_tls::Tls;
-use tokio::task::JoinSet;
-use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
@@ -27,36 +24,49 @@ const RECONNECT_PAUSE: Duration = Duration::from_millis(10);
 pub(super) struct Load {
     /// The TLS of all clients.
     pub(super) tls: Tls,
-    /// How often each client has written and read.
-    rounds: Vec<Arc<AtomicU64>>,
-    clients: JoinSet<Vec<String>>,
-    stop: CancellationToken,
+    clients: usize,
+    writer: Writer,
 }
 
 impl Load {
     pub(super) async fn start(cluster: &Cluster) -> Result<Self> {
-        let mut load = Self {
-            tls: cluster.pki().user().tls()?,
-            rounds: Vec::new(),
-            clients: JoinSet::new(),
-            stop: CancellationToken::new(),
+        let (tls, urls) = (cluster.pki().user().tls()?, cluster.client_urls());
+        let protocol = PutsAndReads {
+            tls: tls.clone(),
+            members: urls.len(),
         };
-        for url in cluster.client_urls() {
-            let endpoint = Endpoint::from_shared(url)?;
-            load.add_client(endpoint.clone(), false);
-            load.add_client(endpoint, true);
-        }
+        let clients = 2 * urls.len();
+        let settings = Settings {
+            clients,
+            pace: Pace::ClosedLoop,
+            timeout: ROUND_TIMEOUT,
+        };
+        let writer = Writer::start(protocol, urls, settings, |tasks, client| {
+            tasks.spawn(client.run())
+        });
+        let load = Self {
+            tls,
+            clients,
+            writer,
+        };
         load.wait_for_progress().await?;
         Ok(load)
     }
 
     /// Waits until every client has sent some more requests.
     pub(super) async fn wait_for_progress(&self) -> Result<()> {
-        for (rounds, before) in self.rounds.iter().zip(self.counts()) {
+        let began = Instant::now();
+        for client in 0..self.clients {
             let check = async || {
+                let history = self.writer.history();
+                let puts = history
+                    .since(began)
+                    .iter()
+                    .filter(|put| put.client == client);
                 ensure!(
-                    rounds.load(Ordering::Relaxed) > before + 10,
-                    "a client is stuck"
+                    puts.count() > 10,
+                    "client {client} is stuck: {}",
+                    history.summary()
                 );
                 Ok(())
             };
@@ -66,77 +76,69 @@ impl Load {
     }
 
     /// Stops the clients and returns the number of requests. Fails if one of them has failed.
-    pub(super) async fn finish(self) -> Result<u64> {
+    pub(super) async fn finish(self) -> Result<usize> {
         self.wait_for_progress().await?;
-        self.stop.cancel();
-        let requests = 2 * self.counts().iter().sum::<u64>();
-        let failures = self.clients.join_all().await.concat();
-        let first = &failures[..failures.len().min(10)];
-        ensure!(
-            failures.is_empty(),
-            "{} requests failed: {first:#?}",
-            failures.len()
-        );
-        Ok(requests)
-    }
-
-    fn counts(&self) -> Vec<u64> {
-        self.rounds
-            .iter()
-            .map(|rounds| rounds.load(Ordering::Relaxed))
-            .collect()
-    }
-
-    fn add_client(&mut self, endpoint: Endpoint, reconnects: bool) {
-        let key = format!("{} (reconnects: {reconnects})", endpoint.uri());
-        let (tls, stop) = (self.tls.clone(), self.stop.clone());
-        let rounds = Arc::new(AtomicU64::new(0));
-        self.rounds.push(Arc::clone(&rounds));
-        self.clients.spawn(async move {
-            let connect = || KvClient::new(tls.channel(endpoint.clone(), None));
-            let (mut client, mut failures) = (connect(), Vec::new());
-            while !stop.is_cancelled() {
-                let value = rounds.fetch_add(1, Ordering::Relaxed).to_string();
-                let round =
-                    tokio::time::timeout(ROUND_TIMEOUT, write_and_read(&mut client, &key, value));
-                if let Err(error) = round.await.context("no answer").flatten() {
-                    failures.push(format!("{key}: {error:#}"));
-                }
-                if reconnects {
-                    tokio::time::sleep(RECONNECT_PAUSE).await;
-                    client = connect();
-                }
-            }
-            failures
-        });
+        let history = self.writer.stop().await;
+        history.check_no_failure()?;
+        Ok(2 * history.acknowledged.len())
     }
 }
 
-async fn write_and_read(client: &mut KvClient<Channel>, key: &str, value: String) -> Result<()> {
-    let put = PutRequest {
-        key: key.to_owned().into(),
-        value: value.into(),
-        ..PutRequest::default()
-    };
-    let get = RangeRequest {
-        key: put.key.clone(),
-        ..RangeRequest::default()
-    };
-    let mut written = client.put(put.clone()).await;
-    if written.as_ref().is_err_and(was_not_sent) {
-        written = client.put(put.clone()).await;
+struct PutsAndReads {
+    tls: Tls,
+    /// The clients from this number on reconnect for each write.
+    members: usize,
+}
+
+impl Protocol for PutsAndReads {
+    type Connection = KvClient<Channel>;
+
+    async fn connect(&self, endpoint: &str) -> Result<Self::Connection> {
+        let endpoint = Endpoint::from_shared(endpoint.to_owned())?;
+        Ok(KvClient::new(self.tls.channel(endpoint, None)))
     }
-    written.context("put")?;
-    let mut read = client.range(get.clone()).await;
-    if read.as_ref().is_err_and(was_not_sent) {
-        read = client.range(get).await;
+
+    fn key(&self, client: usize, _: u64) -> String {
+        format!("client {client} (reconnects: {})", client >= self.members)
     }
-    let found = read.context("get")?.into_inner().kvs.pop();
-    ensure!(
-        found.is_some_and(|pair| pair.value == put.value),
-        "the read is stale"
-    );
-    Ok(())
+
+    async fn put(&self, client: &mut Self::Connection, put: &Put) -> Result<i64> {
+        let request = PutRequest {
+            key: put.key.clone().into(),
+            value: put.sequence.to_string().into(),
+            ..PutRequest::default()
+        };
+        let mut written = client.put(request.clone()).await;
+        if written.as_ref().is_err_and(was_not_sent) {
+            written = client.put(request).await;
+        }
+        let written = written.with_context(|| format!("put of {}", put.key))?;
+        Ok(written.into_inner().header.unwrap_or_default().revision)
+    }
+
+    async fn read_back(&self, client: &mut Self::Connection, put: &Put) -> Result<()> {
+        let request = RangeRequest {
+            key: put.key.clone().into(),
+            ..RangeRequest::default()
+        };
+        let mut read = client.range(request.clone()).await;
+        if read.as_ref().is_err_and(was_not_sent) {
+            read = client.range(request).await;
+        }
+        let read = read.with_context(|| format!("get of {}", put.key))?;
+        let found = read.into_inner().kvs.pop();
+        let is_current = found.is_some_and(|pair| pair.value == put.sequence.to_string());
+        ensure!(is_current, "the read of {} is stale", put.key);
+        Ok(())
+    }
+
+    fn must_reconnect(&self, client: usize, _: &Self::Connection) -> bool {
+        client >= self.members
+    }
+
+    fn think_time(&self, client: usize) -> Option<Duration> {
+        (client >= self.members).then_some(RECONNECT_PAUSE)
+    }
 }
 
 /// Returns whether a request still waited in the client when the server closed the connection gracefully.
