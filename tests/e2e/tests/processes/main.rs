@@ -36,6 +36,7 @@ mod ledger_verified;
 mod live_move;
 mod logins;
 mod machines;
+mod matrix;
 mod membership;
 mod metrics;
 mod moved;
