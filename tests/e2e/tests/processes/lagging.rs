@@ -190,7 +190,8 @@ async fn watches_and_sessions_leave_a_member_with_a_full_disk() -> Outcome {
     let options = |lease| Some(etcd_client::LockOptions::new().with_lease(lease));
     observed.writer.lock("lock", options(holder)).await?;
     let waiter = observed.writer.lease_grant(600, None).await?.id();
-    let mut client = observed.cluster.nodes[2].client().await?;
+    // This client has no timeout, because the disk may take long to fill.
+    let mut client = Client::connect([observed.cluster.nodes[2].client_url()], None).await?;
     let waiting = tokio::spawn(async move { client.lock("lock", options(waiter)).await });
 
     // Another program takes all space, also what the member frees.
@@ -200,7 +201,7 @@ async fn watches_and_sessions_leave_a_member_with_a_full_disk() -> Outcome {
         observed.writer.put("large", &*value, None).await?;
     }
     observed.check_fault("a full disk").await?;
-    check_refused(waiting.await?)?;
+    check_refused(tokio::time::timeout(TIMEOUT, waiting).await??)?;
     assert!(observed.cluster.nodes[2].admin()?.status().await?.behind);
     assert_eq!(
         observed.cluster.nodes[2]

@@ -159,7 +159,11 @@ async fn round(rng: &mut Rng, restores: u32, totals: &Totals) -> Result<()> {
         rng: rng.fork(),
     };
     let restore = async {
-        while totals.restores.get() < restores || totals.servers_killed.get() < KILLS_MIN {
+        // On a busy machine, the first restores may all precede the first user.
+        while totals.restores.get() < restores
+            || totals.servers_killed.get() < KILLS_MIN
+            || totals.users.get() == 0
+        {
             restorer.restore_any().await?;
         }
         is_over.set(true);
