@@ -177,6 +177,7 @@ Examples:
     Playground(raftery_playground::PlaygroundArgs),
     Usage(Box<UsageArgs>),
     Backup(BackupArgs),
+    #[command(visible_alias = "migrate")]
     Move(Box<MoveArgs>),
     /// Saves the files that clients of a RaftCluster need, and prints the variables for etcdctl.
     ///

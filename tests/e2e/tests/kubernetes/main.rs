@@ -2,7 +2,7 @@
 //!
 //! `make test` loads the images and runs these tests; CONTRIBUTING.md shows how to run a single one. Each test
 //! has its own namespace. Tests that disturb Kubernetes or the operator are in [`alone`] and [`store`]. All
-//! others run side by side, as `.config/nextest.toml` says.
+//! others run side by side, as `tests/table.toml` says.
 
 mod alone;
 mod backup;

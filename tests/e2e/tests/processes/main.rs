@@ -1,7 +1,7 @@
 //! Tests of nodes as plain processes on this machine, with real clients. Nodes are killed, frozen
 //! and damaged.
 //!
-//! Most tests spend their time waiting, and run side by side. `.config/nextest.toml` names those that need
+//! Most tests spend their time waiting, and run side by side. `tests/table.toml` names those that need
 //! more of the machine.
 
 mod alarms;
