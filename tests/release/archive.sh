@@ -16,7 +16,7 @@ mkdir "$WORK/unpacked"
 tar --extract --file="raftery-$suffix.tar.gz" --directory="$WORK/unpacked"
 [ "$(ls -A "$WORK/unpacked")" = "raftery-$suffix" ] || die "the archive must hold the one directory raftery-$suffix"
 cd "$WORK/unpacked/raftery-$suffix"
-for file in completions/{raftery.bash,raftery.fish,_raftery} systemd/raftery-node.service LICENSE \
+for file in completions/{raftery.bash,raftery.fish,_raftery} systemd/raftery-node.service manual/index.html LICENSE \
   licenses/{README.txt,glibc/LGPL-2.1.txt,rust/LICENSE-APACHE}; do
   [ -s "$file" ] || die "the archive lacks $file"
 done

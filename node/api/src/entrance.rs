@@ -7,7 +7,6 @@
 //! 5. the member must be able to serve it, and the client must have the right that the row names
 
 mod admission;
-mod bootstrap;
 mod login;
 mod meter;
 mod slow;
@@ -42,7 +41,6 @@ use tonic::Status;
 use tower::Service as _;
 
 use self::admission::{Admission, unless_behind};
-use self::bootstrap::Bootstrap;
 use self::meter::{ConnectionMeters, Meters};
 pub(crate) use self::small_call::Call;
 use crate::etcd::EtcdServices;
@@ -55,7 +53,7 @@ use crate::server::long_stream::{StreamPlaces, requires_leader};
 use crate::server::messages::{Messages, Reception};
 use crate::server::stream_move::{GO_CLIENT_VERSION, StreamMove};
 use crate::server::tls::NodeTls;
-use crate::server::{deadline, gzip};
+use crate::server::{bootstrap, deadline, gzip};
 
 /// The number of streams if memory doesn't limit it: more than all connections together may have.
 const STREAMS_UNLIMITED: u64 = 1 << 48;
@@ -76,7 +74,6 @@ pub(crate) struct Entrance {
 /// The services and the pools that all connections share.
 struct ClientPort {
     handle: Handle,
-    bootstrap: Bootstrap,
     clients: Clients,
     logins: Arc<Logins>,
     services: EtcdServices,
@@ -118,7 +115,6 @@ impl Entrance {
             streams: Arc::new(Pool::shared("streams", streams, metrics)),
             calls: (plan.calls_max()).map(|calls| Arc::new(Pool::shared("calls", calls, metrics))),
             hashes: Arc::new(Pool::in_turns("hashes", 1, metrics)),
-            bootstrap: Bootstrap::new(handle.clone()),
             handle,
         };
         Self {
@@ -223,7 +219,7 @@ impl Entrance {
         login: Option<Login>,
     ) -> Result<Call, Status> {
         if Admission::of(self.handle(), terms.method).is_none()
-            && !self.port.bootstrap.holds(terms.method)
+            && !(bootstrap::is_under_way(self.handle()) && terms.method.waits_for_move())
             && !self.handle().holds_clients()
             && let Some(login) = login
         {
@@ -249,7 +245,9 @@ impl Entrance {
         request: Request<Body>,
         terms: Terms<'_>,
     ) -> Result<Call, Status> {
-        self.port.bootstrap.wait(terms.method).await;
+        if terms.method.waits_for_move() {
+            bootstrap::ended(self.handle()).await;
+        }
         if self.handle().holds_clients() && terms.method.waits_for_move() {
             self.handle().hold_ended().await?;
         }

@@ -1,6 +1,7 @@
 //! Sockets, TLS, connections, limits and framing. Nothing here knows a service.
 
 mod authority;
+pub(crate) mod bootstrap;
 mod caller_address;
 mod connection;
 pub(crate) mod deadline;

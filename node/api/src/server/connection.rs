@@ -24,6 +24,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::server::Services;
 use crate::server::authority::{AuthorityRepair, Next};
+use crate::server::bootstrap;
 use crate::server::frame_head::PREFACE as HTTP2_PREFACE;
 use crate::server::gathered::Gathered;
 use crate::server::handshakes::Handshakes;
@@ -113,9 +114,14 @@ impl<S: Services> Server<S> {
         stop: CancellationToken,
     ) {
         let place = Arc::new(place);
+        let opening = async {
+            let opened = tokio::time::timeout(OPENING_TIME_MAX, self.open(stream, &place)).await;
+            let (mut connection, client) = opened.ok()??;
+            self.hold_handshake(&mut connection).await?;
+            Some((connection, client))
+        };
         let opened = tokio::select! {
-            opened = self.open(stream, &place) => opened,
-            () = tokio::time::sleep(OPENING_TIME_MAX) => None,
+            opened = opening => opened,
             () = place.displaced.cancelled() => None,
             () = stop.cancelled() => None,
         };
@@ -131,8 +137,7 @@ impl<S: Services> Server<S> {
         }
     }
 
-    /// Does the TLS handshake if the URL has TLS, and waits for the first bytes of HTTP. A connection that is held
-    /// stays here, where it gives way to new ones.
+    /// Does the TLS handshake if the URL has TLS, and waits for the first bytes of HTTP.
     async fn open(
         &self,
         stream: Accepted,
@@ -149,22 +154,30 @@ impl<S: Services> Server<S> {
                 (Either::Right(Box::new(stream)), client)
             }
         };
-        let mut connection = Connection::open(stream).await.ok()?;
-        if let Some(handle) = self.services.client_handle()
-            && connection.first == HTTP2_PREFACE[..]
-        {
-            let mut pings = PingLimit::new(handle.config().grpc_keepalive_min_time);
-            if shedding::holds_handshakes(handle) {
-                let recovered = handle.wait_for_shedding(false);
-                let arrived = shedding::hold(&mut connection.stream, recovered).await?;
-                if pings.exceeds(&arrived) {
-                    return None;
-                }
-                connection.repair.as_mut()?.push(&arrived);
-            }
-            connection.pings = Some(pings);
+        Some((Connection::open(stream).await.ok()?, client))
+    }
+
+    /// Delays the HTTP/2 handshake of a client that should use another member. A connection that is held stays here,
+    /// where it gives way to new ones. Returns `None` if the connection is over.
+    async fn hold_handshake(&self, connection: &mut Connection) -> Option<()> {
+        let handle = self.services.client_handle();
+        let Some(handle) = handle.filter(|_| connection.first == HTTP2_PREFACE[..]) else {
+            return Some(());
+        };
+        let arrived = if bootstrap::is_under_way(handle) {
+            shedding::delay_handshake(&mut connection.stream, bootstrap::ended(handle)).await?
+        } else if shedding::holds_handshakes(handle) {
+            shedding::hold(&mut connection.stream, handle.wait_for_shedding(false)).await?
+        } else {
+            Vec::new()
+        };
+        let mut pings = PingLimit::new(handle.config().grpc_keepalive_min_time);
+        if pings.exceeds(&arrived) {
+            return None;
         }
-        Some((connection, client))
+        connection.repair.as_mut()?.push(&arrived);
+        connection.pings = Some(pings);
+        Some(())
     }
 
     async fn serve_requests(

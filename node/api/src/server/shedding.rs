@@ -110,13 +110,13 @@ pub(super) fn holds_handshakes(handle: &Handle) -> bool {
     handle.config().shed_clients == ShedClients::Hold && reason(handle).is_some()
 }
 
-/// Lets a client wait after its preface, until the member has `recovered`. Returns what it has sent meanwhile, or
-/// `None` if the connection is over.
+/// Lets a client wait after its preface, until `ended`. Returns what it has sent meanwhile, or `None` if the
+/// connection is over.
 ///
 /// A client that sends a request without waiting is served, since holding would only fail that request.
-pub(super) async fn hold(
-    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
-    recovered: impl Future<Output = ()>,
+pub(super) async fn delay_handshake(
+    stream: &mut (impl AsyncRead + Unpin),
+    ended: impl Future<Output = ()>,
 ) -> Option<Vec<u8>> {
     let mut arrived = Vec::new();
     let request = async {
@@ -129,9 +129,18 @@ pub(super) async fn hold(
     };
     tokio::select! {
         biased;
-        has_come = request => return has_come.then_some(arrived),
-        () = recovered => return Some(arrived),
-        () = sleep(HOLD_TIME) => {}
+        has_come = request => has_come.then_some(arrived),
+        () = ended => Some(arrived),
+    }
+}
+
+/// Like [`delay_handshake`], but tells the client to start again if the member hasn't `recovered` in time.
+pub(super) async fn hold(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    recovered: impl Future<Output = ()>,
+) -> Option<Vec<u8>> {
+    if let Ok(arrived) = timeout(HOLD_TIME, delay_handshake(stream, recovered)).await {
+        return arrived;
     }
     stream.write_all(START_AGAIN).await.ok()?;
     stream.flush().await.ok()?;

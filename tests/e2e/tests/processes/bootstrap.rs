@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use raftery_e2e::bare::{Cluster, Node};
+use raftery_e2e::etcd::Etcdctl;
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::{http, wait};
 use raftery_proto::etcdserverpb as pb;
@@ -61,6 +62,19 @@ async fn requests_wait_for_the_other_members_and_probes_do_not() -> Outcome {
     assert!(answer.is_ok(), "{answer:?}");
     let mut responses = timeout(TIMEOUT, watch).await??.into_body();
     assert!(timeout(TIMEOUT, responses.data()).await?.is_some());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn gos_client_avoids_a_member_that_cannot_bootstrap() -> Outcome {
+    let (serving, mut stuck) = (Cluster::started(1).await?, Cluster::new(3)?);
+    stuck.nodes[0].start()?;
+    connect(&stuck.nodes[0]).await?;
+    let etcdctl = Etcdctl::new(&[stuck.nodes[0].client_url(), serving.nodes[0].client_url()]);
+    // Each run would choose the first member with a probability of one half.
+    for _ in 0..10 {
+        etcdctl.run(&["put", "key", "value"]).await?;
+    }
     Ok(())
 }
 
