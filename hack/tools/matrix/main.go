@@ -88,8 +88,10 @@ func watch(client *clientv3.Client, key string, wantsProgress bool) {
 
 func holdLease(client *clientv3.Client) {
 	lease, err := client.Grant(context.Background(), leaseSeconds)
-	if err != nil {
-		log.Fatal(err)
+	for err != nil {
+		fmt.Println("error grant:", err)
+		time.Sleep(writePause)
+		lease, err = client.Grant(context.Background(), leaseSeconds)
 	}
 	renewals, err := client.KeepAlive(context.Background(), lease.ID)
 	if err != nil {

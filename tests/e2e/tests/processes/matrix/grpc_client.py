@@ -34,9 +34,10 @@ async def watch(client: aetcd.Client, key: str) -> None:
 
 
 async def hold_lease(client: aetcd.Client) -> None:
-    lease = await client.lease(LEASE_SECONDS)
+    lease = None
     while True:
         try:
+            lease = lease or await client.lease(LEASE_SECONDS)
             if (await lease.refresh()).TTL <= 0:
                 return say("lost")
             say("renewed")

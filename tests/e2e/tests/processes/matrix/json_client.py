@@ -64,10 +64,10 @@ def watch(key: str) -> None:
 
 
 def hold_lease() -> None:
-    gateway = Gateway()
-    lease = gateway.call("lease/grant", TTL=LEASE_SECONDS)["ID"]
+    gateway, lease = Gateway(), None
     while True:
         try:
+            lease = lease or gateway.call("lease/grant", TTL=LEASE_SECONDS)["ID"]
             if "TTL" not in gateway.call("lease/keepalive", ID=lease):
                 return say("lost")
             say("renewed")

@@ -138,6 +138,11 @@ impl Stage {
                 // A watch that moves must not resume at the revision of its last event.
                 self.compact(seen).await?;
                 self.shed().await?;
+                if self.occurrences == 0 && self.system == System::Raftery {
+                    // The streams of older clients move only while the last write is none of their events.
+                    self.put("unwatched", "test").await?;
+                    self.shed().await?;
+                }
             }
             Event::LeaderTransfer => {
                 self.make_leader((self.leader().await? + 1) % MEMBERS)
