@@ -201,7 +201,7 @@ impl Movable {
                 return;
             }
         }
-        std::future::pending().await
+        std::future::pending::<()>().await;
     }
 }
 

@@ -26,7 +26,7 @@ use crate::transport::membership_codec;
 /// How long a stopping leader tries to hand over leadership.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long to wait before a membership change is tried again, because another one is in progress.
+/// How long to wait before a membership change is tried again, because another one or an election is in progress.
 const BUSY_RETRY_AFTER: Duration = Duration::from_millis(20);
 
 /// A membership change that a client or the operator requests.
@@ -63,9 +63,29 @@ impl Handle {
     /// applied here. Returns the index of the new configuration.
     ///
     /// # Errors
-    /// See [`MembershipError`].
+    /// See [`MembershipError`]. `NoLeader` if no leader has taken the change within the request timeout.
     pub async fn change_membership(&self, change: MembershipChange) -> Result<u64, RequestError> {
         let running = self.running_and_serving()?;
+        let deadline = Instant::now() + running.request_timeout;
+        loop {
+            match self.change_through_leader(running, change.clone()).await {
+                // The change isn't in any log, so it waits for the next leader like a write.
+                Err(RequestError::NoLeader | RequestError::NotLeader { .. }) => {
+                    if Instant::now() >= deadline {
+                        return Err(RequestError::NoLeader);
+                    }
+                    tokio::time::sleep(BUSY_RETRY_AFTER).await;
+                }
+                changed => return changed,
+            }
+        }
+    }
+
+    async fn change_through_leader(
+        &self,
+        running: &RunningMember,
+        change: MembershipChange,
+    ) -> Result<u64, RequestError> {
         let leader = running.driver.status.borrow().leader;
         match leader {
             None => Err(RequestError::NoLeader),

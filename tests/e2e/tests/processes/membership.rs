@@ -319,3 +319,32 @@ pub(crate) fn setting(printed: &str, name: &str) -> Result<String> {
     let line = line.with_context(|| format!("{name} is missing in: {printed}"))?;
     Ok(line.trim_matches('"').to_owned())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_is_added_while_the_leader_is_being_replaced() -> Outcome {
+    let mut cluster =
+        Cluster::started_with_fixed_timers(3, "the request must meet no leader").await?;
+    let (leader, _) = cluster.leader(TIMEOUT).await?;
+    let [asked, voter] = [1, 2].map(|step| (leader + step) % 3);
+    cluster.nodes[voter].freeze()?;
+    cluster.nodes[leader].kill()?;
+    wait::until("the member knows no leader", TIMEOUT, async || {
+        ensure!(
+            cluster.nodes[asked]
+                .metric("etcd_server_has_leader")
+                .await?
+                == 0
+        );
+        Ok(())
+    })
+    .await?;
+    let mut client = cluster.nodes[asked].client().await?;
+    let options = etcd_client::MemberAddOptions::new().with_is_learner();
+    let mut add = std::pin::pin!(client.member_add(["http://127.0.0.1:1"], Some(options)));
+    let early = tokio::time::timeout(Duration::from_millis(300), &mut add).await;
+    assert!(early.is_err(), "{early:?}");
+    cluster.nodes[voter].thaw()?;
+    cluster.nodes[leader].start()?;
+    assert_eq!(add.await?.member_list().len(), 4);
+    Ok(())
+}

@@ -26,9 +26,11 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     [&head.encode(), payload].concat()
 }
 
+type Streams = BTreeMap<[u8; 4], Vec<u8>>;
+
 /// Returns what each stream has got in which order, and the order of the frames that aren't data.
-fn meaning(mut bytes: &[u8]) -> (BTreeMap<[u8; 4], Vec<u8>>, Vec<Vec<u8>>) {
-    let (mut streams, mut others) = (BTreeMap::<_, Vec<u8>>::new(), Vec::new());
+fn meaning(mut bytes: &[u8]) -> (Streams, Vec<Vec<u8>>) {
+    let (mut streams, mut others) = (Streams::new(), Vec::new());
     let mut is_within_headers = false;
     while let Some(head) = Head::read(bytes) {
         let frame = bytes.split_off(..HEAD_BYTES + head.payload_bytes).unwrap();

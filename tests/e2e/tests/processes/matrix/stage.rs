@@ -146,7 +146,7 @@ impl Stage {
             }
             Event::LeaderTransfer => {
                 self.make_leader((self.leader().await? + 1) % MEMBERS)
-                    .await?
+                    .await?;
             }
             Event::QuotaCompaction => {
                 self.put("ballast", &unpackable(BALLAST_BYTES)).await?;
