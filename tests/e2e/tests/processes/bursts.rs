@@ -126,11 +126,13 @@ async fn many_leases_of_one_go_client_survive_an_outage() -> Outcome {
     assert_eq!(connections(), 1);
     cluster.nodes[0].kill()?;
     sleep(Duration::from_secs(outage)).await;
+    // The client may have reached the port of the killed process once more, before the kernel closed it.
+    let before = connections();
     cluster.nodes[0].start()?;
     reaches_round(2 * rounds).await?;
     cluster.wait_until_all_ready(TIMEOUT).await?;
     let left = cluster.nodes[0].client().await?.leases().await?;
-    assert_eq!((left.leases().len(), connections()), (leases, 2));
+    assert_eq!((left.leases().len(), connections()), (leases, before + 1));
     println!("figure: {leases} leases of one client are alive after an outage of {outage} s");
     Ok(())
 }
