@@ -51,9 +51,16 @@ async fn a_client_of_the_service_leaves_a_stuttering_member() -> Outcome {
     let sandbox = crate::sandbox("e2e-shedding").await?;
     let demo = clusters::create(&sandbox.kube, "demo", &json!({ "healing": {} })).await?;
     let watched = Watched::start(&demo).await?;
-    // Go's client keeps one connection, and each event names the member that sent it.
+    // Go's client keeps one connection, and each event names the member that sent it. Only a watch with progress
+    // notifications moves.
     let directory = tempfile::tempdir()?;
-    let arguments = ["watch", "--prefix", "writer-", "--write-out=json"];
+    let arguments = [
+        "watch",
+        "--prefix",
+        "writer-",
+        "--progress-notify",
+        "--write-out=json",
+    ];
     let etcdctl = clusters::etcdctl(&demo).await?;
     let client = etcdctl.start(&arguments, &directory.path().join("events"))?;
     let (first, _) = wait::until("the client gets events", READY_LIMIT, async || {
