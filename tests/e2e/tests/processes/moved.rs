@@ -271,10 +271,6 @@ async fn check_waits(node: &Node, source: &Node) -> Result<StatusResponse> {
     ensure!(!status.blank && status.open, "{status:?}");
     ensure!(status.leader_id == 0 && status.last_term > 0, "{status:?}");
     ensure!(node.log().contains(MOVED), "the log gives no reason");
-    let probe = async |path| http::get(&format!("{}/{path}", node.metrics_url())).await;
-    ensure!(probe("livez").await?.0 == 200);
-    let (code, reason) = probe("readyz").await?;
-    ensure!(code == 503 && reason.contains(MOVED), "{code} {reason}");
     let is_refused = async || {
         let serializable = etcd_client::GetOptions::new().with_serializable();
         let read = node.client().await?.get("key", Some(serializable)).await;
@@ -283,6 +279,11 @@ async fn check_waits(node: &Node, source: &Node) -> Result<StatusResponse> {
         Ok(())
     };
     wait::until("a client gets the reason", TIMEOUT, is_refused).await?;
+    // The admin port opens before the metrics port, and the client port after it.
+    let probe = async |path| http::get(&format!("{}/{path}", node.metrics_url())).await;
+    ensure!(probe("livez").await?.0 == 200);
+    let (code, reason) = probe("readyz").await?;
+    ensure!(code == 503 && reason.contains(MOVED), "{code} {reason}");
     let called = TcpStream::connect(peer_address(node));
     ensure!(called.is_err(), "the peer port is open");
     Ok(status)
