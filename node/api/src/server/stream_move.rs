@@ -38,7 +38,7 @@ impl Resumption {
     }
 }
 
-/// What decides whether one stream moves. It travels in the extensions of the request, and is absent if the client
+/// The conditions under which one stream moves. It travels in the extensions of the request, and is absent if the client
 /// doesn't resume streams.
 #[derive(Clone)]
 pub(crate) struct StreamMove {

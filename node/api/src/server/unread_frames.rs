@@ -34,7 +34,7 @@ pub(super) struct RequestBody(Arc<Mutex<Queue>>);
 /// The service gets `pieces`, then `end`, then what `incoming` has.
 struct Queue {
     pieces: VecDeque<Vec<u8>>,
-    /// What has followed the last data: trailers, an error or the end.
+    /// The item after the last data: trailers, an error or the end.
     end: Option<Box<BodyItem>>,
     incoming: Incoming,
     /// The library keeps only the waker of the latest poll, so each poll must use that of the service.

@@ -140,7 +140,7 @@ async fn play(
     Ok(())
 }
 
-/// What the applications have seen also explains a scenario that did not complete.
+/// Prints the report even after an error, because it also explains a scenario that did not complete.
 fn report(stage: &Stage, clients: &mut Clients, result: Result<()>) -> Result<Report> {
     let report = clients.report(&Tolerance::of(stage))?;
     let title = format!("{:?} on {:?}", stage.event, stage.system);

@@ -14,7 +14,7 @@ use crate::server::stream_move::Resumption;
 /// otherwise never reach the last ones.
 pub(super) const SETTLED_AFTER: Duration = Duration::from_secs(1);
 
-/// What the client of a stream has asked for, and what it has got.
+/// The requests and responses of one stream, as far as they decide whether it may move.
 pub(super) struct WatchDeparture {
     resumption: Resumption,
     /// A watcher without `progress_notify` was created at some time.
@@ -25,7 +25,7 @@ pub(super) struct WatchDeparture {
     delivered: i64,
 }
 
-/// What to do with a response.
+/// The decision on one response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Delivery {
     Send,

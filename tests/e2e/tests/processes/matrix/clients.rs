@@ -19,7 +19,7 @@ pub(super) const FIRST: usize = 1;
 pub(super) const ALL: usize = 3;
 pub(super) const BOTH_KEYS: &[&str] = &["quiet", "busy"];
 
-/// What an application does.
+/// The requests that an application makes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     /// All that [`super::record`] describes.

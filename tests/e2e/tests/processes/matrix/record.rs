@@ -1,4 +1,4 @@
-//! What an application has seen, and the verdict on it.
+//! Parses the output of an application, and finds the faults in it.
 //!
 //! Each application watches the keys `quiet` and `busy` from the first revision on, and keeps a lease alive. While the
 //! file `$MATRIX_WRITES` exists, it puts and gets `busy`. It prints these lines, and exits if a watch ends for good:
@@ -179,7 +179,7 @@ impl Tolerance {
     }
 }
 
-/// What all clients of one cluster have seen.
+/// The results of all clients of one cluster.
 #[derive(Default)]
 pub(super) struct Report {
     lines: Vec<String>,
