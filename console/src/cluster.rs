@@ -42,6 +42,9 @@ pub struct Finding {
     pub title: String,
     /// Its evidence, and what to do. Commands stand in backticks.
     pub text: String,
+    /// The heading of its runbook in the manual.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub runbook: Option<&'static str>,
 }
 
 /// How bad a fact is.
@@ -62,6 +65,18 @@ impl Finding {
     /// Creates a finding.
     pub fn new(level: Level, title: impl Into<String>, text: impl Into<String>) -> Self {
         let (title, text) = (title.into(), text.into());
-        Self { level, title, text }
+        Self {
+            level,
+            title,
+            text,
+            runbook: None,
+        }
+    }
+
+    /// Refers to the runbook with this heading.
+    #[must_use]
+    pub fn with_runbook(mut self, heading: &'static str) -> Self {
+        self.runbook = Some(heading);
+        self
     }
 }
