@@ -13,6 +13,7 @@ mod ledger;
 mod login;
 mod moving;
 mod node;
+mod status;
 mod subject;
 mod time;
 mod transfer;
@@ -39,6 +40,7 @@ pub(crate) use self::ledger::{Format, LedgerArgs, LedgerCommand, LedgerTarget, T
 pub(crate) use self::login::LoginArgs;
 pub(crate) use self::moving::MoveArgs;
 pub(crate) use self::node::NodeArgs;
+pub(crate) use self::status::{Failure, StatusArgs};
 pub(crate) use self::subject::DirectArgs;
 pub(crate) use self::transfer::{ImportArgs, SnapshotCommand, SnapshotStatusArgs, TargetArgs};
 pub(crate) use self::values::Output;

@@ -6,6 +6,7 @@ mod api;
 mod backup;
 mod consent;
 mod credentials;
+mod diagnosis;
 mod document;
 pub(crate) mod env;
 mod evidence;
@@ -34,6 +35,7 @@ use std::io::{self, Write};
 
 use anyhow::{Result, bail};
 use jiff::Timestamp;
+use raftery_client::User;
 use serde_json::{Value, json};
 
 use self::api::ClusterApi;
@@ -46,8 +48,10 @@ use self::namespace::Namespace;
 use self::request::Request;
 use self::resource::RaftCluster;
 use self::screen::Screen;
-use crate::args::{ClusterCommand, KubeArgs, Output, ReportArgs};
+use crate::args::{ClusterCommand, DirectArgs, KubeArgs, Output, ReportArgs};
 use crate::output;
+use crate::progress::Progress;
+use crate::status::Shown;
 
 /// How often a request is tried if the RaftCluster changes between reading and writing it.
 const ATTEMPTS_MAX: usize = 5;
@@ -85,6 +89,33 @@ async fn run_once(command: &ClusterCommand, program: &'static str) -> Result<()>
         return Ok(io::stdout().write_all(screen.text().as_bytes())?);
     }
     bail!("the RaftCluster keeps changing, so nothing was requested; run the command again")
+}
+
+/// Returns the output of `status`. For a single RaftCluster, it also queries the members.
+pub(crate) async fn status(
+    command: &ClusterCommand,
+    direct: &DirectArgs,
+    user: Option<User>,
+    program: &'static str,
+) -> Result<Shown> {
+    let (kube, is_for_all) = (command.kube(), command.is_for_all_namespaces());
+    let api = ClusterApi::connect(kube, is_for_all)?;
+    let (namespace, mut evidence) = look(&api, |all| subjects(command, all)).await?;
+    let clusters = subjects(command, &namespace)?;
+    if let ([only], false) = (&clusters[..], is_for_all) {
+        evidence.diagnosis = Progress::during(async |progress| {
+            progress.wait("Querying the members");
+            diagnosis::diagnose(only, kube, direct, user, program).await
+        })
+        .await;
+    }
+    let mut screen = Screen::new(program, kube);
+    evaluate(command, &namespace, &evidence, &mut screen)?;
+    let failure = |it: &&RaftCluster| diagnosis::failure(it, &Freshness::new(it, &evidence));
+    Ok(Shown {
+        text: screen.text(),
+        failure: clusters.iter().filter_map(failure).max(),
+    })
 }
 
 /// Returns true if there is no usable kubeconfig, or certainly no RaftCluster in its namespace.

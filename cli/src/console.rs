@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use anyhow::{Result, ensure};
 use raftery_client::{Endpoint, User};
-use raftery_console::{Cluster, Console, EndpointCluster, Mongodb};
+use raftery_console::{Cluster, Console, EndpointCluster, Invocation, Mongodb};
 use raftery_export::MongodbTls;
 
 use crate::args::{ConsoleArgs, NodeArgs, SubjectArgs};
@@ -72,11 +72,11 @@ pub(crate) fn at_endpoints(
     backup_status: Option<&str>,
 ) -> Result<Rc<dyn Cluster>> {
     let urls = Vec::from_iter(target::endpoints(node)?.iter().map(Endpoint::name));
-    Ok(Rc::new(EndpointCluster::new(
-        urls.join(", "),
-        urls,
-        node.files(),
-        user,
-        backup_status,
-    )?))
+    let invocation = Invocation {
+        raft_cluster: None,
+        options: node.typed_files(),
+        user: login::name_to_type(user.as_ref()),
+    };
+    let cluster = EndpointCluster::new(urls.join(", "), urls, node.files(), user, backup_status)?;
+    Ok(Rc::new(cluster.with_invocation(invocation)))
 }

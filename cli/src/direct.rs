@@ -17,7 +17,7 @@ use crate::node::within;
 use crate::output::{self, format_bytes, printable};
 use crate::progress::Progress;
 use crate::subject::Subject;
-use crate::{cluster, console, login};
+use crate::{cluster, console, findings, login, status};
 
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -35,22 +35,18 @@ const VERSION: Column = ("VERSION", |m| m.version.clone());
 const ADDRESS: Column = ("ADDRESS", |m| m.address.clone());
 
 /// Passes the command on to Kubernetes, unless it means endpoints.
-pub(crate) async fn run(command: &ClusterCommand, program: &'static str) -> Result<()> {
+pub(crate) async fn run(command: &ClusterCommand, program: &'static str) -> Result<bool> {
     use ClusterCommand::{Members, Plan, Replace, Restart, RotateCa, Status, Transfer};
     let (name, direct, task) = match command {
-        Status { view, direct } => (
-            &view.target.cluster,
+        Status {
+            view,
+            options,
             direct,
-            Task::Show(view.output, status),
-        ),
-        Members { view, direct } => (
-            &view.target.cluster,
-            direct,
-            Task::Show(view.output, members),
-        ),
+        } => return status::run(command, view, direct, options, program).await,
+        Members { view, direct } => (&view.target.cluster, direct, Task::ListMembers(view.output)),
         Transfer { target, direct } => (&None, direct, Task::Transfer(&target.member)),
         Plan(_) | Replace { .. } | Restart(_) | RotateCa { .. } => {
-            return cluster::run(command, program).await;
+            return cluster::run(command, program).await.map(|()| true);
         }
     };
     let subject = Subject {
@@ -60,13 +56,17 @@ pub(crate) async fn run(command: &ClusterCommand, program: &'static str) -> Resu
         direct,
     };
     match subject.endpoints(program).await? {
-        Some(node) => task.run(&node, login::user(&direct.login)?, program).await,
-        None => (cluster::run(command, program).await).map_err(|it| subject.advise(it, program)),
+        Some(node) => {
+            task.run(&node, login::user(&direct.login)?, program)
+                .await?
+        }
+        None => (cluster::run(command, program).await).map_err(|it| subject.advise(it, program))?,
     }
+    Ok(true)
 }
 
 enum Task<'a> {
-    Show(Output, fn(&Overview, &mut Screen)),
+    ListMembers(Output),
     Transfer(&'a str),
 }
 
@@ -74,12 +74,12 @@ impl Task<'_> {
     async fn run(self, node: &NodeArgs, user: Option<User>, program: &'static str) -> Result<()> {
         let cluster = console::at_endpoints(node, user, None)?;
         let text = Progress::during(async |progress| {
-            progress.wait("Asking the members");
+            progress.wait("Querying the members");
             let overview = raftery_console::overview(Rc::clone(&cluster)).await?;
             match self {
-                Self::Show(format, show) => output::format(format, &document(&overview), |_| {
+                Self::ListMembers(format) => output::format(format, &document(&overview), |_| {
                     let mut screen = Screen::new(program, &KubeArgs::default());
-                    show(&overview, &mut screen);
+                    members(&overview, &mut screen);
                     screen.text()
                 }),
                 Self::Transfer(member) => {
@@ -90,10 +90,6 @@ impl Task<'_> {
         });
         Ok(writeln!(io::stdout(), "{}", text.await?.trim_end())?)
     }
-}
-
-fn status(overview: &Overview, screen: &mut Screen) {
-    status_with(overview, str::to_owned, screen);
 }
 
 /// `edit` gets each text that may repeat an error.
@@ -114,23 +110,34 @@ pub(crate) fn status_with(overview: &Overview, edit: impl Fn(&str) -> String, sc
         );
         screen.paragraph("Storage: ", &text);
     }
+    if let Some(backup) = overview
+        .backup
+        .as_ref()
+        .filter(|it| it.level == Level::Good)
+    {
+        screen.paragraph(
+            "Backup:  ",
+            &format!("{}. {}", backup.title, edit(&backup.text)),
+        );
+    }
+    let expiries = overview
+        .members
+        .iter()
+        .filter_map(|it| it.certificate_expiry_ms);
+    if let Some(first) = expiries.min() {
+        let date = output::format_date(first - first % 1_000);
+        screen.paragraph(
+            "TLS:     ",
+            &format!("the first certificate to expire is valid until {date}"),
+        );
+    }
     screen.section();
     table(
         overview,
         &[MEMBER, ROLE, STATE, SCORE, SLOWNESS, FREE, VERDICT],
         screen,
     );
-    screen.section();
-    for finding in &overview.findings {
-        let label = match finding.level {
-            Level::Good | Level::Plain => "Note:    ",
-            Level::Warning | Level::Bad => "Problem: ",
-        };
-        screen.paragraph(
-            label,
-            &format!("{}. {}", finding.title, edit(&finding.text)),
-        );
-    }
+    findings::show(overview, edit, screen);
 }
 
 fn members(overview: &Overview, screen: &mut Screen) {
@@ -161,6 +168,8 @@ pub(crate) fn document(overview: &Overview) -> Value {
             "lagEntries": member.lag_entries,
             "diskFreeBytes": member.disk.map(|(free, _)| free),
             "version": member.version,
+            "vitals": member.vitals,
+            "certificateExpiry": member.certificate_expiry_ms.map(output::format_date),
         })
     };
     let storage = overview.storage.as_ref().map(|it| {
@@ -170,6 +179,8 @@ pub(crate) fn document(overview: &Overview) -> Value {
         "writable": overview.writes.level == Level::Good,
         "writes": overview.writes,
         "leader": leader(overview).map(|member| &member.name),
+        "bestSurvivor": overview.best_survivor,
+        "backup": overview.backup,
         "storage": storage,
         "members": Value::from_iter(overview.members.iter().map(member)),
         "findings": overview.findings,
@@ -188,11 +199,11 @@ async fn transfer(cluster: &dyn Cluster, overview: &Overview, wanted: &str) -> R
         bail!("cannot transfer leadership. {}", overview.writes.text);
     };
     if leader.id == target.id {
-        return Ok(format!("{name} leads already."));
+        return Ok(format!("{name} is already the leader."));
     }
     ensure!(
         target.role != "Learner",
-        "{name} is a learner and cannot lead; wait until it is a voter"
+        "{name} is a learner and cannot be the leader; wait until it is a voter"
     );
     // The leader would hold back writes while it waits for this member.
     ensure!(

@@ -12,6 +12,23 @@ pub(crate) fn user(args: &LoginArgs) -> Result<Option<User>> {
     Ok(name_and_password(args)?.map(|(name, password)| User::new(name, password)))
 }
 
+/// Like [`user`], for commands that work without a login: `$ETCDCTL_USER` without a password is ignored.
+pub(crate) fn user_unless_inherited(args: &LoginArgs) -> Result<Option<User>> {
+    let is_inherited = args.user == std::env::var("ETCDCTL_USER").ok();
+    let has_password = args.password.as_ref().is_some_and(|it| !it.is_empty())
+        || args.user.as_ref().is_some_and(|it| it.contains(':'));
+    match is_inherited && !has_password {
+        true => Ok(None),
+        false => user(args),
+    }
+}
+
+/// Returns the name that a suggested command needs in `--user`.
+pub(crate) fn name_to_type(user: Option<&User>) -> Option<String> {
+    let is_inherited = std::env::var("ETCDCTL_USER").is_ok_and(|it| !it.is_empty());
+    Some(user.filter(|_| !is_inherited)?.name().to_owned())
+}
+
 fn name_and_password(args: &LoginArgs) -> Result<Option<(String, String)>> {
     let [user, password] =
         [&args.user, &args.password].map(|text| text.as_deref().filter(|text| !text.is_empty()));

@@ -19,6 +19,7 @@ mod backup;
 mod cluster;
 mod console;
 mod direct;
+mod findings;
 mod import;
 mod incident;
 mod ledger;
@@ -30,6 +31,7 @@ mod part_file;
 mod progress;
 mod renamed;
 mod snapshot;
+mod status;
 mod subject;
 mod target;
 mod usage;
@@ -72,7 +74,7 @@ fn main() -> ExitCode {
 
 async fn run(command: Command, program: &'static str) -> anyhow::Result<bool> {
     match command {
-        Command::Cluster(command) => direct::run(&command, program).await.map(|()| true),
+        Command::Cluster(command) => direct::run(&command, program).await,
         Command::Report(args) => incident::run(&args, program).await.map(|()| true),
         Command::Upgrade(args) => fleet::run(fleet::Change::Upgrade(&args), &args.fleet, program)
             .await

@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 
 use anyhow::Result;
+pub(crate) use raftery_console::format_bytes;
 use raftery_console::text::is_control;
 pub(crate) use raftery_console::text::{escape_key, format_table, printable, printable_lines};
 use raftery_ledger::VerdictJson;
@@ -59,17 +60,6 @@ fn escape_controls(json: &str) -> String {
         }
     }
     escaped
-}
-
-/// Formats a size in the units of Kubernetes, with at most one decimal: `1.5Gi`.
-pub(crate) fn format_bytes(bytes: i64) -> String {
-    let (mut value, mut unit) = (bytes as f64, "B");
-    for larger in ["Ki", "Mi", "Gi", "Ti", "Pi", "Ei"] {
-        if value >= 1024.0 {
-            (value, unit) = (value / 1024.0, larger);
-        }
-    }
-    format!("{}{unit}", (value * 10.0).round() / 10.0)
 }
 
 /// Formats a number of things: `1 lease`, `2 leases`.

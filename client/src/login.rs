@@ -49,6 +49,12 @@ impl User {
         }
     }
 
+    /// Returns the name as it was given.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.given.name
+    }
+
     /// A wrong name or password results in the code Unauthenticated.
     pub(crate) async fn log_in(&self, channel: Channel) -> Result<Token, Status> {
         let is_trimmed = self.prefers_trimmed.load(Ordering::Relaxed);

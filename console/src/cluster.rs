@@ -4,6 +4,8 @@ use futures::future::LocalBoxFuture;
 use raftery_client::{Connection, User};
 use serde::Serialize;
 
+use crate::advice::Invocation;
+
 /// Reaches the members of a cluster. An address is a client URL, or the name of a pod.
 pub trait Cluster {
     /// Returns its name for people.
@@ -16,6 +18,10 @@ pub trait Cluster {
     fn connect<'a>(&'a self, address: &'a str) -> LocalBoxFuture<'a, anyhow::Result<Connection>>;
     /// Asks the operator, or a backup. A failure becomes a finding.
     fn supervise(&self) -> LocalBoxFuture<'_, Supervision>;
+    /// Returns what a command line needs to reach this cluster.
+    fn invocation(&self) -> Invocation {
+        Invocation::default()
+    }
 }
 
 /// The view of an operator, or of a backup.

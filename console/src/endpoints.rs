@@ -6,16 +6,13 @@ use anyhow::{Context, Result};
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use raftery_client::{Connection, Endpoint, HttpConnection, Purpose, TlsFiles, User};
-use serde::Deserialize;
 
-use crate::cluster::{Cluster, Finding, Level, Supervision};
+use crate::advice::Invocation;
+use crate::backup::{self, BackupStatus};
+use crate::cluster::{Cluster, Supervision};
 
-const REMEDY: &str = "Check its process, its network, and its peer URL in `etcdctl member list`. If it is gone for good, \
-                      replace it with `etcdctl member remove` and `member add`. \
-                      That needs a majority; without one, see \"Recover from a lost quorum\" in the manual.";
+const REMEDY: &str = "Check its process and its network. If its host or its disk is permanently lost, replace the member.";
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
-/// Applies to a backup that doesn't say whether it is current. The default interval is far shorter.
-const LAG_SECONDS_MAX: f64 = 300.0;
 
 /// A cluster without an operator.
 pub struct EndpointCluster {
@@ -24,21 +21,9 @@ pub struct EndpointCluster {
     files: TlsFiles,
     user: Option<User>,
     backup: Option<Endpoint>,
+    invocation: Invocation,
     /// Without the state of `backup`.
     pub supervision: Supervision,
-}
-
-/// The parts of a backup's `/status` that the console shows.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct BackupStatus {
-    recoverable_from: Option<String>,
-    recoverable_until: Option<String>,
-    verified_at: Option<String>,
-    lag_seconds: Option<f64>,
-    /// A backup before 0.10.0 lacks it.
-    current: Option<bool>,
-    errors: Vec<String>,
 }
 
 impl EndpointCluster {
@@ -63,11 +48,18 @@ impl EndpointCluster {
             files,
             user,
             backup,
+            invocation: Invocation::default(),
             supervision: Supervision {
                 remedy: REMEDY,
                 ..Supervision::default()
             },
         })
+    }
+
+    /// Sets the options of the commands that findings suggest.
+    #[must_use]
+    pub fn with_invocation(self, invocation: Invocation) -> Self {
+        Self { invocation, ..self }
     }
 }
 
@@ -106,68 +98,26 @@ impl Cluster for EndpointCluster {
             let Some(endpoint) = &self.backup else {
                 return self.supervision.clone();
             };
-            let backup = read_backup(endpoint).await.unwrap_or_else(|error| {
-                let text = format!(
-                    "{}: {error:#}. Check that `raftery backup run --listen` runs there.",
-                    endpoint.name()
-                );
-                Finding::new(Level::Bad, "The backup does not answer", text)
-            });
+            let status = read_backup(endpoint).await.map_err(|it| format!("{it:#}"));
+            let backup = backup::judge(&endpoint.name(), status, jiff::Timestamp::now());
             Supervision {
                 backup: Some(backup),
                 ..self.supervision.clone()
             }
         })
     }
+
+    fn invocation(&self) -> Invocation {
+        self.invocation.clone()
+    }
 }
 
-async fn read_backup(endpoint: &Endpoint) -> Result<Finding> {
+async fn read_backup(endpoint: &Endpoint) -> Result<BackupStatus> {
     let get = async {
         let mut connection = HttpConnection::open(endpoint.dial().await?, endpoint).await?;
         connection.get("/status").await
     };
     let body = tokio::time::timeout(STATUS_TIMEOUT, get).await;
-    let status = serde_json::from_slice(&body.context("no answer")??);
-    Ok(judge_backup(status.context("this is no backup")?))
-}
-
-fn judge_backup(status: BackupStatus) -> Finding {
-    let mut sentences = Vec::from_iter(status.errors.iter().map(|error| format!("{error}.")));
-    let range = status.recoverable_from.zip(status.recoverable_until);
-    sentences.extend(range.map(|(from, until)| format!("It restores from {from} until {until}.")));
-    sentences.extend(
-        status
-            .verified_at
-            .map(|at| format!("It was verified at {at}.")),
-    );
-    let (level, title) = match status.lag_seconds {
-        _ if !status.errors.is_empty() => (Level::Bad, "Failing".to_owned()),
-        None => (Level::Warning, "Nothing can be restored yet".to_owned()),
-        Some(lag) if status.current.unwrap_or(lag <= LAG_SECONDS_MAX) => {
-            (Level::Good, format!("{lag:.0} s behind"))
-        }
-        Some(lag) => (Level::Warning, format!("Not current: {lag:.0} s behind")),
-    };
-    Finding::new(level, title, sentences.join(" "))
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn the_backup_says_whether_it_is_current() {
-        for (mut status, expected) in [
-            (json!({"lagSeconds": 900, "current": true}), Level::Good),
-            (json!({"lagSeconds": 9, "current": false}), Level::Warning),
-            (json!({"lagSeconds": 900}), Level::Warning),
-            (json!({"lagSeconds": 9}), Level::Good),
-        ] {
-            status["errors"] = json!([]);
-            let finding = judge_backup(BackupStatus::deserialize(&status).unwrap());
-            assert_eq!(finding.level, expected, "{status}");
-        }
-    }
+    serde_json::from_slice(&body.context("the request timed out")??)
+        .context("this is not a backup process")
 }

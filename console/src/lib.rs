@@ -10,7 +10,9 @@
 //! `overview`, `timeline` and `served` decide, and never wait. The browser's files are in `assets/`, and need no build. The
 //! futures of this crate stay on one thread, in a `LocalSet`.
 
+mod advice;
 mod archive;
+mod backup;
 mod clients;
 mod cluster;
 mod data;
@@ -33,12 +35,18 @@ use std::rc::Rc;
 use anyhow::{Context, Result};
 use tokio::net::TcpListener;
 
+pub use self::advice::{Invocation, RaftClusterName, Step, shell_quote};
 pub use self::archive::Mongodb;
+pub use self::backup::unverified_backup;
 pub use self::cluster::{Cluster, Finding, Level, Supervision};
 pub use self::data::{Listing, Row, Size};
 pub use self::endpoints::EndpointCluster;
 use self::members::Members;
-pub use self::overview::{MemberRow, Overview, Storage};
+pub use self::members::Unreachable;
+pub use self::overview::{
+    MemberRow, Overview, SLOW_REQUEST_MICROS, SLOW_SYNC_MICROS, Storage, Vitals, format_bytes,
+    format_percentile,
+};
 use self::pages::Pages;
 pub use self::play::{Play, Played};
 
@@ -111,9 +119,33 @@ impl Console {
 /// # Errors
 /// If the cluster can't be reached, or refuses the user.
 pub async fn overview(cluster: Rc<dyn Cluster>) -> Result<Overview> {
-    let members = Members::reach(cluster).await?;
-    members.poll_rest().await;
-    Ok(members.sightings().overview())
+    Ok(Monitor::start(cluster).await?.overview())
+}
+
+/// Keeps the diagnosis of a cluster current.
+pub struct Monitor(Rc<Members>);
+
+impl Monitor {
+    /// Queries each member once.
+    ///
+    /// # Errors
+    /// If the cluster can't be reached, or refuses the user.
+    pub async fn start(cluster: Rc<dyn Cluster>) -> Result<Self> {
+        let members = Members::reach(cluster).await?;
+        members.poll_rest().await;
+        Ok(Self(members))
+    }
+
+    /// Returns the diagnosis from the latest responses.
+    #[must_use]
+    pub fn overview(&self) -> Overview {
+        self.0.sightings().overview()
+    }
+
+    /// Queries the members repeatedly.
+    pub async fn run(&self) -> Infallible {
+        self.0.follow().await
+    }
 }
 
 /// Returns the sizes of the keys below a prefix, or else below the longest path that all keys share.

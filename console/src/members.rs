@@ -31,6 +31,21 @@ const SUPERVISION_PERIOD: Duration = Duration::from_secs(5);
 const REFUSED_PAUSE: Duration = Duration::from_secs(10);
 const OTHER_CLUSTER: &str = "it belongs to another cluster";
 
+/// No member responds, for the given reasons. That may change without the user's help.
+#[derive(Debug)]
+pub struct Unreachable(String);
+
+impl std::fmt::Display for Unreachable {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(
+            f,
+            "{}\nNo member responds. Check that the processes are running and not frozen, and read their logs. \
+             The members of a new cluster respond once a majority has started.",
+            self.0
+        )
+    }
+}
+
 pub(crate) struct Members {
     cluster: Rc<dyn Cluster>,
     links: RefCell<Vec<Rc<Link>>>,
@@ -88,7 +103,10 @@ impl Members {
         if failures.len() == links.len() && (failures.iter().any(is_lasting) || !has_operator) {
             let mut messages = Vec::from_iter(failures.iter().map(|status| status.message()));
             messages.dedup();
-            bail!("{}", messages.join("\n"));
+            match failures.iter().any(is_lasting) {
+                true => bail!("{}", messages.join("\n")),
+                false => bail!(Unreachable(messages.join("\n"))),
+            }
         }
         Ok(Rc::new(members))
     }
@@ -174,6 +192,11 @@ impl Members {
             since_commit: self.committed_at.get().elapsed(),
             is_replaced: self.is_replaced.get(),
             supervision: self.supervision.borrow().clone(),
+            invocation: self.cluster.invocation(),
+            now_unix_ms: jiff::Timestamp::now()
+                .as_millisecond()
+                .max(0)
+                .cast_unsigned(),
         }
     }
 

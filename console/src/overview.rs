@@ -1,6 +1,12 @@
-//! Decides what the first page says: whether clients can write, how each member is, and what to do next.
+//! The diagnosis for `status`, `report` and the console: whether clients can write, how each member is, and what to do
+//! next. It is a pure function of [`Sightings`].
 
+mod availability;
 mod conduct;
+mod data;
+mod states;
+mod symptoms;
+mod vitals;
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -9,16 +15,13 @@ use raftery_behaviour::MemberId;
 use raftery_client::is_denial;
 use raftery_proto::insight::{MemberResponse, Peer, Shedding};
 use serde::Serialize;
-use tonic::{Code, Status};
+use tonic::Status;
 
+pub use self::symptoms::{SLOW_REQUEST_MICROS, SLOW_SYNC_MICROS};
+pub use self::vitals::{Vitals, format_bytes, format_percentile};
+use crate::advice::{Invocation, Step};
 use crate::cluster::{Finding, Level, Supervision};
-use crate::{served, text};
-
-/// A leader commits verdicts in each window, or every 10 s if it is idle. Without any commit for so long, and for three
-/// windows, writes hang.
-const COMMIT_PAUSE_MAX: Duration = Duration::from_secs(15);
-const QUOTA_WARNING_SHARE: f64 = 0.8;
-const DISK_FREE_WARNING_SHARE: f64 = 0.1;
+use crate::text;
 
 /// All that is known about a cluster.
 #[derive(Debug, Default)]
@@ -31,6 +34,8 @@ pub(crate) struct Sightings {
     /// Another cluster has taken the place of the one that the console started with.
     pub(crate) is_replaced: bool,
     pub(crate) supervision: Supervision,
+    pub(crate) invocation: Invocation,
+    pub(crate) now_unix_ms: u64,
 }
 
 /// The last attempt to ask one address.
@@ -59,6 +64,8 @@ pub struct Overview {
     pub backup: Option<Finding>,
     /// The worst first.
     pub findings: Vec<Finding>,
+    /// The name of the responding voter with the newest data, if the quorum is lost.
+    pub best_survivor: Option<String>,
 }
 
 /// One member.
@@ -97,6 +104,8 @@ pub struct MemberRow {
     pub certificate_expiry_ms: Option<u64>,
     /// In microseconds, to each member in the order of the rows.
     pub round_trips: Vec<Option<u64>>,
+    /// `None` if it doesn't respond, or is older than 0.11.0.
+    pub vitals: Option<Vitals>,
 }
 
 /// The size of the data.
@@ -116,6 +125,12 @@ pub struct Storage {
 }
 
 impl Overview {
+    /// Returns true if anything needs attention.
+    #[must_use]
+    pub fn has_problem(&self) -> bool {
+        (self.findings.iter().chain([&self.writes])).any(|it| it.level >= Level::Warning)
+    }
+
     /// Returns roles, states and scores for a terminal.
     #[must_use]
     pub fn table(&self) -> String {
@@ -147,18 +162,26 @@ impl Sightings {
         let members = Vec::from_iter(peers.iter().map(|peer| self.row(peer, &peers)));
         let writes = self.writes();
         let mut findings = self.operators_findings(&writes);
+        findings.extend(self.lost_quorum());
+        findings.extend(self.corruption());
+        let current = self.views().next().and(reference);
+        findings.extend(current.and_then(|view| self.quota(view)));
+        findings.extend(self.symptoms());
         findings.extend(members.iter().flat_map(|row| self.advise(row)));
         findings.extend(self.strangers(&peers));
         findings.extend(self.is_replaced.then(|| {
-            let text = "The cluster that the console started with has ended. Another one answers now, as after a restore or a recovery.";
+            let text = "The cluster that this command first connected to is gone. Another one responds now, as after a restore or a forced recovery.";
             Finding::new(Level::Warning, "This is another cluster", text)
         }));
+        findings.extend(current.into_iter().flat_map(|view| self.export(view)));
+        let backup = self.supervision.backup.iter();
         findings.extend(
-            self.views()
-                .next()
-                .and(reference)
-                .into_iter()
-                .flat_map(advise_on_data),
+            backup
+                .filter(|it| it.level >= Level::Warning)
+                .map(|it| Finding {
+                    title: format!("Backup: {}", it.title.to_lowercase()),
+                    ..it.clone()
+                }),
         );
         findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
         Overview {
@@ -174,7 +197,38 @@ impl Sightings {
             }),
             backup: self.supervision.backup.clone(),
             findings,
+            best_survivor: self.best_survivor().map(own_name),
         }
+    }
+
+    /// Returns the command for a step. It goes to the leader if that responds.
+    fn command(&self, step: Step<'_>) -> String {
+        match self.leader().or_else(|| self.views().next()) {
+            Some(view) => self.command_for(view, step),
+            None => {
+                let address = self.contacts.first().map_or("", |it| &it.address);
+                self.invocation.command(step, address)
+            }
+        }
+    }
+
+    fn command_for(&self, view: &MemberResponse, step: Step<'_>) -> String {
+        let address = self.address(view.id).map_or("", String::as_str);
+        self.invocation.command(step, address)
+    }
+
+    /// Returns the address at which this member has responded.
+    fn address(&self, id: u64) -> Option<&String> {
+        let has_responded = |it: &&Contact| it.view.as_ref().is_ok_and(|view| view.id == id);
+        Some(&self.contacts.iter().find(has_responded)?.address)
+    }
+
+    /// Returns each member once, in the order of their names.
+    fn members_that_respond(&self) -> Vec<&MemberResponse> {
+        let mut views = Vec::from_iter(self.views());
+        views.sort_by_key(|view| (own_name(view).len(), own_name(view), view.id));
+        views.dedup_by_key(|view| view.id);
+        views
     }
 
     /// The operator's status is some seconds old. Advice that assumes a quorum, such as a replacement, is unsafe without one.
@@ -183,7 +237,7 @@ impl Sightings {
             && writes.level == Level::Bad
             && self.views().next().is_some()
         {
-            let text = "Its status still says that clients can write. If that stays so, check that it runs.";
+            let text = "Its status still says that clients can write. If that persists, check that the operator is running.";
             return vec![Finding::new(
                 Level::Plain,
                 "The operator has not noticed yet",
@@ -226,56 +280,6 @@ impl Sightings {
         self.confirmed().filter(|view| view.id == view.leader)
     }
 
-    fn writes(&self) -> Finding {
-        let cannot = |text: &str| Finding::new(Level::Bad, "Clients cannot write", text);
-        let Some(view) = self.confirmed() else {
-            return match (self.views().next(), self.refusal()) {
-                (None, Some(refusal)) => Finding::new(
-                    Level::Warning,
-                    "The cluster refuses the login",
-                    format!(
-                        "Start the console again with valid credentials. Any figures below are the last ones that it saw. The cause: {refusal}."
-                    ),
-                ),
-                (None, None) => Finding::new(
-                    Level::Bad,
-                    "The cluster does not answer",
-                    "The console reaches no member. Any figures below are the last ones that it saw.",
-                ),
-                (Some(_), _) => cannot(
-                    "No leader has a majority. If this lasts longer than an election, bring members back.",
-                ),
-            };
-        };
-        let has_alarm = |name: &str| view.alarms.iter().any(|alarm| alarm == name);
-        if !view.is_open {
-            cannot("The cluster is not open yet. It is being founded, or waits for an import.")
-        } else if has_alarm("CORRUPT") {
-            cannot(
-                "The alarm CORRUPT is raised: members have different data. Compare them with `etcdctl endpoint hashkv --cluster`.",
-            )
-        } else if has_alarm("NOSPACE") {
-            cannot(
-                "The alarm NOSPACE is raised: the quota is reached or disks are full. Deletes and compactions still work.",
-            )
-        } else if self.since_commit
-            > COMMIT_PAUSE_MAX.max(3 * Duration::from_millis(view.window_ms))
-        {
-            cannot(&format!(
-                "Nothing was committed for {} s. The disks of a majority hang or are full.",
-                self.since_commit.as_secs()
-            ))
-        } else {
-            let leader = view.members.iter().find(|peer| peer.id == view.leader);
-            let text = format!(
-                "{} leads in term {}, and a majority confirms it.",
-                leader.map_or_else(|| format!("member {}", MemberId(view.leader)), name),
-                view.term
-            );
-            Finding::new(Level::Good, "Clients can write", text)
-        }
-    }
-
     fn row(&self, peer: &Peer, peers: &[&Peer]) -> MemberRow {
         let own = self.view(peer.id);
         let is_leader = self.confirmed().is_some_and(|view| view.leader == peer.id);
@@ -288,8 +292,6 @@ impl Sightings {
         let standing = peer.standing.as_ref();
         let verdict = standing.and_then(|standing| standing.last_verdict.as_ref());
         let process = own.and_then(|view| view.process);
-        let contact =
-            (self.contacts.iter()).find(|it| it.view.as_ref().is_ok_and(|view| view.id == peer.id));
         MemberRow {
             id: MemberId(peer.id),
             name: name(peer),
@@ -298,17 +300,7 @@ impl Sightings {
                 (false, true) => "Learner",
                 (false, false) => "Follower",
             },
-            state: match self.state(peer) {
-                // The operator adds a learner before its pod runs, and reports it if that takes too long.
-                state
-                    if peer.is_learner
-                        && self.supervision.has_operator
-                        && state.level >= Level::Warning =>
-                {
-                    Finding::new(Level::Plain, "Joining", "")
-                }
-                state => state,
-            },
+            state: self.state(peer),
             score: standing.map(|standing| standing.slow),
             fast_score: standing.map(|standing| standing.fast),
             verdict: verdict.map(|verdict| (verdict.points, verdict.reason.clone())),
@@ -320,119 +312,14 @@ impl Sightings {
                 .filter(|view| view.volume_bytes > 0)
                 .map(|view| (view.volume_free_bytes, view.volume_bytes)),
             version: own.map(|view| view.version.clone()),
-            address: (contact.map(|it| &it.address))
-                .or(peer.client_urls.first())
-                .cloned(),
+            address: self.address(peer.id).or(peer.client_urls.first()).cloned(),
             is_shedding: own.map(|view| shedding(view).is_some()),
             uptime_seconds: process.map(|it| it.uptime_seconds),
             resident_bytes: process.and_then(|it| it.resident_bytes),
             certificate_expiry_ms: process.and_then(|it| it.certificate_expiry_unix_ms),
             round_trips: peers.iter().map(round_trip).collect(),
+            vitals: own.and_then(Vitals::of),
         }
-    }
-
-    fn state(&self, peer: &Peer) -> Finding {
-        let is_heard = self
-            .leader()
-            .and(peer.progress)
-            .map(|progress| progress.is_active);
-        let Some(own) = self.view(peer.id) else {
-            return self.state_without_answer(peer, is_heard);
-        };
-        if is_heard == Some(false) {
-            Finding::new(
-                Level::Bad,
-                "Cut off",
-                "The leader does not hear it, although it has answered this machine in the last seconds.",
-            )
-        } else if self.confirmed().is_none() {
-            Finding::new(Level::Warning, "No quorum", "")
-        } else if peer.is_learner && !own.is_serving {
-            conduct::joining(peer)
-        } else if let Some(shedding) = shedding(own) {
-            let text = served::explain(shedding) + " Check its network, CPU and disk.";
-            Finding::new(Level::Warning, "Sheds clients", text)
-        } else if !own.is_serving {
-            Finding::new(
-                Level::Warning,
-                "Catching up",
-                "It holds or refuses the calls of clients until it has caught up.",
-            )
-        } else {
-            conduct::judge(peer, own, self.leader())
-        }
-    }
-
-    fn state_without_answer(&self, peer: &Peer, is_heard: Option<bool>) -> Finding {
-        let contacts = self.contacts.iter();
-        let failure = contacts
-            .filter(|contact| contact.leads_to(peer))
-            .find_map(Contact::failure);
-        // A follower with a quorum hears its leader.
-        let leads = self.confirmed().is_some_and(|view| view.leader == peer.id);
-        let is_pinged = self
-            .views()
-            .flat_map(|view| &view.members)
-            .any(|it| it.id == peer.id && it.round_trip_micros.is_some());
-        let plain = |title: &str, text: &str| Finding::new(Level::Plain, title, text);
-        match (is_heard.unwrap_or(leads || is_pinged), failure) {
-            (_, Some(status)) if is_denial(status) => plain("Refuses the login", ""),
-            (_, Some(status)) if status.code() == Code::Unimplemented => plain(
-                "Older version",
-                "Only members of version 0.8.0 or later describe themselves.",
-            ),
-            (true, None) => plain("Not asked", "This machine has not reached it yet."),
-            (true, Some(status)) => plain(
-                "Out of reach",
-                &format!(
-                    "The other members hear it, but this machine does not: {}.",
-                    status.message()
-                ),
-            ),
-            // A member announces its name at its first start.
-            (false, _) if peer.name.is_empty() => Finding::new(
-                Level::Warning,
-                "Not started",
-                "It was added to the cluster, and has not run yet.",
-            ),
-            (false, failure) => {
-                let cause = failure.map(|status| without_advice(status.message()));
-                Finding::new(Level::Bad, "Does not answer", cause.unwrap_or_default())
-            }
-        }
-    }
-
-    fn advise(&self, row: &MemberRow) -> Vec<Finding> {
-        let (name, state) = (&row.name, &row.state);
-        let mut findings = Vec::new();
-        if !state.text.is_empty() || state.level == Level::Bad {
-            let remedy = if state.level == Level::Bad {
-                self.supervision.remedy
-            } else {
-                ""
-            };
-            let title = format!("{name}: {}", state.title.to_lowercase());
-            findings.push(Finding::new(
-                state.level,
-                title,
-                format!("{} {remedy}", state.text).trim(),
-            ));
-        }
-        if let Some((free, all)) = row
-            .disk
-            .filter(|(free, all)| (*free as f64) < DISK_FREE_WARNING_SHARE * *all as f64)
-        {
-            let text = format!(
-                "Only {} % of its volume is free. Enlarge the volume, or free space on it.",
-                100 * free / all
-            );
-            findings.push(Finding::new(
-                Level::Warning,
-                format!("{name}: little disk space"),
-                text,
-            ));
-        }
-        findings
     }
 
     /// Reports the addresses that fail, and belong to no member.
@@ -464,11 +351,6 @@ impl Contact {
     }
 }
 
-/// The advice to check an address doesn't suit a member that nobody hears.
-fn without_advice(cause: &str) -> String {
-    format!("{}.", cause.split("; check ").next().unwrap_or(cause))
-}
-
 fn shedding(view: &MemberResponse) -> Option<Shedding> {
     view.members.iter().find(|it| it.id == view.id)?.shedding
 }
@@ -480,49 +362,12 @@ fn name(peer: &Peer) -> String {
     }
 }
 
-fn advise_on_data(view: &MemberResponse) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    let share = |bytes: u64| bytes as f64 / view.quota_bytes.max(1) as f64;
-    if share(view.total_bytes) >= QUOTA_WARNING_SHARE {
-        let advice = match share(view.live_bytes) < QUOTA_WARNING_SHARE {
-            true => {
-                "A compaction frees the history. Run `etcdctl compaction REVISION`, or turn on automatic compaction."
-            }
-            false => {
-                "A compaction would free too little. Delete keys or raise the quota; `raftery usage` shows what is largest."
-            }
-        };
-        let title = format!(
-            "The data takes {:.0} % of the quota",
-            100.0 * share(view.total_bytes)
-        );
-        let text = format!("A write that doesn't fit into the rest is refused. {advice}");
-        findings.push(Finding::new(Level::Warning, title, text));
-    }
-    if let Some(export) = view
-        .export
-        .as_ref()
-        .filter(|export| !export.error.is_empty())
-    {
-        let text = format!(
-            "{}. {} windows wait; the members keep twelve hours of them.",
-            export.error, export.pending
-        );
-        findings.push(Finding::new(
-            Level::Warning,
-            "MongoDB gets no verdicts",
-            text,
-        ));
-    }
-    if let Some(export) = view.export.as_ref().filter(|export| export.lost > 0) {
-        let text = format!(
-            "{} windows were dropped before their export. `raftery ledger verify` lists the gaps.",
-            export.lost
-        );
-        findings.push(Finding::new(Level::Plain, "MongoDB lacks verdicts", text));
-    }
-    findings
+fn own_name(view: &MemberResponse) -> String {
+    let own = view.members.iter().find(|peer| peer.id == view.id);
+    own.map_or_else(|| format!("member {}", MemberId(view.id)), name)
 }
 
+#[cfg(test)]
+mod diagnosis_test;
 #[cfg(test)]
 mod overview_test;

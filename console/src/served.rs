@@ -127,12 +127,13 @@ mod tests {
             span_ms,
             requests,
             p99_micros,
+            ..Sample::default()
         });
         let mut served = Served::default();
         served.add(ServedResponse {
             member: 1,
             samples: samples.into(),
-            episodes: Vec::new(),
+            ..ServedResponse::default()
         });
         let line = served.lines(&(0..10_000)).remove(0);
         assert_eq!(

@@ -261,7 +261,7 @@ def check_manual():
     listed = dict(re.findall(r"^\| \[`(Raftery\w+)`\]\((\S+)\)", guide, re.MULTILINE))
     assert listed == {alert: f"runbooks.md#{alert.lower()}" for alert in RULES}, "the guide lists other alerts or links"
     page = (ROOT / "docs/guides/runbooks.md").read_text()
-    runbooks = dict(re.findall(r"^### (\w+)\n(.*?)(?=^##|\Z)", page, re.MULTILINE | re.DOTALL))
+    runbooks = dict(re.findall(r"^### (Raftery\w+)\n(.*?)(?=^##|\Z)", page, re.MULTILINE | re.DOTALL))
     assert runbooks.keys() == RULES.keys(), f"an alert or its runbook is missing: {runbooks.keys() ^ RULES.keys()}"
     for alert, text in RULES.items():
         assert f"runbook_url: docs/guides/{listed[alert]}\n" in text, f"{alert} does not link to its runbook"

@@ -6,34 +6,38 @@ use clap::{Args, Subcommand};
 
 use super::fleet::LeverArgs;
 use super::kube::{ClusterArgs, KubeArgs};
+use super::status::StatusArgs;
 use super::subject::DirectArgs;
 use super::values::{Output, cluster_name, pod_name};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterCommand {
-    /// Shows the members and problems of a cluster, and what to do next.
+    /// Shows the members of a cluster, its problems with their evidence, and what to do next.
     ///
-    /// SCORE adds up a member's verdicts, from -1000 (worst) to 1000 (best). SLOWNESS tells whether it is
-    /// slow at the moment, from 1 (not slow) to 100. DISK is the capacity of its volume,
-    /// and FREE the space that is left on it.
+    /// SCORE adds up a member's verdicts, from -1000 (worst) to 1000 (best). SLOWNESS shows whether it is
+    /// slow at the moment, from 1 (not slow) to 100. Both compare the members with each other. DISK is
+    /// the capacity of its volume, and FREE the space that is left. The latencies and the error rate
+    /// cover the last 30 seconds, and are compared with absolute limits.
     ///
-    /// The status of a RaftCluster is what the operator stored last. This command compares it with the pods and with
-    /// the operator's Lease, and says if it is stale. The exit code is 0 even then; in scripts, read
-    /// staleness.stale and the conditions from -o json.
+    /// For a RaftCluster, the command shows the status that the operator has stored, and says if that
+    /// is stale. Except with -A, it also queries the members through port-forwards.
     ///
-    /// With endpoints, the command asks the members. The exit code is 0 if any of them answers; in
-    /// scripts, read writable from -o json.
+    /// Without --exit-code, the exit code is 0 whenever a status can be shown.
     #[command(after_help = "\
 Examples:
   raftery status                  the only RaftCluster of the current namespace
   raftery status demo -n shop
   raftery status -A               one line for each RaftCluster of all namespaces
   raftery status raftcluster/demo -o json
+  raftery status demo --watch     updates the status until you press Ctrl-C
+  raftery status demo --exit-code in a script: fails if the cluster has a problem
   raftery status --endpoint node-1:2379
                                   without Kubernetes; it finds the other members")]
     Status {
         #[command(flatten)]
         view: ReportArgs,
+        #[command(flatten)]
+        options: StatusArgs,
         #[command(flatten)]
         direct: DirectArgs,
     },

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use raftery_client::TlsFiles;
+use raftery_console::shell_quote;
 
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct NodeArgs {
@@ -33,6 +34,23 @@ impl NodeArgs {
             cert: self.cert.clone(),
             key: self.key.clone(),
         }
+    }
+
+    /// Returns the TLS options that were typed, quoted for a shell, each after a space.
+    pub(crate) fn typed_files(&self) -> String {
+        let typed = self.without_variables();
+        let files = [
+            ("cacert", typed.cacert),
+            ("cert", typed.cert),
+            ("key", typed.key),
+        ];
+        let option = |(name, path): (&str, Option<PathBuf>)| {
+            Some(format!(
+                " --{name} {}",
+                shell_quote(&path?.to_string_lossy())
+            ))
+        };
+        files.into_iter().filter_map(option).collect()
     }
 
     /// Returns only what was typed. The variables of a shell may be left over from another cluster.

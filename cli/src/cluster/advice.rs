@@ -1,11 +1,24 @@
 //! Chooses what a user should do next.
 
+use raftery_console::Level;
+
 use super::freshness::Freshness;
 use super::resource::{Condition, RaftCluster};
 
 pub(super) const NOTHING_TO_DO: &str = "Nothing to do.";
 
 pub(super) fn next_action(cluster: &RaftCluster, freshness: &Freshness<'_>) -> String {
+    let mut findings = freshness.overview().into_iter().flat_map(|it| &it.findings);
+    let worst = findings.find(|it| it.level >= Level::Warning);
+    match (operators_next_action(cluster, freshness), worst) {
+        (action, Some(worst)) if action == NOTHING_TO_DO => {
+            format!("Resolve the problem \"{}\".", worst.title)
+        }
+        (action, _) => action,
+    }
+}
+
+fn operators_next_action(cluster: &RaftCluster, freshness: &Freshness<'_>) -> String {
     if freshness.is_stale() {
         return freshness.remedy();
     }

@@ -151,6 +151,7 @@ impl ClusterApi {
             local_now: Timestamp::now(),
             pods: pods.map(|list| list.items.unwrap_or_default()),
             leases,
+            diagnosis: None,
         }
     }
 

@@ -48,6 +48,7 @@ pub(super) fn evidence(lease: &Value, pods: &[Value]) -> Evidence {
         local_now: Timestamp::UNIX_EPOCH,
         pods: Ok(serde_json::from_value(json!(pods)).unwrap()),
         leases: [("system/operator".to_owned(), lease)].into(),
+        diagnosis: None,
     }
 }
 

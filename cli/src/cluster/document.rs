@@ -7,6 +7,7 @@ use super::advice::next_action;
 use super::freshness::Freshness;
 use super::resource::RaftCluster;
 use super::screen::Screen;
+use crate::direct;
 
 /// `screen` adapts the suggested commands to the user's program and context.
 pub(super) fn document(cluster: &RaftCluster, freshness: &Freshness<'_>, screen: &Screen) -> Value {
@@ -39,6 +40,8 @@ pub(super) fn document(cluster: &RaftCluster, freshness: &Freshness<'_>, screen:
         "pending": Vec::from_iter(cluster.pending_requests()),
         "plan": status.plan,
         "next": screen.adapt_commands(&next_action(cluster, freshness)),
+        "diagnosis": freshness.overview().map(direct::document),
+        "diagnosisError": freshness.diagnosis.and_then(|it| it.as_ref().err()),
         "staleness": {
             "stale": freshness.is_stale(),
             "causes": freshness.findings,

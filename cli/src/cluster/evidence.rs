@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
+use raftery_console::Overview;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -24,6 +25,8 @@ pub(super) struct Evidence {
     pub(super) pods: Reading<Vec<Pod>>,
     /// By `NAMESPACE/NAME`. `None` stands for a Lease that does not exist.
     pub(super) leases: BTreeMap<String, Reading<Option<Lease>>>,
+    /// What the members say. Only `status` queries them, and only for a single RaftCluster.
+    pub(super) diagnosis: Option<Reading<Overview>>,
 }
 
 #[derive(Debug, Default, Deserialize)]

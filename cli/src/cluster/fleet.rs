@@ -76,6 +76,7 @@ async fn read(api: &ClusterApi, args: &FleetArgs) -> Result<(Namespace, Evidence
         local_now: Timestamp::now(),
         pods: Err("there may be too many".to_owned()),
         leases: api.leases(&Vec::from_iter(&found.clusters)).await,
+        diagnosis: None,
     };
     Ok((found, evidence))
 }

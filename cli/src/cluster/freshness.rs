@@ -2,6 +2,7 @@
 //! status only when something changes, so the status alone does not tell.
 
 use jiff::{SignedDuration, Timestamp};
+use raftery_console::Overview;
 use serde::Serialize;
 
 use super::evidence::{Evidence, Lease, Pod};
@@ -22,6 +23,8 @@ pub(super) struct Freshness<'a> {
     pub(super) unchecked: Vec<String>,
     /// The members' pods, if they could be read.
     pub(super) pods: Option<Vec<&'a Pod>>,
+    /// What the members say, or why they could not be queried.
+    pub(super) diagnosis: Option<&'a Result<Overview, String>>,
     cluster: &'a RaftCluster,
     now: Timestamp,
 }
@@ -51,6 +54,7 @@ impl<'a> Freshness<'a> {
             lags: Vec::new(),
             unchecked: Vec::new(),
             pods: None,
+            diagnosis: evidence.diagnosis.as_ref(),
             cluster,
             now: evidence.now,
         };
@@ -65,6 +69,10 @@ impl<'a> Freshness<'a> {
             Err(reason) => this.skip(&format!("the pods: {reason}")),
         }
         this
+    }
+
+    pub(super) fn overview(&self) -> Option<&'a Overview> {
+        self.diagnosis?.as_ref().ok()
     }
 
     pub(super) fn is_stale(&self) -> bool {

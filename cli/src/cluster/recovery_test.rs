@@ -184,7 +184,7 @@ fn a_request_is_followed_until_clients_are_served() {
 #[test]
 fn the_status_shows_survivors_and_imports() {
     let survivors = "SURVIVOR ID TERM INDEX REVISION DATA demo-1 b1 4 70 60 newest demo-0 a0 3 90 50 older \
-                     Silent: demo-2";
+                     Missing: demo-2";
     assert_says("status", &[&lost()], survivors);
     assert_says("status -o json", &[&lost()], r#""best": "b1""#);
     for (phase, expected) in [

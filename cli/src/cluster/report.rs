@@ -6,6 +6,7 @@ use super::freshness::Freshness;
 use super::origin::{Import, Recovery, Survivor};
 use super::resource::{Alarm, Condition, Member, RaftCluster, Rollout, Status, Storage};
 use super::screen::{self, Screen};
+use crate::findings;
 use crate::output::format_bytes;
 
 type Column = screen::Column<Member>;
@@ -52,6 +53,16 @@ pub(super) fn status(cluster: &RaftCluster, freshness: &Freshness<'_>, screen: &
     columns.extend([NODE, VERDICT]);
     show_members(&status.members, &columns, screen);
     screen.section();
+    match freshness.diagnosis {
+        Some(Ok(overview)) => findings::show(overview, str::to_owned, screen),
+        Some(Err(cause)) => screen.final_paragraph(
+            "Note:    ",
+            &format!(
+                "Latency and errors are unknown, because the members could not be queried: {cause}"
+            ),
+        ),
+        None => {}
+    }
     if !cluster.is_stopped() {
         show_problems(&status.members, screen);
     }
@@ -122,7 +133,10 @@ pub(super) fn show_survivors(recovery: &Recovery, screen: &mut Screen) {
     screen.table(&headings, recovery.survivors.iter().map(row));
     if !recovery.silent.is_empty() {
         let pods = recovery.silent.join(", ");
-        screen.paragraph("Silent:  ", &format!("{pods} (may have newer data)"));
+        screen.paragraph(
+            "Missing: ",
+            &format!("{pods} (unreachable, and may have newer data)"),
+        );
     }
 }
 

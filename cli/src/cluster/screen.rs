@@ -1,11 +1,14 @@
 //! Lays out text for a terminal. Commands are enclosed in backticks and stay on one line, so that
 //! users can copy them.
 
+pub(super) use raftery_console::shell_quote;
+
 use crate::args::KubeArgs;
 use crate::output::{format_table, printable};
 
 const COLUMNS: usize = 100;
-const COMMAND_START: &str = "`kubectl ";
+const KUBECTL: &str = "`kubectl ";
+const COMMAND_STARTS: [&str; 3] = [KUBECTL, "`raftery ", "`curl "];
 
 /// A heading, and the way to its cells.
 pub(crate) type Column<T> = (&'static str, fn(&T) -> Option<String>);
@@ -29,16 +32,20 @@ impl Screen {
 
     /// Adds wrapped text after a label. Further lines are indented by the width of the label.
     pub(crate) fn paragraph(&mut self, label: &str, text: &str) {
+        self.final_paragraph(label, &self.adapt_commands(&printable(text)));
+    }
+
+    /// Like [`Self::paragraph`], for a text whose commands have all their options.
+    pub(crate) fn final_paragraph(&mut self, label: &str, text: &str) {
         let mut line = printable(label);
         let indent = line.chars().count();
         for word in words(&printable(text)) {
-            let word = self.adapt_command(word);
             let used = line.chars().count();
             if used > indent && used + word.chars().count() > COLUMNS {
                 self.line(&line);
                 line = " ".repeat(indent);
             }
-            line = line + &word + " ";
+            line = line + word + " ";
         }
         self.line(&line);
     }
@@ -90,7 +97,8 @@ impl Screen {
     }
 
     fn adapt_command(&self, word: &str) -> String {
-        let Some((command, rest)) = split_command(word) else {
+        let Some((command, rest)) = split_command(word).filter(|_| word.starts_with(KUBECTL))
+        else {
             return word.to_owned();
         };
         let command = command.replacen("kubectl raftery", self.program, 1);
@@ -126,23 +134,11 @@ fn words(mut text: &str) -> impl Iterator<Item = &str> {
 
 /// If the text starts with a command, splits it before the closing backtick.
 fn split_command(text: &str) -> Option<(&str, &str)> {
-    let end = text.strip_prefix(COMMAND_START)?.find('`')?;
-    Some(text.split_at(COMMAND_START.len() + end))
-}
-
-pub(super) fn shell_quote(text: &str) -> String {
-    if text
-        .chars()
-        .all(|c| c.is_alphanumeric() || "-_./:@".contains(c))
-    {
-        return text.to_owned();
-    }
-    // Backslashes stand outside the quotes too, because fish interprets them inside.
-    let escape = |c| match c {
-        '\'' | '\\' => format!(r"'\{c}'"),
-        _ => String::from(c),
-    };
-    format!("'{}'", text.chars().map(escape).collect::<String>())
+    let start = COMMAND_STARTS
+        .iter()
+        .find(|it| text.starts_with(**it))?
+        .len();
+    Some(text.split_at(start + text[start..].find('`')?))
 }
 
 #[cfg(test)]

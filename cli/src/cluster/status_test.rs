@@ -270,6 +270,7 @@ fn the_json_has_every_field_even_without_a_status() {
         "alarms": [], "members": [], "conditions": [], "pending": [], "plan": null,
         "restore": null, "rollout": null, "defaults": null, "deletionProtection": false,
         "import": null, "backup": null, "recovery": null, "next": "Wait for the operator.",
+        "diagnosis": null, "diagnosisError": null,
         "staleness": {
             "stale": false, "causes": [], "unchecked": [], "pods": [],
             "recentChanges": ["This RaftCluster is new and has no status yet."],

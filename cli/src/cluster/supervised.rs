@@ -8,7 +8,9 @@ use anyhow::{Context, Result, anyhow};
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use raftery_client::{Connection, Endpoint, Purpose, User};
-use raftery_console::{Cluster, Finding, Level, Supervision};
+use raftery_console::{
+    Cluster, Finding, Invocation, Level, RaftClusterName, Supervision, shell_quote,
+};
 use tokio::net::TcpStream;
 
 use super::advice::{NOTHING_TO_DO, next_action};
@@ -17,13 +19,13 @@ use super::credentials::Credentials;
 use super::freshness::Freshness;
 use super::look::look_at;
 use super::resource::{Condition, RaftCluster};
-use super::screen::Screen;
+use super::screen::{Screen, kubectl_options};
 use super::{backup, pods};
 use crate::args::{KubeArgs, NodeArgs};
+use crate::login;
 
 const STATUS_TIMEOUT: Duration = Duration::from_secs(20);
-const REMEDY: &str =
-    "With a quorum, the operator replaces it if another disk or machine would help.";
+pub(super) const REMEDY: &str = "The operator replaces it if the cluster has a quorum, and another volume or Kubernetes node would help.";
 const BACKUP_CURRENT: &str = "BackupCurrent";
 
 pub(crate) struct SupervisedCluster {
@@ -33,6 +35,7 @@ pub(crate) struct SupervisedCluster {
     title: String,
     files: NodeArgs,
     user: Option<User>,
+    invocation: Invocation,
     /// The last state that could be read.
     resource: RefCell<Rc<RaftCluster>>,
 }
@@ -53,7 +56,17 @@ impl SupervisedCluster {
         let name = resource.metadata.name.clone();
         let loaded = Credentials::load(&api, &resource, files).await;
         loaded.map_err(|error| anyhow!(screen.adapt_commands(&format!("{error:#}"))))?;
+        let invocation = Invocation {
+            raft_cluster: Some(RaftClusterName {
+                program,
+                name: name.clone(),
+                namespace: resource.metadata.namespace.clone(),
+            }),
+            options: kubectl_options(kube) + &files.typed_files(),
+            user: login::name_to_type(user.as_ref()),
+        };
         Ok(Self {
+            invocation,
             title: format!("{}/{name}", resource.metadata.namespace),
             resource: RefCell::new(resource.into()),
             files: files.clone(),
@@ -75,9 +88,30 @@ impl SupervisedCluster {
         pods::reach(&self.api, &credentials, pod, open).await
     }
 
+    /// No condition reports an overdue test restore.
+    pub(super) fn unverified_backup(&self, cluster: &RaftCluster) -> Option<Finding> {
+        let backup = cluster
+            .status
+            .backup
+            .as_ref()
+            .filter(|_| !cluster.is_stopped())?;
+        let (name, namespace) = (&cluster.metadata.name, &cluster.metadata.namespace);
+        let logs = format!(
+            "`kubectl logs deployment/{}-backup -n {}`",
+            shell_quote(name),
+            shell_quote(namespace)
+        );
+        raftery_console::unverified_backup(
+            backup.recoverable_from.as_deref(),
+            backup.verified_at.as_deref(),
+            jiff::Timestamp::now(),
+            &self.screen.adapt_commands(&logs),
+        )
+    }
+
     async fn read(&self) -> Result<Supervision> {
         let look = tokio::time::timeout(STATUS_TIMEOUT, look_at(&self.api, &self.name));
-        let (cluster, evidence) = look.await.context("the API server does not answer")??;
+        let (cluster, evidence) = look.await.context("the API server does not respond")??;
         let finding = |level, title: String, text: &str| {
             Finding::new(level, title, self.screen.adapt_commands(text))
         };
@@ -87,11 +121,11 @@ impl SupervisedCluster {
         let unusual = conditions.filter(|it| !it.is_normal() && it.kind != BACKUP_CURRENT);
         let unusual = unusual.filter(|it| !has_bad || level(it) == Level::Bad);
         let mut findings = Vec::from_iter(unusual.map(|it| {
-            finding(
-                level(it),
-                format!("The operator reports {}: {}", it.kind, it.reason),
-                &it.message,
-            )
+            let title = format!("The operator reports {}: {}", it.kind, it.reason);
+            Finding {
+                runbook: runbook(it),
+                ..finding(level(it), title, &it.message)
+            }
         }));
         let advice = next_action(&cluster, &Freshness::new(&cluster, &evidence));
         if advice != NOTHING_TO_DO
@@ -124,14 +158,15 @@ impl SupervisedCluster {
                 Level::Warning,
                 format!("Not current: {}", problem.reason),
                 &problem.message,
-            ),
-            (None, Some(state)) => {
+            )
+            .with_runbook("RafteryBackupNotCurrent"),
+            (None, Some(state)) => self.unverified_backup(&cluster).unwrap_or_else(|| {
                 finding(Level::Good, "Current".to_owned(), &backup::describe(state))
-            }
+            }),
             (None, None) => finding(
                 Level::Plain,
                 "None".to_owned(),
-                "Set `spec.backup` to restore the cluster to any second.",
+                "Set `spec.backup` to enable point-in-time recovery.",
             ),
         };
         let is_writable = cluster.condition("Writable", "True").is_some();
@@ -146,12 +181,22 @@ impl SupervisedCluster {
     }
 }
 
-fn level(condition: &Condition) -> Level {
+pub(super) fn level(condition: &Condition) -> Level {
     match (&*condition.kind, &*condition.status) {
         ("Stalled", "True") | ("Writable", "False") => Level::Bad,
         ("Reconciling", _) => Level::Plain,
         _ if condition.is_open_access() || condition.reason == "TooFewMembers" => Level::Plain,
         _ => Level::Warning,
+    }
+}
+
+fn runbook(condition: &Condition) -> Option<&'static str> {
+    match condition.kind.as_str() {
+        "Stalled" => Some("RafteryStalled"),
+        "Writable" => Some("RafteryNotWritable"),
+        "StorageFits" => Some("RafteryStorageCannotGrow"),
+        "LedgerExported" => Some("RafteryLedgerNotExported"),
+        _ => None,
     }
 }
 
@@ -200,5 +245,9 @@ impl Cluster for SupervisedCluster {
         self.read()
             .map(move |read| read.unwrap_or_else(failed))
             .boxed_local()
+    }
+
+    fn invocation(&self) -> Invocation {
+        self.invocation.clone()
     }
 }

@@ -3,6 +3,7 @@
 mod api_server;
 mod backup;
 mod client_access;
+mod diagnosis;
 mod first_release;
 mod fleet;
 mod member;

@@ -29,40 +29,42 @@ pub(super) fn judge(peer: &Peer, own: &MemberResponse, leader: Option<&MemberRes
             Level::Warning,
             "Slow leader",
             format!(
-                "Its network or its CPU is slow: another voter would reach a majority far sooner.{trips} If this lasts, it hands over."
+                "Its network or its CPU is slow, and another voter would reach a majority much faster.{trips} If this persists, it transfers leadership."
             ),
-        ),
+        )
+        .with_runbook("RafteryMemberSlow"),
         "slow_links" if is_slow && standing.slow > DEFECTIVE_SLOW_MAX => Finding::new(
             Level::Plain,
             "Slow links",
-            format!("It should not lead, but it is not defective and keeps its rewards.{trips}"),
+            format!("Its network latency is high, so it should not be the leader. It is not defective, and loses no points.{trips}"),
         ),
         reason if last.points < 0 || (is_slow && last.points == 0 && reason != "not_measured") => {
             Finding::new(
                 Level::Warning,
                 "Penalised",
                 format!(
-                    "Its last verdict is {}. `raftery ledger why` has the evidence.",
+                    "Its last verdict is \"{}\".",
                     reason.replace('_', " ")
                 ),
             )
+            .with_runbook("RafteryMemberSlow")
         }
         _ if is_slow => Finding::new(
             Level::Plain,
             "Recovering",
-            "It was slow or away. It is well again, but should not lead yet.",
+            "It was slow or unreachable. It is healthy again, but should not be the leader yet.",
         ),
         _ if is_distant => Finding::new(
             Level::Plain,
             "Distant",
-            format!("It would lead worse than the leader, but it is not defective.{trips}"),
+            format!("It is farther from the other members than the leader is, but it is not defective.{trips}"),
         ),
         _ => Finding::new(Level::Good, "Healthy", ""),
     }
 }
 
 /// Returns the round trip within which a member reaches a majority of the voters.
-fn reach_micros(view: &MemberResponse) -> Option<u64> {
+pub(super) fn reach_micros(view: &MemberResponse) -> Option<u64> {
     let voters = view.members.iter().filter(|it| !it.is_learner);
     let trip = |it: &Peer| (it.id == view.id).then_some(0).or(it.round_trip_micros);
     let mut trips = Vec::from_iter(voters.clone().filter_map(trip));
@@ -72,8 +74,9 @@ fn reach_micros(view: &MemberResponse) -> Option<u64> {
 
 pub(super) fn joining(peer: &Peer) -> Finding {
     let lag = (peer.progress).map_or_else(String::new, |it| {
-        format!(" Entries that it lacks: {}.", it.lag_entries)
+        format!(" It is {} entries behind the leader.", it.lag_entries)
     });
-    let text = format!("It receives the data, and loses no points while it makes progress.{lag}");
+    let text =
+        format!("It is receiving the data, and loses no points while it makes progress.{lag}");
     Finding::new(Level::Plain, "Joining", text)
 }

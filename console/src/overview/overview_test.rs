@@ -7,7 +7,7 @@ fn overview(since_commit_s: u64, change: impl Fn(&mut MemberResponse) -> bool) -
     sightings(&Status::unavailable("refused"), since_commit_s, change).overview()
 }
 
-fn sightings(
+pub(super) fn sightings(
     failure: &Status,
     since_commit_s: u64,
     change: impl Fn(&mut MemberResponse) -> bool,
@@ -73,13 +73,13 @@ fn a_healthy_cluster_has_no_findings() {
 
 #[test]
 fn a_member_that_only_the_console_misses_is_not_blamed() {
-    let states = ["Healthy", "Healthy", "Out of reach"];
+    let states = ["Healthy", "Healthy", "No access"];
     assert_says(
         &overview(1, |view| view.id != 3),
         "Clients can write",
         states,
     );
-    let states = ["Out of reach", "Healthy", "Healthy"];
+    let states = ["No access", "Healthy", "Healthy"];
     assert_says(
         &overview(1, |view| view.id != 1),
         "Clients can write",
@@ -92,7 +92,7 @@ fn a_member_that_only_the_console_misses_is_not_blamed() {
     assert_says(
         &dead,
         "Clients can write",
-        ["Healthy", "Healthy", "Does not answer"],
+        ["Healthy", "Healthy", "Unreachable"],
     );
     assert!(dead.findings[0].text.starts_with("refused."));
 }
@@ -115,7 +115,7 @@ fn each_consequence_is_named_with_its_evidence() {
         (1, 9, "slow_links", None, "Slow links", "not defective"),
         (1, -99, "slow_disk", None, "Penalised", "slow disk"),
         (1, 9, "slow_links", Some(90_000), "Sheds clients", "90 ms"),
-        (2, 0, "not_measured", None, "Joining", "lacks: 0"),
+        (2, 0, "not_measured", None, "Joining", "0 entries behind"),
     ] {
         let seen = overview(1, |view| {
             (
@@ -162,8 +162,8 @@ fn a_member_is_distant_only_if_the_leader_is_not() {
 fn each_reason_against_writes_is_named() {
     assert_says(
         &overview(1, |_| false),
-        "The cluster does not answer",
-        ["Does not answer"; 3],
+        "The cluster is unreachable",
+        ["Unreachable"; 3],
     );
     let alone = overview(1, |view| {
         view.has_quorum = false;
@@ -172,7 +172,7 @@ fn each_reason_against_writes_is_named() {
     assert_says(
         &alone,
         "Clients cannot write: No leader",
-        ["No quorum", "Does not answer", "Does not answer"],
+        ["No quorum", "Unreachable", "Unreachable"],
     );
     assert_says(
         &overview(20, |_| true),

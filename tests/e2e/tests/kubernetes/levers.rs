@@ -19,7 +19,13 @@ async fn the_plugin_shows_transfers_restarts_and_replaces() -> Outcome {
     let sandbox = crate::sandbox("e2e-levers").await?;
     let demo = clusters::create(&sandbox.kube, "demo", &json!({})).await?;
     let (id, machine) = (demo.member_id(1).await?, demo.machine(1).await?);
-    let words = ["3 of 3 members ready", "Leader", "1Gi", "QuorumHealthy"];
+    let words = [
+        "3 of 3 members ready",
+        "Leader",
+        "1Gi",
+        "QuorumHealthy",
+        "FSYNC P99",
+    ];
     wait_for_output(&demo, "status", &words).await?;
     wait_for_output(&demo, "members", &[&id, &machine, "data-demo-1"]).await?;
     transfer(&demo).await?;

@@ -40,11 +40,7 @@ async fn the_command_line_follows_a_cluster_until_its_quorum_is_lost() -> Outcom
     says(
         &cluster,
         "status",
-        &[
-            "Clients can write",
-            "m3: does not answer",
-            "-20 unreachable",
-        ],
+        &["Clients can write", "m3: unreachable", "-20 unreachable"],
     )
     .await?;
     refuses(&cluster, "transfer m3", "m3 cannot lead").await;
@@ -53,7 +49,7 @@ async fn the_command_line_follows_a_cluster_until_its_quorum_is_lost() -> Outcom
     says(
         &cluster,
         "status",
-        &["Clients cannot write", "m2: does not answer"],
+        &["Clients cannot write", "m2: unreachable"],
     )
     .await?;
     refuses(&cluster, "transfer m1", "No leader has a majority").await;
@@ -66,7 +62,7 @@ async fn the_command_line_follows_a_cluster_until_its_quorum_is_lost() -> Outcom
         "the leader heard nothing from it",
         "It was still bad",
         "Outage until now",
-        "all parts of m2: does not answer",
+        "all parts of m2: unreachable",
         "\nraftery_fast_score ",
         r#""reason":"unreachable""#,
     ] {

@@ -15,6 +15,7 @@ mod compat;
 mod connections;
 mod crash;
 mod data_directory;
+mod diagnosis;
 mod discovery;
 mod endpoints;
 mod files;

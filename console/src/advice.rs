@@ -1,0 +1,94 @@
+//! Writes the commands that findings suggest, so that they work as printed.
+
+/// How the user's command line reaches a cluster.
+#[derive(Clone, Debug, Default)]
+pub struct Invocation {
+    /// `None` for a cluster at endpoints.
+    pub raft_cluster: Option<RaftClusterName>,
+    /// The options for Kubernetes or TLS, quoted for a shell, each after a space.
+    pub options: String,
+    /// The user who must log in, unless an environment variable names that user.
+    pub user: Option<String>,
+}
+
+/// A RaftCluster as a command line names it.
+#[derive(Clone, Debug)]
+pub struct RaftClusterName {
+    /// `raftery` or `kubectl raftery`.
+    pub program: &'static str,
+    /// The name of the RaftCluster.
+    pub name: String,
+    /// Its namespace.
+    pub namespace: String,
+}
+
+/// A next step that has a command.
+#[derive(Clone, Copy, Debug)]
+pub enum Step<'a> {
+    /// Lists the verdicts on the member with this name or ID.
+    ExplainScore(&'a str),
+    /// Collects the evidence of an incident.
+    Report,
+    /// Opens the console.
+    OpenConsole,
+    /// Shows the largest prefixes.
+    ShowUsage,
+    /// Follows the status.
+    Watch,
+    /// Discards the history before this revision.
+    Compact(i64),
+    /// Saves a snapshot into this file.
+    SaveSnapshot(&'a str),
+}
+
+impl Invocation {
+    /// Returns the command in backticks. `address` is the member that receives it, unless this is a RaftCluster.
+    #[must_use]
+    pub fn command(&self, step: Step<'_>, address: &str) -> String {
+        let (verb, argument) = match step {
+            Step::ExplainScore(member) => ("ledger why", Some(shell_quote(member))),
+            Step::Report => ("report", None),
+            Step::OpenConsole => ("console", None),
+            Step::ShowUsage => ("usage", None),
+            Step::Watch => ("status", Some("--watch".to_owned())),
+            Step::Compact(revision) => ("compact", Some(revision.to_string())),
+            Step::SaveSnapshot(file) => ("snapshot save", Some(shell_quote(file))),
+        };
+        let argument = argument.map(|it| format!(" {it}")).unwrap_or_default();
+        // The ledger needs no login.
+        let user = (self.user.as_ref()).filter(|_| !matches!(step, Step::ExplainScore(_)));
+        let user = user.map(|it| format!(" --user {}", shell_quote(it)));
+        let options = format!("{}{}", self.options, user.unwrap_or_default());
+        let Some(cluster) = &self.raft_cluster else {
+            let address = shell_quote(address);
+            return format!("`raftery {verb}{argument} --endpoint {address}{options}`");
+        };
+        let flag = match step {
+            Step::Compact(_) => "--cluster ",
+            _ => "",
+        };
+        format!(
+            "`{} {verb} {flag}{}{argument} -n {}{options}`",
+            cluster.program,
+            shell_quote(&cluster.name),
+            shell_quote(&cluster.namespace)
+        )
+    }
+}
+
+/// Returns a text as one word for bash, zsh and fish.
+#[must_use]
+pub fn shell_quote(text: &str) -> String {
+    if text
+        .chars()
+        .all(|c| c.is_alphanumeric() || "-_./:@".contains(c))
+    {
+        return text.to_owned();
+    }
+    // Backslashes stand outside the quotes too, because fish interprets them inside.
+    let escape = |c| match c {
+        '\'' | '\\' => format!(r"'\{c}'"),
+        _ => String::from(c),
+    };
+    format!("'{}'", text.chars().map(escape).collect::<String>())
+}

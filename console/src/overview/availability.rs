@@ -1,0 +1,206 @@
+//! Decides whether clients can write, and what to do about a lost quorum or an alarm.
+
+use std::time::Duration;
+
+use raftery_behaviour::MemberId;
+use raftery_proto::insight::MemberResponse;
+
+use super::symptoms::is_disk_full;
+use super::vitals::duration;
+use super::{Sightings, name, own_name};
+use crate::advice::Step;
+use crate::cluster::{Finding, Level};
+
+/// A leader commits verdicts in each window, or every 10 s if it is idle. Without any commit for so long, and for three
+/// windows, writes hang.
+const COMMIT_PAUSE_MAX: Duration = Duration::from_secs(15);
+/// After so long, a request has timed out.
+const HANGING_SYNC_MICROS: u64 = 7_000_000;
+
+impl Sightings {
+    pub(super) fn writes(&self) -> Finding {
+        let cannot = |text: &str| Finding::new(Level::Bad, "Clients cannot write", text);
+        let Some(view) = self.confirmed() else {
+            return match (self.views().next(), self.refusal()) {
+                (None, Some(refusal)) => Finding::new(
+                    Level::Warning,
+                    "The cluster refuses the login",
+                    format!(
+                        "Run the command again with valid credentials. Any figures below are the last known ones. The error is: {refusal}."
+                    ),
+                ),
+                (None, None) => Finding::new(
+                    Level::Bad,
+                    "The cluster is unreachable",
+                    "No member responds. Any figures below are the last known ones.",
+                )
+                .with_runbook("RafteryMemberDown"),
+                (Some(_), _) => cannot("No leader has a majority.").with_runbook("RafteryNoLeader"),
+            };
+        };
+        let has_alarm = |name: &str| view.alarms.iter().any(|alarm| alarm == name);
+        // A follower also lists the alarm for its own full disk, which doesn't stop writes.
+        let is_own_alarm = view.id != view.leader && is_disk_full(view);
+        let pause_max = COMMIT_PAUSE_MAX.max(3 * Duration::from_millis(view.window_ms));
+        if !view.is_open {
+            cannot("The cluster is still bootstrapping, or is waiting for an import.")
+        } else if has_alarm("CORRUPT") {
+            cannot("The alarm CORRUPT is active, because the members have different data.")
+                .with_runbook("RafteryDataCorrupt")
+        } else if has_alarm("NOSPACE") && !is_own_alarm {
+            cannot("The alarm NOSPACE is active, because the quota is reached or a disk is full. Deletes and compactions still work.")
+                .with_runbook("RafteryNoSpace")
+        } else if self.without_majority(view, is_disk_full) {
+            cannot("Too many members have a full disk.").with_runbook("RafteryNoSpace")
+        } else if self.since_commit > pause_max {
+            cannot(&format!(
+                "Nothing was committed for {} s. The disks of a majority hang or are full.",
+                self.since_commit.as_secs()
+            ))
+            .with_runbook("Slow disks")
+        } else if self.without_majority(view, |it| {
+            it.process
+                .is_some_and(|it| it.pending_sync_micros >= HANGING_SYNC_MICROS)
+        }) {
+            let limit = duration(HANGING_SYNC_MICROS);
+            cannot(&format!(
+                "Too many disks have been hanging for more than {limit}."
+            ))
+            .with_runbook("Slow disks")
+        } else {
+            let leader = view.members.iter().find(|peer| peer.id == view.leader);
+            let text = format!(
+                "{} leads in term {}, and a majority confirms it.",
+                leader.map_or_else(|| format!("member {}", MemberId(view.leader)), name),
+                view.term
+            );
+            Finding::new(Level::Good, "Clients can write", text)
+        }
+    }
+
+    /// Returns true if the voters without this fault are no majority.
+    fn without_majority(
+        &self,
+        view: &MemberResponse,
+        has_fault: impl Fn(&MemberResponse) -> bool,
+    ) -> bool {
+        let voters = view.members.iter().filter(|peer| !peer.is_learner);
+        let faulty = (voters.clone()).filter(|peer| self.view(peer.id).is_some_and(&has_fault));
+        let (all, faulty) = (voters.count(), faulty.count());
+        faulty > 0 && all - faulty <= all / 2
+    }
+
+    /// Returns the responding voters, if there are any, and none of them has a quorum.
+    fn survivors(&self) -> Option<Vec<&MemberResponse>> {
+        let is_voter = |view: &&MemberResponse| {
+            (view.members.iter()).any(|it| it.id == view.id && !it.is_learner)
+        };
+        let voters = Vec::from_iter(self.members_that_respond().into_iter().filter(is_voter));
+        (self.confirmed().is_none() && !voters.is_empty()).then_some(voters)
+    }
+
+    fn voters(&self) -> usize {
+        let peers = self.newest.iter().flat_map(|view| &view.members);
+        peers.filter(|peer| !peer.is_learner).count()
+    }
+
+    /// Returns the responding voter with the newest log, if fewer than a majority respond.
+    pub(super) fn best_survivor(&self) -> Option<&MemberResponse> {
+        let survivors = self
+            .survivors()
+            .filter(|it| it.len() <= self.voters() / 2)?;
+        // Members before 0.11.0 don't report their last entry.
+        let is_comparable = survivors.len() == 1 || survivors.iter().all(|it| it.last_index > 0);
+        let best = survivors
+            .into_iter()
+            .rev()
+            .max_by_key(|it| (it.last_term, it.last_index));
+        best.filter(|_| is_comparable)
+    }
+
+    /// An operator gives its own advice on a lost quorum.
+    pub(super) fn lost_quorum(&self) -> Option<Finding> {
+        let responding = self
+            .survivors()
+            .filter(|_| !self.supervision.has_operator)?
+            .len();
+        let (all, watch) = (self.voters(), self.command(Step::Watch));
+        let finding = |title, text: String| {
+            Some(Finding::new(Level::Bad, title, text).with_runbook("RafteryNoLeader"))
+        };
+        if responding > all / 2 {
+            return finding(
+                "No leader is elected",
+                format!(
+                    "{responding} of {all} voters are running, which is a majority. If {watch} shows no leader within a few seconds, \
+                 look for a network partition between their peer URLs, rejected peer certificates, or hanging disks."
+                ),
+            );
+        }
+        let recovery = match self.best_survivor() {
+            Some(best) => {
+                let entry = (best.last_index > 0)
+                    .then(|| format!(" (term {}, index {})", best.last_term, best.last_index));
+                let save = self.command_for(best, Step::SaveSnapshot("survivor.db"));
+                format!(
+                    "the best survivor is {}{}. Save its data with {save}, and follow",
+                    own_name(best),
+                    entry.unwrap_or_default()
+                )
+            }
+            None => "follow".to_owned(),
+        };
+        finding(
+            "The quorum is lost",
+            format!(
+                "{responding} of {all} voters can be reached, and a majority is {}. Bring the others back, and delete no data \
+             directory; then no write is lost. If they are permanently lost, {recovery} \"Recover from a lost quorum\" in the manual.",
+                all / 2 + 1
+            ),
+        )
+    }
+
+    /// Returns true if the alarm CORRUPT names this member.
+    pub(super) fn is_corrupt(&self, id: u64) -> bool {
+        let mut alarms = self.views().flat_map(|view| &view.all_alarms);
+        alarms.any(|alarm| alarm.kind == "CORRUPT" && alarm.member == id)
+    }
+
+    pub(super) fn corruption(&self) -> Option<Finding> {
+        let view = self
+            .views()
+            .find(|view| view.alarms.iter().any(|it| it == "CORRUPT"))?;
+        let text = match view.members.iter().find(|peer| self.is_corrupt(peer.id)) {
+            Some(peer) => {
+                // A command for a RaftCluster chooses the pod itself.
+                let own = self
+                    .view(peer.id)
+                    .filter(|_| !self.supervision.has_operator);
+                let save = match own {
+                    Some(own) => format!(
+                        "save its data with {}",
+                        self.command_for(own, Step::SaveSnapshot("corrupt.db"))
+                    ),
+                    None => format!(
+                        "save a snapshot from it, and the evidence with {}",
+                        self.command(Step::Report)
+                    ),
+                };
+                format!(
+                    "The data of {} differs from that of the majority. It may hold the only copy of some writes, so {save}. \
+                     Then replace the member, and disarm the alarm.",
+                    name(peer)
+                )
+            }
+            None => format!(
+                "It is not known which member differs. Start all members, so that the next comparison can identify it, and \
+                 collect the evidence with {}.",
+                self.command(Step::Report)
+            ),
+        };
+        Some(
+            Finding::new(Level::Bad, "The data is inconsistent", text)
+                .with_runbook("RafteryDataCorrupt"),
+        )
+    }
+}

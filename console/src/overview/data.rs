@@ -1,0 +1,86 @@
+//! Diagnoses what the members share: the size of the database, and the export of the ledger.
+
+use raftery_proto::insight::MemberResponse;
+
+use super::Sightings;
+use super::symptoms::is_disk_full;
+use super::vitals::size;
+use crate::advice::Step;
+use crate::cluster::{Finding, Level};
+
+/// These two are the limits of the alert RafteryQuotaNearlyFull. With compaction at the quota, the history fills 90 %
+/// of a healthy cluster.
+const LIVE_WARNING_SHARE: f64 = 0.75;
+const TOTAL_WARNING_SHARE: f64 = 0.95;
+const TOTAL_NOTE_SHARE: f64 = 0.8;
+/// Half of what the members keep, as in the alert RafteryLedgerBacklog.
+const PENDING_BATCHES_MAX: u64 = 21_600;
+
+impl Sightings {
+    pub(super) fn quota(&self, view: &MemberResponse) -> Option<Finding> {
+        let share = |bytes: u64| bytes as f64 / view.quota_bytes.max(1) as f64;
+        let (live, total) = (share(view.live_bytes), share(view.total_bytes));
+        // With a small quota, the alarm stays until half of it is free.
+        let is_reached =
+            view.alarms.iter().any(|it| it == "NOSPACE") && total >= 0.5 && !is_disk_full(view);
+        let (level, runbook) = if is_reached {
+            (Level::Bad, "RafteryNoSpace")
+        } else if live > LIVE_WARNING_SHARE || total > TOTAL_WARNING_SHARE {
+            (Level::Warning, "RafteryQuotaNearlyFull")
+        } else if total >= TOTAL_NOTE_SHARE {
+            (Level::Plain, "RafteryQuotaNearlyFull")
+        } else {
+            return None;
+        };
+        let history = size(view.total_bytes.saturating_sub(view.live_bytes));
+        let compact = self.command(Step::Compact(view.revision));
+        let advice = match live > LIVE_WARNING_SHARE || (is_reached && live >= 0.5) {
+            true => format!(
+                "A compaction would free only {history}. Find the largest prefixes with {}. Then delete keys and compact, or raise the quota.",
+                self.command(Step::ShowUsage)
+            ),
+            false => format!(
+                "A compaction frees {history} of old revisions. Unless automatic compaction is enabled, run {compact}."
+            ),
+        };
+        let title = format!("The database takes {:.0} % of the quota", 100.0 * total);
+        let text = format!("A write that exceeds the quota is rejected. {advice}");
+        Some(Finding::new(level, title, text).with_runbook(runbook))
+    }
+
+    pub(super) fn export(&self, view: &MemberResponse) -> Vec<Finding> {
+        let Some(export) = &view.export else {
+            return Vec::new();
+        };
+        let (pending, watch) = (export.pending, self.command(Step::Watch));
+        let backlog = format!(
+            "{pending} batches are waiting, and the members keep {}.",
+            2 * PENDING_BATCHES_MAX
+        );
+        let mut findings = Vec::new();
+        if !export.error.is_empty() {
+            let text = format!(
+                "{}. Clients are not affected. {backlog} Repair MongoDB or its credentials, and confirm that with {watch}.",
+                export.error
+            );
+            let finding = Finding::new(Level::Warning, "The export to MongoDB fails", text);
+            findings.push(finding.with_runbook("RafteryLedgerExportFailing"));
+        } else if pending > PENDING_BATCHES_MAX {
+            let text = format!(
+                "{backlog} Check the latency of MongoDB, and follow the backlog with {watch}."
+            );
+            let finding = Finding::new(Level::Warning, "The export to MongoDB lags", text);
+            findings.push(finding.with_runbook("RafteryLedgerBacklog"));
+        }
+        if export.lost > 0 {
+            let text = format!(
+                "{} batches were dropped before their export. {} saves the recent ones.",
+                export.lost,
+                self.command(Step::Report)
+            );
+            let finding = Finding::new(Level::Plain, "MongoDB lacks verdicts", text);
+            findings.push(finding.with_runbook("RafteryLedgerLost"));
+        }
+        findings
+    }
+}

@@ -1,0 +1,338 @@
+//! Compares each member's figures with absolute limits. Scores compare the members with each other, so they miss what
+//! all members share.
+
+use jiff::Timestamp;
+use raftery_proto::insight::{Certificate, MemberResponse};
+
+use super::conduct::reach_micros;
+use super::vitals::{Vitals, duration, format_percentile, size};
+use super::{Sightings, own_name};
+use crate::advice::Step;
+use crate::cluster::{Finding, Level};
+
+/// From this mean latency on, a disk is slow. Network storage needs a few milliseconds.
+pub const SLOW_SYNC_MICROS: u32 = 50_000;
+/// From this histogram bucket on, the p99 of requests is high.
+pub const SLOW_REQUEST_MICROS: u32 = 500_000;
+/// A disk is also slow if the p99 of many fsyncs reaches this bucket, even though most of them are fast.
+const SLOW_SYNC_P99_MICROS: u32 = 256_000;
+const SYNCS_FOR_P99_MIN: u32 = 100;
+const HANGING_SYNC_MICROS: u64 = 2_000_000;
+/// One slow list on an idle cluster is no symptom.
+const REQUESTS_FOR_P99_MIN: u32 = 10;
+const SLOW_QUORUM_MICROS: u64 = 100_000;
+const LATE_TIMER_MICROS: u32 = 20_000;
+const THROTTLED_PERCENT: u64 = 25;
+const ERROR_PERCENT: f64 = 1.0;
+const FAILED_REQUESTS_MIN: u32 = 3;
+/// Applies to memory and to connections.
+const NEAR_LIMIT_PERCENT: u64 = 90;
+const VOLUME_FREE_PERCENT_MIN: u64 = 10;
+const FULL_VOLUME_BYTES: u64 = 1 << 20;
+/// The operator and cert-manager renew a certificate when a third of its lifetime is left.
+const CERTIFICATE_LEFT_PERCENT_MIN: u64 = 20;
+
+/// A problem that each member can have independently of the others.
+pub(super) struct Symptom {
+    /// It is also the state of a member that has no worse one.
+    pub(super) title: &'static str,
+    level: Level,
+    runbook: &'static str,
+    /// Returns the evidence if this member has the problem. The second argument is the present time.
+    evidence: fn(&MemberResponse, u64) -> Option<String>,
+    /// The consequence and the remedy. `{}` stands for the command of `step`.
+    advice: &'static str,
+    step: Step<'static>,
+}
+
+/// Causes come before their effects.
+const SYMPTOMS: [Symptom; 12] = [
+    Symptom {
+        title: DISK_FULL,
+        level: Level::Bad,
+        runbook: "RafteryVolumeNearlyFull",
+        evidence: |view, _| is_disk_full(view).then(|| free_space(view)),
+        advice: "Expand the volume or remove other programs' files, but delete nothing in the data directory. {} shows which keys take the space.",
+        step: Step::ShowUsage,
+    },
+    Symptom {
+        title: "Expired certificate",
+        level: Level::Bad,
+        runbook: "RafteryCertificateExpiring",
+        evidence: |view, now_ms| certificates(view, |it| expired(it, now_ms)),
+        advice: "New TLS connections fail. Renew the certificate; members load it without a restart. Confirm that with {}.",
+        step: Step::Watch,
+    },
+    Symptom {
+        title: "CPU starvation",
+        level: Level::Warning,
+        runbook: "CPU throttling",
+        evidence: |view, _| lack_of_cpu(view),
+        advice: "Raise or remove the CPU limit, or move other workloads off the host. {} charts the CPU usage and lists the busiest clients.",
+        step: Step::OpenConsole,
+    },
+    Symptom {
+        title: "Slow disk",
+        level: Level::Warning,
+        runbook: "Slow disks",
+        evidence: |view, _| slow_disk(view),
+        advice: "Each write waits for an fsync on a majority. Check the IOPS limit of the storage, and other workloads that use it. {} shows when this began.",
+        step: Step::Report,
+    },
+    Symptom {
+        title: "High network latency",
+        level: Level::Warning,
+        runbook: "High request latency",
+        evidence: |view, _| distant_quorum(view),
+        advice: "Each write and each linearizable read waits for this round trip. Check the network between the members. {} shows the latency of each link.",
+        step: Step::OpenConsole,
+    },
+    Symptom {
+        title: "Low memory",
+        level: Level::Warning,
+        runbook: "Low memory",
+        evidence: |view, _| low_memory(view),
+        advice: "Raise the memory limit, or reduce large reads and the number of keys. {} charts the memory and lists the largest requests.",
+        step: Step::OpenConsole,
+    },
+    Symptom {
+        title: "Too many connections",
+        level: Level::Warning,
+        runbook: "Too many connections",
+        evidence: |view, _| many_connections(view),
+        advice: "Look for a client that leaks connections, or raise the limits on memory and open files. {} lists the clients.",
+        step: Step::OpenConsole,
+    },
+    Symptom {
+        title: "Failed requests",
+        level: Level::Warning,
+        runbook: "Failed requests",
+        evidence: |view, _| failed_requests(view),
+        advice: "{} shows all errors, and when they began.",
+        step: Step::Report,
+    },
+    Symptom {
+        title: "High request latency",
+        level: Level::Warning,
+        runbook: "High request latency",
+        evidence: |view, _| slow_requests(view),
+        advice: "{} lists the slowest requests and their senders.",
+        step: Step::OpenConsole,
+    },
+    Symptom {
+        title: "Low disk space",
+        level: Level::Warning,
+        runbook: "RafteryVolumeNearlyFull",
+        evidence: |view, _| {
+            (is_low_on_space(view) && !is_disk_full(view)).then(|| free_space(view))
+        },
+        advice: "Expand the volume, or free space on it. {} shows which keys take the space.",
+        step: Step::ShowUsage,
+    },
+    Symptom {
+        title: "Invalid TLS files",
+        level: Level::Warning,
+        runbook: "RafteryCertificateUnusable",
+        evidence: |view, _| certificates(view, unusable),
+        advice: "The previous certificate is still in use, but a restart would fail. Repair the files, and confirm that with {}.",
+        step: Step::Watch,
+    },
+    Symptom {
+        title: "Expiring certificate",
+        level: Level::Warning,
+        runbook: "RafteryCertificateExpiring",
+        evidence: |view, now_ms| certificates(view, |it| expiring(it, now_ms)),
+        advice: "Renew the certificate; members load it without a restart. Confirm that with {}.",
+        step: Step::Watch,
+    },
+];
+pub(super) const DISK_FULL: &str = "Disk full";
+
+impl Sightings {
+    /// Returns one finding for each symptom, with the evidence of all members that have it.
+    pub(super) fn symptoms(&self) -> impl Iterator<Item = Finding> {
+        SYMPTOMS.iter().filter_map(|symptom| {
+            let views = self.members_that_respond();
+            let evidence =
+                |view| Some((own_name(view), (symptom.evidence)(view, self.now_unix_ms)?));
+            let affected = Vec::from_iter(views.iter().copied().filter_map(evidence));
+            let names = match affected.len() {
+                0 => return None,
+                count if count > 1 && count == views[0].members.len() => "all members".to_owned(),
+                _ => Vec::from_iter(affected.iter().map(|(name, _)| name.as_str())).join(", "),
+            };
+            let facts = affected
+                .iter()
+                .map(|(name, fact)| format!("On {name}, {fact}. "));
+            let advice = symptom.advice.replace("{}", &self.command(symptom.step));
+            let title = format!("{} on {names}", symptom.title);
+            let finding = Finding::new(symptom.level, title, String::from_iter(facts) + &advice);
+            Some(finding.with_runbook(symptom.runbook))
+        })
+    }
+
+    /// Returns the first symptom of a member as its state. The evidence is in [`Self::symptoms`].
+    pub(super) fn first_symptom(&self, view: &MemberResponse) -> Option<Finding> {
+        let has = |symptom: &&Symptom| (symptom.evidence)(view, self.now_unix_ms).is_some();
+        let symptom = SYMPTOMS.iter().find(has)?;
+        Some(Finding::new(symptom.level, symptom.title, "").with_runbook(symptom.runbook))
+    }
+}
+
+fn is_low_on_space(view: &MemberResponse) -> bool {
+    view.volume_free_bytes < view.volume_bytes / 100 * VOLUME_FREE_PERCENT_MIN
+}
+
+/// A member raises NOSPACE for the quota only if the data takes at least half of it.
+pub(super) fn is_disk_full(view: &MemberResponse) -> bool {
+    let has_alarm = view.alarms.iter().any(|alarm| alarm == "NOSPACE");
+    let is_reported = has_alarm && view.total_bytes < view.quota_bytes / 2;
+    is_low_on_space(view) && (is_reported || view.volume_free_bytes < FULL_VOLUME_BYTES)
+}
+
+fn free_space(view: &MemberResponse) -> String {
+    let (free, all) = (size(view.volume_free_bytes), size(view.volume_bytes));
+    format!("the volume has {free} of {all} free")
+}
+
+fn lack_of_cpu(view: &MemberResponse) -> Option<String> {
+    let recent = view.recent.filter(|it| it.span_ms > 0)?;
+    let throttled = 100 * u64::from(recent.throttled_ms) / u64::from(recent.span_ms);
+    if throttled >= THROTTLED_PERCENT {
+        let share = throttled.min(100);
+        return Some(format!(
+            "the CPU limit throttles the process for {share} % of the time"
+        ));
+    }
+    let late = recent.timer_delay_micros;
+    (late >= LATE_TIMER_MICROS).then(|| {
+        format!(
+            "the process waits {} for the CPU on average",
+            duration(late.into())
+        )
+    })
+}
+
+fn slow_disk(view: &MemberResponse) -> Option<String> {
+    let (recent, pending) = (view.recent?, view.process?.pending_sync_micros);
+    if pending >= HANGING_SYNC_MICROS {
+        return Some(format!(
+            "a write has been waiting for the disk for {}",
+            duration(pending)
+        ));
+    }
+    let (mean, p99) = (recent.sync_mean_micros, recent.sync_p99_micros);
+    // An idle member has only a few fsyncs, so a single outlier would raise their mean.
+    let is_repeated = u64::from(mean) * u64::from(recent.syncs) > u64::from(p99) || p99 == u32::MAX;
+    let has_slow_tail = recent.syncs >= SYNCS_FOR_P99_MIN && p99 >= SLOW_SYNC_P99_MICROS;
+    ((mean >= SLOW_SYNC_MICROS && is_repeated) || has_slow_tail).then(|| {
+        format!(
+            "an fsync takes {} on average (p99 {})",
+            duration(mean.into()),
+            format_percentile(p99)
+        )
+    })
+}
+
+/// Only the leader's distance affects all clients. A process that lacks CPU time also measures long round trips.
+fn distant_quorum(view: &MemberResponse) -> Option<String> {
+    let is_reliable = view.id == view.leader && lack_of_cpu(view).is_none();
+    let micros = reach_micros(view).filter(|it| is_reliable && *it >= SLOW_QUORUM_MICROS)?;
+    Some(format!(
+        "a round trip to a majority takes {}",
+        duration(micros)
+    ))
+}
+
+fn is_near(used: u64, limit: u64) -> bool {
+    u128::from(used) * 100 >= u128::from(limit) * u128::from(NEAR_LIMIT_PERCENT)
+}
+
+fn low_memory(view: &MemberResponse) -> Option<String> {
+    let (recent, process) = (view.recent?, view.process?);
+    match process.anonymous_bytes.zip(process.memory_limit_bytes) {
+        Some((used, limit)) if is_near(used, limit) => Some(format!(
+            "the process uses {} of its limit of {}, and may be OOMKilled",
+            size(used),
+            size(limit)
+        )),
+        _ => (recent.memory_refusals > 0).then(|| {
+            let (count, seconds) = (recent.memory_refusals, recent.span_ms / 1_000);
+            format!("{count} requests or connections found no free memory in {seconds} s")
+        }),
+    }
+}
+
+fn many_connections(view: &MemberResponse) -> Option<String> {
+    let (recent, process) = (view.recent?, view.process?);
+    let (open, refused) = (process.connections, recent.connection_refusals);
+    match process.connections_max {
+        Some(limit) if is_near(open, limit) => Some(format!(
+            "{open} of at most {limit} client connections are open"
+        )),
+        _ => (refused > 0)
+            .then(|| format!("{refused} connections were refused or closed, and {open} are open")),
+    }
+}
+
+fn failed_requests(view: &MemberResponse) -> Option<String> {
+    let vitals = Vitals::of(view).filter(|it| it.failed_requests >= FAILED_REQUESTS_MIN)?;
+    let percent = vitals.error_percent().filter(|it| *it >= ERROR_PERCENT)?;
+    let error = (view.recent_failures.first()).map(|it| format!(", mostly with \"{}\"", it.error));
+    Some(format!(
+        "{} requests ({percent:.0} %) failed in the last {} s{}",
+        vitals.failed_requests,
+        vitals.span_ms / 1_000,
+        error.unwrap_or_default()
+    ))
+}
+
+fn slow_requests(view: &MemberResponse) -> Option<String> {
+    let recent = view.recent?;
+    (recent.requests >= REQUESTS_FOR_P99_MIN && recent.p99_micros >= SLOW_REQUEST_MICROS).then(
+        || {
+            format!(
+                "the p99 of {} requests is {}",
+                recent.requests,
+                format_percentile(recent.p99_micros)
+            )
+        },
+    )
+}
+
+fn certificates(
+    view: &MemberResponse,
+    fault: impl Fn(&Certificate) -> Option<String>,
+) -> Option<String> {
+    let describe = |it: &Certificate| {
+        Some(format!(
+            "the certificate of the {} port {}",
+            it.port,
+            fault(it)?
+        ))
+    };
+    (view.certificates.iter().filter_map(describe)).reduce(|all, next| format!("{all}, and {next}"))
+}
+
+fn expired(certificate: &Certificate, now_ms: u64) -> Option<String> {
+    let end = certificate.not_after_unix_ms;
+    (end <= now_ms).then(|| format!("expired at {}", format_date(end)))
+}
+
+fn expiring(certificate: &Certificate, now_ms: u64) -> Option<String> {
+    let end = certificate.not_after_unix_ms;
+    let lifetime = end.saturating_sub(certificate.not_before_unix_ms);
+    let left = end.checked_sub(now_ms).filter(|left| *left > 0)?;
+    (left < lifetime / 100 * CERTIFICATE_LEFT_PERCENT_MIN)
+        .then(|| format!("expires at {}", format_date(end)))
+}
+
+fn unusable(certificate: &Certificate) -> Option<String> {
+    let error = &certificate.reload_error;
+    (!error.is_empty()).then(|| format!("cannot be reloaded: {error}"))
+}
+
+fn format_date(unix_ms: u64) -> String {
+    let time = Timestamp::from_second((unix_ms / 1_000).cast_signed());
+    time.unwrap_or(Timestamp::MAX).to_string()
+}
