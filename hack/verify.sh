@@ -20,6 +20,10 @@ syntax() {
   done
 }
 
+site() {
+  hack/docs.sh && "$(hack/tools/conda.sh web-linters)/node" tests/manual/search.js "$CHECKOUT_CACHE/site"
+}
+
 go_vet() {
   local module
   # With the settings of the builds, so that nothing is compiled again.
@@ -78,7 +82,7 @@ if [ "${1:-}" != quick ]; then
   check "CRDs are up to date" hack/crds.sh --check
   check "nothing that was released is gone" hack/surface.sh
   check "the reference of flags is up to date" hack/flags.py --check
-  check "the site of the manual" hack/docs.sh
+  check "the site of the manual and its search" site
   check "the chart and its README" hack/idle.sh hack/chart.sh
   check "each alert fires for its fault" hack/idle.sh tests/monitoring/alerts.py
   check "licences, bans and sources" hack/deny.sh licenses bans sources
