@@ -173,20 +173,19 @@ impl Etcdctl {
     /// Runs etcdctl and returns its standard output. If it fails, the error contains its standard
     /// error.
     pub async fn run(&self, arguments: &[&str]) -> Result<String> {
-        process::run(self.command()?.args(arguments)).await
+        process::run(&mut self.command(arguments)?).await
     }
 
     /// Like `run`, with this text as standard input.
     pub async fn run_with_input(&self, arguments: &[&str], input: &str) -> Result<String> {
-        process::run(self.command()?.args(arguments).stdin(input_file(input)?)).await
+        process::run(self.command(arguments)?.stdin(input_file(input)?)).await
     }
 
     /// Runs etcdctl and returns its exit code, standard output and standard error as one text, without
     /// the log of its client.
     pub async fn output(&self, arguments: &[String], input: &str) -> Result<String> {
-        let mut command = self.command()?;
+        let mut command = self.command(arguments)?;
         let output = command
-            .args(arguments)
             .stdin(input_file(input)?)
             .kill_on_drop(true)
             .output()
@@ -203,8 +202,7 @@ impl Etcdctl {
 
     /// Starts a command that doesn't end by itself. Its output goes to this file.
     pub fn start(&self, arguments: &[&str], log: &Path) -> Result<Process> {
-        let mut command = self.command()?;
-        command.args(arguments);
+        let command = self.command(arguments)?;
         Process::start("etcdctl", command.as_std(), log)
     }
 
@@ -215,7 +213,7 @@ impl Etcdctl {
         Ok(serde_json::from_str(&self.run(&all).await?)?)
     }
 
-    fn command(&self) -> Result<Command> {
+    fn command(&self, arguments: &[impl AsRef<str>]) -> Result<Command> {
         let mut command = Command::new(environment::tool("etcdctl")?);
         // Ignore settings for other clusters in the caller's environment.
         for (name, _) in std::env::vars_os() {
@@ -225,6 +223,13 @@ impl Etcdctl {
         }
         command.envs(self.credentials.iter().flat_map(Credentials::environment));
         command.arg("--endpoints").arg(&self.endpoints);
+        let arguments = arguments.iter().map(AsRef::as_ref);
+        // A password is hashed at a low priority, which takes longer than etcdctl's timeouts on a busy machine. A
+        // timeout among the arguments overrides these.
+        if (arguments.clone()).any(|it| it == "user" || it.starts_with("--user")) {
+            command.args(["--dial-timeout=1m", "--command-timeout=1m"]);
+        }
+        command.args(arguments);
         Ok(command)
     }
 }
