@@ -1,6 +1,7 @@
 #!/bin/bash
 # Lints shell scripts, Python and workflows, apart from the files that hack/unlinted.txt lists. Checks the types of
-# all Python that isn't a test. Lints the files of the console, and checks the types of its JavaScript.
+# all Python that isn't a test. Lints the files of the console and of the manual's site, and checks the types of their
+# JavaScript.
 set -euo pipefail
 # shellcheck source=hack/lib.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
@@ -24,6 +25,8 @@ mapfile -t typed < <(printf '%s\n' "${python[@]}" | grep -vE '^(tests|hack/chart
 "$linters/python3" -m mypy --strict --cache-dir="$CHECKOUT_CACHE/mypy" "${typed[@]}" || status=1
 "$linters/actionlint" -shellcheck "$linters/shellcheck" || status=1
 web=$(hack/tools/conda.sh web-linters)
-(cd console && "$web/biome" ci) || status=1
-"$web/node" "$web/../lib/node_modules/typescript/bin/tsc" --project console || status=1
+for project in console hack/docs; do
+  (cd "$project" && "$web/biome" ci) || status=1
+  "$web/node" "$web/../lib/node_modules/typescript/bin/tsc" --project "$project" || status=1
+done
 exit $status
