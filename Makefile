@@ -60,7 +60,7 @@ fix: crds ## fix formatting and regenerate files that verify checks
 	@. hack/lib.sh && provide go && cargo fmt --all && gofmt -w hack/tools hack/devcluster hack/cycles bench/load
 	@. hack/lib.sh && provide python && config=$$(table nextest) && say "$$config" > .config/nextest.toml
 	@. hack/lib.sh && hack/flags.py
-	@cd console && "$$(../hack/tools/conda.sh web-linters)/biome" check --write
+	@web=$$(hack/tools/conda.sh web-linters) && for project in console hack/docs; do (cd $$project && "$$web/biome" check --write) || exit; done
 
 crds: ## generate the CRD in crds/ and in the chart from the Rust types
 	@hack/crds.sh
