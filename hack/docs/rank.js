@@ -15,17 +15,20 @@
   const WEIGHT = { heading: 9, synonym: 0.7, pair: 0.4, noise: 0.25, incident: 1.8, runbook: 1.4, reference: 1.5 };
 
   /** Stems that say little about a question, because most questions have them, or they are numbers or IDs. */
-  const NOISE = /^(etcd\w*|raft(eri)?|cluster|server|error|issu|problem|bug|help|rpc|desc|v?\d+|[\da-f]{12,})$/;
-  const NEGATION = /\b(can ?not|unable|(could|do|does|did|will) not|\w+n['’]t)\b/gi;
+  const NOISE =
+    /^(etcd\w*|raft(eri)?|cluster|server|error|issu|problem|bug|help|rpc|desc|work|expect|reason|under|test|state|control|plane|kubernet|v?\d+|[\da-f]{12,})$/;
+  const NEGATION = /\b(can ?not|unable|(could|do|does|did|will) not|\w+n['’]t|(ca|wo|do|does|did)nt)\b/gi;
   const FAULT =
     /\b(no(t|space)?|cannot|unable|too|stuck|lost|down|full|slow|high)\b|fail|error|crash|\boom|unhealth|n['’]t/i;
   const NAME = /(?<=--)[a-z-]+|\b[a-z]+(_[a-z]+)+/g;
   const SYNONYMS = [
     "member node peer pod instance machine master replica follower",
-    "crash panic fatal die died dead killed segfault",
-    "hang stuck block freeze frozen unresponsive stall timeout",
+    "crash panic fatal die died dead killed segfault exit terminate",
+    "hang stuck forever block freeze frozen unresponsive stall timeout",
     "cannot fail failure broken break",
-    "down unavailable outage unhealthy",
+    "down unavailable outage unhealthy stop",
+    "overload load pressure stress",
+    "defrag defragment fragmentation compact",
     "quorum majority half",
     "start startup boot",
     "bootstrap setup form",
@@ -43,7 +46,7 @@
     "lag behind",
     "upgrade update",
     "downgrade rollback",
-    "frequent constantly repeatedly intermittent flapping",
+    "frequent constantly repeatedly intermittent flapping unstable",
     "leader leadership",
     "connect disconnect reconnect dial unreachable",
     "tls ssl x509",
