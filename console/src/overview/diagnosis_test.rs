@@ -252,7 +252,7 @@ fn the_table_has_each_alert() {
 
 #[test]
 fn a_healthy_cluster_has_no_warning() {
-    let harmless: [fn(&mut MemberResponse); 5] = [
+    let harmless: [fn(&mut MemberResponse); 6] = [
         |_| {},
         // One slow fsync of an idle member.
         |it| {
@@ -270,6 +270,8 @@ fn a_healthy_cluster_has_no_warning() {
                 recent(it).p99_micros,
             ) = (2, 0, 1_000_000)
         },
+        // A burst that briefly waits for memory.
+        |it| (recent(it).memory_refusals, recent(it).failed_requests) = (50, 0),
         // Members in three regions.
         |it| {
             it.members

@@ -250,15 +250,17 @@ fn is_near(used: u64, limit: u64) -> bool {
 
 fn low_memory(view: &MemberResponse) -> Option<String> {
     let (recent, process) = (view.recent?, view.process?);
+    let is_harmful = recent.failed_requests > 0 || slow_requests(view).is_some();
     match process.anonymous_bytes.zip(process.memory_limit_bytes) {
         Some((used, limit)) if is_near(used, limit) => Some(format!(
             "the process uses {} of its limit of {}, and may be OOMKilled",
             size(used),
             size(limit)
         )),
-        _ => (recent.memory_refusals > 0).then(|| {
+        // A short wait for a pool harms nobody.
+        _ => (recent.memory_refusals > 0 && is_harmful).then(|| {
             let (count, seconds) = (recent.memory_refusals, recent.span_ms / 1_000);
-            format!("{count} requests or connections found no free memory in {seconds} s")
+            format!("{count} requests were delayed or rejected for lack of memory in the last {seconds} s")
         }),
     }
 }
