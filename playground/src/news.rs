@@ -7,10 +7,13 @@ use raftery_console::{Level, Overview};
 
 /// A member's trouble is over after so long without a bad verdict.
 const CALM: Duration = Duration::from_secs(5);
+/// A shorter interruption of writes, such as a leader transfer, is not announced.
+const OUTAGE_MIN: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
 pub(super) struct News {
     cluster: String,
+    outage_since: Option<Instant>,
     members: BTreeMap<String, Trouble>,
 }
 
@@ -25,14 +28,11 @@ struct Trouble {
 impl News {
     /// Returns a sentence for the cluster and for each member, if that has changed.
     pub(super) fn since_last(&mut self, overview: &Overview, now: Instant) -> Vec<String> {
-        let mut news = Vec::new();
+        let is_writable = overview.writes.level == Level::Good;
         let cluster = format!("{}. {}", overview.writes.title, overview.writes.text);
-        if self.cluster != cluster {
-            self.cluster.clone_from(&cluster);
-            news.push(cluster);
-        }
+        let mut news = Vec::from_iter(self.on_writes(is_writable, cluster, now));
         // Without a leader, nobody is judged.
-        if overview.writes.level != Level::Good {
+        if !is_writable {
             return news;
         }
         for row in &overview.members {
@@ -44,13 +44,24 @@ impl News {
                 .filter(|it| *it != std::mem::replace(&mut trouble.is_shedding, *it));
             let shedding = shedding.map(|begins| match begins {
                 true => format!("sheds clients. {}", row.state.text),
-                false => "keeps its clients again".to_owned(),
+                false => "no longer sheds clients".to_owned(),
             });
             news.extend(
                 (verdict.into_iter().chain(shedding)).map(|text| format!("{} {text}", row.name)),
             );
         }
         news
+    }
+
+    /// Returns `text` if it is new, unless it describes an outage that has only just begun.
+    fn on_writes(&mut self, is_writable: bool, text: String, now: Instant) -> Option<String> {
+        self.outage_since = (!is_writable).then(|| self.outage_since.unwrap_or(now));
+        let is_brief = self.outage_since.is_some_and(|at| now < at + OUTAGE_MIN);
+        if is_brief || self.cluster == text {
+            return None;
+        }
+        self.cluster.clone_from(&text);
+        Some(text)
     }
 }
 
@@ -60,13 +71,13 @@ impl Trouble {
             self.last_seen
                 .take_if(|at| points > 0 && now >= *at + CALM)?;
             self.reasons.clear();
-            return Some("is well again".to_owned());
+            return Some("is healthy again".to_owned());
         }
         self.last_seen = Some(now);
         // A slow disk also delays acknowledgements.
         let is_explained = reason == "slow_acknowledgements" && self.reasons.contains("slow_disk");
         (!is_explained && self.reasons.insert(reason.to_owned())).then(|| match points {
-            0.. => format!("answers late, which costs no points: {reason}"),
+            0.. => format!("responds slowly, which costs no points: {reason}"),
             _ => format!("is penalised: {points} {reason}"),
         })
     }
@@ -75,6 +86,33 @@ impl Trouble {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_lasting_outage_is_announced() {
+        let (mut news, start) = (News::default(), Instant::now());
+        let announced = [
+            (0, true, "a leads"),
+            (1, false, "a transfer"),
+            (2, true, "b leads"),
+            (5, false, "a pause"),
+            (6, true, "b leads"),
+            (7, false, "an outage"),
+            (9, false, "an outage"),
+            (10, false, "an outage"),
+            (11, false, "an outage"),
+            (12, true, "b leads"),
+        ]
+        .into_iter()
+        .filter_map(|(second, is_writable, text)| {
+            let now = start + Duration::from_secs(second);
+            let text = news.on_writes(is_writable, text.to_owned(), now)?;
+            Some(format!("{second}: {text}"))
+        });
+        assert_eq!(
+            Vec::from_iter(announced),
+            ["0: a leads", "2: b leads", "10: an outage", "12: b leads"]
+        );
+    }
 
     #[test]
     fn one_slow_disk_is_told_once() {
@@ -96,7 +134,7 @@ mod tests {
             Vec::from_iter(told.into_iter().flatten()),
             [
                 "is penalised: -10 slow_disk",
-                "is well again",
+                "is healthy again",
                 "is penalised: -8 slow_disk"
             ]
         );
