@@ -1,6 +1,7 @@
 //! `raftery ledger`. Each subcommand has its own file.
 
 mod columns;
+pub(crate) mod evidence;
 mod export;
 mod parquet_file;
 mod scores;

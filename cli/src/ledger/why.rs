@@ -7,7 +7,7 @@ use raftery_behaviour::{MemberId, Scoring, Verdict, share_kept};
 use raftery_ledger::{LedgerRow, MemberJson, VerdictJson};
 use serde::Serialize;
 
-use super::{display_name, find_member};
+use super::{display_name, evidence, find_member};
 use crate::args::Output;
 use crate::node::{LedgerReader, Node};
 use crate::{output, renamed};
@@ -44,6 +44,9 @@ struct ReasonSum {
 struct VerdictStreak {
     #[serde(flatten)]
     newest: VerdictJson,
+    /// The details of the newest verdict as a sentence, for the table.
+    #[serde(skip)]
+    evidence: String,
     /// Raft index of the newest verdict.
     index: u64,
     /// Time of the newest verdict.
@@ -122,6 +125,7 @@ fn explain_score(member: MemberJson, rows: &[LedgerRow], scoring: &Scoring) -> E
             } else {
                 let streak = VerdictStreak {
                     newest: page,
+                    evidence: evidence::describe(&verdict.reason),
                     index: row.index,
                     at_unix_ms: row.batch.at_unix_ms,
                     windows: 1,
@@ -189,7 +193,7 @@ fn format_explanation(explanation: &Explanation) -> String {
             streak.newest.reason.clone(),
             streak.windows.to_string(),
             format!("{:+.1}", streak.points_now),
-            output::format_details(&streak.newest),
+            streak.evidence.clone(),
         ]
     });
     format!(
@@ -283,9 +287,12 @@ mod tests {
         );
         let shown = format_explanation(&explanation);
         assert!(
-            shown.contains("repaired") && shown.contains("times=1"),
+            shown.contains("repaired") && shown.contains("It repaired its log 1 time"),
             "{shown}"
         );
+        let json = serde_json::to_value(repaired).unwrap();
+        assert_eq!(json["details"], serde_json::json!({"times": 1}));
+        assert!(json.get("evidence").is_none(), "{json}");
     }
 
     #[test]

@@ -1,0 +1,140 @@
+//! The measurements behind a verdict, as a sentence with units.
+
+use raftery_behaviour::Reason;
+
+use crate::output::count;
+
+/// Returns a sentence without a final period, or an empty string if the reason has no measurements.
+pub(crate) fn describe(reason: &Reason) -> String {
+    let repeated = |what: &str, times: u32| format!("{what} {}", count(times.into(), "time"));
+    match *reason {
+        Reason::Led | Reason::NotMeasured | Reason::CaughtUp | Reason::TookOver => String::new(),
+        Reason::AcknowledgedInTime { acknowledged } => format!(
+            "It acknowledged {} in time",
+            count(acknowledged.into(), "heartbeat")
+        ),
+        Reason::HeartbeatsMissed {
+            missed,
+            acknowledged,
+        } => format!(
+            "It missed {missed} of {}",
+            count(u64::from(missed) + u64::from(acknowledged), "heartbeat")
+        ),
+        Reason::Unreachable { last_heard_ms } => match last_heard_ms {
+            Some(ms) => format!("The leader has received nothing from it for {}", millis(ms)),
+            None => "The leader has never received a message from it".to_owned(),
+        },
+        Reason::SlowDisk {
+            sync_micros,
+            median_micros,
+        } => format!(
+            "An fsync takes {}; the median of all members is {}",
+            micros(sync_micros),
+            micros(median_micros)
+        ),
+        Reason::SlowAcknowledgements {
+            append_micros,
+            median_micros,
+        } => format!(
+            "An acknowledgement takes {}; the median of all followers is {}",
+            micros(append_micros),
+            micros(median_micros)
+        ),
+        Reason::SlowLinks {
+            slow,
+            links,
+            fast_micros,
+        } => {
+            let which = match (slow, links) {
+                (1, 1) => "Its peer link is".to_owned(),
+                (2, 2) => "Both peer links are".to_owned(),
+                (1, _) => format!("1 of {links} peer links is"),
+                _ => format!("{slow} of {links} peer links are"),
+            };
+            format!("{which} slow; a fast one takes {}", micros(fast_micros))
+        }
+        Reason::FarBehind { lag_ms, limit_ms } => format!(
+            "It lags {} behind the leader; the limit is {}",
+            millis(lag_ms),
+            millis(limit_ms)
+        ),
+        Reason::Campaigned { times } => {
+            repeated("Although there was a leader, it requested votes", times)
+        }
+        Reason::Restarted { times } => repeated("It restarted", times),
+        Reason::SnapshotNeeded { times } => repeated("It needed a snapshot", times),
+        Reason::Repaired { times } => repeated("It repaired its log", times),
+        Reason::DiskFull { times } => repeated("Its disk became full", times),
+        Reason::JudgedByFollowers {
+            windows,
+            slow,
+            term,
+        } => format!(
+            "As the leader of term {term}, it was slow in {slow} of {}",
+            count(windows.into(), "window")
+        ),
+    }
+}
+
+fn millis(millis: u64) -> String {
+    micros(millis.saturating_mul(1_000))
+}
+
+fn micros(micros: u64) -> String {
+    let millis = micros as f64 / 1_000.0;
+    match micros {
+        0..1_000 => format!("{millis:.2} ms"),
+        1_000..10_000 => format!("{millis:.1} ms"),
+        10_000..1_000_000 => format!("{millis:.0} ms"),
+        1_000_000.. => format!("{:.1} s", millis / 1_000.0),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn measurements_become_sentences_with_units() {
+        let links = |slow, links| Reason::SlowLinks {
+            slow,
+            links,
+            fast_micros: 350,
+        };
+        for (reason, sentence) in [
+            (
+                links(2, 2),
+                "Both peer links are slow; a fast one takes 0.35 ms",
+            ),
+            (
+                links(3, 4),
+                "3 of 4 peer links are slow; a fast one takes 0.35 ms",
+            ),
+            (
+                Reason::SlowDisk {
+                    sync_micros: 209_453,
+                    median_micros: 5_320,
+                },
+                "An fsync takes 209 ms; the median of all members is 5.3 ms",
+            ),
+            (
+                Reason::FarBehind {
+                    lag_ms: 12_340,
+                    limit_ms: 500,
+                },
+                "It lags 12.3 s behind the leader; the limit is 500 ms",
+            ),
+            (
+                Reason::HeartbeatsMissed {
+                    missed: 3,
+                    acknowledged: 7,
+                },
+                "It missed 3 of 10 heartbeats",
+            ),
+            (Reason::Restarted { times: 2 }, "It restarted 2 times"),
+            (Reason::Led, ""),
+        ] {
+            assert_eq!(describe(&reason), sentence);
+        }
+    }
+}
