@@ -50,7 +50,8 @@ pub struct Bucket {
 
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "{kept} of {total} objects in {url} stay, because the store has locked them: {reason}; delete them when the lock has ended"
+    "{kept} of {total} objects in {url} remain, because the object storage has locked them: {reason}; delete them \
+     when the lock has expired"
 )]
 struct Locked {
     kept: usize,
@@ -265,7 +266,7 @@ impl Bucket {
         let sealed = sealed.await?;
         let total = sealed.metadata()?.len();
         let path = name.to_string();
-        let report = |done| place.report("Storing the base", Unit::Bytes, done, total);
+        let report = |done| place.report("Storing the base backup", Unit::Bytes, done, total);
         let Err(error) = self.store.put_file(&path, &sealed, &report).await else {
             return Ok(total);
         };
@@ -349,10 +350,10 @@ impl Bucket {
                 .write_all(&part)
                 .with_context(|| place.cannot_write())?;
             done += part.len() as u64;
-            place.report("Reading the base", Unit::Bytes, done, bytes);
+            place.report("Reading the base backup", Unit::Bytes, done, bytes);
         }
         let keys = self.keys.clone();
-        place.wait("Checking the base");
+        place.wait("Checking the base backup");
         place
             .blocking(move |place| unpack_base(place, &keys, name, sealed))
             .await

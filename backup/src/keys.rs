@@ -58,7 +58,7 @@ impl Keys {
             }
             let parse = || {
                 IdentityFile::from_buffer(line.as_bytes())
-                    .map_err(|_| anyhow!("line {number} is no secret key of age; {ADVICE}"))
+                    .map_err(|_| anyhow!("line {number} is not an age secret key; {ADVICE}"))
             };
             all.extend(parse()?.into_identities()?);
             first.get_or_insert(parse()?);
@@ -165,7 +165,7 @@ mod tests {
         for (file, expected) in [
             ("", "no key"),
             ("#\nage1xyz", "line 2 is a public key"),
-            ("hunter2", "line 1 is no secret key"),
+            ("hunter2", "line 1 is not an age secret key"),
         ] {
             let error = Keys::parse(file.as_bytes()).err().unwrap().to_string();
             assert!(

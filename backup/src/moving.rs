@@ -35,8 +35,8 @@ use self::target::Target;
 use crate::client::{Endpoint, Endpoints, Members, Reads, Session};
 use crate::workplace::Workplace;
 
-const SEALED_ADVICE: &str = "The target has all data, and waits. Stop all members of etcd and run `raftery move --finish`, \
-                             or start etcd and run `raftery move --abort`";
+const SEALED_ADVICE: &str = "The target has all data, but does not serve clients yet. Stop all members of etcd and \
+                             run `raftery move --finish`, or start etcd and run `raftery move --abort`";
 
 /// The two clusters of a move.
 pub struct Plan {
@@ -76,16 +76,16 @@ pub async fn run(
     let command = plan
         .switch
         .as_deref()
-        .context("a move needs a --switch command")?;
+        .context("a migration needs a --switch command")?;
     let (source, mut stop) = (Session::new(Rc::new(plan.source.clone())), pin!(stop));
-    let interrupted = || anyhow!("the move was interrupted");
+    let interrupted = || anyhow!("the migration was interrupted");
     place.note("Step 1 of 6: checking both clusters");
     let prepared = tokio::select! {
         prepared = prepare(plan, place, &source) => prepared?,
         () = &mut stop => return Err(interrupted()),
     };
     let Some((target, kept_seal)) = prepared else {
-        place.note("The move has finished before; the target serves clients");
+        place.note("The migration has already finished; the target serves clients");
         return Ok(Moved::default());
     };
     let fence = Fence::new(&source, &target);
@@ -98,7 +98,9 @@ pub async fn run(
                 (seal, silence, Some(fenced_at))
             }
         };
-        place.note("Step 5 of 6: running the switch command, and waiting until etcd is silent");
+        place.note(
+            "Step 5 of 6: running the switch command, and waiting until no etcd member responds",
+        );
         let switch_time = switch::run(place, command, &fence, &seal, silence).await?;
         anyhow::Ok((seal, fenced_at, switch_time))
     };
@@ -123,25 +125,29 @@ pub async fn abort(plan: &Plan, place: &Workplace) -> Result<()> {
     let source_id = source
         .revision()
         .await
-        .context("etcd must answer before a move is taken back")?
+        .context("etcd must be reachable to roll back a migration")?
         .cluster_id;
     let target = Target::look(plan).await.context(
-        "only the target can show that it doesn't serve clients. If it is gone for good, run `etcdctl alarm disarm` in etcd",
+        "cannot confirm that the target does not serve clients. If the target is permanently lost, run `etcdctl \
+         alarm disarm` against etcd",
     )?;
     let target = target.filter(|it| it.state().phase() != Phase::Open);
-    let target = target
-        .context("the target serves clients, so the move can't be taken back. Keep etcd stopped")?;
+    let target = target.context(
+        "the target serves clients, so the migration can't be rolled back. Keep etcd stopped",
+    )?;
     target.expect_source(source_id)?;
     Fence::new(&source, &target).take_back().await?;
     let alarms = fence::alarms(&source).await?.alarms;
     if let Some(other) = alarms.iter().find(|it| it.alarm() == AlarmType::Corrupt) {
         bail!(
-            "this move is taken back, but etcd has another alarm CORRUPT, for {:x}. If a move to that cluster has \
-             fenced it, abort that move",
+            "this migration is rolled back, but etcd has another CORRUPT alarm, for {:x}. If a migration to that \
+             cluster has fenced etcd, abort that migration",
             other.member_id
         );
     }
-    place.note("etcd takes writes. If the switch command has run, point the clients at etcd again");
+    place.note(
+        "etcd accepts writes. If the switch command has run, point the clients at etcd again",
+    );
     Ok(())
 }
 
@@ -157,12 +163,12 @@ pub async fn finish(plan: &Plan, place: &Workplace) -> Result<Moved> {
     let seal = target.state();
     ensure!(
         seal.phase() == Phase::Sealed,
-        "the target isn't sealed, so it may lack writes. Start etcd, and repeat the move with --switch"
+        "the target isn't sealed, so it may lack writes. Start etcd, and repeat the migration with --switch"
     );
     let answering = Silence::unwatched(&plan.source).answering().await;
     ensure!(
         answering.is_empty(),
-        "{} still accepts connections. Stop it, or repeat the move with --switch",
+        "{} still accepts connections. Stop it, or repeat the migration with --switch",
         answering.join(", ")
     );
     open(place, &target, &seal, None).await
@@ -195,7 +201,9 @@ async fn prepare(
                     .as_ref()
                     .is_ok_and(|it| it.cluster_id == state.source_id) =>
             {
-                bail!("the etcd of this move doesn't answer at --from. {SEALED_ADVICE}");
+                bail!(
+                    "the etcd cluster of this migration does not respond at --from. {SEALED_ADVICE}"
+                );
             }
             (Phase::Sealed, _) if fence.breach(&state).await?.is_none() => {
                 place.note("etcd is still fenced, and the target has all its data");
@@ -206,7 +214,7 @@ async fn prepare(
                     && (phase != Phase::Copying || fence.is_raised().await?) =>
             {
                 fence.take_back().await?;
-                place.note("The fence of an earlier attempt is taken back; etcd takes writes");
+                place.note("Removed the fence of an earlier attempt; etcd accepts writes");
             }
             _ => {}
         }
@@ -219,7 +227,7 @@ async fn prepare(
         .for_each(|warning| place.note(&format!("Warning: {warning}")));
     ensure!(
         findings.obstacles.is_empty(),
-        "the move can't begin:\n  {}",
+        "the migration can't begin:\n  {}",
         findings.obstacles.join("\n  ")
     );
     let target = Target::look(plan)
@@ -232,16 +240,16 @@ async fn prepare(
 /// Takes a failed attempt back as far as that is safe. Returns what the user finds, and can do.
 async fn retreat(place: &Workplace, fence: &Fence<'_>, target: &Target) -> String {
     if !target.has_held() {
-        return "etcd takes writes as before, and the target keeps its copy".to_owned();
+        return "etcd accepts writes as before, and the target keeps its copy".to_owned();
     }
-    place.note("Taking the fence back");
+    place.note("Removing the fence");
     let was_sealed = target.state().phase() == Phase::Sealed;
     if was_sealed && !fence.source_answers().await {
         return format!("etcd has no quorum at --from. {SEALED_ADVICE}");
     }
     match fence.take_back().await {
-        Ok(()) => "etcd takes writes again. If the switch command has changed the clients' address, change it back. \
-                   Repeat the command to go on"
+        Ok(()) => "etcd accepts writes again. If the switch command has changed the clients' address, change it \
+                   back. Repeat the command to resume the migration"
             .to_owned(),
         Err(error) => format!("etcd may still refuse writes: {error:#}. Run `raftery move --abort`"),
     }
@@ -254,10 +262,9 @@ async fn open(
     fenced_at: Option<Instant>,
 ) -> Result<Moved> {
     place.note("Step 6 of 6: opening the target");
-    target
-        .finish(seal.attempt)
-        .await
-        .context("etcd is silent, but the target hasn't opened; run `raftery move --finish`")?;
+    target.finish(seal.attempt).await.context(
+        "etcd has stopped, but the target does not serve clients yet; run `raftery move --finish`",
+    )?;
     let pause_ms = fenced_at.map(|at| at.elapsed().as_millis() as u64);
     let revision = seal.position.unwrap_or_default().revision;
     place.wait("The target serves clients; reading its hash");

@@ -87,8 +87,8 @@ pub async fn preferred<'a>(
     let (url, source_url) = (own.url(), source.url());
     let advice = || {
         format!(
-            "the cluster's own backup {url} may be newer than {source_url}. To restore the first, make it the restore's \
-             URL. To restore the second, name its history in --history"
+            "the cluster's own backup {url} may be newer than {source_url}. To restore the cluster's own backup, use \
+             its URL for the restore. To restore the other backup, name its history in --history"
         )
     };
     let ours = own.catalog().await.with_context(advice)?;
@@ -146,7 +146,7 @@ pub async fn into_cluster(
         Some(state) if state.phase() == Phase::Open => return Ok(Outcome::ServesAlready),
         Some(state) if state.phase() == Phase::Waiting => state.import,
         Some(_) => {
-            bail!("the cluster has begun a move; repeat `raftery move`, or use a new cluster")
+            bail!("the cluster has begun a migration; repeat `raftery move`, or use a new cluster")
         }
     };
     place.wait("Listing the backup");
@@ -154,8 +154,9 @@ pub async fn into_cluster(
     if catalog.is_empty() && may_start_empty && !choice.is_named() {
         if bucket.has_hidden_versions().await? {
             bail!(
-                "the backup in {} was deleted, but the store keeps it as old versions. To restore it, make them \
-                 current again, in S3 by removing the delete markers. To start empty, delete them or use another URL",
+                "the backup in {} was deleted, but the object storage keeps it as old versions. To restore it, make \
+                 them current again, in S3 by removing the delete markers. To start empty, delete them or use \
+                 another URL",
                 bucket.url()
             );
         }
@@ -236,7 +237,7 @@ async fn fetch_choice(
         .rfind(is_unreachable)
         .filter(|_| !choice.is_named())
     {
-        place.note(&format!("Warning: the cluster went on to revision {}, but the history {} has no base. The newest data that can be restored is that of {}", later.highest_revision(), later.id, history.id));
+        place.note(&format!("Warning: the cluster went on to revision {}, but the history {} has no base backup. The newest data that can be restored is that of {}", later.highest_revision(), later.id, history.id));
     }
     if matches!(moment, Moment::Time(time) if history.revision_by(time) > fetched.revision) {
         place.note(&format!("Warning: the backup's times around {moment} are out of order. Writes after revision {} may be missing; --revision can reach them", fetched.revision));

@@ -79,8 +79,8 @@ async fn connect(cluster: &Session, progress: &Progress) -> Result<()> {
     let (name, cause) = (cluster.member_name(), denial.message());
     if cluster.serves_clients().await {
         bail!(
-            "{name} serves clients already, so any import into it has finished. To learn whether \
-             that was this file, you need a login: {cause}"
+            "{name} serves clients already, so any import into it has finished. To check whether it imported this \
+             file, you must log in: {cause}"
         );
     }
     bail!("{name} refused it: {cause}")

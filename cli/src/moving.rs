@@ -17,14 +17,13 @@ use crate::output::{print_result, printable};
 use crate::progress::Progress;
 use crate::{login, signals};
 
-const UNFINISHED: &str =
-    "etcd may still be fenced. Continue with the same command, or take the move back with --abort";
+const UNFINISHED: &str = "etcd may still be fenced. Continue with the same command, or roll back the migration with --abort";
 
 /// Returns false if `--check` has found an obstacle.
 pub(crate) async fn run(args: &MoveArgs) -> Result<bool> {
     ensure!(
         !args.confirm || args.check || io::stdin().is_terminal(),
-        "--confirm needs a terminal to ask on; nothing was changed"
+        "--confirm needs a terminal to ask for confirmation; nothing was changed"
     );
     let plan = plan(args)?;
     if args.check {
@@ -39,7 +38,7 @@ pub(crate) async fn run(args: &MoveArgs) -> Result<bool> {
     }
     if args.abort {
         at_work(args, async |place, _| moving::abort(&plan, place).await).await?;
-        let text = |_: &_| "The move is taken back, and etcd takes writes.".to_owned();
+        let text = |_: &_| "The migration is rolled back, and etcd accepts writes.".to_owned();
         return print_result(args.json, &json!({ "aborted": true }), text).map(|()| true);
     }
     let moved = at_work(args, async |place, progress| {
@@ -134,7 +133,7 @@ fn confirmation(progress: &Progress) -> impl Future<Output = Result<()>> {
         let answer = answer.await?.map(|line| line.trim().to_lowercase());
         ensure!(
             matches!(answer.as_deref(), Some("" | "y" | "yes")),
-            "the move was not confirmed, and etcd serves as before; the same command continues it"
+            "the migration was not confirmed, and etcd serves as before; the same command resumes it"
         );
         Ok(())
     }
@@ -152,8 +151,8 @@ fn describe_findings(findings: &Findings) -> String {
             .map(move |line| format!("{label}{}\n", printable(line)))
     });
     let verdict = match findings.obstacles.is_empty() {
-        true => "Found no obstacle to the move. Nothing was changed.",
-        false => "The move can't begin like this. Nothing was changed.",
+        true => "Found no obstacle to the migration. Nothing was changed.",
+        false => "The migration can't begin until these problems are fixed. Nothing was changed.",
     };
     String::from_iter(lines) + verdict
 }
@@ -161,7 +160,7 @@ fn describe_findings(findings: &Findings) -> String {
 fn describe_moved(moved: &Moved) -> String {
     let mut text = match moved.revision {
         0 => "Raftery serves clients already.".to_owned(),
-        revision => format!("Moved: Raftery serves clients from revision {revision} on."),
+        revision => format!("Migrated: Raftery serves clients from revision {revision} on."),
     };
     if let Some((pause, switch)) = moved.pause_ms.zip(moved.switch_ms) {
         text += &format!(

@@ -20,7 +20,7 @@ pub(crate) async fn run(mut args: UsageArgs, program: &'static str) -> Result<()
     let cluster = console::find(&args.subject, None, program).await?;
     let prefix = args.prefix.as_ref().map(|it| unescape_key(it.as_bytes()));
     let listing = Progress::during(async |progress| {
-        progress.wait("Adding up the keys");
+        progress.wait("Measuring the size of the keys");
         raftery_console::usage(cluster, prefix.as_deref()).await
     })
     .await;

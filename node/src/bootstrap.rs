@@ -65,7 +65,8 @@ pub(crate) fn publish_origin(
             }
         }
         Err(error) => {
-            warn!(%error, "cannot read how the cluster was founded; peers get the token in the flags");
+            warn!(%error, "cannot read the record of the cluster's bootstrap; reporting the value of \
+                 --initial-cluster-token to peers");
         }
     }
 }

@@ -81,7 +81,7 @@ async fn look_up((name, scheme): &(String, &str)) -> Result<Vec<String>, String>
         Ok(Ok(answer)) => answer,
         Ok(Err(error)) if error.is_no_records_found() => return Ok(Vec::new()),
         Ok(Err(error)) => return Err(error.to_string()),
-        Err(_) => return Err(format!("no answer in {LOOKUP_TIMEOUT:?}")),
+        Err(_) => return Err(format!("no response within {LOOKUP_TIMEOUT:?}")),
     };
     let mut urls = Vec::new();
     for record in answer.answers() {
@@ -105,7 +105,11 @@ fn with_members(config: &NodeConfig, urls: &[String]) -> Result<NodeConfig, Stri
     match urls.len() {
         0 => return Err("found no members".to_owned()),
         1..=MEMBERS_MAX => {}
-        count => return Err(format!("found {count} members; the most is {MEMBERS_MAX}")),
+        count => {
+            return Err(format!(
+                "found {count} members; the maximum is {MEMBERS_MAX}"
+            ));
+        }
     }
     let name_of = |url: &str| url.rsplit('/').next().unwrap_or(url).to_owned();
     let mut members = BTreeMap::new();

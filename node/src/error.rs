@@ -41,9 +41,9 @@ pub(crate) enum RunError {
     #[error("cannot use the data directory{}", advice(.0))]
     DataDir(#[source] std::io::Error),
     #[error(
-        "found etcd's data ({}), but no member/snap/db in --data-dir that this node could import; nothing \
-         was changed. Give the same --data-dir and --wal-dir as to etcd, with the right to read them, or \
-         use empty directories and --import-file", .file.display()
+        "found etcd's data ({}), but no member/snap/db in --data-dir that this node could import; nothing was \
+         changed. Give the same --data-dir and --wal-dir as to etcd, with permission to read them, or use empty \
+         directories and --import-file", .file.display()
     )]
     EtcdData { file: PathBuf },
     #[error(

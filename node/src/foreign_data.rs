@@ -37,8 +37,8 @@ pub(crate) fn check<F: Fs>(fs: &F, config: &NodeConfig) -> Result<(), RunError> 
         None if dir.join(RETIRED_DIR).exists() => {}
         Some(Arrival::Leftover) | None => warn!(
             file = %file.display(),
-            "etcd's data lies beside this member's own; nothing was imported at this start. It is neither \
-             served nor updated, so move it away"
+            "the data directory contains etcd's data in addition to this member's own; nothing was imported at this \
+             start. etcd's data is neither served nor updated, so move it away"
         ),
     }
     Ok(())

@@ -63,7 +63,8 @@ fn main() -> ExitCode {
         tracing::warn!("{warning}");
     }
     if let Err(error) = fitted {
-        tracing::warn!(%error, "cannot start again with MIMALLOC_PURGE_DELAY=0; set it to stay within the memory limit");
+        tracing::warn!(%error, "cannot restart with MIMALLOC_PURGE_DELAY=0; set this environment variable to stay \
+             within the memory limit");
     }
     if config.playground_file.is_some()
         && let Err(error) = set_parent_process_death_signal(Some(Signal::KILL))
@@ -120,7 +121,7 @@ fn run(config: NodeConfig) -> anyhow::Result<ExitCode> {
         Ok(AfterStop::Exit) => ExitCode::SUCCESS,
         Ok(AfterStop::StartAgain) => {
             let failure = same_program().exec();
-            return Err(failure).context("cannot start again; the next start recovers this member");
+            return Err(failure).context("cannot restart; the next start recovers this member");
         }
         Err(RunError::FirstStart(error)) => refuse_settings(&error),
         Err(error) => {

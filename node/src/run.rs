@@ -136,7 +136,7 @@ pub(crate) async fn run(
             // The member still takes part in the cluster while its clients' last requests finish.
             let finish_requests = async {
                 stop.await;
-                info!("shutting down: handing over leadership and finishing requests");
+                info!("shutting down: transferring leadership and finishing requests");
                 handle.hand_over_leadership().await;
                 client_port.stop().await;
             };
@@ -159,8 +159,8 @@ fn report_move(config: &NodeConfig, moved: &MovedMember) {
         from = moved.from,
         to = config.initial_advertise_peer_urls.join(","),
         last = %moved.last,
-        "this member's data is a copy from another address. It calls no peer and serves no client \
-         until the operator recovers the cluster from the best copy"
+        "this member's data is a copy from another address. It contacts no peer and serves no client until the \
+         operator recovers the cluster from the best copy"
     );
 }
 

@@ -7,13 +7,13 @@ use super::member::{Fault, MEMBERS};
 pub(super) const HELP: &str = "\
 Type a command and press Enter. Without a number from 1 to 3, a fault hits the leader.
   slow [N]           slow down its disk
-  slow network [N]   delay all that it exchanges with the other members
+  slow network [N]   delay its traffic to and from the other members
   slow cpu [N]       let it run only a fifth of the time
-  freeze [N]         stop its process
+  freeze [N]         suspend its process
   kill [N]           kill its process
-  heal [N]           end the faults of one member, or of all
+  heal [N]           remove the faults of one member, or of all
   status             show roles and scores
-  quit               end the members and delete their data, like Ctrl-C";
+  quit               stop the members and delete their data, like Ctrl-C";
 
 /// Members are named by their positions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -42,7 +42,7 @@ impl Command {
             ["slow", "cpu", ref rest @ ..] => harm(Fault::SlowCpu, rest)?,
             ["slow", "disk", ref rest @ ..] => harm(Fault::SlowDisk, rest)?,
             ["slow", ref rest @ ..] => harm(Fault::SlowDisk, rest).map_err(|error| {
-                anyhow!("{error} Before it, `slow` takes `disk`, `network` or `cpu`.")
+                anyhow!("{error} Before the member, `slow` accepts `disk`, `network` or `cpu`.")
             })?,
             ["freeze", ref rest @ ..] => harm(Fault::Frozen, rest)?,
             ["kill", ref rest @ ..] => harm(Fault::Killed, rest)?,
@@ -58,7 +58,7 @@ fn harm(fault: Fault, words: &[&str]) -> Result<Command> {
     Ok(match words {
         [] | ["leader"] => Command::Harm(fault, None),
         [member] => Command::Harm(fault, Some(position(member)?)),
-        _ => bail!("A command ends with one member, as in `slow cpu 2`."),
+        _ => bail!("Name at most one member, at the end of the command, as in `slow cpu 2`."),
     })
 }
 

@@ -58,7 +58,7 @@ pub async fn run(args: &PlaygroundArgs) -> Result<()> {
         .context("cannot delete the data of the members")?;
     played?;
     // After a hang-up there is no terminal.
-    let _ = say("\nThe members have ended, and their data is deleted.");
+    let _ = say("\nThe members have stopped, and their data is deleted.");
     Ok(())
 }
 
@@ -93,7 +93,7 @@ async fn play(args: &PlaygroundArgs, members: &mut [Member]) -> Result<()> {
     cluster.supervision.backup = Some(Finding::new(
         Level::Plain,
         "None",
-        "The playground keeps nothing.",
+        "The playground deletes its data when it exits.",
     ));
     let console = Console::start(Rc::new(cluster), args.port, None).await?;
     say(&format!(
@@ -171,22 +171,23 @@ fn obey(command: Command, console: &Console, members: &mut [Member]) -> Result<O
                 .find(|row| row.role == "Leader" && overview.writes.level == Level::Good);
             let leader =
                 leader.and_then(|row| members.iter().position(|member| member.name == row.name));
-            let member = &mut members[position
-                .or(leader)
-                .context("No member leads now. Name one, as in `kill 2`, or type `heal`.")?];
+            let member = &mut members[position.or(leader).context(
+                "There is no leader at the moment. Name a member, as in `kill 2`, or type `heal`.",
+            )?];
             member.harm(fault)?;
             let name = &member.name;
             match fault {
                 Fault::SlowDisk => format!(
-                    "Each sync of {name}'s disk now takes {} ms. A slow leader hands over after about ten seconds.",
+                    "Each fsync on {name}'s disk now takes {} ms. A slow leader transfers leadership after about 10 s.",
                     member::SYNC_DELAY_MS
                 ),
                 Fault::SlowNetwork => format!(
-                    "Messages between {name} and the other members now take {} ms. A slow leader hands over after about 15 s.",
+                    "Messages between {name} and the other members now take {} ms. A slow leader transfers \
+                     leadership after about 15 s.",
                     relay::DELAY.as_millis()
                 ),
                 Fault::SlowCpu => format!(
-                    "{name} now stops for {} ms after each {} ms. A slow leader hands over after about 15 s.",
+                    "{name} now stops for {} ms after each {} ms. A slow leader transfers leadership after about 15 s.",
                     member::CPU_STOP.as_millis(),
                     member::CPU_RUN.as_millis()
                 ),

@@ -71,7 +71,7 @@ pub(super) fn find_program(named: Option<&Path>) -> Result<PathBuf> {
         .find(|file| file.is_file());
     found.with_context(|| {
         format!(
-            "{PROGRAM} is neither beside this program nor on the PATH; name it with --node-program"
+            "{PROGRAM} is neither in the directory of this binary nor on the PATH; name it with --node-program"
         )
     })
 }
@@ -142,7 +142,7 @@ impl Member {
         let process = self
             .process
             .as_ref()
-            .with_context(|| format!("{name} does not run. Type `heal` to start it."))?;
+            .with_context(|| format!("{name} is not running. Type `heal` to start it."))?;
         match fault {
             Fault::SlowDisk => fs::write(&self.delay_file, SYNC_DELAY_MS.to_string())?,
             Fault::SlowNetwork => self.route.host().is_slow.store(true, Relaxed),
@@ -227,11 +227,11 @@ impl Member {
         let last = lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..].join("\n");
         // With this code, the node refuses its flags.
         let advice = match status.code() {
-            Some(2) => " It must have the version of this program.",
+            Some(2) => " It must have the same version as this binary.",
             _ => "",
         };
         bail!(
-            "{} has ended with {status}.{advice} Its log ends with:\n{last}",
+            "{} has exited with {status}.{advice} Its log ends with:\n{last}",
             self.name
         )
     }

@@ -267,7 +267,7 @@ fn a_revision_that_was_used_twice_needs_a_history() {
         (id(2, CLUSTER), "base 7 @50"),
     ]);
     assert!(refusal(&catalog, Moment::Revision(7)).contains("several histories"));
-    assert!(refusal(&catalog, Moment::Latest).contains("gone back"));
+    assert!(refusal(&catalog, Moment::Latest).contains("rolled back"));
 }
 
 #[test]

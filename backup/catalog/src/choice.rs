@@ -76,8 +76,8 @@ impl Catalog {
                 )
             }
             _ => bail!(
-                "these histories don't continue each other: a cluster has gone back or lost its data, or they are of \
-                 different clusters. Choose one with --history:\n{}",
+                "these histories don't continue each other: either a cluster was rolled back or lost its data, or \
+                 they belong to different clusters. Choose one with --history:\n{}",
                 listed(&found)
             ),
         }

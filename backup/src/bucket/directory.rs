@@ -248,7 +248,7 @@ impl Store for Directory {
     }
 
     fn advice(&self) -> &'static str {
-        "check the directory's rights and its free space"
+        "check the directory's permissions and its free space"
     }
 }
 

@@ -31,8 +31,8 @@ pub(super) fn open(
     ensure!(
         (is_azure || url.username().is_empty())
             && url.password().or(url.query()).or(url.fragment()).is_none(),
-        "the backup's URL must contain no credentials, `?` or `#`; set variables such as AWS_ACCESS_KEY_ID, \
-         AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL"
+        "the backup's URL must contain no credentials, `?` or `#`; set environment variables such as \
+         AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL"
     );
     // It fails only if it was done before.
     let _ = rustls::crypto::ring::default_provider().install_default();
@@ -47,7 +47,7 @@ pub(super) fn open(
         ("s3" | "s3a", Some(_), _) => Cloud::Amazon,
         ("gs", Some(_), _) => Cloud::Google,
         ("az" | "azure" | "abfs" | "abfss", Some(_), _) => Cloud::Azure,
-        _ => bail!("{text} is no URL of a backup; {FORMS}"),
+        _ => bail!("{text} is not a backup URL; {FORMS}"),
     };
     match remote(&url, cloud, variables, warnings) {
         Ok(store) => Ok(Arc::new(store)),
@@ -88,7 +88,8 @@ fn remote(
         });
         let text = match error {
             _ if error.to_string().contains("PRIVATE KEY") => {
-                "a key stands in place of a path, or in quotes".to_owned()
+                "a private key was given where a path is expected, or the key is enclosed in quotes"
+                    .to_owned()
             }
             object_store::Error::Generic { source, .. } => source.to_string(),
             _ => error.to_string(),

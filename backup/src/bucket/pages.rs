@@ -9,7 +9,7 @@ use super::xml;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum BadPage {
-    #[error("the server's answer is no list of objects")]
+    #[error("the server's response is not a list of objects")]
     NoListing,
     #[error("the server has more objects, but names no next page; it must support ListObjectsV2")]
     NoToken,

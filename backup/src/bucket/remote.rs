@@ -194,7 +194,7 @@ impl Store for Remote {
                 .with_if_match(tag.clone());
             let more = self.store.get_opts(&key, options).await?.bytes().await?;
             if more.is_empty() {
-                return Err(Cause::Unavailable.because("the store has sent only a part of it"));
+                return Err(Cause::Unavailable.because("the object storage sent only a part of it"));
             }
             all.extend_from_slice(&more);
         }

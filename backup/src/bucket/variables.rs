@@ -81,11 +81,11 @@ impl Cloud {
     pub(super) fn advice(self) -> &'static str {
         match self {
             Self::Amazon => {
-                "check the bucket, its rights, AWS_ENDPOINT_URL, AWS_REGION, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+                "check the bucket, its permissions, AWS_ENDPOINT_URL, AWS_REGION, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
             }
-            Self::Google => "check the bucket, its rights and GOOGLE_SERVICE_ACCOUNT_KEY",
+            Self::Google => "check the bucket, its permissions and GOOGLE_SERVICE_ACCOUNT_KEY",
             Self::Azure => {
-                "check the container, its rights, AZURE_STORAGE_ACCOUNT_NAME and AZURE_STORAGE_ACCOUNT_KEY"
+                "check the container, its permissions, AZURE_STORAGE_ACCOUNT_NAME and AZURE_STORAGE_ACCOUNT_KEY"
             }
         }
     }
@@ -138,7 +138,7 @@ impl Variables {
             }
             values.insert(name.clone(), value.to_owned());
         }
-        for (pairs, is_set, word) in [(NEEDS, false, "without"), (YIELDS, true, "beside")] {
+        for (pairs, is_set, word) in [(NEEDS, false, "without"), (YIELDS, true, "in favour of")] {
             for (name, other) in pairs {
                 if values.contains_key(name) && values.contains_key(other) == is_set {
                     warnings.push(format!("{name} is ignored {word} {other}"));

@@ -198,7 +198,7 @@ impl Follower {
                     .add(&answer.events, answer.fragment, now)
                     .map_err(FollowError::Broken);
             }
-            Ok(None) => "the member has ended the watch".to_owned(),
+            Ok(None) => "the member has closed the watch".to_owned(),
             Err(status) => describe(&status),
         };
         if !is_about_size(&cause) {
@@ -263,7 +263,7 @@ impl Follower {
         self.session.leave_member();
         self.setbacks.hangs += 1;
         let cause = format!(
-            "the watch delivers nothing after revision {}, although the cluster answers at revision {}",
+            "the watch delivers nothing after revision {}, although the cluster is at revision {}",
             self.last().revision,
             seen.revision
         );

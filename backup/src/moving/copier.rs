@@ -134,8 +134,9 @@ impl<'a> Copier<'a> {
         let found = self.beside(hash, follow).await?;
         ensure!(
             found.hash == expected.hash,
-            "at revision {} etcd has the hash {}, but the target has {}. Either etcd has compacted deletes while the move was \
-             interrupted, or its members differ; compare them with `etcdctl endpoint hashkv --cluster`. Then use a new target",
+            "at revision {} etcd has the hash {}, but the target has {}. Either etcd has compacted deletes while the \
+             migration was interrupted, or its members differ; compare them with `etcdctl endpoint hashkv \
+             --cluster`. Then use a new target",
             expected.revision,
             expected.hash,
             found.hash

@@ -65,7 +65,7 @@ impl<'a> Fence<'a> {
         self.expect_source(seen.cluster_id)?;
         if seen.revision != seal.position.unwrap_or_default().revision {
             return Ok(Some(
-                "etcd has taken a write after the fence; pause whatever disarms its alarms",
+                "etcd has accepted a write after the fence; pause whatever disarms its alarms",
             ));
         }
         let sealed = seal.users.clone().unwrap_or_default();

@@ -49,7 +49,7 @@ pub(super) async fn copy_and_seal(
     let position = target.position().0;
     ensure!(
         position <= revision,
-        "etcd has gone back from revision {position} to {revision} since the move began; use a new target"
+        "etcd was rolled back from revision {position} to {revision} since the migration began; use a new target"
     );
     let resumed = watchable_after(position, target.state().compact_revision, revision, compact);
     let (first, spool) = (
@@ -103,7 +103,7 @@ impl Sealing<'_> {
             copier.send_base(&snapshot.file).await?;
             users = Some(snapshot.file.users()?);
         }
-        place.note("Step 3 of 6: following etcd, and comparing the hashes");
+        place.note("Step 3 of 6: replicating changes from etcd, and comparing the hashes");
         copier.compare().await?;
         copier.meanwhile(confirm).await?;
         let fence = Fence::new(source, target);
@@ -131,7 +131,7 @@ impl Sealing<'_> {
             }
             fence.take_back().await?;
             place.note(
-                "The users of etcd have just changed. etcd takes writes again while they are read",
+                "The users of etcd have just changed. etcd accepts writes again while the users are copied",
             );
         }
         bail!("the users or roles of etcd keep changing; pause whatever changes them")

@@ -104,10 +104,10 @@ async fn await_silence(place: &Workplace, mut silence: Silence) -> Result<()> {
         }
         ensure!(
             began.elapsed() < SILENCE_WAIT_MAX,
-            "{answering} still answers {SILENCE_WAIT_MAX:?} after the switch command, which must stop each member of etcd"
+            "{answering} still responds {SILENCE_WAIT_MAX:?} after the switch command, which must stop each member of etcd"
         );
         if began.elapsed() > REPORT_AFTER && !std::mem::replace(&mut has_reported, true) {
-            place.note(&format!("Waiting for {answering} to stop. Clients can't write meanwhile; Ctrl-C takes the fence back"));
+            place.note(&format!("Waiting for {answering} to stop. Clients can't write meanwhile; Ctrl-C removes the fence"));
         }
         sleep(SILENCE_PERIOD).await;
     }

@@ -76,7 +76,7 @@ impl Target {
         let begun = self.source_id();
         ensure!(
             begun == 0 || begun == source_id,
-            "the target has begun a move from the cluster {begun:x}, but --from leads to {source_id:x}. Correct --from, or use a new target"
+            "the target has begun a migration from the cluster {begun:x}, but --from leads to {source_id:x}. Correct --from, or use a new target"
         );
         Ok(())
     }
@@ -232,7 +232,7 @@ impl Target {
             opens || !is_open,
             "the target serves clients already, so etcd must stay stopped"
         );
-        ensure!(is_open || !opens, "the target hasn't opened");
+        ensure!(is_open || !opens, "the target does not serve clients yet");
         Ok(())
     }
 }

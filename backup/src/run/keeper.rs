@@ -178,7 +178,7 @@ impl<'a> Keeper<'a> {
             raw_bytes.saturating_add(snapshot.file.file_bytes().max(job.settings.base_bytes)),
         ));
         job.place.note(&format!(
-            "Stored a base of revision {revision}, {} bytes",
+            "Stored a base backup of revision {revision}, {} bytes",
             base.bytes
         ));
         Ok(base)
@@ -245,7 +245,10 @@ impl<'a> Keeper<'a> {
         match result {
             Ok(()) => {
                 recording.change_care(|care| care.note_read(object.name, true));
-                job.place.note(&format!("Verified: a restore from the base of revision {base} to revision {revision} has the cluster's hash"));
+                job.place.note(&format!(
+                    "Verified: a test restore from the base backup of revision {base} to \
+                     revision {revision} has the cluster's hash"
+                ));
             }
             Err(fault) => self.condemn(object, &fault),
         }

@@ -283,7 +283,7 @@ impl Monitor {
     pub(super) fn show_clock(&self, point: Option<&Object>) {
         let lead = point.map(|it| it.name.time.duration_since(it.stored_at));
         self.facts().wrong_clock = lead.filter(|lead| *lead > CLOCK_LEAD_MAX).map(|lead| format!(
-"this machine's clock is {} minutes ahead of the store's; correct the one that is wrong", lead.as_mins()));
+"this host's clock is {} minutes ahead of the object storage's; correct the one that is wrong", lead.as_mins()));
     }
 
     pub(super) fn show_history(&self, history: &History) {
@@ -341,13 +341,13 @@ impl Task {
     fn name(self) -> &'static str {
         match self {
             Self::Restore => "The restore",
-            Self::Start => "The access to the cluster and the bucket",
+            Self::Start => "Access to the cluster and the bucket",
             Self::Upload => "The upload",
             Self::Watch => "The watch",
             Self::Read => "Reading the cluster",
-            Self::Keep => "The care of bases",
+            Self::Keep => "Taking and verifying base backups",
             Self::List => "The listing",
-            Self::Delete => "The retention",
+            Self::Delete => "Deleting expired backups",
             Self::LastWrite => "The verification of the last write",
         }
     }
@@ -385,12 +385,12 @@ impl Facts {
         for (name, help, value) in [
             (
                 "recovery_point_timestamp_seconds",
-                "All writes before this time can be restored; 0: none",
+                "The recovery point as a Unix time: all earlier writes can be restored. 0 if there is none",
                 seconds(status.recoverable_until),
             ),
             (
                 "verified_timestamp_seconds",
-                "When a restore last had the cluster's hash; 0: never",
+                "Unix time of the last test restore that matched the cluster's hash. 0 if there was none",
                 seconds(status.verified_at),
             ),
             (
@@ -405,12 +405,12 @@ impl Facts {
             ),
             (
                 "current",
-                "1 if a restore with this process's keys would give the recent writes",
+                "1 if the recent writes can be restored with the encryption keys of this process",
                 f64::from(status.current),
             ),
             (
                 "forks",
-                "Other histories between which and this one a person must choose",
+                "Number of histories that conflict with this one until an administrator chooses between them",
                 self.forks.len() as f64,
             ),
             (
@@ -422,7 +422,7 @@ impl Facts {
             registry.register(name, help, ConstGauge::new(value));
         }
         for (name, help, value) in [
-            ("failures", "Attempts that have failed", self.failures),
+            ("failures", "Number of failed attempts", self.failures),
             (
                 "written_bytes",
                 "The size of the objects that this process has written",
@@ -430,7 +430,7 @@ impl Facts {
             ),
             (
                 "histories_begun",
-                "Histories that this process has begun",
+                "Number of histories that this process has begun",
                 self.histories_begun,
             ),
         ] {

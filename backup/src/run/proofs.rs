@@ -38,10 +38,10 @@ pub(super) async fn prove_restore(job: &Job<'_>) -> Infallible {
         }
         job.place.note(&match &result {
             Ok(proof) => format!(
-                "A trial restore has reached revision {}",
+                "A test restore has reached revision {}",
                 proof.restored.revision
             ),
-            Err(error) => format!("Warning: the trial restore has failed: {error:#}"),
+            Err(error) => format!("Warning: the test restore has failed: {error:#}"),
         });
         job.monitor.answer(|answer| match result {
             Ok(proof) => answer.proof = Some(proof),
@@ -115,7 +115,7 @@ async fn verify_last_write(recording: &Recording<'_>) -> Result<LastWrite> {
     let history = recording.history().clone();
     let base = history
         .base_for(Moment::Revision(revision))
-        .with_context(|| format!("no base leads to the cluster's revision {revision}"))?;
+        .with_context(|| format!("no base backup leads to the cluster's revision {revision}"))?;
     compare(job.bucket, job.place, &history, base, hash).await?;
     let lineage = recording
         .cluster

@@ -62,8 +62,8 @@ pub(super) async fn find<'a>(
                 )
             }
             Start::Refuse(other) => bail!(
-                "{} has the history {other} of another cluster, which the cluster {:x} can't continue: only a restore with a \
-                 raised revision does. Give this cluster a URL of its own",
+                "{} has the history {other} of another cluster, which the cluster {:x} can't continue, because it \
+                 was not restored from that history with a bumped revision. Give this cluster a URL of its own",
                 job.bucket.url(),
                 cluster.id
             ),

@@ -36,7 +36,7 @@ pub(super) async fn run(args: &ChooseArgs) -> Result<()> {
     if rivals.is_empty() {
         return Ok(writeln!(
             io::stdout(),
-            "Restores{whose} take {} already.",
+            "Restores{whose} already use {}.",
             history.id
         )?);
     }
@@ -46,7 +46,8 @@ pub(super) async fn run(args: &ChooseArgs) -> Result<()> {
     let kept = String::from_iter(rivals.iter().map(|it| format!("\n{it}")));
     Ok(writeln!(
         io::stdout(),
-        "Restores{whose} now take {}, and ask again if one of these grows. They stay until `backup delete` removes them:{kept}",
+        "Restores{whose} now use {}. If one of the following histories grows, you must choose again. They are kept \
+         until `backup delete` removes them:{kept}",
         history.id
     )?)
 }

@@ -70,7 +70,7 @@ pub(super) async fn run(args: &DeleteArgs, files: &FileArgs) -> Result<()> {
         number => format!(" Kept {} of other origin.", count(number as u64, "object")),
     };
     if has_versions {
-        kept += " The store keeps the data as old versions, until you or a lifecycle rule delete those.";
+        kept += " The object storage keeps the data as old versions, until you or a lifecycle rule delete those.";
     }
     Ok(writeln!(io::stdout(), "Deleted {amount} in {url}.{kept}")?)
 }
@@ -78,10 +78,10 @@ pub(super) async fn run(args: &DeleteArgs, files: &FileArgs) -> Result<()> {
 fn confirm(what: &str, histories: &[&History]) -> Result<()> {
     let listed = String::from_iter(histories.iter().map(|history| format!("{history}\n")));
     // A closed pipe must not pass for success, and without the question no answer counts.
-    let asked = write!(io::stderr(), "This deletes {what} for good:\n{listed}");
+    let asked = write!(io::stderr(), "This permanently deletes {what}:\n{listed}");
     ensure!(
         asked.is_ok() && io::stdin().is_terminal(),
-        "there is no terminal to ask on, so nothing was deleted; to delete this, add --yes"
+        "there is no terminal to ask for confirmation, so nothing was deleted; to delete this, add --yes"
     );
     eprint!("To delete this, type yes: ");
     let answer = io::stdin().lines().next().transpose()?.unwrap_or_default();

@@ -114,7 +114,7 @@ impl Listing {
                 history
                     .flaws
                     .iter()
-                    .map(|flaw| format!("Flaw in {}: {flaw}", history.id)),
+                    .map(|flaw| format!("Problem in {}: {flaw}", history.id)),
             );
         }
         if !self.others.is_empty() {
@@ -212,7 +212,7 @@ fn gaps(mut spans: Vec<Span>) -> Vec<Gap> {
 
 fn format_age(time: Timestamp, now: Timestamp) -> String {
     match now.duration_since(time).as_secs() {
-        ..0 => "ahead of this machine's clock".to_owned(),
+        ..0 => "ahead of this host's clock".to_owned(),
         seconds @ ..120 => format!("{seconds}s ago"),
         seconds @ ..7_200 => format!("{}m ago", seconds / 60),
         seconds @ ..172_800 => format!("{}h ago", seconds / 3_600),

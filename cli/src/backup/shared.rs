@@ -104,7 +104,7 @@ pub(super) fn url(target: &TargetArgs) -> Result<&str> {
     target
         .file()
         .to_str()
-        .context("the backup's URL is no UTF-8")
+        .context("the backup's URL is not valid UTF-8")
 }
 
 pub(super) async fn catalog(bucket: &Bucket) -> Result<Catalog> {

@@ -19,7 +19,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(args: &WaitArgs) -> Result<()> {
-    let mut last_seen = "The first listing has not ended".to_owned();
+    let mut last_seen = "The first listing has not finished".to_owned();
     let result = Progress::during(async |progress| {
         timeout(args.timeout, poll(args, progress, &mut last_seen)).await
     });
@@ -95,7 +95,7 @@ fn success(
         .candidates(owner)
         .is_sorted_by(|a, b| a.owner() == b.owner());
     let advice = if is_fork || owner.is_some() {
-        "End the fork with `raftery backup choose`"
+        "Resolve the conflict with `raftery backup choose`"
     } else {
         "Name an --owner"
     };

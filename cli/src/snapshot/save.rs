@@ -51,8 +51,8 @@ async fn save(
         let name = target.name(member);
         if connection.leaderless_revision.is_some() {
             progress.note(&format!(
-                "Warning: no member that answers has a leader. Of these, {name} has the newest data, \
-                 which may lack the latest writes."
+                "Warning: no reachable member has a leader. Of these members, {name} has the newest data, which may \
+                 lack the latest writes."
             ));
         }
         match download(connection, target.user(), &mut file, progress).await {

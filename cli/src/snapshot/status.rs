@@ -63,8 +63,8 @@ fn read(args: &SnapshotStatusArgs, progress: &Progress) -> Result<Report> {
     let file = Unpacker::default().open(&args.file, report)?;
     ensure!(
         file.has_checksum() || args.skip_hash_check,
-        "it has no checksum, so it is cut off, or it is a copy of etcd's member/snap/db. To read it \
-         anyway, add --skip-hash-check"
+        "it has no checksum, so it is truncated, or it is a copy of etcd's member/snap/db. To read it anyway, add \
+         --skip-hash-check"
     );
     let total = file.file_bytes();
     file.verify_checksum(|done| progress.report("Checking", Unit::Bytes, done, total))?;

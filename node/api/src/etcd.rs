@@ -131,7 +131,7 @@ impl EtcdServices {
 /// Returns the client of a call.
 fn client_of<M>(request: &tonic::Request<M>) -> Result<Client, Status> {
     let client = request.extensions().get::<Client>().cloned();
-    client.ok_or_else(|| Status::internal("internal error: the call has not passed the entrance"))
+    client.ok_or_else(|| Status::internal("internal error: the request has bypassed admission"))
 }
 
 /// Returns the client and the message of a call.

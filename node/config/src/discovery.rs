@@ -92,7 +92,7 @@ mod tests {
             ),
             (
                 "discovery-srv: https://a",
-                "--discovery-srv=\"https://a\" is not a name in DNS",
+                "--discovery-srv=\"https://a\" is not a DNS name",
             ),
         ] {
             let message = read(yaml).expect_err(yaml).to_string();

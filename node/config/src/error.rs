@@ -8,8 +8,8 @@ use humantime::format_duration;
 /// A variable that overrides the configuration file, and thereby does harm.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
-    "{variable} overrides {key} of --config-file={} and {harm}; unset the variable, or make the file agree \
-     with it",
+    "{variable} overrides {key} of --config-file={} and {harm}; unset the environment variable, or make the file \
+     agree with it",
     .file.display()
 )]
 pub struct HarmfulOverride {
@@ -87,7 +87,7 @@ pub enum ConfigError {
     #[error("--discovery-srv and --initial-cluster exclude each other; remove one of them")]
     DiscoveryAndInitialCluster,
     /// A setting has characters that DNS doesn't permit.
-    #[error("--{flag}={name:?} is not a name in DNS, such as example.com")]
+    #[error("--{flag}={name:?} is not a DNS name, such as example.com")]
     DnsName {
         /// Name of the flag.
         flag: &'static str,
@@ -224,8 +224,8 @@ pub enum ConfigError {
     },
     /// Other machines reach the admin service without TLS. Anyone could remove members.
     #[error(
-        "--listen-admin-urls={url} is reachable from other machines: use https:// with \
-         --admin-cert-file, --admin-key-file and --admin-trusted-ca-file"
+        "--listen-admin-urls={url} is reachable from other hosts: use https:// with --admin-cert-file, \
+         --admin-key-file and --admin-trusted-ca-file"
     )]
     AdminWithoutTls {
         /// The URL of the admin service.

@@ -65,7 +65,7 @@ fn paste_damage(text: &str) -> Option<String> {
         let what = match line {
             _ if line.starts_with('\t') => "is indented with a tab; use spaces",
             _ if line.contains('\u{a0}') => "has a no-break space; use an ordinary one",
-            _ if line.starts_with("```") => "is a fence of Markdown; remove it",
+            _ if line.starts_with("```") => "is a Markdown code fence; remove it",
             _ => return None,
         };
         Some(format!(" (line {number} {what})"))

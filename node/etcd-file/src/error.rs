@@ -18,7 +18,7 @@ pub enum FileError {
     #[error("it is not a snapshot of etcd: {0}")]
     Foreign(&'static str),
     /// The file ends before its last page.
-    #[error("it is cut off: it has {bytes} of {expected} bytes. Copy or save the snapshot again")]
+    #[error("it is truncated: it has {bytes} of {expected} bytes. Copy or save the snapshot again")]
     Cut {
         /// The size of the file.
         bytes: u64,

@@ -168,7 +168,7 @@ fn bad_files_are_refused_with_the_cause() {
     for (bytes, expected) in [
         (&file[..0], "it is empty"),
         (&file[..30], "first pages are unreadable"),
-        (&file[..file.len() / 2], "it is cut off"),
+        (&file[..file.len() / 2], "it is truncated"),
         (&flipped, "SHA-256 doesn't match"),
         (b"\x1f\x8b\x08", "gunzip"),
         (b"{\"kvs\": []}", "another format"),

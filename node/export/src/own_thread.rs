@@ -47,7 +47,8 @@ fn run(export: ExportLoop<AnySource>) -> Boxed<'static, ()> {
                 }
             }
             Err(error) => {
-                tracing::warn!(%error, "cannot start a thread for the export; it shares those of the requests");
+                tracing::warn!(%error, "cannot start a thread for the ledger export; it runs on the threads that \
+                     serve requests");
                 work.await;
             }
         }

@@ -45,7 +45,7 @@ impl Upkeep {
             let error = with_causes(&error);
             tracing::warn!(
                 error,
-                "cannot delete dropped documents; the next drop begins with them"
+                "cannot delete dropped documents; they will be deleted with the next ones"
             );
         }
         Ok(Self {
@@ -91,8 +91,7 @@ impl Upkeep {
         self.space_warning = match self.measure().await? {
             Some(space) => self.follow_course(space).await?,
             None => self.drops_oldest.then(|| {
-                "MongoDB does not tell how full it is, so no documents are dropped for space; set \
-                 a retention"
+                "MongoDB does not report its free space, so no documents are dropped to make room; set a retention"
                     .to_owned()
             }),
         };

@@ -33,8 +33,8 @@ pub(crate) async fn parse_uri(uri: &str) -> Result<ClientOptions, ExportError> {
         }
         Ok(Err(_)) => match refused_option(uri) {
             Some(option) => format!(
-                "{option} is not supported, or not with this value or beside the other options; \
-                 remove or correct it"
+                "{option} is not supported, or not with this value or together with the other options; remove or \
+                 correct it"
             ),
             None => "check its scheme and hosts, and that user and password are percent-encoded"
                 .to_owned(),

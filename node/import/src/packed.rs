@@ -33,16 +33,16 @@ pub enum UnpackError {
     #[error(transparent)]
     File(#[from] FileError),
     /// The packed data is cut off or damaged, or uses a feature that isn't supported.
-    #[error("it can't be unpacked: {0}. Copy it again, or unpack it yourself")]
+    #[error("it can't be decompressed: {0}. Copy it again, or decompress it yourself")]
     Packing(io::Error),
     /// An archive doesn't have exactly one snapshot.
-    #[error("it is a ZIP archive with {0} snapshots of etcd. Unpack it, and name one snapshot")]
+    #[error("it is a ZIP archive with {0} snapshots of etcd. Extract it, and name one snapshot")]
     Snapshots(usize),
     /// The copy would exceed [`Unpacker::bytes_max`].
-    #[error("it unpacks to more than {0} bytes. If you expect that, unpack it yourself")]
+    #[error("it decompresses to more than {0} bytes. If you expect that, decompress it yourself")]
     TooLarge(u64),
     /// The copy can't be written.
-    #[error("it can't be unpacked in {}: {cause}. Unpack it yourself in another place", .dir.display())]
+    #[error("it can't be decompressed in {}: {cause}. Decompress it yourself in another directory", .dir.display())]
     Scratch {
         /// The directory of the copy.
         dir: PathBuf,

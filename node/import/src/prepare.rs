@@ -59,9 +59,9 @@ pub enum PrepareError {
     NoDatabase,
     /// Nothing shows that the file is complete.
     #[error(
-        "it has no checksum, so it is cut off, or it is a copy of etcd's member/snap/db that may lack \
-         acknowledged writes. Use the whole data directory or `etcdctl snapshot save`, or accept the \
-         risk with `raftery import --skip-hash-check`"
+        "it has no checksum, so it is truncated, or it is a copy of etcd's member/snap/db that may lack acknowledged \
+         writes. Use the whole data directory or `etcdctl snapshot save`, or accept the risk with `raftery import \
+         --skip-hash-check`"
     )]
     NoChecksum,
     /// A write exceeds the largest request.

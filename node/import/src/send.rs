@@ -134,7 +134,7 @@ async fn attempt<F: Future<Output = Result<Progress, Status>>>(
             step: Some(step),
         };
         let answer = timeout(limit, call(request)).await;
-        let answer = answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer")));
+        let answer = answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no response")));
         let progress = answer.map_err(classify)?;
         size.on_answered(bytes, began.elapsed());
         on_progress(&progress);

@@ -103,8 +103,8 @@ pub struct VerdictJson {
 /// A verdict has a reason, or details, that this version does not know.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "unknown verdict `{reason}` in the batch at index {index}; if the node is newer than this program, \
-     upgrade this program"
+    "unknown verdict `{reason}` in the batch at index {index}; if the node is newer than this binary, upgrade this \
+     binary"
 )]
 pub struct PageError {
     index: u64,

@@ -71,8 +71,8 @@ pub(crate) async fn warn_of_changed_urls(
     if let Some(known) = known.filter(|known| !known.iter().any(|url| advertised.contains(url))) {
         let (known, advertised) = (known.join(","), advertised.join(","));
         warn!(
-            "the peers call this member at {known}, not at --initial-advertise-peer-urls. If it has \
-             moved, run on another member: etcdctl member update {id} --peer-urls={advertised}"
+            "the peers connect to this member at {known}, not at --initial-advertise-peer-urls. If its address has \
+             changed, run on another member: etcdctl member update {id} --peer-urls={advertised}"
         );
     }
 }
@@ -113,7 +113,7 @@ pub(crate) async fn report_space(running: Arc<RunningMember>, quota: Quota) {
         match running.proposer.replicate(&report).await {
             Ok(_) => is_measured = is_full,
             Err(error) => {
-                debug!(%error, has_space, "cannot report whether there is space yet; will retry");
+                debug!(%error, has_space, "cannot report this member's disk space to the cluster yet; will retry");
             }
         }
     }

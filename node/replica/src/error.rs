@@ -35,7 +35,7 @@ pub enum RequestError {
     TooLarge(#[from] TooLarge),
     /// The answer exceeds this member's whole memory budget for answers.
     #[error(
-        "the answer has {bytes} bytes; the limit is {bytes_max}. Request fewer keys at a time, or raise \
+        "the response has {bytes} bytes; the limit is {bytes_max}. Request fewer keys at a time, or raise \
          --max-response-bytes"
     )]
     AnswerTooLarge {
@@ -46,8 +46,8 @@ pub enum RequestError {
     },
     /// The answer needs more memory than this member has for one answer.
     #[error(
-        "the answer has more than {bytes_max} bytes, which is all that this member's memory allows. Request \
-         fewer keys at a time, or raise the memory limit or --pool-memory-bytes"
+        "the response has more than {bytes_max} bytes, which is all that this member's memory allows. Request fewer \
+         keys at a time, or raise the memory limit or --pool-memory-bytes"
     )]
     AnswerExceedsMemory {
         /// The size of the largest such answer in bytes.
@@ -130,7 +130,9 @@ pub enum RequestError {
     Auth(#[from] AuthError),
     /// The login of a stream has ended, or lost a right that the stream uses. Clients open the stream again, and
     /// then get the exact error.
-    #[error("users or roles have changed, and this stream no longer has a right that it uses")]
+    #[error(
+        "users or roles have changed, and this stream no longer has a permission that it needs"
+    )]
     RightLost,
     /// The leader refused a request that this member had forwarded. The client gets the leader's own
     /// code and message.
@@ -237,9 +239,8 @@ pub enum StartError {
     },
     /// `--bump-revision` was changed after other members had joined the new lineage.
     #[error(
-        "--force-new-cluster had its effect with another --bump-revision, and members have joined since. \
-         Remove both flags. To raise the revision and remove those members, start once without the flags, \
-         and then with them"
+        "--force-new-cluster was already applied with another --bump-revision, and members have joined since. Remove \
+         both flags. To raise the revision and remove those members, start once without the flags, and then with them"
     )]
     BumpTooLate,
     /// This member can't continue its cluster alone.

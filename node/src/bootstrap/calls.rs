@@ -96,7 +96,7 @@ impl Calls {
             }
             Ok(Err(status)) => status,
             Err(_) => Status::deadline_exceeded(
-                "no answer to the request to join; the cluster needs a quorum for that",
+                "no response to the request to join; the cluster needs a quorum for that",
             ),
         };
         match status.code() {
@@ -127,7 +127,7 @@ impl Calls {
             Ok((Connection { url, client }, answer.into_inner()))
         };
         let answered = tokio::time::timeout(ANSWER_TIMEOUT, call).await;
-        let answered = answered.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer")));
+        let answered = answered.unwrap_or_else(|_| Err(Status::deadline_exceeded("no response")));
         answered.inspect_err(|s| self.log_failure(url, s)).ok()
     }
 

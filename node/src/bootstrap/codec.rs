@@ -18,15 +18,15 @@ pub(super) enum Mismatch {
     )]
     Import { own: String, other: String },
     #[error(
-        "it already belongs to a cluster that imports ({other}), but this node imports ({own}). If that \
-         cluster has the wrong data, stop its nodes, and start them anew with the same data as this one"
+        "it already belongs to a cluster that imports ({other}), but this node imports ({own}). If that cluster has \
+         the wrong data, stop its nodes, and bootstrap them again with the same data as this one"
     )]
     OtherData { own: String, other: String },
     #[error("it has other URLs in --initial-cluster; use the same list on all nodes")]
     Members,
-    #[error("another node of --initial-cluster answers at this URL; correct the URL")]
+    #[error("another node of --initial-cluster responds at this URL; correct the URL")]
     Place,
-    #[error("its answer is malformed")]
+    #[error("its response is malformed")]
     Malformed,
 }
 

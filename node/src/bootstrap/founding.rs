@@ -100,7 +100,10 @@ impl Founding<'_> {
             CallEnd::Joined { url, joined } => match joined {
                 Joined::As(identity) => {
                     let cluster = format!("{:x}", identity.cluster_id);
-                    info!(cluster, "joining the cluster that the peers have founded");
+                    info!(
+                        cluster,
+                        "joining the cluster that the peers have bootstrapped"
+                    );
                     return Ok(Some(FirstLog::empty(identity)));
                 }
                 Joined::NotAdded(reason) | Joined::Refused(reason) => {
@@ -126,7 +129,7 @@ impl Founding<'_> {
         let url = connection.url.clone();
         let answer = codec::decode(self.plan, peer, answer).unwrap_or_else(|reason| {
             if self.log_limit.allows(&format!("{url} {reason}")) {
-                warn!(url, %reason, "cannot found a cluster with this peer; will ask again");
+                warn!(url, %reason, "cannot bootstrap a cluster with this peer; will retry");
             }
             Answer::None
         });
@@ -175,8 +178,8 @@ impl Founding<'_> {
         match self.agreement.stance() {
             Stance::Voting(_) if !peers.is_empty() && self.log_limit.allows("elsewhere") => warn!(
                 ?peers,
-                "these peers wait for an earlier cluster with this token, and found no other. If it \
-                 is gone for good, empty their data directories"
+                "these peers wait for an earlier cluster with this token, and will not bootstrap another. If that \
+                 cluster is permanently lost, empty their data directories"
             ),
             Stance::Voting(_) if self.log_limit.allows(&format!("{missing:?}")) => info!(
                 ?missing,
@@ -185,9 +188,8 @@ impl Founding<'_> {
             ),
             Stance::WaitsForAll if self.log_limit.allows("all") => warn!(
                 ?missing,
-                "waiting for all peers listed in --initial-cluster, because an earlier release has \
-                 started on this data directory. If no cluster exists yet, empty {dir} on all nodes \
-                 to let a majority found it"
+                "waiting for all peers listed in --initial-cluster, because an earlier release has started on this \
+                 data directory. If no cluster exists yet, empty {dir} on all nodes to let a majority bootstrap it"
             ),
             // The advice below would delete etcd's data.
             Stance::Reached(cluster_id) if describe(&self.plan.token).is_some() => {
@@ -200,8 +202,8 @@ impl Founding<'_> {
             }
             Stance::Reached(cluster_id) if self.log_limit.allows("reached") => warn!(
                 ?missing,
-                "waiting to join cluster {cluster_id:x}, which needs a quorum without this node. If \
-                 that cluster is gone for good, empty {dir} or use another --initial-cluster-token"
+                "waiting to join cluster {cluster_id:x}, which needs a quorum without this node. If that cluster is \
+                 permanently lost, empty {dir} or use another --initial-cluster-token"
             ),
             Stance::Voting(_) | Stance::WaitsForAll | Stance::Reached(_) | Stance::Founds(_) => {}
         }
@@ -223,9 +225,9 @@ fn founders_log(plan: &Plan, place: usize, founders: &Founders) -> FirstLog {
         warn!(
             cluster,
             ?missing,
-            "founding the cluster without all members of --initial-cluster. The missing ones count as \
-             failed until they start and join. If one of them has the data of an earlier cluster, stop \
-             this node: the new cluster doesn't have that data"
+            "bootstrapping the cluster without all members of --initial-cluster. The missing ones count as failed \
+             until they start and join. If one of them has the data of an earlier cluster, stop this node: the new \
+             cluster doesn't have that data"
         );
     }
     FirstLog {

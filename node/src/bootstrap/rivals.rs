@@ -41,9 +41,9 @@ pub(crate) async fn report_rivals(handle: Handle, connector: PeerConnector, info
                     url = connection.url,
                     cluster = format!("{own_cluster:x}"),
                     other = format!("{:x}", answer.cluster_id),
-                    "two clusters have the same --initial-cluster-token, and different data. A \
-                     majority of empty nodes may have founded one of them anew. Stop the nodes of the \
-                     cluster whose data you don't need"
+                    "two clusters have the same --initial-cluster-token, and different data. A majority of empty \
+                     nodes may have bootstrapped one of them again. Stop the nodes of the cluster whose data you \
+                     don't need"
                 );
             }
         }

@@ -31,8 +31,8 @@ pub(crate) enum ImportStartError {
     #[error("cannot import {}; nothing was changed", .path.display())]
     File { path: PathBuf, source: PrepareError },
     #[error(
-        "cannot import {}; nothing was changed. If a majority of the members has moved already, start this \
-         node with an empty --data-dir and --initial-cluster-state=existing instead", .path.display()
+        "cannot import {}; nothing was changed. If a majority of the members has migrated already, start this node \
+         with an empty --data-dir and --initial-cluster-state=existing instead", .path.display()
     )]
     Member { path: PathBuf, source: PrepareError },
     #[error("cannot import {}; nothing was changed", .path.display())]

@@ -92,7 +92,7 @@ pub enum MembershipError {
         actual: u64,
     },
     /// Too few voters answer, so the change could cost the quorum.
-    #[error("only {active} of the remaining {voters} voters answer, which is no quorum")]
+    #[error("only {active} of the remaining {voters} voters are reachable, which is no quorum")]
     Unhealthy {
         /// Voters that answered within the last election timeout.
         active: usize,

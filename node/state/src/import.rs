@@ -127,18 +127,20 @@ pub enum ImportError {
     NotAwaited,
     /// The cluster has begun or finished another import.
     #[error(
-        "this cluster has already taken other data: revision {}, hash {}, bump {}. Repeat that import with \
-         the same options, or use a new cluster", .0.revision, .0.hash, .0.bump
+        "this cluster has already imported other data: revision {}, hash {}, bump {}. Repeat that import with the \
+         same options, or use a new cluster", .0.revision, .0.hash, .0.bump
     )]
     OtherSource(ImportSource),
     /// The cluster has begun or finished a move from another source.
     #[error(
-        "this cluster has already taken the data of the running cluster {0:x}. Repeat that move, or use a \
+        "this cluster has already imported the data of the running cluster {0:x}. Repeat that migration, or use a \
          new cluster"
     )]
     OtherMove(u64),
     /// The cluster version is too low for a move.
-    #[error("a move needs all members to be connected, and to run Raftery 0.7.0 or later")]
+    #[error(
+        "a live migration needs all members to be connected, and to run Raftery 0.7.0 or later"
+    )]
     TooOldToMove,
     /// The step doesn't follow from the previous ones.
     #[error("the import is at another position")]

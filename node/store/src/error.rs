@@ -33,7 +33,7 @@ pub enum StoreError {
         current_revision: i64,
     },
     /// The answer would exceed [`crate::AnswerOptions::bytes_max`].
-    #[error("the answer exceeds the {bytes_max} bytes reserved for it")]
+    #[error("the response exceeds the {bytes_max} bytes reserved for it")]
     AnswerTooLarge {
         /// The limit.
         bytes_max: u64,

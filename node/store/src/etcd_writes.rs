@@ -222,7 +222,7 @@ fn plain_value(record: &Record<'_>, is_needed: bool) -> Result<Option<Vec<u8>>, 
     {
         Some((packed, bytes)) if is_needed => unpack(packed, bytes)
             .map(Some)
-            .ok_or("a packed value is malformed"),
+            .ok_or("a compressed value is malformed"),
         other => Ok(other.map(|(_, bytes)| vec![0; bytes])),
     }
 }

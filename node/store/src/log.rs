@@ -141,7 +141,7 @@ impl DecodedRecord {
             && let Some(plain_bytes) = put.plain_bytes
         {
             let value = unpack(put.value, plain_bytes)
-                .ok_or_else(|| damaged("a packed value is malformed"))?;
+                .ok_or_else(|| damaged("a compressed value is malformed"))?;
             return Ok(Self {
                 key: Bytes::copy_from_slice(key),
                 value: value.into(),

@@ -118,7 +118,7 @@ impl Outline {
         sealed: &SealedSegment,
         mut found: impl FnMut(&Record<'_>, u64) -> Result<(), &'static str>,
     ) -> Result<(), &'static str> {
-        const MALFORMED: &str = "the segment's outline is malformed; delete that file";
+        const MALFORMED: &str = "the segment index is malformed; delete that file";
         let (mut rest, mut zeros) = (&self.bytes[self.lines_at..], Vec::new());
         while !rest.is_empty() {
             let line: Line<'_>;

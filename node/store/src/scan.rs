@@ -129,7 +129,7 @@ impl<F: Fs> Scan<F> {
             && let Err(error) = outline.write(&*self.fs, &segment.path)
         {
             let segment = segment.path.display();
-            tracing::warn!(%segment, %error, "cannot write an outline; the next start will read the whole segment");
+            tracing::warn!(%segment, %error, "cannot write a segment index; the next start will read the whole segment");
         }
     }
 }

@@ -183,7 +183,9 @@ impl Tls {
     ) -> Result<(TlsStream<S>, Remote), HandshakeError> {
         let name =
             ServerName::try_from(without_brackets(server_name).to_owned()).map_err(|_| {
-                HandshakeError::Refused(format!("{server_name:?} is no DNS name or IP address"))
+                HandshakeError::Refused(format!(
+                    "{server_name:?} is not a DNS name or an IP address"
+                ))
             })?;
         let verifier = self.verifier();
         let connector = TlsConnector::from(self.client_config(&verifier, http)?);

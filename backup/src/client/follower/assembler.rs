@@ -54,7 +54,7 @@ impl Assembler {
         let last = self.last.revision;
         if revision < last {
             return Err(format!(
-                "the cluster has gone back from revision {last} to {revision}"
+                "the cluster was rolled back from revision {last} to {revision}"
             ));
         }
         if compact > last {

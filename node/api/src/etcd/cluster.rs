@@ -40,7 +40,7 @@ impl ClusterService {
     /// the request must not fail.
     async fn members_after_change(&self) -> Vec<pb::Member> {
         let overview = self.handle.overview().await.or_else(|error| {
-            tracing::debug!(%error, "membership change not applied here yet; the answer may list old members");
+            tracing::debug!(%error, "membership change not applied here yet; the response may list old members");
             self.handle.local_overview()
         });
         overview.map(proto_members).unwrap_or_default()

@@ -142,7 +142,7 @@ impl Maintenance for MaintenanceService {
         &self,
         _request: Request<pb::DefragmentRequest>,
     ) -> Result<Response<pb::DefragmentResponse>, Status> {
-        info!("nothing to defragment: compactions free the space on disk by themselves");
+        info!("nothing to defragment: compaction frees disk space automatically");
         // etcd leaves the header out here, too.
         Ok(Response::new(pb::DefragmentResponse { header: None }))
     }

@@ -35,12 +35,12 @@ pub(super) async fn metrics_page(handle: Handle, tls: NodeTls) -> Bytes {
 
 #[rustfmt::skip]
 fn read_versions(page: &Metrics, handle: &Handle) {
-    page.register("raftery_build", "The version of this program", Info::new(vec![("version", VERSION)]));
+    page.register("raftery_build", "The version of this binary", Info::new(vec![("version", VERSION)]));
     let (minor, _) = ETCD_CLUSTER_VERSION.rsplit_once('.').unwrap_or_default();
     let id = format!("{:x}", handle.header().member_id);
     for (name, help, label) in [
-        ("etcd_server_version", "The version of the etcd API that this program serves", ("server_version", ETCD_VERSION)),
-        ("etcd_cluster_version", "The minor version of the etcd API that this program serves", ("cluster_version", minor)),
+        ("etcd_server_version", "The version of the etcd API that this binary serves", ("server_version", ETCD_VERSION)),
+        ("etcd_cluster_version", "The minor version of the etcd API that this binary serves", ("cluster_version", minor)),
         ("etcd_server_id", "The ID of this member", ("server_id", &id)),
     ] {
         page.labelled::<Gauge>(name, help, &[label]).set(1);
@@ -55,7 +55,7 @@ fn read_raft(page: &Metrics, handle: &Handle) {
     let raft = status.as_ref();
     let has_role = |role| raft.is_some_and(|raft| raft.role == role);
     page.set("etcd_server_has_leader", "1 if a leader is known", raft.is_some_and(|raft| raft.leader.is_some()));
-    page.set("etcd_server_is_leader", "1 if this member leads", has_role(RoleKind::Leader));
+    page.set("etcd_server_is_leader", "1 if this member is the leader", has_role(RoleKind::Leader));
     page.set("etcd_server_is_learner", "1 if this member is a learner", has_role(RoleKind::Learner));
     page.add("etcd_server_proposals_committed", "The commit index", raft.map_or(0, |raft| raft.commit.0));
     page.add("etcd_server_proposals_applied", "The applied index", raft.map_or(0, |raft| raft.applied.0));
@@ -75,7 +75,7 @@ fn read_raft(page: &Metrics, handle: &Handle) {
 async fn read_store(page: &Metrics, handle: &Handle) {
     let store = handle.store_status().await;
     page.set("etcd_mvcc_db_total_size_in_bytes", "Bytes of keys and values with their history", handle.db_bytes());
-    page.set("etcd_mvcc_db_total_size_in_use_in_bytes", "The same: no space waits for a defragmentation", handle.db_bytes());
+    page.set("etcd_mvcc_db_total_size_in_use_in_bytes", "Bytes of keys and values with their history; equals the total size, because no defragmentation is needed", handle.db_bytes());
     page.set("etcd_server_quota_backend_bytes", "Bytes of keys and values at which puts are refused", handle.quota_bytes());
     page.set("raftery_store_live_bytes", "Bytes of keys and values that no compaction can free", store.live_bytes);
     page.set("raftery_store_file_bytes", "Size of the store's files, including records that wait to be reclaimed", handle.store_file_bytes());
@@ -98,12 +98,12 @@ async fn read_store(page: &Metrics, handle: &Handle) {
 async fn read_ledger(page: &Metrics, handle: &Handle) {
     let ledger = handle.ledger_status().await;
     let score = ledger.scores.get(&handle.header().member_id).map(|(score, _)| score);
-    page.set("raftery_score", "This member's slow score, -1000 to 1000: its behaviour over a long time", score.map_or(0, |score| score.slow()));
-    page.set("raftery_fast_score", "This member's fast score, 1 to 100: how slow it is at present", score.map_or(0, |score| score.fast()));
+    page.set("raftery_score", "This member's score, from -1000 to 1000: its long-term behaviour", score.map_or(0, |score| score.slow()));
+    page.set("raftery_fast_score", "This member's slowness, from 1 to 100: how slow it is at present", score.map_or(0, |score| score.fast()));
     page.set("raftery_ledger_last_index", "Raft index of the newest batch of the ledger", ledger.last_index);
     page.set("raftery_ledger_exported_index", "Raft index of the newest batch that is known to be exported", ledger.exported_index);
     page.set("raftery_ledger_pending", "Number of ledger batches that wait for export", ledger.pending);
-    page.set("raftery_ledger_export_configured", "1 if this member has a MongoDB", ledger.mongodb);
+    page.set("raftery_ledger_export_configured", "1 if this member is configured to export the ledger to MongoDB", ledger.mongodb);
     page.set("raftery_ledger_export_failing", "1 while exporting the ledger fails", ledger.error.is_some());
     page.set("raftery_ledger_lost", "Number of ledger batches that were dropped before their export", ledger.lost);
 }
@@ -111,18 +111,18 @@ async fn read_ledger(page: &Metrics, handle: &Handle) {
 #[rustfmt::skip]
 fn read_clients(page: &Metrics, handle: &Handle) {
     let all = handle.accounts().total();
-    page.add("etcd_network_client_grpc_received_bytes", "Bytes of the requests of clients", all.received_bytes);
-    page.add("etcd_network_client_grpc_sent_bytes", "Bytes of the answers to clients", all.sent_bytes);
+    page.add("etcd_network_client_grpc_received_bytes", "Bytes received in client requests", all.received_bytes);
+    page.add("etcd_network_client_grpc_sent_bytes", "Bytes sent in responses to clients", all.sent_bytes);
     for client in handle.accounts().busiest(Instant::now(), CLIENTS_MAX) {
         let (labels, total) = ([("user", &*client.name.user), ("address", &*client.name.address)], client.total);
         for (name, help, value) in [
-            ("raftery_client_requests", "Number of calls of one of the busiest clients", total.requests),
-            ("raftery_client_received_bytes", "Bytes of the requests of one of the busiest clients", total.received_bytes),
-            ("raftery_client_sent_bytes", "Bytes of the answers to one of the busiest clients", total.sent_bytes),
+            ("raftery_client_requests", "Number of requests from each of the busiest clients", total.requests),
+            ("raftery_client_received_bytes", "Bytes received in requests from each of the busiest clients", total.received_bytes),
+            ("raftery_client_sent_bytes", "Bytes sent in responses to each of the busiest clients", total.sent_bytes),
         ] {
             page.labelled::<Counter>(name, help, &labels).inc_by(value);
         }
-        let seconds: FloatCounter = page.labelled("raftery_client_request_seconds", "Duration of the unary calls of one of the busiest clients", &labels);
+        let seconds: FloatCounter = page.labelled("raftery_client_request_seconds", "Duration of the unary requests from each of the busiest clients", &labels);
         seconds.inc_by(total.request_micros as f64 / 1e6);
     }
 }

@@ -17,7 +17,7 @@ const HEAD_BYTES_MAX: usize = 15;
 
 /// A bug: the answer of a service doesn't fit its descriptor.
 #[derive(Debug, thiserror::Error)]
-#[error("internal error: the answer can't be converted to JSON")]
+#[error("internal error: the response can't be converted to JSON")]
 pub(super) struct Malformed;
 
 /// Why [`Encoder::write`] has returned.

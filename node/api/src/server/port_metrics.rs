@@ -28,7 +28,8 @@ impl PortMetrics {
             ),
             displaced_connections: metrics.labelled(
                 "raftery_connections_displaced",
-                "Number of idle HTTP/1 connections that were closed because few places were left, by port",
+                "Number of idle HTTP/1 connections that were closed because the connection limit was nearly reached, \
+                 by port",
                 labels,
             ),
             refused_handshakes: metrics.labelled(

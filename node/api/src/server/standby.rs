@@ -156,13 +156,13 @@ fn watch_driver(standby: &Weak<Standby>) {
         // The log may be on the disk that hangs, so it gets a thread of its own.
         let _ = std::thread::Builder::new().spawn(|| {
             error!(
-                "the threads of this member hang, probably on its disk: the connections of clients \
-                 were closed, and their calls are refused"
+                "the threads of this member hang, probably on its disk: client connections were closed, and requests \
+                 are refused"
             );
         });
         match standby.serve_until_next_turn(turn) {
             Ok(()) => info!("the threads of this member run again"),
-            Err(error) => error!(%error, "cannot answer clients while the member hangs"),
+            Err(error) => error!(%error, "cannot respond to clients while the member hangs"),
         }
         handle.set_hanging(false);
         silent_for = Duration::ZERO;

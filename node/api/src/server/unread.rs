@@ -102,7 +102,7 @@ fn holding(memory: Arc<ReservedMemory>, body: Body) -> Body {
 
 /// An answer was dropped because its client read it too slowly.
 #[derive(Debug, thiserror::Error)]
-#[error("the client did not read the answer in time")]
+#[error("the client did not read the response in time")]
 struct AnswerDropped;
 
 struct Droppable(InTransit<(Body, Option<Arc<ReservedMemory>>)>);

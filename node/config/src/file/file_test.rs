@@ -170,7 +170,7 @@ fn damage_from_copying_is_named() {
         ),
         (
             "```yaml\nname: a\n```",
-            "(line 1 is a fence of Markdown; remove it)",
+            "(line 1 is a Markdown code fence; remove it)",
         ),
     ] {
         let message = read(content).expect_err(content);

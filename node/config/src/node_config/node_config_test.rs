@@ -307,7 +307,7 @@ fn a_reachable_admin_service_requires_tls() {
             listen_admin_urls: list("http://0.0.0.0:2382"),
             ..managed()
         }),
-        "--listen-admin-urls=http://0.0.0.0:2382 is reachable from other machines: use https:// \
+        "--listen-admin-urls=http://0.0.0.0:2382 is reachable from other hosts: use https:// \
          with --admin-cert-file, --admin-key-file and --admin-trusted-ca-file"
     );
     let with_tls = Options {

@@ -97,7 +97,7 @@ fn a_variable_that_removes_protection_ends_a_first_start() {
     ] {
         let variable = variable_of(key);
         let expected = format!(
-            "{variable} overrides {key} of FILE and {harm}; unset the variable, or make the file \
+            "{variable} overrides {key} of FILE and {harm}; unset the environment variable, or make the file \
              agree with it"
         );
         assert_eq!(

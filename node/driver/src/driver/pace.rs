@@ -43,11 +43,11 @@ impl<C: Clients> Driver<C> {
             Availability::Behind => warn!(
                 %applied,
                 is_disk_full = !self.has_space(),
-                "this member cannot keep up with the cluster: it ends its streams and refuses calls \
-                 until it has caught up. Check its disk and its connection to the leader"
+                "this member cannot keep up with the cluster: it closes its streams and refuses requests until it \
+                 has caught up. Check its disk and its connection to the leader"
             ),
             Availability::CatchingUp => {
-                info!(%applied, "catching up with the cluster; calls of clients wait");
+                info!(%applied, "catching up with the cluster; client requests wait");
             }
             Availability::Leaderless => {
                 warn!(%applied, "no leader is known: serializable reads may return old data");

@@ -209,11 +209,11 @@ fn explain_start(file: &File) -> FileError {
     }
     FileError::Foreign(match start {
         [] => "it is empty",
-        [0x1f, 0x8b, ..] => "it is compressed; unpack it with gunzip",
-        [0x28, 0xb5, 0x2f, 0xfd, ..] => "it is compressed; unpack it with unzstd",
-        [0xfd, b'7', b'z', b'X', b'Z', ..] => "it is compressed; unpack it with unxz",
-        [b'P', b'K', 3, 4, ..] => "it is a ZIP archive; unpack it",
-        _ if start.get(257..262) == Some(b"ustar") => "it is a tar archive; unpack it",
+        [0x1f, 0x8b, ..] => "it is compressed; decompress it with gunzip",
+        [0x28, 0xb5, 0x2f, 0xfd, ..] => "it is compressed; decompress it with unzstd",
+        [0xfd, b'7', b'z', b'X', b'Z', ..] => "it is compressed; decompress it with unxz",
+        [b'P', b'K', 3, 4, ..] => "it is a ZIP archive; extract it",
+        _ if start.get(257..262) == Some(b"ustar") => "it is a tar archive; extract it",
         _ => "it has another format. Take one with `etcdctl snapshot save`",
     })
 }

@@ -156,5 +156,5 @@ fn number(bytes: &[u8]) -> u64 {
 }
 
 fn damaged() -> io::Error {
-    io::Error::other("the ZIP archive is cut off or damaged")
+    io::Error::other("the ZIP archive is truncated or damaged")
 }

@@ -214,7 +214,7 @@ impl Output {
             };
             let sent = self.chunks.send_timeout(chunk, CLIENT_STALL_MAX);
             if let Err(SendTimeoutError::Timeout(_)) = self.runtime.block_on(sent) {
-                warn!("giving up a snapshot: its client has read nothing for {CLIENT_STALL_MAX:?}");
+                warn!("aborting a snapshot: its client has read nothing for {CLIENT_STALL_MAX:?}");
                 return Err(RequestError::TimedOut);
             }
         }

@@ -46,7 +46,7 @@ pub(crate) fn begin_lineage_if_forced(
     if let Some(earlier_bump) = recorded.strip_prefix(&present.to_le_bytes()) {
         if bump == 0 || earlier_bump == bump.to_le_bytes() {
             warn!(
-                "--force-new-cluster had its effect at an earlier start; remove it from the settings"
+                "--force-new-cluster was already applied at an earlier start; remove it from the settings"
             );
             return Ok((wal, recovered));
         }

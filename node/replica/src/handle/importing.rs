@@ -197,7 +197,7 @@ impl Handle {
                     warn!(
                         leases = missing_leases.len(),
                         first = format!("{first:x}"),
-                        "imported keys name leases that the source lacks; these get the longest time to live"
+                        "imported keys refer to leases that the source lacks; these leases get the maximum TTL"
                     );
                 }
             }

@@ -337,7 +337,7 @@ impl Handle {
                         return;
                     }
                     Ok(Err(error)) => {
-                        debug!(%error, "this member no longer leads");
+                        debug!(%error, "this member is no longer the leader");
                         return;
                     }
                     Err(_) if Instant::now() >= deadline => {

@@ -95,7 +95,7 @@ impl Handle {
                 let too_old = ImportError::TooOldToMove;
                 self.wait_for_version(ClusterVersion::MOVES, too_old.clone(), too_old)
                     .await?;
-                info!(source, "beginning a move");
+                info!(source, "beginning a live migration");
             }
             MoveStep::Writes { writes, .. } if !writes.is_empty() => {
                 let added: u64 = writes.iter().map(ImportedWrite::logical_bytes).sum();
@@ -104,9 +104,9 @@ impl Handle {
                     return Err(ImportError::TooLarge { bytes, quota_bytes }.into());
                 }
             }
-            MoveStep::Hold => info!(source, "requests wait for the end of the move"),
-            MoveStep::Cancel => info!(source, "the end of the move is taken back"),
-            MoveStep::Finish { .. } => info!(source, "finishing the move"),
+            MoveStep::Hold => info!(source, "client requests wait until the migration finishes"),
+            MoveStep::Cancel => info!(source, "the attempt to finish the migration was cancelled"),
+            MoveStep::Finish { .. } => info!(source, "finishing the migration"),
             MoveStep::Writes { .. } | MoveStep::Leases { .. } | MoveStep::Seal { .. } => {}
         }
         Ok(())

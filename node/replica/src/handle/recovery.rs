@@ -39,7 +39,9 @@ impl Handle {
             let _alone = shared.recording_recovery.blocking_lock();
             if !shared.restart.is_cancelled() {
                 record_request(&shared.config, lineage, bump)?;
-                warn!("the operator asks this member to continue alone: starting again");
+                warn!(
+                    "the operator is recovering the cluster from this member: restarting as the only member"
+                );
                 shared.restart.cancel();
             }
             Ok(())

@@ -185,7 +185,8 @@ impl Pool {
         if self.logged.allows("refused") {
             warn!(
                 pool = self.name,
-                "a request got no share of a pool; --pool-memory-bytes sets the pools of memory"
+                "a request was refused because a resource pool is exhausted; --pool-memory-bytes sets the size of \
+                 the memory pools"
             );
         }
         RequestError::PoolFull(self.name)
@@ -230,7 +231,7 @@ impl Pool {
         if self.logged.allows("dropped") {
             warn!(
                 pool = self.name,
-                "ending a call whose client holds memory and makes no progress"
+                "cancelling a request whose client holds memory and makes no progress"
             );
         }
     }

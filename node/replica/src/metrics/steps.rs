@@ -19,7 +19,7 @@ impl Step {
     pub fn new(metrics: &Metrics, name: &str) -> Self {
         let family: Family<FloatCounter> = metrics.get(
             "raftery_step_cpu_seconds",
-            "CPU time of the steps that one thread must do alone; only if the node has several threads",
+            "CPU time of the processing steps that are single-threaded; reported only if the node has several threads",
         );
         let flavor = Handle::try_current().map(|runtime| runtime.runtime_flavor());
         let is_measured = flavor.is_ok_and(|flavor| flavor == RuntimeFlavor::MultiThread);

@@ -50,7 +50,7 @@ impl ProposalMetrics {
             ),
             failed: metrics.get(
                 "etcd_server_proposals_failed",
-                "Number of proposals that ran out of time",
+                "Number of proposals that timed out",
             ),
         }
     }

@@ -85,7 +85,7 @@ impl StoreMaintenance {
     ) -> std::io::Result<Self> {
         let sync_seconds = metrics.disk_seconds(
             "etcd_disk_backend_commit_duration_seconds",
-            "Duration of the syncs of the store",
+            "Latency of fsync calls on the store",
         );
         let mut scans = Scans::new(metrics);
         let (stop, stopped) = mpsc::channel();

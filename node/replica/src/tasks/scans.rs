@@ -42,7 +42,7 @@ impl Scans {
             ),
             scrubbed_at: metrics.get(
                 "raftery_store_scrub_end_timestamp_seconds",
-                "When the scrub last ended a round over all segments; 0 before the first",
+                "Unix time at which the scrub last finished checking all segments; 0 before the first pass",
             ),
         }
     }

@@ -50,7 +50,7 @@ impl Links {
             ),
             round_trip_seconds: metrics.get_or(
                 "etcd_network_peer_round_trip_time_seconds",
-                "Round trips of the pings to another member",
+                "Round-trip time of pings to another member",
                 || Family::new_with_constructor(buckets),
             ),
             sent_bytes: metrics.get(

@@ -44,7 +44,7 @@ impl RefusedCalls {
         let reason = &reason[..reason.floor_char_boundary(REASON_BYTES_MAX)];
         self.count();
         if self.limit.allows(reason) {
-            warn!(reason, "call of a peer refused");
+            warn!(reason, "refused a request from a peer");
         }
     }
 }
@@ -52,7 +52,7 @@ impl RefusedCalls {
 /// Returns the reason why no stream is kept with a member of the release e2a9e84.
 pub(super) fn old_release_reason(member: MemberId) -> String {
     format!(
-        "member {member} runs the release e2a9e84, which can't form a cluster with later ones; stop \
-         it and start it with the new program"
+        "member {member} runs the release e2a9e84, which can't form a cluster with later ones; stop it and start it \
+         with the new binary"
     )
 }

@@ -58,7 +58,7 @@ enum SendError {
     Peer(Box<Status>),
     #[error("the peer closed the stream")]
     Closed,
-    #[error("no answer within {} s", ANSWER_TIMEOUT.as_secs())]
+    #[error("no response within {} s", ANSWER_TIMEOUT.as_secs())]
     Silence,
     #[error("a task panicked or was cancelled: {0}")]
     Task(#[from] tokio::task::JoinError),

@@ -104,7 +104,7 @@ impl PeerStream {
             Ok::<_, Status>((notices.message().await?, notices))
         };
         let opened = tokio::time::timeout(connector.connect_timeout() * 3, connect).await;
-        let opened = opened.map_err(|_| "no answer to the handshake")?;
+        let opened = opened.map_err(|_| "no response to the handshake")?;
         let (answer, notices) = opened?;
         let answer = answer.ok_or("closed by the peer")?;
         let mut ticks = tokio::time::interval(PING_INTERVAL);
@@ -163,7 +163,7 @@ impl PeerStream {
                 }
                 _ = self.ticks.tick() => {
                     if !self.liveness.survives_interval() {
-                        return Err(broken("the peer has stopped answering"));
+                        return Err(broken("the peer has stopped responding"));
                     }
                     self.last_ping += 1;
                     let frame = proto::PeerFrame {

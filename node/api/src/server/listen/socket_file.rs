@@ -51,7 +51,7 @@ fn new_socket() -> io::Result<Socket> {
 /// Removes the socket that a killed process has left behind.
 fn remove_if_stale(path: &Path, address: &SockAddr) -> io::Result<()> {
     if !fs::symlink_metadata(path)?.file_type().is_socket() {
-        let why = "the file exists and is no socket; remove it, or choose another path";
+        let why = "the file exists and is not a socket; remove it, or choose another path";
         return Err(io::Error::other(why));
     }
     match new_socket()?.connect(address) {

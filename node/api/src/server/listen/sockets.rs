@@ -39,7 +39,7 @@ fn bind_with(
                 }
                 warn!(%url, %error, "cannot listen on IPv6; serving only IPv4");
             }
-            _ => info!(%url, %error, "this machine has no IPv6; serving only IPv4"),
+            _ => info!(%url, %error, "this host has no IPv6; serving only IPv4"),
         },
     }
     Ok(sockets)

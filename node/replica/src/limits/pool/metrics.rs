@@ -24,12 +24,13 @@ impl PoolMetrics {
             waiting: metrics.labelled("raftery_pool_waiting", "Number of requests that wait for a pool", labels),
             refused: metrics.labelled(
                 "raftery_pool_refused",
-                "Number of requests that a pool refused, or that ended while they waited for it",
+                "Number of requests that a pool refused, or that were cancelled while they waited for it",
                 labels,
             ),
             dropped: metrics.labelled(
                 "raftery_pool_dropped",
-                "Number of calls that were ended because their clients held a part of a pool without progress",
+                "Number of requests that were cancelled because their clients held a part of a pool without making \
+                 progress",
                 labels,
             ),
         }

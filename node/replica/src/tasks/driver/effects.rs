@@ -56,7 +56,7 @@ impl DriverTask {
             Effect::Shedding(shedding) => self.publish_shedding(shedding),
             Effect::Observed(Observed::LeasesRestarted) => info!(
                 leases = outputs.shared.lease_count(),
-                "each lease has its whole time again after a start or an outage"
+                "all leases restart with their full TTL after a start or an outage"
             ),
             Effect::Observed(observed) => outputs.metrics.count(observed),
         }

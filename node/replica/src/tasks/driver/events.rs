@@ -190,7 +190,8 @@ impl DriverTask {
             // A survivor is alone, so nobody could confirm its claim. The claim isn't stored, so a false
             // one ends when its sender does.
             PeerEvent::LineageEnded { by } => {
-                info!(%by, "a peer has left this member's lineage after a lost quorum");
+                info!(%by, "a peer was recovered after a lost quorum, and now belongs to another lineage than this \
+                     member");
                 return Some(ExitReason::LineageEnded);
             }
             PeerEvent::RemovalClaimed { by } => {

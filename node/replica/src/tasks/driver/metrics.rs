@@ -35,7 +35,7 @@ impl DriverMetrics {
             ),
             wal_sync_seconds: metrics.disk_seconds(
                 "etcd_disk_wal_fsync_duration_seconds",
-                "Duration of the syncs of the write-ahead log",
+                "Latency of fsync calls on the write-ahead log",
             ),
             malformed_messages: metrics.get(
                 "raftery_peer_messages_malformed",
@@ -56,7 +56,7 @@ impl DriverMetrics {
             ),
             write_window: metrics.get(
                 "raftery_write_window_bytes",
-                "Bytes of small writes, and again of large ones, that this member lets travel to a majority at a time",
+                "Limit on the bytes of writes in flight to a majority; it applies separately to small and to large writes",
             ),
             queued_writes: metrics.get(
                 "raftery_writes_queued",
@@ -64,7 +64,7 @@ impl DriverMetrics {
             ),
             hand_overs: metrics.get(
                 "raftery_hand_overs",
-                "Number of times that this member asked another to lead because it was slow",
+                "Number of leader transfers that this member started because it was slow",
             ),
             early_commits: metrics.get(
                 "raftery_early_commits",
@@ -80,11 +80,11 @@ impl DriverMetrics {
             ),
             shedding_delay: metrics.get(
                 "raftery_shedding_delay_seconds",
-                "Delay of this member's clients because of which it sheds them",
+                "Latency of this member's clients, while it sheds clients because of that latency",
             ),
             shedding_usual_delay: metrics.get(
                 "raftery_shedding_usual_delay_seconds",
-                "Delay at the other followers, while this member sheds clients because of its own",
+                "Latency of clients at the other followers, while this member sheds clients because of its own latency",
             ),
         }
     }
