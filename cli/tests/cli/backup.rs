@@ -161,7 +161,7 @@ async fn mistakes_are_explained_and_change_no_file() -> Result<()> {
         ("backup run ./b --interval 0s", 2, "from 10ms to 1d"),
         ("backup run ./b --listen 2390", 1, "HOST:PORT"),
         ("backup run ./b -n shop", 1, "RaftCluster's NAME"),
-        ("backup run ./b --key-file a.db", 1, "no secret key"),
+        ("backup run ./b --key-file a.db", 1, "not an age secret key"),
         ("backup list ./c", 1, "No such file"),
         ("backup wait bucket", 1, "s3://BUCKET/PREFIX"),
         ("backup verify ./b", 1, "is damaged"),

@@ -126,7 +126,7 @@ async fn a_backup_is_added_and_restored_to_a_time() -> Outcome {
     create_volume(kube).await?;
     for (reason, words, key) in [
         ("SecretMissing", "Secret key", "no key of age".to_owned()),
-        ("PodFailing", "line 1 is no secret key", new_key()),
+        ("PodFailing", "line 1 is not an age secret key", new_key()),
     ] {
         let fails = |status: &Status| status.reports("BackupCurrent", reason, &[words]);
         let status = demo.wait_until(reason, READY_LIMIT, fails).await?;

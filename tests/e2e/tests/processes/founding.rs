@@ -12,7 +12,7 @@ use tonic::Code;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const EXIT_REFUSED: i32 = 13;
-const WITHOUT_ALL: &str = "founding the cluster without all members";
+const WITHOUT_ALL: &str = "bootstrapping the cluster without all members";
 
 async fn logs(node: &Node, text: &str) -> Result<()> {
     let what = format!("{} logs {text:?}", node.name);

@@ -201,7 +201,7 @@ async fn wait_for_silence(cluster: &Cluster) -> Result<()> {
 /// Returns how often a leader has given each lease its whole time again.
 fn count_restarts(cluster: &Cluster) -> usize {
     let logs = cluster.nodes.iter().map(Node::log);
-    logs.map(|log| log.matches("has its whole time again").count())
+    logs.map(|log| log.matches("leases restart with their full TTL").count())
         .sum()
 }
 

@@ -141,7 +141,7 @@ async fn a_path_that_cannot_be_used_is_left_alone() -> Outcome {
     let node = &mut cluster.nodes[0];
     for (path, code, why) in [
         ("busy", 1, "the socket is in use"),
-        ("notes", 1, "the file exists and is no socket"),
+        ("notes", 1, "the file exists and is not a socket"),
         ("missing/a", 1, "its directory doesn't exist"),
         (&"a".repeat(108), 2, "longer than 107 bytes"),
     ] {

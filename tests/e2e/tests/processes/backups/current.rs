@@ -25,7 +25,7 @@ async fn the_old_key_is_not_needed_after_a_rotation() -> Outcome {
         runner
             .process
             .output()
-            .contains("from the base of revision 4 ")
+            .contains("from the base backup of revision 4 ")
     };
     runner
         .until("the new base is verified", is_verified)

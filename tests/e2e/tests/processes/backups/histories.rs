@@ -84,7 +84,7 @@ async fn a_cluster_that_was_set_back_begins_another_history() -> Outcome {
         states.push(State::of_cluster(&cluster).await?);
         match &states[..] {
             [only] => assert_eq!(&backup.restore(&[]).await?.1, only),
-            _ => assert_refused(backup.restore(&[]).await, &["gone back", "--history"]),
+            _ => assert_refused(backup.restore(&[]).await, &["rolled back", "--history"]),
         }
         cluster.nodes[0].kill()?;
         std::fs::remove_dir_all(&cluster.nodes[0].data)?;

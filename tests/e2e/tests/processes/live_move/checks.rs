@@ -100,7 +100,7 @@ async fn a_target_that_is_small_or_used_is_an_obstacle() -> Outcome {
     let mut other = Rig::plain(&etcd, 1).await?;
     other.run(&["--switch=false"], 1).await?;
     rig.to = std::mem::take(&mut other.to);
-    expect_obstacle(&rig, "has begun a move from the cluster").await?;
+    expect_obstacle(&rig, "has begun a migration from the cluster").await?;
     assert!(!rig.is_fenced().await?);
     Ok(())
 }

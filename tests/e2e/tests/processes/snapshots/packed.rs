@@ -96,7 +96,7 @@ async fn bad_and_oversized_packings_are_refused() -> Outcome {
     let (mut blank, mut waiting) = (Cluster::new(1)?, Cluster::new(1)?);
     start_waiting(&mut waiting).await?;
     for (name, cause) in [
-        ("cut", "cut off"),
+        ("cut", "truncated"),
         ("none", "with 0 snapshots"),
         ("two", "with 2 snapshots"),
         ("tar", "tar archive"),

@@ -32,7 +32,7 @@ async fn bad_files_are_refused_and_a_good_one_follows() -> Outcome {
     flipped[bytes.len() / 2] ^= 1;
     let mut bad = vec![(source.directory().join("missing"), "No such file")];
     for (name, content, cause) in [
-        ("short", &bytes[..3 * 4_096], "cut off"),
+        ("short", &bytes[..3 * 4_096], "truncated"),
         (
             "unsealed",
             &bytes[..bytes.len() - CHECKSUM_BYTES],
