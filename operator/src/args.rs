@@ -21,8 +21,9 @@ pub struct Args {
     #[command(flatten)]
     pub(crate) defaults: DefaultsFlags,
 
-    /// How many RaftClusters may restart their pods for a change at the same time; 0 for no limit. A
-    /// failed rollout counts until it is corrected or undone. Healing never waits.
+    /// How many RaftClusters may restart their pods for a change at the same time; 0 for no limit.
+    /// A failed rollout counts until it is corrected or undone. Self-healing is not subject to this
+    /// limit.
     #[arg(
         long,
         value_name = "COUNT",

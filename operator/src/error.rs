@@ -18,7 +18,7 @@ pub(crate) enum Error {
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    #[error("the admin call {call} to {pod} failed with {code:?}: {message}")]
+    #[error("the admin request {call} to {pod} failed with {code:?}: {message}")]
     Node {
         pod: String,
         call: &'static str,
@@ -34,7 +34,7 @@ pub(crate) enum Error {
     #[error(transparent)]
     Certificate(#[from] raftery_tls::Error),
     /// The operator continues with other clusters.
-    #[error("the operator has a defect and panicked: {0}. Please report it")]
+    #[error("the operator has a bug and panicked: {0}. Please report it")]
     Panic(String),
 }
 

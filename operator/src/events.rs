@@ -97,7 +97,8 @@ pub(crate) fn of_status(previous: &RaftClusterStatus, next: &RaftClusterStatus) 
     if let Some(revision) = compacted(next).filter(|_| compacted(next) > compacted(previous)) {
         let note = format!(
             "the data had nearly reached the quota, so the leader compacted the history before \
-             revision {revision}. To choose how much history stays, set spec.options.autoCompaction"
+             revision {revision}. To choose how much history is kept, set \
+             spec.options.autoCompaction"
         );
         events.push(normal("HistoryCompacted", &note));
     }
@@ -180,12 +181,15 @@ fn of_shedding(previous: &RaftClusterStatus, next: &RaftClusterStatus) -> Vec<Ev
         let who = format!("{} (member {})", member.name, member.id);
         match &member.shedding {
             Some(now) if now.reason == SheddingReason::Slow && !was_slow => {
-                let note = format!("{who} sends its clients away: {}", now.message);
+                let note = format!(
+                    "{who} is directing its clients to other members: {}",
+                    now.message
+                );
                 Some(warning("SheddingClients", &note))
             }
             None if was_slow => Some(normal(
                 "SheddingEnded",
-                &format!("{who} no longer sends its clients away"),
+                &format!("{who} no longer directs its clients to other members"),
             )),
             Some(_) | None => None,
         }
@@ -219,7 +223,7 @@ pub(crate) fn of_restore(
             )
         }
         // The members may report the end before the pod does.
-        (Some(own), None) => format!("{url} or {}; the pod has not said which", own.url),
+        (Some(own), None) => format!("{url} or {}; the pod has not reported which", own.url),
         (Some(_), Some(_)) | (None, _) => url.clone(),
     };
     // The first write to a cluster has revision 2.
@@ -292,28 +296,28 @@ fn of_bootstrap(desired: &DesiredCluster, view: &ClusterView<'_>) -> Option<&'st
     let own = view.leader.filter(|_| !desired.is_restoring())?.identity;
     if own.open && BackupJob::own_backup(&desired.spec).is_some() {
         return Some(
-            "spec.bootstrap.backup names another place than spec.backup. Remove its url and its \
-             settings: after a disaster, the restore needs both places, and members before 0.10.0 \
-             go back to the old data",
+            "spec.bootstrap.backup names a different location than spec.backup. Remove its url \
+             and its settings: otherwise a restore after a disaster needs both locations, and \
+             members older than 0.10.0 restore the old data",
         );
     }
     // Without a chosen state, the field only prepares for a disaster.
     if let Some(restore) = desired.spec.restore() {
         return (own.open && restore.names_a_state()).then_some(
-            "time, revision and history of spec.bootstrap.backup have no effect on a cluster that \
-             serves clients: only a new one restores. Remove them, or this manifest goes back to that \
-             state after a disaster",
+            "time, revision and history of spec.bootstrap.backup have no effect on a cluster \
+             that serves clients: only a new one restores. Remove them, or this manifest restores \
+             that old state after a disaster",
         );
     }
     if desired.goal.awaits_import {
         return (own.open && own.import.is_none()).then_some(
-            "spec.bootstrap.manual has no effect: this cluster was founded without it, and only a \
-             new cluster can import. Create a RaftCluster with another name",
+            "spec.bootstrap.manual has no effect: this cluster was bootstrapped without it, and \
+             only a new cluster can import. Create a RaftCluster with another name",
         );
     }
     own.is_importing().then_some(
-        "the cluster keeps waiting for its import although spec.bootstrap was removed. To \
-         start empty, delete the RaftCluster and its volume claims, and create it again",
+        "the cluster keeps waiting for its import although spec.bootstrap was removed. To start \
+         empty, delete the RaftCluster and its PVCs, and create it again",
     )
 }
 
@@ -352,7 +356,7 @@ pub(crate) fn of_secrets(
     if let Some(ClientSecret::NameTaken(why)) = secrets.get(&Holder::Monitoring) {
         warnings.push((
             "NameTaken",
-            format!("the monitoring gets no certificate: {why}"),
+            format!("cannot issue the certificate for monitoring: {why}"),
         ));
     }
     warnings

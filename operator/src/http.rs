@@ -110,7 +110,7 @@ async fn livez(State(endpoints): State<HttpEndpoints>) -> impl IntoResponse {
     if endpoints.is_stuck(Instant::now()) {
         (
             StatusCode::SERVICE_UNAVAILABLE,
-            "no reconciliation has ended for minutes\n",
+            "no reconciliation has finished for minutes\n",
         )
     } else {
         (StatusCode::OK, "ok\n")

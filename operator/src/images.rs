@@ -17,7 +17,8 @@ pub(crate) struct Images {
     #[arg(long, value_name = "IMAGE", env = "RAFTERY_NODE_IMAGE")]
     pub(crate) node_image: String,
 
-    /// Another spec.version V runs REPOSITORY:V [default: the repository of --node-image].
+    /// Image repository for other versions: a spec.version V uses REPOSITORY:V [default: the
+    /// repository of --node-image].
     #[arg(long, value_name = "REPOSITORY", env = "RAFTERY_NODE_REPOSITORY")]
     pub(crate) node_repository: Option<String>,
 

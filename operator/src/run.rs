@@ -44,7 +44,7 @@ pub enum RunError {
     #[error("--cluster-defaults is invalid")]
     Defaults(#[source] anyhow::Error),
     /// The controllers never end by themselves.
-    #[error("the controllers ended unexpectedly; the log tells why")]
+    #[error("the controllers stopped unexpectedly; see the log for the cause")]
     ControllersEnded,
 }
 

@@ -23,8 +23,8 @@ pub(super) fn next_action(cluster: &RaftCluster, freshness: &Freshness<'_>) -> S
         (Some(advice), _) if is_working => format!("If this does not resolve itself: {advice}"),
         (Some(advice), _) => advice.clone(),
         (None, _) if status.conditions.iter().any(Condition::is_ca_rotation) => {
-            "Make sure that clients load their certificates and CAs again during each wait of the \
-             rotation."
+            "Make sure that clients reload their certificates and CAs during each waiting period \
+             of the rotation."
                 .to_owned()
         }
         (None, Some(condition)) if condition.names_command() => condition.message.clone(),
@@ -58,7 +58,8 @@ fn without_failing_condition(cluster: &RaftCluster, describe: &str) -> String {
     if !status.alarms.is_empty() || status.members.iter().any(|m| m.problem.is_some()) {
         format!("Read the events with {describe}.")
     } else if cluster.pending_requests().next().is_some() {
-        "Wait for the operator. If the request stays pending, check that it runs.".to_owned()
+        "Wait for the operator. If the request stays pending, check that the operator is running."
+            .to_owned()
     } else if status.members.iter().any(|m| m.shedding.is_some()) {
         "Check the CPU and the network of the member that sheds clients.".to_owned()
     } else if status.members.iter().any(|m| m.slow_since.is_some()) {

@@ -145,7 +145,8 @@ impl ClusterApi {
         let pods = format!("/api/v1{}/pods?labelSelector={selector}", self.scope);
         let leases = self.leases(clusters);
         let (pods, leases) = tokio::join!(self.try_read::<List<Pod>>(&pods), leases);
-        let pods = pods.and_then(|list| list.ok_or_else(|| "the server knows no pods".to_owned()));
+        let pods = pods
+            .and_then(|list| list.ok_or_else(|| "the API server does not serve pods".to_owned()));
         Evidence {
             now,
             local_now: Timestamp::now(),
@@ -172,7 +173,7 @@ impl ClusterApi {
         let secrets = Api::namespaced(self.client.clone(), &self.namespace);
         let answer = self.in_time(secrets.get_opt(name)).await?;
         answer.map_err(|error| {
-            self.explain_needing(error, &format!("the right get on the Secret {name}"))
+            self.explain_needing(error, &format!("the permission to get the Secret {name}"))
         })
     }
 
@@ -198,14 +199,15 @@ impl ClusterApi {
             .header("sec-websocket-protocol", protocol)
             .body(Body::empty())?;
         // From version 1.35 on, Kubernetes asks for both verbs.
-        let rights = "the rights get and create on pods/portforward";
+        let rights = "the permissions get and create on pods/portforward";
         let response = self.in_time(self.send(request)).await?;
         let response = response.map_err(|error| self.explain_needing(error, rights))?;
         let agreed = response.headers().get("sec-websocket-protocol");
         ensure!(
             response.status() == StatusCode::SWITCHING_PROTOCOLS
                 && agreed.is_some_and(|name| name == protocol),
-            "{} opened no WebSocket; run `kubectl port-forward`, and use --endpoint in place of the name",
+            "{} did not open a WebSocket; run `kubectl port-forward`, and use --endpoint in \
+             place of the name",
             self.server
         );
         Ok(self.in_time(hyper::upgrade::on(response)).await??)
@@ -325,7 +327,7 @@ impl ClusterApi {
             403 => {
                 anyhow!("{message}; check the namespace (-n), or ask an administrator for access")
             }
-            code => anyhow!("{server} answered with status {code}: {message}"),
+            code => anyhow!("{server} responded with status {code}: {message}"),
         }
     }
 }

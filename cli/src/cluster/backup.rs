@@ -51,8 +51,9 @@ pub(super) fn show_restore(cluster: &RaftCluster, backup: &Backup, screen: &mut 
         && version >= Some(IN_PLACE_VERSION)
     {
         let advice = format!(
-            "To restore the backup instead, run {}. That loses all writes after the backup's revision, \
-             and the members' volumes. It proves the backup first, and asks.",
+            "To restore the backup instead, run {}. This deletes the members' volumes, and loses \
+             all writes after the backup's revision. The command first performs a test restore, \
+             and asks for confirmation.",
             cluster.kubectl("raftery restore", &["--discard"])
         );
         return screen.paragraph("", &advice);
@@ -64,8 +65,8 @@ pub(super) fn show_restore(cluster: &RaftCluster, backup: &Backup, screen: &mut 
     let (name, namespace) = (&cluster.metadata.name, &cluster.metadata.namespace);
     screen.paragraph(
         "",
-        "To restore the backup instead, create the cluster again. That loses all writes after the \
-         backup's revision, and the members' volumes:",
+        "To restore the backup instead, create the cluster again. This deletes the members' \
+         volumes, and loses all writes after the backup's revision:",
     );
     let claims = format!(
         "`kubectl delete pvc -l raftery.dev/cluster={},raftery.dev/component=node -n {}`",
@@ -73,8 +74,8 @@ pub(super) fn show_restore(cluster: &RaftCluster, backup: &Backup, screen: &mut 
         shell_quote(namespace)
     );
     let steps = [
-        "If Argo CD, Flux or another tool applies the manifest, suspend its sync. It would create the \
-         RaftCluster again on the old volumes."
+        "If Argo CD, Flux or another tool applies the manifest, suspend its sync. Otherwise it \
+         would create the RaftCluster again on the old volumes."
             .to_owned(),
         format!(
             "Check the backup with `raftery backup verify {}`, with its credentials and its key.",
@@ -87,7 +88,7 @@ pub(super) fn show_restore(cluster: &RaftCluster, backup: &Backup, screen: &mut 
             "{unguard}Run {} and {claims}.",
             cluster.kubectl("delete raftcluster", &[])
         ),
-        "Once the claims are gone, apply the manifest or resume the sync.".to_owned(),
+        "Once the PVCs are gone, apply the manifest or resume the sync.".to_owned(),
     ];
     for (number, step) in (1..).zip(steps) {
         screen.paragraph(&format!("{number}. "), &step);

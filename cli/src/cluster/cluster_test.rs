@@ -188,7 +188,7 @@ fn requests_name_their_target_exactly_or_are_refused() {
     for (line, expected) in [
         ("replace demo-1", "raftery.dev/replace=b1"),
         ("replace 00B1", "raftery.dev/replace=b1"),
-        ("replace b1", "delete its disk (volume claim data-demo-1)"),
+        ("replace b1", "delete its disk (PVC data-demo-1)"),
         (
             "replace b1",
             "raftcluster demo raftery.dev/replace- -n shop",
@@ -255,7 +255,7 @@ fn a_rotation_is_pending_and_then_shows_its_step() {
         "type": "CertificatesReady", "status": "True", "reason": "RotatingCA", "message": "waiting",
     });
     assert_says("status", &[&demo], "True RotatingCA: waiting Plan:");
-    assert_says("status", &[&demo], "Next: Make sure that clients load");
+    assert_says("status", &[&demo], "Next: Make sure that clients reload");
 }
 
 #[test]

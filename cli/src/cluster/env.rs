@@ -119,8 +119,8 @@ pub(super) async fn client_secret(
             }
         };
         bail!(
-            "the operator keeps no Secret {name}, because spec.tls.clientCASecretRef names your own \
-             CA; {remedy} yourself"
+            "the operator does not create the Secret {name}, because spec.tls.clientCASecretRef \
+             names your own CA; {remedy} yourself"
         );
     }
     api.secret(name).await?.with_context(|| {

@@ -49,8 +49,13 @@ pub(crate) async fn run(change: Change<'_>, args: &FleetArgs, program: &'static 
     if args.dry_run {
         report(&run, &mut screen);
         screen.paragraph("", &match run.count(&[State::Failed]) {
-            0 => format!("This dry run changed nothing. A real one takes those that are left, {} at a time.", args.max_concurrent),
-            _ => "This dry run changed nothing. A real one would stop at once, because of the failure.".to_owned(),
+            0 => format!(
+                "This dry run changed nothing. A real run changes the remaining clusters, {} at a \
+                 time.",
+                args.max_concurrent
+            ),
+            _ => "This dry run changed nothing. A real run would stop at once, because of the \
+                 failure.".to_owned(),
         });
         return Ok(io::stdout().write_all(screen.text().as_bytes())?);
     }
@@ -61,7 +66,7 @@ pub(crate) async fn run(change: Change<'_>, args: &FleetArgs, program: &'static 
     ended.and_then(|()| verdict(&run, args)).map_err(|error| {
         let rest = match run.count(&[State::UnderWay]) {
             0 => "",
-            _ => " The operator goes on with those under way.",
+            _ => " The operator continues the changes that are in progress.",
         };
         let error = screen.adapt_commands(&format!("{error:#}"));
         anyhow!("{error}.{rest} To continue, {}", change.how_to_continue())

@@ -101,7 +101,9 @@ impl Restore {
     pub(super) fn describe(&self) -> String {
         match &self.advice {
             Some(advice) => format!("{}. {advice}", self.message),
-            None if self.dry_run && self.phase == "Cancelled" => "only a trial was made".to_owned(),
+            None if self.dry_run && self.phase == "Cancelled" => {
+                "only a test restore was performed".to_owned()
+            }
             None => self.message.clone(),
         }
     }

@@ -62,7 +62,7 @@ async fn recover(args: &RecoverArgs, screen: impl Fn() -> Screen) -> Result<Stri
     }
     request(&api, args, &choice).await?;
     let recovered = Progress::during(async |progress| {
-        progress.note("Requested the recovery. It goes on if you interrupt this command.");
+        progress.note("Requested the recovery. It continues if you interrupt this command.");
         follow(&api, &cluster, &choice, &screen(), progress).await
     });
     let status = recovered.await?.kubectl("raftery status", &[]);
@@ -83,7 +83,8 @@ async fn request(api: &ClusterApi, args: &RecoverArgs, agreed: &Choice<'_>) -> R
             choice
                 .context("nothing was requested")?
                 .is_covered_by(agreed),
-            "the survivors have changed meanwhile, so nothing was requested; run the command again"
+            "the survivors have changed in the meantime, so nothing was requested; run the \
+             command again"
         );
         let value = agreed.value();
         if cluster.status.handled.recover.as_ref() == Some(&value) {

@@ -48,7 +48,7 @@ impl<'a> Choice<'a> {
         );
         ensure!(
             cluster.condition("QuorumHealthy", "True").is_none(),
-            "it has a quorum, so there is nothing to recover. To give up a single member, use \
+            "it has a quorum, so there is nothing to recover. To replace a single member, use \
              `kubectl raftery replace POD`"
         );
         let recovery = cluster.status.recovery.as_ref().with_context(|| {
@@ -70,7 +70,7 @@ impl<'a> Choice<'a> {
         let survivor = survivor.with_context(|| {
             let known = Vec::from_iter(recovery.survivors.iter().map(ToString::to_string));
             format!(
-                "{wanted:?} is no survivor; name one of: {}",
+                "{wanted:?} is not a survivor; name one of: {}",
                 known.join(", ")
             )
         })?;
@@ -122,14 +122,15 @@ impl<'a> Choice<'a> {
             &format!("{survivor} will continue alone, and the cluster will grow back from it. This cannot be undone:"),
         );
         for consequence in [
-            "Writes that only the lost or silent members had are lost, even if they were acknowledged.",
+            "Writes that only the lost or unreachable members had are lost, even if they were \
+             acknowledged.",
             "Locks and leases that those writes granted are forgotten, while their holders may still \
              rely on them.",
-            "If the silent members are only cut off, a majority of them can go on serving its own \
-             clients. Make sure that they are stopped.",
+            "If the unreachable members are only isolated by a network partition, a majority of \
+             them can keep serving its own clients. Make sure that they are stopped.",
             "The revision rises by 1,000,000,000 and all history is compacted, so watchers must list \
              again.",
-            "The volumes of all other members will be wiped, also those that return later.",
+            "The volumes of all other members will be wiped, including those that return later.",
         ] {
             screen.paragraph("- ", consequence);
         }
@@ -150,7 +151,8 @@ impl<'a> Choice<'a> {
             screen.paragraph("Warning: ", &warning);
         }
         if !recovery.silent.is_empty() {
-            let advice = "If enough silent members can come back, wait for them instead: then nothing is lost.";
+            let advice = "If enough unreachable members can come back, wait for them instead: then \
+                 nothing is lost.";
             screen.paragraph("Note:    ", advice);
         }
         let save = cluster.kubectl("raftery snapshot save", &["before-recovery.db"]);

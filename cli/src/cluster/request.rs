@@ -36,12 +36,13 @@ pub(super) fn replace<'a>(
     }
     let claim = member.claim.as_ref();
     let claim = claim
-        .map(|name| format!(" (volume claim {name})"))
+        .map(|name| format!(" (PVC {name})"))
         .unwrap_or_default();
     let summary = format!(
         "Requested the replacement of {member}. The operator will remove this member and delete \
          its disk{claim}. A new member copies the data from the leader. A voter that still works \
-         stays until an additional pod has taken over its vote; one that is down is removed at once."
+         stays until an additional pod has replaced it as a voter; one that is down is removed at \
+         once."
     );
     explain(cluster, &summary, evidence, screen);
     explain_cancel(cluster, REPLACE, "the member is removed", screen);
@@ -106,9 +107,9 @@ pub(super) fn rotate_ca<'a>(
 ) -> Request<'a> {
     let overlap = cluster.spec.tls.ca_overlap.as_deref().unwrap_or("24h");
     let summary = format!(
-        "Requested new CAs for {}. The operator will add them, then replace the certificates that \
-         it has issued, and then drop the old CAs. No member restarts. After each of the first two \
-         steps, clients have {overlap} (spec.tls.caOverlap) to load their files again. Old \
+        "Requested new CAs for {}. The operator will add them, then replace the certificates \
+         that it has issued, and then drop the old CAs. No member restarts. After each of the \
+         first two steps, clients have {overlap} (spec.tls.caOverlap) to reload their files. Old \
          certificates, including leaked ones, work until the last step.",
         cluster.metadata.name
     );

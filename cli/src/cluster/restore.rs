@@ -65,7 +65,7 @@ async fn restore(args: &InPlaceArgs, program: &'static str, progress: &Progress)
     };
     let open = cluster.status.restore.as_ref().filter(|it| !it.has_ended());
     if args.cancel {
-        let open = open.context("none is under way, so there is nothing to cancel")?;
+        let open = open.context("none is in progress, so there is nothing to cancel")?;
         let session = session(open.request.clone());
         session.send(Order::Cancel).await?;
         return session.say(&format!(
@@ -76,7 +76,7 @@ async fn restore(args: &InPlaceArgs, program: &'static str, progress: &Progress)
     let freshness = Freshness::new(&cluster, &evidence);
     ensure!(
         !freshness.lacks_operator(),
-        "no operator attends to {cluster}. {}",
+        "no operator is managing {cluster}. {}",
         freshness.remedy()
     );
     match open.filter(|it| !it.dry_run) {
@@ -105,7 +105,7 @@ fn new_key(cluster: &RaftCluster, args: &InPlaceArgs) -> Result<String> {
         cluster.start_command()
     );
     let lineage = cluster.status.lineage.as_ref().context(
-        "its status names no lineage, so it may never have had data; a new cluster restores with \
+        "its status has no lineage, so it may never have had data; a new cluster restores with \
          spec.bootstrap.backup",
     )?;
     Ok(format!(
@@ -140,7 +140,9 @@ impl Session<'_> {
         if consent.is_err() || self.args.dry_run {
             // An open proof suspends the backup's retention for an hour.
             if is_open && let Err(error) = signals::cancelling(self.send(Order::Cancel)).await {
-                self.note(&format!("Warning: cannot withdraw the trial: {error:#}"));
+                self.note(&format!(
+                    "Warning: cannot withdraw the request for a test restore: {error:#}"
+                ));
             }
             consent?;
             return self.say("This dry run changed no data.");
@@ -166,7 +168,7 @@ impl Session<'_> {
             .all(|part| self.key.split(',').any(|it| it == part));
         ensure!(
             is_same && !self.args.dry_run,
-            "another one is under way ({}). {}",
+            "another restore is in progress ({}). {}",
             self.key,
             ways_on(cluster)
         );
@@ -188,13 +190,13 @@ impl Session<'_> {
     }
 
     async fn finish(&self) -> Result<()> {
-        self.note("The restore goes on if you interrupt this command.");
+        self.note("The restore continues if you interrupt this command.");
         let cluster = self.follow("Done").await?;
         let done = self.own(&cluster)?;
         let undo = done
             .advice
             .as_deref()
-            .unwrap_or("The old data was given up, so this cannot be undone.");
+            .unwrap_or("The old data was discarded, so this cannot be undone.");
         self.say(&format!("{cluster}: {}. {undo}", done.message))?;
         self.note("Waiting until the cluster is ready and its backup is current.");
         let settled = self.poll(SETTLE_TIMEOUT, async |cluster| {
@@ -205,7 +207,7 @@ impl Session<'_> {
         match settled.await? {
             Some(_) => self.note("It is ready, and its backup is current."),
             None => self.note(&format!(
-                "Warning: that takes longer than usual; see {}.",
+                "Warning: this is taking longer than usual; see {}.",
                 cluster.kubectl("raftery status", &[])
             )),
         }
@@ -228,8 +230,9 @@ impl Session<'_> {
         });
         ensure!(
             received.await?.is_some(),
-            "the operator has not taken the annotation {RESTORE}={value}, which stays in place. Check \
-             that it runs, and that it and the CRD have version 0.10.0 or later"
+            "the operator has not handled the annotation {RESTORE}={value}, which stays in \
+             place. Check that the operator is running, and that it and the CRD have version \
+             0.10.0 or later"
         );
         Ok(())
     }
@@ -238,7 +241,7 @@ impl Session<'_> {
     fn is_received(&self, order: Order, cluster: &RaftCluster) -> Result<bool> {
         let own = match (self.own(cluster), order) {
             (Err(_), Order::Prove) => {
-                ensure!(!cluster.is_restoring(), "another one has just begun");
+                ensure!(!cluster.is_restoring(), "another restore has just begun");
                 return Ok(false);
             }
             (own, _) => own?,
@@ -252,7 +255,8 @@ impl Session<'_> {
             Order::Cancel => {
                 ensure!(
                     own.keeps_old_data(),
-                    "it is too late to cancel: {}. Once it has ended, {} shows whether it can be undone",
+                    "it is too late to cancel: {}. Once the restore has finished, {} shows \
+                     whether it can be undone",
                     own.message,
                     cluster.kubectl("raftery status", &[])
                 );
@@ -289,7 +293,10 @@ impl Session<'_> {
         });
         reached.await?.with_context(|| {
             let waited = humantime::format_duration(self.args.timeout);
-            format!("its phase is not {goal} after {waited} (--timeout). The operator goes on; see status.restore")
+            format!(
+                "its phase is not {goal} after {waited} (--timeout). The operator continues; see \
+                 status.restore"
+            )
         })
     }
 
@@ -357,7 +364,7 @@ impl Order {
 
 fn ways_on(cluster: &RaftCluster) -> String {
     format!(
-        "Follow it with {}, or end it with {}",
+        "Follow it with {}, or cancel it with {}",
         cluster.kubectl("raftery restore", &[]),
         cluster.kubectl("raftery restore", &["--cancel"])
     )

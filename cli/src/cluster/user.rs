@@ -26,8 +26,9 @@ impl User {
         let user = &self.name;
         let source = self.password_secret_ref.as_ref().with_context(|| {
             format!(
-                "user {user} cannot log in, because the members ask for no certificate; give it a \
-                 passwordSecretRef, or set spec.clientAccess to MutualTLS"
+                "user {user} cannot log in, because the members do not request client \
+                 certificates; give it a passwordSecretRef, or set spec.clientAccess to \
+                 MutualTLS"
             )
         })?;
         let (name, key) = (&source.name, source.key.as_deref().unwrap_or("password"));

@@ -37,7 +37,7 @@ pub(crate) fn compare(view: &ClusterView<'_>) -> Option<Decision> {
 pub(crate) fn wait_for<'a>(view: &ClusterView<'a>, placed: PlacedMember<'a>) -> Option<Decision> {
     view.awaits_audition(placed).then(|| {
         let summary = format!(
-            "the data of {}, which runs a new image, is not compared yet",
+            "the data of {}, which runs a new image, has not been compared yet",
             placed.member.name
         );
         Decision::wait(summary).stalls_after(START_TIMEOUT + view.time_for_data())
@@ -67,7 +67,7 @@ pub(crate) fn report_difference(view: &ClusterView<'_>) -> Option<Decision> {
 impl Difference {
     pub(crate) fn describe(&self, pod: &str) -> String {
         format!(
-            "with a new image, {pod} had other data than the others: {}",
+            "with a new image, {pod} had data that differs from the other members: {}",
             self.evidence
         )
     }
@@ -105,7 +105,7 @@ impl<'a> ClusterView<'a> {
             format!("{placed} has the same data with the new image: {evidence}")
         } else {
             format!(
-                "the rollout goes on although the data of {placed} was not compared: {evidence}"
+                "the rollout continues although the data of {placed} was not compared: {evidence}"
             )
         };
         Some(Audition {

@@ -78,7 +78,7 @@ impl ClusterView<'_> {
             .find(|voter| alarms.contains(&Alarm::Corrupt(Some(voter.member.id))));
         let (cause, advice) = match differing {
             Some(voter) => (
-                format!("{voter} has other data than the majority"),
+                format!("{voter} has data that differs from the majority"),
                 format!(
                     "Replace it with {}. When it is removed, run {disarm}.",
                     self.replace_command(voter.ordinal)
@@ -92,7 +92,8 @@ impl ClusterView<'_> {
                 ),
             ),
             None => (
-                "the member with other data is removed, but the alarm does not end by itself"
+                "the member whose data differed has been removed, but the alarm is not cleared \
+                 automatically"
                     .to_owned(),
                 format!("Run {disarm}."),
             ),
@@ -164,7 +165,7 @@ impl ClusterView<'_> {
                 format_bytes(quota)
             ),
             advice: format!(
-                "{raise} Or delete keys, and compact to the present revision with {}.",
+                "{raise} Or delete keys, and compact to the current revision with {}.",
                 self.etcdctl("compact REVISION")
             ),
         })

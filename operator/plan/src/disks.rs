@@ -25,9 +25,7 @@ pub(crate) fn mark_voters(view: &ClusterView<'_>) -> Option<Decision> {
 pub(crate) fn mark(view: &ClusterView<'_>, placed: PlacedMember<'_>) -> Option<Decision> {
     let (id, ordinal) = (placed.member.id, placed.ordinal);
     let Some(claim) = view.claim(ordinal) else {
-        return Some(Decision::wait(format!(
-            "waiting for the volume claim of {placed}"
-        )));
+        return Some(Decision::wait(format!("waiting for the PVC of {placed}")));
     };
     (claim.member != Some(id)).then(|| {
         let version = claim.version.clone();
@@ -37,7 +35,7 @@ pub(crate) fn mark(view: &ClusterView<'_>, placed: PlacedMember<'_>) -> Option<D
                 ordinal,
                 version,
             },
-            format!("mark the volume claim of {placed}"),
+            format!("mark the PVC of {placed}"),
         )
     })
 }
@@ -69,7 +67,7 @@ pub(crate) fn recreate_pod_without_claim(view: &ClusterView<'_>) -> Option<Decis
     let name = view.spec.pod_name(ordinal);
     Some(Decision::step(
         step,
-        format!("recreate pod {name}, whose volume claim is gone"),
+        format!("recreate pod {name}, whose PVC is gone"),
     ))
 }
 
@@ -80,7 +78,7 @@ fn why_unneeded(view: &ClusterView<'_>, ordinal: u32) -> Option<String> {
     // The survivor of a lost quorum has only removed the members that it knew of.
     let is_old = view.notes.fence.is_some() && claim.member.is_some();
     if own.is_some_and(|own| view.is_left_behind(own)) || (is_old && view.node(ordinal).is_none()) {
-        return Some("the cluster has continued with another copy".to_owned());
+        return Some("the cluster has continued with another copy of the data".to_owned());
     }
     // Until the cluster opens, the mark may be that of a founding that was given up.
     let mark = claim
@@ -131,12 +129,12 @@ pub(crate) fn wipe(view: &ClusterView<'_>, ordinal: u32, why: &str) -> Option<De
         let version = claim.version.clone();
         return Some(Decision::step(
             Step::DeleteClaim { ordinal, version },
-            format!("delete volume claim {claim_name}: {why}"),
+            format!("delete PVC {claim_name}: {why}"),
         ));
     }
     let Some(pod) = view.pod(ordinal) else {
         let describe = view.spec.kubectl(&format!("describe pvc {claim_name}"));
-        let wait = Decision::wait(format!("volume claim {claim_name} is being deleted"));
+        let wait = Decision::wait(format!("PVC {claim_name} is being deleted"));
         return Some(wait.advise(format!(
             "Look for finalizers and other pods that use it with {describe}."
         )));

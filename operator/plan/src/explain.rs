@@ -167,15 +167,15 @@ impl ClusterView<'_> {
                 .spec
                 .kubectl(&format!("delete pvc/{claim_name} pod/{name}"));
             let summary = format!(
-                "pod {name} cannot start, and its claim {claim_name} with {class} has no volume \
+                "pod {name} cannot start, and its PVC {claim_name} with {class} has no volume \
                  yet: {why}"
             );
             let wait = Decision::wait(summary).because(Obstacle::PodUnschedulable);
             return wait.advise(format!(
                 "Check the class with `kubectl get storageclasses`. Add a Kubernetes node that \
                  fits, or change spec.storage.storageClassName, spec.replicas, spec.resources or \
-                 spec.podTemplate with {edit}. If the spec names no class, {delete} gives the \
-                 claim the default one."
+                 spec.podTemplate with {edit}. If the spec names no class, {delete} gives the PVC \
+                 the default class."
             ));
         }
         match lacks {
@@ -210,7 +210,7 @@ impl ClusterView<'_> {
             let logs = self.spec.kubectl(&format!("logs {name} --previous"));
             format!("Read its log with {logs}.")
         };
-        let wait = Decision::wait(format!("pod {name} ended with {exit}"))
+        let wait = Decision::wait(format!("pod {name} terminated with {exit}"))
             .because(Obstacle::PodFailing)
             .advise(advice);
         if self
@@ -259,7 +259,7 @@ impl ClusterView<'_> {
                 (None, _) => wait("has an empty disk"),
                 (Some(_), None) => wait("has no leader"),
                 (Some(own), Some(_)) if self.is_left_behind(own) => {
-                    wait("keeps its copy until the previous new member votes")
+                    wait("keeps its copy of the data until the previous new member is a voter")
                 }
                 (Some(own), Some(_)) => wait(&format!(
                     "has the disk of member {}, which the leader does not list",
@@ -299,6 +299,6 @@ impl ClusterView<'_> {
             format!(" The operator replaces the member after spec.healing.{setting}.")
         });
         let (later, replace) = (later.unwrap_or_default(), self.replace_command(ordinal));
-        format!("{later} To give up its disk and replace the member now, run {replace}.")
+        format!("{later} To discard its disk and replace the member now, run {replace}.")
     }
 }

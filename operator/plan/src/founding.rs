@@ -86,10 +86,12 @@ pub(crate) fn wait_for_import(view: &ClusterView<'_>) -> Option<Decision> {
 pub(crate) fn find_conflict(view: &ClusterView<'_>) -> Option<Decision> {
     let conflict = find_other_cluster(view).or_else(|| find_misplaced_member(view))?;
     let claims = view.spec.kubectl("describe pvc");
-    Some(conflict_decision(format!("{conflict}; the operator changes nothing")).advise(format!(
-        "Give each pod its own volume back, or delete the claim and the pod of a volume that does \
-         not belong to this cluster; see {claims}."
-    )))
+    Some(
+        conflict_decision(format!("{conflict}; the operator changes nothing")).advise(format!(
+            "Reattach each volume to its own pod, or delete the PVC and the pod of a volume that \
+         does not belong to this cluster; see {claims}."
+        )),
+    )
 }
 
 fn create_cluster(view: &ClusterView<'_>) -> Option<Decision> {
@@ -123,7 +125,7 @@ fn refuse_emptied_volumes(view: &ClusterView<'_>, ordinal: u32) -> Decision {
         "To start an empty cluster instead,"
     };
     conflict_decision(format!(
-        "all disks are empty, but volume claim {claim} belonged to a member"
+        "all disks are empty, but PVC {claim} belonged to a member"
     ))
     .advise(format!("Restore the volumes. {outcome} run {delete}."))
 }
@@ -131,8 +133,8 @@ fn refuse_emptied_volumes(view: &ClusterView<'_>, ordinal: u32) -> Decision {
 fn refuse_old_members(view: &ClusterView<'_>) -> Decision {
     conflict_decision("spec.bootstrap.manual needs members of version 0.5.0 or later".to_owned())
         .advise(format!(
-            "The cluster has no data yet. Delete it and its volume claims, and create it again with \
-             a later spec.version. To start empty instead, remove spec.bootstrap with {}.",
+            "The cluster has no data yet. Delete it and its PVCs, and create it again with a \
+             later spec.version. To start empty instead, remove spec.bootstrap with {}.",
             view.edit_command()
         ))
 }
@@ -143,8 +145,9 @@ fn wait_for_users(view: &ClusterView<'_>) -> Decision {
         return wait;
     }
     wait.advise(
-        "spec.auth needs members of version 0.6.0 or later. If they are older, delete the cluster, \
-         which has no data yet, and its volume claims, and create it again with a later spec.version.",
+        "spec.auth needs members of version 0.6.0 or later. If they are older, delete the \
+         cluster, which has no data yet, and its PVCs, and create it again with a later \
+         spec.version.",
     )
 }
 
@@ -200,7 +203,7 @@ fn find_misplaced_member(view: &ClusterView<'_>) -> Option<String> {
         let (id, name) = (member.id, &member.name);
         let Some(expected) = view.spec.ordinal_of(name) else {
             return Some(format!(
-                "member {id} is named {name:?}, which is no pod of this cluster"
+                "member {id} is named {name:?}, which is not a pod of this cluster"
             ));
         };
         let (ordinal, _) = view

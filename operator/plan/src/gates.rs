@@ -20,7 +20,9 @@ pub(crate) fn may_remove<'a>(
     voter: PlacedMember<'a>,
 ) -> Result<(), Box<Decision>> {
     if view.leader.is_some_and(|leader| leader.identity.is_joint) {
-        return Err(Box::new(Decision::wait("the leader is completing a swap")));
+        return Err(Box::new(Decision::wait(
+            "the leader is completing the replacement of a voter",
+        )));
     }
     let rest = view.other_voters(voter).count();
     let up_to_date = view

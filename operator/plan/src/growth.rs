@@ -44,7 +44,7 @@ impl ClusterView<'_> {
         let (growth, grown, edit) = (self.spec.growth?, self.notes.grown, self.edit_command());
         if let Some(ordinal) = self.fixed_volume(growth) {
             let message = format!(
-                "the storage class of volume claim {} does not let volumes grow, so \
+                "the storage class of PVC {} does not allow volume expansion, so \
                  spec.storage.maxSize has no effect. Set allowVolumeExpansion in the class if its \
                  driver supports that, or change spec.storage.storageClassName with {edit}.",
                 self.spec.claim_name(ordinal)
@@ -58,7 +58,7 @@ impl ClusterView<'_> {
         {
             let claim = self.spec.claim_name(ordinal);
             let message = format!(
-                "volume claim {claim} has not grown to {}. Read its events with {}.",
+                "PVC {claim} has not been expanded to {}. Read its events with {}.",
                 format_bytes(grown.requested_bytes?),
                 self.spec.kubectl(&format!("describe pvc {claim}"))
             );
@@ -68,8 +68,8 @@ impl ClusterView<'_> {
         if growth.raises_quota && is_held_up && grown.quota_bytes > Some(self.space()?.quota_bytes)
         {
             let message = format!(
-                "the quota cannot rise to {} while another change of the pods has failed or waits \
-                 for its turn. Correct or undo that change with {edit}.",
+                "the quota cannot be raised to {} while another change of the pods has failed or \
+                 is queued. Correct or undo that change with {edit}.",
                 format_bytes(grown.quota_bytes?)
             );
             return Some(("QuotaPending", message));
@@ -77,8 +77,8 @@ impl ClusterView<'_> {
         let largest = growth.max_bytes.max(self.smallest_volume()?);
         self.is_tight(growth, largest).then(|| {
             let message = format!(
-                "more than half of the room in volumes of {} is used, and they may grow no further. \
-                 Delete keys, or raise spec.storage.maxSize with {edit}.",
+                "more than half of the usable space in volumes of {} is used, and they may not \
+                 be expanded further. Delete keys, or raise spec.storage.maxSize with {edit}.",
                 format_bytes(largest)
             );
             ("MaxSizeReached", message)

@@ -39,7 +39,7 @@ impl fmt::Display for Fault {
             Self::DiskLost => "its disk was lost",
             Self::DiskDamaged => "its disk is damaged",
             Self::RolledBack => "its disk was reset to an earlier state",
-            Self::ClaimDeleted => "its volume claim is being deleted",
+            Self::ClaimDeleted => "its PVC is being deleted",
             Self::Outvoted => "its data differs from that of the majority",
             Self::Silent => "it does not respond",
             Self::MachineLost => "its Kubernetes node is lost",

@@ -86,7 +86,7 @@ fn why_drop<'a>(view: &ClusterView<'a>, learner: PlacedMember<'a>) -> Option<Str
         ),
         (
             view.is_claim_terminating(ordinal),
-            "its volume claim is being deleted",
+            "its PVC is being deleted",
         ),
         (
             view.responds(ordinal) && view.has_lost_its_data(learner),
@@ -150,7 +150,7 @@ fn wait(view: &ClusterView<'_>, ordinal: u32) -> Decision {
         return wait;
     };
     let advice = format!(
-        "{} To give up the disk of {} without an additional member, run {command}.",
+        "{} To discard the disk of {} without an additional member, run {command}.",
         wait.advice.as_deref().unwrap_or_default(),
         voter.member.name
     );

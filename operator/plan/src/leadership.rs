@@ -12,7 +12,7 @@ pub(crate) fn requested_transfer(view: &ClusterView<'_>) -> Option<Decision> {
     let request = open_request(view)?;
     let why_not = match view.voters().find(|placed| placed.member.id == request.to) {
         None => "it is not a voter".to_owned(),
-        Some(to) if view.is_leader(to) => "it already leads".to_owned(),
+        Some(to) if view.is_leader(to) => "it is already the leader".to_owned(),
         Some(to) if view.difference(to).is_some() => {
             "its data differs from that of the others".to_owned()
         }

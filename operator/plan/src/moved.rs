@@ -154,7 +154,8 @@ fn ask_for_upgrade(view: &ClusterView<'_>) -> Decision {
         .because(Obstacle::ClusterConflict)
         .stalls_after(Duration::ZERO)
         .advise(format!(
-            "Set spec.version to 0.3.0 or later with {}. Until then, the members call the original.",
+            "Set spec.version to 0.3.0 or later with {}. Until then, the members keep connecting \
+             to the original cluster.",
             view.edit_command()
         ))
 }

@@ -135,7 +135,7 @@ fn advance(view: &ClusterView<'_>, pending: PendingRecovery) -> Decision {
         return cancel(&why);
     }
     if view.observed.fence != view.notes.fence {
-        return Decision::wait("waiting for the client Service to leave out the other members")
+        return Decision::wait("waiting for the client Service to exclude the other members")
             .in_context(&context);
     }
     let step = Step::Recover {
@@ -168,8 +168,8 @@ fn wait_for_survivor(view: &ClusterView<'_>, ordinal: u32) -> Decision {
     let delete = view.spec.kubectl(&format!("delete pvc/{claim} pod/{pod}"));
     let wait = view.wait_for(ordinal);
     let advice = format!(
-        "{} The client Service leads to no member meanwhile. To give up this member's data and the \
-         recovery, run {delete}.",
+        "{} The client Service routes to no member in the meantime. To discard this member's \
+         data and abandon the recovery, run {delete}.",
         wait.advice.as_deref().unwrap_or_default()
     );
     wait.advise(advice.trim_start())

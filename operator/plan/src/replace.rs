@@ -77,7 +77,7 @@ pub(crate) fn swap<'a>(
         promote: learner.member.id,
         config_index: view.config_index(),
     };
-    let swap = Decision::step(step, format!("let {learner} vote in place of {voter}"));
+    let swap = Decision::step(step, format!("make {learner} a voter in place of {voter}"));
     leadership::prepare_removal(view, voter, swap)
 }
 
@@ -136,7 +136,7 @@ fn plan_voter<'a>(view: &ClusterView<'a>, voter: PlacedMember<'a>) -> Option<Dec
         Reason::Fault(fault) => fault.to_string(),
         Reason::Cordoned => "its volume is bound to a cordoned Kubernetes node".to_owned(),
         Reason::Slow => format!("it is slow: {}", view.slowness_evidence(voter)),
-        Reason::StorageClass => "its volume has another storage class than the spec".to_owned(),
+        Reason::StorageClass => "its volume does not have the storage class of the spec".to_owned(),
     };
     if is_started(view, voter) {
         let removal = || leadership::prepare_removal(view, voter, remove(view, voter, &why));
@@ -209,7 +209,7 @@ fn why_slow_member_waits<'a>(
         ),
         (
             view.is_leader(slow),
-            "it is the leader and must hand over first",
+            "it is the leader and must transfer leadership first",
         ),
         (is_limit_reached(view), LIMIT_REACHED),
         (is_busy(view, slow), "another change is in progress"),

@@ -79,7 +79,7 @@ fn restart_pod(view: &ClusterView<'_>, is_fenced: bool) -> Option<Decision> {
     };
     let name = view.spec.pod_name(ordinal);
     let aim = if is_fenced {
-        "keep clients out"
+        "lock clients out"
     } else {
         "admit clients again"
     };
@@ -102,11 +102,11 @@ fn wait_for_last_write(view: &ClusterView<'_>, note: &Note) -> Decision {
 fn delete_old_volumes(view: &ClusterView<'_>, note: &Note) -> Decision {
     let why = match &note.undo {
         Some(undo) => format!("history {} of the backup has its data", undo.history),
-        None => "a user has given up its data".to_owned(),
+        None => "a user has discarded its data".to_owned(),
     };
     let old = view.ordinals_to_replace(note);
     Decision::choose(old.filter_map(|ordinal| disks::wipe(view, ordinal, &why)))
-        .unwrap_or_else(|| Decision::wait("waiting for the old members to end"))
+        .unwrap_or_else(|| Decision::wait("waiting for the old members to exit"))
 }
 
 /// A new claim may be bound to an old disk. Somebody may have put it there, so it stays.

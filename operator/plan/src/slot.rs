@@ -17,8 +17,8 @@ pub(crate) const WAITING: &str =
 pub(crate) fn wait(view: &ClusterView<'_>) -> Option<Decision> {
     view.lacks_slot().then(|| {
         Decision::wait(WAITING).stalls_after(Duration::MAX).advise(
-            "A failed rollout keeps its turn until it is corrected or undone; see \
-             `kubectl raftery status -A`. The limit is the chart's value maxConcurrentRollouts.",
+            "A failed rollout keeps its slot until it is corrected or undone; see `kubectl \
+             raftery status -A`. The limit is the chart's value maxConcurrentRollouts.",
         )
     })
 }

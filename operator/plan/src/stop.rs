@@ -20,11 +20,13 @@ pub(crate) fn hold(view: &ClusterView<'_>) -> Option<Hold> {
             let (claim, pod) = (spec.claim_name(ordinal), spec.pod_name(ordinal));
             let delete = spec.kubectl(&format!("delete pod {pod}"));
             (
-                format!("claim {claim} is being deleted, so its data would end with pod {pod}"),
+                format!("PVC {claim} is being deleted, so its data would be lost with pod {pod}"),
                 Some(format!("To stop without the data of {pod}, run {delete}.")),
             )
         }
-        None if spec.stop_awaits_backup => ("the backup stores the last writes".to_owned(), None),
+        None if spec.stop_awaits_backup => {
+            ("the backup is storing the last writes".to_owned(), None)
+        }
         None => return None,
     };
     let replicas = view.notes.size.unwrap_or(view.pods_requested());

@@ -104,7 +104,7 @@ impl<'a> ClusterView<'a> {
             )
         } else if self.identities().any(|(_, own)| own.is_importing()) {
             "If they cannot return and the import has never finished, delete the RaftCluster and \
-             its volume claims, create it again, and repeat the import."
+             its PVCs, create it again, and repeat the import."
                 .to_owned()
         } else if has_backup && self.notes.founded && self.has_no_survivor() {
             let revision =

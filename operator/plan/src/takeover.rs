@@ -176,11 +176,12 @@ fn ask_owner(spec: &Spec, observed: &Observed) -> Plan {
         return Plan::wait(Phase::Waiting, summary).stall("TakeoverRequired", advice);
     }
     let summary = format!(
-        "this cluster comes from the release e2a9e84, and the operator leaves it as it is until it \
-         is taken over. The takeover stops all members once, and starts the present version on the \
-         same volumes, which the old version cannot read afterwards. Members then use TLS among \
-         themselves. Clients keep http://{name}-client.{namespace}.svc:2379 and metrics keep port \
-         2381, unless the spec says otherwise. A managed MongoDB restarts and keeps its documents"
+        "this cluster comes from the release e2a9e84, and the operator leaves it as it is until \
+         it is taken over. The takeover stops all members once, and starts the current version on \
+         the same volumes, which the old version cannot read afterwards. Members then use TLS \
+         among themselves. Clients keep http://{name}-client.{namespace}.svc:2379 and metrics \
+         keep port 2381, unless the spec says otherwise. A managed MongoDB restarts and keeps its \
+         documents"
     );
     let advice = format!("To start the takeover, run {annotate}.");
     Plan::wait(Phase::Waiting, summary).stall("TakeoverRequired", advice)
@@ -223,7 +224,7 @@ fn stop(spec: &Spec, observed: &Observed, now: Timestamp) -> Plan {
         return Plan::wait(Phase::Done, "all old pods are gone: start the new members");
     };
     let name = &pod.object.name;
-    let summary = format!("waiting for the old pod {name} to end");
+    let summary = format!("waiting for the old pod {name} to exit");
     let wait = Plan::wait(Phase::Stopping, summary);
     if pod
         .deadline
@@ -236,13 +237,15 @@ fn stop(spec: &Spec, observed: &Observed, now: Timestamp) -> Plan {
 
 fn label(observed: &Observed, phase: Phase) -> Option<Plan> {
     let object = observed.unlabelled.first()?;
-    let summary = format!("add the present labels to {} {}", object.kind, object.name);
+    let summary = format!("add the current labels to {} {}", object.kind, object.name);
     Some(Plan::step(phase, Step::Label(object.clone()), summary))
 }
 
 fn advise_forced_deletion(spec: &Spec, pod: &str) -> String {
     let delete = spec.kubectl(&format!("delete pod {pod} --force"));
-    format!("Repair its machine. If you are sure that the pod no longer runs, run {delete}.")
+    format!(
+        "Repair its Kubernetes node. If you are sure that the pod no longer runs, run {delete}."
+    )
 }
 
 impl Step {

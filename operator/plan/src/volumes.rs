@@ -37,7 +37,7 @@ pub(crate) fn report_other_class(view: &ClusterView<'_>) -> Option<Decision> {
     let voter = view.voters().find(|voter| view.has_other_class(*voter))?;
     let claim = view.claim(voter.ordinal)?;
     let summary = format!(
-        "volume claim {} has {}, not {wanted}",
+        "PVC {} has {}, not {wanted}",
         view.spec.claim_name(voter.ordinal),
         describe_class(claim)
     );
@@ -45,9 +45,9 @@ pub(crate) fn report_other_class(view: &ClusterView<'_>) -> Option<Decision> {
         return Some(Decision::wait(summary).in_context("waiting to move a member"));
     }
     let advice = format!(
-        "New claims get another class than their template, so the operator moves no member. \
-         Correct \
-         spec.storage.storageClassName with {}, or move this member with {}.",
+        "New PVCs get a different storage class than their template requests, so the operator \
+         migrates no member. Correct spec.storage.storageClassName with {}, or move this member \
+         with {}.",
         view.edit_command(),
         view.replace_command(voter.ordinal)
     );
@@ -102,7 +102,7 @@ fn delete_unused_claim(view: &ClusterView<'_>) -> Option<Decision> {
             && !is_newer_than_template(view, claim)
     })?;
     let summary = format!(
-        "delete volume claim {}: it has {}, and never had a volume",
+        "delete PVC {}: it has {}, and never had a volume",
         view.spec.claim_name(ordinal),
         describe_class(claim)
     );

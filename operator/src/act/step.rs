@@ -281,7 +281,7 @@ impl Writer<'_> {
                 };
                 node.configure(with_deadline(request)).await.map(drop)
             }
-            _ => unreachable!("{} is not an admin call", step.kind()),
+            _ => unreachable!("{} is not an admin request", step.kind()),
         }
     }
 }

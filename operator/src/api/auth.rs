@@ -14,14 +14,14 @@ const USERS_MAX: usize = 64;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct AuthSpec {
     /// Each user gets the Secret `<name>-user-<user>` with a certificate, unless
-    /// tls.clientCASecretRef is set. An existing user of the same name is taken over.
+    /// tls.clientCASecretRef is set. An existing user of the same name is adopted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = USERS_MAX))]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub(crate) users: Vec<UserSpec>,
 }
 
-/// A user and its rights.
+/// A user and its permissions.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[x_kube(
     validation = Rule::new("self.name != 'root' || (!has(self.read) && !has(self.write))")
@@ -29,7 +29,7 @@ pub(crate) struct AuthSpec {
 )]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct UserSpec {
-    /// Name of the user, and common name of its certificates. The user root has all rights.
+    /// Name of the user, and common name of its certificates. The user root has all permissions.
     #[schemars(length(min = 1, max = 63), regex(pattern = USER_NAME))]
     pub(crate) name: String,
     /// Prefixes of the keys that the user may read and watch. "" stands for all keys.
@@ -40,8 +40,8 @@ pub(crate) struct UserSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), inner(length(max = 256), regex(pattern = KEY_PREFIX)))]
     pub(crate) write: Vec<String>,
-    /// Secret with the user's password: one line of at most 72 bytes. A final line break does not
-    /// count. Default: the user can only present a certificate.
+    /// Secret with the user's password: one line of at most 72 bytes. A final line break is
+    /// ignored. Default: the user can only log in with a certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) password_secret_ref: Option<PasswordSecretRef>,
 }

@@ -25,10 +25,12 @@ use super::tls::SecretRef;
 pub(crate) struct BackupSpec {
     #[serde(flatten)]
     pub(super) settings: BackupSettings,
-    /// Changes are stored this often, 1s to 1h. A disaster loses about this much time of writes.
+    /// How often changes are uploaded, from 1s to 1h. This is approximately the recovery point
+    /// objective (RPO).
     #[serde(default = "default_interval")]
     pub(super) interval: DurationText,
-    /// How far back a restore can go, 1h to 87600h. The newest verified data is never deleted.
+    /// How far back a point-in-time recovery can go, from 1h to 87600h. The newest verified data is
+    /// never deleted.
     #[serde(default = "default_retention")]
     pub(super) retention: DurationText,
 }
@@ -42,28 +44,30 @@ pub(crate) struct BackupSettings {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024), regex(pattern = BACKUP_URL))]
     pub(super) url: Option<String>,
-    /// Secret whose keys become variables of the pod, such as AWS_ACCESS_KEY_ID and
-    /// AWS_SECRET_ACCESS_KEY. Without it, the pod uses its identity in the cloud.
+    /// Secret whose keys become environment variables of the pod, such as AWS_ACCESS_KEY_ID and
+    /// AWS_SECRET_ACCESS_KEY. Without it, the pod uses its cloud identity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) credentials_secret_ref: Option<SecretRef>,
-    /// Secret with a file of `age-keygen`. Its first key encrypts the backup, and each may decrypt.
-    /// Keep a copy outside Kubernetes. Without it, the backup is not encrypted.
+    /// Secret with a key file from `age-keygen`. Its first key encrypts the backup, and any of its
+    /// keys can decrypt it. Keep a copy outside Kubernetes. Without it, the backup is not
+    /// encrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) key_secret_ref: Option<KeySecretRef>,
-    /// Secret with the CA of a private object store. The public CAs stay trusted.
+    /// Secret with the CA of the object storage. The public CAs stay trusted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) ca_secret_ref: Option<CaSecretRef>,
     /// Secret with tls.crt and tls.key, which the pod presents to the members. The common name
     /// should be raftery:backup. Required with spec.tls.clientCASecretRef, and unused without it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) client_secret_ref: Option<SecretRef>,
-    /// Variables of the pod that are no secrets, such as AWS_REGION and AWS_ENDPOINT_URL.
+    /// Environment variables of the pod that are not secret, such as AWS_REGION and
+    /// AWS_ENDPOINT_URL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 32))]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub(crate) env: Option<Vec<Variable>>,
-    /// An existing PersistentVolumeClaim for a file:// URL, in which it is the directory /backup.
-    /// The operator never changes or deletes it.
+    /// An existing PersistentVolumeClaim for a file:// URL, which refers to it as /backup. The
+    /// operator never changes or deletes it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = OBJECT_NAME))]
     pub(crate) volume_claim_name: Option<String>,
@@ -72,8 +76,8 @@ pub(crate) struct BackupSettings {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = OBJECT_NAME))]
     pub(crate) scratch_claim_name: Option<String>,
-    /// Service account of the pod, for its identity in the cloud. It must exist. Without it, the
-    /// pod has that of the members.
+    /// Service account of the pod, for its cloud identity. It must exist. Without it, the pod uses
+    /// the members' service account.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = OBJECT_NAME))]
     pub(crate) service_account_name: Option<String>,
@@ -97,10 +101,10 @@ pub(crate) struct KeySecretRef {
     pub(crate) key: String,
 }
 
-/// A variable of the pod.
+/// An environment variable of the pod.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Variable {
-    /// Name of the variable.
+    /// Name of the environment variable.
     #[schemars(length(min = 1, max = 128), regex(pattern = VARIABLE_NAME))]
     pub(crate) name: String,
     /// Its value. $(NAME) is not expanded.
@@ -114,22 +118,25 @@ pub(crate) struct Variable {
 pub(crate) struct BackupStatus {
     /// The backup that the other fields describe.
     pub(crate) url: String,
-    /// The history to which changes are added: an unbroken sequence of one cluster's revisions.
+    /// The backup history to which changes are added. Like a PostgreSQL timeline, a history is an
+    /// unbroken sequence of one cluster's revisions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) history: Option<String>,
     /// The newest revision in the backup.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) revision: Option<i64>,
-    /// A restore can go to any time from this one to recoverableUntil.
+    /// The start of the recovery window. A point-in-time recovery can target any time from this one
+    /// to recoverableUntil.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) recoverable_from: Option<Time>,
     /// The recovery point: the backup has all writes before this time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) recoverable_until: Option<Time>,
-    /// When a trial restore last had the same hash as the cluster.
+    /// The time of the last test restore whose hash matched the cluster's.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) verified_at: Option<Time>,
-    /// Set while another history has writes that the cluster lacks, until a person has chosen one.
+    /// Set while another history has writes that the cluster lacks, until you choose one of the
+    /// histories.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) fork: Option<BackupFork>,
     /// While the cluster is stopped: the last revision that its members reported.
@@ -148,7 +155,7 @@ pub(crate) struct BackupFork {
     pub(crate) history: String,
     /// Its newest revision.
     pub(crate) revision: i64,
-    /// The revision at which the cluster's present history began.
+    /// The revision at which the cluster's current history began.
     pub(crate) cluster_revision: i64,
 }
 

@@ -141,7 +141,7 @@ impl BackupJob {
             !(own.into_iter().chain([&settings]))
                 .any(|it| it.volume_claim_name.as_ref().is_some_and(is_scratch)),
             field,
-            "must have different claims in scratchClaimName and volumeClaimName",
+            "must have different PVCs in scratchClaimName and volumeClaimName",
         )?;
         require(
             settings.client_secret_ref.is_some() == has_client_ca,

@@ -19,8 +19,7 @@ pub(crate) struct BootstrapSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) manual: Option<ManualBootstrap>,
     /// If set, the new cluster serves no client until a backup is restored into it. A cluster that
-    /// has data keeps it. Each setting that is left out is that of spec.backup. Needs version 0.7 or
-    /// later.
+    /// has data keeps it. Omitted settings are taken from spec.backup. Needs version 0.7 or later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) backup: Option<RestoreSpec>,
 }
@@ -35,21 +34,23 @@ pub(crate) struct BootstrapSpec {
 pub(crate) struct RestoreSpec {
     #[serde(flatten)]
     pub(super) settings: BackupSettings,
-    /// Restores the data as it was at this time, such as 2027-01-05T10:00:00Z. Default: the newest.
+    /// Point-in-time recovery: restores the data as it was at this time, such as
+    /// 2027-01-05T10:00:00Z. Default: the newest data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 40), regex(pattern = TIME))]
     pub(super) time: Option<String>,
-    /// Restores the data as it was at this revision. Default: the newest.
+    /// Restores the data as it was at this revision. Default: the newest data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub(super) revision: Option<i64>,
-    /// The history to restore from. Only needed if the backup has several that don't continue each
-    /// other.
+    /// The backup history (like a PostgreSQL timeline) to restore from. Only needed if the backup
+    /// has several that don't continue each other.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 32), regex(pattern = BACKUP_HISTORY))]
     pub(super) history: Option<String>,
-    /// The policy for a URL that can be listed and has no object. With Fail, the cluster keeps
-    /// waiting. With StartEmpty, it starts without data, unless time, revision or history is set.
+    /// What happens if there is no backup, which means that the URL can be listed and contains no
+    /// objects. With Fail, the cluster keeps waiting. With StartEmpty, it starts without data,
+    /// unless time, revision or history is set.
     #[serde(default)]
     pub(super) if_missing: IfMissing,
 }
@@ -82,9 +83,9 @@ pub(crate) struct ImportStatus {
     pub(crate) phase: ImportPhase,
     /// The revision of the snapshot; 0 until the import begins.
     pub(crate) revision: i64,
-    /// How much is imported, counted as for the quota.
+    /// The number of bytes imported so far, counted in the same way as for the quota.
     pub(crate) done_bytes: i64,
-    /// How much the snapshot contains, counted as for the quota.
+    /// The size of the snapshot's data, counted in the same way as for the quota.
     pub(crate) total_bytes: i64,
 }
 

@@ -148,7 +148,7 @@ pub(crate) struct RaftClusterSpec {
     #[serde(default)]
     pub(crate) paused: bool,
     /// If true, the admission policy of the operator's chart refuses to delete this RaftCluster. It
-    /// doesn't protect the volume claims, or against the deletion of the CRD.
+    /// doesn't protect the PVCs, or against the deletion of the CRD.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) deletion_protection: Option<bool>,
     /// The sections of the chart's clusterDefaults that don't apply to this cluster: backup, storage,
@@ -160,16 +160,17 @@ pub(crate) struct RaftClusterSpec {
     /// the first time; later changes have no effect. Default: the cluster starts empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) bootstrap: Option<Box<BootstrapSpec>>,
-    /// If set, the Deployment `<name>-backup` stores every change outside the cluster. Needs version
-    /// 0.6 or later, and restarts no member. Removing this field keeps what is stored.
+    /// If set, the Deployment `<name>-backup` continuously backs up the cluster to object storage
+    /// or a PVC. Needs version 0.6 or later, and restarts no member. Removing this field keeps the
+    /// existing backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) backup: Option<Box<BackupSpec>>,
     /// The volume of each member.
     #[serde(default)]
     pub(crate) storage: StorageSpec,
-    /// CPU and memory of each member. Default: what a LimitRange of the namespace says, or else
-    /// requests of 50m and 128Mi and no limits, because all members hold the same data and would
-    /// reach a limit together. A change restarts the pods one at a time.
+    /// CPU and memory of each member. Default: the defaults of a LimitRange in the namespace, or
+    /// else requests of 50m and 128Mi and no limits, because all members hold the same data and
+    /// would reach a limit together. A change restarts the pods one at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) resources: Option<ResourceRequirements>,
     /// Options of the nodes. A change restarts the pods one at a time.
@@ -185,8 +186,8 @@ pub(crate) struct RaftClusterSpec {
     /// export.
     #[serde(default)]
     pub(crate) ledger: LedgerSpec,
-    /// Whether a PodDisruptionBudget keeps drains from costing the quorum. With one or two members
-    /// it blocks every drain.
+    /// Whether a PodDisruptionBudget prevents node drains from causing a loss of quorum. With one
+    /// or two members it blocks every drain.
     #[serde(default = "default_disruption_budget")]
     pub(crate) disruption_budget: bool,
     /// When the PodDisruptionBudget lets a drain evict a pod that runs but is not ready.
@@ -204,7 +205,7 @@ pub(crate) struct RaftClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) client_access: Option<ClientAccess>,
     /// If set, clients must log in as a user, with a certificate or a password. The Secret
-    /// `<name>-client` keeps all rights. Removing this field deletes its users, and leaves
+    /// `<name>-client` keeps all permissions. Removing this field deletes its users, and leaves
     /// authentication on. Needs version 0.6 or later, and restarts no pod.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) auth: Option<AuthSpec>,
@@ -219,8 +220,8 @@ pub(crate) struct RaftClusterSpec {
     /// to other namespaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) client_secret: Option<Metadata>,
-    /// Labels and annotations of all objects that the operator creates, including pods and volume
-    /// claims. A change restarts the pods one at a time.
+    /// Labels and annotations of all objects that the operator creates, including pods and PVCs. A
+    /// change restarts the pods one at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) inherited_metadata: Option<Metadata>,
     /// Where the certificates come from.

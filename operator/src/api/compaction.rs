@@ -13,7 +13,7 @@ const WORDS: &str = "Off, a number of revisions, or a time such as 30m or 7d";
 /// It limits the digits, so that every text that matches can be parsed.
 const PATTERN: &str = r"^([Oo]ff|OFF|[0-9]{1,15}|([0-9]{1,5}(\.[0-9]{1,9})?(ms|s|m|h|d)){1,4})$";
 
-/// The history that the leader keeps when it compacts by itself.
+/// How much history automatic compaction keeps.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(try_from = "Value", into = "Value")]
 pub(crate) enum AutoCompaction {

@@ -31,22 +31,23 @@ pub(crate) struct HealingSpec {
     /// could not be mounted, for this long. Default: 1h, or unresponsiveAfter if that is longer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     node_lost_after: Option<DurationText>,
-    /// Maximum number of replacements that the operator starts by itself within an hour. Those of
-    /// members whose volume claim is being deleted don't count.
+    /// Maximum number of replacements that the operator starts automatically within an hour.
+    /// Replacements of members whose PVC is being deleted don't count.
     #[serde(default = "default_max_replacements")]
     #[schemars(range(min = 0, max = 1000))]
     pub(crate) max_replacements_per_hour: i32,
     /// How the operator handles a member that responds but is much slower than the others: slow in
     /// 10 of the last 30 minutes, or a score of -500 or less. Observe reports it in events.
-    /// Transfer also moves leadership away from it, if it leads and has not handed over by itself
-    /// within a minute. Replace also replaces it, after adding another member first, so that the
-    /// number of voters never drops. The annotation raftery.dev/veto-fail-slow limits this to
-    /// events: set it to "true" for all members, or to a comma-separated list of pod names.
+    /// Transfer also moves leadership away from it, if it is the leader and has not transferred
+    /// leadership itself within a minute. Replace also replaces it, after adding another member
+    /// first, so that the number of voters never drops. The annotation raftery.dev/veto-fail-slow
+    /// limits this to events: set it to "true" for all members, or to a comma-separated list of pod
+    /// names.
     #[serde(default)]
     pub(crate) fail_slow: FailSlow,
     /// If true, a member whose volume is bound to a cordoned Kubernetes node moves to another node,
-    /// so that drains end without a person. Its successor joins first, and then its volume is
-    /// deleted. Default: false.
+    /// so that drains complete without manual intervention. The new member joins first, and then
+    /// the old volume is deleted. Default: false.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) leave_cordoned_nodes: Option<bool>,
 }

@@ -104,8 +104,8 @@ pub(crate) struct MongodbStorage {
     /// that is larger already stays as it is.
     #[serde(default = "default_volume_size")]
     pub(crate) size: Size,
-    /// Storage class of the volume. Default: the default storage class of the Kubernetes cluster.
-    /// A change only takes effect while the claim has no volume yet.
+    /// Storage class of the volume. Default: the default storage class of the Kubernetes cluster. A
+    /// change only takes effect while the PVC has no volume yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     #[schemars(regex(pattern = "^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$"))]

@@ -21,7 +21,7 @@ pub(crate) struct MemberStatus {
     #[serde(default)]
     #[schemars(!default)]
     pub(crate) role: MemberRole,
-    /// Phase of the member's life, as the operator sees it.
+    /// Lifecycle phase of the member, as the operator sees it.
     pub(crate) phase: MemberPhase,
     /// Time since which the member has been in this phase.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -42,7 +42,7 @@ pub(crate) struct MemberStatus {
     /// Identifies the data directory to which the ID belongs, in hexadecimal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) incarnation: Option<String>,
-    /// Present capacity of the volume.
+    /// Current capacity of the volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) capacity: Option<String>,
     /// Free space on the volume.
@@ -71,7 +71,7 @@ pub(crate) struct MemberStatus {
     /// When the member was slow. Absent if it was not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) slow: Option<SlowStatus>,
-    /// Why the member sends its clients to other members. Absent if it does not.
+    /// Why the member directs its clients to other members. Absent if it does not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) shedding: Option<SheddingStatus>,
 }
@@ -146,7 +146,7 @@ pub(crate) struct SlowStatus {
 pub(crate) struct SwapStatus {
     /// ID of the slow member, in hexadecimal.
     pub(crate) id: String,
-    /// Its ordinal.
+    /// StatefulSet ordinal of the slow member.
     pub(crate) ordinal: i32,
     /// Ordinal of the additional member that votes in its place.
     pub(crate) extra: i32,

@@ -17,8 +17,8 @@ pub(crate) struct MonitoringSpec {
     /// operator's chart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) enabled: Option<bool>,
-    /// Labels of the PodMonitor, by which a Prometheus selects it. They add to monitoring.labels of
-    /// the chart.
+    /// Labels of the PodMonitor, by which a Prometheus selects it. They are merged with
+    /// monitoring.labels of the chart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) labels: Option<Labels>,
     /// Secret with tls.crt and tls.key for Prometheus. Needed with tls.clientCASecretRef: a

@@ -45,41 +45,41 @@ pub(crate) struct OptionsSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("enum" = ["error", "warn", "info", "debug"]))]
     pub(crate) log_level: Option<String>,
-    /// The history that the leader keeps when it compacts by itself: a time such as 1h, a number of
-    /// revisions such as 1000, or Off. Default: from version 0.3 on, it compacts the older half of
+    /// How much history automatic compaction keeps: a duration such as 1h, a number of revisions
+    /// such as 1000, or Off. Default: from version 0.3 on, the leader compacts the older half of
     /// the history when the quota is nearly reached; earlier versions never compact.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) auto_compaction: Option<AutoCompaction>,
-    /// Largest request, 1Ki to 10Mi. Default: 1.5Mi.
+    /// Maximum request size, 1Ki to 10Mi. Default: 1.5Mi.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) max_request_bytes: Option<Size<KIB, { 10 * MIB }>>,
-    /// Largest response, 1Mi to 2Gi. Default: 1Gi.
+    /// Maximum response size, 1Mi to 2Gi. Default: 1Gi.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) max_response_bytes: Option<Size<MIB, { 2 * GIB }>>,
-    /// Most operations in a transaction. Default: 128.
+    /// Maximum number of operations in a transaction. Default: 128.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_000_000))]
     pub(crate) max_txn_ops: Option<i32>,
-    /// Most keys that a transaction may compare or read while other writes wait. Default: 20000.
-    /// Needs version 0.2 or later.
+    /// Maximum number of keys that a transaction may compare or read while other writes wait.
+    /// Default: 20000. Needs version 0.2 or later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_000_000_000))]
     pub(crate) max_txn_keys: Option<i32>,
-    /// Most concurrent requests and watch streams on one connection. Default: 2048.
+    /// Maximum number of concurrent requests and watch streams on one connection. Default: 2048.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 4, max = 1_000_000_000))]
     pub(crate) max_concurrent_streams: Option<i32>,
     /// Time between progress notifications on idle watches, 100ms to 24h. Default: 10m.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) watch_progress_notify_interval: Option<DurationText>,
-    /// Time between comparisons of all members' data, 1s to 30d. A difference raises the alarm
-    /// CORRUPT. Default: never.
+    /// Time between corruption checks, which compare the data of all members, 1s to 30d. A
+    /// difference raises the alarm CORRUPT. Default: never.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) corrupt_check_time: Option<DurationText>,
     /// The connection of a client that sends pings more often than this is closed. Default: 5s.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) grpc_keepalive_min_time: Option<DurationText>,
-    /// A client that has been silent for this long gets a ping, 1s to 24h. Default: 1m.
+    /// A client that has been inactive for this long gets a ping, 1s to 24h. Default: 1m.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) grpc_keepalive_interval: Option<DurationText>,
     /// Memory for all requests, responses, watchers and connections of clients, at least 16Mi.
@@ -90,19 +90,19 @@ pub(crate) struct OptionsSpec {
     /// is rounded down to a multiple of 4Ki. Default: 64Mi, or 1/32 of a volume below 2Gi.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) segment_bytes: Option<Size<MIB, GIB>>,
-    /// Whether the leader answers reads without asking a majority. This saves a round trip, but can
-    /// return old data if clocks drift by more than 1 % or a virtual machine is paused. Default:
-    /// false.
+    /// Whether the leader serves reads without confirmation from a majority. This saves a round
+    /// trip, but can return stale data if clocks drift by more than 1 % or a virtual machine is
+    /// paused. Default: false.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) lease_reads: Option<bool>,
-    /// What a member does while its clients wait far longer than those of the others. goaway asks them
-    /// to connect again, which moves clients of the Service. hold also lets new connections wait, which
-    /// moves clients that list all members, but stops those that know no other. off does neither.
-    /// Default: goaway. Needs version 0.10 or later.
+    /// How a slow member moves its clients to other members. goaway asks them to reconnect, which
+    /// moves clients of the Service. hold also delays new connections, which moves clients that
+    /// list all members, but blocks those that know no other member. off does neither. Default:
+    /// goaway. Needs version 0.10 or later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) shed_clients: Option<ShedClients>,
-    /// Whether a leader with slow links or a starved CPU hands over to a better voter. Default: true.
-    /// Needs version 0.10 or later.
+    /// Whether a leader that has a slow network or is starved of CPU transfers leadership to a
+    /// better voter. Default: true. Needs version 0.10 or later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) leader_placement: Option<bool>,
 }

@@ -20,7 +20,7 @@ pub(crate) struct PodTemplate {
     #[serde(default)]
     pub(crate) metadata: PodMetadata,
     /// A subset of a pod's spec. A managed MongoDB also uses tolerations, nodeSelector,
-    /// imagePullSecrets and securityContext. The pod of the backup uses all but affinity,
+    /// imagePullSecrets and securityContext. The backup pod uses all but affinity,
     /// topologySpreadConstraints and schedulerName.
     #[serde(default)]
     pub(crate) spec: PodSettings,

@@ -7,13 +7,13 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub(crate) struct RecoveryStatus {
-    /// The lineage that a recovery would end, in hexadecimal.
+    /// The current lineage, which a recovery replaces with a new one, in hexadecimal.
     pub(crate) lineage: String,
     /// ID of the survivor with the newest data, in hexadecimal.
     pub(crate) best: String,
     /// The members that respond and have data, the best one first.
     pub(crate) survivors: Vec<SurvivorStatus>,
-    /// Pods of the voters that do not respond. Their volumes may have newer data.
+    /// Pods of the voters that are unreachable. Their volumes may have newer data.
     pub(crate) silent: Vec<String>,
 }
 

@@ -17,17 +17,17 @@ pub(crate) struct RestoreStatus {
     /// The commands that confirm, cancel or undo the restore.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) advice: Option<String>,
-    /// The restore stops after the proof.
+    /// If true, the restore stops after the test restore.
     pub(crate) dry_run: bool,
-    /// The old data is deleted even if its last write cannot be verified.
+    /// If true, the old data is deleted even if its last write cannot be verified.
     pub(crate) discard: bool,
-    /// The result of the trial restore.
+    /// The result of the test restore.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) target: Option<RestoreTarget>,
-    /// The cluster's revision at the time of the trial restore.
+    /// The cluster's revision at the time of the test restore.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) revision_before: Option<i64>,
-    /// Where the backup has the old data. A restore to this state undoes this one.
+    /// The state in the backup that has the old data. Restore this state to roll back the restore.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) undo: Option<RestoreUndo>,
 }
@@ -62,9 +62,9 @@ pub(crate) struct RestoreTarget {
     pub(crate) keys: i64,
     /// The number of users.
     pub(crate) users: i64,
-    /// The size of the data, counted as for the quota.
+    /// The size of the data, counted in the same way as for the quota.
     pub(crate) bytes: i64,
-    /// Warnings of the trial restore.
+    /// Warnings of the test restore.
     pub(crate) warnings: Vec<String>,
 }
 

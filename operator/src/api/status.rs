@@ -39,13 +39,13 @@ pub(crate) struct RaftClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) import: Option<ImportStatus>,
     /// What spec.backup can restore. The figures are refreshed about every 30 seconds, less often
-    /// with many clusters, and stay while the cluster or the pod of the backup is down.
+    /// with many clusters, and stay while the cluster or the backup pod is down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) backup: Option<BackupStatus>,
     /// The members from which the cluster could continue. Only while the quorum is lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) recovery: Option<RecoveryStatus>,
-    /// The last restore in place that the annotation raftery.dev/restore has asked for.
+    /// The last restore in place that the annotation raftery.dev/restore requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) restore: Option<RestoreStatus>,
     /// The chart's clusterDefaults that apply, in the form of the spec. They are those from when the
@@ -103,7 +103,8 @@ pub(crate) struct RaftClusterStatus {
     /// State of authentication. Absent while it is off and there is no spec.auth.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) auth: Option<AuthStatus>,
-    /// Size of the data, and the room for it. Absent if the members are older than 0.3.0.
+    /// The database size, the quota and the free disk space. Absent if the members are older than
+    /// 0.3.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) storage: Option<StorageStatus>,
     /// Active alarms. The condition Writable tells whether they refuse writes.
@@ -116,10 +117,10 @@ pub(crate) struct RaftClusterStatus {
     /// Number of ledger windows that members deleted before they were exported to MongoDB.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) ledger_windows_lost: Option<i64>,
-    /// The operator's next step, or what it waits for.
+    /// What the operator is doing or waiting for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) plan: Option<String>,
-    /// What a user can do about it, with the command.
+    /// The recommended next step, with the command to run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) advice: Option<String>,
     /// The last values of the annotations that the operator has handled.
@@ -133,10 +134,11 @@ pub(crate) struct RaftClusterStatus {
     )]
     #[schemars(schema_with = "OperatorNotes::schema")]
     pub(crate) operator: OperatorNotes,
-    /// Conditions: Ready, Writable, Reconciling, Stalled, QuorumHealthy, StorageFits, MembersSpread,
-    /// CertificatesReady, PeersIdentified and ClientsAuthenticated; LedgerExported if a MongoDB is configured;
-    /// UsersReady with spec.auth; BackupCurrent with spec.backup, and during a restore; MonitoringReady with monitoring;
-    /// NodeLost while a pod cannot end because its Kubernetes node is not ready.
+    /// Conditions: Ready, Writable, Reconciling, Stalled, QuorumHealthy, StorageFits,
+    /// MembersSpread, CertificatesReady, PeersIdentified and ClientsAuthenticated; LedgerExported
+    /// if a MongoDB is configured; UsersReady with spec.auth; BackupCurrent with spec.backup, and
+    /// during a restore; MonitoringReady with monitoring; NodeLost while a pod cannot terminate
+    /// because its Kubernetes node is not ready.
     #[serde(default, deserialize_with = "lenient::items")]
     #[schemars(extend(
         "x-kubernetes-list-type" = "map",
@@ -196,7 +198,7 @@ pub(crate) struct Handled {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct StorageStatus {
-    /// Keys and values with their history, on the leader.
+    /// The database size on the leader, including old revisions.
     pub(crate) data_bytes: i64,
     /// The limit for dataBytes.
     pub(crate) quota_bytes: i64,

@@ -30,12 +30,13 @@ pub(crate) struct StorageSpec {
     /// storage class allows it, and never shrink.
     #[serde(default = "default_volume_size")]
     pub(crate) size: Size<VOLUME_BYTES_MIN>,
-    /// If set, the volumes grow up to this size before they are full, and a default quota grows with
-    /// them, which restarts the pods one at a time. Their storage class must allow expansion.
+    /// If set, the operator expands the volumes up to this size before they are full, and a default
+    /// quota grows with them, which restarts the pods one at a time. Their storage class must allow
+    /// expansion.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) max_size: Option<Size<VOLUME_BYTES_MIN>>,
     /// Storage class of the volumes. Default: the default storage class of the Kubernetes cluster.
-    /// After a change, the members move to new volumes one at a time.
+    /// After a change, the members migrate to new volumes one at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = OBJECT_NAME))]
     pub(crate) storage_class_name: Option<String>,
@@ -44,12 +45,12 @@ pub(crate) struct StorageSpec {
     /// takes effect while the cluster is paused.
     #[serde(default)]
     pub(crate) when_deleted: WhenDeleted,
-    /// The cluster refuses writes once its data and history have reached this size. From 1Mi to
-    /// size or maxSize; the files can take twice as much. Default: 2Gi, or for a new cluster as much of that as
-    /// its volumes hold. A change restarts the pods one at a time.
+    /// The cluster refuses writes once its database, including old revisions, has reached this
+    /// size. From 1Mi to size or maxSize; the files can take twice as much. Default: 2Gi, or for a
+    /// new cluster as much of that as its volumes hold. A change restarts the pods one at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) quota: Option<Size>,
-    /// Additional annotations for the volume claims, also for that of a managed MongoDB.
+    /// Additional annotations for the PVCs, including that of a managed MongoDB.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) annotations: Option<Annotations>,
 }

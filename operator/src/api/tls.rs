@@ -34,9 +34,9 @@ pub(crate) struct TlsSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     server_secret_ref: Option<SecretRef>,
     /// Secret with ca.crt: the CAs whose certificates give clients access to all data, or with
-    /// spec.auth the rights of the user in their common name. Default: the operator's client CA, with
-    /// a client certificate in the Secret `<name>-client`. Naming another Secret restarts the pods one
-    /// at a time.
+    /// spec.auth the permissions of the user in their common name. Default: the operator's client
+    /// CA, with a client certificate in the Secret `<name>-client`. Naming another Secret restarts
+    /// the pods one at a time.
     #[serde(
         default,
         rename = "clientCASecretRef",
@@ -53,8 +53,8 @@ pub(crate) struct TlsSpec {
     /// two thirds of it, without a restart.
     #[serde(default = "default_certificate_lifetime")]
     certificate_lifetime: DurationText,
-    /// Time that clients get to load the Secret `<name>-client` again, 1s to 8760h. A rotation of
-    /// the CAs waits this long before it uses the new CA, and again before it drops the old one.
+    /// Time that clients get to reload the Secret `<name>-client`, 1s to 8760h. A rotation of the
+    /// CAs waits this long before it uses the new CA, and again before it drops the old one.
     #[serde(default = "default_ca_overlap")]
     ca_overlap: DurationText,
     /// Whether a member's connections must come from an address that its certificate names. Set it

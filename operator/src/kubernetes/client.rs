@@ -44,7 +44,7 @@ fn limit(client: Client, timeout: Duration, metrics: Arc<Metrics>) -> Client {
         async move {
             let answer = sending
                 .await
-                .map_err(|_| format!("the API server did not answer within {timeout:?}"))?;
+                .map_err(|_| format!("the API server did not respond within {timeout:?}"))?;
             Ok::<_, BoxError>(answer?)
         }
     });
@@ -85,7 +85,7 @@ mod tests {
             Arc::clone(&metrics),
         );
         let error = client.apiserver_version().await.unwrap_err();
-        assert!(error.to_string().contains("did not answer"), "{error}");
+        assert!(error.to_string().contains("did not respond"), "{error}");
         assert!(
             metrics
                 .text()

@@ -38,7 +38,7 @@ pub(crate) async fn read_recorded_defaults(
         .map(Some)
         .map_err(|error| Error::Request {
             what: format!(
-                "parse the annotation {DEFAULTS_ANNOTATION} of volume claim {}",
+                "parse the annotation {DEFAULTS_ANNOTATION} of PVC {}",
                 claim.name_any()
             ),
             source: error.into(),

@@ -47,7 +47,7 @@ impl LiveBytes {
             let asking = ask(objects, secrets, desired, snapshot, leader);
             let answer = tokio::time::timeout(ANSWER_TIMEOUT, asking).await;
             self.note(
-                answer.unwrap_or_else(|_| Err(anyhow!("no answer"))),
+                answer.unwrap_or_else(|_| Err(anyhow!("no response"))),
                 Instant::now(),
             );
         }
@@ -58,7 +58,7 @@ impl LiveBytes {
     pub(crate) fn warning(&self) -> Option<(&'static str, String)> {
         let (first, last, why) = self.failure.as_ref()?;
         let note = format!(
-            "the volumes also grow for history, unless spec.storage.quota or \
+            "the volumes are also expanded for old revisions, unless spec.storage.quota or \
              spec.options.autoCompaction is set: cannot read the leader's metrics: {why}"
         );
         (*last - *first >= GIVE_UP_AFTER).then_some(("MetricsUnreadable", note))

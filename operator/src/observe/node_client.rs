@@ -126,7 +126,7 @@ impl NodeClient {
         let node = AdminClient::new(self.channel(pod)?);
         let result = timeout(limit, requests(node))
             .await
-            .unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer")));
+            .unwrap_or_else(|_| Err(Status::deadline_exceeded("no response")));
         if result.is_err() {
             lock(&self.connections).remove(&pod.name_any());
         }

@@ -215,7 +215,7 @@ impl Pass<'_> {
                         .and_then(|it| it.address)
                     && let Err(error) = flush_backup(address).await
                 {
-                    debug!(error, "cannot ask the backup for an upload");
+                    debug!(error, "cannot request an upload from the backup pod");
                 }
                 Box::pin(self.writer(prepared).apply_backup(seen, plan)).await
             }

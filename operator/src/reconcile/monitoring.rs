@@ -98,7 +98,7 @@ fn of_write(
         (Some(_), _) => ConditionValue::no(
             "NameTaken",
             format!(
-                "PodMonitor {name} belongs to somebody else, and the operator does not change it. \
+                "PodMonitor {name} has a different owner, and the operator does not change it. \
                  Run `kubectl delete podmonitor {name} -n {namespace}`, or set \
                  spec.monitoring.enabled to false."
             ),
@@ -109,7 +109,8 @@ fn of_write(
         ),
         (None, None) => {
             let job = members_job(desired);
-            let mut message = format!("PodMonitor {name} gives the members the job {job}");
+            let mut message =
+                format!("PodMonitor {name} scrapes the members with the job label {job}");
             if desired.spec.network.monitoring.is_some() {
                 message.push_str("; spec.network.monitoring must admit Prometheus");
             }
@@ -123,8 +124,9 @@ fn of_error(error: &Error) -> ConditionValue {
     match error.code() {
         Some(404) => ConditionValue::no(
             "CRDMissing",
-            "Kubernetes has no PodMonitors. Install the Prometheus Operator; the PodMonitor \
-             follows within two minutes, or ten with many clusters.",
+            "The PodMonitor CRD is not installed. Install the Prometheus Operator; the \
+             PodMonitor is then created within two minutes, or within ten if there are many \
+             clusters.",
         ),
         Some(400 | 403 | 422) => ConditionValue::no(
             "Refused",

@@ -23,7 +23,7 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
     Some(match stop.outcome(stored) {
         None => ConditionValue::unknown(
             "Stopping",
-            "the members end, and the backup stores their last writes",
+            "the members are shutting down, and the backup is storing their last writes",
         ),
         Some(Outcome::Complete) => ConditionValue::unknown(
             "Stopped",
@@ -40,7 +40,7 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
             let why = match doubt {
                 Doubt::NoLeader => "the cluster had no leader when it stopped",
                 Doubt::NotCurrent => "it was not current when the cluster stopped",
-                Doubt::LateWrites => "clients wrote while the members ended",
+                Doubt::LateWrites => "clients wrote while the members were shutting down",
                 Doubt::OldPod => "a pod before version 0.10.0 does not report its last upload",
             };
             ConditionValue::no(

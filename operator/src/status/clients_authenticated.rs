@@ -21,7 +21,7 @@ pub(super) fn condition(inputs: &StatusInputs<'_>, is_auth_enabled: bool) -> Con
     let demands_login = is_auth_enabled || (has_auth && !inputs.plan.notes.founded);
     let wanted = Some(wanted).filter(|_| demands_login || !has_auth);
     let allows = |way| wanted == Some(way) || inputs.snapshot.served_access().any(|it| it == way);
-    let risk = "whoever can connect to port 2379 can read and change all data";
+    let risk = "anyone who can connect to port 2379 can read and change all data";
     if demands_login && allows(ClientAccess::Plaintext) {
         let message = "clients need a password, but passwords and data are not encrypted";
         ConditionValue::yes("Password", message)

@@ -129,7 +129,7 @@ pub(super) fn node_lost(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
     let pod = inputs.desired.goal.pod_name(*ordinal);
     Some(ConditionValue::yes(
         "PodStuckTerminating",
-        format!("pod {pod} cannot end, because its Kubernetes node is not ready"),
+        format!("pod {pod} cannot terminate, because its Kubernetes node is not ready"),
     ))
 }
 

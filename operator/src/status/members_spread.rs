@@ -16,8 +16,9 @@ pub(super) fn condition(voters: &[&MemberStatus]) -> ConditionValue {
         let count = nodes().filter(|other| *other == node).count();
         if size - count <= size / 2 {
             let message = format!(
-                "Kubernetes node {node} runs {count} of {size} voters, so losing it costs the \
-                 quorum. Add Kubernetes nodes, and set spec.podTemplate.spec.affinity"
+                "Kubernetes node {node} runs {count} of {size} voters, so its failure would \
+                 cause a loss of quorum. Add Kubernetes nodes, and set \
+                 spec.podTemplate.spec.affinity"
             );
             return ConditionValue::no("SharedNode", message);
         }
@@ -35,7 +36,7 @@ pub(super) fn condition(voters: &[&MemberStatus]) -> ConditionValue {
         && nodes().any(|node| survivors(node) <= size / 2)
     {
         let message = format!(
-            "{} is not ready, so losing another Kubernetes node can cost the quorum",
+            "{} is not ready, so losing another Kubernetes node can cause a loss of quorum",
             down.name
         );
         return ConditionValue::no("MemberNotReady", message);

@@ -8,7 +8,7 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
     if reports.values().any(|tls| tls.peer_certificate_shared) {
         return ConditionValue::no(
             "SharedCertificate",
-            "a peer certificate names several members, so one of them could speak for the others",
+            "a peer certificate names several members, so one of them could impersonate the others",
         );
     }
     if inputs.view.identities().next().is_none() {

@@ -15,7 +15,7 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
     if inputs.is_stop_delayed() {
         return ConditionValue::no(
             "Stopping",
-            "spec.replicas is 0, but the pods must not end yet",
+            "spec.replicas is 0, but the pods must keep running for now",
         );
     }
     if wanted == 0 {
@@ -51,9 +51,9 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
     if let Some(failed) = &inputs.plan.notes.failed_rollout {
         let mut pods = voters.iter().map(|placed| view.pod(placed.ordinal));
         let message = if pods.all(|pod| pod.is_some_and(|pod| pod.template != failed.template)) {
-            "the last change of the spec was taken back; all pods have the previous settings"
+            "the last change of the spec was rolled back; all pods have the previous settings"
         } else {
-            "the last change of the spec is being taken back"
+            "the last change of the spec is being rolled back"
         };
         return ConditionValue::no("RolloutFailed", message);
     }

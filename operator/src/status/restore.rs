@@ -34,7 +34,7 @@ pub(super) fn status(inputs: &StatusInputs<'_>) -> Option<RestoreStatus> {
 
 /// Returns the value of `Ready` and `Writable` while clients are locked out. Fenced pods are ready.
 pub(super) fn closed(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
-    let message = "a restore in place keeps clients out; see status.restore";
+    let message = "a restore in place is locking clients out; see status.restore";
     (inputs.view.is_closed_for_restore()).then(|| ConditionValue::no("Restoring", message))
 }
 

@@ -24,7 +24,7 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
             ),
             None => match users_ready::problem(inputs) {
                 Some(problem) => of_problem(&problem),
-                None => ConditionValue::no("NotStalled", "no wait has passed its deadline"),
+                None => ConditionValue::no("NotStalled", "the operator needs no intervention"),
             },
         },
     }

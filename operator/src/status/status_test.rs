@@ -330,7 +330,7 @@ fn a_finished_rollback_reads_as_finished() {
     let status = status_of(&model);
     assert_eq!(reason(&status, "Ready"), ("False", "RolloutFailed"));
     let message = &status.condition("Ready").unwrap().message;
-    assert!(message.contains("was taken back"), "{message}");
+    assert!(message.contains("was rolled back"), "{message}");
     assert_eq!(reason(&status, "Reconciling").0, "False");
 }
 

@@ -152,8 +152,8 @@ fn find_larger_volume(inputs: &StatusInputs<'_>) -> Option<Warning> {
     let grown = grown.filter(|(bytes, _)| Some(*bytes) > max);
     let (bytes, claim) = grown.max_by_key(|(bytes, _)| *bytes)?;
     let message = format!(
-        "volume claim {} has {}, more than spec.storage.size ({}). Volumes never shrink, and new \
-         ones are as large. Correct spec.storage.size",
+        "PVC {} has {}, more than spec.storage.size ({}). Volumes never shrink, and new ones are \
+         as large. Correct spec.storage.size",
         claim.name_any(),
         format_bytes(bytes.unsigned_abs()),
         size.text()

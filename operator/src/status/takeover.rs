@@ -36,7 +36,7 @@ pub(crate) fn status_of_takeover(
         None => (
             TAKING_OVER,
             ConditionValue::yes(TAKING_OVER, summary),
-            ConditionValue::no("NotStalled", "no wait has passed its deadline"),
+            ConditionValue::no("NotStalled", "the operator needs no intervention"),
         ),
     };
     let unknown = || ConditionValue::unknown(reason, "the operator does not observe old members");

@@ -43,7 +43,7 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
             "waiting until all members run version 0.6.0 or later; check that spec.image has such a version",
         ),
         Plan::OldMembers => pending("waiting until all members run version 0.6.0 or later"),
-        Plan::AwaitMutualTls => pending("waiting until all pods ask clients for certificates"),
+        Plan::AwaitMutualTls => pending("waiting until all pods require client certificates"),
         Plan::ReadOnly => pending("the users do not change while the cluster is paused or blocked"),
         Plan::Declare => pending("declaring the users"),
         Plan::Withdraw => pending("deleting the users of the removed spec.auth"),
@@ -72,7 +72,7 @@ pub(super) fn problem(inputs: &StatusInputs<'_>) -> Option<Problem> {
         (
             "OldMembers",
             format!(
-                "spec.auth has no effect, because members of version {} know no users",
+                "spec.auth has no effect, because members of version {} do not support users",
                 users.version
             ),
             format!(
@@ -141,7 +141,8 @@ fn describe_users(inputs: &StatusInputs<'_>) -> String {
         return message.to_owned();
     }
     format!(
-        "{message}. These have no password, and need spec.clientAccess: MutualTLS to log in: {}",
+        "{message}. These users have no password, and need spec.clientAccess: MutualTLS to log \
+         in: {}",
         names.join(", ")
     )
 }

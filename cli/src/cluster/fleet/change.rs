@@ -79,8 +79,8 @@ impl Change<'_> {
         };
         (version_numbers(&args.to) > version_numbers(own)).then(|| {
             format!(
-                "Warning: {} is newer than this program ({own}). Check the number, and upgrade the \
-                 operator first.",
+                "Warning: {} is newer than this binary ({own}). Check the number, and upgrade \
+                 the operator first.",
                 args.to
             )
         })
@@ -167,7 +167,7 @@ impl Change<'_> {
             Self::Restart(_) => None,
             Self::RotateCa { .. } => (cluster.status.conditions.iter())
                 .any(|it| it.is_ca_rotation())
-                .then(|| "an earlier rotation has not ended".to_owned()),
+                .then(|| "an earlier rotation has not finished".to_owned()),
             Self::Upgrade(args) if cluster.spec.image.is_some() && keeps_image(args) => {
                 Some("it has spec.image; add --image or --default-image".to_owned())
             }

@@ -9,7 +9,7 @@ use crate::cluster::evidence::Evidence;
 use crate::cluster::freshness::Freshness;
 use crate::cluster::resource::RaftCluster;
 
-const NO_OPERATOR: &str = "no operator attends to it";
+const NO_OPERATOR: &str = "no operator is managing it";
 
 /// The clusters that were selected at the start. Later ones are not added.
 pub(super) struct Run<'a> {
@@ -168,7 +168,8 @@ impl Entry {
             return (state, excuse.to_owned());
         }
         if self.is_followed && !is_requested {
-            let cause = "somebody took the request back; if a tool applies the manifest from Git, make the change there";
+            let cause = "the request was withdrawn; if a tool applies the manifest from Git, \
+                         make the change there";
             return (State::Failed, cause.to_owned());
         }
         let is_ours = self.is_followed || (is_requested && !is_applied);

@@ -12,7 +12,7 @@ pub(super) fn explain(
     screen: &mut Screen,
 ) {
     if let Some(target) = &restore.target {
-        screen.paragraph("", &format!("A trial restore for {cluster} has succeeded."));
+        screen.paragraph("", &format!("A test restore for {cluster} has succeeded."));
         screen.section();
         let data = format!(
             "revision {} of history {}: {}, {}, {}",
@@ -27,7 +27,8 @@ pub(super) fn explain(
             .revision_before
             .map(|it| format!(" The cluster has reached revision {it}."));
         let lost = format!(
-            "All writes after {}, including those from now on.{} Users and roles outside spec.auth go back too.",
+            "All writes after {}, including those from now on.{} Users and roles outside \
+             spec.auth are rolled back too.",
             target.time,
             present.unwrap_or_default()
         );
@@ -38,21 +39,21 @@ pub(super) fn explain(
     }
     screen.paragraph(
         "Clients: ",
-        "They are locked out until the restore ends. Then they reconnect with the same certificates, \
-         and must list again.",
+        "They are locked out until the restore finishes. Then they reconnect with the same \
+         certificates, and must list their keys again.",
     );
     let undo = match (discards, &cluster.status.leader) {
         (true, _) => {
-            "The old volumes are deleted even if their last write cannot be stored (--discard). Writes \
-             that the backup lacks are then lost for good."
+            "The old volumes are deleted even if their last write cannot be stored (--discard). \
+             Writes that the backup lacks are then lost permanently."
         }
         (false, Some(_)) => {
             "The old volumes are deleted only after the backup has their last write, so a second \
              restore can undo this one."
         }
         (false, None) => {
-            "No member leads, so the last write cannot be stored. The restore will wait until a quorum \
-             returns, or until you give up the old data with --discard."
+            "The cluster has no leader, so the last write cannot be stored. The restore will \
+             wait until a quorum returns, or until you abandon the old data with --discard."
         }
     };
     screen.paragraph("Undo:    ", undo);

@@ -103,7 +103,7 @@ fn wait_for_member(view: &View<'_>, ordinal: u32, is_overdue: bool) -> Report {
     let advice = is_overdue.then(|| {
         format!(
             "The old CAs stay trusted meanwhile. Check that the pod runs and receives Secret \
-             {}-admin with {}. If it cannot return, run {}.",
+             {}-admin with {}. If it cannot be recovered, run {}.",
             view.spec.name,
             view.spec.kubectl(&format!("describe pod {pod}")),
             view.spec.kubectl(&format!("raftery replace {pod}")),

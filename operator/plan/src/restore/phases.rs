@@ -22,8 +22,8 @@ const RESTART_TIME: Duration = Duration::from_secs(90);
 const LEADER_LOST_AFTER: Duration = Duration::from_secs(30);
 const EARLIER_KEYS_MAX: usize = 16;
 const READ_ONLY: &str = "the cluster is paused or blocked";
-const UNPROVEN: &str =
-    "no pod has proven the last change of the spec yet. Wait for its rollout, or undo it";
+const UNPROVEN: &str = "no pod has run successfully with the last change of the spec yet. Wait \
+                        for its rollout, or undo it";
 const NO_LEADER: &str = "no leader with a quorum responds";
 
 /// Returns the notes for this plan.
@@ -238,7 +238,7 @@ fn start_fencing(view: &ClusterView<'_>, note: &mut Note) -> Result<Option<Phase
     } else if let Some(ordinal) = view.volume_kept_by_pod().filter(|_| !note.request.discards) {
         let claim = view.spec.claim_name(ordinal);
         return Err(format!(
-            "claim {claim} is being deleted. Wait until its member has moved"
+            "PVC {claim} is being deleted. Wait until its member has moved"
         ));
     }
     Ok(Some(Phase::Fencing))
@@ -289,7 +289,7 @@ fn await_last_write(view: &ClusterView<'_>, note: &mut Note) -> Result<Option<Ph
 /// Returns why clients may still reach a member.
 fn find_gap_in_fence(view: &ClusterView<'_>) -> Option<String> {
     if !view.creates_pods(true) {
-        return Some("the StatefulSet has not taken the fenced port".to_owned());
+        return Some("the StatefulSet has not been updated to the fenced port".to_owned());
     }
     // The cache may not show a pod yet.
     let missing = || (0..view.pods_requested()).find(|ordinal| view.pod(*ordinal).is_none());
@@ -311,7 +311,7 @@ fn overdue(view: &ClusterView<'_>, note: &mut Note, trouble: Option<String>) -> 
     ));
     let slow = || {
         format!(
-            "the backup's pod has not finished within {} minutes",
+            "the backup pod has not finished within {} minutes",
             limit.as_secs() / 60
         )
     };
@@ -333,11 +333,11 @@ fn check_cluster(view: &ClusterView<'_>, note: &Note) -> Result<(), String> {
         || view.has_ended(asked)
         || (view.notes.recovery.iter()).any(|it| it.ended == asked)
     {
-        "a recovery is under way".to_owned()
+        "a recovery is in progress".to_owned()
     } else if view.spec.replicas == 0 {
         "the cluster is stopped. Start it, so that its last write can be verified".to_owned()
     } else if view.notes.failed_rollout.is_some() || view.observed.has_bad_secret {
-        "new pods would not start with the present spec. Correct it first".to_owned()
+        "new pods would not start with the current spec. Correct it first".to_owned()
     } else if view.lacks_slot() && view.leader.is_some() && !note.is_under_way() {
         UNPROVEN.to_owned()
     } else {
@@ -364,12 +364,14 @@ fn checked_proof<'a>(view: &ClusterView<'a>, note: &Note) -> Result<Option<&'a P
             format_bytes(room.unsigned_abs())
         )
     } else if highest_revision(view) >= Some(proof.new_revision) {
-        "the backup is so far behind that revisions would go back for clients. Wait until the \
-         condition BackupCurrent is true"
+        "the backup is so far behind that clients would see the revision decrease. Wait until \
+         the condition BackupCurrent is true"
             .to_owned()
     } else if let Some(pinned) = pinned.filter(|it| it.revision != proof.revision) {
         let (now, then) = (proof.revision, pinned.revision);
-        format!("the backup now gives revision {now}, but the proof had revision {then}")
+        format!(
+            "the backup now restores to revision {now}, but the test restore had revision {then}"
+        )
     } else {
         return Ok(Some(proof));
     })

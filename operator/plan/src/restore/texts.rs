@@ -14,7 +14,7 @@ impl Note {
             .unwrap_or_default()
             .trim_end_matches('.');
         match self.phase {
-            Phase::Proving => "the backup's pod makes a trial restore".to_owned(),
+            Phase::Proving => "the backup pod is performing a test restore".to_owned(),
             Phase::Proven => format!(
                 "{data} can be restored. That undoes all writes after {}",
                 proof.time
@@ -22,14 +22,14 @@ impl Note {
             Phase::Fencing | Phase::Storing if self.is_held() => {
                 format!("the old data is kept, because its last write is not verified: {cause}")
             }
-            Phase::Fencing => "the members restart to keep clients out".to_owned(),
-            Phase::Storing => "the backup stores and verifies the last write".to_owned(),
+            Phase::Fencing => "the members are restarting to lock clients out".to_owned(),
+            Phase::Storing => "the backup is storing and verifying the last write".to_owned(),
             Phase::Replacing => "the old volumes are being deleted".to_owned(),
-            Phase::Restoring => format!("new members import {data}"),
+            Phase::Restoring => format!("new members are importing {data}"),
 
             Phase::Done => format!("restored {data}"),
             Phase::Refused => format!("nothing was restored: {cause}"),
-            Phase::Cancelled => "nothing was restored: a user has cancelled".to_owned(),
+            Phase::Cancelled => "nothing was restored: a user has cancelled the restore".to_owned(),
         }
     }
 
@@ -47,22 +47,23 @@ impl Note {
         );
         Some(match (self.phase, &self.undo) {
             (Phase::Proven, _) => format!(
-                "To restore it, run {}. To end the trial, run {}.",
+                "To restore it, run {}. To cancel the request, run {}.",
                 annotate(""),
                 annotate(",cancel")
             ),
             _ if self.is_held() && self.request.discards => format!(
-                "It is deleted once the backup's pod has repeated the trial restore. {cancel}"
+                "The old data is deleted once the backup pod has repeated the test restore. \
+                 {cancel}"
             ),
             _ if self.is_held() => format!(
-                "The restore continues once the cause is gone. To give up the writes that the \
-                 backup lacks, run {}. {cancel}",
+                "The restore continues once the cause is resolved. To discard the writes that \
+                 the backup lacks, run {}. {cancel}",
                 annotate(",discard")
             ),
             (Phase::Fencing | Phase::Storing, _) => cancel,
             (Phase::Restoring, _) => {
-                "If the import fails for good, delete the RaftCluster and its volume \
-                claims, and create it with another state in spec.bootstrap.backup."
+                "If the import fails permanently, delete the RaftCluster and its PVCs, and \
+                 create it with a different recovery target in spec.bootstrap.backup."
                     .to_owned()
             }
             (Phase::Done, Some(undo)) => format!(
