@@ -50,7 +50,7 @@ apply by another manager reports a conflict.
 {{- end }}
 {{- range .Values.extraEnv }}
 {{- if has .name (list "POD_NAME" "POD_NAMESPACE" "RAFTERY_NODE_IMAGE" "RAFTERY_MONGODB_IMAGE" "RAFTERY_IMAGE_PULL_SECRETS" "RAFTERY_METRICS_ON_PROBE_PORT" "RAFTERY_POD_MONITORS" "RAFTERY_POD_MONITOR_LABELS" "RAFTERY_PROMETHEUS_NAMESPACE" "RAFTERY_CLUSTER_DEFAULTS" "RAFTERY_INSTALLATION_NAME" "RAFTERY_MAX_CONCURRENT_ROLLOUTS") }}
-{{- fail (printf "extraEnv must not contain %s, because the chart sets this variable" .name) }}
+{{- fail (printf "extraEnv must not contain %s, because the chart sets this environment variable" .name) }}
 {{- end }}
 {{- $variable := deepCopy . }}
 {{- if hasKey . "value" }}{{ $_ := set $variable "value" (include "raftery.text" .value) }}{{ end }}

@@ -17,7 +17,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: Prometheus cannot scrape a member.
-      description: Member {{ $labels.instance }} of {{ $labels.raftcluster }} is down, or does not admit Prometheus.
+      description: Member {{ $labels.instance }} of {{ $labels.raftcluster }} is down, or Prometheus cannot reach it.
       runbook_url: docs/guides/runbooks.md#rafterymemberdown
   - alert: RafteryNoLeader
     # The term is 0 until a new cluster is founded.
@@ -28,22 +28,22 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: A cluster has no leader.
-      description: No member of {{ $labels.raftcluster }} knows a leader, so clients cannot write. Delete no volume.
+      description: No member of {{ $labels.raftcluster }} has a leader, so clients cannot write. Do not delete any volume.
       runbook_url: docs/guides/runbooks.md#rafterynoleader
   - alert: RafteryMemberBehind
     expr: raftery_caught_up == 0
     for: 15m
     labels: {severity: warning}
     annotations:
-      summary: A member does not keep up with its cluster.
-      description: Member {{ $labels.instance }} of {{ $labels.raftcluster }} lacks committed entries, and serves no clients.
+      summary: A member lags behind the leader.
+      description: Member {{ $labels.instance }} of {{ $labels.raftcluster }} is missing committed entries, and does not serve clients.
       runbook_url: docs/guides/runbooks.md#rafterymemberbehind
   - alert: RafteryDataCorrupt
     expr: max by (namespace, raftcluster) (raftery_alarm{alarm="CORRUPT"}) == 1
     labels: {severity: critical}
     annotations:
       summary: Members have different data.
-      description: The alarm CORRUPT is active in {{ $labels.raftcluster }}, which refuses writes.
+      description: The CORRUPT alarm is active in {{ $labels.raftcluster }}, which refuses writes.
       runbook_url: docs/guides/runbooks.md#rafterydatacorrupt
 
 - name: raftery-scores
@@ -69,7 +69,7 @@ groups:
     for: 10m
     labels: {severity: warning}
     annotations:
-      summary: A slow member sends its clients away.
+      summary: A slow member is directing its clients to other members.
       description: >-
         Clients wait {{ $value | humanizeDuration }} at member {{ $labels.instance }} of {{ $labels.raftcluster }},
         far longer than at the others.
@@ -82,7 +82,7 @@ groups:
       summary: A member keeps being penalised.
       description: >-
         Member {{ $labels.instance }} of {{ $labels.raftcluster }} has a Score of {{ $value | humanize }}:
-        it has often been slow, away or restarted.
+        it has often been slow or unreachable, or has restarted often.
       runbook_url: docs/guides/runbooks.md#rafteryscorelow
 
 - name: raftery-space
@@ -95,8 +95,8 @@ groups:
     for: 10m
     labels: {severity: warning}
     annotations:
-      summary: The data nears the quota.
-      description: The data of {{ $labels.raftcluster }} takes {{ $value | humanizePercentage }} of the quota.
+      summary: The database size is close to the quota.
+      description: The data of {{ $labels.raftcluster }} uses {{ $value | humanizePercentage }} of the quota.
       runbook_url: docs/guides/runbooks.md#rafteryquotanearlyfull
   - alert: RafteryVolumeNearlyFull
     expr: raftery_volume_free_bytes / raftery_volume_size_bytes < 0.05
@@ -113,7 +113,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: A cluster is out of space.
-      description: The alarm NOSPACE is active in {{ $labels.raftcluster }}, which accepts only deletes and compactions.
+      description: The NOSPACE alarm is active in {{ $labels.raftcluster }}, which accepts only deletes and compactions.
       runbook_url: docs/guides/runbooks.md#rafterynospace
 
 - name: raftery-certificates
@@ -139,7 +139,7 @@ groups:
     annotations:
       summary: A member cannot load its TLS files.
       description: >-
-        Member {{ $labels.instance }} of {{ $labels.raftcluster }} still uses their previous content, and could not restart.
+        Member {{ $labels.instance }} of {{ $labels.raftcluster }} still uses the previously loaded files, and would fail to start if it were restarted.
       runbook_url: docs/guides/runbooks.md#rafterycertificateunusable
 
 - name: raftery-ledger
@@ -149,8 +149,8 @@ groups:
     for: 15m
     labels: {severity: warning}
     annotations:
-      summary: The export of the ledger fails.
-      description: MongoDB gets no verdicts from {{ $labels.raftcluster }}. Clients are not affected.
+      summary: The export of the ledger to MongoDB is failing.
+      description: MongoDB receives no verdicts from {{ $labels.raftcluster }}. Clients are not affected.
       runbook_url: docs/guides/runbooks.md#rafteryledgerexportfailing
   - alert: RafteryLedgerBacklog
     # Members keep 43,200 batches.
@@ -158,8 +158,8 @@ groups:
     for: 15m
     labels: {severity: warning}
     annotations:
-      summary: Verdicts will be dropped before their export.
-      description: '{{ $value | printf "%.0f" }} batches of {{ $labels.raftcluster }} wait for MongoDB. Members keep 43200.'
+      summary: Verdicts will be dropped before they are exported.
+      description: '{{ $value | printf "%.0f" }} batches of {{ $labels.raftcluster }} are waiting for MongoDB. Members keep at most 43200.'
       runbook_url: docs/guides/runbooks.md#rafteryledgerbacklog
   - alert: RafteryLedgerLost
     # The gauge never falls, so the alert ends an hour after the last loss.
@@ -168,7 +168,7 @@ groups:
       - max by (namespace, raftcluster) (max_over_time(raftery_ledger_lost[1h] offset 1h)) > 0
     labels: {severity: warning}
     annotations:
-      summary: Verdicts were dropped before their export.
+      summary: Verdicts were dropped before they were exported.
       description: '{{ $value | printf "%.0f" }} batches of {{ $labels.raftcluster }} were lost in the last hour.'
       runbook_url: docs/guides/runbooks.md#rafteryledgerlost
 
@@ -180,7 +180,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: Prometheus cannot scrape a backup.
-      description: The backup of {{ $labels.raftcluster }} does not run, or does not admit Prometheus.
+      description: The backup of {{ $labels.raftcluster }} is not running, or Prometheus cannot reach it.
       runbook_url: docs/guides/runbooks.md#rafterybackupdown
   - alert: RafteryBackupFailing
     expr: max by (namespace, raftcluster) (raftery_backup_errors) > 0
@@ -188,7 +188,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: A backup reports errors.
-      description: The backup of {{ $labels.raftcluster }} fails or has a flaw. Its log and its /status have the reason.
+      description: The backup of {{ $labels.raftcluster }} is failing or has found a problem. See its log and its /status endpoint for the cause.
       runbook_url: docs/guides/runbooks.md#rafterybackupfailing
   - alert: RafteryBackupForked
     expr: max by (namespace, raftcluster) (raftery_backup_forks) > 0
@@ -197,7 +197,8 @@ groups:
     annotations:
       summary: A backup has writes that its cluster lacks.
       description: >-
-        {{ $labels.raftcluster }} has gone back, or has started empty. Restore the other history, or choose the present one.
+        {{ $labels.raftcluster }} has returned to older data, or has started empty.
+        Restore the backup history that has the missing writes, or choose the current history.
       runbook_url: docs/guides/runbooks.md#rafterybackupforked
   - alert: RafteryBackupBehind
     # A backup may store its changes only once an hour.
@@ -206,7 +207,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: Recent writes cannot be restored.
-      description: The backup of {{ $labels.raftcluster }} lacks the writes of more than an hour.
+      description: The backup of {{ $labels.raftcluster }} is more than an hour behind the cluster.
       runbook_url: docs/guides/runbooks.md#rafterybackupbehind
   - alert: RafteryBackupUnverified
     expr: time() - max by (namespace, raftcluster) (raftery_backup_verified_timestamp_seconds) > 2 * 86400
@@ -214,5 +215,5 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: A backup is not verified.
-      description: No restore has confirmed the backup of {{ $labels.raftcluster }} in the last two days.
+      description: No test restore has verified the backup of {{ $labels.raftcluster }} in the last two days.
       runbook_url: docs/guides/runbooks.md#rafterybackupunverified

@@ -21,7 +21,7 @@ groups:
     for: 5m
     labels: {severity: warning, namespace: "{{ $labels.raftcluster_namespace }}"}
     annotations:
-      summary: The operator needs a person.
+      summary: The operator needs manual intervention.
       description: >-
         The operator cannot continue by itself. The status names the cause and the next command.
         Run `kubectl raftery status {{ $labels.raftcluster }} -n {{ $labels.raftcluster_namespace }}`.
@@ -38,7 +38,7 @@ groups:
     annotations:
       summary: Clients cannot write.
       description: >-
-        The cluster has no leader, no space, members with different data, or a restore that cannot go on.
+        The cluster has no leader, no space, members with different data, or a restore that cannot continue.
         Run `kubectl raftery status {{ $labels.raftcluster }} -n {{ $labels.raftcluster_namespace }}`.
       runbook_url: docs/guides/runbooks.md#rafterynotwritable
   - alert: RafteryStorageCannotGrow
@@ -64,7 +64,7 @@ groups:
     annotations:
       summary: A backup is not current.
       description: >-
-        The backup does not run, fails or lags, or may lack the last writes of a stopped cluster.
+        The backup is not running, is failing or lagging, or may lack the last writes of a stopped cluster.
         Run `kubectl raftery status {{ $labels.raftcluster }} -n {{ $labels.raftcluster_namespace }}`.
       runbook_url: docs/guides/runbooks.md#rafterybackupnotcurrent
   - alert: RafteryLedgerNotExported
@@ -77,7 +77,7 @@ groups:
     annotations:
       summary: The export of the ledger cannot start.
       description: >-
-        MongoDB does not run, or the members lack its Secret. Clients are not affected.
+        MongoDB is not running, or the members lack its Secret. Clients are not affected.
         Run `kubectl raftery status {{ $labels.raftcluster }} -n {{ $labels.raftcluster_namespace }}`.
       runbook_url: docs/guides/runbooks.md#rafteryledgernotexported
   - alert: RafteryNotMonitored
