@@ -306,7 +306,7 @@ async fn each_way_of_access_finds_its_certificates() -> Result<()> {
             json!({}),
             tls,
             None,
-            Some("the right get on the Secret demo-client"),
+            Some("the permission to get the Secret demo-client"),
         ),
         (
             &open,

@@ -32,11 +32,11 @@ impl Walk<'_> {
     pub(super) fn resolve_difference(&mut self, plan: &Plan) {
         let model = &mut self.model;
         let failed = plan.notes.failed_rollout.as_ref();
-        let has_difference = failed.is_some_and(|it| it.reason.contains("had other data"));
+        let has_difference = failed.is_some_and(|it| it.reason.contains("had data that differs"));
         // The member that was asked for may in turn wait for one that only a person gives up.
         let is_impatient =
             has_difference && plan.stalled.is_some() && model.now.as_second() % 600 < 2;
-        if !plan.summary.contains("had other data") && !is_impatient {
+        if !plan.summary.contains("had data that differs") && !is_impatient {
             return;
         }
         let advice = plan.advice.as_deref().unwrap_or_default();

@@ -15,7 +15,7 @@ fn assert_taken_back(model: &Model) {
     assert_stalled(
         model,
         Obstacle::RolloutFailed,
-        "had other data",
+        "had data that differs",
         "kubectl edit",
     );
     assert_eq!(model.voters().count(), model.spec.replicas as usize);

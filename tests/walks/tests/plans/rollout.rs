@@ -190,7 +190,7 @@ fn a_failure_of_the_second_pod_is_taken_back() {
     assert_stalled(
         &model,
         Obstacle::RolloutFailed,
-        "demo-2 ended with exit code 101",
+        "demo-2 terminated with exit code 101",
         "kubectl edit",
     );
     assert!(model.pods.values().all(|pod| pod.object.ready));

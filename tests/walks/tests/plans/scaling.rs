@@ -99,7 +99,12 @@ fn a_stop_first_rescues_the_data_of_deleted_claims() {
         model.spec.replacements_per_hour_max = 0;
         (0..deleted).for_each(|ordinal| model.delete_claim(ordinal));
         model.edit(|spec| spec.replicas = 0);
-        assert!(model.plan().summary.contains("would end with pod demo-0"));
+        assert!(
+            model
+                .plan()
+                .summary
+                .contains("would be lost with pod demo-0")
+        );
         model.run(300);
         assert_eq!(model.plan().summary, "stopped; the volumes keep the data");
         assert_eq!(model.voters().count(), size as usize);

@@ -35,7 +35,7 @@ async fn older_volumes_are_reported_until_a_person_chooses() -> Outcome {
         .await?
         .restore(&copy)?;
     demo.patch(&json!({ "replicas": 1 })).await?;
-    let both = format!("revision {new}, but the cluster went on from revision {old}");
+    let both = format!("revision {new}, but the cluster continued from revision {old}");
     wait_for_event(&demo, "Forked", &both).await?;
     let status = demo.wait_until("a new history begins", READY_LIMIT, |status| {
         status.backup["fork"]["history"] == history && status.backup["history"] != history
@@ -69,7 +69,7 @@ async fn a_clone_restores_its_own_backup_and_not_its_source() -> Outcome {
     spec["bootstrap"] = json!({ "backup": { "url": url } });
     let demo = clusters::apply(kube, "demo", &spec).await?;
     let own = put(&mut connect(&demo).await?, "key/own").await?;
-    wait_for_event(&demo, "BootstrapIgnored", "another place").await?;
+    wait_for_event(&demo, "BootstrapIgnored", "a different location").await?;
     wait_until_stored(&demo, own).await?;
 
     destroy(&demo).await?;
