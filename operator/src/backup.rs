@@ -169,8 +169,7 @@ pub(crate) fn plan(
         Some(ClientSecret::Managed(_) | ClientSecret::Unwanted) | None => {
             let secret = Holder::Backup.secret_name(name);
             return BackupPlan::Wait(format!(
-                "waiting for Secret {secret}, which the operator creates once the cluster has a \
-                 leader"
+                "waiting for Secret {secret}, which is first written when the cluster has a leader"
             ));
         }
     }

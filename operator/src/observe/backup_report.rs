@@ -73,7 +73,7 @@ pub(crate) async fn flush_backup(address: SocketAddr) -> Result<(), String> {
 async fn call(address: SocketAddr, method: Method, path: &str) -> Result<Bytes, String> {
     match tokio::time::timeout(ANSWER_TIMEOUT, send(address, method, path)).await {
         Ok(answer) => answer.map_err(|error| format_error_chain(&*error)),
-        Err(_) => Err(format!("no response within {ANSWER_TIMEOUT:?}")),
+        Err(_) => Err(format!("no answer within {ANSWER_TIMEOUT:?}")),
     }
 }
 

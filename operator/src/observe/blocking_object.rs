@@ -148,7 +148,7 @@ impl fmt::Display for BlockingObject {
         match &self.problem {
             BlockingReason::Foreign => write!(
                 f,
-                "{kind} {name} exists, but has a different owner. The operator does not change \
+                "{kind} {name} exists, but belongs to somebody else. The operator does not change \
                  it. Remove it, or choose another name for the RaftCluster"
             ),
             BlockingReason::Unlabelled(labels) => {

@@ -26,7 +26,7 @@ pub(super) async fn exchange(
     let exchange = async move {
         let response = sender.send_request(request.body(Body::empty())?).await?;
         let status = response.status();
-        anyhow::ensure!(status.is_success(), "the response has status {status}");
+        anyhow::ensure!(status.is_success(), "the answer is {status}");
         Ok(to_bytes(Body::new(response.into_body()), ANSWER_BYTES_MAX).await?)
     };
     tokio::join!(connection, exchange).1

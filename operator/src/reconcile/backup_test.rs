@@ -404,7 +404,7 @@ async fn a_fork_is_reported_with_both_revisions() {
     report["fork"] = json!({"history": "0001-a", "revision": 90, "clusterRevision": 5});
     run(&mut world, &model, Some(report.clone())).await;
     for words in [
-        "has revision 90, but the cluster continued from revision 5",
+        "has revision 90, but the cluster went on from revision 5",
         "raftery restore demo --history 0001-a",
         "backup choose 's3://b/demo' --history 0002-a",
     ] {

@@ -83,7 +83,7 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
         BackupPlan::Remove => {
             let name = seen.deployment.as_ref()?.metadata.name.as_ref()?;
             let message =
-                format!("Deployment {name} is no longer needed. The backup's objects are kept");
+                format!("Deployment {name} is no longer needed. The backup's objects stay");
             ConditionValue::unknown("Stopping", message)
         }
         BackupPlan::Hold { reason, message } => ConditionValue::no(reason, message),
@@ -116,8 +116,7 @@ pub(crate) fn restore_problem(
         reason: "RestoreFailing",
         summary: known.message.clone(),
         advice: format!(
-            "The restore continues once the cause is resolved; follow it with `kubectl raftery \
-             status {} -n {}`.",
+            "The restore continues once the cause is gone; follow it with `kubectl raftery status {} -n {}`.",
             desired.name(),
             desired.namespace()
         ),
@@ -173,7 +172,7 @@ fn of_pod(
             ),
             None => ConditionValue::unknown(
                 "Starting",
-                format!("Deployment {deployment} is creating its pod"),
+                format!("Deployment {deployment} creates its pod"),
             ),
         };
     };
@@ -192,8 +191,8 @@ fn of_pod(
         BackupPodState::Silent(why) => ConditionValue::unknown(
             "NoContact",
             format!(
-                "pod {name} does not report its status: {why}. Check that port {BACKUP_PORT} \
-                 admits the operator with `kubectl describe networkpolicies -n {namespace}`."
+                "pod {name} gives no status: {why}. Check that port {BACKUP_PORT} admits the operator \
+                 with `kubectl describe networkpolicies -n {namespace}`."
             ),
         ),
         BackupPodState::Reports(report) => of_report(inputs, &workload.job, report),
@@ -228,8 +227,8 @@ fn of_report(inputs: &StatusInputs<'_>, job: &BackupJob, report: &BackupReport) 
             && errors.iter().any(|error| error.contains("--user"));
         let login = match needs_password {
             true => {
-                " With this spec.clientAccess, certificates do not authenticate clients: add the \
-                 keys ETCDCTL_USER and ETCDCTL_PASSWORD to the Secret of credentialsSecretRef."
+                " Certificates don't count with this spec.clientAccess: add the keys ETCDCTL_USER and \
+                     ETCDCTL_PASSWORD to the Secret of credentialsSecretRef."
             }
             false => "",
         };
@@ -252,7 +251,7 @@ fn of_report(inputs: &StatusInputs<'_>, job: &BackupJob, report: &BackupReport) 
         BackupReport::lag_seconds_max(interval),
     );
     if report.is_current(cluster, interval) {
-        return ConditionValue::yes("Current", format!("{url} is up to date with the cluster"));
+        return ConditionValue::yes("Current", format!("{url} follows the cluster"));
     }
     match report.lag_behind(cluster) {
         Some(lag) if lag > limit => ConditionValue::no(
@@ -283,11 +282,12 @@ fn describe_fork(
     let own = own.filter(|own| own != history).unwrap_or("NEW_HISTORY");
     let (name, namespace) = (desired.name(), desired.namespace());
     format!(
-        "history {history} of the backup has revision {revision}, but the cluster continued from \
-         revision {cluster_revision} without it, as after a restore of older volumes. Both are \
-         kept until you choose. To return to the backup's data, run `kubectl raftery restore \
-         {name} --history {history} -n {namespace}`. To keep the cluster's data, run `kubectl \
-         exec deployment/{} -n {namespace} -- /raftery backup choose '{}' --history {own}`.",
+        "history {history} of the backup has revision {revision}, but the cluster went on from \
+         revision {cluster_revision} without it, as after a restore of older volumes. Both are kept \
+         until you choose. To return to the backup's data, run \
+         `kubectl raftery restore {name} --history {history} -n {namespace}`. \
+         To keep the cluster's data, run \
+         `kubectl exec deployment/{} -n {namespace} -- /raftery backup choose '{}' --history {own}`.",
         backup_name(name),
         url.replace('\'', r"'\''")
     )

@@ -289,7 +289,7 @@ fn await_last_write(view: &ClusterView<'_>, note: &mut Note) -> Result<Option<Ph
 /// Returns why clients may still reach a member.
 fn find_gap_in_fence(view: &ClusterView<'_>) -> Option<String> {
     if !view.creates_pods(true) {
-        return Some("the StatefulSet has not been updated to the fenced port".to_owned());
+        return Some("the StatefulSet has not taken the fenced port".to_owned());
     }
     // The cache may not show a pod yet.
     let missing = || (0..view.pods_requested()).find(|ordinal| view.pod(*ordinal).is_none());
@@ -311,7 +311,7 @@ fn overdue(view: &ClusterView<'_>, note: &mut Note, trouble: Option<String>) -> 
     ));
     let slow = || {
         format!(
-            "the backup pod has not finished within {} minutes",
+            "the backup's pod has not finished within {} minutes",
             limit.as_secs() / 60
         )
     };

@@ -35,7 +35,7 @@ async fn older_volumes_are_reported_until_a_person_chooses() -> Outcome {
         .await?
         .restore(&copy)?;
     demo.patch(&json!({ "replicas": 1 })).await?;
-    let both = format!("revision {new}, but the cluster continued from revision {old}");
+    let both = format!("revision {new}, but the cluster went on from revision {old}");
     wait_for_event(&demo, "Forked", &both).await?;
     let status = demo.wait_until("a new history begins", READY_LIMIT, |status| {
         status.backup["fork"]["history"] == history && status.backup["history"] != history
