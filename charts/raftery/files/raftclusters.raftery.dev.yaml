@@ -66,18 +66,18 @@ spec:
               auth:
                 description: |-
                   If set, clients must log in as a user, with a certificate or a password. The Secret
-                  `<name>-client` keeps all rights. Removing this field deletes its users, and leaves
+                  `<name>-client` keeps all permissions. Removing this field deletes its users, and leaves
                   authentication on. Needs version 0.6 or later, and restarts no pod.
                 properties:
                   users:
                     description: |-
                       Each user gets the Secret `<name>-user-<user>` with a certificate, unless
-                      tls.clientCASecretRef is set. An existing user of the same name is taken over.
+                      tls.clientCASecretRef is set. An existing user of the same name is adopted.
                     items:
-                      description: A user and its rights.
+                      description: A user and its permissions.
                       properties:
                         name:
-                          description: Name of the user, and common name of its certificates. The user root has all rights.
+                          description: Name of the user, and common name of its certificates. The user root has all permissions.
                           maxLength: 63
                           minLength: 1
                           type: string
@@ -86,8 +86,8 @@ spec:
                             rule: self.matches(r'^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
                         passwordSecretRef:
                           description: |-
-                            Secret with the user's password: one line of at most 72 bytes. A final line break does not
-                            count. Default: the user can only present a certificate.
+                            Secret with the user's password: one line of at most 72 bytes. A final line break is
+                            ignored. Default: the user can only log in with a certificate.
                           properties:
                             key:
                               default: password
@@ -143,11 +143,12 @@ spec:
                 type: object
               backup:
                 description: |-
-                  If set, the Deployment `<name>-backup` stores every change outside the cluster. Needs version
-                  0.6 or later, and restarts no member. Removing this field keeps what is stored.
+                  If set, the Deployment `<name>-backup` continuously backs up the cluster to object storage
+                  or a PVC. Needs version 0.6 or later, and restarts no member. Removing this field keeps the
+                  existing backup.
                 properties:
                   caSecretRef:
-                    description: Secret with the CA of a private object store. The public CAs stay trusted.
+                    description: Secret with the CA of the object storage. The public CAs stay trusted.
                     properties:
                       key:
                         default: ca.crt
@@ -187,8 +188,8 @@ spec:
                     type: object
                   credentialsSecretRef:
                     description: |-
-                      Secret whose keys become variables of the pod, such as AWS_ACCESS_KEY_ID and
-                      AWS_SECRET_ACCESS_KEY. Without it, the pod uses its identity in the cloud.
+                      Secret whose keys become environment variables of the pod, such as AWS_ACCESS_KEY_ID and
+                      AWS_SECRET_ACCESS_KEY. Without it, the pod uses its cloud identity.
                     properties:
                       name:
                         description: Name of the Secret.
@@ -202,12 +203,14 @@ spec:
                     - name
                     type: object
                   env:
-                    description: Variables of the pod that are no secrets, such as AWS_REGION and AWS_ENDPOINT_URL.
+                    description: |-
+                      Environment variables of the pod that are not secret, such as AWS_REGION and
+                      AWS_ENDPOINT_URL.
                     items:
-                      description: A variable of the pod.
+                      description: An environment variable of the pod.
                       properties:
                         name:
-                          description: Name of the variable.
+                          description: Name of the environment variable.
                           maxLength: 128
                           minLength: 1
                           type: string
@@ -229,7 +232,9 @@ spec:
                     x-kubernetes-list-type: map
                   interval:
                     default: 10s
-                    description: Changes are stored this often, 1s to 1h. A disaster loses about this much time of writes.
+                    description: |-
+                      How often changes are uploaded, from 1s to 1h. This is approximately the recovery point
+                      objective (RPO).
                     maxLength: 32
                     type: string
                     x-kubernetes-validations:
@@ -237,8 +242,9 @@ spec:
                       rule: self.matches(r'^[0-9]+(\.[0-9]+)?(ms|s|m|h|d)([0-9]+(\.[0-9]+)?(ms|s|m|h))*$')
                   keySecretRef:
                     description: |-
-                      Secret with a file of `age-keygen`. Its first key encrypts the backup, and each may decrypt.
-                      Keep a copy outside Kubernetes. Without it, the backup is not encrypted.
+                      Secret with a key file from `age-keygen`. Its first key encrypts the backup, and any of its
+                      keys can decrypt it. Keep a copy outside Kubernetes. Without it, the backup is not
+                      encrypted.
                     properties:
                       key:
                         default: key
@@ -349,7 +355,9 @@ spec:
                     type: object
                   retention:
                     default: 168h
-                    description: How far back a restore can go, 1h to 87600h. The newest verified data is never deleted.
+                    description: |-
+                      How far back a point-in-time recovery can go, from 1h to 87600h. The newest verified data is
+                      never deleted.
                     maxLength: 32
                     type: string
                     x-kubernetes-validations:
@@ -367,8 +375,8 @@ spec:
                       rule: self.matches(r'^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')
                   serviceAccountName:
                     description: |-
-                      Service account of the pod, for its identity in the cloud. It must exist. Without it, the
-                      pod has that of the members.
+                      Service account of the pod, for its cloud identity. It must exist. Without it, the pod uses
+                      the members' service account.
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -386,8 +394,8 @@ spec:
                       rule: self.matches(r'^((s3|gs|az)://[-._A-Za-z0-9]+(/[^?#\s]*)?|file:///backup(/[_A-Za-z0-9][-._A-Za-z0-9]*)+/?)$')
                   volumeClaimName:
                     description: |-
-                      An existing PersistentVolumeClaim for a file:// URL, in which it is the directory /backup.
-                      The operator never changes or deletes it.
+                      An existing PersistentVolumeClaim for a file:// URL, which refers to it as /backup. The
+                      operator never changes or deletes it.
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -547,11 +555,10 @@ spec:
                   backup:
                     description: |-
                       If set, the new cluster serves no client until a backup is restored into it. A cluster that
-                      has data keeps it. Each setting that is left out is that of spec.backup. Needs version 0.7 or
-                      later.
+                      has data keeps it. Omitted settings are taken from spec.backup. Needs version 0.7 or later.
                     properties:
                       caSecretRef:
-                        description: Secret with the CA of a private object store. The public CAs stay trusted.
+                        description: Secret with the CA of the object storage. The public CAs stay trusted.
                         properties:
                           key:
                             default: ca.crt
@@ -591,8 +598,8 @@ spec:
                         type: object
                       credentialsSecretRef:
                         description: |-
-                          Secret whose keys become variables of the pod, such as AWS_ACCESS_KEY_ID and
-                          AWS_SECRET_ACCESS_KEY. Without it, the pod uses its identity in the cloud.
+                          Secret whose keys become environment variables of the pod, such as AWS_ACCESS_KEY_ID and
+                          AWS_SECRET_ACCESS_KEY. Without it, the pod uses its cloud identity.
                         properties:
                           name:
                             description: Name of the Secret.
@@ -606,12 +613,14 @@ spec:
                         - name
                         type: object
                       env:
-                        description: Variables of the pod that are no secrets, such as AWS_REGION and AWS_ENDPOINT_URL.
+                        description: |-
+                          Environment variables of the pod that are not secret, such as AWS_REGION and
+                          AWS_ENDPOINT_URL.
                         items:
-                          description: A variable of the pod.
+                          description: An environment variable of the pod.
                           properties:
                             name:
-                              description: Name of the variable.
+                              description: Name of the environment variable.
                               maxLength: 128
                               minLength: 1
                               type: string
@@ -633,8 +642,8 @@ spec:
                         x-kubernetes-list-type: map
                       history:
                         description: |-
-                          The history to restore from. Only needed if the backup has several that don't continue each
-                          other.
+                          The backup history (like a PostgreSQL timeline) to restore from. Only needed if the backup
+                          has several that don't continue each other.
                         maxLength: 32
                         type: string
                         x-kubernetes-validations:
@@ -643,16 +652,18 @@ spec:
                       ifMissing:
                         default: Fail
                         description: |-
-                          The policy for a URL that can be listed and has no object. With Fail, the cluster keeps
-                          waiting. With StartEmpty, it starts without data, unless time, revision or history is set.
+                          What happens if there is no backup, which means that the URL can be listed and contains no
+                          objects. With Fail, the cluster keeps waiting. With StartEmpty, it starts without data,
+                          unless time, revision or history is set.
                         enum:
                         - Fail
                         - StartEmpty
                         type: string
                       keySecretRef:
                         description: |-
-                          Secret with a file of `age-keygen`. Its first key encrypts the backup, and each may decrypt.
-                          Keep a copy outside Kubernetes. Without it, the backup is not encrypted.
+                          Secret with a key file from `age-keygen`. Its first key encrypts the backup, and any of its
+                          keys can decrypt it. Keep a copy outside Kubernetes. Without it, the backup is not
+                          encrypted.
                         properties:
                           key:
                             default: key
@@ -762,7 +773,7 @@ spec:
                             type: object
                         type: object
                       revision:
-                        description: 'Restores the data as it was at this revision. Default: the newest.'
+                        description: 'Restores the data as it was at this revision. Default: the newest data.'
                         format: int64
                         minimum: 1.0
                         type: integer
@@ -778,8 +789,8 @@ spec:
                           rule: self.matches(r'^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')
                       serviceAccountName:
                         description: |-
-                          Service account of the pod, for its identity in the cloud. It must exist. Without it, the
-                          pod has that of the members.
+                          Service account of the pod, for its cloud identity. It must exist. Without it, the pod uses
+                          the members' service account.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -787,7 +798,9 @@ spec:
                         - message: must be a name of lower-case letters, digits, '-' and '.' that begins and ends with a letter or digit
                           rule: self.matches(r'^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')
                       time:
-                        description: 'Restores the data as it was at this time, such as 2027-01-05T10:00:00Z. Default: the newest.'
+                        description: |-
+                          Point-in-time recovery: restores the data as it was at this time, such as
+                          2027-01-05T10:00:00Z. Default: the newest data.
                         maxLength: 40
                         type: string
                         x-kubernetes-validations:
@@ -804,8 +817,8 @@ spec:
                           rule: self.matches(r'^((s3|gs|az)://[-._A-Za-z0-9]+(/[^?#\s]*)?|file:///backup(/[_A-Za-z0-9][-._A-Za-z0-9]*)+/?)$')
                       volumeClaimName:
                         description: |-
-                          An existing PersistentVolumeClaim for a file:// URL, in which it is the directory /backup.
-                          The operator never changes or deletes it.
+                          An existing PersistentVolumeClaim for a file:// URL, which refers to it as /backup. The
+                          operator never changes or deletes it.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -952,13 +965,13 @@ spec:
               deletionProtection:
                 description: |-
                   If true, the admission policy of the operator's chart refuses to delete this RaftCluster. It
-                  doesn't protect the volume claims, or against the deletion of the CRD.
+                  doesn't protect the PVCs, or against the deletion of the CRD.
                 type: boolean
               disruptionBudget:
                 default: true
                 description: |-
-                  Whether a PodDisruptionBudget keeps drains from costing the quorum. With one or two members
-                  it blocks every drain.
+                  Whether a PodDisruptionBudget prevents node drains from causing a loss of quorum. With one
+                  or two members it blocks every drain.
                 type: boolean
               healing:
                 default:
@@ -972,10 +985,11 @@ spec:
                     description: |-
                       How the operator handles a member that responds but is much slower than the others: slow in
                       10 of the last 30 minutes, or a score of -500 or less. Observe reports it in events.
-                      Transfer also moves leadership away from it, if it leads and has not handed over by itself
-                      within a minute. Replace also replaces it, after adding another member first, so that the
-                      number of voters never drops. The annotation raftery.dev/veto-fail-slow limits this to
-                      events: set it to "true" for all members, or to a comma-separated list of pod names.
+                      Transfer also moves leadership away from it, if it is the leader and has not transferred
+                      leadership itself within a minute. Replace also replaces it, after adding another member
+                      first, so that the number of voters never drops. The annotation raftery.dev/veto-fail-slow
+                      limits this to events: set it to "true" for all members, or to a comma-separated list of pod
+                      names.
                     enum:
                     - Observe
                     - Transfer
@@ -984,14 +998,14 @@ spec:
                   leaveCordonedNodes:
                     description: |-
                       If true, a member whose volume is bound to a cordoned Kubernetes node moves to another node,
-                      so that drains end without a person. Its successor joins first, and then its volume is
-                      deleted. Default: false.
+                      so that drains complete without manual intervention. The new member joins first, and then
+                      the old volume is deleted. Default: false.
                     type: boolean
                   maxReplacementsPerHour:
                     default: 2
                     description: |-
-                      Maximum number of replacements that the operator starts by itself within an hour. Those of
-                      members whose volume claim is being deleted don't count.
+                      Maximum number of replacements that the operator starts automatically within an hour.
+                      Replacements of members whose PVC is being deleted don't count.
                     format: int32
                     maximum: 1000.0
                     minimum: 0.0
@@ -1049,8 +1063,8 @@ spec:
                   rule: self.matches(r'^\S+$')
               inheritedMetadata:
                 description: |-
-                  Labels and annotations of all objects that the operator creates, including pods and volume
-                  claims. A change restarts the pods one at a time.
+                  Labels and annotations of all objects that the operator creates, including pods and PVCs. A
+                  change restarts the pods one at a time.
                 properties:
                   annotations:
                     additionalProperties:
@@ -1206,8 +1220,8 @@ spec:
                                   rule: (oldSelf.hasValue() && oldSelf.value() == self) || ((type(self) == int || self.matches(r'^[0-9]*\.?[0-9]+([KMGTPE]i|[kMGTPE]|[eE][0-9]{1,2})?$')) && !quantity(string(self)).isLessThan(quantity('1Mi')) && !quantity(string(self)).isGreaterThan(quantity('1Ei')))
                               storageClassName:
                                 description: |-
-                                  Storage class of the volume. Default: the default storage class of the Kubernetes cluster.
-                                  A change only takes effect while the claim has no volume yet.
+                                  Storage class of the volume. Default: the default storage class of the Kubernetes cluster. A
+                                  change only takes effect while the PVC has no volume yet.
                                 maxLength: 253
                                 minLength: 1
                                 type: string
@@ -1313,8 +1327,8 @@ spec:
                       - message: must be a label value of letters, digits, '-', '_' and '.' that begins and ends with a letter or digit
                         rule: self.matches(r'^([A-Za-z0-9]([-_.A-Za-z0-9]*[A-Za-z0-9])?)?$')
                     description: |-
-                      Labels of the PodMonitor, by which a Prometheus selects it. They add to monitoring.labels of
-                      the chart.
+                      Labels of the PodMonitor, by which a Prometheus selects it. They are merged with
+                      monitoring.labels of the chart.
                     maxProperties: 64
                     type: object
                     x-kubernetes-validations:
@@ -1522,8 +1536,8 @@ spec:
                     type: boolean
                   autoCompaction:
                     description: |-
-                      The history that the leader keeps when it compacts by itself: a time such as 1h, a number of
-                      revisions such as 1000, or Off. Default: from version 0.3 on, it compacts the older half of
+                      How much history automatic compaction keeps: a duration such as 1h, a number of revisions
+                      such as 1000, or Off. Default: from version 0.3 on, the leader compacts the older half of
                       the history when the quota is nearly reached; earlier versions never compact.
                     maxItems: 0
                     maxProperties: 0
@@ -1539,8 +1553,8 @@ spec:
                     x-kubernetes-preserve-unknown-fields: true
                   corruptCheckTime:
                     description: |-
-                      Time between comparisons of all members' data, 1s to 30d. A difference raises the alarm
-                      CORRUPT. Default: never.
+                      Time between corruption checks, which compare the data of all members, 1s to 30d. A
+                      difference raises the alarm CORRUPT. Default: never.
                     maxLength: 32
                     type: string
                     x-kubernetes-validations:
@@ -1556,7 +1570,7 @@ spec:
                     - message: must be a duration with the units d, h, m, s or ms, such as 100ms, 1m30s, 1.5h or 7d
                       rule: self.matches(r'^[0-9]+(\.[0-9]+)?(ms|s|m|h|d)([0-9]+(\.[0-9]+)?(ms|s|m|h))*$')
                   grpcKeepaliveInterval:
-                    description: 'A client that has been silent for this long gets a ping, 1s to 24h. Default: 1m.'
+                    description: 'A client that has been inactive for this long gets a ping, 1s to 24h. Default: 1m.'
                     maxLength: 32
                     type: string
                     x-kubernetes-validations:
@@ -1578,14 +1592,14 @@ spec:
                       rule: self.matches(r'^[0-9]+(\.[0-9]+)?(ms|s|m|h|d)([0-9]+(\.[0-9]+)?(ms|s|m|h))*$')
                   leaderPlacement:
                     description: |-
-                      Whether a leader with slow links or a starved CPU hands over to a better voter. Default: true.
-                      Needs version 0.10 or later.
+                      Whether a leader that has a slow network or is starved of CPU transfers leadership to a
+                      better voter. Default: true. Needs version 0.10 or later.
                     type: boolean
                   leaseReads:
                     description: |-
-                      Whether the leader answers reads without asking a majority. This saves a round trip, but can
-                      return old data if clocks drift by more than 1 % or a virtual machine is paused. Default:
-                      false.
+                      Whether the leader serves reads without confirmation from a majority. This saves a round
+                      trip, but can return stale data if clocks drift by more than 1 % or a virtual machine is
+                      paused. Default: false.
                     type: boolean
                   logLevel:
                     description: 'Level of the nodes'' logs. Default: info.'
@@ -1596,13 +1610,13 @@ spec:
                     - debug
                     type: string
                   maxConcurrentStreams:
-                    description: 'Most concurrent requests and watch streams on one connection. Default: 2048.'
+                    description: 'Maximum number of concurrent requests and watch streams on one connection. Default: 2048.'
                     format: int32
                     maximum: 1000000000.0
                     minimum: 4.0
                     type: integer
                   maxRequestBytes:
-                    description: 'Largest request, 1Ki to 10Mi. Default: 1.5Mi.'
+                    description: 'Maximum request size, 1Ki to 10Mi. Default: 1.5Mi.'
                     maxLength: 32
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -1610,7 +1624,7 @@ spec:
                       optionalOldSelf: true
                       rule: (oldSelf.hasValue() && oldSelf.value() == self) || ((type(self) == int || self.matches(r'^[0-9]*\.?[0-9]+([KMGTPE]i|[kMGTPE]|[eE][0-9]{1,2})?$')) && !quantity(string(self)).isLessThan(quantity('1Ki')) && !quantity(string(self)).isGreaterThan(quantity('10Mi')))
                   maxResponseBytes:
-                    description: 'Largest response, 1Mi to 2Gi. Default: 1Gi.'
+                    description: 'Maximum response size, 1Mi to 2Gi. Default: 1Gi.'
                     maxLength: 32
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -1619,14 +1633,14 @@ spec:
                       rule: (oldSelf.hasValue() && oldSelf.value() == self) || ((type(self) == int || self.matches(r'^[0-9]*\.?[0-9]+([KMGTPE]i|[kMGTPE]|[eE][0-9]{1,2})?$')) && !quantity(string(self)).isLessThan(quantity('1Mi')) && !quantity(string(self)).isGreaterThan(quantity('2Gi')))
                   maxTxnKeys:
                     description: |-
-                      Most keys that a transaction may compare or read while other writes wait. Default: 20000.
-                      Needs version 0.2 or later.
+                      Maximum number of keys that a transaction may compare or read while other writes wait.
+                      Default: 20000. Needs version 0.2 or later.
                     format: int32
                     maximum: 1000000000.0
                     minimum: 1.0
                     type: integer
                   maxTxnOps:
-                    description: 'Most operations in a transaction. Default: 128.'
+                    description: 'Maximum number of operations in a transaction. Default: 128.'
                     format: int32
                     maximum: 1000000.0
                     minimum: 1.0
@@ -1653,10 +1667,10 @@ spec:
                       rule: (oldSelf.hasValue() && oldSelf.value() == self) || ((type(self) == int || self.matches(r'^[0-9]*\.?[0-9]+([KMGTPE]i|[kMGTPE]|[eE][0-9]{1,2})?$')) && !quantity(string(self)).isLessThan(quantity('1Mi')) && !quantity(string(self)).isGreaterThan(quantity('1Gi')))
                   shedClients:
                     description: |-
-                      What a member does while its clients wait far longer than those of the others. goaway asks them
-                      to connect again, which moves clients of the Service. hold also lets new connections wait, which
-                      moves clients that list all members, but stops those that know no other. off does neither.
-                      Default: goaway. Needs version 0.10 or later.
+                      How a slow member moves its clients to other members. goaway asks them to reconnect, which
+                      moves clients of the Service. hold also delays new connections, which moves clients that
+                      list all members, but blocks those that know no other member. off does neither. Default:
+                      goaway. Needs version 0.10 or later.
                     maxItems: 0
                     maxProperties: 0
                     maximum: 0.0
@@ -2441,7 +2455,7 @@ spec:
                     default: {}
                     description: |-
                       A subset of a pod's spec. A managed MongoDB also uses tolerations, nodeSelector,
-                      imagePullSecrets and securityContext. The pod of the backup uses all but affinity,
+                      imagePullSecrets and securityContext. The backup pod uses all but affinity,
                       topologySpreadConstraints and schedulerName.
                     properties:
                       affinity:
@@ -3395,9 +3409,9 @@ spec:
                 type: integer
               resources:
                 description: |-
-                  CPU and memory of each member. Default: what a LimitRange of the namespace says, or else
-                  requests of 50m and 128Mi and no limits, because all members hold the same data and would
-                  reach a limit together. A change restarts the pods one at a time.
+                  CPU and memory of each member. Default: the defaults of a LimitRange in the namespace, or
+                  else requests of 50m and 128Mi and no limits, because all members hold the same data and
+                  would reach a limit together. A change restarts the pods one at a time.
                 properties:
                   claims:
                     description: |-
@@ -3514,7 +3528,7 @@ spec:
                     additionalProperties:
                       maxLength: 2048
                       type: string
-                    description: Additional annotations for the volume claims, also for that of a managed MongoDB.
+                    description: Additional annotations for the PVCs, including that of a managed MongoDB.
                     maxProperties: 64
                     type: object
                     x-kubernetes-validations:
@@ -3524,8 +3538,9 @@ spec:
                       rule: self.all(k, k.size() <= 253 && k.matches(r'^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-_.A-Za-z0-9]{0,61}[A-Za-z0-9])?$'))
                   maxSize:
                     description: |-
-                      If set, the volumes grow up to this size before they are full, and a default quota grows with
-                      them, which restarts the pods one at a time. Their storage class must allow expansion.
+                      If set, the operator expands the volumes up to this size before they are full, and a default
+                      quota grows with them, which restarts the pods one at a time. Their storage class must allow
+                      expansion.
                     maxLength: 32
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -3534,9 +3549,9 @@ spec:
                       rule: (oldSelf.hasValue() && oldSelf.value() == self) || ((type(self) == int || self.matches(r'^[0-9]*\.?[0-9]+([KMGTPE]i|[kMGTPE]|[eE][0-9]{1,2})?$')) && !quantity(string(self)).isLessThan(quantity('64Mi')) && !quantity(string(self)).isGreaterThan(quantity('1Ei')))
                   quota:
                     description: |-
-                      The cluster refuses writes once its data and history have reached this size. From 1Mi to
-                      size or maxSize; the files can take twice as much. Default: 2Gi, or for a new cluster as much of that as
-                      its volumes hold. A change restarts the pods one at a time.
+                      The cluster refuses writes once its database, including old revisions, has reached this
+                      size. From 1Mi to size or maxSize; the files can take twice as much. Default: 2Gi, or for a
+                      new cluster as much of that as its volumes hold. A change restarts the pods one at a time.
                     maxLength: 32
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -3557,7 +3572,7 @@ spec:
                   storageClassName:
                     description: |-
                       Storage class of the volumes. Default: the default storage class of the Kubernetes cluster.
-                      After a change, the members move to new volumes one at a time.
+                      After a change, the members migrate to new volumes one at a time.
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -3592,8 +3607,8 @@ spec:
                   caOverlap:
                     default: 24h
                     description: |-
-                      Time that clients get to load the Secret `<name>-client` again, 1s to 8760h. A rotation of
-                      the CAs waits this long before it uses the new CA, and again before it drops the old one.
+                      Time that clients get to reload the Secret `<name>-client`, 1s to 8760h. A rotation of the
+                      CAs waits this long before it uses the new CA, and again before it drops the old one.
                     maxLength: 32
                     type: string
                     x-kubernetes-validations:
@@ -3612,9 +3627,9 @@ spec:
                   clientCASecretRef:
                     description: |-
                       Secret with ca.crt: the CAs whose certificates give clients access to all data, or with
-                      spec.auth the rights of the user in their common name. Default: the operator's client CA, with
-                      a client certificate in the Secret `<name>-client`. Naming another Secret restarts the pods one
-                      at a time.
+                      spec.auth the permissions of the user in their common name. Default: the operator's client
+                      CA, with a client certificate in the Secret `<name>-client`. Naming another Secret restarts
+                      the pods one at a time.
                     properties:
                       name:
                         description: Name of the Secret.
@@ -3720,7 +3735,7 @@ spec:
             description: Observed state of the cluster, and what the operator does next.
             properties:
               advice:
-                description: What a user can do about it, with the command.
+                description: The recommended next step, with the command to run.
                 type: string
               alarms:
                 description: Active alarms. The condition Writable tells whether they refuse writes.
@@ -3757,17 +3772,19 @@ spec:
               backup:
                 description: |-
                   What spec.backup can restore. The figures are refreshed about every 30 seconds, less often
-                  with many clusters, and stay while the cluster or the pod of the backup is down.
+                  with many clusters, and stay while the cluster or the backup pod is down.
                 properties:
                   complete:
                     description: 'While the cluster is stopped: whether the backup has all its writes. Absent if that is unknown.'
                     type: boolean
                   fork:
-                    description: Set while another history has writes that the cluster lacks, until a person has chosen one.
+                    description: |-
+                      Set while another history has writes that the cluster lacks, until you choose one of the
+                      histories.
                     properties:
                       clusterRevision:
                         default: 0
-                        description: The revision at which the cluster's present history began.
+                        description: The revision at which the cluster's current history began.
                         format: int64
                         type: integer
                       history:
@@ -3781,10 +3798,14 @@ spec:
                         type: integer
                     type: object
                   history:
-                    description: 'The history to which changes are added: an unbroken sequence of one cluster''s revisions.'
+                    description: |-
+                      The backup history to which changes are added. Like a PostgreSQL timeline, a history is an
+                      unbroken sequence of one cluster's revisions.
                     type: string
                   recoverableFrom:
-                    description: A restore can go to any time from this one to recoverableUntil.
+                    description: |-
+                      The start of the recovery window. A point-in-time recovery can target any time from this one
+                      to recoverableUntil.
                     format: date-time
                     type: string
                   recoverableUntil:
@@ -3804,7 +3825,7 @@ spec:
                     description: The backup that the other fields describe.
                     type: string
                   verifiedAt:
-                    description: When a trial restore last had the same hash as the cluster.
+                    description: The time of the last test restore whose hash matched the cluster's.
                     format: date-time
                     type: string
                 type: object
@@ -3821,10 +3842,11 @@ spec:
               conditions:
                 default: []
                 description: |-
-                  Conditions: Ready, Writable, Reconciling, Stalled, QuorumHealthy, StorageFits, MembersSpread,
-                  CertificatesReady, PeersIdentified and ClientsAuthenticated; LedgerExported if a MongoDB is configured;
-                  UsersReady with spec.auth; BackupCurrent with spec.backup, and during a restore; MonitoringReady with monitoring;
-                  NodeLost while a pod cannot end because its Kubernetes node is not ready.
+                  Conditions: Ready, Writable, Reconciling, Stalled, QuorumHealthy, StorageFits,
+                  MembersSpread, CertificatesReady, PeersIdentified and ClientsAuthenticated; LedgerExported
+                  if a MongoDB is configured; UsersReady with spec.auth; BackupCurrent with spec.backup, and
+                  during a restore; MonitoringReady with monitoring; NodeLost while a pod cannot terminate
+                  because its Kubernetes node is not ready.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -3899,7 +3921,7 @@ spec:
                 properties:
                   doneBytes:
                     default: 0
-                    description: How much is imported, counted as for the quota.
+                    description: The number of bytes imported so far, counted in the same way as for the quota.
                     format: int64
                     type: integer
                   phase:
@@ -3919,7 +3941,7 @@ spec:
                     type: integer
                   totalBytes:
                     default: 0
-                    description: How much the snapshot contains, counted as for the quota.
+                    description: The size of the snapshot's data, counted in the same way as for the quota.
                     format: int64
                     type: integer
                 type: object
@@ -3946,7 +3968,7 @@ spec:
                   description: Status of one member.
                   properties:
                     capacity:
-                      description: Present capacity of the volume.
+                      description: Current capacity of the volume.
                       type: string
                     claim:
                       description: Name of the PersistentVolumeClaim.
@@ -3984,7 +4006,7 @@ spec:
                       format: int32
                       type: integer
                     phase:
-                      description: Phase of the member's life, as the operator sees it.
+                      description: Lifecycle phase of the member, as the operator sees it.
                       enum:
                       - Joining
                       - Active
@@ -4022,7 +4044,7 @@ spec:
                       format: int64
                       type: integer
                     shedding:
-                      description: Why the member sends its clients to other members. Absent if it does not.
+                      description: Why the member directs its clients to other members. Absent if it does not.
                       properties:
                         message:
                           description: The evidence. It is refreshed every 30 seconds.
@@ -4074,7 +4096,7 @@ spec:
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               plan:
-                description: The operator's next step, or what it waits for.
+                description: What the operator is doing or waiting for.
                 type: string
               readyReplicas:
                 default: 0
@@ -4090,11 +4112,11 @@ spec:
                     type: string
                   lineage:
                     default: ''
-                    description: The lineage that a recovery would end, in hexadecimal.
+                    description: The current lineage, which a recovery replaces with a new one, in hexadecimal.
                     type: string
                   silent:
                     default: []
-                    description: Pods of the voters that do not respond. Their volumes may have newer data.
+                    description: Pods of the voters that are unreachable. Their volumes may have newer data.
                     items:
                       type: string
                     type: array
@@ -4143,18 +4165,18 @@ spec:
                 format: int32
                 type: integer
               restore:
-                description: The last restore in place that the annotation raftery.dev/restore has asked for.
+                description: The last restore in place that the annotation raftery.dev/restore requested.
                 properties:
                   advice:
                     description: The commands that confirm, cancel or undo the restore.
                     type: string
                   discard:
                     default: false
-                    description: The old data is deleted even if its last write cannot be verified.
+                    description: If true, the old data is deleted even if its last write cannot be verified.
                     type: boolean
                   dryRun:
                     default: false
-                    description: The restore stops after the proof.
+                    description: If true, the restore stops after the test restore.
                     type: boolean
                   message:
                     default: ''
@@ -4182,15 +4204,15 @@ spec:
                     description: The annotation raftery.dev/restore, without dry-run, discard and cancel.
                     type: string
                   revisionBefore:
-                    description: The cluster's revision at the time of the trial restore.
+                    description: The cluster's revision at the time of the test restore.
                     format: int64
                     type: integer
                   target:
-                    description: The result of the trial restore.
+                    description: The result of the test restore.
                     properties:
                       bytes:
                         default: 0
-                        description: The size of the data, counted as for the quota.
+                        description: The size of the data, counted in the same way as for the quota.
                         format: int64
                         type: integer
                       history:
@@ -4218,13 +4240,13 @@ spec:
                         type: integer
                       warnings:
                         default: []
-                        description: Warnings of the trial restore.
+                        description: Warnings of the test restore.
                         items:
                           type: string
                         type: array
                     type: object
                   undo:
-                    description: Where the backup has the old data. A restore to this state undoes this one.
+                    description: The state in the backup that has the old data. Restore this state to roll back the restore.
                     properties:
                       history:
                         default: ''
@@ -4261,7 +4283,9 @@ spec:
                 description: Label selector of the members' pods, for the scale subresource.
                 type: string
               storage:
-                description: Size of the data, and the room for it. Absent if the members are older than 0.3.0.
+                description: |-
+                  The database size, the quota and the free disk space. Absent if the members are older than
+                  0.3.0.
                 properties:
                   compactedForQuota:
                     description: The revision to which the history was last compacted because the quota was nearly reached.
@@ -4269,7 +4293,7 @@ spec:
                     type: integer
                   dataBytes:
                     default: 0
-                    description: Keys and values with their history, on the leader.
+                    description: The database size on the leader, including old revisions.
                     format: int64
                     type: integer
                   diskFreeBytes:
@@ -4293,7 +4317,7 @@ spec:
                     description: ID of the slow member, in hexadecimal.
                     type: string
                   ordinal:
-                    description: Its ordinal.
+                    description: StatefulSet ordinal of the slow member.
                     format: int32
                     type: integer
                   since:
