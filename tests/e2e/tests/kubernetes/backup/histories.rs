@@ -69,7 +69,7 @@ async fn a_clone_restores_its_own_backup_and_not_its_source() -> Outcome {
     spec["bootstrap"] = json!({ "backup": { "url": url } });
     let demo = clusters::apply(kube, "demo", &spec).await?;
     let own = put(&mut connect(&demo).await?, "key/own").await?;
-    wait_for_event(&demo, "BootstrapIgnored", "another place").await?;
+    wait_for_event(&demo, "BootstrapIgnored", "a different location").await?;
     wait_until_stored(&demo, own).await?;
 
     destroy(&demo).await?;
