@@ -2,15 +2,19 @@
 
 mod amounts;
 mod backup;
+mod client;
 mod cluster;
 mod console;
 mod fleet;
 mod groups;
+mod habits;
 mod in_place;
 mod incident;
 mod kube;
+mod kv;
 mod ledger;
 mod login;
+mod member;
 mod moving;
 mod node;
 mod subject;
@@ -29,19 +33,24 @@ pub(crate) use self::backup::{
     BackupArgs, BackupCommand, ChooseArgs, DeleteArgs, FileArgs, ListArgs, OwnerArgs, RestoreArgs,
     RunArgs, VerifyArgs, WaitArgs,
 };
+pub(crate) use self::client::{ClientArgs, Consistency, WriteOut};
 pub(crate) use self::cluster::{ClusterCommand, EnvArgs, RecoverArgs, ReportArgs};
 pub(crate) use self::console::{ConsoleArgs, SubjectArgs, UsageArgs};
 pub(crate) use self::fleet::{FleetArgs, UpgradeArgs, version_numbers};
 pub(crate) use self::in_place::InPlaceArgs;
 pub(crate) use self::incident::IncidentArgs;
 pub(crate) use self::kube::KubeArgs;
+pub(crate) use self::kv::{
+    CompactArgs, DelArgs, GetArgs, KvCommand, Order, PutArgs, RangeArgs, SortBy, WatchArgs,
+};
 pub(crate) use self::ledger::{Format, LedgerArgs, LedgerCommand, LedgerTarget, Table};
 pub(crate) use self::login::LoginArgs;
+pub(crate) use self::member::MemberCommand;
 pub(crate) use self::moving::MoveArgs;
 pub(crate) use self::node::NodeArgs;
 pub(crate) use self::subject::DirectArgs;
 pub(crate) use self::transfer::{ImportArgs, SnapshotCommand, SnapshotStatusArgs, TargetArgs};
-pub(crate) use self::values::Output;
+pub(crate) use self::values::{JsonArgs, Output};
 
 const HELP_EXAMPLES: &str = "\
 Examples:
@@ -73,6 +82,9 @@ These commands restore data:
   raftery import [NAME] FILE           into a new cluster, from a snapshot or etcd's data directory
 ";
 
+/// The commands of etcdctl that `raftery` does not have.
+const ETCDCTL_COMMANDS: &str = "alarm auth defrag elect endpoint lease lock role txn user";
+
 /// Inspects and operates Raftery clusters.
 #[derive(Debug, Parser)]
 #[command(name = "raftery", version, after_help = HELP_EXAMPLES)]
@@ -84,8 +96,10 @@ pub(crate) struct Cli {
 impl Cli {
     /// Parses the arguments of this process, or exits. Usage and examples begin with `program`.
     pub(crate) fn parse_as(program: &str) -> Self {
-        let matches = Self::command_as(program).try_get_matches();
-        let matches = matches.unwrap_or_else(|error| with_restore_hint(error, program).exit());
+        let command = Self::command_as(program);
+        let words = habits::normalize(&command, std::env::args_os().collect());
+        let matches = command.try_get_matches_from(words);
+        let matches = matches.unwrap_or_else(|error| with_hint(error, program).exit());
         Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
     }
 
@@ -109,12 +123,18 @@ pub(crate) fn program_name(path: &OsStr) -> &'static str {
     }
 }
 
-fn with_restore_hint(error: clap::Error, program: &str) -> clap::Error {
+fn with_hint(error: clap::Error, program: &str) -> clap::Error {
     let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
+    let name = context(ContextKind::InvalidSubcommand);
+    if ETCDCTL_COMMANDS.split(' ').any(|it| it == name) {
+        let message = format!(
+            "unrecognized subcommand '{name}'. Use `etcdctl {name}`, which works with Raftery, or see \
+             `{program} --help`.\n"
+        );
+        return clap::Error::raw(error.kind(), message);
+    }
     let cause = match error.kind() {
-        ErrorKind::InvalidSubcommand if context(ContextKind::InvalidSubcommand) == "restore" => {
-            "unrecognized subcommand 'restore'"
-        }
+        ErrorKind::InvalidSubcommand if name == "restore" => "unrecognized subcommand 'restore'",
         ErrorKind::MissingRequiredArgument
             if context(ContextKind::Usage).contains("raftery restore") =>
         {
@@ -138,6 +158,21 @@ fn rename_examples(mut command: clap::Command, program: &str) -> clap::Command {
 pub(crate) enum Command {
     #[command(flatten)]
     Cluster(ClusterCommand),
+    #[command(flatten)]
+    Kv(Box<KvCommand>),
+    /// Lists, adds and removes the members of a cluster.
+    ///
+    /// The operator manages the membership of a RaftCluster, so only `list` works there. Change
+    /// spec.replicas, or use `raftery replace`.
+    #[command(
+        subcommand,
+        after_help = "\
+Examples:
+  raftery member list
+  raftery member remove node-3
+  raftery member add node-3 --peer-urls https://node-3:2380"
+    )]
+    Member(Box<MemberCommand>),
     Upgrade(UpgradeArgs),
     Restore(InPlaceArgs),
     /// Lets a RaftCluster that has lost its quorum continue from one survivor. This can lose writes.
@@ -225,7 +260,9 @@ mod tests {
         Cli::command().debug_assert();
         let root = Cli::command();
         let below = |name| root.find_subcommand(name).unwrap().get_subcommands();
-        let nested = below("snapshot").chain(below("backup"));
+        let nested = below("snapshot")
+            .chain(below("backup"))
+            .chain(below("member"));
         let commands = root.get_subcommands().chain(nested).chain([&root]);
         let helps: Vec<_> = commands
             .map(|command| command.get_after_help().unwrap().to_string())
@@ -239,7 +276,7 @@ mod tests {
                 0 => part.split_whitespace().collect(),
                 _ => vec![part],
             });
-            let words = words.take_while(|word| *word != ">");
+            let words = words.take_while(|word| !["<", ">"].contains(word));
             Cli::try_parse_from(std::iter::once("raftery").chain(words)).expect(line);
         }
     }
@@ -267,6 +304,74 @@ mod tests {
         for command in Cli::command().get_subcommands() {
             let entry = format!("\n  {} ", command.get_name());
             assert_eq!(help.matches(&entry).count(), 1, "{entry} in {help}");
+        }
+    }
+
+    #[test]
+    fn all_commands_have_the_same_common_flags() {
+        let mut root = Cli::command();
+        root.build();
+        let mut pending = vec![("raftery".to_owned(), &root)];
+        while let Some((path, command)) = pending.pop() {
+            let below = command.get_subcommands();
+            pending.extend(below.map(|it| (format!("{path} {}", it.get_name()), it)));
+            let spellings = Vec::from_iter(command.get_arguments().map(|arg| {
+                let longs = arg.get_long_and_visible_aliases().into_iter().flatten();
+                let shorts = arg.get_short_and_visible_aliases().into_iter().flatten();
+                let longs = longs.map(|it| format!("--{it}"));
+                Vec::from_iter(longs.chain(shorts.map(|it| format!("-{it}"))))
+            }));
+            let flag = |name: &str| {
+                spellings
+                    .iter()
+                    .position(|all| all.iter().any(|it| it == name))
+            };
+            let formats = match path.as_str() {
+                // -o is a file in the first command, and only the default of --format in the second.
+                "raftery backup restore" | "raftery ledger export" => "--format -w --write-out",
+                _ => "--format -w --write-out -o --output",
+            };
+            for names in ["--endpoint --endpoints", "--yes -y", formats] {
+                let flags = Vec::from_iter(names.split(' ').map(flag));
+                assert!(flags.iter().all(|it| *it == flags[0]), "{path}: {names}");
+            }
+            assert!(
+                flag("--json").is_none() || flag("--format").is_some(),
+                "{path}"
+            );
+            for arg in command.get_arguments() {
+                let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
+                let shows_default =
+                    !arg.get_default_values().is_empty() && !arg.is_hide_default_value_set();
+                assert!(
+                    !(shows_default && help.contains("[default")),
+                    "{path} {arg} shows two defaults"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn ledger_export_takes_its_format_from_either_flag() {
+        for (flags, expected) in [
+            ("-o csv", Some(Format::Csv)),
+            ("-w parquet", Some(Format::Parquet)),
+            ("-o json", Some(Format::Jsonl)),
+            ("-o json --format csv", Some(Format::Csv)),
+            ("-o table", None),
+            ("--from 1", None),
+        ] {
+            let line = format!("raftery ledger export {flags}");
+            let format = Cli::try_parse_from(line.split(' '))
+                .ok()
+                .map(|it| match it.command {
+                    Command::Ledger(LedgerArgs {
+                        command: LedgerCommand::Export { format, .. },
+                        ..
+                    }) => format,
+                    other => panic!("{other:?}"),
+                });
+            assert_eq!(format, expected, "{line}");
         }
     }
 

@@ -1,12 +1,12 @@
 //! `raftery`, also `kubectl raftery`: shows RaftClusters and their ledgers, passes requests to the
-//! operator, imports and saves snapshots, backs up and restores clusters, moves a running etcd, and runs the
+//! operator, reads and writes keys, imports and saves snapshots, backs up and restores clusters, moves a running etcd, and runs the
 //! console and a playground.
 //!
 //! ```text
 //! Kubernetes API <──> cluster::{report, request, fleet, restore, recover, env, records}
 //!
 //! endpoints ──────────────────┐
-//!                             ├── target, raftery_client <──> import, snapshot, backup, node; console, usage, direct, incident
+//!                             ├── target, raftery_client <──> kv, import, snapshot, backup, node; console, usage, direct, incident
 //! cluster::pods, forwarded ───┘
 //!
 //! node: /ledger ────────┐
@@ -21,6 +21,7 @@ mod console;
 mod direct;
 mod import;
 mod incident;
+mod kv;
 mod ledger;
 mod login;
 mod moving;
@@ -85,6 +86,8 @@ async fn run(command: Command, program: &'static str) -> anyhow::Result<bool> {
         Command::Move(args) => moving::run(&args).await,
         Command::Env(args) => cluster::env::run(args).await.map(|()| true),
         Command::Console(args) => console::run(*args, program).await.map(|()| true),
+        Command::Kv(command) => kv::run(&command, program).await.map(|()| true),
+        Command::Member(command) => kv::member::run(&command, program).await.map(|()| true),
         Command::Playground(args) => raftery_playground::run(&args).await.map(|()| true),
         Command::Usage(args) => usage::run(*args, program).await.map(|()| true),
         Command::Ledger(args) => ledger::run(args, program).await,

@@ -9,7 +9,7 @@ use raftery_ledger::VerdictJson;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::args::Output;
+use crate::args::{JsonArgs, Output};
 
 /// Prints a value in the requested format. `table` formats it as a table.
 pub(crate) fn print<T: Serialize>(
@@ -24,15 +24,11 @@ pub(crate) fn print<T: Serialize>(
 
 /// Like [`print`], for a command with the option `--json`.
 pub(crate) fn print_result<T: Serialize>(
-    is_json: bool,
+    args: JsonArgs,
     value: &T,
     text: impl FnOnce(&T) -> String,
 ) -> Result<()> {
-    print(
-        if is_json { Output::Json } else { Output::Table },
-        value,
-        text,
-    )
+    print(args.output(), value, text)
 }
 
 /// Like [`print`], but returns the text.
@@ -49,7 +45,7 @@ pub(crate) fn format<T: Serialize>(
 }
 
 /// serde_json escapes only the control characters below the space.
-fn escape_controls(json: &str) -> String {
+pub(crate) fn escape_controls(json: &str) -> String {
     let mut escaped = String::with_capacity(json.len());
     for c in json.chars() {
         if c > ' ' && is_control(c) {

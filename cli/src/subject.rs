@@ -1,6 +1,9 @@
 //! Decides whether `status`, `members`, `transfer` and `report` mean a RaftCluster or endpoints.
 
-use anyhow::{Result, anyhow, ensure};
+use std::io::ErrorKind;
+use std::path::PathBuf;
+
+use anyhow::{Result, anyhow, bail, ensure};
 
 use crate::args::{DirectArgs, KubeArgs, NodeArgs};
 use crate::{cluster, target};
@@ -22,14 +25,16 @@ impl Subject<'_> {
     pub(crate) async fn endpoints(&self, program: &str) -> Result<Option<NodeArgs>> {
         let (name, mut node) = target::take_address(self.name, &self.direct.node())?;
         let names_kubernetes = name.is_some() || self.kube.is_set() || self.is_for_all_namespaces;
-        if let Some(list) = &node.endpoint {
+        if node.endpoint.is_some() {
             ensure!(!names_kubernetes, target::NOT_BOTH);
-            ensure!(!is_blank(list), "--endpoint is empty; name a member");
+            ensure_not_blank(&node)?;
             return Ok(Some(node));
         }
-        let Some((_, list)) = variable().filter(|_| !names_kubernetes && program == "raftery")
-        else {
+        if names_kubernetes || program != "raftery" {
             return Ok(None);
+        }
+        let Some((_, list)) = variable() else {
+            return local_member(node).await;
         };
         node.endpoint = Some(list);
         Ok(cluster::is_absent(self.kube).await.then_some(node))
@@ -46,7 +51,50 @@ impl Subject<'_> {
     }
 }
 
-fn variable() -> Option<(&'static str, String)> {
+/// Returns the default endpoint if this host has no kubeconfig at all. A kubeconfig that is broken still means
+/// Kubernetes.
+async fn local_member(node: NodeArgs) -> Result<Option<NodeArgs>> {
+    if has_kubeconfig() {
+        return Ok(None);
+    }
+    for endpoint in target::endpoints(&node)? {
+        if let Err(error) = endpoint.dial().await {
+            bail!(
+                "found no cluster: there is no kubeconfig, and no member is reachable at {}: {error}\n\
+                 For a RaftCluster, set --kubeconfig or $KUBECONFIG. For a cluster without Kubernetes, add \
+                 --endpoint URL or set $ETCDCTL_ENDPOINTS",
+                endpoint.name()
+            );
+        }
+    }
+    Ok(Some(node))
+}
+
+/// In a pod, the service account counts as a kubeconfig.
+fn has_kubeconfig() -> bool {
+    let read = |name| std::env::var_os(name).filter(|it| !it.is_empty());
+    let paths = match read("KUBECONFIG") {
+        Some(list) => Vec::from_iter(std::env::split_paths(&list)),
+        None => Vec::from_iter(std::env::home_dir().map(|it| it.join(".kube/config"))),
+    };
+    let is_missing = |path: &PathBuf| {
+        path.as_os_str() == "/dev/null"
+            || (path.symlink_metadata()).is_err_and(|it| it.kind() == ErrorKind::NotFound)
+    };
+    read("KUBERNETES_SERVICE_HOST").is_some() || !paths.iter().all(is_missing)
+}
+
+/// An unset variable in a script must not select the default endpoint.
+pub(crate) fn ensure_not_blank(node: &NodeArgs) -> Result<()> {
+    ensure!(
+        !node.endpoint.as_deref().is_some_and(is_blank),
+        "--endpoint is empty; name a member"
+    );
+    Ok(())
+}
+
+/// Returns the name and value of the first environment variable that names endpoints.
+pub(crate) fn variable() -> Option<(&'static str, String)> {
     let read = |name| Some((name, std::env::var(name).ok().filter(|it| !is_blank(it))?));
     VARIABLES.into_iter().find_map(read)
 }

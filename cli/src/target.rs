@@ -11,7 +11,7 @@ use crate::cluster::pods::Pods;
 use crate::progress::Progress;
 
 pub(crate) const NOT_BOTH: &str = "name either a RaftCluster or --endpoint, not both";
-const ADVICE: Advice = Advice {
+pub(crate) const ADVICE: Advice = Advice {
     unreachable: "check that --endpoint or $ETCDCTL_ENDPOINTS is the client URL of a running member. \
                   For a RaftCluster, give its name as the first argument",
     with_tls: "check --cacert, --cert and --key, and that the port has TLS",
@@ -123,10 +123,20 @@ impl Addresses {
         member: usize,
         open: impl AsyncFn(TcpStream, &Endpoint) -> Result<T>,
     ) -> Result<T> {
+        self.reach_with(member, &ADVICE, open).await
+    }
+
+    /// Like [`Self::reach`], with other advice for endpoints.
+    pub(crate) async fn reach_with<T>(
+        &self,
+        member: usize,
+        advice: &Advice,
+        open: impl AsyncFn(TcpStream, &Endpoint) -> Result<T>,
+    ) -> Result<T> {
         match self {
             Self::Endpoints(all) => {
                 let to = &all[member];
-                to.reach(&ADVICE, async |it| open(it, to).await).await
+                to.reach(advice, async |it| open(it, to).await).await
             }
             Self::Pods(pods) => pods.reach(member, open).await,
         }

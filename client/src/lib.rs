@@ -24,7 +24,7 @@ mod snapshot;
 pub use self::connection::{Authorized, Connection, MESSAGE_BYTES_MAX, Purpose, describe};
 pub use self::endpoint::{Advice, CLIENT_PORT, Endpoint, TlsFiles};
 pub use self::http::HttpConnection;
-pub use self::link::Link;
+pub use self::link::{Link, is_transient};
 pub use self::login::{Token, User, is_denial};
 pub use self::members::{Endpoints, Members, try_each};
 pub use self::room::ensure_room;

@@ -50,8 +50,9 @@ impl Link {
     }
 }
 
-/// etcd sends some errors of leader changes and of load with the code Unknown.
-fn is_transient(status: &Status) -> bool {
+/// Returns true if another member, or a later attempt, may succeed. etcd sends some errors of leader changes and of
+/// load with the code Unknown.
+pub fn is_transient(status: &Status) -> bool {
     let has_code = matches!(
         status.code(),
         Code::Unavailable

@@ -11,7 +11,7 @@ use raftery_backup::name::HistoryId;
 use super::amounts::{duration, size};
 use super::time::past_time;
 use super::transfer::TargetArgs;
-use super::values::{Output, revision};
+use super::values::{JsonArgs, Output, revision};
 
 const URL_HELP: &str = "The backup: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, \
     file:///DIRECTORY or ./DIRECTORY";
@@ -168,7 +168,7 @@ pub(crate) struct ListArgs {
     #[arg(help = URL_HELP)]
     pub(crate) url: String,
     /// Output format.
-    #[arg(short, long, value_enum, default_value = "table")]
+    #[arg(short, long, visible_short_alias = 'w', visible_aliases = ["format", "write-out"], value_enum, default_value = "table")]
     pub(crate) output: Output,
 }
 
@@ -180,7 +180,7 @@ pub(crate) struct VerifyArgs {
     #[arg(long)]
     pub(crate) history: Option<HistoryId>,
     /// Output format.
-    #[arg(short, long, value_enum, default_value = "table")]
+    #[arg(short, long, visible_short_alias = 'w', visible_aliases = ["format", "write-out"], value_enum, default_value = "table")]
     pub(crate) output: Output,
 }
 
@@ -218,9 +218,8 @@ pub(crate) struct RestoreArgs {
     /// Also use changes whose verification has found another hash than the cluster's.
     #[arg(long)]
     pub(crate) accept_mismatch: bool,
-    /// Print the result as JSON.
-    #[arg(long)]
-    pub(crate) json: bool,
+    #[command(flatten)]
+    pub(crate) json: JsonArgs,
     /// Write a snapshot in etcd's format, which only you can read, and use no cluster.
     #[arg(
         short, long, value_name = "FILE", value_parser = snapshot_file,

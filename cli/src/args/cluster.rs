@@ -155,7 +155,7 @@ pub(crate) struct ReportArgs {
     pub(crate) all_namespaces: bool,
     /// Output format. status, plan and members print the same JSON and YAML; with -A, as a list in
     /// the field items.
-    #[arg(short, long, value_enum, default_value = "table")]
+    #[arg(short, long, visible_short_alias = 'w', visible_aliases = ["format", "write-out"], value_enum, default_value = "table")]
     pub(crate) output: Output,
     #[command(flatten)]
     pub(crate) target: ClusterArgs,
@@ -170,7 +170,7 @@ pub(crate) struct RecoverArgs {
     #[arg(long, value_name = "ID", value_parser = pod_name)]
     pub(crate) member: Option<String>,
     /// Accept the losses without a question.
-    #[arg(long)]
+    #[arg(short, long)]
     pub(crate) yes: bool,
     #[command(flatten)]
     pub(crate) kube: KubeArgs,

@@ -59,7 +59,7 @@ pub(crate) struct UsageArgs {
     #[arg(long, allow_hyphen_values = true)]
     pub(crate) prefix: Option<OsString>,
     /// Output format.
-    #[arg(short, long, value_enum, default_value = "table")]
+    #[arg(short, long, visible_short_alias = 'w', visible_aliases = ["format", "write-out"], value_enum, default_value = "table")]
     pub(crate) output: Output,
 }
 

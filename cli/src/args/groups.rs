@@ -1,8 +1,12 @@
 //! Lists the commands in `--help` by what they need. Clap has only one heading for them.
 
-const GROUPS: [(&str, &str); 4] = [
+const GROUPS: [(&str, &str); 5] = [
     (
-        "Commands for any cluster, by --endpoint or as a RaftCluster:",
+        "Commands for keys and members, with the flags of etcdctl:",
+        "get put del watch compact member",
+    ),
+    (
+        "Commands for any cluster, through endpoints or as a RaftCluster:",
         "status members transfer report console usage ledger snapshot backup import",
     ),
     (

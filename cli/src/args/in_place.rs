@@ -52,7 +52,7 @@ pub(crate) struct InPlaceArgs {
     #[arg(long, conflicts_with_all = ["time", "revision", "history", "dry_run", "discard"])]
     pub(crate) cancel: bool,
     /// Accept the losses without a question.
-    #[arg(long)]
+    #[arg(short, long)]
     pub(crate) yes: bool,
     /// Stop waiting for the proof, or for the restore, after this time. The operator goes on.
     #[arg(long, value_name = "DURATION", default_value = "2h", value_parser = duration("1s", "7d"))]

@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand, ValueEnum};
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::{Arg, Args, Subcommand, ValueEnum};
 
 use super::kube::KubeArgs;
 use super::node::NodeArgs;
@@ -28,7 +29,7 @@ pub(crate) struct LedgerArgs {
     pub(crate) node: NodeArgs,
 
     /// Output format.
-    #[arg(short, long, global = true, value_enum, default_value = "table")]
+    #[arg(short, long, visible_short_alias = 'w', visible_aliases = ["format", "write-out"], global = true, value_enum, default_value = "table")]
     pub(crate) output: Output,
 
     #[command(subcommand)]
@@ -119,17 +120,30 @@ Examples:
   raftery ledger export --format jsonl | jq 'select(.points < 0)'
   raftery ledger export --format csv --table intervals --file intervals.csv
   raftery ledger export --format parquet --file rewards.parquet")]
+    #[command(arg = export_output())]
     Export {
         #[command(flatten)]
         target: LedgerTarget,
         /// File format.
-        #[arg(long, value_enum)]
+        #[arg(
+            long, short = 'w', visible_alias = "write-out", value_enum, required = false,
+            required_unless_present = "output",
+            default_value_ifs = [
+                ("output", "jsonl", "jsonl"), ("output", "json", "jsonl"), ("output", "csv", "csv"),
+                ("output", "parquet", "parquet"),
+            ]
+        )]
         format: Format,
         /// Table to export.
         #[arg(long, value_enum, default_value = "rewards")]
         table: Table,
         /// Raft index of the first batch [default: the oldest].
-        #[arg(long, value_name = "INDEX", default_value_t = 0)]
+        #[arg(
+            long,
+            value_name = "INDEX",
+            default_value_t = 0,
+            hide_default_value = true
+        )]
         from: u64,
         /// Output file [default: standard output].
         #[arg(long, value_name = "FILE")]
@@ -157,6 +171,17 @@ impl LedgerCommand {
             | Self::Export { target, .. } => target,
         }
     }
+}
+
+/// Takes the place of the global `--output` in `export`, where its text only selects the default of `--format`.
+fn export_output() -> Arg {
+    let formats = PossibleValuesParser::new(["jsonl", "csv", "parquet", "json", "table", "yaml"]);
+    Arg::new("output")
+        .short('o')
+        .long("output")
+        .value_name("OUTPUT")
+        .value_parser(formats.map(|_| Output::Table))
+        .help("The file format if --format is not set. json means jsonl; table and yaml require --format")
 }
 
 fn window_count(text: &str) -> Result<usize, &'static str> {

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{ArgGroup, Args};
 
 use super::login::LoginArgs;
+use super::values::JsonArgs;
 
 /// Moves a running etcd into a new cluster, with its revisions, leases and users.
 ///
@@ -19,6 +20,7 @@ use super::login::LoginArgs;
     group = ArgGroup::new("action").args(["switch", "check", "abort", "finish"]).required(true).multiple(true),
     mut_arg("user", |arg| arg.long("from-user").alias("user")),
     mut_arg("password", |arg| arg.long("from-password").alias("password")),
+    mut_arg("format", |arg| arg.short('o').long("output").visible_short_alias('w').visible_alias("format")),
     after_help = "\
 Examples:
   raftery move --from etcd-1,etcd-2,etcd-3 --to node-1,node-2,node-3 --check
@@ -55,9 +57,8 @@ pub(crate) struct MoveArgs {
     /// Directory for temporary files, which hold etcd's data unencrypted [default: $TMPDIR, or /tmp].
     #[arg(long, value_name = "DIR")]
     pub(crate) scratch_dir: Option<PathBuf>,
-    /// Print the result as JSON.
-    #[arg(long)]
-    pub(crate) json: bool,
+    #[command(flatten)]
+    pub(crate) json: JsonArgs,
     /// CAs that sign the certificates of the new cluster [default: --from-cacert].
     #[arg(long, value_name = "FILE")]
     pub(crate) to_cacert: Option<PathBuf>,

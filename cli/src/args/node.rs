@@ -13,7 +13,13 @@ pub(crate) struct NodeArgs {
     ///
     /// An address without a scheme uses TLS if --cacert or --cert is set. An address without a port
     /// uses 2379. Without TLS, it uses 2381 if 2379 returns no ledger.
-    #[arg(long, global = true, value_name = "URL", env = "RAFTERY_ENDPOINT")]
+    #[arg(
+        long,
+        visible_alias = "endpoints",
+        global = true,
+        value_name = "URL",
+        env = "RAFTERY_ENDPOINT"
+    )]
     pub(crate) endpoint: Option<String>,
     /// CAs that sign the node's certificate [default: those of the system].
     #[arg(long, global = true, value_name = "FILE", env = "ETCDCTL_CACERT")]

@@ -34,7 +34,7 @@ impl DirectArgs {
 }
 
 fn describe_endpoint(arg: Arg) -> Arg {
-    arg.env(None).alias("endpoints").long_help(None).help(
+    arg.env(None).long_help(None).help(
         "Client URLs of members, separated by commas, in place of a RaftCluster. $RAFTERY_ENDPOINT and \
          $ETCDCTL_ENDPOINTS count only if there is no kubeconfig, or no RaftCluster in its namespace",
     )

@@ -69,7 +69,7 @@ pub(crate) struct SnapshotStatusArgs {
     #[arg(long)]
     pub(crate) skip_hash_check: bool,
     /// Output format.
-    #[arg(short, long, value_enum, default_value = "table")]
+    #[arg(short, long, visible_short_alias = 'w', visible_aliases = ["format", "write-out"], value_enum, default_value = "table")]
     pub(crate) output: Output,
 }
 
@@ -123,7 +123,7 @@ impl TargetArgs {
 }
 
 pub(super) fn describe_endpoints(arg: Arg) -> Arg {
-    arg.alias("endpoints").long_help(None).help(
+    arg.long_help(None).help(
         "Client URLs of members, separated by commas. Without a scheme, TLS is used if --cacert or \
          --cert is set [default: $ETCDCTL_ENDPOINTS, or 127.0.0.1:2379]",
     )

@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 
-use clap::ValueEnum;
+use clap::{Args, ValueEnum};
 
 /// Nodes accept no greater bump.
 const REVISION_COUNT_MAX: u64 = 1 << 50;
@@ -10,9 +10,33 @@ const REVISION_COUNT_MAX: u64 = 1 << 50;
 /// Output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Output {
+    #[value(alias = "simple")]
     Table,
     Json,
     Yaml,
+}
+
+// The format flags of the commands that also have `--json`. Only some of them can add `-o`.
+#[derive(Debug, Clone, Copy, Args)]
+pub(crate) struct JsonArgs {
+    /// The format of the result.
+    #[arg(
+        short = 'w',
+        long,
+        visible_alias = "write-out",
+        value_enum,
+        default_value = "table"
+    )]
+    format: Output,
+    /// Print the result as JSON, like --format json.
+    #[arg(long, conflicts_with = "format")]
+    json: bool,
+}
+
+impl JsonArgs {
+    pub(crate) fn output(self) -> Output {
+        if self.json { Output::Json } else { self.format }
+    }
 }
 
 /// Accepts a name with any of the prefixes that kubectl accepts for a RaftCluster.

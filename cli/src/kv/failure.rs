@@ -1,0 +1,114 @@
+//! Classifies the errors of requests, and says what the user can do about them.
+
+use anyhow::{Error, anyhow};
+use raftery_client::{Advice, describe};
+use tonic::{Code, Status};
+
+pub(super) const MANAGED_ADVICE: &str = "To add or remove members, change spec.replicas of the RaftCluster. \
+    To replace a member, run `kubectl raftery replace MEMBER`.";
+
+/// The advice for the first text that an error contains.
+const ADVICE: [(&str, &str); 14] = [
+    ("an operator manages the membership", MANAGED_ADVICE),
+    (
+        "no leader",
+        "The cluster has no quorum, or these members are partitioned from it. Run `raftery status` to see \
+         which members are down. `get` and `member list` work without a quorum if you add --consistency=s.",
+    ),
+    (
+        "database space exceeded",
+        "The NOSPACE alarm is active. Find large prefixes with `raftery usage`, delete keys with `raftery del`, \
+         and then run `raftery compact` with the revision that `raftery status` shows. Raftery then clears the \
+         alarm. etcd also needs `etcdctl defrag` and `etcdctl alarm disarm`.",
+    ),
+    (
+        "user name is empty",
+        "Authentication is enabled. Log in with --user, or pass the certificate of a user with --cert and --key.",
+    ),
+    (
+        "permission denied",
+        "Log in with --user as a user whose roles allow this request.",
+    ),
+    (
+        "has been compacted",
+        "Choose a later revision. `raftery status` shows the current one.",
+    ),
+    (
+        "is a future revision",
+        "Choose an earlier revision. `raftery status` shows the current one.",
+    ),
+    (
+        "requested lease not found",
+        "The lease has expired, or --lease is not its hexadecimal ID.",
+    ),
+    ("request is too large", TOO_LARGE_ADVICE),
+    ("larger than max", TOO_LARGE_ADVICE),
+    (
+        "Peer URLs already exists",
+        "Find the member that has this URL with `raftery member list`. To replace it, remove it first.",
+    ),
+    ("unhealthy cluster", QUORUM_RISK_ADVICE),
+    ("not enough started members", QUORUM_RISK_ADVICE),
+    (
+        "(--command-timeout)",
+        "Check the cluster with `raftery status`. If it is healthy, raise --command-timeout.",
+    ),
+];
+const TOO_LARGE_ADVICE: &str =
+    "Store a smaller value, or raise --max-request-bytes on all members.";
+const QUORUM_RISK_ADVICE: &str = "This change would endanger the quorum. Check the members with `raftery status`, \
+    and start or remove the failed ones first. A member that has just started needs a few seconds to count.";
+
+/// The temporary errors with which a member refuses a write before it proposes it.
+const REFUSALS: [&str; 3] = ["no leader", "unhealthy cluster", "too many requests"];
+
+/// Returns true if another member, or the same member later, may be able to serve the request.
+pub(super) fn is_transient(status: &Status) -> bool {
+    match status.code() {
+        // A full database or an oversized message is the same on every member.
+        Code::ResourceExhausted if std::error::Error::source(status).is_none() => {
+            status.message().contains("too many requests")
+        }
+        // This is about the member that the request names, not about the one that received it.
+        Code::FailedPrecondition => status.message().ends_with("not supported for learner"),
+        _ => raftery_client::is_transient(status),
+    }
+}
+
+/// Returns the error of a request that has had no effect.
+pub(super) fn explain(what: &str, status: &Status) -> Error {
+    with_advice(what, &describe(status))
+}
+
+/// Returns the error of a write that was sent, and then failed with a transient error.
+pub(super) fn explain_write(what: &str, cause: &str) -> Error {
+    if REFUSALS.iter().any(|text| cause.ends_with(text)) {
+        return with_advice(what, cause);
+    }
+    anyhow!(
+        "the request to {what} was sent, but its outcome is unknown: {cause}\n\
+         It was not repeated, and it may still take effect. Check the result before you run the command again."
+    )
+}
+
+fn with_advice(what: &str, cause: &str) -> Error {
+    let separator = if cause.contains('\n') { "\n" } else { " " };
+    let advice = ADVICE.iter().find(|(text, _)| cause.contains(text));
+    let advice = advice.map_or(String::new(), |(_, advice)| format!("\n{advice}"));
+    anyhow!("cannot {what}:{separator}{cause}{advice}")
+}
+
+pub(super) fn connection_advice(has_certificate: bool) -> Advice {
+    Advice {
+        unreachable: "check that --endpoints or $ETCDCTL_ENDPOINTS names a running member. For a RaftCluster, \
+                      use --cluster NAME",
+        with_tls: match has_certificate {
+            true => crate::target::ADVICE.with_tls,
+            false => {
+                "if the member requires a client certificate, pass it with --cert and --key. Also check \
+                 --cacert, and that the port has TLS"
+            }
+        },
+        without_tls: crate::target::ADVICE.without_tls,
+    }
+}

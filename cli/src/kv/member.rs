@@ -1,0 +1,186 @@
+//! `raftery member`.
+
+use anyhow::{Result, bail, ensure};
+use raftery_proto::etcdserverpb::cluster_client::ClusterClient;
+use raftery_proto::etcdserverpb::{
+    Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
+    MemberPromoteRequest, MemberRemoveRequest, ResponseHeader,
+};
+
+use super::client::{Client, request};
+use super::failure::MANAGED_ADVICE;
+use super::json;
+use super::printer::Printer;
+use crate::args::{Consistency, MemberCommand, WriteOut};
+use crate::output::{format_table, printable, printable_lines};
+use crate::progress::Progress;
+
+const HEADINGS: [&str; 6] = [
+    "ID",
+    "STATUS",
+    "NAME",
+    "PEER ADDRS",
+    "CLIENT ADDRS",
+    "IS LEARNER",
+];
+
+/// A response of the Cluster service, and its text.
+struct Outcome {
+    header: Option<ResponseHeader>,
+    added: Option<Member>,
+    members: Vec<Member>,
+    text: String,
+}
+
+pub(crate) async fn run(command: &MemberCommand, program: &'static str) -> Result<()> {
+    let args = command.client();
+    // If the cluster is reached through endpoints, its members refuse the change.
+    ensure!(
+        args.cluster.is_none() || matches!(command, MemberCommand::List { .. }),
+        "the operator manages the membership of a RaftCluster\n{MANAGED_ADVICE}"
+    );
+    let printer = Printer::new(args)?;
+    let outcome = Progress::logging(async |progress| {
+        send(command, &mut Client::find(args, program, progress).await?).await
+    });
+    let it = outcome.await?;
+    printer.print(
+        || json::members(it.header, it.added.as_ref(), &it.members, args.hex),
+        |out| writeln!(out, "{}", printable_lines(&it.text)),
+    )
+}
+
+async fn send(command: &MemberCommand, client: &mut Client) -> Result<Outcome> {
+    let (header, added, members, text) = match command {
+        MemberCommand::Add {
+            name,
+            peer_urls,
+            learner,
+            ..
+        } => {
+            let add = MemberAddRequest {
+                peer_ur_ls: peer_urls.clone(),
+                is_learner: *learner,
+            };
+            let send = async |it| ClusterClient::new(it).member_add(add.clone()).await;
+            let response = client.write("add the member", send).await?.into_inner();
+            let text = describe_added(&response, name, &peer_urls.join(","));
+            (response.header, response.member, response.members, text)
+        }
+        MemberCommand::Remove(args) => {
+            let all = list(client, Consistency::Linearizable).await?.members;
+            let id = find(&all, &args.member)?;
+            let remove = MemberRemoveRequest { id };
+            let send = async |it| ClusterClient::new(it).member_remove(remove).await;
+            let response = client.write("remove the member", send).await?.into_inner();
+            let text = describe_change(id, "removed from", response.header);
+            (response.header, None, response.members, text)
+        }
+        MemberCommand::Promote(args) => {
+            let all = list(client, Consistency::Linearizable).await?.members;
+            let id = find(&all, &args.member)?;
+            let promote = MemberPromoteRequest { id };
+            let send = async |it| ClusterClient::new(it).member_promote(promote).await;
+            let response = client.write("promote the member", send).await?.into_inner();
+            let text = describe_change(id, "promoted in", response.header);
+            (response.header, None, response.members, text)
+        }
+        MemberCommand::List {
+            consistency,
+            client: args,
+        } => {
+            let response = list(client, *consistency).await?;
+            let rows = response.members.iter().map(row);
+            let text = match args.output == WriteOut::Table {
+                true => format_table(&HEADINGS, rows).trim_end().to_owned(),
+                false => Vec::from_iter(rows.map(|it| it.join(", "))).join("\n"),
+            };
+            (response.header, None, response.members, text)
+        }
+    };
+    Ok(Outcome {
+        header,
+        added,
+        members,
+        text,
+    })
+}
+
+async fn list(client: &mut Client, consistency: Consistency) -> Result<MemberListResponse> {
+    let linearizable = consistency == Consistency::Linearizable;
+    let send = async |channel| {
+        let list = request(MemberListRequest { linearizable }, consistency);
+        ClusterClient::new(channel).member_list(list).await
+    };
+    Ok(client.read("list the members", send).await?.into_inner())
+}
+
+/// Returns the ID of the member with this name or ID. A name such as `c` is also a hexadecimal number.
+fn find(all: &[Member], wanted: &str) -> Result<u64> {
+    let id = u64::from_str_radix(wanted, 16);
+    let found = all.iter().filter(|it| it.name == wanted || id == Ok(it.id));
+    let known = all.iter().map(|it| match it.name.is_empty() {
+        true => format!("{:x} (unstarted)", it.id),
+        false => format!("{:x} ({})", it.id, it.name),
+    });
+    let known = Vec::from_iter(known).join(", ");
+    match Vec::from_iter(found)[..] {
+        [only] => Ok(only.id),
+        [] => bail!("member not found: no name or ID is {wanted:?}. The members are {known}"),
+        _ => bail!("{wanted:?} matches several members; use one of the IDs: {known}"),
+    }
+}
+
+fn row(member: &Member) -> Vec<String> {
+    let status = match member.name.is_empty() {
+        true => "unstarted",
+        false => "started",
+    };
+    vec![
+        format!("{:x}", member.id),
+        status.to_owned(),
+        printable(&member.name),
+        member.peer_ur_ls.join(","),
+        member.client_ur_ls.join(","),
+        member.is_learner.to_string(),
+    ]
+}
+
+fn describe_change(id: u64, change: &str, header: Option<ResponseHeader>) -> String {
+    let cluster = header.unwrap_or_default().cluster_id;
+    format!("Member {id:16x} {change} cluster {cluster:16x}")
+}
+
+fn describe_added(response: &MemberAddResponse, name: &str, peer_urls: &str) -> String {
+    let added = response.member.clone().unwrap_or_default();
+    let change = match added.is_learner {
+        true => "added as learner to",
+        false => "added to",
+    };
+    let peers = response.members.iter().flat_map(|it| {
+        let name = if it.id == added.id { name } else { &it.name };
+        it.peer_ur_ls.iter().map(move |url| format!("{name}={url}"))
+    });
+    format!(
+        "{}\n\nETCD_NAME={name:?}\nETCD_INITIAL_CLUSTER={:?}\nETCD_INITIAL_ADVERTISE_PEER_URLS={peer_urls:?}\n\
+         ETCD_INITIAL_CLUSTER_STATE=\"existing\"",
+        describe_change(added.id, change, response.header),
+        Vec::from_iter(peers).join(",")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_is_found_only_if_it_is_unambiguous() {
+        let all = [(0xa, "one"), (0xb, "a"), (0xd, "c")].map(|(id, name)| Member {
+            id,
+            name: name.to_owned(),
+            ..Member::default()
+        });
+        let found = ["one", "c", "0b", "a", "e"].map(|it| find(&all, it).ok());
+        assert_eq!(found, [Some(0xa), Some(0xd), Some(0xb), None, None]);
+    }
+}
