@@ -54,38 +54,41 @@ pub(crate) use self::values::{JsonArgs, Output};
 
 const HELP_EXAMPLES: &str = "\
 Examples:
-  raftery playground              three members on this machine, and faults to try
-  raftery console demo            a page with members, verdicts, data and clients
-  raftery status                  members, conditions and what to do next
-  raftery status -A               all RaftClusters, one line each
-  raftery status 127.0.0.1:2379   a cluster without Kubernetes
-  raftery report --since 2h       one archive about an incident
-  raftery plan demo -n shop       what the operator does or waits for
-  raftery replace demo-1          gives up the disk of demo-1 and adds a new member
-  raftery upgrade -A --to 0.10.0  all RaftClusters, three at a time
+  raftery playground              starts three local members with faults to try
+  raftery put greeting hello      writes a key to $ETCDCTL_ENDPOINTS, or to 127.0.0.1:2379
+  raftery get greeting --cluster demo
+                                  reads a key from the RaftCluster demo
+  raftery console demo            serves the web console
+  raftery status                  shows the members, any problems and the next step
+  raftery status -A               shows one line for each RaftCluster
+  raftery status 127.0.0.1:2379   shows a cluster without Kubernetes
+  raftery report --since 2h       collects an incident report
+  raftery plan demo -n shop       shows the operator's next step
+  raftery replace demo-1          replaces the member demo-1 and deletes its volume
+  raftery upgrade -A --to 0.10.0  upgrades all RaftClusters, three at a time
   raftery restore demo --time '10m ago'
-                                  takes the data back to that time
-  raftery snapshot save demo db   saves all data to the file db, in etcd's format
+                                  performs a point-in-time recovery
+  raftery snapshot save demo db   saves a snapshot in etcd's format to the file db
   raftery backup list s3://b/demo
-                                  from when to when a backup can be restored
-  raftery env demo                the address and the certificates for etcdctl
-  raftery ledger why demo-2       the verdicts behind the score of demo-2
+                                  shows the recovery window of a backup
+  raftery env demo                prints the endpoint and certificates for etcdctl
+  raftery ledger why demo-2       explains the score of demo-2
 
-To use this program as a kubectl plugin, put a link named kubectl-raftery on the PATH.";
+To use raftery as a kubectl plugin, put a link to it named kubectl-raftery on the PATH.";
 
 /// For people who come from etcd's `snapshot restore`, or guess at the command.
 const RESTORE_HINT: &str = "\
 These commands restore data:
 
-  raftery restore NAME                 a RaftCluster in place, from its own backup
-  raftery backup restore [NAME] URL    into a new cluster, from a continuous backup
-  raftery import [NAME] FILE           into a new cluster, from a snapshot or etcd's data directory
+  raftery restore NAME                 restores a RaftCluster in place from its own backup
+  raftery backup restore [NAME] URL    restores a continuous backup into a new cluster
+  raftery import [NAME] FILE           imports a snapshot or etcd's data directory into a new cluster
 ";
 
 /// The commands of etcdctl that `raftery` does not have.
 const ETCDCTL_COMMANDS: &str = "alarm auth defrag elect endpoint lease lock role txn user";
 
-/// Inspects and operates Raftery clusters.
+/// Reads and writes keys, and inspects and operates Raftery clusters.
 #[derive(Debug, Parser)]
 #[command(name = "raftery", version, after_help = HELP_EXAMPLES)]
 pub(crate) struct Cli {
@@ -175,27 +178,29 @@ Examples:
     Member(Box<MemberCommand>),
     Upgrade(UpgradeArgs),
     Restore(InPlaceArgs),
-    /// Lets a RaftCluster that has lost its quorum continue from one survivor. This can lose writes.
+    /// Recovers a RaftCluster from quorum loss, using one surviving member. This can lose writes.
     ///
-    /// Shows the survivors and what may be lost, and asks for the name of the cluster. Then it sets
-    /// the annotation raftery.dev/recover, and waits until clients are served. The volumes of the
-    /// other members are wiped. If these members can come back, wait for them instead.
+    /// The command shows the surviving members and the data that may be lost, and asks you to type
+    /// the name of the cluster. It then sets the annotation raftery.dev/recover and waits until the
+    /// cluster serves clients. The operator erases the volumes of the other members. If those
+    /// members can come back, wait for them instead.
     #[command(after_help = "\
 Examples:
   raftery recover demo -n shop
-  raftery recover demo --yes      in a script")]
+  raftery recover demo --yes      skips the confirmation prompt")]
     Recover(RecoverArgs),
-    /// Loads a snapshot, or the data directory of a stopped etcd, into a new cluster.
+    /// Imports a snapshot, or the data directory of a stopped etcd, into a new cluster.
     ///
-    /// The cluster must wait for it: create the RaftCluster with `spec.bootstrap.manual: {}`, or
-    /// start the nodes with --wait-for-import. Keys keep their revisions, history and leases, and
-    /// users their passwords and roles. The whole file is checked first, and the cluster serves
-    /// clients once it has all data. After an interruption, the same command continues the import.
+    /// The cluster must be waiting for an import. Create the RaftCluster with
+    /// `spec.bootstrap.manual: {}`, or start the members with --wait-for-import. Keys keep their
+    /// revisions, history and leases, and users keep their passwords and roles. The command
+    /// verifies the whole file first, and the cluster serves clients once it has all the data. If
+    /// the import is interrupted, run the same command again to resume it.
     #[command(after_help = "\
 Examples:
-  raftery import demo backup.db -n shop     into the RaftCluster demo
+  raftery import demo backup.db -n shop     imports into the RaftCluster demo
   raftery import demo backup.db --bump-revision 1e9
-                                            an old backup: watchers must list again
+                                            makes watchers list again after an old backup
   raftery import /var/lib/etcd --endpoint https://node-1:2379 --cacert ca.crt --cert tls.crt --key tls.key")]
     Import(ImportArgs),
     /// Saves and inspects snapshots in etcd's format.
@@ -214,39 +219,39 @@ Examples:
     Backup(BackupArgs),
     #[command(visible_alias = "migrate")]
     Move(Box<MoveArgs>),
-    /// Saves the files that clients of a RaftCluster need, and prints the variables for etcdctl.
+    /// Saves the client certificates of a RaftCluster, and prints the environment variables for
+    /// etcdctl.
     ///
-    /// Copies ca.crt, tls.crt and tls.key from the Secret CLUSTER-client into files that only you
-    /// can read. Without --user, they give full access to the data. The copies are not renewed: run
-    /// the command again when they expire, and after a rotation of the CAs.
+    /// The command copies ca.crt, tls.crt and tls.key from the Secret CLUSTER-client into files
+    /// that only you can read. Without --user, these files give full access to the data. The copies
+    /// are not renewed, so run the command again when they expire and after a CA rotation.
     ///
-    /// If the cluster's clientAccess is TLS, it copies only ca.crt, and with Plaintext nothing. It
-    /// unsets the variables that the cluster does not need.
+    /// With `clientAccess: TLS`, the command copies only ca.crt. With `clientAccess: Plaintext`, it
+    /// copies no certificate. It unsets the environment variables that the cluster does not need.
     #[command(after_help = "\
 Examples:
   eval \"$(raftery env demo)\"
   etcdctl put greeting hello
-  eval \"$(raftery env demo --user shop)\"    with the rights of the user shop
+  eval \"$(raftery env demo --user shop)\"    uses the permissions of the user shop
 
-The address works inside Kubernetes. From outside, run this after the eval, with http:// for
-clientAccess: Plaintext:
+The endpoint is reachable only inside Kubernetes. From outside, forward the port after the eval
+(use http:// with clientAccess: Plaintext):
   kubectl port-forward service/demo-client 2379 &
   export ETCDCTL_ENDPOINTS=https://127.0.0.1:2379
 
-To save the files for another program:
+To save the files for another application:
   raftery env demo -n shop --dir certs")]
     Env(EnvArgs),
-    /// Shows the ledger: the rewards and penalties of all members, and whether MongoDB has them
-    /// all.
+    /// Shows the ledger, which records the rewards and penalties behind the members' scores.
     #[command(after_help = ledger::EXAMPLES)]
     Ledger(LedgerArgs),
-    /// Prints a script that completes the commands and options of `raftery` in a shell.
+    /// Prints a shell completion script for `raftery`.
     #[command(after_help = "\
 Examples:
   raftery completion bash > ~/.local/share/bash-completion/completions/raftery
   raftery completion fish > ~/.config/fish/completions/raftery.fish")]
     Completion {
-        /// The shell that reads the script.
+        /// The shell for which to generate the script.
         shell: Shell,
     },
 }

@@ -23,13 +23,14 @@ pub(crate) async fn run(args: ConsoleArgs, program: &'static str) -> Result<()> 
         .mongodb_uri_file
         .map(|uri_file| Mongodb { uri_file, tls });
     let started = Progress::during(async |progress| {
-        progress.wait("Reaching the members, and reading their ledger");
+        progress.wait("Connecting to the members and reading their ledger");
         Console::start(cluster, args.port, mongodb).await
     })
     .await;
     let (console, stop) = (started?, signals::next()?);
     eprintln!(
-        "Open this address in a browser on this machine. Anyone who has it can read what you can. Ctrl-C ends the console."
+        "Open this address in a browser on this host. Anyone who has the address can read the cluster with your \
+         permissions. Press Ctrl-C to stop the console."
     );
     println!("{}", console.url());
     tokio::select! {
@@ -57,7 +58,7 @@ pub(crate) async fn find(
     if names_kubernetes || (program != "raftery" && !names_endpoint) {
         ensure!(
             backup_status.is_none(),
-            "--backup-status needs --endpoint; a RaftCluster names its own backup"
+            "--backup-status needs --endpoint; the console finds the backup of a RaftCluster itself"
         );
         return Ok(Rc::new(
             SupervisedCluster::find(name, kube, node, user, program).await?,

@@ -29,7 +29,7 @@ fn name_and_password(args: &LoginArgs) -> Result<Option<(String, String)>> {
 fn ask_for_password() -> Result<String> {
     ensure!(
         io::stdin().is_terminal(),
-        "--user or $ETCDCTL_USER has no password, and there is no terminal to ask for it; set \
+        "--user or $ETCDCTL_USER has no password, and there is no terminal to prompt for it; set \
          $ETCDCTL_PASSWORD"
     );
     rpassword::prompt_password("Password: ")

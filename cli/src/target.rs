@@ -74,11 +74,11 @@ impl Target {
             (Err(error), _) => Err(format!("cannot use {name}: {error:#}")),
             (Ok(connection), _) if connection.has_service => Ok(connection),
             (Ok(_), Purpose::Import) => Err(format!(
-                "{name} takes no imports: it is etcd, a Raftery before 0.5.0, or no client port. \
+                "{name} does not accept imports: it is etcd, Raftery older than 0.5.0, or not a client port. \
                  Import into a new cluster of Raftery 0.5.0 or later"
             )),
             (Ok(_), Purpose::Snapshot) => Err(format!(
-                "{name} is no client port of Raftery or etcd; the default is {CLIENT_PORT}"
+                "{name} is not a client port of Raftery or etcd; the default is {CLIENT_PORT}"
             )),
         }
     }

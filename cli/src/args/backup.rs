@@ -13,13 +13,15 @@ use super::time::past_time;
 use super::transfer::TargetArgs;
 use super::values::{JsonArgs, Output, revision};
 
-const URL_HELP: &str = "The backup: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, \
+const URL_HELP: &str = "The location of the backup: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, \
     file:///DIRECTORY or ./DIRECTORY";
 
-/// Backs up a cluster continuously, and restores it to any revision or time.
+/// Backs up a cluster continuously, and restores it to any revision or point in time.
 ///
-/// A backup is a directory, or a prefix in an object store. Credentials come from the variables of
-/// the store, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL.
+/// A backup is a directory, or a prefix in object storage. Credentials come from the provider's
+/// environment variables, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and
+/// AWS_ENDPOINT_URL. A backup contains one or more histories, which are like PostgreSQL's
+/// timelines.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -35,8 +37,8 @@ pub(crate) struct BackupArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct FileArgs {
-    /// File with secret keys, as age-keygen writes it. The first key encrypts, and each may decrypt.
-    /// Only run, verify and restore read it [default: no encryption].
+    /// A file of encryption keys in the format of age-keygen. The first key encrypts, and every key
+    /// can decrypt. Only `run`, `verify` and `restore` read the file [default: no encryption].
     #[arg(
         long,
         global = true,
@@ -44,73 +46,80 @@ pub(crate) struct FileArgs {
         env = "RAFTERY_BACKUP_KEY_FILE"
     )]
     pub(crate) key_file: Option<PathBuf>,
-    /// Directory for temporary files, which hold the cluster's data unencrypted [default: $TMPDIR, or
-    /// /tmp].
+    /// The directory for temporary files, which contain the cluster's data unencrypted [default:
+    /// $TMPDIR, or /tmp].
     #[arg(long, global = true, value_name = "DIR")]
     pub(crate) scratch_dir: Option<PathBuf>,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BackupCommand {
-    /// Stores a snapshot of Raftery or etcd, and then every change, until it is stopped.
+    /// Uploads a base backup of Raftery or etcd, and then every change, until you stop it.
     ///
-    /// It continues a backup that exists. It also verifies the backup by restoring it and comparing
-    /// the hash with the cluster's, and deletes what is older than the retention. After Ctrl-C or
-    /// SIGTERM, it stores the changes that it has received, and exits with 0.
+    /// If the backup already exists, the command continues it. The command also verifies the backup
+    /// with test restores, whose hashes it compares with the cluster's, and deletes data that is
+    /// older than the retention period. After Ctrl-C or SIGTERM, it uploads the changes that it has
+    /// received and exits with 0.
     #[command(after_help = "\
 Examples:
-  raftery backup run ./backup                        from $ETCDCTL_ENDPOINTS into a directory
-  raftery backup run demo s3://backups/demo -n shop  from the RaftCluster demo
+  raftery backup run ./backup                        backs up $ETCDCTL_ENDPOINTS to a directory
+  raftery backup run demo s3://backups/demo -n shop  backs up the RaftCluster demo
   raftery backup run s3://backups/demo --key-file key.txt --retention 30d --listen 127.0.0.1:2390")]
     Run(Box<RunArgs>),
-    /// Shows from when to when a backup can be restored, and every gap.
+    /// Shows the recovery window of a backup, and any gaps in it.
     ///
-    /// It reads only the names of the objects, and needs no key. `verify` reads their contents.
+    /// The command reads only the names of the objects, so it needs no encryption key. Use `verify`
+    /// to check their contents.
     #[command(after_help = "\
 Examples:
   raftery backup list s3://backups/demo
   raftery backup list ./backup -o json")]
     List(ListArgs),
-    /// Reads all objects, and restores each base. Exits with 1 if there is a problem, or no backup.
+    /// Reads all objects of a backup, and performs a test restore of each base backup.
     ///
-    /// It needs no cluster: the backup has the hashes that the cluster has reported.
+    /// The exit code is 1 if the command finds a problem or no backup. It needs no cluster, because
+    /// the backup contains the hashes that the cluster reported.
     #[command(after_help = "\
 Examples:
   raftery backup verify s3://backups/demo --key-file key.txt
   raftery backup verify ./backup --history 0001-4e55fcf0a9ef9186 -o json")]
     Verify(VerifyArgs),
-    /// Waits until a running backup has all writes that were acknowledged before this command.
+    /// Waits until a running backup contains all writes that were acknowledged before this command.
     ///
-    /// That compares this machine's clock with the clock of `backup run`. --revision needs no clock.
+    /// The command compares the clock of this host with the clock of `backup run`. With --revision,
+    /// it does not depend on clocks.
     #[command(after_help = "\
 Examples:
-  raftery backup wait s3://backups/demo    before a risky change
+  raftery backup wait s3://backups/demo    is useful before a risky change
   raftery backup wait ./backup --revision 4711 --timeout 5m")]
     Wait(WaitArgs),
-    /// Restores a backup into a snapshot file, or into a new cluster.
+    /// Restores a backup into a snapshot file or into a new cluster.
     ///
-    /// The cluster must wait for an import: create the RaftCluster with `spec.bootstrap.manual: {}`,
-    /// or start the nodes with --wait-for-import. After an interruption, the same command continues.
+    /// The cluster must be waiting for an import. Create the RaftCluster with
+    /// `spec.bootstrap.manual: {}`, or start the members with --wait-for-import. If the restore is
+    /// interrupted, run the same command again to resume it.
     ///
-    /// The revision is raised above all revisions of the backup, so that watchers list again.
+    /// The restore raises the revision above all revisions in the backup, so that watchers list
+    /// their keys again.
     #[command(after_help = "\
 Examples:
-  raftery backup restore ./backup -o demo.db              the newest state, for etcd or Raftery
-  raftery backup restore demo s3://backups/demo -n shop   into the RaftCluster demo
+  raftery backup restore ./backup -o demo.db              writes a snapshot for etcd or Raftery
+  raftery backup restore demo s3://backups/demo -n shop   restores into the RaftCluster demo
   raftery backup restore ./backup --time '2026-01-05 10:00 UTC' --endpoint http://node-1:2379
   raftery backup restore ./backup --revision 4711 --keep-revision -o before.db")]
     Restore(Box<RestoreArgs>),
-    /// Ends a fork: restores take this history, and no longer ask about the others of its owner.
+    /// Resolves a fork by choosing the history that restores use.
     ///
-    /// Nothing is deleted, and a later choice replaces this one. If another history grows, the question
-    /// returns.
+    /// Restores then ignore the other histories of the same owner. Nothing is deleted, and a later
+    /// choice replaces this one. If another history receives new writes, you must choose again.
     #[command(after_help = "\
 Examples:
   raftery backup choose s3://backups/demo --history 0002-4e55fcf0a9ef9186")]
     Choose(ChooseArgs),
-    /// Deletes one history of a backup, or all. Objects that belong to no backup stay.
+    /// Deletes one history of a backup, or all of them.
     ///
-    /// Stop `backup run` first, or it begins again.
+    /// Objects that are not part of a backup are kept. Stop `backup run` first, or it starts a new
+    /// backup.
     #[command(after_help = "\
 Examples:
   raftery backup delete s3://backups/demo --history 0001-4e55fcf0a9ef9186
@@ -121,23 +130,25 @@ Examples:
 #[derive(Debug, Args)]
 #[command(mut_arg("first", describe_first), mut_arg("second", describe_second))]
 pub(crate) struct RunArgs {
-    /// How often changes are stored. A disaster loses about this much.
+    /// The interval between uploads of changes. A disaster loses about this much data, so this is
+    /// the recovery point objective (RPO).
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration("10ms", "1d"))]
     pub(crate) interval: Duration,
-    /// How far back a restore can go, such as 168h or 7d.
+    /// The retention period, which is how far back you can restore, such as 168h or 7d.
     #[arg(long, value_name = "DURATION", default_value = "168h", value_parser = duration("1s", "36500d"))]
     pub(crate) retention: Duration,
-    /// How often a new base, which is a whole snapshot, is stored.
+    /// The interval between base backups. A base backup is a full snapshot.
     #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = duration("1s", "365d"))]
     pub(crate) base_interval: Duration,
-    /// Also store a new base when the changes since the last one exceed both its size and this one.
+    /// Also take a base backup when the changes since the last one are larger than both that base
+    /// backup and this size.
     #[arg(long, value_name = "SIZE", default_value = "256MiB", value_parser = size)]
     pub(crate) base_bytes: u64,
     /// Serve /status, /metrics and /livez over HTTP at HOST:PORT, or on all addresses at :PORT.
     #[arg(long, value_name = "ADDR")]
     pub(crate) listen: Option<String>,
-    /// Don't exit if the cluster or the bucket fails before the first upload. Later failures never
-    /// end the command.
+    /// Retry instead of exiting if the cluster or the object storage fails before the first upload.
+    /// Later failures are always retried.
     #[arg(long)]
     pub(crate) keep_trying: bool,
     #[command(flatten)]
@@ -148,8 +159,8 @@ pub(crate) struct RunArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct OwnerArgs {
-    /// Whose data this is, such as shop/kv. Clusters of different owners never get each other's data
-    /// once they have a backup of their own [default: NAMESPACE/NAME of a named RaftCluster].
+    /// The owner of the data, such as shop/kv. A cluster that has a backup of its own is never
+    /// restored from the data of another owner [default: NAMESPACE/NAME of a named RaftCluster].
     #[arg(long, value_name = "NAME", env = "RAFTERY_BACKUP_OWNER")]
     pub(crate) owner: Option<Owner>,
 }
@@ -167,7 +178,7 @@ pub(crate) struct ChooseArgs {
 pub(crate) struct ListArgs {
     #[arg(help = URL_HELP)]
     pub(crate) url: String,
-    /// Output format.
+    /// The output format.
     #[arg(short, long, visible_short_alias = 'w', visible_aliases = ["format", "write-out"], value_enum, default_value = "table")]
     pub(crate) output: Output,
 }
@@ -176,10 +187,10 @@ pub(crate) struct ListArgs {
 pub(crate) struct VerifyArgs {
     #[arg(help = URL_HELP)]
     pub(crate) url: String,
-    /// The history to check, as `list` shows it [default: all].
+    /// The history to verify, as `list` shows it [default: all].
     #[arg(long)]
     pub(crate) history: Option<HistoryId>,
-    /// Output format.
+    /// The output format.
     #[arg(short, long, visible_short_alias = 'w', visible_aliases = ["format", "write-out"], value_enum, default_value = "table")]
     pub(crate) output: Output,
 }
@@ -191,7 +202,7 @@ pub(crate) struct WaitArgs {
     /// Wait until this revision can be restored.
     #[arg(long, value_name = "N", value_parser = revision, allow_negative_numbers = true)]
     pub(crate) revision: Option<i64>,
-    /// Exit with 1 after this time.
+    /// Exit with 1 if the backup has not caught up within this timeout.
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = duration("10ms", "365d"))]
     pub(crate) timeout: Duration,
     #[command(flatten)]
@@ -204,35 +215,38 @@ pub(crate) struct RestoreArgs {
     /// Restore this revision [default: the newest].
     #[arg(long, value_name = "N", value_parser = revision, allow_negative_numbers = true)]
     pub(crate) revision: Option<i64>,
-    /// Restore the state at this time, which needs a zone: 2026-01-05T10:00:00Z, '2026-01-05 11:00
-    /// +01:00', '2026-01-05 11:00 Europe/Berlin', or '10m ago'.
+    /// Restore the data as it was at this time. A date requires a time zone. Examples:
+    /// 2026-01-05T10:00:00Z, '2026-01-05 11:00 +01:00', '2026-01-05 11:00 Europe/Berlin', '10m
+    /// ago'.
     #[arg(long, value_parser = past_time, conflicts_with = "revision")]
     pub(crate) time: Option<Timestamp>,
-    /// The history to restore from, as `list` shows it [default: the owner's, if that is clear].
+    /// The history to restore from, as `list` shows it [default: the owner's history, if it is
+    /// unambiguous].
     #[arg(long)]
     pub(crate) history: Option<HistoryId>,
-    /// Don't raise the revision, and keep the older values of keys. Clients that have seen a later
-    /// revision would then miss changes.
+    /// Keep the revision and the older values of keys. Clients that have seen a later revision then
+    /// miss changes.
     #[arg(long)]
     pub(crate) keep_revision: bool,
-    /// Also use changes whose verification has found another hash than the cluster's.
+    /// Also restore changes whose hash differed from the cluster's during verification.
     #[arg(long)]
     pub(crate) accept_mismatch: bool,
     #[command(flatten)]
     pub(crate) json: JsonArgs,
-    /// Write a snapshot in etcd's format, which only you can read, and use no cluster.
+    /// Write a snapshot in etcd's format to this file instead of restoring into a cluster. Only you
+    /// can read the file.
     #[arg(
         short, long, value_name = "FILE", value_parser = snapshot_file,
         conflicts_with_all = ["start_empty", "listen", "namespace", "context", "kubeconfig"]
     )]
     pub(crate) output: Option<PathBuf>,
-    /// If the URL has no object at all, let the cluster serve clients without data. It has no effect
-    /// with --revision, --time or --history.
+    /// If the URL contains no objects, let the cluster start serving clients without data. This
+    /// flag has no effect with --revision, --time or --history.
     #[arg(long)]
     pub(crate) start_empty: bool,
     #[command(flatten)]
     pub(crate) whose: OwnerArgs,
-    /// Keep trying after failures, report at /status on HOST:PORT or :PORT, and stay until SIGTERM.
+    /// Retry after failures, serve /status at HOST:PORT or :PORT, and keep running until SIGTERM.
     #[arg(long, value_name = "ADDR")]
     pub(crate) listen: Option<String>,
     #[command(flatten)]
@@ -250,7 +264,7 @@ pub(crate) struct DeleteArgs {
     /// Delete all histories.
     #[arg(long)]
     all: bool,
-    /// Don't ask. Required without a terminal.
+    /// Skip the confirmation prompt. This flag is required without a terminal.
     #[arg(short, long)]
     pub(crate) yes: bool,
 }
@@ -264,7 +278,7 @@ fn describe_first(arg: Arg) -> Arg {
 
 fn describe_second(arg: Arg) -> Arg {
     arg.value_name("URL")
-        .help("The backup, after the name of a RaftCluster")
+        .help("The location of the backup, if the first argument is a RaftCluster")
 }
 
 /// In the other commands, `-o` takes a format.

@@ -37,17 +37,18 @@ Examples:
         #[command(flatten)]
         direct: DirectArgs,
     },
-    /// Shows what the operator does next, or what it waits for.
+    /// Shows the operator's next step, or what the operator is waiting for.
     ///
-    /// For a paused cluster, shows what the operator would do.
+    /// For a paused cluster, the command shows what the operator would do.
     #[command(after_help = "\
 Examples:
   raftery plan demo -n shop")]
     Plan(ReportArgs),
-    /// Lists the members with their IDs, scores, and volume claims or addresses.
+    /// Lists the members with their IDs, scores, and PVCs or addresses.
     ///
-    /// SCORE adds up the verdicts, from -1000 (worst) to 1000 (best). SLOWNESS tells whether a member
-    /// is slow at the moment, from 1 (not slow) to 100. RANK 1 is the preferred leader.
+    /// SCORE is the sum of a member's verdicts, from -1000 (worst) to 1000 (best). SLOWNESS shows
+    /// whether the member is currently slow, from 1 (not slow) to 100. The member with RANK 1 is
+    /// the preferred leader.
     #[command(after_help = "\
 Examples:
   raftery members demo -n shop
@@ -58,39 +59,41 @@ Examples:
         #[command(flatten)]
         direct: DirectArgs,
     },
-    /// Asks the operator to replace a member and to delete its disk.
+    /// Asks the operator to replace a member and delete its volume.
     ///
-    /// The new member copies the data from the leader, so after a lost quorum use `recover` instead.
-    /// Sets the annotation raftery.dev/replace and does not wait for the result.
+    /// The new member copies the data from the leader, so use `recover` instead if the quorum is
+    /// lost. The command sets the annotation raftery.dev/replace and does not wait for the result.
     #[command(after_help = "\
 Examples:
   raftery replace demo-1 -n shop
   raftery replace 8e9e05c52164694d")]
     Replace {
-        /// Withdraw an unfinished request to replace another member.
+        /// Cancel an unfinished request to replace another member.
         #[arg(long)]
         force: bool,
         #[command(flatten)]
         target: MemberArgs,
     },
-    /// Asks the operator to restart all pods, one at a time.
+    /// Asks the operator for a rolling restart of all pods.
     ///
-    /// The new pods take their image from the repository that the chart names at present
-    /// (nodeImage.repository), unless spec.image is set. Their version stays the same.
+    /// Unless spec.image is set, the new pods pull their image from the repository that the Helm
+    /// chart currently specifies (nodeImage.repository). Their version does not change.
     ///
-    /// Sets the annotation raftery.dev/restart. For one cluster, it does not wait for the result.
-    /// With -l, --all or -A, it takes a few clusters at a time, waits for each, and stops at the first
-    /// failure. Clusters that are paused, stopped or already broken are then skipped.
+    /// The command sets the annotation raftery.dev/restart. For a single cluster, it does not wait
+    /// for the result. With -l, --all or -A, it restarts a few clusters at a time, waits for each,
+    /// and stops at the first failure. It then skips clusters that are paused, stopped or already
+    /// unhealthy.
     #[command(after_help = "\
 Examples:
   raftery restart demo -n shop
   raftery restart -A -l tier=test --dry-run
-  raftery restart -A --since '2h ago'    continues a run that was interrupted")]
+  raftery restart -A --since '2h ago'    resumes an interrupted run")]
     Restart(LeverArgs),
-    /// Makes a member the leader.
+    /// Transfers leadership to a member.
     ///
-    /// For a RaftCluster, sets the annotation raftery.dev/transfer and does not wait for the result.
-    /// With endpoints, asks the leader and waits. With authentication, that needs the role root.
+    /// For a RaftCluster, the command sets the annotation raftery.dev/transfer and does not wait
+    /// for the result. With endpoints, it sends the request to the leader and waits. If
+    /// authentication is enabled, this requires the role root.
     #[command(after_help = "\
 Examples:
   raftery transfer demo-2 -n shop
@@ -101,24 +104,26 @@ Examples:
         #[command(flatten)]
         direct: DirectArgs,
     },
-    /// Asks the operator to replace its certificate authorities (CAs), for example after a key leaked.
+    /// Asks the operator to rotate its certificate authorities (CAs), for example after a key has
+    /// leaked.
     ///
-    /// The members first trust both the old and the new CAs. Then all certificates are replaced,
-    /// and finally the old CAs are dropped. No member restarts. After each of the first two steps,
-    /// clients have spec.tls.caOverlap (24 hours by default) to load the Secret CLUSTER-client
-    /// again. Old certificates work until the last step.
+    /// The rotation has three steps. First, the members trust both the old and the new CAs. Then
+    /// the operator replaces all certificates. Finally, it removes the old CAs. No member restarts.
+    /// After each of the first two steps, clients have spec.tls.caOverlap (24 hours by default) to
+    /// reload the Secret CLUSTER-client. Old certificates are accepted until the last step.
     ///
-    /// Certificates are renewed without this command. It does not change your own Secrets.
-    /// Sets the annotation raftery.dev/rotate-ca. For one cluster, it does not wait for the result.
-    /// With -l, --all or -A, it takes a few clusters at a time, waits until their members trust the
-    /// new CAs, and stops at the first failure.
+    /// You do not need this command to renew certificates, and it does not change Secrets that you
+    /// provide. It sets the annotation raftery.dev/rotate-ca. For a single cluster, it does not
+    /// wait for the result. With -l, --all or -A, it works on a few clusters at a time, waits until
+    /// their members trust the new CAs, and stops at the first failure.
     #[command(after_help = "\
 Examples:
   raftery rotate-ca demo -n shop
-  raftery status demo -n shop       the condition CertificatesReady shows the step
+  raftery status demo -n shop       shows the current step in the condition CertificatesReady
   raftery rotate-ca -A -l tier=test")]
     RotateCa {
-        /// Wait until a cluster has dropped its old CAs, which takes twice its spec.tls.caOverlap.
+        /// Wait until each cluster has removed its old CAs, which takes twice its
+        /// spec.tls.caOverlap.
         #[arg(long, requires = "selection", conflicts_with = "cluster")]
         to_the_end: bool,
         #[command(flatten)]
@@ -153,8 +158,8 @@ pub(crate) struct ReportArgs {
     /// Show the RaftClusters of all namespaces.
     #[arg(short = 'A', long, conflicts_with = "cluster")]
     pub(crate) all_namespaces: bool,
-    /// Output format. status, plan and members print the same JSON and YAML; with -A, as a list in
-    /// the field items.
+    /// The output format. `status`, `plan` and `members` print the same JSON and YAML. With -A, the
+    /// clusters are listed in the field `items`.
     #[arg(short, long, visible_short_alias = 'w', visible_aliases = ["format", "write-out"], value_enum, default_value = "table")]
     pub(crate) output: Output,
     #[command(flatten)]
@@ -166,10 +171,11 @@ pub(crate) struct RecoverArgs {
     /// The RaftCluster, as NAME or raftcluster/NAME.
     #[arg(value_name = "NAME", value_parser = cluster_name)]
     pub(crate) cluster: String,
-    /// The survivor that continues: its ID or its pod [default: the one with the newest data].
+    /// The ID or pod of the surviving member to recover from [default: the member with the newest
+    /// data].
     #[arg(long, value_name = "ID", value_parser = pod_name)]
     pub(crate) member: Option<String>,
-    /// Accept the losses without a question.
+    /// Accept the data loss without a confirmation prompt.
     #[arg(short, long)]
     pub(crate) yes: bool,
     #[command(flatten)]
@@ -178,14 +184,15 @@ pub(crate) struct RecoverArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct EnvArgs {
-    /// Directory for the files [default: ~/.kube/raftery/API_SERVER/NAMESPACE/CLUSTER, and below
-    /// it users/USER with --user].
+    /// The directory for the files [default: ~/.kube/raftery/API_SERVER/NAMESPACE/CLUSTER, or its
+    /// subdirectory users/USER with --user].
     #[arg(long)]
     pub(crate) dir: Option<PathBuf>,
-    /// Act as this user of spec.auth.users, instead of with all rights.
+    /// Use the permissions of this user from spec.auth.users instead of full access.
     ///
-    /// Uses the certificate in the Secret CLUSTER-user-USER. If the cluster's clientAccess is TLS or
-    /// Plaintext, it also saves the user's password, and sets ETCDCTL_USER and ETCDCTL_PASSWORD.
+    /// The command uses the certificate in the Secret CLUSTER-user-USER. If the cluster's
+    /// clientAccess is TLS or Plaintext, it also saves the user's password, and sets ETCDCTL_USER
+    /// and ETCDCTL_PASSWORD.
     #[arg(long)]
     pub(crate) user: Option<String>,
     #[command(flatten)]
@@ -194,7 +201,7 @@ pub(crate) struct EnvArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct MemberArgs {
-    /// The member: its name, pod/NAME, or its ID.
+    /// The member, as NAME, pod/NAME or ID.
     #[arg(value_parser = pod_name)]
     pub(crate) member: String,
     #[command(flatten)]

@@ -12,19 +12,19 @@ use super::time::past_time;
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("selection").multiple(true).conflicts_with("cluster"))]
 pub(crate) struct FleetArgs {
-    /// Take the RaftClusters with these labels, such as 'tier=test,team!=shop'.
+    /// Select the RaftClusters that match this label selector, such as 'tier=test,team!=shop'.
     #[arg(short = 'l', long, value_name = "LABELS", group = "selection", value_parser = selector)]
     pub(crate) selector: Option<String>,
-    /// Take all RaftClusters of the namespace.
+    /// Select all RaftClusters in the namespace.
     #[arg(long, group = "selection", conflicts_with = "selector")]
     all: bool,
-    /// Take the RaftClusters of all namespaces.
+    /// Select the RaftClusters in all namespaces.
     #[arg(short = 'A', long, group = "selection", conflicts_with = "namespace")]
     pub(crate) all_namespaces: bool,
-    /// How many clusters may change at the same time.
+    /// The maximum number of clusters that change at the same time.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = value_parser!(u16).range(1..))]
     pub(crate) max_concurrent: u16,
-    /// Give up on a cluster that makes no progress for this long.
+    /// Fail if a cluster makes no progress for this long.
     #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = duration("1s", "7d"))]
     pub(crate) timeout: Duration,
     /// List what would happen to each cluster, and change nothing.
@@ -43,18 +43,20 @@ impl FleetArgs {
 #[derive(Debug, Args)]
 #[command(mut_args(require_selection))]
 pub(crate) struct LeverArgs {
-    /// Continue a run that began at this time: don't ask a cluster again that was asked since.
+    /// Resume a run that started at this time. Clusters that have received the request since then
+    /// do not receive it again.
     #[arg(long, value_name = "TIME", value_parser = since)]
     pub(crate) since: Option<Timestamp>,
     #[command(flatten)]
     pub(crate) fleet: FleetArgs,
 }
 
-/// Moves RaftClusters to another version, a few at a time.
+/// Upgrades RaftClusters to another version, a few clusters at a time.
 ///
-/// Sets spec.version, waits until all members run it, and stops at the first failure. Clusters that
-/// are paused, stopped or already broken are skipped. After an interruption, the same command
-/// continues. Upgrade the operator first. If the manifests in Git name a version, change it there.
+/// The command sets spec.version, waits until all members run that version, and stops at the first
+/// failure. It skips clusters that are paused, stopped or already unhealthy. If it is interrupted,
+/// run the same command again to resume. Upgrade the operator first. If your manifests in Git
+/// specify a version, change it there instead.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -62,16 +64,17 @@ Examples:
   raftery upgrade -A -l tier=test --to 0.10.0 --dry-run
   raftery upgrade -A --to 0.10.0 --max-concurrent 5")]
 pub(crate) struct UpgradeArgs {
-    /// The version of the members.
+    /// The version that the members should run.
     #[arg(long, alias = "version", value_name = "VERSION", value_parser = version)]
     pub(crate) to: String,
-    /// Also set spec.image, to an image that contains this version.
+    /// Also set spec.image to this image, which must contain that version.
     #[arg(long, value_parser = image)]
     pub(crate) image: Option<String>,
     /// Remove spec.image, so that the operator chooses the image.
     #[arg(long, conflicts_with = "image")]
     pub(crate) default_image: bool,
-    /// Also change clusters that run a newer version. That fails if their cluster version has risen.
+    /// Also downgrade clusters that run a newer version. A downgrade fails if the cluster version
+    /// has already been raised.
     #[arg(long)]
     pub(crate) allow_downgrade: bool,
     #[command(flatten)]
@@ -98,7 +101,7 @@ fn require_selection(arg: Arg) -> Arg {
 /// An unset variable in a script must not select everything.
 fn selector(text: &str) -> Result<String, &'static str> {
     match text.trim() {
-        "" => Err("expected labels, such as tier=test; to take every cluster, use --all or -A"),
+        "" => Err("expected labels, such as tier=test; to select every cluster, use --all or -A"),
         labels => Ok(labels.to_owned()),
     }
 }

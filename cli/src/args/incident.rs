@@ -9,21 +9,22 @@ use super::amounts::duration;
 use super::kube::ClusterArgs;
 use super::subject::DirectArgs;
 
-/// Writes one archive about an incident, and prints its first page: who was bad, when, why, and what followed.
+/// Collects an incident report in one archive, and prints its summary.
 ///
-/// The archive has the status, the metrics and the ledger of the members; for a RaftCluster also its status, Events and
-/// logs. It has no keys, values, passwords, Secrets or connection strings. The command works without a quorum, and lists
-/// what it could not get.
+/// The archive contains the status, metrics and ledger of the members. For a RaftCluster, it also
+/// contains the resource's status, Events and logs. It contains no keys, values, passwords, Secrets
+/// or connection strings. The command works without a quorum, and lists anything that it could not
+/// collect.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  raftery report demo -n shop        the last hour of the RaftCluster demo
+  raftery report demo -n shop        covers the last hour of the RaftCluster demo
   raftery report --endpoint node-1:2379 --since 6h --file night.tar.gz")]
 pub(crate) struct IncidentArgs {
-    /// How far to look back. Members keep twelve hours of verdicts.
+    /// The period that the report covers. Members keep verdicts for twelve hours.
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = duration("1s", "30d"))]
     pub(crate) since: Duration,
-    /// The archive, which must not exist yet [default: raftery-report-TIME.tar.gz].
+    /// The archive to write, which must not exist yet [default: raftery-report-TIME.tar.gz].
     #[arg(long)]
     pub(crate) file: Option<PathBuf>,
     #[command(flatten)]

@@ -17,10 +17,10 @@ pub(crate) struct ClusterArgs {
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct KubeArgs {
-    /// Namespace of the RaftCluster [default: that of the context].
+    /// The namespace of the RaftCluster [default: the namespace of the context].
     #[arg(short, long)]
     pub(crate) namespace: Option<String>,
-    /// Context in the kubeconfig [default: the current one].
+    /// The kubeconfig context to use [default: the current context].
     #[arg(long)]
     pub(crate) context: Option<String>,
     /// The kubeconfig file [default: $KUBECONFIG, or ~/.kube/config].

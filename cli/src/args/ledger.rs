@@ -11,14 +11,14 @@ use super::values::{self, Output};
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
-  raftery ledger scores                     the scores of all members
-  raftery ledger tail -f                    new verdicts as they come
-  raftery ledger why node-2                 the verdicts behind the score of node-2
+  raftery ledger scores                     shows the scores of all members
+  raftery ledger tail -f                    follows new verdicts
+  raftery ledger why node-2                 explains the score of node-2
   raftery ledger verify --mongodb-uri-file uri
                                             compares the ledger with MongoDB
   raftery ledger export --format csv --file rewards.csv
 
-With the name of a RaftCluster, the command finds its certificates and forwards a port itself:
+With the name of a RaftCluster, the command loads its certificates and sets up port forwarding:
   raftery ledger scores demo -n shop
   raftery ledger why demo demo-2 -n shop
   raftery ledger tail demo --namespace shop -f";
@@ -28,7 +28,7 @@ pub(crate) struct LedgerArgs {
     #[command(flatten)]
     pub(crate) node: NodeArgs,
 
-    /// Output format.
+    /// The output format.
     #[arg(short, long, visible_short_alias = 'w', visible_aliases = ["format", "write-out"], global = true, value_enum, default_value = "table")]
     pub(crate) output: Output,
 
@@ -38,38 +38,39 @@ pub(crate) struct LedgerArgs {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum LedgerCommand {
-    /// Shows the latest verdicts. With -f, also new ones as they come.
+    /// Shows the latest verdicts, and with -f also follows new ones.
     #[command(after_help = "\
 Examples:
-  raftery ledger tail                  the verdicts of the last ten windows
-  raftery ledger tail -n 1 -o json     the last window, with all measurements
-  raftery ledger tail -f               runs until it is interrupted")]
+  raftery ledger tail                  shows the verdicts of the last ten windows
+  raftery ledger tail -n 1 -o json     shows the last window with all measurements
+  raftery ledger tail -f               runs until you press Ctrl-C")]
     #[command(mut_arg("namespace", |arg| arg.short(None)))]
     Tail {
         #[command(flatten)]
         target: LedgerTarget,
-        /// Number of past windows to show.
+        /// The number of past scoring windows to show.
         #[arg(short = 'n', long, value_name = "WINDOWS", default_value_t = 10, value_parser = window_count)]
         batches: usize,
-        /// Keep running and show new windows as they come.
+        /// Keep running, and show each new window.
         #[arg(short, long)]
         follow: bool,
     },
-    /// Shows slowness, score and last verdict of each member.
+    /// Shows the slowness, score and last verdict of each member.
     ///
-    /// Slowness tells whether a member is slow at the moment, from 1 (not slow) to 100. The
-    /// score adds up all points, from -1000 to 1000. Older points count less. JSON and YAML call
-    /// them fast and slow.
+    /// The slowness shows whether a member is currently slow, from 1 (not slow) to 100. The score
+    /// is the sum of the member's points, from -1000 to 1000, in which older points have less
+    /// weight. In JSON and YAML, the slowness is the field `fast`, and the score is the field
+    /// `slow`.
     #[command(after_help = "\
 Examples:
   raftery ledger scores
   raftery ledger scores -o json
   raftery ledger scores --endpoint https://node-1:2379 --cacert ca.crt --cert tls.crt --key tls.key")]
     Scores(LedgerTarget),
-    /// Shows the verdicts behind a member's score, and how much each still counts.
+    /// Shows the verdicts behind a member's score, and the current weight of each.
     ///
-    /// Points lose half of their weight in each half-life, which is a setting of the cluster. Equal
-    /// verdicts of consecutive windows share a line.
+    /// Points lose half of their weight in each half-life, which is a cluster setting. Identical
+    /// verdicts in consecutive windows are shown on one line.
     #[command(after_help = "\
 Examples:
   raftery ledger why node-2
@@ -78,25 +79,25 @@ Examples:
     Why {
         #[command(flatten)]
         target: LedgerTarget,
-        /// Name or ID of the member, or pod/NAME.
+        /// The member, as NAME, pod/NAME or ID.
         #[arg(value_parser = values::pod_name)]
         member: String,
-        /// Maximum number of lines with verdicts, newest first.
+        /// The maximum number of verdict lines to show, newest first.
         #[arg(long, value_name = "LINES", default_value_t = 20)]
         limit: usize,
     },
-    /// Compares the ledger with MongoDB. Exits with 1 if there is a difference.
+    /// Compares the ledger with its export in MongoDB, and exits with 1 if they differ.
     ///
-    /// Checks three things: that the hash of each retained batch matches the batch before it, that
-    /// MongoDB has all documents of each exported batch, unchanged, and that MongoDB has no other
+    /// The command checks that the hash of each retained batch matches the previous batch, that
+    /// MongoDB has all documents of each exported batch unchanged, and that MongoDB has no other
     /// documents of this cluster in the same range. Recorded gaps and expired documents are shown,
-    /// but don't count as differences.
+    /// but do not count as differences.
     #[command(after_help = "\
 Examples:
   raftery ledger verify --mongodb-uri-file uri
   raftery ledger verify --mongodb-uri-file uri -o json | jq .differences
 
-The file's only content is the connection string, as in the node's --ledger-mongodb-uri-file:
+The file contains only the connection string, as for the member's --ledger-mongodb-uri-file:
   mongodb://reader:PASSWORD@mongodb:27017/raftery?tls=true
 
 A MongoDB that the operator manages needs ca.crt and client.pem from the Secret CLUSTER-mongodb-tls:
@@ -104,17 +105,19 @@ A MongoDB that the operator manages needs ca.crt and client.pem from the Secret 
     Verify {
         #[command(flatten)]
         target: LedgerTarget,
-        /// File with MongoDB's connection string.
+        /// A file that contains MongoDB's connection string.
         #[arg(long, value_name = "FILE", env = "RAFTERY_LEDGER_MONGODB_URI_FILE")]
         mongodb_uri_file: PathBuf,
-        /// CAs that sign MongoDB's certificate; turns on TLS [default: public CAs].
+        /// The CA bundle that verifies MongoDB's certificate. This flag enables TLS [default:
+        /// public CAs].
         #[arg(long, value_name = "FILE")]
         mongodb_ca_file: Option<PathBuf>,
-        /// File with the client certificate for MongoDB and its key; turns on TLS.
+        /// A file that contains the client certificate for MongoDB and its private key. This flag
+        /// enables TLS.
         #[arg(long, value_name = "FILE")]
         mongodb_cert_key_file: Option<PathBuf>,
     },
-    /// Exports the retained batches as a table. It has the same fields as the documents in MongoDB.
+    /// Exports the retained batches as a table with the same fields as the documents in MongoDB.
     #[command(after_help = "\
 Examples:
   raftery ledger export --format jsonl | jq 'select(.points < 0)'
@@ -124,7 +127,7 @@ Examples:
     Export {
         #[command(flatten)]
         target: LedgerTarget,
-        /// File format.
+        /// The file format.
         #[arg(
             long, short = 'w', visible_alias = "write-out", value_enum, required = false,
             required_unless_present = "output",
@@ -134,10 +137,10 @@ Examples:
             ]
         )]
         format: Format,
-        /// Table to export.
+        /// The table to export.
         #[arg(long, value_enum, default_value = "rewards")]
         table: Table,
-        /// Raft index of the first batch [default: the oldest].
+        /// The Raft index of the first batch to export [default: the oldest batch].
         #[arg(
             long,
             value_name = "INDEX",
@@ -145,7 +148,7 @@ Examples:
             hide_default_value = true
         )]
         from: u64,
-        /// Output file [default: standard output].
+        /// The file to write [default: standard output].
         #[arg(long, value_name = "FILE")]
         file: Option<PathBuf>,
     },
@@ -153,8 +156,9 @@ Examples:
 
 #[derive(Debug, Args)]
 pub(crate) struct LedgerTarget {
-    /// The RaftCluster, as NAME or raftcluster/NAME; or HOST:PORT. Without it, --endpoint names the cluster; but with
-    /// --namespace, the command takes the only RaftCluster there.
+    /// The RaftCluster, as NAME or raftcluster/NAME, or an endpoint, as HOST:PORT. Without this
+    /// argument, the command uses --endpoint. With --namespace, it uses the only RaftCluster in
+    /// that namespace instead.
     #[arg(value_name = "NAME", value_parser = values::cluster_name)]
     pub(crate) cluster: Option<String>,
     #[command(flatten)]
@@ -200,7 +204,7 @@ pub(crate) enum Format {
     Parquet,
 }
 
-/// Table to export.
+/// The table to export.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Table {
     /// The verdicts: rewards and penalties.

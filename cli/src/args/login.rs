@@ -6,8 +6,8 @@ use clap::{Arg, Args};
 
 #[derive(Args)]
 pub(crate) struct LoginArgs {
-    /// User to log in as, if the cluster refuses the command otherwise. It needs the role root.
-    /// Without a password, the command asks for it on a terminal.
+    /// The user to log in as if the cluster rejects the request without a login. The user needs the
+    /// role root. Without a password, the command prompts for one on a terminal.
     #[arg(
         long,
         value_name = "NAME[:PASSWORD]",
@@ -15,8 +15,8 @@ pub(crate) struct LoginArgs {
         hide_env_values = true
     )]
     pub(crate) user: Option<String>,
-    /// Password of the user. With it, a colon is part of the name. Other users of this
-    /// machine can see options, but not variables.
+    /// The user's password. With this flag, a colon in --user is part of the name. Other users of
+    /// this host can see flags in the process list, so prefer the environment variable.
     #[arg(
         long,
         env = "ETCDCTL_PASSWORD",
@@ -34,6 +34,7 @@ impl fmt::Debug for LoginArgs {
 }
 
 pub(super) fn describe_user(arg: Arg) -> Arg {
-    arg.long_help(None)
-        .help("User to log in as. Without a password, the command asks for it on a terminal")
+    arg.long_help(None).help(
+        "The user to log in as. Without a password, the command prompts for one on a terminal",
+    )
 }

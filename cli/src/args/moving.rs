@@ -7,14 +7,15 @@ use clap::{ArgGroup, Args};
 use super::login::LoginArgs;
 use super::values::JsonArgs;
 
-/// Moves a running etcd into a new cluster, with its revisions, leases and users.
+/// Migrates a running etcd to a new cluster, with its revisions, leases and users.
 ///
-/// It copies etcd, follows it, and compares the hashes. Then it fences etcd with an alarm, so that
-/// writes fail, and runs your switch command. Raftery serves clients once no member of etcd answers.
+/// The command copies etcd's data, replicates further changes, and compares the hashes. It then
+/// fences etcd with an alarm, so that writes fail, and runs your switch command. Raftery starts
+/// serving clients once no etcd member responds.
 ///
-/// The new cluster must wait for an import: create the RaftCluster with `spec.bootstrap.manual: {}`,
-/// or start the nodes with --wait-for-import. After an interruption, the same command continues, and
-/// --abort takes the move back.
+/// The new cluster must be waiting for an import. Create the RaftCluster with
+/// `spec.bootstrap.manual: {}`, or start the members with --wait-for-import. If the migration is
+/// interrupted, run the same command again to resume it, or roll it back with --abort.
 #[derive(Debug, Args)]
 #[command(
     group = ArgGroup::new("action").args(["switch", "check", "abort", "finish"]).required(true).multiple(true),
@@ -28,51 +29,55 @@ Examples:
   raftery move --from etcd-1,etcd-2,etcd-3 --to node-1,node-2,node-3 --abort"
 )]
 pub(crate) struct MoveArgs {
-    /// Client URLs of all members of etcd, separated by commas. Name each member itself, not an address
-    /// that the switch changes. Without a scheme, TLS is used if a CA or a certificate is set.
+    /// The client URLs of all etcd members, separated by commas. Use each member's own address, not
+    /// one that the switch command redirects. A URL without a scheme uses TLS if a CA or a
+    /// certificate is set.
     #[arg(long, value_name = "URL,…", required = true, value_delimiter = ',')]
     pub(crate) from: Vec<String>,
-    /// Client URLs of members of the new cluster, separated by commas.
+    /// The client URLs of members of the new cluster, separated by commas.
     #[arg(long, value_name = "URL,…", required = true, value_delimiter = ',')]
     pub(crate) to: Vec<String>,
-    /// Shell command that points the clients' address at Raftery, and then kills all members of etcd.
-    /// It is run as given.
+    /// A shell command that redirects the clients' address to Raftery and then kills all etcd
+    /// members. It runs exactly as given.
     #[arg(long, value_name = "COMMAND", value_parser = shell_command)]
     pub(crate) switch: Option<String>,
-    /// Wait for Enter on the terminal before etcd is fenced. The copy stays current meanwhile.
+    /// Wait for Enter on the terminal before fencing etcd. Replication continues in the meantime.
     #[arg(long, requires = "switch")]
     pub(crate) confirm: bool,
-    /// Change nothing, and report what would stop the move. Exits with 1 if there is an obstacle.
+    /// Run only the preflight checks, and change nothing. The exit code is 1 if anything would
+    /// block the migration.
     #[arg(long)]
     pub(crate) check: bool,
-    /// Take an unfinished move back, so that etcd takes writes again.
+    /// Roll back an unfinished migration, so that etcd accepts writes again.
     #[arg(long, conflicts_with_all = ["switch", "confirm", "check", "finish"])]
     pub(crate) abort: bool,
-    /// Let Raftery serve clients, after an interruption that has left etcd fenced and silent.
+    /// Let Raftery serve clients after an interruption that has left etcd fenced and unreachable.
     #[arg(long, conflicts_with_all = ["switch", "confirm", "check"])]
     pub(crate) finish: bool,
-    /// Don't check that the new cluster's certificates are valid for the names that clients use.
+    /// Do not check that the new cluster's certificates are valid for the host names that clients
+    /// use.
     #[arg(long)]
     pub(crate) skip_certificate_check: bool,
-    /// Directory for temporary files, which hold etcd's data unencrypted [default: $TMPDIR, or /tmp].
+    /// The directory for temporary files, which contain etcd's data unencrypted [default: $TMPDIR,
+    /// or /tmp].
     #[arg(long, value_name = "DIR")]
     pub(crate) scratch_dir: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) json: JsonArgs,
-    /// CAs that sign the certificates of the new cluster [default: --from-cacert].
+    /// The CA bundle that verifies the new cluster's certificates [default: --from-cacert].
     #[arg(long, value_name = "FILE")]
     pub(crate) to_cacert: Option<PathBuf>,
-    /// Client certificate for the new cluster [default: --from-cert].
+    /// The client certificate for the new cluster [default: --from-cert].
     #[arg(long, value_name = "FILE", requires = "to_key")]
     pub(crate) to_cert: Option<PathBuf>,
-    /// Key of that certificate [default: --from-key].
+    /// The private key of --to-cert [default: --from-key].
     #[arg(long, value_name = "FILE", requires = "to_cert")]
     pub(crate) to_key: Option<PathBuf>,
     // The aliases are etcdctl's names, which the messages about certificates and logins use.
-    /// CAs that sign etcd's certificates [default: those of the system].
+    /// The CA bundle that verifies etcd's certificates [default: the system's CAs].
     #[arg(long, alias = "cacert", value_name = "FILE", env = "ETCDCTL_CACERT")]
     pub(crate) from_cacert: Option<PathBuf>,
-    /// Client certificate for etcd.
+    /// The client certificate for etcd.
     #[arg(
         long,
         alias = "cert",
@@ -81,7 +86,7 @@ pub(crate) struct MoveArgs {
         requires = "from_key"
     )]
     pub(crate) from_cert: Option<PathBuf>,
-    /// Key of that certificate.
+    /// The private key of --from-cert.
     #[arg(
         long,
         alias = "key",

@@ -8,11 +8,11 @@ use raftery_client::TlsFiles;
 
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct NodeArgs {
-    /// Client URLs or metrics URLs of nodes, separated by commas [default: $ETCDCTL_ENDPOINTS, or
-    /// 127.0.0.1:2379, then http://127.0.0.1:2381].
+    /// The client URLs or metrics URLs of members, separated by commas [default:
+    /// $ETCDCTL_ENDPOINTS, or 127.0.0.1:2379 and then http://127.0.0.1:2381].
     ///
     /// An address without a scheme uses TLS if --cacert or --cert is set. An address without a port
-    /// uses 2379. Without TLS, it uses 2381 if 2379 returns no ledger.
+    /// uses 2379. Without TLS, it falls back to 2381 if 2379 does not serve the ledger.
     #[arg(
         long,
         visible_alias = "endpoints",
@@ -21,13 +21,13 @@ pub(crate) struct NodeArgs {
         env = "RAFTERY_ENDPOINT"
     )]
     pub(crate) endpoint: Option<String>,
-    /// CAs that sign the node's certificate [default: those of the system].
+    /// The CA bundle that verifies the members' certificates [default: the system's CAs].
     #[arg(long, global = true, value_name = "FILE", env = "ETCDCTL_CACERT")]
     pub(crate) cacert: Option<PathBuf>,
-    /// Client certificate to present to the node.
+    /// The client certificate for mutual TLS.
     #[arg(long, global = true, value_name = "FILE", env = "ETCDCTL_CERT")]
     pub(crate) cert: Option<PathBuf>,
-    /// Key of the client certificate.
+    /// The private key of the client certificate.
     #[arg(long, global = true, value_name = "FILE", env = "ETCDCTL_KEY")]
     pub(crate) key: Option<PathBuf>,
 }

@@ -35,8 +35,9 @@ impl DirectArgs {
 
 fn describe_endpoint(arg: Arg) -> Arg {
     arg.env(None).long_help(None).help(
-        "Client URLs of members, separated by commas, in place of a RaftCluster. $RAFTERY_ENDPOINT and \
-         $ETCDCTL_ENDPOINTS count only if there is no kubeconfig, or no RaftCluster in its namespace",
+        "The client URLs of members, separated by commas, to use instead of a RaftCluster. $RAFTERY_ENDPOINT and \
+         $ETCDCTL_ENDPOINTS apply only if there is no kubeconfig, or no RaftCluster in its namespace. Without a \
+         kubeconfig, the default is 127.0.0.1:2379",
     )
 }
 

@@ -12,16 +12,17 @@ use super::values::{Output, cluster_name, revision_count};
 
 #[derive(Debug, Args)]
 pub(crate) struct ImportArgs {
-    /// Raise the revision by this number and compact all history, so that watchers list again. Use
-    /// it if clients have seen revisions that FILE lacks. Examples: 1000000000, 1_000_000_000, 1e9.
+    /// Raise the revision by this number and compact all history, so that watchers list their keys
+    /// again. Use this flag if clients have seen revisions that are newer than FILE. Examples:
+    /// 1000000000, 1_000_000_000, 1e9.
     #[arg(long, value_name = "N", value_parser = revision_count, allow_negative_numbers = true)]
     pub(crate) bump_revision: Option<u64>,
-    /// Import no users and roles, and don't enable authentication. Every client can then use all
-    /// keys.
+    /// Do not import users and roles, and leave authentication disabled. Every client can then read
+    /// and write all keys.
     #[arg(long)]
     pub(crate) drop_users: bool,
-    /// Accept a file without a checksum, such as a copy of etcd's member/snap/db. It may lack
-    /// acknowledged writes.
+    /// Accept a file without a checksum, such as a copy of etcd's member/snap/db. Such a file may
+    /// be missing acknowledged writes.
     #[arg(long)]
     pub(crate) skip_hash_check: bool,
     #[command(flatten)]
@@ -30,27 +31,28 @@ pub(crate) struct ImportArgs {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SnapshotCommand {
-    /// Saves a snapshot of Raftery or etcd, with history, leases and users.
+    /// Saves a snapshot of Raftery or etcd, including history, leases and users.
     ///
-    /// Writes FILE.part, which only you can read, checks its SHA-256, syncs it and renames it to
-    /// FILE. After a failure, an existing FILE is unchanged. If a member fails, the next one is
-    /// used. Without a quorum, the snapshot comes from the member with the highest revision.
+    /// The command writes FILE.part, which only you can read, verifies its SHA-256 checksum, syncs
+    /// it and renames it to FILE. If the command fails, an existing FILE is unchanged. If a member
+    /// fails, the command tries the next one. Without a quorum, it uses the member with the highest
+    /// revision.
     #[command(after_help = "\
 Examples:
-  raftery snapshot save demo demo.db -n shop     from the RaftCluster demo
-  raftery snapshot save backup.db                from $ETCDCTL_ENDPOINTS
-  raftery snapshot save backup.db --user root    asks for the password
+  raftery snapshot save demo demo.db -n shop     saves the RaftCluster demo
+  raftery snapshot save backup.db                saves the cluster in $ETCDCTL_ENDPOINTS
+  raftery snapshot save backup.db --user root    prompts for the password
   raftery snapshot save backup.db --endpoint https://node-1:2379 --cacert ca.crt --cert tls.crt --key tls.key")]
     Save(Box<TargetArgs>),
-    /// Checks a snapshot, and shows its revision, hash, keys and users, and its size by prefix.
+    /// Verifies a snapshot, and shows its revision, hash, keys, users and size by prefix.
     ///
-    /// The hash is the one that `etcdutl snapshot status` prints. KEYS and SIZE count the keys that
-    /// exist at the snapshot's revision, with their values. WITH HISTORY adds their older values,
+    /// The hash is the same one that `etcdutl snapshot status` prints. KEYS and SIZE cover the keys
+    /// and values that exist at the snapshot's revision. WITH HISTORY also includes older values
     /// and deleted keys.
     #[command(after_help = "\
 Examples:
   raftery snapshot status backup.db
-  raftery snapshot status backup.db --depth 3    for Kubernetes: by resource and namespace
+  raftery snapshot status backup.db --depth 3    groups Kubernetes' objects by resource and namespace
   raftery snapshot status backup.db -o json")]
     Status(SnapshotStatusArgs),
 }
@@ -59,16 +61,16 @@ Examples:
 pub(crate) struct SnapshotStatusArgs {
     /// A snapshot of Raftery or etcd.
     pub(crate) file: PathBuf,
-    /// Number of path elements in a prefix: /registry/pods/ has two.
+    /// The number of path segments in a prefix. For example, /registry/pods/ has two.
     #[arg(long, value_name = "N", default_value_t = 2)]
     pub(crate) depth: usize,
-    /// Number of prefixes in the table. JSON and YAML have all.
+    /// The maximum number of prefixes in the table. JSON and YAML always contain all prefixes.
     #[arg(long, value_name = "N", default_value_t = 20)]
     pub(crate) limit: usize,
     /// Accept a file without a checksum, such as a copy of etcd's member/snap/db.
     #[arg(long)]
     pub(crate) skip_hash_check: bool,
-    /// Output format.
+    /// The output format.
     #[arg(short, long, visible_short_alias = 'w', visible_aliases = ["format", "write-out"], value_enum, default_value = "table")]
     pub(crate) output: Output,
 }
@@ -77,11 +79,11 @@ pub(crate) struct SnapshotStatusArgs {
 #[derive(Debug, Args)]
 #[command(mut_arg("endpoint", describe_endpoints))]
 pub(crate) struct TargetArgs {
-    /// The RaftCluster, as NAME or raftcluster/NAME. A single argument is the FILE, and --endpoint
-    /// then names the cluster.
+    /// The RaftCluster, as NAME or raftcluster/NAME. If this is the only argument, it is the FILE,
+    /// and --endpoint selects the cluster.
     #[arg(value_name = "NAME|FILE")]
     first: PathBuf,
-    /// The file, after the name of a RaftCluster.
+    /// The file, if the first argument is a RaftCluster.
     #[arg(value_name = "FILE")]
     second: Option<PathBuf>,
     #[command(flatten)]
@@ -124,7 +126,7 @@ impl TargetArgs {
 
 pub(super) fn describe_endpoints(arg: Arg) -> Arg {
     arg.long_help(None).help(
-        "Client URLs of members, separated by commas. Without a scheme, TLS is used if --cacert or \
+        "The client URLs of members, separated by commas. A URL without a scheme uses TLS if --cacert or \
          --cert is set [default: $ETCDCTL_ENDPOINTS, or 127.0.0.1:2379]",
     )
 }

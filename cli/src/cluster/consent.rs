@@ -8,11 +8,11 @@ use anyhow::{Result, ensure};
 pub(super) async fn confirm(name: &str, action: &str) -> Result<()> {
     ensure!(
         io::stdin().is_terminal(),
-        "there is no terminal to ask on, so nothing was requested; to accept these losses, add --yes"
+        "there is no terminal for the confirmation prompt, so nothing was requested; to accept this data loss, add --yes"
     );
     write!(
         io::stderr(),
-        "To {action} and accept these losses, type the name of the cluster ({name}): "
+        "To {action} and accept this data loss, type the name of the cluster ({name}): "
     )?;
     // The runtime would wait for a blocking task of its own, even after Ctrl-C.
     let (sender, answer) = tokio::sync::oneshot::channel();
@@ -20,7 +20,7 @@ pub(super) async fn confirm(name: &str, action: &str) -> Result<()> {
     let answer = answer.await?.transpose()?.unwrap_or_default();
     ensure!(
         answer.trim() == name,
-        "that is not its name, so nothing was requested"
+        "that is not the name of the cluster, so nothing was requested"
     );
     Ok(())
 }

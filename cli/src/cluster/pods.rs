@@ -195,12 +195,12 @@ pub(super) fn takes_import(cluster: &RaftCluster, freshness: &Freshness<'_>) -> 
         || cluster.condition("Ready", "True").is_some();
     ensure!(
         cluster.spec.bootstrap.manual.is_some() && !has_served,
-        "{cluster} does not wait for an import. Only a RaftCluster that is created with \
-         `spec.bootstrap.manual: {{}}` does, with an operator of 0.5.0 or later"
+        "{cluster} does not wait for an import. Create a new RaftCluster with \
+         `spec.bootstrap.manual: {{}}`, which requires an operator of 0.5.0 or later"
     );
     ensure!(
         !freshness.lacks_operator(),
-        "no operator attends to {cluster}. {}",
+        "no operator is reconciling {cluster}. {}",
         freshness.remedy()
     );
     if let Some(stalled) = cluster.condition("Stalled", "True") {

@@ -59,8 +59,9 @@ const TOO_LARGE_ADVICE: &str =
 const QUORUM_RISK_ADVICE: &str = "This change would endanger the quorum. Check the members with `raftery status`, \
     and start or remove the failed ones first. A member that has just started needs a few seconds to count.";
 
-/// The temporary errors with which a member refuses a write before it proposes it.
-const REFUSALS: [&str; 3] = ["no leader", "unhealthy cluster", "too many requests"];
+/// The temporary errors with which a member refuses a write before it proposes it. `no leader` is not among
+/// them, because Raftery also returns it for a proposal that has timed out.
+const REFUSALS: [&str; 2] = ["unhealthy cluster", "too many requests"];
 
 /// Returns true if another member, or the same member later, may be able to serve the request.
 pub(super) fn is_transient(status: &Status) -> bool {
