@@ -131,6 +131,7 @@ Examples:
         #[arg(
             long, short = 'w', visible_alias = "write-out", value_enum, required = false,
             required_unless_present = "output",
+            required_if_eq_any = [("output", "table"), ("output", "yaml")],
             default_value_ifs = [
                 ("output", "jsonl", "jsonl"), ("output", "json", "jsonl"), ("output", "csv", "csv"),
                 ("output", "parquet", "parquet"),

@@ -200,7 +200,7 @@ pub(super) fn takes_import(cluster: &RaftCluster, freshness: &Freshness<'_>) -> 
     );
     ensure!(
         !freshness.lacks_operator(),
-        "no operator is reconciling {cluster}. {}",
+        "no operator is managing {cluster}. {}",
         freshness.remedy()
     );
     if let Some(stalled) = cluster.condition("Stalled", "True") {

@@ -8,7 +8,7 @@ pub(super) const MANAGED_ADVICE: &str = "To add or remove members, change spec.r
     To replace a member, run `kubectl raftery replace MEMBER`.";
 
 /// The advice for the first text that an error contains.
-const ADVICE: [(&str, &str); 14] = [
+const ADVICE: [(&str, &str); 15] = [
     ("an operator manages the membership", MANAGED_ADVICE),
     (
         "no leader",
@@ -52,6 +52,10 @@ const ADVICE: [(&str, &str); 14] = [
     (
         "(--command-timeout)",
         "Check the cluster with `raftery status`. If it is healthy, raise --command-timeout.",
+    ),
+    (
+        "(--dial-timeout)",
+        "Check that the member is running and reachable. On a slow network, raise --dial-timeout.",
     ),
 ];
 const TOO_LARGE_ADVICE: &str =

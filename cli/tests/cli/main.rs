@@ -5,6 +5,7 @@ mod backup;
 mod client_access;
 mod first_release;
 mod fleet;
+mod kv;
 mod member;
 mod mock;
 mod port_forward;

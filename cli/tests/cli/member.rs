@@ -196,7 +196,7 @@ impl Imported {
     }
 }
 
-fn answer<M: Message>(messages: &[M], code: Code) -> Response {
+pub(crate) fn answer<M: Message>(messages: &[M], code: Code) -> Response {
     let mut body = Vec::new();
     for message in messages {
         body.push(0);

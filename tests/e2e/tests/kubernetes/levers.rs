@@ -22,6 +22,23 @@ async fn the_plugin_shows_transfers_restarts_and_replaces() -> Outcome {
     let words = ["3 of 3 members ready", "Leader", "1Gi", "QuorumHealthy"];
     wait_for_output(&demo, "status", &words).await?;
     wait_for_output(&demo, "members", &[&id, &machine, "data-demo-1"]).await?;
+    let put = [
+        "put",
+        "greeting",
+        "hello",
+        "--cluster",
+        "demo",
+        "--command-timeout=1m",
+    ];
+    assert_eq!(plugin(&demo, &put).await?, "OK\n");
+    let get = [
+        "get",
+        "greeting",
+        "--cluster",
+        "demo",
+        "--command-timeout=1m",
+    ];
+    assert_eq!(plugin(&demo, &get).await?, "greeting\nhello\n");
     transfer(&demo).await?;
     restart(&demo).await?;
     replace(&demo).await?;

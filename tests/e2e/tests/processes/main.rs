@@ -26,6 +26,7 @@ mod hashes;
 mod impostor;
 mod incident;
 mod join;
+mod kv_commands;
 mod lagging;
 mod large_reads;
 mod large_revisions;
