@@ -98,11 +98,26 @@ for page in backup.md snapshots.md move-from-etcd.md json.md users.md; do
   end_servers
 done
 
+place="the first commands of quick-start.md, which name no endpoint"
+mkdir "$work/first"
+cd "$work/first"
+(
+  unset "${!ETCDCTL_@}"
+  [[ $(raftery status 2>&1) == *'no member is reachable'*KUBECONFIG*--endpoint* ]] || die "the error must name both ways to a cluster"
+  raftery-node --data-dir=data 2> one.log &
+  until raftery get greeting; do sleep 0.1; done
+  raftery put greeting hello --command-timeout=1m
+  for command in status members report; do raftery "$command"; done
+  # A kubeconfig that is broken still means Kubernetes.
+  ! KUBECONFIG=one.log raftery status || die "status has ignored the kubeconfig"
+  end_servers
+) > "$work/output" 2>&1
+
 mkdir "$work/cluster"
 cd "$work/cluster"
 declare -A member_pids
 local_member=c
-follow without-kubernetes.md
+ETCDCTL_COMMAND_TIMEOUT=1m follow without-kubernetes.md
 
 place="the start of the replaced member"
 rm -r c
