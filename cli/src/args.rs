@@ -2,15 +2,19 @@
 
 mod amounts;
 mod backup;
+mod client;
 mod cluster;
 mod console;
 mod fleet;
 mod groups;
+mod habits;
 mod in_place;
 mod incident;
 mod kube;
+mod kv;
 mod ledger;
 mod login;
+mod member;
 mod moving;
 mod node;
 mod status;
@@ -30,52 +34,63 @@ pub(crate) use self::backup::{
     BackupArgs, BackupCommand, ChooseArgs, DeleteArgs, FileArgs, ListArgs, OwnerArgs, RestoreArgs,
     RunArgs, VerifyArgs, WaitArgs,
 };
+pub(crate) use self::client::{ClientArgs, Consistency, WriteOut};
 pub(crate) use self::cluster::{ClusterCommand, EnvArgs, RecoverArgs, ReportArgs};
 pub(crate) use self::console::{ConsoleArgs, SubjectArgs, UsageArgs};
 pub(crate) use self::fleet::{FleetArgs, UpgradeArgs, version_numbers};
 pub(crate) use self::in_place::InPlaceArgs;
 pub(crate) use self::incident::IncidentArgs;
 pub(crate) use self::kube::KubeArgs;
+pub(crate) use self::kv::{
+    CompactArgs, DelArgs, GetArgs, KvCommand, Order, PutArgs, RangeArgs, SortBy, WatchArgs,
+};
 pub(crate) use self::ledger::{Format, LedgerArgs, LedgerCommand, LedgerTarget, Table};
 pub(crate) use self::login::LoginArgs;
+pub(crate) use self::member::MemberCommand;
 pub(crate) use self::moving::MoveArgs;
 pub(crate) use self::node::NodeArgs;
 pub(crate) use self::status::{Failure, StatusArgs};
 pub(crate) use self::subject::DirectArgs;
 pub(crate) use self::transfer::{ImportArgs, SnapshotCommand, SnapshotStatusArgs, TargetArgs};
-pub(crate) use self::values::Output;
+pub(crate) use self::values::{JsonArgs, Output};
 
 const HELP_EXAMPLES: &str = "\
 Examples:
-  raftery playground              three members on this machine, and faults to try
-  raftery console demo            a page with members, verdicts, data and clients
-  raftery status                  members, conditions and what to do next
-  raftery status -A               all RaftClusters, one line each
-  raftery status 127.0.0.1:2379   a cluster without Kubernetes
-  raftery report --since 2h       one archive about an incident
-  raftery plan demo -n shop       what the operator does or waits for
-  raftery replace demo-1          gives up the disk of demo-1 and adds a new member
-  raftery upgrade -A --to 0.10.0  all RaftClusters, three at a time
+  raftery playground              starts three local members with faults to try
+  raftery put greeting hello      writes a key to $ETCDCTL_ENDPOINTS, or to 127.0.0.1:2379
+  raftery get greeting --cluster demo
+                                  reads a key from the RaftCluster demo
+  raftery console demo            serves the web console
+  raftery status                  shows the members, any problems and the next step
+  raftery status -A               shows one line for each RaftCluster
+  raftery status 127.0.0.1:2379   shows a cluster without Kubernetes
+  raftery report --since 2h       collects an incident report
+  raftery plan demo -n shop       shows the operator's next step
+  raftery replace demo-1          replaces the member demo-1 and deletes its volume
+  raftery upgrade -A --to 0.10.0  upgrades all RaftClusters, three at a time
   raftery restore demo --time '10m ago'
-                                  takes the data back to that time
-  raftery snapshot save demo db   saves all data to the file db, in etcd's format
+                                  performs a point-in-time recovery
+  raftery snapshot save demo db   saves a snapshot in etcd's format to the file db
   raftery backup list s3://b/demo
-                                  from when to when a backup can be restored
-  raftery env demo                the address and the certificates for etcdctl
-  raftery ledger why demo-2       the verdicts behind the score of demo-2
+                                  shows the recovery window of a backup
+  raftery env demo                prints the endpoint and certificates for etcdctl
+  raftery ledger why demo-2       explains the score of demo-2
 
-To use this program as a kubectl plugin, put a link named kubectl-raftery on the PATH.";
+To use raftery as a kubectl plugin, put a link to it named kubectl-raftery on the PATH.";
 
 /// For people who come from etcd's `snapshot restore`, or guess at the command.
 const RESTORE_HINT: &str = "\
 These commands restore data:
 
-  raftery restore NAME                 a RaftCluster in place, from its own backup
-  raftery backup restore [NAME] URL    into a new cluster, from a continuous backup
-  raftery import [NAME] FILE           into a new cluster, from a snapshot or etcd's data directory
+  raftery restore NAME                 restores a RaftCluster in place from its own backup
+  raftery backup restore [NAME] URL    restores a continuous backup into a new cluster
+  raftery import [NAME] FILE           imports a snapshot or etcd's data directory into a new cluster
 ";
 
-/// Inspects and operates Raftery clusters.
+/// The commands of etcdctl that `raftery` does not have.
+const ETCDCTL_COMMANDS: &str = "alarm auth defrag elect endpoint lease lock role txn user";
+
+/// Reads and writes keys, and inspects and operates Raftery clusters.
 #[derive(Debug, Parser)]
 #[command(name = "raftery", version, after_help = HELP_EXAMPLES)]
 pub(crate) struct Cli {
@@ -86,8 +101,10 @@ pub(crate) struct Cli {
 impl Cli {
     /// Parses the arguments of this process, or exits. Usage and examples begin with `program`.
     pub(crate) fn parse_as(program: &str) -> Self {
-        let matches = Self::command_as(program).try_get_matches();
-        let matches = matches.unwrap_or_else(|error| with_restore_hint(error, program).exit());
+        let command = Self::command_as(program);
+        let words = habits::normalize(&command, std::env::args_os().collect());
+        let matches = command.try_get_matches_from(words);
+        let matches = matches.unwrap_or_else(|error| with_hint(error, program).exit());
         Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
     }
 
@@ -111,12 +128,18 @@ pub(crate) fn program_name(path: &OsStr) -> &'static str {
     }
 }
 
-fn with_restore_hint(error: clap::Error, program: &str) -> clap::Error {
+fn with_hint(error: clap::Error, program: &str) -> clap::Error {
     let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
+    let name = context(ContextKind::InvalidSubcommand);
+    if ETCDCTL_COMMANDS.split(' ').any(|it| it == name) {
+        let message = format!(
+            "unrecognized subcommand '{name}'. Use `etcdctl {name}`, which works with Raftery, or see \
+             `{program} --help`.\n"
+        );
+        return clap::Error::raw(error.kind(), message);
+    }
     let cause = match error.kind() {
-        ErrorKind::InvalidSubcommand if context(ContextKind::InvalidSubcommand) == "restore" => {
-            "unrecognized subcommand 'restore'"
-        }
+        ErrorKind::InvalidSubcommand if name == "restore" => "unrecognized subcommand 'restore'",
         ErrorKind::MissingRequiredArgument
             if context(ContextKind::Usage).contains("raftery restore") =>
         {
@@ -140,29 +163,46 @@ fn rename_examples(mut command: clap::Command, program: &str) -> clap::Command {
 pub(crate) enum Command {
     #[command(flatten)]
     Cluster(ClusterCommand),
+    #[command(flatten)]
+    Kv(Box<KvCommand>),
+    /// Lists, adds and removes the members of a cluster.
+    ///
+    /// The operator manages the membership of a RaftCluster, so only `list` works there. Change
+    /// spec.replicas, or use `raftery replace`.
+    #[command(
+        subcommand,
+        after_help = "\
+Examples:
+  raftery member list
+  raftery member remove node-3
+  raftery member add node-3 --peer-urls https://node-3:2380"
+    )]
+    Member(Box<MemberCommand>),
     Upgrade(UpgradeArgs),
     Restore(InPlaceArgs),
-    /// Lets a RaftCluster that has lost its quorum continue from one survivor. This can lose writes.
+    /// Recovers a RaftCluster from quorum loss, using one surviving member. This can lose writes.
     ///
-    /// Shows the survivors and what may be lost, and asks for the name of the cluster. Then it sets
-    /// the annotation raftery.dev/recover, and waits until clients are served. The volumes of the
-    /// other members are wiped. If these members can come back, wait for them instead.
+    /// The command shows the surviving members and the data that may be lost, and asks you to type
+    /// the name of the cluster. It then sets the annotation raftery.dev/recover and waits until the
+    /// cluster serves clients. The operator erases the volumes of the other members. If those
+    /// members can come back, wait for them instead.
     #[command(after_help = "\
 Examples:
   raftery recover demo -n shop
-  raftery recover demo --yes      in a script")]
+  raftery recover demo --yes      skips the confirmation prompt")]
     Recover(RecoverArgs),
-    /// Loads a snapshot, or the data directory of a stopped etcd, into a new cluster.
+    /// Imports a snapshot, or the data directory of a stopped etcd, into a new cluster.
     ///
-    /// The cluster must wait for it: create the RaftCluster with `spec.bootstrap.manual: {}`, or
-    /// start the nodes with --wait-for-import. Keys keep their revisions, history and leases, and
-    /// users their passwords and roles. The whole file is checked first, and the cluster serves
-    /// clients once it has all data. After an interruption, the same command continues the import.
+    /// The cluster must be waiting for an import. Create the RaftCluster with
+    /// `spec.bootstrap.manual: {}`, or start the members with --wait-for-import. Keys keep their
+    /// revisions, history and leases, and users keep their passwords and roles. The command
+    /// verifies the whole file first, and the cluster serves clients once it has all the data. If
+    /// the import is interrupted, run the same command again to resume it.
     #[command(after_help = "\
 Examples:
-  raftery import demo backup.db -n shop     into the RaftCluster demo
+  raftery import demo backup.db -n shop     imports into the RaftCluster demo
   raftery import demo backup.db --bump-revision 1e9
-                                            an old backup: watchers must list again
+                                            makes watchers list again after an old backup
   raftery import /var/lib/etcd --endpoint https://node-1:2379 --cacert ca.crt --cert tls.crt --key tls.key")]
     Import(ImportArgs),
     /// Saves and inspects snapshots in etcd's format.
@@ -181,39 +221,39 @@ Examples:
     Backup(BackupArgs),
     #[command(visible_alias = "migrate")]
     Move(Box<MoveArgs>),
-    /// Saves the files that clients of a RaftCluster need, and prints the variables for etcdctl.
+    /// Saves the client certificates of a RaftCluster, and prints the environment variables for
+    /// etcdctl.
     ///
-    /// Copies ca.crt, tls.crt and tls.key from the Secret CLUSTER-client into files that only you
-    /// can read. Without --user, they give full access to the data. The copies are not renewed: run
-    /// the command again when they expire, and after a rotation of the CAs.
+    /// The command copies ca.crt, tls.crt and tls.key from the Secret CLUSTER-client into files
+    /// that only you can read. Without --user, these files give full access to the data. The copies
+    /// are not renewed, so run the command again when they expire and after a CA rotation.
     ///
-    /// If the cluster's clientAccess is TLS, it copies only ca.crt, and with Plaintext nothing. It
-    /// unsets the variables that the cluster does not need.
+    /// With `clientAccess: TLS`, the command copies only ca.crt. With `clientAccess: Plaintext`, it
+    /// copies no certificate. It unsets the environment variables that the cluster does not need.
     #[command(after_help = "\
 Examples:
   eval \"$(raftery env demo)\"
   etcdctl put greeting hello
-  eval \"$(raftery env demo --user shop)\"    with the rights of the user shop
+  eval \"$(raftery env demo --user shop)\"    uses the permissions of the user shop
 
-The address works inside Kubernetes. From outside, run this after the eval, with http:// for
-clientAccess: Plaintext:
+The endpoint is reachable only inside Kubernetes. From outside, forward the port after the eval
+(use http:// with clientAccess: Plaintext):
   kubectl port-forward service/demo-client 2379 &
   export ETCDCTL_ENDPOINTS=https://127.0.0.1:2379
 
-To save the files for another program:
+To save the files for another application:
   raftery env demo -n shop --dir certs")]
     Env(EnvArgs),
-    /// Shows the ledger: the rewards and penalties of all members, and whether MongoDB has them
-    /// all.
+    /// Shows the ledger, which records the rewards and penalties behind the members' scores.
     #[command(after_help = ledger::EXAMPLES)]
     Ledger(LedgerArgs),
-    /// Prints a script that completes the commands and options of `raftery` in a shell.
+    /// Prints a shell completion script for `raftery`.
     #[command(after_help = "\
 Examples:
   raftery completion bash > ~/.local/share/bash-completion/completions/raftery
   raftery completion fish > ~/.config/fish/completions/raftery.fish")]
     Completion {
-        /// The shell that reads the script.
+        /// The shell for which to generate the script.
         shell: Shell,
     },
 }
@@ -227,7 +267,9 @@ mod tests {
         Cli::command().debug_assert();
         let root = Cli::command();
         let below = |name| root.find_subcommand(name).unwrap().get_subcommands();
-        let nested = below("snapshot").chain(below("backup"));
+        let nested = below("snapshot")
+            .chain(below("backup"))
+            .chain(below("member"));
         let commands = root.get_subcommands().chain(nested).chain([&root]);
         let helps: Vec<_> = commands
             .map(|command| command.get_after_help().unwrap().to_string())
@@ -241,7 +283,7 @@ mod tests {
                 0 => part.split_whitespace().collect(),
                 _ => vec![part],
             });
-            let words = words.take_while(|word| *word != ">");
+            let words = words.take_while(|word| !["<", ">"].contains(word));
             Cli::try_parse_from(std::iter::once("raftery").chain(words)).expect(line);
         }
     }
@@ -269,6 +311,74 @@ mod tests {
         for command in Cli::command().get_subcommands() {
             let entry = format!("\n  {} ", command.get_name());
             assert_eq!(help.matches(&entry).count(), 1, "{entry} in {help}");
+        }
+    }
+
+    #[test]
+    fn all_commands_have_the_same_common_flags() {
+        let mut root = Cli::command();
+        root.build();
+        let mut pending = vec![("raftery".to_owned(), &root)];
+        while let Some((path, command)) = pending.pop() {
+            let below = command.get_subcommands();
+            pending.extend(below.map(|it| (format!("{path} {}", it.get_name()), it)));
+            let spellings = Vec::from_iter(command.get_arguments().map(|arg| {
+                let longs = arg.get_long_and_visible_aliases().into_iter().flatten();
+                let shorts = arg.get_short_and_visible_aliases().into_iter().flatten();
+                let longs = longs.map(|it| format!("--{it}"));
+                Vec::from_iter(longs.chain(shorts.map(|it| format!("-{it}"))))
+            }));
+            let flag = |name: &str| {
+                spellings
+                    .iter()
+                    .position(|all| all.iter().any(|it| it == name))
+            };
+            let formats = match path.as_str() {
+                // -o is a file in the first command, and only the default of --format in the second.
+                "raftery backup restore" | "raftery ledger export" => "--format -w --write-out",
+                _ => "--format -w --write-out -o --output",
+            };
+            for names in ["--endpoint --endpoints", "--yes -y", formats] {
+                let flags = Vec::from_iter(names.split(' ').map(flag));
+                assert!(flags.iter().all(|it| *it == flags[0]), "{path}: {names}");
+            }
+            assert!(
+                flag("--json").is_none() || flag("--format").is_some(),
+                "{path}"
+            );
+            for arg in command.get_arguments() {
+                let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
+                let shows_default =
+                    !arg.get_default_values().is_empty() && !arg.is_hide_default_value_set();
+                assert!(
+                    !(shows_default && help.contains("[default")),
+                    "{path} {arg} shows two defaults"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn ledger_export_takes_its_format_from_either_flag() {
+        for (flags, expected) in [
+            ("-o csv", Some(Format::Csv)),
+            ("-w parquet", Some(Format::Parquet)),
+            ("-o json", Some(Format::Jsonl)),
+            ("-o json --format csv", Some(Format::Csv)),
+            ("-o table", None),
+            ("--from 1", None),
+        ] {
+            let line = format!("raftery ledger export {flags}");
+            let format = Cli::try_parse_from(line.split(' '))
+                .ok()
+                .map(|it| match it.command {
+                    Command::Ledger(LedgerArgs {
+                        command: LedgerCommand::Export { format, .. },
+                        ..
+                    }) => format,
+                    other => panic!("{other:?}"),
+                });
+            assert_eq!(format, expected, "{line}");
         }
     }
 

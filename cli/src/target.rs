@@ -11,7 +11,7 @@ use crate::cluster::pods::Pods;
 use crate::progress::Progress;
 
 pub(crate) const NOT_BOTH: &str = "name either a RaftCluster or --endpoint, not both";
-const ADVICE: Advice = Advice {
+pub(crate) const ADVICE: Advice = Advice {
     unreachable: "check that --endpoint or $ETCDCTL_ENDPOINTS is the client URL of a running member. \
                   For a RaftCluster, give its name as the first argument",
     with_tls: "check --cacert, --cert and --key, and that the port has TLS",
@@ -74,11 +74,11 @@ impl Target {
             (Err(error), _) => Err(format!("cannot use {name}: {error:#}")),
             (Ok(connection), _) if connection.has_service => Ok(connection),
             (Ok(_), Purpose::Import) => Err(format!(
-                "{name} takes no imports: it is etcd, a Raftery before 0.5.0, or no client port. \
+                "{name} does not accept imports: it is etcd, Raftery older than 0.5.0, or not a client port. \
                  Import into a new cluster of Raftery 0.5.0 or later"
             )),
             (Ok(_), Purpose::Snapshot) => Err(format!(
-                "{name} is no client port of Raftery or etcd; the default is {CLIENT_PORT}"
+                "{name} is not a client port of Raftery or etcd; the default is {CLIENT_PORT}"
             )),
         }
     }
@@ -123,10 +123,20 @@ impl Addresses {
         member: usize,
         open: impl AsyncFn(TcpStream, &Endpoint) -> Result<T>,
     ) -> Result<T> {
+        self.reach_with(member, &ADVICE, open).await
+    }
+
+    /// Like [`Self::reach`], with other advice for endpoints.
+    pub(crate) async fn reach_with<T>(
+        &self,
+        member: usize,
+        advice: &Advice,
+        open: impl AsyncFn(TcpStream, &Endpoint) -> Result<T>,
+    ) -> Result<T> {
         match self {
             Self::Endpoints(all) => {
                 let to = &all[member];
-                to.reach(&ADVICE, async |it| open(it, to).await).await
+                to.reach(advice, async |it| open(it, to).await).await
             }
             Self::Pods(pods) => pods.reach(member, open).await,
         }

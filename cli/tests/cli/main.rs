@@ -6,6 +6,7 @@ mod client_access;
 mod diagnosis;
 mod first_release;
 mod fleet;
+mod kv;
 mod member;
 mod mock;
 mod port_forward;
