@@ -9,21 +9,24 @@ use super::amounts::duration;
 use super::kube::ClusterArgs;
 use super::subject::DirectArgs;
 
-/// Writes one archive about an incident, and prints its first page: who was bad, when, why, and what followed.
+/// Collects a support bundle for an incident, and prints its summary.
 ///
-/// The archive has the status, the metrics and the ledger of the members; for a RaftCluster also its status, Events and
-/// logs. It has no keys, values, passwords, Secrets or connection strings. The command works without a quorum, and lists
-/// what it could not get.
+/// The summary shows the impact on clients with its likely cause, the current status, unhealthy members, a timeline, and
+/// the slowest requests. Slow requests and administrative actions require a user with the role root.
+///
+/// The archive contains the status, metrics and ledger of the members. For a RaftCluster, it also contains the object,
+/// its Events and the logs. It contains no keys, values, passwords, Secrets or connection strings. The command works
+/// without a quorum, and lists the parts that it could not collect.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   raftery report demo -n shop        the last hour of the RaftCluster demo
   raftery report --endpoint node-1:2379 --since 6h --file night.tar.gz")]
 pub(crate) struct IncidentArgs {
-    /// How far to look back. Members keep twelve hours of verdicts.
+    /// How far to look back. Members keep their records for twelve hours.
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = duration("1s", "30d"))]
     pub(crate) since: Duration,
-    /// The archive, which must not exist yet [default: raftery-report-TIME.tar.gz].
+    /// The archive to write, which must not exist yet [default: raftery-report-TIME.tar.gz].
     #[arg(long)]
     pub(crate) file: Option<PathBuf>,
     #[command(flatten)]
