@@ -1,15 +1,17 @@
 //! `raftery report`: one archive about an incident.
 //!
 //! ```text
-//! members, cluster::records ──> dossier ──> story ──> page
+//! members, cluster::records ──> dossier ──> story, periods ──> page
 //!                                  └──────> redact ──> archive
 //! ```
 
 mod archive;
 mod dossier;
+mod figures;
 mod ledger;
 mod members;
 mod page;
+mod periods;
 mod redact;
 mod story;
 
@@ -54,7 +56,7 @@ pub(crate) async fn run(args: &IncidentArgs, program: &'static str) -> Result<()
         let size = format_bytes(packed.len() as i64);
         let lack = match dossier.missing.len() {
             0 => String::new(),
-            parts => format!(" It lacks {}.", count(parts as u64, "part")),
+            parts => format!(" {} could not be collected.", count(parts as u64, "part")),
         };
         let saved = printable(&format!("Saved {} ({size}).{lack}", path.display()));
         Ok(format!("{page}\n{saved}"))
@@ -117,7 +119,7 @@ async fn collect_at_endpoints(
 fn check_new(path: &Path) -> Result<()> {
     ensure!(
         path.symlink_metadata().is_err(),
-        "{} exists already; remove it, or name another file with --file",
+        "{} already exists; remove it, or name another file with --file",
         path.display()
     );
     Ok(())

@@ -94,7 +94,7 @@ impl Records {
                 (
                     "pods.json",
                     pods.map(|all| all.iter().map(brief).collect())
-                        .map_err(|it| it.context("the logs are missing, too")),
+                        .map_err(|it| it.context("the logs of the pods are also missing")),
                 ),
                 ("events.json", events.map(|all| json!(all))),
             ],
@@ -167,7 +167,7 @@ async fn logs(api: &ClusterApi, pod: &Value, since: Duration) -> Vec<(String, Re
             {
                 logs.push((
                     file.clone(),
-                    Err(anyhow!("the lines before the last {LOG_LINES_MAX}")),
+                    Err(anyhow!("only its last {LOG_LINES_MAX} lines are included")),
                 ));
             }
             logs.push((file, log));

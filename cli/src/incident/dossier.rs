@@ -8,9 +8,10 @@ use anyhow::Result;
 use jiff::Timestamp;
 use raftery_behaviour::MemberId;
 use raftery_console::Overview;
-use raftery_proto::insight::ServedResponse;
+use raftery_proto::insight::{RequestsResponse, ServedResponse};
 use serde_json::Value;
 
+use super::figures;
 use super::redact::Redactor;
 use super::story::Story;
 use crate::cluster::records::{Event, Records};
@@ -25,6 +26,12 @@ pub(super) struct Dossier {
     pub(super) names: BTreeMap<MemberId, String>,
     pub(super) story: Story,
     pub(super) served: Vec<ServedResponse>,
+    /// The slow requests and the actions of the period, each with the name of its member.
+    pub(super) requests: Vec<(String, RequestsResponse)>,
+    /// The names of the members that run a version before 0.11.0.
+    pub(super) old_members: Vec<String>,
+    /// A member has refused to return its slow requests and actions to this user.
+    pub(super) lacks_root: bool,
     pub(super) events: Vec<Event>,
     /// Each part that could not be read, with the cause.
     pub(super) missing: Vec<String>,
@@ -72,6 +79,29 @@ impl Dossier {
             }
         }
         self.events = records.events;
+    }
+
+    /// `old_members` must already say whether this member is one.
+    pub(super) fn add_served(&mut self, name: &str, mut served: ServedResponse) {
+        let from_ms = self.from_ms;
+        served.failures.retain(|it| it.until_unix_ms >= from_ms);
+        (served.alarms).retain(|it| it.until_unix_ms.is_none_or(|ms| ms >= from_ms));
+        let is_old = self.old_members.iter().any(|it| it == name);
+        let samples = Content::Figures(figures::samples(&served, is_old));
+        self.add(&format!("{name}.requests.csv"), samples);
+        if !is_old {
+            let failures = Content::Json(figures::failures(&served));
+            self.add(&format!("{name}.failures.json"), failures);
+        }
+        self.served.push(served);
+    }
+
+    pub(super) fn add_requests(&mut self, name: &str, mut requests: RequestsResponse) {
+        requests.slowest.retain(|it| it.at_unix_ms >= self.from_ms);
+        requests.actions.retain(|it| it.at_unix_ms >= self.from_ms);
+        let content = Content::Json(figures::requests(&requests));
+        self.add(&format!("{name}.requests.json"), content);
+        self.requests.push((name.to_owned(), requests));
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -1,4 +1,4 @@
-//! Asks the members for a report. No call needs a quorum, or returns a key or a value.
+//! Asks the members for a report. No request needs a quorum, or returns a value.
 
 use std::cmp::Reverse;
 use std::rc::Rc;
@@ -7,10 +7,12 @@ use std::time::Duration;
 use anyhow::{Result, anyhow};
 use futures::future::join_all;
 use raftery_behaviour::MemberId;
-use raftery_client::{Endpoint, HttpConnection, TlsFiles, describe};
+use raftery_client::{Endpoint, HttpConnection, TlsFiles, describe, is_denial};
 use raftery_console::Cluster;
 use raftery_proto::insight::insight_client::InsightClient;
-use raftery_proto::insight::{MemberRequest, MemberResponse, ServedRequest, ServedResponse};
+use raftery_proto::insight::{
+    MemberRequest, MemberResponse, RequestsRequest, RequestsResponse, ServedRequest, ServedResponse,
+};
 use tonic::{Code, Status};
 
 use super::dossier::{Content, Dossier};
@@ -28,14 +30,22 @@ pub(super) enum Members {
     Pods(Rc<SupervisedCluster>),
 }
 
+/// The response of a member to the request for its slow requests and administrative actions.
+enum Requests {
+    Returned(RequestsResponse),
+    Denied,
+    Unsupported,
+}
+
 impl Members {
     pub(super) async fn collect(&self, dossier: &mut Dossier, progress: &Progress) {
-        progress.wait("Asking the members");
+        progress.wait("Querying the members");
         let (addresses, from_ms) = (self.survey(dossier).await, dossier.from_ms);
         let ask = async |(_, address): &(String, String)| {
             tokio::join!(
                 within(PART_TIMEOUT, self.view(address)),
                 within(PART_TIMEOUT, self.served(address, from_ms)),
+                within(PART_TIMEOUT, self.requests(address)),
                 within(PART_TIMEOUT, async {
                     self.http(address).await?.get("/metrics").await
                 }),
@@ -46,7 +56,9 @@ impl Members {
         };
         let answers = join_all(addresses.iter().map(ask)).await;
         let mut ledgers = Vec::new();
-        for ((name, address), (view, served, metrics, head)) in addresses.iter().zip(answers) {
+        for ((name, address), (view, served, requests, metrics, head)) in
+            addresses.iter().zip(answers)
+        {
             if view.is_err() && served.is_err() && metrics.is_err() && head.is_err() {
                 dossier.expect(&format!("all parts of {name}"), view);
                 continue;
@@ -61,14 +73,18 @@ impl Members {
                     .names
                     .extend(former.map(|it| (MemberId(it.id), it.name)));
             }
-            if let Some(served) =
-                dossier.expect(&format!("the requests and the shedding of {name}"), served)
+            match dossier.expect(
+                &format!("the slow requests and actions of {name}"),
+                requests,
+            ) {
+                Some(Requests::Returned(requests)) => dossier.add_requests(name, requests),
+                Some(Requests::Denied) => dossier.lacks_root = true,
+                Some(Requests::Unsupported) => dossier.old_members.push(name.clone()),
+                None => {}
+            }
+            if let Some(served) = dossier.expect(&format!("the request history of {name}"), served)
             {
-                dossier.add(
-                    &format!("{name}.requests.csv"),
-                    Content::Figures(samples(&served)),
-                );
-                dossier.served.push(served);
+                dossier.add_served(name, served);
             }
             if let Some(metrics) = dossier.expect(&format!("the metrics of {name}"), metrics) {
                 let text = String::from_utf8_lossy(&metrics).into_owned();
@@ -162,6 +178,22 @@ impl Members {
         Ok(all)
     }
 
+    async fn requests(&self, address: &str) -> Result<Requests> {
+        let cluster = self.cluster();
+        let mut connection = cluster.connect(address).await?;
+        let ask = async |channel| {
+            InsightClient::new(channel)
+                .requests(RequestsRequest {})
+                .await
+        };
+        match connection.call_as(cluster.user(), ask).await {
+            Ok(response) => Ok(Requests::Returned(response.into_inner())),
+            Err(status) if status.code() == Code::Unimplemented => Ok(Requests::Unsupported),
+            Err(status) if is_denial(&status) => Ok(Requests::Denied),
+            Err(status) => Err(explain(&status)),
+        }
+    }
+
     async fn http(&self, address: &str) -> Result<HttpConnection> {
         match self {
             Self::Endpoints(_, files) => {
@@ -185,18 +217,7 @@ impl Members {
 
 fn explain(status: &Status) -> anyhow::Error {
     match status.code() {
-        Code::Unimplemented => anyhow!("its version is too old"),
+        Code::Unimplemented => anyhow!("the member runs a version that does not provide this"),
         _ => anyhow!(describe(status)),
     }
-}
-
-fn samples(served: &ServedResponse) -> String {
-    let mut text = "at_unix_ms,span_ms,requests,p99_micros\n".to_owned();
-    for it in &served.samples {
-        text += &format!(
-            "{},{},{},{}\n",
-            it.at_unix_ms, it.span_ms, it.requests, it.p99_micros
-        );
-    }
-    text
 }

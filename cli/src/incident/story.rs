@@ -115,6 +115,14 @@ impl Story {
         all.filter(|(_, windows)| *windows >= NOTABLE_WINDOWS_MIN)
     }
 
+    /// Returns the members that have left the cluster.
+    pub(super) fn departed(&self) -> impl Iterator<Item = MemberId> {
+        self.changes.iter().filter_map(|(_, change)| match change {
+            Change::Left(id) => Some(*id),
+            _ => None,
+        })
+    }
+
     fn compare(&mut self, before: &LedgerBatch, batch: &LedgerBatch) {
         let window_ms = batch.scoring.map_or(self.window_ms, |it| it.window_ms);
         let began_ms = batch.at_unix_ms.saturating_sub(window_ms);

@@ -61,11 +61,11 @@ async fn a_report_has_events_and_logs_but_no_secrets() -> Result<()> {
     for (secrets, of_members) in [
         (
             json!({"demo-client": secret(&own)}),
-            ["raftery_score 7", "the leader heard nothing from it"],
+            ["raftery_score 7", "the leader received no messages from it"],
         ),
         (
             json!({}),
-            ["- the members: ", "no member has returned verdicts"],
+            ["- the members: ", "no member returned its ledger"],
         ),
     ] {
         let api =

@@ -1,4 +1,6 @@
-use raftery_behaviour::{Observation, Percentiles, Rules, Scoring, Verdict, Window};
+use raftery_behaviour::{
+    MemberId, Observation, Percentiles, Reason, Rules, Scoring, Verdict, Window,
+};
 use raftery_ledger::LedgerBatch;
 use raftery_proto::insight::{ServedResponse, Shedding, SheddingEpisode};
 
@@ -99,37 +101,44 @@ fn the_page_says_who_when_why_and_what_followed() {
     });
     dossier.served.push(ServedResponse {
         member: 1,
-        samples: vec![],
         episodes: vec![SheddingEpisode {
             from_unix_ms: 30_000,
             until_unix_ms: 60_000,
             cause,
         }],
+        ..ServedResponse::default()
     });
     let expected = "\
-m1 (member 0000000000000001), 0 points
-  When:   from 1970-01-01 00:00:10 to 00:00:40, 30s
-  Why:    slow_links in 27 windows: a round trip took 200.0 ms, against 1.0 ms before
-  Then:   00:00:22 m1 handed leadership over to m2
-          00:00:30 m1 shed its clients for 30s: they waited 199.0 ms, against 0.5 ms at the others
-          It recovered at 00:00:40.
+m1 (member 0000000000000001), score change 0
+  Period:  1970-01-01 00:00:10 to 00:00:40 (30s)
+  Reason:  slow_links in 27 scoring windows: a round trip took 200 ms, compared with 1 ms before.
+  Outcome: 00:00:22 m1 transferred leadership to m2.
+           00:00:30 m1 shed its clients for 30s, because their latency was 199 ms, compared with 0.5
+           ms on the other members.
+           It recovered at 00:00:40.
 
-m3 (member 0000000000000003), -160 points
-  When:   from 1970-01-01 00:00:40 to 00:01:00, 20s
-  Why:    slow_disk in 20 windows: a sync took 90.0 ms, against 0.4 ms at the others
-  Then:   00:01:00 m3 left the cluster
-          It was replaced: m4 joined at 00:01:00.
+m3 (member 0000000000000003), score change -160
+  Period:  1970-01-01 00:00:40 to 00:01:00 (20s)
+  Reason:  slow_disk in 20 scoring windows: an fsync took 90 ms, compared with 0.4 ms on the other
+           members.
+  Outcome: 00:01:00 m3 left the cluster.
+           It was replaced: m4 joined at 00:01:00.
 
-The verdicts reach";
+The scores cover";
     let shown = page(dossier);
     assert!(shown.contains(expected), "{shown}");
     assert!(
-        shown.contains("00:01:10  Outage of up to 1m 30s"),
+        shown.contains("00:01:10  Outage: The cluster had no working leader for up to 1m 30s"),
         "{shown}"
     );
-    assert_eq!(shown.matches("Outage").count(), 1, "{shown}");
+    // The impact and the timeline each show it, and the leader transfer is no outage.
+    assert_eq!(shown.matches("Outage").count(), 2, "{shown}");
+    assert!(
+        shown.contains("No record of requests is available from m3."),
+        "{shown}"
+    );
     dossier.now_ms += 60_000;
-    assert!(page(dossier).contains("00:02:41  Outage until now"));
+    assert!(page(dossier).contains("00:02:41  Outage: No leader has committed since"));
 }
 
 #[test]
@@ -155,8 +164,7 @@ fn distance_a_shared_delay_and_chance_blame_nobody() {
     );
     add(dossier, 10, [(2, 0), (1, 110), (3, 1)], &[far]);
     let shown = page(dossier);
-    let expected =
-        "Nobody, by the verdicts.\nNote: m1 had slower links than the others in 30 windows";
+    let expected = "all members share.\nNote: m1 had higher network latency than the other members in 30 scoring windows";
     assert!(shown.contains(expected), "{shown}");
 }
 
@@ -169,6 +177,9 @@ fn a_starved_leader_is_bad_and_chance_delays_no_recovery() {
         add(dossier, 2, near, &[(1, 0, SLOW_DISK)]);
     }
     let shown = page(dossier);
-    assert!(shown.contains("slow_links in 9 windows: 2 of"), "{shown}");
+    assert!(
+        shown.contains("slow_links in 9 scoring windows: 2 of"),
+        "{shown}"
+    );
     assert!(shown.contains("It recovered at 00:00:09."), "{shown}");
 }

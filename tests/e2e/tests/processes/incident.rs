@@ -1,8 +1,9 @@
-//! `raftery status`, `members`, `transfer` and `report` without Kubernetes, while members die.
+//! `raftery status`, `members`, `transfer` and `report` without Kubernetes, while the quota fills and members die.
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+use etcd_client::{AlarmAction, AlarmType, Client, DeleteOptions};
 use raftery_e2e::bare::Cluster;
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::{environment, process, wait};
@@ -14,10 +15,15 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 async fn the_command_line_follows_a_cluster_until_its_quorum_is_lost() -> Outcome {
     let mut cluster = Cluster::with_fixed_timers(3, "asserts who leads")?;
     cluster.set("bcrypt-cost", "4");
+    cluster.set("quota-backend-bytes", "8000000");
+    // Every request counts as slow, so the members remember some with their keys.
+    cluster.set("warning-unary-request-duration", "1us");
     cluster.start().await?;
     cluster.wait_until_names_published(TIMEOUT).await?;
     let mut client = cluster.nodes[0].client().await?;
     client.put("/shop/PLANTED", "PLANTED", None).await?;
+    exceed_the_quota_and_repair_it(&mut client).await?;
+    client.user_add("guest", "PLANTED", None).await?;
     client.user_add("root", "PLANTED", None).await?;
     client.user_grant_role("root", "root").await?;
     client.auth_enable().await?;
@@ -35,6 +41,7 @@ async fn the_command_line_follows_a_cluster_until_its_quorum_is_lost() -> Outcom
         assert_eq!(cluster.leader(TIMEOUT).await?.0, to);
     }
     refuses(&cluster, "transfer m9", "the members are m1").await;
+    check_reports_after_the_repair(&cluster).await?;
 
     cluster.nodes[2].kill()?;
     says(
@@ -58,14 +65,16 @@ async fn the_command_line_follows_a_cluster_until_its_quorum_is_lost() -> Outcom
     .await?;
     refuses(&cluster, "transfer m1", "No leader has a majority").await;
     raftery(&cluster, "report --file a.tgz").await?;
-    refuses(&cluster, "report --file a.tgz", "exists already").await;
+    refuses(&cluster, "report --file a.tgz", "already exists").await;
     let archive = cluster.directory().join("a.tgz");
     let all = process::run(Command::new("tar").arg("-xzOf").arg(archive)).await?;
     for text in [
         "\nm3 (member ",
-        "the leader heard nothing from it",
-        "It was still bad",
-        "Outage until now",
+        "the leader received no messages",
+        "It was still unhealthy",
+        "The cluster still has no leader with a quorum",
+        "No record of requests is available from m2 and m3",
+        r#""method": "/etcdserverpb.KV/Put""#,
         "all parts of m2: does not answer",
         "\nraftery_fast_score ",
         r#""reason":"unreachable""#,
@@ -74,6 +83,62 @@ async fn the_command_line_follows_a_cluster_until_its_quorum_is_lost() -> Outcom
     }
     assert!(!all.contains("PLANTED"));
     Ok(())
+}
+
+/// Makes exactly three puts fail.
+async fn exceed_the_quota_and_repair_it(client: &mut Client) -> Result<()> {
+    let (value, mut failed) = ("PLANTED".repeat(60_000), 0);
+    for number in 0..200 {
+        let put = client.put(format!("/big/PLANTED{number}"), &*value, None);
+        failed += u32::from(put.await.is_err());
+        if failed == 3 {
+            break;
+        }
+    }
+    ensure!(failed == 3, "the quota did not stop the puts");
+    let all = DeleteOptions::new().with_prefix();
+    let deleted = client.delete("/big/", Some(all)).await?;
+    let revision = deleted.header().context("no header")?.revision();
+    client.compact(revision, None).await?;
+    let is_cleared = async || {
+        let response = (client
+            .clone()
+            .alarm(AlarmAction::Get, AlarmType::None, None))
+        .await?;
+        ensure!(response.alarms().is_empty(), "the alarm is still active");
+        Ok(())
+    };
+    wait::until("the alarm is cleared", TIMEOUT, is_cleared)
+        .await
+        .map(drop)
+}
+
+async fn check_reports_after_the_repair(cluster: &Cluster) -> Result<()> {
+    let report = async |options: &str, texts: &[&str]| {
+        let page = raftery(cluster, &format!("report --file b.tgz{options}")).await?;
+        std::fs::remove_file(cluster.directory().join("b.tgz"))?;
+        let words = Vec::from_iter(page.split_whitespace()).join(" ");
+        let lacking = texts.iter().find(|it| !words.contains(**it));
+        ensure!(lacking.is_none(), "{lacking:?} is not in {page}");
+        ensure!(!page.contains("could not be collected"), "{page}");
+        Ok(())
+    };
+    let errors = r#""etcdserver: mvcc: database space exceeded" for 3 requests to m1"#;
+    let for_root = [
+        errors,
+        "Likely cause: The NOSPACE alarm",
+        "was cleared after",
+        "Compact (revision ",
+        "MoveLeader (m2) succeeded, sent by root at 127.",
+        "SLOWEST REQUESTS TIME",
+    ];
+    // A member notices the end of an alarm with its next sample.
+    wait::until("the report", TIMEOUT, async || report("", &for_root).await).await?;
+    report(
+        " --user guest:PLANTED",
+        &[errors, "only a user with the role root"],
+    )
+    .await
 }
 
 /// Runs a command that has no kubeconfig, and knows only the first member.

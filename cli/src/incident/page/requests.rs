@@ -1,0 +1,117 @@
+//! Describes single requests: the slowest ones, and the administrative actions for the timeline.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use raftery_proto::insight::{Action, ClientName, SlowRequest};
+
+use super::format::{clock, heading, latency};
+use crate::cluster::screen::{Column, Screen};
+use crate::incident::dossier::Dossier;
+use crate::output::format_bytes;
+
+const SLOWEST_MAX: usize = 10;
+/// Programs send these on a schedule.
+const ROUTINE_METHODS: [&str; 3] = ["Compact", "Defragment", "Snapshot"];
+/// If one client has more records of a routine action than this, they become one line.
+const ROUTINE_LINES_MAX: usize = 2;
+
+pub(super) fn show_slowest(dossier: &Dossier, screen: &mut Screen) {
+    let thresholds = dossier.requests.iter().map(|(_, it)| it.threshold_micros);
+    let Some(threshold) = thresholds.max() else {
+        return;
+    };
+    heading("SLOWEST REQUESTS", screen);
+    let mut slowest = Vec::new();
+    for (member, requests) in &dossier.requests {
+        slowest.extend(requests.slowest.iter().map(|it| (&**member, it)));
+    }
+    if slowest.is_empty() {
+        let threshold = latency(threshold);
+        return screen.line(&format!(
+            "No recorded request took longer than {threshold}."
+        ));
+    }
+    slowest.sort_by_key(|(_, it)| Reverse(it.took_micros));
+    slowest.truncate(SLOWEST_MAX);
+    let columns: [Column<(&str, &SlowRequest)>; 8] = [
+        ("TIME", |(_, it)| Some(clock(it.at_unix_ms))),
+        ("MEMBER", |(member, _)| Some((*member).to_owned())),
+        ("METHOD", |(_, it)| Some(method(&it.method).to_owned())),
+        ("DURATION", |(_, it)| Some(latency(it.took_micros))),
+        ("RESULT", |(_, it)| Some(it.code.clone())),
+        ("KEYS", |(_, it)| Some(it.keys?.to_string())),
+        ("IN/OUT", |(_, it)| {
+            let sizes = [it.request_bytes, it.response_bytes];
+            Some(sizes.map(|it| format_bytes(it.cast_signed())).join("/"))
+        }),
+        ("CLIENT", |(_, it)| Some(client(it.client.as_ref()))),
+    ];
+    screen.columns(&columns, &slowest);
+}
+
+/// Returns the time and the description of each administrative action.
+pub(super) fn actions(dossier: &Dossier) -> Vec<(u64, String)> {
+    let mut groups = BTreeMap::<_, Vec<(&str, &Action)>>::new();
+    for (member, requests) in &dossier.requests {
+        for action in &requests.actions {
+            let sender = action.client.as_ref().map(|it| (&it.user, host(it)));
+            let key = (method(&action.method), sender, &action.code);
+            groups.entry(key).or_default().push((&**member, action));
+        }
+    }
+    let mut lines = Vec::new();
+    for ((method, ..), group) in groups {
+        let is_routine = ROUTINE_METHODS.contains(&method) && group.len() > ROUTINE_LINES_MAX;
+        for records in group.chunks(if is_routine { group.len() } else { 1 }) {
+            let times = records.iter().map(|(_, it)| it.count).sum();
+            let last = records.iter().max_by_key(|(_, it)| it.at_unix_ms);
+            lines.extend(last.map(|(to, it)| (it.at_unix_ms, describe(dossier, to, it, times))));
+        }
+    }
+    lines
+}
+
+fn describe(dossier: &Dossier, member: &str, action: &Action, times: u64) -> String {
+    let mut subject = action.subject.clone();
+    for (id, name) in dossier.names.iter().filter(|(_, it)| !it.is_empty()) {
+        for spelling in [id.to_string(), format!("{:x}", id.0)] {
+            let old = format!("member {spelling}");
+            if subject == old || subject.ends_with(&format!(" {old}")) {
+                subject = subject.replace(&old, name);
+            }
+        }
+    }
+    if !subject.is_empty() {
+        subject = format!(" ({subject})");
+    }
+    let result = match &*action.code {
+        "OK" => "succeeded".to_owned(),
+        code => format!("failed with {code}"),
+    };
+    let repeated = match times {
+        0 | 1 => String::new(),
+        times => format!(", the last of {times} such requests"),
+    };
+    let (method, client) = (method(&action.method), client(action.client.as_ref()));
+    format!("{method}{subject} {result}, sent by {client} to {member}{repeated}.")
+}
+
+fn method(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or(path)
+}
+
+fn client(name: Option<&ClientName>) -> String {
+    match name.map(|it| (&*it.user, &*it.address)) {
+        None | Some(("", "")) => "an unknown client".to_owned(),
+        Some(("", one) | (one, "")) => one.to_owned(),
+        Some((user, address)) => format!("{user} at {address}"),
+    }
+}
+
+/// A client gets another port each time it connects.
+fn host(client: &ClientName) -> String {
+    let parsed = client.address.parse::<SocketAddr>();
+    parsed.map_or_else(|_| client.address.clone(), |it| it.ip().to_string())
+}

@@ -1,0 +1,208 @@
+//! The section about unhealthy members: when each was unhealthy, why, and with what outcome.
+
+use std::cmp::Reverse;
+
+use raftery_behaviour::Reason;
+use raftery_console::{Level, MemberRow};
+use raftery_ledger::VerdictJson;
+
+use super::format::{clock, date, heading, latency, length, list};
+use super::timeline::Moment;
+use crate::cluster::screen::Screen;
+use crate::incident::dossier::Dossier;
+use crate::incident::story::{Cause, Change, Episode};
+use crate::output::{count, format_details};
+
+const EPISODES_MAX: usize = 20;
+const CONSEQUENCES_MAX: usize = 10;
+/// What happens to a member within this time of an episode is listed with it.
+const CONSEQUENCE_MS: u64 = 5_000;
+
+pub(super) fn show(dossier: &Dossier, moments: &[Moment], screen: &mut Screen) {
+    heading("UNHEALTHY MEMBERS", screen);
+    let Some((first_ms, last_ms)) = dossier.story.span() else {
+        return screen.line("Unknown, because no member returned its ledger of scores.");
+    };
+    let mut episodes = Vec::from_iter(dossier.story.episodes());
+    episodes.sort_by_key(|it| Reverse(it.until_ms.saturating_sub(it.from_ms)));
+    let omitted = episodes.split_off(episodes.len().min(EPISODES_MAX)).len();
+    episodes.sort_by_key(|it| it.from_ms);
+    for episode in &episodes {
+        show_episode(dossier, episode, moments, screen);
+        screen.section();
+    }
+    // Without a quorum, nobody judges the members that have taken it away.
+    let is_told = |id| {
+        episodes
+            .iter()
+            .any(|it| it.member == id && it.good_windows == 0)
+    };
+    let untold = Vec::from_iter(now(dossier).filter(|it| !is_told(it.id)));
+    for member in &untold {
+        let text = format!("{} The scores do not show this yet.", describe_now(member));
+        screen.paragraph("", &text);
+    }
+    if episodes.is_empty() && untold.is_empty() {
+        screen.line("None. Scores compare the members, so they do not reveal a problem that all members share.");
+    }
+    if omitted > 0 {
+        screen.line(&format!(
+            "Not shown: {}.",
+            count(omitted as u64, "shorter episode")
+        ));
+    }
+    for (member, windows) in dossier.story.distant() {
+        let text = format!(
+            "{} had higher network latency than the other members in {windows} scoring windows, and its latency was \
+             no lower before. That is normal for a distant member. If it is nearby, look further back with --since.",
+            dossier.name(member)
+        );
+        screen.paragraph("Note: ", &text);
+    }
+    screen.line(&format!(
+        "The scores cover {} to {}.",
+        date(first_ms),
+        date(last_ms)
+    ));
+}
+
+/// Returns the members that are unhealthy now.
+pub(super) fn now(dossier: &Dossier) -> impl Iterator<Item = &MemberRow> {
+    let all = dossier.overview.iter().flat_map(|it| &it.members);
+    all.filter(|it| it.state.level == Level::Bad)
+}
+
+pub(super) fn describe_now(member: &MemberRow) -> String {
+    let (name, state) = (&member.name, &member.state.title);
+    format!(
+        "{name} (member {}) is now in the state \"{state}\".",
+        member.id
+    )
+}
+
+fn show_episode(dossier: &Dossier, episode: &Episode, moments: &[Moment], screen: &mut Screen) {
+    let &Episode {
+        member,
+        from_ms,
+        until_ms,
+        points,
+        ..
+    } = episode;
+    let who = match dossier.name(member) {
+        name if name.ends_with(&member.to_string()) => name,
+        name => format!("{name} (member {member})"),
+    };
+    screen.paragraph("", &format!("{who}, score change {points}"));
+    let is_cut = dossier
+        .story
+        .span()
+        .is_some_and(|(first_ms, _)| from_ms < first_ms);
+    let earlier = if is_cut { " or earlier" } else { "" };
+    let when = format!(
+        "{}{earlier} to {} ({})",
+        date(from_ms),
+        clock(until_ms),
+        length(from_ms, until_ms)
+    );
+    screen.paragraph("  Period:  ", &when);
+    let mut causes = Vec::from_iter(&episode.causes);
+    causes.sort_by_key(|(_, cause)| Reverse(cause.windows));
+    let why = causes.iter().map(|(reason, cause)| {
+        format!(
+            "{reason} in {}: {}.",
+            count(cause.windows, "scoring window"),
+            evidence(cause)
+        )
+    });
+    list("  Reason:  ", why, screen);
+    let start_ms = if is_cut { 0 } else { from_ms };
+    let near = start_ms.saturating_sub(CONSEQUENCE_MS)..=until_ms + CONSEQUENCE_MS;
+    let own = moments
+        .iter()
+        .filter(|it| near.contains(&it.at_ms) && it.members.contains(&member));
+    let then = own
+        .take(CONSEQUENCES_MAX)
+        .map(|it| format!("{} {}", clock(it.at_ms), it.text));
+    list(
+        "  Outcome: ",
+        then.chain([outcome(dossier, episode)]),
+        screen,
+    );
+}
+
+fn outcome(dossier: &Dossier, episode: &Episode) -> String {
+    let newcomer = dossier
+        .story
+        .changes
+        .iter()
+        .find_map(|change| match change {
+            (at_ms, Change::Joined(id)) if *at_ms >= episode.from_ms && *id != episode.member => {
+                Some((*at_ms, *id))
+            }
+            _ => None,
+        });
+    match (episode.has_left, newcomer, episode.good_windows) {
+        (true, Some((at_ms, id)), _) => format!(
+            "It was replaced: {} joined at {}.",
+            dossier.name(id),
+            clock(at_ms)
+        ),
+        (true, None, _) => "It was removed, and no member has joined since.".to_owned(),
+        _ if episode.has_recovered() => format!("It recovered at {}.", clock(episode.until_ms)),
+        (false, _, 0) => "It was still unhealthy when it was last scored.".to_owned(),
+        (false, _, windows) => format!(
+            "It has been healthy again for {}.",
+            count(windows, "scoring window")
+        ),
+    }
+}
+
+fn evidence(cause: &Cause) -> String {
+    let compare = |what, own, usual, other| {
+        format!(
+            "{what} took {}, compared with {} {other}",
+            latency(own),
+            latency(usual)
+        )
+    };
+    if let Some((now, before)) = cause.growth {
+        return compare("a round trip", now, before, "before");
+    }
+    let others = "on the other members";
+    match cause.worst.reason {
+        Reason::SlowDisk {
+            sync_micros,
+            median_micros,
+        } => compare("an fsync", sync_micros, median_micros, others),
+        Reason::SlowAcknowledgements {
+            append_micros,
+            median_micros,
+        } => compare("an acknowledgement", append_micros, median_micros, others),
+        Reason::SlowLinks {
+            slow,
+            links,
+            fast_micros,
+        } => format!(
+            "{slow} of its {links} peer links had high latency, while a fast link took {}. Check its network and its CPU",
+            latency(fast_micros)
+        ),
+        Reason::Unreachable { .. } => "the leader received no messages from it".to_owned(),
+        Reason::HeartbeatsMissed { missed, .. } => {
+            format!("it missed {}", count(missed.into(), "heartbeat"))
+        }
+        Reason::FarBehind { lag_ms, .. } => {
+            format!(
+                "it lagged {} behind the leader",
+                latency(lag_ms.saturating_mul(1_000))
+            )
+        }
+        Reason::Campaigned { .. } => {
+            "it started an election although there was a leader".to_owned()
+        }
+        Reason::Restarted { .. } => "its process restarted".to_owned(),
+        Reason::SnapshotNeeded { .. } => "it needed a snapshot to catch up".to_owned(),
+        Reason::Repaired { .. } => "it repaired a damaged log".to_owned(),
+        Reason::DiskFull { .. } => "its disk was full".to_owned(),
+        _ => format_details(&VerdictJson::from(&cause.worst)),
+    }
+}
