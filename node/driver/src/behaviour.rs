@@ -111,6 +111,10 @@ impl BehaviourTracker {
         self.judging.on_sync(sync_time);
     }
 
+    pub(crate) fn oldest_write_age(&self, now: Instant) -> Duration {
+        self.own_disk.oldest_write_age(now)
+    }
+
     /// Called when a follower's report has arrived.
     pub(crate) fn on_report(&mut self, from: MemberId, report: FollowerReport) {
         self.judging.on_report(from, report);

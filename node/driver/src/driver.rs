@@ -248,6 +248,12 @@ impl<C: Clients> Driver<C> {
         self.work.admission.window_bytes()
     }
 
+    /// Returns the age of the oldest write to the log that isn't durable yet, or zero if there is none.
+    #[must_use]
+    pub fn oldest_write_age(&self, now: Instant) -> Duration {
+        self.work.behaviour.oldest_write_age(now)
+    }
+
     /// Returns true once this member's removal is committed, and it doesn't lead. The process should end.
     #[must_use]
     pub fn is_removed(&self) -> bool {
