@@ -181,10 +181,10 @@ impl<F: Fs> Store<F> {
         self.index.live_bytes
     }
 
-    /// Returns the number of keys that exist.
+    /// Returns the number of keys that exist. The empty key, which marks a raised revision, is not one of them.
     #[must_use]
     pub fn live_keys(&self) -> u64 {
-        self.index.live_keys
+        self.index.live_keys - u64::from(self.index.at(&[], i64::MAX).is_some())
     }
 
     /// Returns the operations of all writes since the store was opened.

@@ -148,6 +148,8 @@ async fn every_way_to_bump_the_revision_equals_etcdutls() -> Outcome {
         ("raftery import", sent),
     ] {
         view.check(&cluster.nodes).await.context(way)?;
+        let keys = cluster.nodes[0].metric("etcd_debugging_mvcc_keys_total");
+        assert_eq!(keys.await?, view.keys().len() as u64, "{way}");
         write_random(&cluster.nodes[0], seed).await?;
         // The flag raises the revision only once.
         cluster.nodes[0].kill()?;
