@@ -119,6 +119,8 @@ pub struct NodeConfig {
     pub watch_progress_notify_interval: Duration,
     /// Requests that take longer are logged.
     pub warning_unary_request_duration: Duration,
+    /// Whether the warning about a slow request includes its key range.
+    pub log_slow_request_keys: bool,
     /// Applied entries that take longer are logged.
     pub warning_apply_duration: Duration,
     /// Threads that serve clients and peers. `None`: chosen by the number of cores.
@@ -209,6 +211,7 @@ impl Default for NodeConfig {
             grpc_keepalive_timeout: Duration::from_secs(20),
             watch_progress_notify_interval: Duration::from_secs(600),
             warning_unary_request_duration: Duration::from_millis(300),
+            log_slow_request_keys: false,
             warning_apply_duration: Duration::from_millis(100),
             runtime_threads: None,
             auto_compaction: None,
@@ -306,6 +309,7 @@ impl NodeConfig {
             grpc_keepalive_min_time,
             grpc_keepalive_interval,
             grpc_keepalive_timeout,
+            log_slow_request_keys,
             warning_apply_duration,
             runtime_threads,
             max_learners,

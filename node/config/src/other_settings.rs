@@ -146,9 +146,9 @@ pub(crate) fn help() -> String {
     let ignored = IGNORED.into_iter().chain(IGNORED_SWITCHES);
     let unsupported = UNSUPPORTED.into_iter().map(|(name, ..)| name);
     format!(
-        "Flags of etcd without effect:\n{}\n\n\
-         Flags of etcd that end the node unless they have etcd's default, since it has no \
-         discovery\nthrough another etcd:\n{}",
+        "etcd flags that are accepted but have no effect:\n{}\n\n\
+         etcd flags that are rejected unless they have etcd's default value, because \
+         discovery\nthrough another etcd cluster is not supported:\n{}",
         wrap(ignored),
         wrap(unsupported)
     )

@@ -55,14 +55,15 @@ const FLAGS_THAT_MAY_BE_EMPTY: [&str; 9] = [
 const TEST_FLAGS_VARIABLE: &str = "RAFTERY_ALLOW_TEST_FLAGS";
 
 const HELP_ABOUT: &str = "\
-A node of a Raftery cluster: an etcd-compatible store that judges its own members.
+Runs one member of a Raftery cluster, an etcd-compatible key-value store.
 
-Each flag can also be set by a variable (--data-dir as ETCD_DATA_DIR) or by a field of the
-YAML file given by --config-file (data-dir: /data). Flags take precedence over variables,
-and variables over the file; each override is logged. A node without data doesn't start if a
-variable turns off the file's TLS or client certificates, or leaves its data behind. Unknown
-variables are ignored. Flags can be written as --flag=value or --flag value, with one dash or
-two; those with a BOOL need the equals sign.";
+Each flag can also be set by an environment variable (--data-dir as ETCD_DATA_DIR) or by a
+field of the YAML file given by --config-file (data-dir: /data). Flags take precedence over
+environment variables, which take precedence over the file. Each override is logged. A node
+without data refuses to start if an environment variable disables the file's TLS or client
+certificates, or points away from the file's existing data. Unknown environment variables are
+ignored. Flags can be written as --flag=value or --flag value, with one dash or two. A BOOL
+value needs the equals sign.";
 
 const HELP_EXAMPLES: &str = "\
 Examples:
@@ -79,9 +80,9 @@ Examples:
     raftery-node --name=d ... --initial-cluster-state=existing \\
       --initial-cluster=a=http://10.0.0.1:2380,...,d=http://10.0.0.4:2380
 
-Exit codes: 0 after SIGTERM or SIGINT; 1 after any error not listed here; 2 for
-invalid settings or TLS files; 10 if this member was removed from its cluster; 11 if syncing the log failed;
-12 if the data is damaged; 13 if the cluster rejected this node; 14 if the cluster needs a newer version.";
+Exit codes: 0 after SIGTERM or SIGINT; 1 after any error not listed here; 2 for invalid
+settings or TLS files; 10 if this member was removed from its cluster; 11 if an fsync of the WAL failed;
+12 if the data is corrupt; 13 if the cluster rejected this node; 14 if the cluster needs a newer version.";
 
 #[derive(Parser)]
 #[command(
@@ -96,16 +97,16 @@ struct CommandLine {
     #[command(flatten)]
     options: Options,
 
-    /// YAML file with any of the flags above as fields, or a configuration file of etcd.
-    #[arg(long, value_name = "FILE", help_heading = "More")]
+    /// YAML file with any of the flags above as fields, or an etcd configuration file.
+    #[arg(long, value_name = "FILE", help_heading = "General")]
     config_file: Option<PathBuf>,
 
     /// Print the version and exit.
-    #[arg(long, help_heading = "More")]
+    #[arg(long, help_heading = "General")]
     version: bool,
 
     /// Print this help and exit.
-    #[arg(long, short, help_heading = "More", action = clap::ArgAction::HelpShort)]
+    #[arg(long, short, help_heading = "General", action = clap::ArgAction::HelpShort)]
     help: Option<bool>,
 }
 
