@@ -7,10 +7,13 @@ mod certificates;
 mod status;
 mod users;
 
-use raftery_config::parse_url;
+use std::time::SystemTime;
+
+use raftery_config::{OPERATOR_COMMON_NAME, parse_url};
 use raftery_login::Passwords;
 use raftery_proto::admin as pb;
 use raftery_proto::admin::admin_server::Admin;
+use raftery_proto::insight::{Action, ClientName};
 use raftery_raft::{MemberId, RoleKind, Status as Raft};
 use raftery_replica::error::RequestError;
 use raftery_replica::grpc_status::{NOT_LEADER, to_status};
@@ -18,9 +21,11 @@ use raftery_replica::handle::{Handle, LedgerRows, MembershipChange};
 use raftery_replica::identity::{AssignError, Assignment};
 use raftery_replica::recovery::RecoverError;
 use raftery_state::{MemberRecord, MembershipError};
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
 
 use self::status::status_response;
+use crate::entrance::CODES;
+use crate::journal::unix_ms;
 use crate::server::tls::NodeTls;
 
 /// Number of ledger rows in an answer if the request has no limit.
@@ -62,13 +67,37 @@ impl AdminService {
 
     async fn change_membership(
         &self,
+        (method, subject): (&str, String),
         change: MembershipChange,
         expected: u64,
     ) -> Result<Response<pb::ChangeResponse>, Status> {
         let expected = Some(expected).filter(|index| *index != 0);
         let changed = self.handle.change_membership_here(change, expected).await;
-        let config_index = changed.map_err(admin_error_status)?;
+        let config_index = self.record(method, subject, changed)?;
         Ok(Response::new(pb::ChangeResponse { config_index }))
+    }
+
+    /// Records the result of a change among the administrative requests, and returns it.
+    fn record<T>(
+        &self,
+        method: &str,
+        subject: String,
+        result: Result<T, RequestError>,
+    ) -> Result<T, Status> {
+        let result = result.map_err(admin_error_status);
+        let code = result.as_ref().err().map_or(Code::Ok, Status::code);
+        self.handle.actions().record(Action {
+            at_unix_ms: unix_ms(SystemTime::now()),
+            method: format!("/raftery.admin.v1.Admin/{method}"),
+            client: Some(ClientName {
+                user: OPERATOR_COMMON_NAME.to_owned(),
+                address: String::new(),
+            }),
+            subject,
+            code: CODES[code as usize].to_owned(),
+            count: 1,
+        });
+        result
     }
 }
 
@@ -230,7 +259,8 @@ impl Admin for AdminService {
             promote_when_ready: false,
         };
         let change = MembershipChange::AddLearner { id, record };
-        self.change_membership(change, request.expected_config_index)
+        let action = ("AddLearner", format!("member {:x}", id.0));
+        self.change_membership(action, change, request.expected_config_index)
             .await
     }
 
@@ -245,6 +275,7 @@ impl Admin for AdminService {
             return already_done_response(&raft);
         }
         self.change_membership(
+            ("Promote", format!("member {:x}", id.0)),
             MembershipChange::Promote { id },
             request.expected_config_index,
         )
@@ -262,6 +293,7 @@ impl Admin for AdminService {
             return already_done_response(&raft);
         }
         self.change_membership(
+            ("Remove", format!("member {:x}", id.0)),
             MembershipChange::Remove { id },
             request.expected_config_index,
         )
@@ -286,7 +318,8 @@ impl Admin for AdminService {
             ));
         }
         let change = MembershipChange::Swap { promote, remove };
-        self.change_membership(change, request.expected_config_index)
+        let subject = format!("member {:x} replaces member {:x}", promote.0, remove.0);
+        self.change_membership(("Swap", subject), change, request.expected_config_index)
             .await
     }
 
@@ -299,14 +332,14 @@ impl Admin for AdminService {
         let to = Some(to).filter(|to| *to != 0).map(MemberId);
         let leader = if to == Some(raft.id) {
             raft.id
-        } else if is_automatic {
-            let passed = self.handle.pass_leadership(to).await;
-            passed.map_err(admin_error_status)?
         } else {
-            self.handle
-                .transfer_leader(to)
-                .await
-                .map_err(admin_error_status)?
+            let leader = match is_automatic {
+                true => self.handle.pass_leadership(to).await,
+                false => self.handle.transfer_leader(to).await,
+            };
+            let target = leader.as_ref().ok().copied().or(to);
+            let subject = target.map_or_else(String::new, |id| format!("member {:x}", id.0));
+            self.record("Transfer", subject, leader)?
         };
         Ok(Response::new(pb::TransferResponse {
             leader_id: leader.0,

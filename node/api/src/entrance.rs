@@ -7,10 +7,11 @@
 //! 5. the member must be able to serve it, and the client must have the right that the row names
 
 mod admission;
+mod ending;
 mod login;
 mod meter;
-mod slow;
 mod small_call;
+mod summary;
 
 use std::convert::Infallible;
 use std::future::ready;
@@ -41,6 +42,7 @@ use tonic::Status;
 use tower::Service as _;
 
 use self::admission::{Admission, unless_behind};
+pub(crate) use self::ending::CODES;
 use self::meter::{ConnectionMeters, Meters};
 pub(crate) use self::small_call::Call;
 use crate::etcd::EtcdServices;
@@ -50,10 +52,11 @@ use crate::methods::{
     Kind, LEASE_MESSAGE_BYTES_MAX, Method, Right, ServedBy, Service, message_bytes_max,
 };
 use crate::server::long_stream::{StreamPlaces, requires_leader};
-use crate::server::messages::{Messages, Reception};
+use crate::server::messages::{HEAD_BYTES, Messages, Reception};
 use crate::server::stream_move::{GO_CLIENT_VERSION, StreamMove};
 use crate::server::tls::NodeTls;
 use crate::server::{bootstrap, deadline, gzip};
+use crate::trace;
 
 /// The number of streams if memory doesn't limit it: more than all connections together may have.
 const STREAMS_UNLIMITED: u64 = 1 << 48;
@@ -104,7 +107,7 @@ impl Entrance {
         let clients = Clients::new(handle.clone());
         let logins = Arc::new(Logins::new(handle.clone(), jwt));
         let meters = Arc::new(Meters::new(&handle));
-        let sources = Sources::start(&handle, tls, meters.key_durations());
+        let sources = Sources::start(&handle, tls, &meters.journal, meters.key_durations());
         let port = ClientPort {
             services: EtcdServices::new(&clients.with(Login::Member), Arc::clone(&logins), sources),
             clients,
@@ -190,7 +193,8 @@ impl Entrance {
                     .map(|answer| answer.unwrap_or_else(|_| Ok(deadline::exceeded().into_http()))),
             ),
         };
-        (self.caller).scope(call.map(|Ok(answer)| Ok(meter.follow(answer))))
+        let call = call.map(|Ok(answer)| Ok(meter.follow(answer)));
+        self.caller.scope(trace::scope(call))
     }
 
     /// With a limit on memory, a call holds a place until it is answered.
@@ -323,7 +327,7 @@ impl Entrance {
     /// Takes a place for a long stream among those of its connection, and among those of the member.
     fn take_place(&self, method: &Method, request: &mut Request<Body>) -> Result<Held, Status> {
         self.places.take(request).map_err(|refusal| {
-            self.port.streams.refuse();
+            self.port.streams.count_refusal();
             match method.resumes_streams() {
                 true => Status::unavailable(refusal.message()),
                 false => refusal,
@@ -388,6 +392,7 @@ impl ClientPort {
             self.handle.config().max_txn_ops,
             message.content(),
         )?;
+        trace::note_message(message.frame.slice(HEAD_BYTES.min(message.frame.len())..));
         self.check(method, &client).await?;
         let _turn = match method.kind {
             Kind::Hash => Some(self.wait_for_hashing().await?),

@@ -41,7 +41,6 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
 use self::metrics::metrics_page;
-pub(crate) use self::metrics::resident_bytes;
 pub(crate) use self::serving::{CannotServe, can_serve};
 use self::serving::{linearizable_read, no_member};
 use crate::server::shedding;

@@ -13,11 +13,14 @@ mod admin;
 mod entrance;
 mod etcd;
 mod http;
+mod journal;
 mod json;
 mod methods;
 mod peers;
+mod process;
 mod router;
 mod server;
+mod trace;
 
 #[cfg(test)]
 mod fuzz_test;

@@ -81,7 +81,7 @@ pub(crate) enum Right {
 
 /// The most frequent methods come first.
 #[rustfmt::skip]
-pub(crate) static METHODS: [Method; 62] = [
+pub(crate) static METHODS: [Method; 64] = [
     row(Kv,          "/etcdserverpb.KV/Range",                    Unary,        AnyMember, Content,    &["kv/range"]),
     row(Kv,          "/etcdserverpb.KV/RangeStream",              AnswerStream, Voter,     Content,    &[]),
     row(Kv,          "/etcdserverpb.KV/Put",                      Unary,        Voter,     Content,    &["kv/put"]),
@@ -140,7 +140,9 @@ pub(crate) static METHODS: [Method; 62] = [
     row(Insight,     "/raftery.insight.v1.Insight/Usage",         Unary,        AnyMember, Content,    &[]),
     row(Insight,     "/raftery.insight.v1.Insight/Versions",      Unary,        AnyMember, Content,    &[]),
     row(Insight,     "/raftery.insight.v1.Insight/Locks",         Unary,        AnyMember, Content,    &[]),
+    row(Insight,     "/raftery.insight.v1.Insight/Keys",          Unary,        AnyMember, Content,    &[]),
     row(Insight,     "/raftery.insight.v1.Insight/Clients",       Unary,        AnyMember, Root,       &[]),
+    row(Insight,     "/raftery.insight.v1.Insight/Requests",      Unary,        AnyMember, Root,       &[]),
     row(Health,      "/grpc.health.v1.Health/Check",              Unary,        AnyMember, Nothing,    &[]),
     row(Health,      "/grpc.health.v1.Health/List",               Unary,        AnyMember, Nothing,    &[]),
     row(Health,      "/grpc.health.v1.Health/Watch",              AnswerStream, AnyMember, Nothing,    &[]),
@@ -174,6 +176,16 @@ impl Method {
     pub(crate) fn position(&self) -> usize {
         let position = METHODS.element_offset(self);
         position.expect("each method is a row of the table")
+    }
+
+    /// Returns its path without the service.
+    pub(crate) fn name(&self) -> &'static str {
+        self.path.rsplit('/').next().unwrap_or_default()
+    }
+
+    /// Returns true for gets, puts, deletes and transactions.
+    pub(crate) fn is_key_request(&self) -> bool {
+        (self.service, self.kind, self.right) == (Kv, Unary, Content)
     }
 
     /// Returns true if a call may be idle for days.

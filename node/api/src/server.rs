@@ -18,7 +18,7 @@ pub(crate) mod long_stream;
 pub(crate) mod messages;
 mod pings;
 mod places;
-mod port_metrics;
+pub(crate) mod port_metrics;
 pub(crate) mod request_body;
 pub(crate) mod shedding;
 mod small_frames;

@@ -34,6 +34,7 @@ pub use self::membership::MembershipChange;
 pub use self::moving::MoveState;
 pub use self::overview::Overview;
 pub use self::views::{LedgerPart, LedgerRows, LedgerStatus, MemberProgress, StoreStatus};
+use crate::actions::Actions;
 use crate::data::identity::{AssignError, Assignment};
 use crate::data::moved::MovedMember;
 use crate::error::RequestError;
@@ -72,6 +73,7 @@ struct Shared {
     incarnation: u64,
     metrics: Arc<Metrics>,
     accounts: Accounts,
+    actions: Actions,
     reads: Counter,
     /// Set once the node has its identity and runs as a member.
     running: OnceLock<Arc<RunningMember>>,
@@ -119,6 +121,7 @@ impl Handle {
                 incarnation,
                 metrics,
                 accounts: Accounts::new(std::time::Instant::now()),
+                actions: Actions::default(),
                 reads: Counter::default(),
                 running,
                 moved: OnceLock::new(),
@@ -407,6 +410,12 @@ impl Handle {
     #[must_use]
     pub fn metrics(&self) -> &Arc<Metrics> {
         &self.shared.metrics
+    }
+
+    /// Returns the administrative requests that the node has received.
+    #[must_use]
+    pub fn actions(&self) -> &Actions {
+        &self.shared.actions
     }
 
     /// Returns the accounts of the node's clients.

@@ -12,6 +12,7 @@
 //!                                               └────> watch ─> watchers
 //! ```
 
+pub mod actions;
 mod background;
 pub mod client;
 mod clock;

@@ -89,6 +89,22 @@ impl Metrics {
         })
     }
 
+    /// Returns the histogram of the fsyncs of the WAL.
+    pub fn wal_sync_seconds(&self) -> Histogram {
+        self.disk_seconds(
+            "etcd_disk_wal_fsync_duration_seconds",
+            "Duration of the syncs of the write-ahead log",
+        )
+    }
+
+    /// Returns the counter of the requests that found a memory pool full.
+    pub fn memory_shortages(&self) -> Counter {
+        self.get(
+            "raftery_memory_shortages",
+            "Number of requests that were rejected or had to wait because a memory pool was full",
+        )
+    }
+
     /// Adds a metric that nobody asks for again.
     pub fn register(&self, name: &'static str, help: &str, metric: impl Metric) {
         let mut registered = self.0.lock().expect("no holder of the lock panics");

@@ -38,6 +38,7 @@ pub struct SharedStatus {
     /// Whether `availability` is `Serving`. Requests read this without a lock.
     is_serving: AtomicBool,
     last_write_turn_ms: AtomicU64,
+    pending_sync_micros: AtomicU64,
     shedding: watch::Sender<Option<Shedding>>,
 
     // The apply task.

@@ -84,6 +84,7 @@ mod index;
 mod invariants;
 mod key;
 mod key_map;
+mod key_page;
 mod key_range;
 mod key_sort;
 mod lease_keys;
@@ -145,6 +146,7 @@ pub use export::{ExportScope, ExportVisit};
 pub use files::distrust_store;
 pub use hash_kv::{KvHash, KvHashScope, KvHasher};
 pub use import::{ImportedPut, ImportedWrite, WritePosition, logical_bytes_of};
+pub use key_page::{KeyPage, KeyPageScan};
 pub use key_range::KeyRange;
 pub use locks::{Claim, Contest, LockScan};
 pub use op::{

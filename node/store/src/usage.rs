@@ -13,7 +13,7 @@ use crate::store::Store;
 
 const SEPARATOR: u8 = b'/';
 /// Adding up so many writes of one key takes about as long as visiting another key.
-const WRITES_PER_VISIT: usize = 16;
+pub(crate) const WRITES_PER_VISIT: usize = 16;
 
 /// The space that some keys take. The order of the fields is the order of size.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -150,7 +150,7 @@ impl Child {
 }
 
 impl Usage {
-    fn of(key: &[u8], history: &KeyHistory, compact_revision: i64) -> Self {
+    pub(crate) fn of(key: &[u8], history: &KeyHistory, compact_revision: i64) -> Self {
         let writes = &history.writes()[history.unreadable_writes(compact_revision)..];
         let live = writes.last().filter(|write| !write.is_tombstone());
         Self {

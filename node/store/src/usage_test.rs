@@ -149,3 +149,52 @@ fn the_oldest_claim_holds_a_lock() {
         ["w/-c 0"]
     );
 }
+
+/// Returns the first bytes of the names on each page. Takes as many steps as there are keys.
+fn pages(store: &TestStore, ranges: &[KeyRange], filter: &str, keys_max: usize) -> Vec<String> {
+    let (mut pages, mut next) = (Vec::new(), Some(Bytes::new()));
+    while let Some(after) = next {
+        let mut scan = KeyPageScan::new(ranges.to_vec(), &after, filter.as_bytes(), keys_max);
+        let mut steps = std::iter::repeat_with(|| scan.step(store, 1)).flatten();
+        let page = steps.next().unwrap();
+        let start = |key: &[u8]| key[..key.len().min(3)].escape_ascii().to_string();
+        pages.push(Vec::from_iter(page.keys.iter().map(|(key, _)| start(key))).join(" "));
+        next = page.next;
+    }
+    pages
+}
+
+#[test]
+fn pages_list_each_existing_key_of_the_ranges_once() {
+    let mut store = TestStore::new();
+    for key in ["a", "a/1", "a/2", "b/1", "c", "c/1", "d/1"] {
+        put(&mut store, key, 1, 0);
+    }
+    delete(&mut store, "a/2");
+    let all = everything();
+    assert_eq!(pages(&store, &all, "", 3), ["a a/1 b/1", "c c/1 d/1"]);
+    assert_eq!(pages(&store, &all, "/1", 3), ["a/1 b/1 c/1", "d/1"]);
+    assert_eq!(pages(&store, &all, "/2", 3), [""]);
+    let some = [
+        KeyRange::from_etcd(bytes("a"), bytes("b")),
+        KeyRange::Key(bytes("c")),
+        KeyRange::From(bytes("d")),
+    ];
+    assert_eq!(pages(&store, &some, "", 1), ["a", "a/1", "c", "d/1"]);
+}
+
+#[test]
+fn long_names_end_a_page_whether_or_not_they_match() {
+    let mut store = TestStore::new();
+    for number in 100..200 {
+        put(
+            &mut store,
+            &format!("{number}{}", "x".repeat(300_000)),
+            1,
+            0,
+        );
+    }
+    put(&mut store, "yes", 1, 0);
+    assert_eq!(pages(&store, &everything(), "x", 9)[0], "100 101");
+    assert_eq!(pages(&store, &everything(), "y", 9), ["", "yes"]);
+}

@@ -6,25 +6,19 @@ use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
 use axum::body::{Body, HttpBody};
-use axum::http::{HeaderMap, Response};
+use axum::http::Response;
 use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
 use raftery_replica::accounts::{Account, ClientName};
 use raftery_replica::handle::Handle;
 use raftery_replica::metrics::{Counter, Family, Histogram, Metrics, to_labels};
 use raftery_state::auth::{BACKUP_NAME, Login, MONITORING_NAME};
-use tonic::{Code, Status};
 
-use super::slow::SlowRequests;
+use super::ending::{CODES, Ending};
+use crate::journal::Journal;
 use crate::methods::{Kind, METHODS, Method, Service};
+use crate::trace;
 
-/// gRPC's codes by their numbers, as Go spells them.
-#[rustfmt::skip]
-const CODES: [&str; 17] = [
-    "OK", "Canceled", "Unknown", "InvalidArgument", "DeadlineExceeded", "NotFound", "AlreadyExists", "PermissionDenied",
-    "ResourceExhausted", "FailedPrecondition", "Aborted", "OutOfRange", "Unimplemented", "Internal", "Unavailable",
-    "DataLoss", "Unauthenticated",
-];
 const SECONDS_BUCKETS: [f64; 11] = [
     0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0,
 ];
@@ -34,7 +28,7 @@ pub(super) struct Meters {
     handle: Handle,
     /// In the order of [`METHODS`].
     methods: Vec<MethodMetrics>,
-    slow: SlowRequests,
+    pub(super) journal: Arc<Journal>,
 }
 
 /// All series exist from the start. Otherwise `rate` would miss the first failures.
@@ -61,9 +55,10 @@ struct Payer {
 /// Measures one call. If it is dropped before the call has a status, the client has left.
 pub(super) struct Meter {
     payer: Arc<Payer>,
-    method: &'static Method,
     began: Instant,
-    code: Code,
+    ending: Ending,
+    /// Whether `ending` has got the call's trace.
+    has_trace: bool,
 }
 
 impl Meters {
@@ -72,14 +67,14 @@ impl Meters {
         Self {
             handle: handle.clone(),
             methods: METHODS.iter().map(of_method).collect(),
-            slow: SlowRequests::new(handle.config().warning_unary_request_duration),
+            journal: Arc::new(Journal::new(handle.config())),
         }
     }
 
     /// Returns the durations of gets, puts, deletes and transactions.
     pub(super) fn key_durations(&self) -> impl Iterator<Item = Histogram> {
         (METHODS.iter().zip(&self.methods))
-            .filter(|(it, _)| it.service == Service::Kv && !it.path.ends_with("/Compact"))
+            .filter(|(it, _)| it.is_key_request())
             .filter_map(|(_, metrics)| metrics.seconds.clone())
     }
 }
@@ -141,9 +136,9 @@ impl ConnectionMeters {
         payer.account.count_request();
         Meter {
             payer,
-            method,
             began: Instant::now(),
-            code: Code::Cancelled,
+            ending: Ending::new(method),
+            has_trace: false,
         }
     }
 
@@ -179,12 +174,16 @@ impl Meter {
         &self.payer.account
     }
 
-    /// Measures until the answer has ended.
+    /// Measures until the answer has ended. Must be called within the call's [`trace::scope`].
     pub(super) fn follow(mut self, answer: Response<Body>) -> Response<Body> {
         if answer.body().is_end_stream() {
-            self.code = code_of(answer.headers());
+            self.ending.set_status(answer.headers());
             return answer;
         }
+        // The margin covers the time that a small response takes to be sent.
+        let may_be_slow = self.began.elapsed() > self.payer.meters.journal.threshold / 2;
+        self.ending.keep(trace::take(), may_be_slow);
+        self.has_trace = true;
         answer.map(|body| {
             let meter = Some(self);
             Body::new(MeteredBody { body, meter })
@@ -194,23 +193,26 @@ impl Meter {
 
 impl Drop for Meter {
     fn drop(&mut self) {
-        let Payer { meters, account } = &*self.payer;
-        let metrics = &meters.methods[self.method.position()];
-        metrics.handled[self.code as usize].inc();
-        if matches!(self.method.kind, Kind::Unary | Kind::Hash) {
-            let took = self.began.elapsed();
+        let (Payer { meters, account }, ending) = (&*self.payer, &mut self.ending);
+        let metrics = &meters.methods[ending.method.position()];
+        metrics.handled[ending.code as usize].inc();
+        let took = self.began.elapsed();
+        if matches!(ending.method.kind, Kind::Unary | Kind::Hash) {
             account.count_time(took);
-            meters.slow.check(self.method.path, took);
             if let Some(seconds) = &metrics.seconds {
                 seconds.observe(took.as_secs_f64());
             }
         }
+        if !self.has_trace {
+            ending.keep(trace::take(), true);
+        }
+        ending.report(
+            took,
+            &account.name,
+            &meters.journal,
+            meters.handle.actions(),
+        );
     }
-}
-
-fn code_of(headers: &HeaderMap) -> Code {
-    let code = headers.get(Status::GRPC_STATUS);
-    code.map_or(Code::Unknown, |code| Code::from_bytes(code.as_bytes()))
 }
 
 struct MeteredBody {
@@ -229,11 +231,14 @@ impl HttpBody for MeteredBody {
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         let next = ready!(Pin::new(&mut self.body).poll_frame(cx));
         let frame = next.as_ref().and_then(|frame| frame.as_ref().ok());
-        if let (Some(meter), Some(data)) = (&self.meter, frame.and_then(Frame::data_ref)) {
+        if let (Some(meter), Some(data)) = (&mut self.meter, frame.and_then(Frame::data_ref)) {
             meter.account().count_sent(data.len());
-        } else if let Some(mut meter) = self.meter.take() {
-            // A body breaks off if its client holds memory without reading.
-            meter.code = (frame.and_then(Frame::trailers_ref)).map_or(Code::Cancelled, code_of);
+            meter.ending.sent_bytes += data.len() as u64;
+        } else if let Some(mut meter) = self.meter.take()
+            // A body breaks off without trailers if its client holds memory without reading.
+            && let Some(trailers) = frame.and_then(Frame::trailers_ref)
+        {
+            meter.ending.set_status(trailers);
         }
         Poll::Ready(next)
     }

@@ -22,6 +22,7 @@ use crate::etcd::kv::KvService;
 use crate::etcd::large::unary_body;
 use crate::server::framing::grpc_frame_head;
 use crate::server::messages::HEAD_BYTES;
+use crate::trace;
 
 /// The future of a call's response.
 pub(crate) type Call = BoxFuture<Response<Body>, Infallible>;
@@ -86,6 +87,7 @@ fn only_message(data: &Bytes) -> Option<Bytes> {
 }
 
 fn decode<M: Message + Default>(data: Bytes) -> Result<M, Status> {
+    trace::note_message(data.clone());
     M::decode(data).map_err(|error| Status::internal(error.to_string()))
 }
 

@@ -1,5 +1,7 @@
 //! Raftery's service for the console.
 
+mod counters;
+mod history;
 mod ledger;
 mod member;
 mod recorder;
@@ -20,10 +22,11 @@ use tonic::{Request, Response, Status};
 use self::recorder::Recorder;
 use super::large::respond;
 use super::{client_of, open};
+use crate::journal::Journal;
 use crate::server::tls::NodeTls;
 use crate::server::unread::UnreadAnswers;
 
-/// The most children, versions, locks or lagging streams in an answer.
+/// The most children, keys, versions, locks or lagging streams in an answer.
 const ITEMS_MAX: usize = 200;
 /// A list of keys ends before it exceeds this size, unless it has only one.
 const KEY_BYTES_MAX: usize = 2 << 20;
@@ -45,9 +48,10 @@ impl Sources {
     pub(crate) fn start(
         handle: &Handle,
         tls: NodeTls,
+        journal: &Arc<Journal>,
         durations: impl Iterator<Item = Histogram>,
     ) -> Self {
-        let recorder = Recorder::start(handle.clone(), durations);
+        let recorder = Recorder::start(handle.clone(), Arc::clone(journal), durations);
         Self { tls, recorder }
     }
 }
@@ -149,6 +153,43 @@ impl Insight for InsightService {
             is_complete,
         })
         .await
+    }
+
+    async fn keys(
+        &self,
+        request: Request<pb::KeysRequest>,
+    ) -> Result<Response<pb::KeysResponse>, Status> {
+        let (client, request) = open(request)?;
+        let page = client.key_page(
+            &request.prefix,
+            &request.after,
+            &request.contains,
+            ITEMS_MAX,
+        );
+        let page = page.await?;
+        let keys = page.keys.into_iter().map(|(name, usage)| pb::Child {
+            name,
+            is_prefix: false,
+            size: Some(size(usage)),
+        });
+        let response = pb::KeysResponse {
+            keys: keys.collect(),
+            next: page.next.unwrap_or_default(),
+        };
+        respond(&self.0, None, move || response).await
+    }
+
+    async fn requests(
+        &self,
+        request: Request<pb::RequestsRequest>,
+    ) -> Result<Response<pb::RequestsResponse>, Status> {
+        let journal = &self.1.recorder.journal;
+        let response = pb::RequestsResponse {
+            slowest: journal.slowest(),
+            threshold_micros: journal.threshold.as_micros() as u64,
+            actions: client_of(&request)?.handle().actions().list(),
+        };
+        respond(&self.0, None, move || response).await
     }
 
     async fn clients(

@@ -14,7 +14,9 @@ use raftery_replica::handle::{Handle, Header};
 use raftery_replica::memory::MemoryPlan;
 use raftery_replica::pool::{Held, Pool};
 use raftery_state::command::TooLarge;
-use raftery_store::{RequestError as InvalidRequest, WriteOp, WriteResult};
+use raftery_store::{
+    RequestError as InvalidRequest, TxnResponseOp, TxnResult, WriteOp, WriteResult,
+};
 use tonic::{Request, Response, Status};
 
 use super::open;
@@ -22,6 +24,7 @@ use crate::etcd::convert;
 use crate::etcd::large::{encode_pair, encode_range, encode_txn, respond, respond_encoded};
 use crate::etcd::range_stream::{self, RangeResponses};
 use crate::server::unread::UnreadAnswers;
+use crate::trace;
 
 /// Writes up to this size are proposed at once. Those of one connection can't fill the leader's log.
 const SMALL_WRITE_BYTES_MAX: usize = 16 << 10;
@@ -64,11 +67,13 @@ impl KvService {
         let answer = client.range(op, is_serializable, encode_pair).await?;
         match answer {
             (header, ReadAnswer::Small(result)) => {
+                trace::note_keys(result.count);
                 let header = convert::header(&header, result.revision);
                 let response = move || convert::range_response(header, result);
                 respond(&self.unread, None, response).await
             }
             (header, ReadAnswer::Large(range, reserved)) => {
+                trace::note_keys(range.result.count);
                 let header = convert::header(&header, range.result.revision);
                 respond_encoded(&self.unread, reserved, encode_range(header, range))
             }
@@ -85,6 +90,7 @@ impl KvService {
         op.validate().map_err(RequestError::from)?;
         match self.write(client, WriteOp::Put(op), bytes).await? {
             (header, WriteResult::Put(result), reserved) => {
+                trace::note_keys(1);
                 let header = convert::header(&header, result.revision);
                 let response = move || convert::put_response(header, result);
                 respond(&self.unread, reserved, response).await
@@ -108,6 +114,7 @@ impl KvService {
             match answer.await? {
                 (header, ReadAnswer::Small(result)) => (header, result, None),
                 (header, ReadAnswer::Large(txn, reserved)) => {
+                    trace::note_keys(txn.ranges.iter().map(|it| it.result.count).sum());
                     let header = convert::header(&header, txn.result.revision);
                     return respond_encoded(&self.unread, reserved, encode_txn(header, txn));
                 }
@@ -118,6 +125,7 @@ impl KvService {
                 (_, other, _) => return Err(wrong_result_status(&other)),
             }
         };
+        trace::note_keys(key_count(&result));
         let header = convert::header(&header, result.revision);
         let response = move || convert::txn_response(header, result);
         respond(&self.unread, reserved, response).await
@@ -189,6 +197,17 @@ fn check_size(client: &Client, request: &impl prost::Message) -> Result<usize, R
     Ok(bytes)
 }
 
+/// Returns the number of keys that a transaction has counted, written or deleted.
+fn key_count(txn: &TxnResult) -> i64 {
+    let count = |response: &TxnResponseOp| match response {
+        TxnResponseOp::Range(range) => range.count,
+        TxnResponseOp::Put(_) => 1,
+        TxnResponseOp::DeleteRange(delete) => delete.deleted,
+        TxnResponseOp::Txn(nested) => key_count(nested),
+    };
+    txn.responses.iter().map(count).sum()
+}
+
 /// Reports a bug: each kind of write has its own kind of result.
 fn wrong_result_status(result: &WriteResult) -> Status {
     tracing::error!(
@@ -241,6 +260,7 @@ impl Kv for KvService {
         op.validate().map_err(RequestError::from)?;
         match self.write(&client, WriteOp::DeleteRange(op), bytes).await? {
             (header, WriteResult::DeleteRange(result), reserved) => {
+                trace::note_keys(result.deleted);
                 let header = convert::header(&header, result.revision);
                 let response = move || convert::delete_range_response(header, result);
                 respond(&self.unread, reserved, response).await

@@ -29,6 +29,7 @@ use tonic::{Response, Status};
 use crate::etcd::convert;
 use crate::server::framing::grpc_frame_head;
 use crate::server::unread::{SMALL_ANSWER_BYTES_MAX, UnreadAnswers, stream_in_pieces};
+use crate::trace;
 
 /// Protobuf's wire type of fields that are messages.
 const LENGTH_DELIMITED: u8 = 2;
@@ -125,6 +126,7 @@ fn encoded_response<M: Default>(
     reserved: Option<ReservedMemory>,
     frame: Vec<Bytes>,
 ) -> Response<M> {
+    trace::note_large_response();
     let mut response = Response::new(M::default());
     response.extensions_mut().insert(EncodedAnswer {
         frame,

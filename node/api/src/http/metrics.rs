@@ -13,7 +13,6 @@ use raftery_replica::metrics::{Counter, FloatCounter, Gauge, Info, Metrics};
 use raftery_state::AlarmKind;
 
 pub(super) use self::process::STARTED_UNIX_S;
-pub(crate) use self::process::resident_bytes;
 use crate::server::tls::NodeTls;
 
 /// So many clients have series of their own.

@@ -1,60 +1,97 @@
 //! Logs requests that take longer than `--warning-unary-request-duration`.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
+use raftery_proto::insight::SlowRequest;
+use tokio::time::{Instant, sleep_until};
 use tracing::warn;
 
 /// Shortest time between two warnings. Under load, all requests may be slow.
 const WARNING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Counts the slow requests of a port.
-pub(crate) struct SlowRequests {
-    limit: Duration,
-    started: Instant,
-    /// When the next warning may be logged, in milliseconds after the start.
-    next_warning_ms: AtomicU64,
-    /// Slow requests since the last warning.
-    unreported: AtomicU64,
+/// Logs a slow request at once if no warning is recent. Otherwise it logs the slowest one when the interval ends.
+pub(super) struct SlowLog {
+    logs_keys: bool,
+    backlog: Mutex<Backlog>,
 }
 
-impl SlowRequests {
-    pub(crate) fn new(limit: Duration) -> Self {
-        Self {
-            limit,
-            started: Instant::now(),
-            next_warning_ms: AtomicU64::new(0),
-            unreported: AtomicU64::new(0),
-        }
+/// The slow requests since the last warning.
+#[derive(Default)]
+struct Backlog {
+    next_warning: Option<Instant>,
+    count: u64,
+    slowest: Option<SlowRequest>,
+}
+
+impl SlowLog {
+    pub(super) fn new(logs_keys: bool) -> Self {
+        let backlog = Mutex::default();
+        Self { logs_keys, backlog }
     }
 
-    /// Logs a request that has ended, if it was slow.
-    pub(crate) fn check(&self, method: &str, took: Duration) {
-        if took > self.limit
-            && let Some(slow) = self.count(Instant::now())
+    pub(super) fn add(self: &Arc<Self>, request: SlowRequest) {
+        let now = Instant::now();
+        let waits_until = self.backlog().add(request);
+        if let Some(due) = waits_until.filter(|due| *due > now)
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
-            warn!(
-                method,
-                ?took,
-                slow,
-                "a request took longer than --warning-unary-request-duration"
-            );
+            let log = Arc::clone(self);
+            runtime.spawn(async move {
+                sleep_until(due).await;
+                log.warn_if_due(Instant::now());
+            });
         }
+        self.warn_if_due(now);
     }
 
-    /// Returns how many requests were slow since the last warning, if the next one may be logged now.
-    fn count(&self, now: Instant) -> Option<u64> {
-        let slow = self.unreported.fetch_add(1, Ordering::Relaxed) + 1;
-        let now_ms = u64::try_from((now - self.started).as_millis()).unwrap_or(u64::MAX);
-        let next_ms = self.next_warning_ms.load(Ordering::Relaxed);
-        if now_ms < next_ms {
-            return None;
+    fn warn_if_due(&self, now: Instant) {
+        let Some((request, slow)) = self.backlog().take_if_due(now) else {
+            return;
+        };
+        let client = request.client.unwrap_or_default();
+        let key = |key: &[u8]| {
+            (self.logs_keys && !key.is_empty()).then(|| key.escape_ascii().to_string())
+        };
+        warn!(
+            method = request.method,
+            took = ?Duration::from_micros(request.took_micros),
+            slow,
+            remote = client.address,
+            user = client.user,
+            code = request.code,
+            keys = request.keys,
+            request_bytes = request.request_bytes,
+            response_bytes = request.response_bytes,
+            key = key(&request.key),
+            range_end = key(&request.range_end),
+            // The users of etcd search their logs for these words.
+            reason = "request took too long",
+            "a request took longer than --warning-unary-request-duration"
+        );
+    }
+
+    fn backlog(&self) -> MutexGuard<'_, Backlog> {
+        self.backlog.lock().expect("no holder of the lock panics")
+    }
+}
+
+impl Backlog {
+    /// Returns the time of the next warning if this is the first request that waits for it.
+    fn add(&mut self, request: SlowRequest) -> Option<Instant> {
+        self.count += 1;
+        if (self.slowest.as_ref()).is_none_or(|it| it.took_micros < request.took_micros) {
+            self.slowest = Some(request);
         }
-        let interval_ms = WARNING_INTERVAL.as_millis() as u64;
-        self.next_warning_ms
-            .store(now_ms + interval_ms, Ordering::Relaxed);
-        self.unreported.store(0, Ordering::Relaxed);
-        Some(slow)
+        self.next_warning.filter(|_| self.count == 1)
+    }
+
+    /// Returns the slowest request and the number of slow ones, if a warning may be logged now.
+    fn take_if_due(&mut self, now: Instant) -> Option<(SlowRequest, u64)> {
+        let is_due = self.next_warning.is_none_or(|next| now >= next);
+        let slowest = self.slowest.take_if(|_| is_due)?;
+        self.next_warning = Some(now + WARNING_INTERVAL);
+        Some((slowest, std::mem::take(&mut self.count)))
     }
 }
 
@@ -63,12 +100,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn at_most_one_warning_is_logged_each_second() {
-        let requests = SlowRequests::new(Duration::ZERO);
-        let after = |ms| requests.started + Duration::from_millis(ms);
-        assert_eq!(requests.count(after(10)), Some(1));
-        assert_eq!(requests.count(after(20)), None);
-        assert_eq!(requests.count(after(1_009)), None);
-        assert_eq!(requests.count(after(1_010)), Some(3));
+    fn each_second_has_one_warning_about_its_slowest_request() {
+        let (mut backlog, start) = (Backlog::default(), Instant::now());
+        let after = |ms| start + Duration::from_millis(ms);
+        for (ms, took_micros, timer, warning) in [
+            (10, 5, None, Some((5, 1))),
+            (20, 6, Some(after(1_010)), None),
+            (30, 9, None, None),
+            (1_009, 7, None, None),
+            (1_010, 8, None, Some((9, 4))),
+        ] {
+            let request = SlowRequest {
+                took_micros,
+                ..SlowRequest::default()
+            };
+            assert_eq!(backlog.add(request), timer);
+            let due = backlog.take_if_due(after(ms));
+            assert_eq!(due.map(|(it, count)| (it.took_micros, count)), warning);
+        }
+        assert_eq!(backlog.take_if_due(after(9_000)), None);
     }
 }

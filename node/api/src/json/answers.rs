@@ -79,7 +79,11 @@ pub(super) async fn respond(
         Err(status) if is_unary || status.metadata().contains_key(BAD_JSON) => refusal(&status),
         Err(status) => stream_refusal(&status),
         Ok(None) => json_response(Body::empty()),
-        Ok(Some(whole)) if is_unary && answers.unfinished.is_none() => json_response(whole),
+        Ok(Some(whole)) if is_unary && answers.unfinished.is_none() => {
+            // The call would count as canceled unless its status is read.
+            let _ = answers.receive().await;
+            json_response(whole)
+        }
         Ok(Some(first)) => json_response(answers.into_body(first)),
     }
 }

@@ -87,6 +87,7 @@ pub(super) fn all(peer_url: &str) -> Vec<Case> {
         case("Insight/Usage",       Read, insight::UsageRequest { prefix: "a/".into() }),
         case("Insight/Versions",    Read, insight::VersionsRequest { key: KEY.into() }),
         case("Insight/Locks",       Read, insight::LocksRequest { prefix: "a/".into() }),
+        case("Insight/Keys",        Read, insight::KeysRequest { prefix: "a/".into(), ..Default::default() }),
         case("Auth/UserGet",        Read, pb::AuthUserGetRequest { name: alice() }),
         case("Auth/RoleGet",        Read, pb::AuthRoleGetRequest { role: alice() }),
 
@@ -108,6 +109,7 @@ pub(super) fn all(peer_url: &str) -> Vec<Case> {
         case("Import/Move",          Backup, ()),
 
         case("Insight/Clients",        Root, ()),
+        case("Insight/Requests",       Root, ()),
         case("KV/Compact",             Root, pb::CompactionRequest { revision: 2, physical: false }),
         case("Maintenance/Alarm",      Root, alarm(AlarmAction::Activate)),
         case("Maintenance/Alarm",      Root, alarm(AlarmAction::Deactivate)),

@@ -69,6 +69,7 @@ struct Client {
 
 impl Places {
     pub(crate) fn new(port: PortMetrics, connections_max: u64, has_tls: bool) -> Arc<Self> {
+        (port.connections_max).set(connections_max.try_into().unwrap_or(i64::MAX));
         Arc::new(Self {
             port,
             connections_max,

@@ -5,6 +5,7 @@ use raftery_replica::metrics::{Counter, Gauge, Metrics};
 #[derive(Clone, Debug)]
 pub(crate) struct PortMetrics {
     pub(crate) connections: Gauge,
+    pub(crate) connections_max: Gauge,
     pub(crate) opening_connections: Gauge,
     pub(crate) refused_connections: Counter,
     pub(crate) displaced_connections: Counter,
@@ -16,6 +17,7 @@ impl PortMetrics {
         let labels = &[("port", port)];
         Self {
             connections: metrics.labelled("raftery_connections", "Number of open connections by port", labels),
+            connections_max: metrics.labelled("raftery_connections_max", "Limit on open connections by port", labels),
             opening_connections: metrics.labelled(
                 "raftery_connections_opening",
                 "Number of connections that haven't completed their handshake or sent their first bytes, by port",

@@ -1,5 +1,6 @@
 //! The certificates of a node's ports: loads them, and keeps them up to date.
 
+mod expiry;
 mod issued;
 mod port;
 mod private_file;

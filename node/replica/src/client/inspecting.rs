@@ -3,7 +3,9 @@
 
 use bytes::Bytes;
 use raftery_state::auth::{Auth, Need};
-use raftery_store::{Children, Contest, KeyRange, KeyVersions, LockScan, UsageScan};
+use raftery_store::{
+    Children, Contest, KeyPage, KeyPageScan, KeyRange, KeyVersions, LockScan, UsageScan,
+};
 
 use super::{Client, reading};
 use crate::data::state_lock::State;
@@ -41,6 +43,25 @@ impl Client {
     pub async fn usage(&self, prefix: &[u8], limit: usize) -> Result<Children, RequestError> {
         let running = self.handle().running_and_open()?;
         let mut scan = UsageScan::new(prefix, self.readable_below(prefix).await?, limit);
+        reading::scan(running, move |state, visits| {
+            scan.step(&state.store, visits)
+        })
+        .await
+    }
+
+    /// Returns up to `limit` keys below `prefix` that follow `after` and contain `filter`.
+    ///
+    /// # Errors
+    /// As [`Client::usage`].
+    pub async fn key_page(
+        &self,
+        prefix: &[u8],
+        after: &[u8],
+        filter: &[u8],
+        limit: usize,
+    ) -> Result<KeyPage, RequestError> {
+        let running = self.handle().running_and_open()?;
+        let mut scan = KeyPageScan::new(self.readable_below(prefix).await?, after, filter, limit);
         reading::scan(running, move |state, visits| {
             scan.step(&state.store, visits)
         })

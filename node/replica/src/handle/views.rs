@@ -354,6 +354,13 @@ impl Handle {
         running.map_or(0, |running| running.shared.compacted_for_quota())
     }
 
+    /// Returns the age of the oldest write to the WAL that isn't durable yet. It is updated several times a second.
+    #[must_use]
+    pub fn pending_sync(&self) -> Duration {
+        let running = self.running_cell().get();
+        running.map_or(Duration::ZERO, |running| running.shared.pending_sync())
+    }
+
     /// Returns the number of leases.
     #[must_use]
     pub fn lease_count(&self) -> u64 {

@@ -2,6 +2,7 @@
 
 mod container;
 
+use std::path::PathBuf;
 use std::sync::LazyLock;
 
 use raftery_config::{NodeConfig, POOL_MEMORY_BYTES_MIN};
@@ -26,6 +27,12 @@ static CONTAINER_LIMIT: LazyLock<Option<u64>> = LazyLock::new(container::limit_b
 #[must_use]
 pub fn container_limit_bytes() -> Option<u64> {
     *CONTAINER_LIMIT
+}
+
+/// Returns the file `cpu.stat` of this process's control group, if the group has a CPU limit.
+#[must_use]
+pub fn container_cpu_statistics() -> Option<PathBuf> {
+    container::cpu_statistics()
 }
 
 /// The size of each pool in bytes.

@@ -138,6 +138,7 @@ impl Pool {
         let amount = amount.min(self.counted_max);
         let ticket = self.change(|state| state.shares.enqueue(caller, amount, sender));
         self.metrics.waiting.inc();
+        self.metrics.shortages.inc();
         let _waiting = Waiting { pool: self, ticket };
         granted
             .await
@@ -181,6 +182,13 @@ impl Pool {
 
     /// Counts and logs a refusal, and returns its error.
     pub fn refuse(&self) -> RequestError {
+        self.metrics.shortages.inc();
+        self.count_refusal();
+        RequestError::PoolFull(self.name)
+    }
+
+    /// Counts and logs a refusal that is no new shortage of this pool.
+    pub fn count_refusal(&self) {
         self.metrics.refused.inc();
         if self.logged.allows("refused") {
             warn!(
@@ -188,7 +196,6 @@ impl Pool {
                 "a request got no share of a pool; --pool-memory-bytes sets the pools of memory"
             );
         }
-        RequestError::PoolFull(self.name)
     }
 
     /// Ends the transfers that have stalled for too long. `wanted` is a request that isn't queued.
@@ -325,7 +332,7 @@ impl Drop for Waiting<'_> {
         self.pool.metrics.waiting.dec();
         let unserved = self.pool.change(|state| state.shares.cancel(self.ticket));
         if unserved.is_some() {
-            self.pool.refuse();
+            self.pool.count_refusal();
         }
     }
 }

@@ -84,6 +84,14 @@ impl SharedStatus {
         self.lease_clock_ms.load(Ordering::Relaxed)
     }
 
+    pub(crate) fn set_pending_sync(&self, age: Duration) {
+        (self.pending_sync_micros).store(age.as_micros() as u64, Ordering::Relaxed);
+    }
+
+    pub(crate) fn pending_sync(&self) -> Duration {
+        Duration::from_micros(self.pending_sync_micros.load(Ordering::Relaxed))
+    }
+
     /// Sets whether this member's disk is full.
     pub fn set_full(&self, is_full: bool) {
         self.is_full.store(is_full, Ordering::Relaxed);

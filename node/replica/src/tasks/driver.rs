@@ -201,6 +201,7 @@ impl DriverTask {
             || !self.status_waiters.is_empty();
         let status = match self.changed_status.take() {
             Some(_) | None if is_due => {
+                (self.outputs.shared).set_pending_sync(self.driver.oldest_write_age(now));
                 let window = self.driver.write_window_bytes();
                 self.outputs.metrics.set_write_window(window);
                 (self.outputs.metrics).set_shortcuts(self.driver.raft().shortcut_counts());

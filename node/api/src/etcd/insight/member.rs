@@ -6,8 +6,9 @@ use raftery_replica::availability::Availability;
 use raftery_replica::error::RequestError;
 use raftery_replica::handle::Handle;
 
-use super::recorder::{Recorder, shedding, unix_ms};
-use crate::http::resident_bytes;
+use super::recorder::{self, Recorder, shedding};
+use crate::journal::unix_ms;
+use crate::process;
 use crate::server::tls::NodeTls;
 
 /// Answers even if no majority confirms the leader.
@@ -26,6 +27,7 @@ pub(super) async fn describe(
         id: id.0,
         name: record.name,
         client_urls: record.client_urls,
+        peer_urls: record.peer_urls,
         is_learner: overview.learners.contains(&id),
         standing: ledger
             .scores
@@ -49,13 +51,8 @@ pub(super) async fn describe(
         }),
     });
     let alarms = overview.alarms.affecting(raft.id);
-    let process = pb::Process {
-        uptime_seconds: recorder.started.elapsed().as_secs(),
-        resident_bytes: resident_bytes().map(i64::cast_unsigned),
-        certificate_expiry_unix_ms: (tls.ports())
-            .filter_map(|port| Some(unix_ms(port.tls.status().certificate?.not_after)))
-            .min(),
-    };
+    let (recent, recent_failures) = recorder.recent();
+    let certificates = certificates(tls);
     Ok(pb::MemberResponse {
         cluster_id: handle.header().cluster_id,
         lineage: handle.lineage(),
@@ -83,7 +80,44 @@ pub(super) async fn describe(
         }),
         members: members.collect(),
         window_ms: handle.scoring().await.window_ms,
-        process: Some(process),
+        process: Some(describe_process(handle, &certificates, recorder)),
         former_members: recorder.former_members(),
+        recent: Some(recent),
+        recent_failures,
+        last_term: raft.last_term.0,
+        last_index: raft.last_index.0,
+        all_alarms: recorder::alarms(handle),
+        certificates,
     })
+}
+
+fn certificates(tls: &NodeTls) -> Vec<pb::Certificate> {
+    Vec::from_iter(tls.ports().filter_map(|port| {
+        let status = port.tls.status();
+        let certificate = status.certificate?;
+        Some(pb::Certificate {
+            port: port.name.to_owned(),
+            not_before_unix_ms: unix_ms(certificate.not_before),
+            not_after_unix_ms: unix_ms(certificate.not_after),
+            reload_error: status.error.unwrap_or_default(),
+        })
+    }))
+}
+
+fn describe_process(
+    handle: &Handle,
+    certificates: &[pb::Certificate],
+    recorder: &Recorder,
+) -> pb::Process {
+    let port = &recorder.counters.client_port;
+    pb::Process {
+        uptime_seconds: recorder.started.elapsed().as_secs(),
+        resident_bytes: process::resident_bytes(),
+        certificate_expiry_unix_ms: certificates.iter().map(|it| it.not_after_unix_ms).min(),
+        memory_limit_bytes: process::memory_limit_bytes(),
+        anonymous_bytes: process::anonymous_bytes(),
+        connections: port.connections.get().cast_unsigned(),
+        connections_max: Some(port.connections_max.get().cast_unsigned()).filter(|max| *max > 0),
+        pending_sync_micros: handle.pending_sync().as_micros() as u64,
+    }
 }

@@ -1,100 +1,112 @@
 //! Remembers what the ledger lacks: how this member has served its clients, and the names of members that have left.
 //! It reads the metrics at intervals, so it adds no work to a request. A restart forgets everything.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::cmp::Reverse;
+use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 
 use raftery_proto::insight as pb;
 use raftery_replica::availability::Shedding;
 use raftery_replica::handle::Handle;
-use raftery_replica::metrics::{Histogram, Metrics};
+use raftery_replica::metrics::Histogram;
 use tokio::time::{Instant, sleep};
 
-const PERIOD: Duration = Duration::from_secs(2);
-/// Twelve hours, like the ledger. They take half a megabyte.
-const SAMPLES_MAX: usize = 21_600;
-const ANSWER_SAMPLES_MAX: usize = 8_192;
-const EPISODES_MAX: usize = 64;
-const FORMER_MEMBERS_MAX: usize = 64;
+use super::counters::{Counters, Reading};
+use super::history::History;
+use crate::journal::failures::Tally;
+use crate::journal::{Journal, unix_ms};
 
-/// By a time in microseconds, the number of requests that took at most so long. The last time is `u32::MAX`.
-type Buckets = BTreeMap<u32, u64>;
+const PERIOD: Duration = Duration::from_secs(2);
+/// The time that [`Recorder::recent`] covers, to the nearest period.
+const RECENT: Duration = Duration::from_secs(30);
 
 pub(super) struct Recorder {
     handle: Handle,
+    pub(super) journal: Arc<Journal>,
+    pub(super) counters: Counters,
     pub(super) started: Instant,
     record: Mutex<Record>,
 }
 
-#[derive(Default)]
 struct Record {
-    samples: VecDeque<pb::Sample>,
-    episodes: VecDeque<pb::SheddingEpisode>,
-    is_shedding: bool,
-    names: BTreeMap<u64, String>,
-    former_members: VecDeque<pb::FormerMember>,
+    history: History,
+    /// The start of the period that has no sample yet.
+    last: Reading,
+    /// The start and the failures of each recent period before that one.
+    recent: VecDeque<(Reading, Tally)>,
 }
 
 impl Recorder {
     /// Records until it is dropped.
-    pub(super) fn start(handle: Handle, durations: impl Iterator<Item = Histogram>) -> Arc<Self> {
+    pub(super) fn start(
+        handle: Handle,
+        journal: Arc<Journal>,
+        durations: impl Iterator<Item = Histogram>,
+    ) -> Arc<Self> {
+        let counters = Counters::new(handle.clone(), durations);
         let recorder = Arc::new(Self {
-            handle,
+            record: Mutex::new(Record {
+                history: History::default(),
+                last: counters.read(),
+                recent: VecDeque::new(),
+            }),
             started: Instant::now(),
-            record: Mutex::default(),
+            handle,
+            journal,
+            counters,
         });
-        let (weak, page) = (Arc::downgrade(&recorder), Metrics::new());
-        durations.for_each(|histogram| page.register("seconds", "", histogram));
+        let weak = Arc::downgrade(&recorder);
         tokio::spawn(async move {
-            let (mut before, mut since) = (Buckets::new(), Instant::now());
             loop {
                 sleep(PERIOD).await;
                 let Some(recorder) = weak.upgrade() else {
                     return;
                 };
-                let now = buckets(&page);
-                let (requests, p99_micros) = count_and_p99(&before, &now);
-                recorder.add(pb::Sample {
-                    at_unix_ms: unix_ms(SystemTime::now()),
-                    span_ms: since.elapsed().as_millis() as u32,
-                    requests,
-                    p99_micros,
-                });
-                (before, since) = (now, Instant::now());
+                recorder.end_period();
             }
         });
         recorder
     }
 
     pub(super) fn served(&self, after_unix_ms: u64) -> pb::ServedResponse {
-        let record = self.record();
-        let first = (record.samples).partition_point(|it| it.at_unix_ms <= after_unix_ms);
-        let episodes = record.episodes.iter().copied();
-        pb::ServedResponse {
-            member: self.handle.header().member_id,
-            samples: (record
-                .samples
-                .range(first..)
-                .take(ANSWER_SAMPLES_MAX)
-                .copied())
-            .collect(),
-            episodes: episodes
-                .filter(|it| it.until_unix_ms > after_unix_ms)
-                .collect(),
-        }
+        let history = &mut self.record().history;
+        history.set_alarms(alarms(&self.handle), unix_ms(SystemTime::now()));
+        history.after(self.handle.header().member_id, after_unix_ms)
+    }
+
+    /// Returns one sample that ends now, and its failures with the most frequent first.
+    pub(super) fn recent(&self) -> (pb::Sample, Vec<pb::Failures>) {
+        let record = &mut *self.record();
+        let (mut failures, now) = (self.journal.failures().clone(), self.counters.read());
+        record.forget_old_periods(now.at);
+        let earlier = record.recent.iter().flat_map(|(_, tally)| &tally.0);
+        earlier.for_each(|it| failures.add(it.clone()));
+        failures.0.sort_by_key(|it| Reverse(it.count));
+        let start = (record.recent.front()).map_or(&record.last, |(start, _)| start);
+        let sample = self.counters.sample(start, &now, failures.total());
+        (sample, failures.0)
     }
 
     pub(super) fn former_members(&self) -> Vec<pb::FormerMember> {
-        self.record().former_members.clone().into()
+        self.record().history.former_members.clone().into()
     }
 
-    fn add(&self, sample: pb::Sample) {
-        let Ok(overview) = self.handle.local_overview() else {
-            return;
-        };
-        let names = overview.members.into_iter().map(|(id, it)| (id.0, it.name));
-        (self.record()).add(sample, shedding(&self.handle), names.collect());
+    fn end_period(&self) {
+        let record = &mut *self.record();
+        let failures = std::mem::take(&mut *self.journal.failures());
+        let now = self.counters.read();
+        let sample = self.counters.sample(&record.last, &now, failures.total());
+        if let Ok(overview) = self.handle.local_overview() {
+            let history = &mut record.history;
+            let names = overview.members.into_iter().map(|(id, it)| (id.0, it.name));
+            history.add(sample, shedding(&self.handle), names.collect());
+            history.set_alarms(alarms(&self.handle), sample.at_unix_ms);
+            failures.0.iter().for_each(|it| history.add_failures(it));
+        }
+        let start = std::mem::replace(&mut record.last, now);
+        record.recent.push_back((start, failures));
+        record.forget_old_periods(record.last.at);
     }
 
     fn record(&self) -> MutexGuard<'_, Record> {
@@ -103,39 +115,18 @@ impl Recorder {
 }
 
 impl Record {
-    fn add(
-        &mut self,
-        sample: pb::Sample,
-        shedding: Option<pb::Shedding>,
-        names: BTreeMap<u64, String>,
-    ) {
-        let now = sample.at_unix_ms;
-        // The samples stay in order if the clock is set back.
-        (self.samples).truncate(self.samples.partition_point(|it| it.at_unix_ms < now));
-        push(&mut self.samples, sample, SAMPLES_MAX);
-        match self.episodes.back_mut() {
-            Some(episode) if self.is_shedding => episode.until_unix_ms = now,
-            _ if shedding.is_some() => {
-                let episode = pb::SheddingEpisode {
-                    from_unix_ms: now,
-                    until_unix_ms: now,
-                    cause: shedding,
-                };
-                push(&mut self.episodes, episode, EPISODES_MAX);
-            }
-            _ => {}
-        }
-        self.is_shedding = shedding.is_some();
-        for (id, name) in std::mem::replace(&mut self.names, names) {
-            if !self.names.contains_key(&id) && !name.is_empty() {
-                push(
-                    &mut self.former_members,
-                    pb::FormerMember { id, name },
-                    FORMER_MEMBERS_MAX,
-                );
-            }
-        }
+    fn forget_old_periods(&mut self, now: Instant) {
+        (self.recent).retain(|(start, _)| now - start.at <= RECENT + PERIOD / 2);
     }
+}
+
+/// Returns all active alarms of the cluster.
+pub(super) fn alarms(handle: &Handle) -> Vec<pb::Alarm> {
+    let active = handle.alarms().active().into_iter();
+    Vec::from_iter(active.map(|alarm| pb::Alarm {
+        kind: alarm.kind.to_string(),
+        member: alarm.member.0,
+    }))
 }
 
 pub(super) fn shedding(handle: &Handle) -> Option<pb::Shedding> {
@@ -150,76 +141,4 @@ pub(super) fn shedding(handle: &Handle) -> Option<pb::Shedding> {
             usual_micros: felt.usual_micros,
         },
     })
-}
-
-pub(super) fn unix_ms(time: SystemTime) -> u64 {
-    time.duration_since(UNIX_EPOCH)
-        .unwrap_or_default()
-        .as_millis() as u64
-}
-
-fn push<T>(items: &mut VecDeque<T>, item: T, limit: usize) {
-    if items.len() == limit {
-        items.pop_front();
-    } else if items.len() == items.capacity() {
-        items.reserve_exact(items.len().min(limit - items.len()));
-    }
-    items.push_back(item);
-}
-
-/// Adds up all histograms of a page. They show their buckets only as text.
-fn buckets(page: &Metrics) -> Buckets {
-    let parse = |line: &str| {
-        let (seconds, count) = line.split_once("{le=\"")?.1.split_once("\"} ")?;
-        Some((seconds.parse::<f64>().ok()?, count.parse::<u64>().ok()?))
-    };
-    let mut buckets = Buckets::new();
-    for (seconds, count) in page.encode().lines().filter_map(parse) {
-        *buckets.entry((seconds * 1e6).round() as u32).or_default() += count;
-    }
-    buckets
-}
-
-fn count_and_p99(before: &Buckets, now: &Buckets) -> (u32, u32) {
-    let mut added =
-        (now.iter()).map(|(micros, count)| (*micros, count - before.get(micros).unwrap_or(&0)));
-    let all = added.clone().next_back().map_or(0, |(_, count)| count);
-    let p99 = added.find(|(_, count)| all > 0 && 100 * count >= 99 * all);
-    (all as u32, p99.map_or(0, |(micros, _)| micros))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_percentile_covers_the_new_requests_of_all_methods() {
-        let (page, mut before) = (Metrics::new(), Buckets::new());
-        let [gets, puts] = ["gets", "puts"].map(|name| page.disk_seconds(name, ""));
-        for (fast, slow, seconds, expected) in [
-            (98, 2, 0.1, (100, 128_000)),
-            (99, 1, 0.1, (100, 1_000)),
-            (0, 0, 0.1, (0, 0)),
-            (0, 1, 60.0, (1, u32::MAX)),
-        ] {
-            (0..fast).for_each(|_| gets.observe(0.000_1));
-            (0..slow).for_each(|_| puts.observe(seconds));
-            assert_eq!(count_and_p99(&before, &buckets(&page)), expected);
-            before = buckets(&page);
-        }
-    }
-
-    #[test]
-    fn each_time_of_shedding_is_one_episode() {
-        let mut record = Record::default();
-        for (at_unix_ms, sheds) in (1..).zip([false, true, true, false, false, true]) {
-            let sample = pb::Sample {
-                at_unix_ms,
-                ..pb::Sample::default()
-            };
-            record.add(sample, sheds.then(pb::Shedding::default), BTreeMap::new());
-        }
-        let times = (record.episodes.iter()).map(|it| (it.from_unix_ms, it.until_unix_ms));
-        assert_eq!(Vec::from_iter(times), [(2, 4), (6, 6)]);
-    }
 }

@@ -5,7 +5,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use raftery_replica::metrics::{FloatCounter, Metrics};
 use rustix::process::{Resource, getrlimit};
-use rustix::time::{ClockId, clock_gettime};
+
+use crate::process;
 
 /// The first port for HTTP reads this, right after the start.
 pub(crate) static STARTED_UNIX_S: LazyLock<u64> = LazyLock::new(|| {
@@ -15,23 +16,13 @@ pub(crate) static STARTED_UNIX_S: LazyLock<u64> = LazyLock::new(|| {
 
 #[rustfmt::skip]
 pub(super) fn read(page: &Metrics) {
-    let cpu = clock_gettime(ClockId::ProcessCPUTime);
-    page.get::<FloatCounter>("process_cpu_seconds", "CPU time in seconds").inc_by(cpu.tv_sec as f64 + cpu.tv_nsec as f64 / 1e9);
+    page.get::<FloatCounter>("process_cpu_seconds", "CPU time in seconds").inc_by(process::cpu_time().as_secs_f64());
     page.set("process_start_time_seconds", "Start time in seconds since 1970", *STARTED_UNIX_S);
     page.set("process_max_fds", "Limit on open file descriptors", getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX));
-    if let Some(bytes) = resident_bytes() {
+    if let Some(bytes) = process::resident_bytes() {
         page.set("process_resident_memory_bytes", "Resident memory size in bytes", bytes);
     }
     if let Ok(files) = std::fs::read_dir("/proc/self/fd") {
         page.set("process_open_fds", "Open file descriptors", files.count());
     }
-}
-
-pub(crate) fn resident_bytes() -> Option<i64> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let line = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmRSS:"))?;
-    let kibibytes: i64 = line.trim().strip_suffix(" kB")?.trim().parse().ok()?;
-    Some(kibibytes * 1024)
 }

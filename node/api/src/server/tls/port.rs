@@ -1,5 +1,6 @@
 //! The TLS of one port.
 
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
@@ -9,6 +10,7 @@ use raftery_replica::transport::names_url;
 use raftery_tls::{Error, Identity, Protocol, Settings, Source, Tls, Trust};
 use tracing::{info, warn};
 
+use super::expiry::ExpiryWarnings;
 use super::issued::IssuedCertificate;
 use super::self_signed::SelfSigned;
 
@@ -16,13 +18,14 @@ const SECONDS_PER_DAY: f64 = 86_400.0;
 
 /// The TLS of a port, and the origin of its certificate.
 pub struct PortTls {
-    name: &'static str,
+    pub(crate) name: &'static str,
     /// Accepts and opens connections with the present certificates.
     pub tls: Tls,
     /// `None`: the port needs no certificate, since it has no https URL.
     origin: Option<Origin>,
     /// Whether the last reload has found no valid certificate.
     was_invalid: AtomicBool,
+    expiry_warnings: Mutex<ExpiryWarnings>,
     /// The URLs by which peers identify this member. Empty on other ports, and without client certificates.
     peer_urls: Vec<String>,
 }
@@ -55,6 +58,7 @@ impl PortTls {
             tls,
             origin,
             was_invalid: AtomicBool::new(false),
+            expiry_warnings: Mutex::default(),
             peer_urls: if name == "peer" && config.requires_client_certificate {
                 node.initial_advertise_peer_urls.clone()
             } else {
@@ -94,6 +98,14 @@ impl PortTls {
             ),
             Ok(()) => {}
         }
+        self.warn_of_expiry();
+    }
+
+    fn warn_of_expiry(&self) {
+        let incoming = self.tls.status().certificate.into_iter();
+        let in_use = Vec::from_iter(incoming.chain(self.tls.outgoing_certificate()));
+        let warnings = self.expiry_warnings.lock();
+        (warnings.expect("no holder of the lock panics")).log(self.name, &in_use);
     }
 
     fn warn_if_unidentifiable(&self) {

@@ -1,6 +1,6 @@
-//! Finds the memory limit of this process's control group, in cgroup v1 and v2.
+//! Finds the memory limit and the CPU statistics of this process's control group, in cgroup v1 and v2.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// cgroup v1 shows "no limit" as a number near 2^63.
 const UNLIMITED_BYTES_MIN: u64 = 1 << 60;
@@ -10,21 +10,43 @@ pub(super) fn limit_bytes() -> Option<u64> {
     find_limit(|path| std::fs::read_to_string(path).ok())
 }
 
+/// Returns the file `cpu.stat` of the nearest group that limits the CPU time of the process.
+pub(super) fn cpu_statistics() -> Option<PathBuf> {
+    find_cpu_statistics(|path| std::fs::read_to_string(path).ok())
+}
+
 fn find_limit(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
+    // Above `memory.high`, the kernel slows the process down until it misses its heartbeats.
+    let files = ["memory.max", "memory.high", "memory.limit_in_bytes"];
+    let groups = directories(&read, "memory")?;
+    let paths = (groups.iter()).flat_map(|group| files.map(|file| group.join(file)));
+    let limits = paths.filter_map(|path| read(&path)?.trim().parse().ok());
+    limits.min().filter(|bytes| *bytes < UNLIMITED_BYTES_MIN)
+}
+
+fn find_cpu_statistics(read: impl Fn(&Path) -> Option<String>) -> Option<PathBuf> {
+    // Without a quota, these files begin with "max" or "-1".
+    let is_quota = |text: String| text.starts_with(|first: char| first.is_ascii_digit());
+    let has_quota = |group: &PathBuf| {
+        let mut files = ["cpu.max", "cpu.cfs_quota_us"].into_iter();
+        files.any(|file| read(&group.join(file)).is_some_and(is_quota))
+    };
+    let limited = directories(&read, "cpu")?.into_iter().find(has_quota)?;
+    Some(limited.join("cpu.stat"))
+}
+
+/// Returns the directories of the process's group and the groups above it, the nearest first.
+fn directories(read: impl Fn(&Path) -> Option<String>, controller: &str) -> Option<Vec<PathBuf>> {
     let groups = read(Path::new("/proc/self/cgroup"))?;
     let mounts = read(Path::new("/proc/self/mountinfo"))?;
-    let limit_below = |mount: &str| {
+    let below = |mount: &str| {
         // ID, parent, device, root, mount point, options - type, source, options of the file system
         let (place, file_system) = mount.split_once(" - ")?;
         let mut place = place.split(' ').skip(3);
         let (root, mount_point) = (place.next()?, Path::new(place.next()?));
-        let (controller, files): (_, &[&str]) = match file_system.split(' ').collect::<Vec<_>>()[..]
-        {
-            // Above `memory.high`, the kernel slows the process down until it misses its heartbeats.
-            ["cgroup2", ..] => ("", &["memory.max", "memory.high"]),
-            ["cgroup", _, options] if lists(options, "memory") => {
-                ("memory", &["memory.limit_in_bytes"])
-            }
+        let controller = match file_system.split(' ').collect::<Vec<_>>()[..] {
+            ["cgroup2", ..] => "",
+            ["cgroup", _, options] if lists(options, controller) => controller,
             _ => return None,
         };
         let group = groups.lines().find_map(|line| {
@@ -32,12 +54,9 @@ fn find_limit(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
             lists(controllers, controller).then_some(Path::new(group))
         })?;
         let directories = group.strip_prefix(root).ok()?.ancestors();
-        let paths = directories.flat_map(|below| files.iter().map(|file| below.join(file)));
-        let limits = paths.filter_map(|path| read(&mount_point.join(path)));
-        limits.filter_map(|text| text.trim().parse().ok()).min()
+        Some(Vec::from_iter(directories.map(|it| mount_point.join(it))))
     };
-    let lowest = mounts.lines().filter_map(limit_below).min();
-    lowest.filter(|bytes| *bytes < UNLIMITED_BYTES_MIN)
+    Some(mounts.lines().filter_map(below).flatten().collect())
 }
 
 fn lists(list: &str, name: &str) -> bool {
@@ -54,15 +73,42 @@ mod tests {
                       46 36 0:42 / /cg/unified rw - cgroup2 cgroup2 rw";
 
     fn limit(groups: &str, mounts: &str, files: &[(&str, &str)]) -> Option<u64> {
+        find_limit(reader(groups, mounts, files))
+    }
+
+    fn reader<'a>(
+        groups: &'a str,
+        mounts: &'a str,
+        files: &'a [(&'a str, &'a str)],
+    ) -> impl Fn(&Path) -> Option<String> {
         let process = [
             ("/proc/self/cgroup", groups),
             ("/proc/self/mountinfo", mounts),
         ];
-        find_limit(|path| {
+        move |path| {
             let mut all = process.iter().chain(files);
             let (_, text) = all.find(|(name, _)| Path::new(name) == path)?;
             Some(format!("{text}\n"))
-        })
+        }
+    }
+
+    #[test]
+    fn throttling_is_read_from_the_nearest_group_with_a_quota() {
+        let files = [
+            ("/cg/a/b/cpu.max", "max 100000"),
+            ("/cg/a/cpu.max", "50000 100000"),
+            ("/cg/cpu/a/cpu.cfs_quota_us", "50000"),
+            ("/cg/cpu/b/cpu.cfs_quota_us", "-1"),
+        ];
+        for (groups, mounts, expected) in [
+            ("0::/a/b", V2, Some("/cg/a/cpu.stat")),
+            ("0::/b", V2, None),
+            ("1:cpu:/a", V1, Some("/cg/cpu/a/cpu.stat")),
+            ("1:cpu:/b", V1, None),
+        ] {
+            let found = find_cpu_statistics(reader(groups, mounts, &files));
+            assert_eq!(found, expected.map(PathBuf::from), "{groups}");
+        }
     }
 
     #[test]

@@ -2,12 +2,25 @@
 
 use crate::metrics::{Counter, Gauge, Metrics};
 
+/// The pools of the client port whose size follows from the memory that the member may use.
+const MEMORY_POOLS: [&str; 7] = [
+    "answers",
+    "calls",
+    "requests",
+    "streams",
+    "unread_answers",
+    "watch_events",
+    "watchers",
+];
+
 #[derive(Debug)]
 pub(super) struct PoolMetrics {
     pub(super) used: Gauge,
     pub(super) waiting: Gauge,
     pub(super) refused: Counter,
     pub(super) dropped: Counter,
+    /// Shared by all of [`MEMORY_POOLS`]. For another pool, it isn't registered.
+    pub(super) shortages: Counter,
 }
 
 impl PoolMetrics {
@@ -19,7 +32,11 @@ impl PoolMetrics {
             labels,
         );
         size_gauge.set(i64::try_from(size).unwrap_or(i64::MAX));
+        let shortages = MEMORY_POOLS
+            .contains(&pool)
+            .then(|| metrics.memory_shortages());
         Self {
+            shortages: shortages.unwrap_or_default(),
             used: metrics.labelled("raftery_pool_used", "How much of a pool clients hold", labels),
             waiting: metrics.labelled("raftery_pool_waiting", "Number of requests that wait for a pool", labels),
             refused: metrics.labelled(

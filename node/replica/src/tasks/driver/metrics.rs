@@ -33,10 +33,7 @@ impl DriverMetrics {
                 "etcd_server_leader_changes_seen",
                 "Number of leader changes seen",
             ),
-            wal_sync_seconds: metrics.disk_seconds(
-                "etcd_disk_wal_fsync_duration_seconds",
-                "Duration of the syncs of the write-ahead log",
-            ),
+            wal_sync_seconds: metrics.wal_sync_seconds(),
             malformed_messages: metrics.get(
                 "raftery_peer_messages_malformed",
                 "Number of messages from members that violate the protocol",
