@@ -41,6 +41,7 @@ PENALTIES = 'raftery_verdicts_total kind="penalty"'
 MEMBER = {
     "up": 1,
     "etcd_server_has_leader": 1,
+    "etcd_server_is_leader": 0,
     'etcd_network_active_peers Remote="a"': 1,
     'etcd_network_active_peers Remote="b"': 1,
     "raftery_term": 4,
@@ -82,7 +83,13 @@ CONDITIONS = {
     "LedgerExported Exported": 1,
     "MonitoringReady PodMonitorWritten": 1,
 }
-HEALTHY = dict.fromkeys(MEMBERS, MEMBER) | {"backup": BACKUP, "conditions": CONDITIONS, "operator": {"a": 1, "b": 0}}
+LEADER = {"etcd_server_is_leader": 1}
+HEALTHY = dict.fromkeys(MEMBERS, MEMBER) | {
+    "demo-0": MEMBER | LEADER, "backup": BACKUP, "conditions": CONDITIONS, "operator": {"a": 1, "b": 0},
+}
+NO_SPACE = {'raftery_alarm alarm="NOSPACE"': 1}
+# A member whose disk is full releases its reserve, which is about a tenth of a small volume.
+DISK_FULL = NO_SPACE | {"raftery_volume_free_bytes": 380}
 ETCD = {"up": 0, "etcd_server_has_leader": 0, "etcd_mvcc_db_total_size_in_bytes": 99, "etcd_server_quota_backend_bytes": 100}
 
 
@@ -136,7 +143,11 @@ FAULTS = [
     ("RafteryQuotaNearlyFull", 11, everywhere({"raftery_store_live_bytes": 760})),
     ("RafteryQuotaNearlyFull", 11, everywhere({"etcd_mvcc_db_total_size_in_bytes": 960})),
     ("RafteryVolumeNearlyFull", 6, {"demo-1": {"raftery_volume_free_bytes": 190}}),
-    ("RafteryNoSpace", 2, everywhere({'raftery_alarm alarm="NOSPACE"': 1})),
+    ("RafteryVolumeNearlyFull", 6, {"demo-1": DISK_FULL}),
+    ("RafteryVolumeNearlyFull", 6, {"demo-1": NO_SPACE | {"raftery_volume_free_bytes": 0}}),
+    ("RafteryNoSpace", 10, everywhere(NO_SPACE)),
+    ("RafteryNoSpace", 2, everywhere(NO_SPACE) | {"demo-0": dict.fromkeys(MEMBER) | {"up": 0}}),
+    ("RafteryNoSpace", 2, {"demo-0": DISK_FULL}),
     ("RafteryCertificateExpiring", 16, {"demo-1": {'raftery_tls_certificate_days_left port="client"': 17}}),
     ("RafteryCertificateExpiring", 16, {"demo-1": {'raftery_tls_certificate_days_left port="peer"': -1}}),
     ("RafteryCertificateUnusable", 16, {"demo-1": {'raftery_tls_reload_failing port="client"': 1}}),

@@ -99,7 +99,14 @@ groups:
       description: The data of {{ $labels.raftcluster }} takes {{ $value | humanizePercentage }} of the quota.
       runbook_url: docs/guides/runbooks.md#rafteryquotanearlyfull
   - alert: RafteryVolumeNearlyFull
-    expr: raftery_volume_free_bytes / raftery_volume_size_bytes < 0.05
+    # A member whose disk is full releases its reserve, so more than 5 % of a small volume can be free.
+    expr: >-
+      raftery_volume_free_bytes / raftery_volume_size_bytes < 0.05
+      or (
+        raftery_volume_free_bytes / raftery_volume_size_bytes
+        and ignoring (alarm) raftery_alarm{alarm="NOSPACE"} == 1
+        unless on (namespace, raftcluster) ALERTS{alertname="RafteryNoSpace"}
+      )
     for: 5m
     labels: {severity: warning}
     annotations:
@@ -108,7 +115,10 @@ groups:
         Member {{ $labels.instance }} of {{ $labels.raftcluster }} has {{ $value | humanizePercentage }} of its volume left.
       runbook_url: docs/guides/runbooks.md#rafteryvolumenearlyfull
   - alert: RafteryNoSpace
-    expr: max by (namespace, raftcluster) (raftery_alarm{alarm="NOSPACE"}) == 1
+    # A follower also has the alarm if only its own disk is full. The leader has it when the cluster rejects writes.
+    expr: >-
+      max by (namespace, raftcluster) (raftery_alarm{alarm="NOSPACE"} and ignoring (alarm) etcd_server_is_leader == 1) == 1
+      or min by (namespace, raftcluster) (raftery_alarm{alarm="NOSPACE"}) == 1
     for: 1m
     labels: {severity: critical}
     annotations:
