@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use jiff::Timestamp;
-use raftery_backup::catalog::{Catalog, History, Moment};
+use raftery_backup::catalog::{BUMP, Catalog, History, Label, Moment, Raise};
 use raftery_backup::name::{Kind, Name};
 use tokio::time::{sleep, timeout};
 
@@ -109,9 +109,40 @@ fn success(
         let point = history.recovery_point().filter(|point| *point > start);
         return Ok(point.map(|point| format!("The backup has all writes before {point}.")));
     };
-    let moment = Moment::Revision(revision);
-    let is_there = history.base_for(moment).is_some()
-        || (revision < history.highest_revision()
-            && catalog.choose_for(owner, None, moment).is_ok());
-    Ok(is_there.then(|| format!("Revision {revision} can be restored.")))
+    let holder = |revision| {
+        let moment = Moment::Revision(revision);
+        match history.base_for(moment) {
+            Some(_) => Some(&history),
+            None if revision < history.highest_revision() => {
+                catalog.choose_for(owner, None, moment).ok()
+            }
+            None => None,
+        }
+    };
+    if holder(revision).is_some() {
+        return Ok(Some(format!("Revision {revision} can be restored.")));
+    }
+    // Changes that are missing within a history may still arrive, but none arrive before its first base backup.
+    let firsts = catalog.histories.iter().filter_map(|it| it.bases().next());
+    let next = firsts
+        .map(|(base, _)| base)
+        .filter(|base| holder(*base).is_some_and(|it| includes_earlier(it, *base, revision)))
+        .min();
+    Ok(next.map(|base| {
+        format!(
+            "The backup contains the writes up to revision {revision}. That revision precedes a base backup, so \
+             the next revision that can be restored is {base}."
+        )
+    }))
+}
+
+/// Returns true if the base backup of revision `base` includes the write of an earlier `revision`. It lacks the writes
+/// that a restore has discarded, although the restore has raised the cluster's revision above theirs.
+fn includes_earlier(history: &History, base: i64, revision: i64) -> bool {
+    let restored = history.labels.iter().find_map(|label| match *label {
+        Label::Seed(Raise { from, to }) if revision < to => from,
+        _ => None,
+    });
+    // Without a label, only the distance shows a restore.
+    revision < base && restored.map_or(base - revision < BUMP / 2, |it| revision <= it)
 }
