@@ -188,7 +188,7 @@ pub(crate) struct VerifyArgs {
 pub(crate) struct WaitArgs {
     #[arg(help = URL_HELP)]
     pub(crate) url: String,
-    /// Wait until this revision can be restored.
+    /// Wait until the backup contains the writes up to this revision.
     #[arg(long, value_name = "N", value_parser = revision, allow_negative_numbers = true)]
     pub(crate) revision: Option<i64>,
     /// Exit with 1 after this time.
