@@ -178,7 +178,7 @@ impl<'a> Trial<'a> {
         .await;
 
         self.wait_until_healthy().await?;
-        let (endpoints, from) = (self.cluster.endpoints(), fault - TIMELINE_BEFORE_FAULT);
+        let (endpoints, from) = (self.cluster.endpoints(), start_of_healthy_period(fault));
         let (lost, checked) = count_lost_puts(&self.clients, &endpoints[0], from, healed).await?;
         outcome.add(MeasuredQuantity::Lost, Some(lost as f64));
         if lost > 0 {
@@ -265,7 +265,7 @@ impl<'a> Trial<'a> {
             let record = self.clients.history();
             (
                 record.longest_pause(fault, end).as_secs_f64(),
-                record.rate(fault - TIMELINE_BEFORE_FAULT, fault),
+                record.rate(start_of_healthy_period(fault), fault),
                 record.rate(fault, end),
             )
         };
@@ -274,7 +274,7 @@ impl<'a> Trial<'a> {
         outcome.add(MeasuredQuantity::Pause, Some(pause));
         outcome.add(MeasuredQuantity::Healthy, Some(healthy));
         outcome.add(MeasuredQuantity::Faulty, Some(faulty));
-        let latencies = self.median_latencies(fault - TIMELINE_BEFORE_FAULT..fault, fault..end);
+        let latencies = self.median_latencies(start_of_healthy_period(fault)..fault, fault..end);
         outcome.add(MeasuredQuantity::HealthyLatency, latencies[0]);
         outcome.add(MeasuredQuantity::FaultyLatency, latencies[1]);
         self.save_timeline(
@@ -447,5 +447,23 @@ impl<'a> Trial<'a> {
         };
         self.timelines
             .push((measured.unwrap_or(f64::INFINITY), timeline));
+    }
+}
+
+/// Returns the time from which a cluster counts as healthy before a fault. After a short `--settle`, the first fault
+/// comes so early that this is the start of the trial.
+fn start_of_healthy_period(fault: Duration) -> Duration {
+    fault.saturating_sub(TIMELINE_BEFORE_FAULT)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_healthy_period_never_starts_before_the_trial() {
+        let seconds = Duration::from_secs;
+        assert_eq!(start_of_healthy_period(seconds(1)), Duration::ZERO);
+        assert_eq!(start_of_healthy_period(seconds(15)), seconds(12));
     }
 }
