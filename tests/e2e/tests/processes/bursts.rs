@@ -1,5 +1,6 @@
-//! A client that sends many small messages, each in a frame of its own, is slowed down and never disconnected.
+//! A client or peer that sends many small messages, each in a frame of its own, is slowed down and never disconnected.
 
+use std::iter::{once, repeat_n};
 use std::process::Command;
 use std::time::Duration;
 
@@ -12,25 +13,31 @@ use raftery_e2e::process::Process;
 use raftery_e2e::wait;
 use raftery_proto::etcdserverpb as pb;
 use raftery_proto::etcdserverpb::watch_request::RequestUnion;
+use raftery_proto::peer::{PeerFrame, PeerNotice, peer_notice};
 use tokio::time::{sleep, timeout};
 
+use crate::impostor::{Impostor, handshake};
 use crate::shares::raw_client::{RawClient, frame};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Sends all requests on one stream before it reads anything, and returns a response for each.
+/// Sends all requests on one stream before it reads anything, and returns the first `count` responses.
 async fn burst<R: prost::Message + Default>(
     client: &RawClient,
     path: &str,
-    requests: Vec<Bytes>,
+    requests: impl Iterator<Item = Bytes>,
+    count: usize,
 ) -> Result<Vec<R>> {
     let (response, mut stream) = client.send(path, &[], Bytes::new(), false).await?;
-    for request in &requests {
-        stream.send_data(request.clone(), false)?;
+    for request in requests {
+        // If the member has ended the stream or the connection, the response says why.
+        if stream.send_data(request, false).is_err() {
+            break;
+        }
     }
     let mut body = response.await?.into_body();
     let (mut arrived, mut responses) = (BytesMut::new(), Vec::new());
-    while responses.len() < requests.len() {
+    while responses.len() < count {
         let data = timeout(TIMEOUT, body.data()).await?;
         let data = data.context("the stream has ended")?;
         let data = data.with_context(|| format!("after {} responses", responses.len()))?;
@@ -60,7 +67,8 @@ async fn keep_alives_beyond_the_window_are_all_answered_in_order() -> Outcome {
         .map(|&id| frame(&pb::LeaseKeepAliveRequest { id }));
     let client = RawClient::connect(&cluster.nodes[0]).await?;
     let path = "/etcdserverpb.Lease/LeaseKeepAlive";
-    let renewed: Vec<pb::LeaseKeepAliveResponse> = burst(&client, path, requests.collect()).await?;
+    let renewed: Vec<pb::LeaseKeepAliveResponse> =
+        burst(&client, path, requests, ids.len()).await?;
     let renewed = renewed.iter().map(|it| (it.id, it.ttl));
     assert!(renewed.eq(ids.iter().map(|id| (*id, 600))));
     Ok(())
@@ -84,12 +92,37 @@ async fn watchers_are_created_and_cancelled_in_one_burst() -> Outcome {
         .map(|request_union| frame(&pb::WatchRequest { request_union }));
     let client = RawClient::connect(&cluster.nodes[0]).await?;
     let path = "/etcdserverpb.Watch/Watch";
-    let responses: Vec<pb::WatchResponse> = burst(&client, path, requests.collect()).await?;
+    let count = 2 * WATCHERS as usize;
+    let responses: Vec<pb::WatchResponse> = burst(&client, path, requests, count).await?;
     let expected = |created: bool| (1..=WATCHERS).map(move |id| (id, created, !created));
     let responses = responses
         .iter()
         .map(|it| (it.watch_id, it.created, it.canceled));
     assert!(responses.eq(expected(true).chain(expected(false))));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_peers_burst_is_read_to_its_end() -> Outcome {
+    let cluster = Cluster::started(1).await?;
+    let node = &cluster.nodes[0];
+    let status = node.admin()?.status().await?;
+    // A member also reads the stream of a peer whose addition it has not applied yet.
+    let hello = Impostor::of(node, &status, status.member_id ^ 1)
+        .await?
+        .hello;
+    // Only the last frame is a ping, because a member drops the responses that it cannot send at once.
+    let ping = PeerFrame {
+        ping: 7,
+        ..PeerFrame::default()
+    };
+    let frames = once(frame(&handshake(&hello)))
+        .chain(repeat_n(frame(&PeerFrame::default()), 50_000))
+        .chain(once(frame(&ping)));
+    let peer = RawClient::connect_url(node.peer_url()).await?;
+    let notices: Vec<PeerNotice> = burst(&peer, "/raftery.peer.v1.Peer/Control", frames, 2).await?;
+    assert_eq!(notices[0].kind(), peer_notice::Kind::Accepted);
+    assert_eq!(notices[1].ping, ping.ping);
     Ok(())
 }
 

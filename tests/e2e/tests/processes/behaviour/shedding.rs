@@ -1,5 +1,7 @@
 //! Clients of a follower that stutters.
 
+mod tokens;
+
 use std::process::Command;
 use std::time::Duration;
 
@@ -7,6 +9,7 @@ use anyhow::{Context, Result, ensure};
 use raftery_e2e::bare::{Cluster, Node};
 use raftery_e2e::etcd::Etcdctl;
 use raftery_e2e::outcome::Outcome;
+use raftery_e2e::ports::free_port;
 use raftery_e2e::process::Process;
 use raftery_e2e::{environment, http, wait};
 use raftery_proto::v3lockpb::LockRequest;
@@ -19,11 +22,17 @@ use super::shorten_windows;
 use crate::shares::raw_client::{RawClient, frame, read};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
+const PROBE_FLAG: &str = "listen-probe-urls";
 
-/// Returns a cluster, its leader and a follower.
-async fn start(mode: &str) -> Result<(Cluster, usize, usize)> {
+/// Returns a cluster with these flags, its leader and a follower.
+async fn start(flags: &[(&str, &str)]) -> Result<(Cluster, usize, usize)> {
     let mut cluster = Cluster::with_fixed_timers(3, "the member that sheds must stay a follower")?;
-    cluster.set("shed-clients", mode);
+    for (flag, value) in flags {
+        cluster.set(flag, value);
+    }
+    for node in &mut cluster.nodes {
+        node.set(PROBE_FLAG, &format!("http://127.0.0.1:{}", free_port()));
+    }
     cluster.start().await?;
     let leader = shorten_windows(&cluster).await?;
     Ok((cluster, leader, (leader + 1) % 3))
@@ -63,6 +72,21 @@ async fn reaches(node: &Node, metric: &str, wanted: u64) -> Result<()> {
     Ok(())
 }
 
+/// Waits until the member is ready, and `/trafficz` on its probe port has this status.
+async fn probe_port_reports(node: &Node, wanted: u16) -> Result<()> {
+    let url = node.flag(PROBE_FLAG).context("no probe port")?;
+    let what = format!("the probe port of {} reports {wanted}", node.name);
+    wait::until(&what, TIMEOUT, async || {
+        for (path, wanted) in [("readyz", 200), ("trafficz", wanted), ("readyz", 200)] {
+            let (status, _) = http::get(&format!("{url}/{path}")).await?;
+            ensure!(status == wanted, "/{path} returns {status}");
+        }
+        Ok(())
+    })
+    .await?;
+    Ok(())
+}
+
 fn start_tool(cluster: &Cluster, name: &str, urls: &[String]) -> Result<Process> {
     let log = cluster.directory().join(format!("{name}.log"));
     Process::start(
@@ -89,7 +113,7 @@ fn check_runs(program: &mut Process) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn gos_client_leaves_a_holding_member_and_comes_back() -> Outcome {
-    let (cluster, leader, bad) = start("hold").await?;
+    let (cluster, leader, bad) = start(&[("shed-clients", "hold")]).await?;
     let (node, mut urls) = (&cluster.nodes[bad], cluster.client_urls());
     urls.rotate_left(bad);
     let id = format!("{:x}", node.admin()?.status().await?.member_id);
@@ -104,6 +128,7 @@ async fn gos_client_leaves_a_holding_member_and_comes_back() -> Outcome {
     let put = sound.put("other", "", None).await?;
     let revision = put.header().context("no header")?.revision();
     sound.compact(revision, None).await?;
+    probe_port_reports(node, 200).await?;
 
     while_shedding(node, async {
         prints(&writer, "puts leave the member", |it| !uses_member(it)).await?;
@@ -116,7 +141,8 @@ async fn gos_client_leaves_a_holding_member_and_comes_back() -> Outcome {
         node.client().await?.status().await?;
         let (status, page) = http::get(&format!("{}/trafficz", node.client_url())).await?;
         ensure!(status == 503 && page.contains("[-]shedding"), "{page}");
-        Ok(())
+        probe_port_reports(node, 503).await?;
+        probe_port_reports(&cluster.nodes[leader], 200).await
     })
     .await?;
     wait::until("load balancers take the member back", TIMEOUT, async || {
@@ -125,6 +151,7 @@ async fn gos_client_leaves_a_holding_member_and_comes_back() -> Outcome {
         Ok(())
     })
     .await?;
+    probe_port_reports(node, 200).await?;
     prints(&writer, "puts come back", uses_member).await?;
     check_runs(&mut writer)?;
     Ok(check_runs(&mut observer)?)
@@ -132,7 +159,7 @@ async fn gos_client_leaves_a_holding_member_and_comes_back() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_of_only_the_bad_member_keep_locks_and_watches() -> Outcome {
-    let (cluster, leader, bad) = start("goaway").await?;
+    let (cluster, leader, bad) = start(&[("shed-clients", "goaway")]).await?;
     let node = &cluster.nodes[bad];
     let urls = [node.client_url()];
     let mut writer = start_tool(&cluster, "etcd-writer", &urls)?;

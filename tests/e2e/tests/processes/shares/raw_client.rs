@@ -42,7 +42,10 @@ pub(crate) fn frame(message: &impl prost::Message) -> Bytes {
 }
 
 pub(crate) async fn connect_socket(node: &Node) -> Result<TcpStream> {
-    let url = node.client_url();
+    connect_to(&node.client_url()).await
+}
+
+async fn connect_to(url: &str) -> Result<TcpStream> {
     let socket = TcpStream::connect(url.trim_start_matches("http://")).await?;
     socket.set_nodelay(true)?;
     Ok(socket)
@@ -50,12 +53,16 @@ pub(crate) async fn connect_socket(node: &Node) -> Result<TcpStream> {
 
 impl RawClient {
     pub(crate) async fn connect(node: &Node) -> Result<Self> {
+        Self::connect_url(node.client_url()).await
+    }
+
+    pub(crate) async fn connect_url(url: String) -> Result<Self> {
         let mut settings = h2::client::Builder::new();
         // The largest window of Go's clients.
         settings.initial_connection_window_size(16 << 20);
-        let (calls, connection) = settings.handshake(connect_socket(node).await?).await?;
+        let (calls, connection) = settings.handshake(connect_to(&url).await?).await?;
         Ok(Self {
-            url: node.client_url(),
+            url,
             calls,
             _connection: AbortOnDropHandle::new(tokio::spawn(connection)),
         })
