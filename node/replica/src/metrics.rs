@@ -93,7 +93,7 @@ impl Metrics {
     pub fn wal_sync_seconds(&self) -> Histogram {
         self.disk_seconds(
             "etcd_disk_wal_fsync_duration_seconds",
-            "Duration of the syncs of the write-ahead log",
+            "Latency of fsync calls on the write-ahead log",
         )
     }
 

@@ -1,6 +1,8 @@
 //! Reads the member's counters, and turns the difference between two readings into a sample.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, SystemTime};
 
 use raftery_proto::insight as pb;
@@ -13,11 +15,18 @@ use crate::journal::unix_ms;
 use crate::process;
 use crate::server::port_metrics::PortMetrics;
 
+/// With these limits, a single pause of the process doesn't dominate the mean delay of its timers.
+const TIMER_DELAY_MAX: Duration = Duration::from_millis(150);
+const TIMER_PROBES_MIN: u64 = 8;
+
 pub(super) struct Counters {
     handle: Handle,
     /// A page of metrics with the durations of requests, and one with those of fsyncs.
     pages: [Metrics; 2],
     pub(super) client_port: PortMetrics,
+    /// The number of timers that [`Counters::probe_timer`] has measured, and the sum of their delays.
+    timer_probes: AtomicU64,
+    timer_delay_micros: AtomicU64,
 }
 
 /// The totals since the start of the process.
@@ -29,6 +38,8 @@ pub(super) struct Reading {
     throttled: Duration,
     memory_refusals: u64,
     connection_refusals: u64,
+    timer_probes: u64,
+    timer_delay_micros: u64,
 }
 
 #[derive(Default)]
@@ -47,7 +58,16 @@ impl Counters {
             client_port: PortMetrics::new("client", handle.metrics()),
             pages,
             handle,
+            timer_probes: AtomicU64::new(0),
+            timer_delay_micros: AtomicU64::new(0),
         }
+    }
+
+    /// Counts a timer that has fired so late.
+    pub(super) fn probe_timer(&self, delay: Duration) {
+        let micros = delay.min(TIMER_DELAY_MAX).as_micros() as u64;
+        self.timer_delay_micros.fetch_add(micros, Relaxed);
+        self.timer_probes.fetch_add(1, Relaxed);
     }
 
     pub(super) fn read(&self) -> Reading {
@@ -68,6 +88,8 @@ impl Counters {
             throttled: process::throttled_time().unwrap_or_default(),
             memory_refusals: self.handle.metrics().memory_shortages().get() + for_memory,
             connection_refusals,
+            timer_probes: self.timer_probes.load(Relaxed),
+            timer_delay_micros: self.timer_delay_micros.load(Relaxed),
         }
     }
 
@@ -99,6 +121,9 @@ impl Counters {
             memory_refusals: now.memory_refusals.saturating_sub(before.memory_refusals) as u32,
             connection_refusals: (now.connection_refusals)
                 .saturating_sub(before.connection_refusals) as u32,
+            timer_delay_micros: ((now.timer_delay_micros - before.timer_delay_micros)
+                / (now.timer_probes - before.timer_probes).max(TIMER_PROBES_MIN))
+                as u32,
         }
     }
 }

@@ -10,7 +10,7 @@ use raftery_proto::insight as pb;
 use raftery_replica::availability::Shedding;
 use raftery_replica::handle::Handle;
 use raftery_replica::metrics::Histogram;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep_until};
 
 use super::counters::{Counters, Reading};
 use super::history::History;
@@ -18,6 +18,8 @@ use crate::journal::failures::Tally;
 use crate::journal::{Journal, unix_ms};
 
 const PERIOD: Duration = Duration::from_secs(2);
+/// A throttled process wakes up at the start of each 100 ms. After a multiple of that, its timer would be punctual.
+const PROBE_PERIOD: Duration = Duration::from_millis(270);
 /// The time that [`Recorder::recent`] covers, to the nearest period.
 const RECENT: Duration = Duration::from_secs(30);
 
@@ -58,12 +60,18 @@ impl Recorder {
         });
         let weak = Arc::downgrade(&recorder);
         tokio::spawn(async move {
+            let mut end = Instant::now() + PERIOD;
             loop {
-                sleep(PERIOD).await;
+                let due = end.min(Instant::now() + PROBE_PERIOD);
+                sleep_until(due).await;
                 let Some(recorder) = weak.upgrade() else {
                     return;
                 };
-                recorder.end_period();
+                recorder.counters.probe_timer(due.elapsed());
+                if due == end {
+                    recorder.end_period();
+                    end = Instant::now() + PERIOD;
+                }
             }
         });
         recorder
