@@ -44,8 +44,8 @@ pub use self::endpoints::EndpointCluster;
 use self::members::Members;
 pub use self::members::Unreachable;
 pub use self::overview::{
-    MemberRow, Overview, SLOW_REQUEST_MICROS, SLOW_SYNC_MICROS, Storage, Vitals, format_bytes,
-    format_percentile,
+    LATE_TIMER_MICROS, MemberRow, Overview, SLOW_REQUEST_MICROS, SLOW_SYNC_MICROS, Storage,
+    THROTTLED_PERCENT, Vitals, format_bytes, format_duration, format_percentile,
 };
 use self::pages::Pages;
 pub use self::play::{Play, Played};

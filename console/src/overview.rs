@@ -17,8 +17,10 @@ use raftery_proto::insight::{MemberResponse, Peer, Shedding};
 use serde::Serialize;
 use tonic::Status;
 
-pub use self::symptoms::{SLOW_REQUEST_MICROS, SLOW_SYNC_MICROS};
-pub use self::vitals::{Vitals, format_bytes, format_percentile};
+pub use self::symptoms::{
+    LATE_TIMER_MICROS, SLOW_REQUEST_MICROS, SLOW_SYNC_MICROS, THROTTLED_PERCENT,
+};
+pub use self::vitals::{Vitals, format_bytes, format_duration, format_percentile};
 use crate::advice::{Invocation, Step};
 use crate::cluster::{Finding, Level, Supervision};
 use crate::text;

@@ -6,7 +6,7 @@ use raftery_behaviour::MemberId;
 use raftery_proto::insight::MemberResponse;
 
 use super::symptoms::is_disk_full;
-use super::vitals::duration;
+use super::vitals::format_duration;
 use super::{Sightings, name, own_name};
 use crate::advice::Step;
 use crate::cluster::{Finding, Level};
@@ -62,7 +62,7 @@ impl Sightings {
             it.process
                 .is_some_and(|it| it.pending_sync_micros >= HANGING_SYNC_MICROS)
         }) {
-            let limit = duration(HANGING_SYNC_MICROS);
+            let limit = format_duration(HANGING_SYNC_MICROS);
             cannot(&format!(
                 "Too many disks have been hanging for more than {limit}."
             ))

@@ -5,15 +5,15 @@ use jiff::Timestamp;
 use raftery_proto::insight::{Certificate, MemberResponse};
 
 use super::conduct::reach_micros;
-use super::vitals::{Vitals, duration, format_percentile, size};
+use super::vitals::{Vitals, format_duration, format_percentile, size};
 use super::{Sightings, own_name};
 use crate::advice::Step;
 use crate::cluster::{Finding, Level};
 
 /// From this mean latency on, a disk is slow. Network storage needs a few milliseconds.
 pub const SLOW_SYNC_MICROS: u32 = 50_000;
-/// From this histogram bucket on, the p99 of requests is high.
-pub const SLOW_REQUEST_MICROS: u32 = 500_000;
+/// Above this p99, the latency of requests is high.
+pub const SLOW_REQUEST_MICROS: u32 = 250_000;
 /// A disk is also slow if the p99 of many fsyncs reaches this bucket, even though most of them are fast.
 const SLOW_SYNC_P99_MICROS: u32 = 256_000;
 const SYNCS_FOR_P99_MIN: u32 = 100;
@@ -21,8 +21,10 @@ const HANGING_SYNC_MICROS: u64 = 2_000_000;
 /// One slow list on an idle cluster is no symptom.
 const REQUESTS_FOR_P99_MIN: u32 = 10;
 const SLOW_QUORUM_MICROS: u64 = 100_000;
-const LATE_TIMER_MICROS: u32 = 20_000;
-const THROTTLED_PERCENT: u64 = 25;
+/// A member lacks CPU time if its timers fire so late on average.
+pub const LATE_TIMER_MICROS: u32 = 20_000;
+/// It also does if its cgroup is throttled for this share of the time.
+pub const THROTTLED_PERCENT: u64 = 25;
 const ERROR_PERCENT: f64 = 1.0;
 const FAILED_REQUESTS_MIN: u32 = 3;
 /// Applies to memory and to connections.
@@ -187,7 +189,11 @@ fn is_low_on_space(view: &MemberResponse) -> bool {
 pub(super) fn is_disk_full(view: &MemberResponse) -> bool {
     let has_alarm = view.alarms.iter().any(|alarm| alarm == "NOSPACE");
     let is_reported = has_alarm && view.total_bytes < view.quota_bytes / 2;
-    is_low_on_space(view) && (is_reported || view.volume_free_bytes < FULL_VOLUME_BYTES)
+    match is_reported {
+        // It then releases its reserve, which can be a large part of a small volume.
+        true => view.volume_free_bytes < view.volume_bytes / 4,
+        false => is_low_on_space(view) && view.volume_free_bytes < FULL_VOLUME_BYTES,
+    }
 }
 
 fn free_space(view: &MemberResponse) -> String {
@@ -208,7 +214,7 @@ fn lack_of_cpu(view: &MemberResponse) -> Option<String> {
     (late >= LATE_TIMER_MICROS).then(|| {
         format!(
             "the process waits {} for the CPU on average",
-            duration(late.into())
+            format_duration(late.into())
         )
     })
 }
@@ -218,7 +224,7 @@ fn slow_disk(view: &MemberResponse) -> Option<String> {
     if pending >= HANGING_SYNC_MICROS {
         return Some(format!(
             "a write has been waiting for the disk for {}",
-            duration(pending)
+            format_duration(pending)
         ));
     }
     let (mean, p99) = (recent.sync_mean_micros, recent.sync_p99_micros);
@@ -228,7 +234,7 @@ fn slow_disk(view: &MemberResponse) -> Option<String> {
     ((mean >= SLOW_SYNC_MICROS && is_repeated) || has_slow_tail).then(|| {
         format!(
             "an fsync takes {} on average (p99 {})",
-            duration(mean.into()),
+            format_duration(mean.into()),
             format_percentile(p99)
         )
     })
@@ -240,7 +246,7 @@ fn distant_quorum(view: &MemberResponse) -> Option<String> {
     let micros = reach_micros(view).filter(|it| is_reliable && *it >= SLOW_QUORUM_MICROS)?;
     Some(format!(
         "a round trip to a majority takes {}",
-        duration(micros)
+        format_duration(micros)
     ))
 }
 
@@ -291,7 +297,7 @@ fn failed_requests(view: &MemberResponse) -> Option<String> {
 
 fn slow_requests(view: &MemberResponse) -> Option<String> {
     let recent = view.recent?;
-    (recent.requests >= REQUESTS_FOR_P99_MIN && recent.p99_micros >= SLOW_REQUEST_MICROS).then(
+    (recent.requests >= REQUESTS_FOR_P99_MIN && recent.p99_micros > SLOW_REQUEST_MICROS).then(
         || {
             format!(
                 "the p99 of {} requests is {}",

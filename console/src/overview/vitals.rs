@@ -50,7 +50,8 @@ impl Vitals {
 }
 
 /// Formats a duration, such as `0.4 ms`, `150 ms` or `2.5 s`.
-pub(super) fn duration(micros: u64) -> String {
+#[must_use]
+pub fn format_duration(micros: u64) -> String {
     let ms = micros as f64 / 1e3;
     match micros {
         0..10_000 => format!("{} ms", (ms * 10.0).round() / 10.0),
@@ -65,7 +66,7 @@ pub fn format_percentile(micros: u32) -> String {
     match micros {
         // The last buckets end at 8.2 s for fsyncs, and at 10 s for requests.
         u32::MAX => ">8 s".to_owned(),
-        _ => format!("<{}", duration(micros.into())),
+        _ => format!("<{}", format_duration(micros.into())),
     }
 }
 
