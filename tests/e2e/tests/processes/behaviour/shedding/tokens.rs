@@ -1,11 +1,9 @@
 //! Clients that could not log in at another member with the token that they have.
 
-use std::cell::Cell;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use futures::FutureExt;
 use h2::{RecvStream, SendStream};
 use prost::Message;
 use raftery_e2e::bare::Node;
@@ -63,7 +61,7 @@ impl Session {
         let _ = self.requests.send_data(request, false);
         let data = timeout(TIMEOUT, self.responses.data()).await?;
         let Some(data) = data.transpose()? else {
-            bail!(
+            anyhow::bail!(
                 "the stream has ended: {:?}",
                 self.responses.trailers().await
             );
@@ -109,14 +107,12 @@ async fn clients_stay_if_other_members_would_reject_their_tokens() -> Outcome {
     let mut go = Session::open(node, lease, GO).await?;
     let mut other = Session::open(node, lease, &[]).await?;
 
-    let is_done = Cell::new(false);
     let keep_using_token = async {
-        while !is_done.get() {
+        loop {
             let status = get(&other.client, &other.token).await?;
             ensure!(status.code() == Code::Ok, "{status:?}");
             sleep(TOKEN_TTL / 20).await;
         }
-        Ok(())
     };
     let shed = async {
         sleep(TOKEN_TTL + Duration::from_secs(1)).await;
@@ -131,16 +127,15 @@ async fn clients_stay_if_other_members_would_reject_their_tokens() -> Outcome {
             timeout(TIMEOUT, youngest).await??;
             let request = get(&go.client, &go.token).await;
             ensure!(request.is_err(), "Go's client got no GOAWAY: {request:?}");
-            go.check_stream_stays().await
+            go.check_stream_stays().await.context("Go's client")
         })
         .await
     };
-    let shed = shed.inspect(|_| is_done.set(true));
-    let (of_go, of_other) = tokio::join!(shed, keep_using_token);
-    assert!(
-        of_go.is_ok() && of_other.is_ok(),
-        "Go's client: {of_go:?}\nthe other client: {of_other:?}"
-    );
+    let used: Result<()> = tokio::select! {
+        failed = keep_using_token => failed,
+        shed = shed => Ok(shed?),
+    };
+    used.context("the client of another library has lost its connection or its login")?;
     assert_eq!(get(&other.client, &other.token).await?.code(), Code::Ok);
     Ok(other.check_stream_stays().await?)
 }
