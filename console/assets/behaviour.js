@@ -1,8 +1,9 @@
-// The page Behaviour: requests and scores over time, verdicts with their evidence and their consequences, and round trips.
+// The page Behaviour: requests, resources and scores over time, verdicts with their evidence and their consequences, and round trips.
 
 import { chart } from "./chart.js";
 import { h, note, problem, section, shown, table } from "./dom.js";
 import { clock, count, counted, day, duration, MISSING, rounded, signed, words } from "./format.js";
+import { requestPlots, resourcePlots, scorePlots } from "./plots.js";
 import { read, redraw } from "./source.js";
 
 /** @type {[string, number][]} */
@@ -15,31 +16,35 @@ const SPANS = [
 const [SLOW_RATIO, SLOW_MICROS] = [3, 5_000];
 /** An ordinary election leaves a shorter gap between two windows. */
 const OUTAGE_MS = 5_000;
+/** From this width on, the two charts stand side by side. */
+const TWO_CHARTS_PIXELS = 900;
 
 /** @type {Record<string, (details: Evidence["details"], isLeader: boolean) => string>} */
 const EXPLANATIONS = {
-  slow_disk: (it) => `Its disk took ${duration(it.sync_p95_us)} to sync, far longer than the other disks.`,
+  slow_disk: (it) => `An fsync took ${duration(it.sync_p95_us)} on this member, much longer than on the others.`,
   slow_acknowledgements: (it) =>
-    `It took ${duration(it.append_p95_us)} to acknowledge entries, far longer than the other followers. The cause can be its disk, its network or its CPU.`,
+    `The member took ${duration(it.append_p95_us)} to acknowledge log entries, much longer than the other followers. Check its disk, its network and its CPU.`,
   slow_links: (it, isLeader) =>
     isLeader
-      ? `As the leader, it reached a majority far later than another voter, which needed ${duration(it.fast_us)}. Long round trips point to its network, and late heartbeats to its CPU. This costs no points, but it hands over.`
-      : `${it.slow} of its ${it.links} links were far slower than a fast one, with ${duration(it.fast_us)}. This costs no points, but it should not lead.`,
-  heartbeats_missed: (it) => `It missed ${counted(it.missed ?? 0, "heartbeat")}, and answered ${it.acknowledged}.`,
+      ? `The leader reached a majority much more slowly than another voter, which needed ${duration(it.fast_us)}. High round-trip times point to its network, and delayed heartbeats to its CPU. This verdict costs no points, but causes a leader transfer.`
+      : `${it.slow} of the member's ${it.links} peer connections had a high latency; a fast one took ${duration(it.fast_us)}. This verdict costs no points, but the member should not be the leader.`,
+  heartbeats_missed: (it) =>
+    `The member missed ${counted(it.missed ?? 0, "heartbeat")}, and acknowledged ${it.acknowledged}.`,
   unreachable: (it) =>
     it.last_heard_ms
-      ? `The leader had not heard it for ${duration(1000 * it.last_heard_ms)}.`
-      : "This leader had never heard it.",
+      ? `The leader had received no message from the member for ${duration(1000 * it.last_heard_ms)}.`
+      : "The leader had never received a message from the member.",
   far_behind: (it) =>
-    `An entry had waited ${duration(1000 * (it.lag_ms ?? 0))} for its acknowledgement; the limit is ${duration(1000 * (it.limit_ms ?? 0))}.`,
+    `The member's replication lag was ${duration(1000 * (it.lag_ms ?? 0))}; the limit is ${duration(1000 * (it.limit_ms ?? 0))}.`,
   judged_by_followers: (it) =>
-    `While it led in term ${it.led_in_term}, its followers found it slow in ${it.slow} of ${counted(it.windows ?? 0, "window")}.`,
-  caught_up: () => "Its log was far behind, and has caught up.",
-  campaigned: () => "It asked for votes although there was a leader.",
-  restarted: () => "Its process started again.",
-  snapshot_needed: () => "It lacked entries that the leader no longer had, and needed a snapshot.",
-  repaired: () => "Its disk had lost a part of the log, which the leader replaced.",
-  disk_full: () => "Its disk became full.",
+    `While the member was the leader in term ${it.led_in_term}, its followers measured it as slow in ${it.slow} of ${counted(it.windows ?? 0, "window")}.`,
+  caught_up: () => "The member lagged far behind the leader, and has caught up.",
+  campaigned: () => "The member started an election although the cluster had a leader.",
+  restarted: () => "The member's process restarted.",
+  snapshot_needed: () =>
+    "The member needed a snapshot, because the leader no longer had the log entries that it lacked.",
+  repaired: () => "The member's disk lost a part of the log, and the leader sent that part again.",
+  disk_full: () => "The member's disk became full.",
 };
 
 let spanMs = 300_000;
@@ -58,21 +63,25 @@ export function behaviourPage(overview) {
   const events = (/** @type {Behaviour} */ { events, omittedEvents, lines }) => [
     events.length > 0
       ? h("ol", { class: "events" }, events.map(eventItem))
-      : note(lines.length > 0 ? "No penalty and no change of leader in this time." : "Nothing is known of this time."),
+      : note(
+          lines.length > 0
+            ? "There was no penalty and no leader change in this time range."
+            : "There is no data for this time range.",
+        ),
     omittedEvents > 0 &&
-      note(`${counted(omittedEvents, "older event")} are left out. Choose a shorter time to see them.`),
+      note(`The list omits ${counted(omittedEvents, "older event")}. Choose a shorter time range to see more.`),
   ];
   return [
     section(
-      "Requests and scores",
+      "Requests, resources and scores",
       controls(reading.answer),
       h("div", { id: "canvas" }, shown({ ...reading, answer: behaviour }, scores)),
     ),
     h(
       "div",
       { class: "pair uneven" },
-      section("Verdicts and consequences", behaviour && events(behaviour)),
-      section("Round trips", matrix(overview.members)),
+      section("Verdicts and events", behaviour && events(behaviour)),
+      section("Round-trip times", matrix(overview.members)),
     ),
   ];
 }
@@ -126,8 +135,8 @@ function controls(behaviour) {
   return h(
     "div",
     { class: "controls" },
-    h("div", { class: "buttons", role: "group", "aria-label": "Length of time" }, spans),
-    h("div", { class: "buttons", role: "group", "aria-label": "Position in time" }, moves),
+    h("div", { class: "buttons", role: "group", "aria-label": "Length of the time range" }, spans),
+    h("div", { class: "buttons", role: "group", "aria-label": "Position of the time range" }, moves),
     h("label", {}, "Until ", h("input", { type: "datetime-local", onchange: jump })),
   );
 }
@@ -143,10 +152,15 @@ function scores(behaviour) {
     const advice =
       isFromMongodb || endMs === null
         ? ""
-        : " The members keep twelve hours. For older ones, start the console with --mongodb-uri-file.";
+        : " The members retain twelve hours of verdicts. To see older ones, pass a file with MongoDB's connection string as --mongodb-uri-file.";
     return [problem(behaviour.problem), note(`No verdicts for ${range}.${advice}`)];
   }
-  const width = document.getElementById("canvas")?.clientWidth ?? 600;
+  const resources = resourcePlots(behaviour);
+  const whole = document.getElementById("canvas")?.clientWidth ?? 600;
+  const width = resources.length > 0 && whole >= TWO_CHARTS_PIXELS ? Math.floor(whole / 2) - 10 : whole;
+  const older = behaviour.lines.filter(({ member }) =>
+    behaviour.served.some((it) => it.member === member && it.hasOldSamples),
+  );
   const describe = (/** @type {LedgerEvent} */ event) => ({
     title: `${clock(event.atMs)} ${event.name} ${sentence(event)}`,
     isChosen: isChosen(event),
@@ -156,9 +170,9 @@ function scores(behaviour) {
     },
   });
   const keys = [
-    ["led", "leads"],
+    ["led", "leader"],
     ["penalised", "penalty"],
-    ["noted", "slow, no points"],
+    ["noted", "slow, no penalty"],
     ["rewarded", "reward"],
     ["shed", "sheds clients"],
     ["change", "joins or leaves"],
@@ -166,13 +180,22 @@ function scores(behaviour) {
   ];
   return [
     problem(behaviour.problem && `${behaviour.problem}, so the newest verdicts are missing`),
-    chart(behaviour, width, describe),
+    h(
+      "div",
+      { class: "charts" },
+      chart(behaviour, [...requestPlots(behaviour), ...scorePlots(behaviour)], width, describe),
+      resources.length > 0 && chart(behaviour, resources, width),
+    ),
     h(
       "p",
       { class: "legend" },
       keys.map(([kind, text]) => h("span", {}, h("i", { class: kind }), text)),
       h("span", { class: "range" }, range),
     ),
+    older.length > 0 &&
+      note(
+        `Failed requests, fsync latency, CPU, memory and database size are missing while a member runs a version older than 0.11.0. This affects ${older.map((it) => it.name).join(", ")}.`,
+      ),
   ];
 }
 
@@ -211,9 +234,9 @@ function sentence(event) {
     return `sheds clients${event.untilMs > event.atMs ? ` for ${duration(1000 * (event.untilMs - event.atMs))}` : ""}. ${event.evidence}`;
   if (event.kind !== "leader") return event.kind === "joined" ? "joins the cluster" : "leaves the cluster";
   const gap = event.gapMs >= OUTAGE_MS ? `, after about ${duration(1000 * event.gapMs)} without a leader` : "";
-  if (event.previous === event.name) return `is elected again, in term ${event.term}${gap}`;
-  const cause = event.isHandedOver && event.cause ? `, after its ${words(event.cause)}` : "";
-  return `${event.isHandedOver ? "takes over from" : "is elected in place of"} ${event.previous}, in term ${event.term}${cause}${gap}`;
+  if (event.previous === event.name) return `is re-elected, in term ${event.term}${gap}`;
+  const cause = event.isHandedOver && event.cause ? `, after the verdict "${words(event.cause)}"` : "";
+  return `${event.isHandedOver ? "takes over from" : "is elected to replace"} ${event.previous}, in term ${event.term}${cause}${gap}`;
 }
 
 /**
@@ -272,7 +295,7 @@ function evidence(name, reason, { atMs, points, isLeader, details, measures }) {
     h("p", {}, EXPLANATIONS[reason]?.(details, isLeader) ?? JSON.stringify(details)),
     rows.length > 0 && table("Evidence", ["Measurement", `>${name}`, ">Median of the others"], rows),
     note(
-      `The leader judges all members once in each window. This is the worst one, at ${clock(atMs)}, with ${signed(points)} points.`,
+      `The leader scores all members once per window. The table shows the worst window, at ${clock(atMs)}, with ${signed(points)} points.`,
     ),
   ];
 }
@@ -282,7 +305,7 @@ function evidence(name, reason, { atMs, points, isLeader, details, measures }) {
  * @returns {Content}
  */
 function matrix(members) {
-  if (members.length < 2) return note("This needs at least two members.");
+  if (members.length < 2) return note("The cluster has no peer connections.");
   const times = members
     .flatMap((member) => member.roundTrips)
     .filter((micros) => micros !== null)
@@ -299,7 +322,7 @@ function matrix(members) {
   });
   const headings = ["From \\ to", ...members.map((member, at) => `>${isWide ? at + 1 : member.name}`)];
   return [
-    table("Round trips", headings, rows),
-    note("Milliseconds, the median of the last two seconds. A dash means no answer."),
+    table("Round-trip times", headings, rows),
+    note("Each value is the median of the last two seconds, in milliseconds. A dash means that there was no response."),
   ];
 }

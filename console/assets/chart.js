@@ -1,24 +1,13 @@
-// Draws requests, scores, leadership and verdicts over one axis of time.
+// Draws plots over one axis of time, and below them the leadership and the verdicts of each member.
 
 import { h } from "./dom.js";
-import { clock, count, duration } from "./format.js";
+import { clock } from "./format.js";
 
 const COLOURS = 9;
 const LANE_HEIGHT = 26;
 const STRIPE = 8;
 const [PLOT_HEIGHT, TITLE_HEIGHT] = [72, 38];
-/** The shortest and the longest time that members tell apart. */
-const [FASTEST_MICROS, SLOWEST_MICROS] = [5e3, 10e6];
-
-/**
- * @typedef {object} Plot
- * @property {string} kind
- * @property {string} title
- * @property {(number | null)[][]} series one for each member
- * @property {number[]} ticks the first and the last are the ends of the axis
- * @property {(tick: number) => string} label
- * @property {(value: number) => number} [scale]
- */
+/** @typedef {import("./plots.js").Plot} Plot */
 const TICK_SECONDS = [10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 10800, 21600];
 
 /**
@@ -31,21 +20,22 @@ export function colour(position) {
 
 /**
  * @param {Behaviour} behaviour
+ * @param {Plot[]} plots
  * @param {number} width in pixels
- * @param {(event: LedgerEvent) => {title: string, isChosen: boolean, choose: () => void}} describe
+ * @param {(event: LedgerEvent) => {title: string, isChosen: boolean, choose: () => void}} [describe] without it, the
+ *   chart has only the plots
  * @returns {Tag}
  */
-export function chart({ fromMs, toMs, lines, served, events }, width, describe) {
+export function chart({ fromMs, toMs, lines, events }, plots, width, describe) {
   const longest = Math.max(4, ...lines.map((line) => line.name.length));
-  const nameLength = Math.min(longest, width < 600 ? 9 : 18);
-  const [left, right] = [Math.max(58, 24 + 7.3 * nameLength), width - 8];
+  const nameLength = Math.min(longest, width < 500 ? 9 : 18);
+  const [left, right] = [Math.max(68, 24 + 7.3 * nameLength), width - 8];
   /** @param {number} ms */
   const x = (ms) => left + ((right - left) * Math.max(0, ms - fromMs)) / (toMs - fromMs);
-  const plots = [...requestPlots(lines, served), ...scorePlots(lines)];
   /** @param {number} row */
   const topOf = (row) => 26 + row * (PLOT_HEIGHT + TITLE_HEIGHT);
   const lanesTop = topOf(plots.length);
-  const lanesBottom = lanesTop + LANE_HEIGHT * lines.length;
+  const lanesBottom = lanesTop + (describe ? LANE_HEIGHT * lines.length : 6 - TITLE_HEIGHT);
 
   /**
    * @param {Plot} it
@@ -54,7 +44,7 @@ export function chart({ fromMs, toMs, lines, served, events }, width, describe) 
   const plot = ({ kind, title, series, ticks, label, scale = Number }, row) => {
     const [top, low, high] = [topOf(row), scale(ticks[0] ?? 0), scale(ticks.at(-1) ?? 1)];
     /** @param {number} value */
-    const y = (value) => top + PLOT_HEIGHT * Math.max(0, (high - scale(value)) / (high - low));
+    const y = (value) => top + PLOT_HEIGHT * Math.min(1, Math.max(0, (high - scale(value)) / (high - low)));
     /** @param {(number | null)[]} values */
     const path = (values) =>
       values.map((value, at) => {
@@ -85,8 +75,9 @@ export function chart({ fromMs, toMs, lines, served, events }, width, describe) 
   /**
    * @param {ScoreLine} line
    * @param {number} at
+   * @param {NonNullable<typeof describe>} describe
    */
-  const lane = (line, at) => {
+  const lane = (line, at, describe) => {
     const top = lanesTop + LANE_HEIGHT * at;
     const name = line.name.length > nameLength ? `…${line.name.slice(1 - nameLength)}` : line.name;
     const marks = events
@@ -145,21 +136,21 @@ export function chart({ fromMs, toMs, lines, served, events }, width, describe) 
       width,
       height: lanesBottom + 24,
       role: "img",
-      "aria-label": "Requests, scores, leadership and verdicts over time. The list below has each event.",
+      "aria-label": `${plots.map((it) => it.title).join("; ")}. The list below has each event.`,
     },
     plots.map(plot),
-    h("text", { class: "title", x: left, y: lanesTop - 8 }, "Leadership and verdicts"),
+    describe && h("text", { class: "title", x: left, y: lanesTop - 8 }, "Leadership and verdicts"),
     h(
       "g",
       {},
       changes.map(({ atMs }) =>
         h("path", {
           class: "handover",
-          d: `M${x(atMs)} ${topOf(0)}${`v${PLOT_HEIGHT}m0 ${TITLE_HEIGHT}`.repeat(plots.length)}V${lanesBottom}`,
+          d: `M${x(atMs)} ${topOf(0)}${`v${PLOT_HEIGHT}m0 ${TITLE_HEIGHT}`.repeat(plots.length)}${describe ? `V${lanesBottom}` : ""}`,
         }),
       ),
     ),
-    lines.map(lane),
+    describe && lines.map((line, at) => lane(line, at, describe)),
     times
       .filter((ms) => x(ms) < right - 24)
       .map((ms) => [
@@ -167,70 +158,4 @@ export function chart({ fromMs, toMs, lines, served, events }, width, describe) 
         h("text", { class: "middle", x: x(ms), y: lanesBottom + 17 }, clock(ms, stepMs < 60_000)),
       ]),
   );
-}
-
-/**
- * @param {ScoreLine[]} lines
- * @param {ServedLine[]} served
- * @returns {Plot[]} none if no member remembers this time
- */
-function requestPlots(lines, served) {
-  if (served.length === 0) return [];
-  const own = lines.map((line) => served.find((it) => it.member === line.member));
-  const [rates, times] = [own.map((it) => it?.rate ?? []), own.map((it) => it?.p99Micros ?? [])];
-  const slowest = Math.max(...times.flat().map(Number));
-  return [
-    {
-      kind: "rate",
-      title: "Requests a second",
-      series: rates,
-      ticks: roundTicks(0, Math.max(2, ...rates.flat().map(Number))),
-      label: count,
-    },
-    {
-      kind: "p99",
-      title: "p99 of requests (rounded up)",
-      series: times,
-      ticks: [FASTEST_MICROS, 50e3, 500e3, ...(slowest > 500e3 ? [SLOWEST_MICROS] : [])],
-      label: (tick) => (tick === SLOWEST_MICROS ? "≥ " : "") + duration(tick),
-      scale: Math.log,
-    },
-  ];
-}
-
-/**
- * @param {ScoreLine[]} lines
- * @returns {Plot[]}
- */
-function scorePlots(lines) {
-  const series = lines.map((line) => line.slow);
-  const all = series.flat().map(Number);
-  return [
-    {
-      kind: "slowness",
-      title: "Slowness (slow from 80 on)",
-      series: lines.map((line) => line.fast),
-      ticks: [1, 80, 100],
-      label: (tick) => (tick < 100 ? count(tick) : ""),
-    },
-    {
-      kind: "score",
-      title: "Score",
-      series,
-      ticks: roundTicks(Math.min(0, ...all), Math.max(10, ...all)),
-      label: count,
-    },
-  ];
-}
-
-/**
- * @param {number} low
- * @param {number} high
- * @returns {number[]} round numbers that include both
- */
-function roundTicks(low, high) {
-  const unit = 10 ** Math.floor(Math.log10((high - low) / 3));
-  const step = unit * ([1, 2, 5].find((factor) => high - low <= 3 * factor * unit) ?? 10);
-  const first = Math.floor(low / step);
-  return Array.from({ length: Math.ceil(high / step) - first + 1 }, (_, at) => (first + at) * step);
 }

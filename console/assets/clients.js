@@ -4,14 +4,14 @@ import { h, note, problem, records, section, shown } from "./dom.js";
 import { bytes, count, duration, expiry, MISSING, rounded } from "./format.js";
 import { read } from "./source.js";
 
-const DENIED = "Only a user with the role root sees other clients.";
+const DENIED = "Only a user with the role root can see other clients.";
 
 /** @returns {Content} */
 export function clientsPage() {
   return shown(read("clients", {}, 1_500), (page) => [
     page.problems.map(problem),
     section("Busiest clients", page.isDenied ? note(DENIED) : busiest(page)),
-    section("Watchers that lag", page.isDenied ? note(DENIED) : lagging(page)),
+    section("Lagging watchers", page.isDenied ? note(DENIED) : lagging(page)),
     section("Locks and elections", locks(page)),
   ]);
 }
@@ -20,7 +20,7 @@ export function clientsPage() {
  * @param {ClientName} client
  * @returns {Content}
  */
-function name({ user, address }) {
+export function clientName({ user, address }) {
   return h("span", { class: "client" }, user && [h("strong", {}, user), " at "], address);
 }
 
@@ -30,12 +30,12 @@ function name({ user, address }) {
  */
 function busiest({ busiest, problems }) {
   if (busiest.length === 0)
-    return note(problems.length > 0 ? "Unknown." : "No client has called since the members started.");
+    return note(problems.length > 0 ? "Unknown." : "No client has sent a request since the members started.");
   /** @type {[string, Content[]][]} */
   const rows = busiest.map((it) => [
     JSON.stringify(it.client),
     [
-      name(it.client),
+      clientName(it.client),
       rounded(it.requestsPerSecond),
       `${bytes(it.receivedBytesPerSecond)}/s`,
       `${bytes(it.sentBytesPerSecond)}/s`,
@@ -46,10 +46,12 @@ function busiest({ busiest, problems }) {
   return [
     records(
       "Busiest clients",
-      ["Client", ">Calls a second", ">It sends", ">It receives", ">Mean time of a call", ">All calls"],
+      ["Client", ">Requests per second", ">Bytes in", ">Bytes out", ">Mean latency", ">Total requests"],
       rows,
     ),
-    note("A client is a user at an address, on all members together. A stream counts as one call, with all its bytes."),
+    note(
+      "A client is identified by its user and IP address. The figures are totals across all members. A stream counts as one request, with all its bytes.",
+    ),
   ];
 }
 
@@ -58,16 +60,23 @@ function busiest({ busiest, problems }) {
  * @returns {Content}
  */
 function lagging({ lagging, problems }) {
-  if (lagging.length === 0) return note(problems.length > 0 ? "None on the members that answer." : "No watcher lags.");
+  if (lagging.length === 0)
+    return note(problems.length > 0 ? "No watcher is lagging on the reachable members." : "No watcher is lagging.");
   /** @type {[string, Content[]][]} */
   const rows = lagging.map((it) => [
     JSON.stringify([it.client, it.member, it.keys]),
-    [name(it.client), h("span", { class: "key" }, it.keys), count(it.revisionsBehind), count(it.watchers), it.member],
+    [
+      clientName(it.client),
+      h("span", { class: "key" }, it.keys),
+      count(it.revisionsBehind),
+      count(it.watchers),
+      it.member,
+    ],
   ]);
   return [
-    records("Watchers that lag", ["Client", "Watches", ">Revisions behind", ">Lagging watchers", "On member"], rows),
+    records("Lagging watchers", ["Client", "Key range", ">Revisions behind", ">Watchers", "Member"], rows),
     note(
-      "These clients began in the past, or read more slowly than others write. If a compaction overtakes one, it must list again.",
+      "These watchers started at an old revision, or receive events more slowly than they are written. If a compaction removes the revision that a watcher needs, its client must list the keys again.",
     ),
   ];
 }
@@ -78,7 +87,7 @@ function lagging({ lagging, problems }) {
  */
 function locks({ locks, hasMoreLocks, problems }) {
   if (locks.length === 0 && !hasMoreLocks)
-    return note(problems.length > 0 ? "None is known." : "No lock is held among the keys that you may read.");
+    return note(problems.length > 0 ? "No lock is known." : "No lock is held among the keys that you may read.");
   /** @type {[string, Content[]][]} */
   const rows = locks.map((it) => [
     it.name,
@@ -86,18 +95,18 @@ function locks({ locks, hasMoreLocks, problems }) {
       h(
         "a",
         { class: "key", href: `#data/${it.keyHex}`, title: "The key of the holder" },
-        it.name || h("em", {}, "without a name"),
+        it.name || h("em", {}, "unnamed"),
       ),
-      it.holder ? name(it.holder) : h("em", {}, "unknown"),
+      it.holder ? clientName(it.holder) : h("em", {}, "unknown"),
       h("span", { class: "key" }, it.lease.id),
       expiry(it.lease),
       count(it.waiting),
     ],
   ]);
   return [
-    records("Locks and elections", ["Name", "Held by", "Lease", ">Expiry", ">Waiting"], rows),
+    records("Locks and elections", ["Name", "Held by", "Lease", ">TTL", ">Waiters"], rows),
     note(
-      `The holder is the client that renews the lease of the oldest claim.${hasMoreLocks ? " There may be more locks than these." : ""}`,
+      `The holder is the client that renews the lease of the oldest key under the lock's name.${hasMoreLocks ? " The list may be incomplete." : ""}`,
     ),
   ];
 }

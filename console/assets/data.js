@@ -1,8 +1,9 @@
-// The page Data: prefixes as a tree with their sizes. The address names the open key in hexadecimal digits.
+// The page Data: prefixes as a tree with their sizes, or keys by name. The address names the open key in hexadecimal digits.
 
-import { bar, h, note, section, shown, table } from "./dom.js";
+import { bar, choices, h, note, section, shown, table } from "./dom.js";
 import { bytes, count } from "./format.js";
 import { keyPanel } from "./key.js";
+import { keyList, showFirstPage } from "./keys.js";
 import { read, redraw } from "./source.js";
 
 const CHILDREN_SHOWN = 15;
@@ -14,6 +15,8 @@ const toggled = new Map();
 /** @type {Set<string>} The prefixes that list all children that are known. */
 const unfolded = new Set();
 let root = { hex: "", text: "" };
+let filter = "";
+let order = "By size";
 let shownKey = "";
 
 /**
@@ -23,28 +26,39 @@ let shownKey = "";
  */
 export function dataPage(_overview, hex) {
   if (hex !== shownKey) {
-    const next = hex ? "#key" : `.tree a[href="#data/${CSS.escape(shownKey)}"]`;
+    const next = hex ? "#key" : `table a[href="#data/${CSS.escape(shownKey)}"]`;
     shownKey = hex;
     queueMicrotask(() => /** @type {HTMLElement | null} */ (document.querySelector(next))?.focus());
   }
+  /** @type {(name: string, label: string, value: string) => Tag} */
+  const input = (name, label, value) =>
+    h("input", {
+      key: name,
+      type: "search",
+      name,
+      value,
+      "aria-label": label,
+      placeholder: label,
+      spellcheck: "false",
+      autocomplete: "off",
+    });
   const form = h(
     "form",
     { class: "controls", onsubmit: go },
-    h("input", {
-      type: "search",
-      name: "text",
-      "aria-label": "Key or prefix",
-      placeholder: "Key or prefix",
-      spellcheck: "false",
-      autocomplete: "off",
-    }),
-    h("button", { type: "submit", value: "prefix" }, "List prefix"),
+    input("text", "Key or prefix", root.text),
+    input("filter", "Name contains", filter),
+    h("button", { type: "submit", value: "prefix" }, "List keys"),
     h("button", { type: "submit", value: "key" }, "Open key"),
   );
+  const choose = (/** @type {string} */ chosen) => {
+    order = chosen;
+    redraw();
+  };
+  const keys = order === "By size" ? shown(listing(root.hex, 0), tree) : keyList(root.hex, toHex(filter), hex);
   return h(
     "div",
-    { key: "data", class: hex && "pair uneven with-key" },
-    section("Keys by prefix", form, shown(listing(root.hex, 0), tree)),
+    { key: "data", class: hex && "pair with-key" },
+    section("Keys", form, choices("Order", ["By size", "By name"], order, choose), keys),
     hex && keyPanel(hex),
   );
 }
@@ -82,10 +96,16 @@ function opens(child, parent, depth) {
 /** @param {Event} event */
 function go(event) {
   event.preventDefault();
-  const text = String(new FormData(/** @type {HTMLFormElement} */ (event.target)).get("text"));
-  if (/** @type {SubmitEvent} */ (event).submitter?.getAttribute("value") === "key")
+  const form = new FormData(/** @type {HTMLFormElement} */ (event.target));
+  const text = String(form.get("text"));
+  if (/** @type {SubmitEvent} */ (event).submitter?.getAttribute("value") === "key") {
     location.hash = `data/${toHex(text)}`;
-  else root = { hex: toHex(text), text };
+  } else {
+    root = { hex: toHex(text), text };
+    filter = String(form.get("filter"));
+    if (filter) order = "By name";
+    showFirstPage();
+  }
   redraw();
 }
 
@@ -127,7 +147,7 @@ function tree(top) {
       ),
     ),
     note(
-      "Size counts the present keys and values. The quota also counts their history, which the bars show pale. Only keys that you may read appear.",
+      `Size counts the current keys and values. The quota also counts their history, which is the pale part of each bar. The list contains only keys that you may read.${filter && " The filter applies only to the list by name."}`,
     ),
   ];
 }
@@ -194,7 +214,7 @@ function rows(hex, own, total, depth) {
   const more =
     listed.length < own.children.length
       ? h("button", { class: "more leaf", type: "button", onclick: unfold }, text)
-      : h("em", { class: "leaf" }, `${text}; list a longer prefix`);
+      : h("em", { class: "leaf" }, `${text}; see the list by name`);
   return [listed.map(row), h("tr", { key: `rest ${hex}` }, h("td", { class: indent }, more), sizes(rest, total))];
 }
 

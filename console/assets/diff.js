@@ -1,34 +1,56 @@
 // Finds the difference between two texts.
 
-/** Beyond so many pairs of words, the changed part counts as replaced in whole. */
+/** Beyond so many pairs of lines or words, the changed part counts as replaced in whole. */
 const COMPARISONS_MAX = 4_000_000;
 
 /** @typedef {["same" | "del" | "ins", string]} Piece */
 
 /**
+ * Compares the lines first, and then the words of the lines that were replaced.
  * @param {string} before
  * @param {string} after
  * @returns {Piece[]}
  */
 export function diff(before, after) {
-  const [a, b] = [split(before), split(after)];
+  const lines = compare(before.split(/(?<=\n)/), after.split(/(?<=\n)/));
+  const pieces = lines.flatMap((piece, at) => {
+    const [previous, next] = [lines[at - 1], lines[at + 1]];
+    if (piece[0] === "del" && next?.[0] === "ins") return compare(split(piece[1]), split(next[1]));
+    return piece[0] === "ins" && previous?.[0] === "del" ? [] : [piece];
+  });
+  return joined(pieces);
+}
+
+/**
+ * @param {string[]} a
+ * @param {string[]} b
+ * @returns {Piece[]}
+ */
+function compare(a, b) {
   let [start, end] = [0, 0];
   const shorter = Math.min(a.length, b.length);
   while (start < shorter && a[start] === b[start]) start++;
   while (start + end < shorter && a[a.length - 1 - end] === b[b.length - 1 - end]) end++;
-  /** @type {Piece[]} */
-  const pieces = [["same", a.slice(0, start).join("")]];
-  /** @type {Piece[]} */
-  const rest = [
+  return joined([
+    ["same", a.slice(0, start).join("")],
     ...align(a.slice(start, a.length - end), b.slice(start, b.length - end)),
     ["same", a.slice(a.length - end).join("")],
-  ];
-  for (const [kind, text] of rest) {
+  ]);
+}
+
+/**
+ * @param {Piece[]} all
+ * @returns {Piece[]} without empty pieces, and without neighbours of the same kind
+ */
+function joined(all) {
+  /** @type {Piece[]} */
+  const pieces = [];
+  for (const [kind, text] of all) {
     const last = pieces.at(-1);
     if (last?.[0] === kind) last[1] += text;
-    else pieces.push([kind, text]);
+    else if (text !== "") pieces.push([kind, text]);
   }
-  return pieces.filter(([, text]) => text !== "");
+  return pieces;
 }
 
 /**
@@ -40,7 +62,7 @@ function split(text) {
 }
 
 /**
- * Keeps the longest sequence of words that both have.
+ * Keeps the longest sequence of lines or words that both have.
  * @param {string[]} a
  * @param {string[]} b
  * @returns {Piece[]}

@@ -136,6 +136,25 @@ export function section(title, ...content) {
 }
 
 /**
+ * Buttons of which one is pressed.
+ * @param {string} label
+ * @param {string[]} names
+ * @param {string} chosen
+ * @param {(name: string) => void} choose
+ * @returns {Tag}
+ */
+export function choices(label, names, chosen, choose) {
+  /** @param {string} name */
+  const button = (name) =>
+    h(
+      "button",
+      { key: name, type: "button", "aria-pressed": String(name === chosen), onclick: () => choose(name) },
+      name,
+    );
+  return h("div", { class: "buttons", role: "group", "aria-label": label }, names.map(button));
+}
+
+/**
  * @param {Content} text
  * @returns {Tag}
  */
@@ -148,7 +167,14 @@ export function note(text) {
  * @returns {Content}
  */
 export function problem(text) {
-  return text && h("p", { class: "problem", role: "status" }, text.replace(/^no /, "No ").replace(/\.?$/, "."));
+  return (
+    text &&
+    h(
+      "p",
+      { class: "problem", role: "status" },
+      text.replace(/^(no|the|this) /, (word) => word.charAt(0).toUpperCase() + word.slice(1)).replace(/\.?$/, "."),
+    )
+  );
 }
 
 /**
@@ -160,7 +186,7 @@ export function problem(text) {
  */
 export function shown(reading, show) {
   if (reading.answer === undefined) return problem(reading.problem) || h("p", { class: "note loading" }, "Loading…");
-  return [problem(reading.problem && `${reading.problem}. This is the last answer`), show(reading.answer)];
+  return [problem(reading.problem && `${reading.problem}. The data below may be out of date`), show(reading.answer)];
 }
 
 /**

@@ -97,5 +97,5 @@ export function words(reason) {
  * @returns {string}
  */
 export function expiry(lease) {
-  return `${duration(lease.remainingSeconds * 1e6)} of ${duration(lease.ttlSeconds * 1e6)} left`;
+  return `${duration(lease.remainingSeconds * 1e6)} of ${duration(lease.ttlSeconds * 1e6)} remaining`;
 }

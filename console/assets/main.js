@@ -1,29 +1,40 @@
-// The frame around the four pages. The part of the address after `#` names the page.
+// The frame around the pages. The part of the address after `#` names the page.
 
 import { behaviourPage } from "./behaviour.js";
 import { clientsPage } from "./clients.js";
 import { dataPage } from "./data.js";
 import { h, patch, shown } from "./dom.js";
+import { manualPage } from "./manual.js";
 import { overviewPage, status } from "./overview.js";
 import { playPanel } from "./play.js";
+import { requestsPage } from "./requests.js";
 import { isServed, read, redraw, start } from "./source.js";
 
 /** @type {[string, (overview: Overview, detail: string) => Content][]} */
 const PAGES = [
   ["Overview", overviewPage],
   ["Behaviour", behaviourPage],
+  ["Requests", requestsPage],
   ["Data", dataPage],
   ["Clients", clientsPage],
 ];
+/** @type {typeof PAGES} Findings link to these pages, and the navigation omits them. */
+const MANUAL = [
+  ["Runbooks", manualPage("runbooks")],
+  ["Troubleshoot", manualPage("troubleshoot")],
+];
 const GONE = {
   level: /** @type {Level} */ ("bad"),
-  title: "The console has ended",
-  text: "Start it again, and open the new address that it prints. This page shows its last state.",
+  title: "The console has stopped",
+  text: "Start it again, and open the new URL that it prints. This page shows the last known state.",
 };
 
 function draw() {
   const [name, detail = ""] = location.hash.slice(1).split("/");
-  const [title, page] = PAGES.find(([title]) => title.toLowerCase() === name) ?? ["Overview", overviewPage];
+  const [title, page] = [...PAGES, ...MANUAL].find(([title]) => title.toLowerCase() === name) ?? [
+    "Overview",
+    overviewPage,
+  ];
   const reading = read("overview", {}, 400);
   const state = isServed() ? reading.answer?.writes : GONE;
   const links = PAGES.map(([text]) =>

@@ -2,37 +2,53 @@
 
 import { bar, h, note, records, section } from "./dom.js";
 import { bytes, count, counted, day, duration, MISSING, rounded, signed, withLocalTimes, words } from "./format.js";
+import { runbookLink } from "./manual.js";
+import { REQUEST_MICROS_MAX, SYNC_MICROS_MAX } from "./plots.js";
 
 /** Each level has a sign of its own, so that colour isn't the only difference. */
 const SIGNS = { good: "✓", plain: "•", warning: "!", bad: "✕" };
+/** A percentile with this value lies above the last bucket of its histogram. */
+const ABOVE_BUCKETS = 2 ** 32 - 1;
 
 /**
  * @param {Overview} overview
  * @returns {Content}
  */
 export function overviewPage({ writes, findings, members, storage, backup }) {
-  const headings = ["Member", "Role", "State", ">Score", ">Slowness", "Last verdict", ">Lag"];
+  const headings = [
+    "Member",
+    "Role",
+    "State",
+    ">fsync p99",
+    ">Request p99",
+    ">Error rate",
+    ">Score",
+    ">Slowness",
+    "Last verdict",
+    ">Lag",
+  ];
   const unknown = {
     level: /** @type {Level} */ ("plain"),
     title: "Unknown",
-    text: "To see a backup here, start the console with `--backup-status`.",
+    text: "To show the status of a backup here, start the console with the option `--backup-status`, followed by the backup's `--listen` address.",
   };
+  const older = members.filter((it) => it.version && !it.vitals).map((it) => it.name);
   return [
     h(
       "section",
       { key: "writes", class: `headline ${writes.level}` },
       h("h2", {}, status(writes)),
-      h("p", {}, withCommands(writes.text)),
+      h("p", {}, withCommands(writes.text), runbookLink(writes)),
     ),
     section(
-      "What to do next",
+      "Findings",
       findings.length > 0
         ? h(
             "ul",
             { class: "findings" },
             findings.map((it) => h("li", {}, finding(it))),
           )
-        : note("Nothing."),
+        : note("No problems were found."),
     ),
     section(
       "Members",
@@ -42,10 +58,12 @@ export function overviewPage({ writes, findings, members, storage, backup }) {
             headings,
             members.map((member) => [member.id, memberCells(member)]),
           )
-        : note("No member has answered yet."),
+        : note("No member has responded yet."),
       note(
-        "The score sums up rewards and penalties, from −1,000 to 1,000. Slowness says how slow a member is now, from 1 to 100; from 80 on it should not lead.",
+        "Latencies and the error rate cover the last 30 seconds. Score sums up a member's recent rewards and penalties, from −1,000 to 1,000. Slowness ranges from 1 to 100, and a member with 80 or more should not be the leader.",
       ),
+      older.length > 0 &&
+        note(`Latencies and the error rate need Raftery 0.11.0 or later, and are missing for ${older.join(", ")}.`),
     ),
     members.length > 0 &&
       section(
@@ -59,7 +77,7 @@ export function overviewPage({ writes, findings, members, storage, backup }) {
     h(
       "div",
       { class: "pair" },
-      section("Size", storage ? size(storage) : note("Unknown.")),
+      section("Database size", storage ? size(storage) : note("Unknown.")),
       section("Backup", finding(backup ?? unknown)),
     ),
   ];
@@ -78,7 +96,7 @@ export function status({ level, title }) {
  * @returns {Content}
  */
 function finding(it) {
-  return [h("strong", {}, status(it)), it.text && h("p", {}, withCommands(it.text))];
+  return [h("strong", {}, status(it)), (it.text || it.runbook) && h("p", {}, withCommands(it.text), runbookLink(it))];
 }
 
 /**
@@ -94,11 +112,14 @@ function withCommands(text) {
  * @returns {Content[]}
  */
 function memberCells(member) {
-  const { verdict, lagEntries } = member;
+  const { verdict, lagEntries, vitals } = member;
   return [
     h("strong", { title: `member ${member.id}` }, member.name),
     member.role === "Leader" ? h("span", { class: "badge" }, member.role) : member.role,
     status(member.state),
+    percentile(vitals?.syncP99Micros, SYNC_MICROS_MAX),
+    percentile(vitals?.requestP99Micros, REQUEST_MICROS_MAX),
+    vitals ? errorRate(vitals) : MISSING,
     count(member.score),
     count(member.fastScore),
     verdict
@@ -110,6 +131,27 @@ function memberCells(member) {
       : MISSING,
     lagEntries === null ? MISSING : `${count(lagEntries)} ${lagEntries === 1 ? "entry" : "entries"}`,
   ];
+}
+
+/**
+ * @param {number | null | undefined} micros
+ * @param {number} lastBucket
+ * @returns {string}
+ */
+function percentile(micros, lastBucket) {
+  return micros === ABOVE_BUCKETS ? `>\u00a0${duration(lastBucket)}` : duration(micros);
+}
+
+/**
+ * @param {Vitals} vitals
+ * @returns {Content}
+ */
+function errorRate({ requests, failedRequests }) {
+  if (requests === 0 && failedRequests === 0) return MISSING;
+  const percent = (100 * failedRequests) / Math.max(requests, failedRequests);
+  const title = `${count(failedRequests)} of ${counted(requests, "request")} failed`;
+  const text = percent > 0 && percent < 0.01 ? "<\u00a00.01" : rounded(percent);
+  return h("span", { class: failedRequests > 0 && "penalty", title }, `${text}\u00a0%`);
 }
 
 /**
@@ -143,7 +185,7 @@ function size({ totalBytes, liveBytes, quotaBytes, keys, revision }) {
     bar(["history", totalBytes / quotaBytes], ["live", liveBytes / quotaBytes]),
     note([
       `${counted(keys, "key")} with ${bytes(liveBytes)}, and ${bytes(totalBytes - liveBytes)} of history, at revision ${count(revision)}. `,
-      h("a", { href: "#data" }, "See what fills it"),
+      h("a", { href: "#data" }, "Show the size by prefix"),
     ]),
   ];
 }

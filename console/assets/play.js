@@ -1,6 +1,6 @@
 // The buttons of a playground. Each sends a command of its terminal.
 
-import { h, note } from "./dom.js";
+import { choices, h, note } from "./dom.js";
 import { read, redraw, send } from "./source.js";
 
 const FAULTS = ["Slow disk", "Slow network", "Slow CPU", "Freeze", "Kill"];
@@ -16,13 +16,11 @@ let said = { text: "", untilMs: 0 };
  */
 export function playPanel({ members }) {
   const faults = read("play", { command: "" }, 400).answer?.faults ?? [];
-  const targets = ["Leader", ...members.map((member) => member.name)].map((name) => {
-    const onclick = () => {
-      target = name;
-      redraw();
-    };
-    return h("button", { key: name, type: "button", "aria-pressed": String(name === target), onclick }, name);
-  });
+  const targets = ["Leader", ...members.map((member) => member.name)];
+  const choose = (/** @type {string} */ name) => {
+    target = name;
+    redraw();
+  };
   const harms = FAULTS.map((text) => button(text, `${text} ${target}`));
   return h(
     "section",
@@ -31,7 +29,7 @@ export function playPanel({ members }) {
       "div",
       { class: "controls" },
       h("h2", {}, "Playground"),
-      h("div", { class: "buttons", role: "group", "aria-label": "Member to harm" }, targets),
+      choices("Target of the fault", targets, target, choose),
       h("div", { class: "buttons", role: "group", "aria-label": "Fault" }, harms),
       button("Heal all", "heal"),
     ),

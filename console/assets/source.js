@@ -53,7 +53,7 @@ export function read(ask, parameters, periodMs) {
   if (began >= entry.dueAt) {
     entry.dueAt = Infinity;
     send(question).then((reading) => {
-      const rest = ask === "usage" ? (performance.now() - began) / BUSY_SHARE_MAX : 0;
+      const rest = ask === "usage" || ask === "keys" ? (performance.now() - began) / BUSY_SHARE_MAX : 0;
       entry.dueAt = performance.now() + (reading.problem ? 2_000 : Math.max(periodMs, rest));
       entry.reading = { answer: entry.reading.answer, ...reading };
       redraw();
@@ -73,6 +73,6 @@ export async function send(question) {
     return response.ok ? await response.json() : { problem: (await response.text()).trim() };
   } catch {
     isConnected = false;
-    return { problem: "The console does not answer" };
+    return { problem: "The console is unreachable" };
   }
 }

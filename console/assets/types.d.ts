@@ -6,6 +6,15 @@ interface Finding {
   level: Level;
   title: string;
   text: string;
+  runbook?: string;
+}
+
+interface Vitals {
+  syncP99Micros: number | null;
+  requestP99Micros: number | null;
+  requests: number;
+  failedRequests: number;
+  spanMs: number;
 }
 
 interface MemberRow {
@@ -23,6 +32,7 @@ interface MemberRow {
   uptimeSeconds: number | null;
   residentBytes: number | null;
   certificateExpiryMs: number | null;
+  vitals?: Vitals | null;
   roundTrips: (number | null)[];
 }
 
@@ -53,6 +63,12 @@ interface ServedLine {
   member: string;
   rate: (number | null)[];
   p99Micros: (number | null)[];
+  hasOldSamples: boolean;
+  failureRate: (number | null)[];
+  syncP99Micros: (number | null)[];
+  cpu: (number | null)[];
+  residentBytes: (number | null)[];
+  totalBytes: (number | null)[];
   shed: [number, number, string][];
 }
 
@@ -115,6 +131,11 @@ interface Listing {
   total: Size;
 }
 
+interface Keys {
+  keys: Child[];
+  next: [string, string] | null;
+}
+
 interface Lease {
   id: string;
   ttlSeconds: number;
@@ -136,6 +157,7 @@ interface KeyHistory {
 }
 
 interface Value {
+  format: "json" | "kubernetes" | "raw" | "hex" | "hidden";
   text: string;
   isEscaped: boolean;
 }
@@ -161,14 +183,39 @@ interface Clients {
   problems: string[];
 }
 
+interface RecordedRequest {
+  atMs: number;
+  member: string;
+  method: string;
+  client: ClientName;
+  code: string;
+}
+
+interface Requests {
+  slowest: (RecordedRequest & {
+    tookMicros: number;
+    keys: number | null;
+    requestBytes: number;
+    responseBytes: number;
+    range: string;
+  })[];
+  thresholdsMicros: number[];
+  actions: (RecordedRequest & { subject: string; count: number })[];
+  isDenied: boolean;
+  problems: string[];
+}
+
 interface Answers {
   overview: Overview;
   behaviour: Behaviour;
   evidence: Evidence;
   usage: Listing;
+  keys: Keys;
   history: KeyHistory;
   value: Value;
   clients: Clients;
+  requests: Requests;
+  manual: Content;
   play: Played;
 }
 

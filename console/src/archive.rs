@@ -112,10 +112,9 @@ async fn documents<T: DeserializeOwned>(
         .documents(collection, index, index)
         .await?
         .into_iter();
-    found
-        .map(decode)
-        .collect::<Result<_>>()
-        .with_context(|| format!("a document at index {index} of {collection} is not the ledger's"))
+    found.map(decode).collect::<Result<_>>().with_context(|| {
+        format!("a document at index {index} of {collection} is not a valid ledger document")
+    })
 }
 
 fn window(batch: &[BriefVerdict]) -> Result<Window> {
@@ -142,5 +141,5 @@ fn window(batch: &[BriefVerdict]) -> Result<Window> {
 
 fn member_id(text: &str) -> Result<u64> {
     u64::from_str_radix(text, 16)
-        .with_context(|| format!("MongoDB has a verdict on {text:?}, which is no member ID"))
+        .with_context(|| format!("MongoDB has a verdict on {text:?}, which is not a member ID"))
 }

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use raftery_client::is_denial;
+use raftery_client::{Authorized, is_denial};
 use raftery_proto::insight as pb;
 use serde::Serialize;
+use tonic::{Response, Status};
 
 use crate::data::Lease;
 use crate::members::{CALL_TIMEOUT, Members, insight};
@@ -19,15 +20,23 @@ const BYTES_PER_REQUEST: f64 = 4_096.0;
 pub(crate) struct Clients {
     busiest: Vec<Traffic>,
     lagging: Vec<Lagging>,
-    /// Only the role root sees other clients.
-    is_denied: bool,
     locks: Vec<Lock>,
     has_more_locks: bool,
+    #[serde(flatten)]
+    gaps: Gaps,
+}
+
+/// Why a page lacks the data of some members.
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Gaps {
+    /// Only the role root sees other clients.
+    is_denied: bool,
     problems: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize)]
-struct Name {
+pub(crate) struct Name {
     user: String,
     address: String,
 }
@@ -67,34 +76,16 @@ struct Lock {
 pub(crate) async fn clients(members: &Members) -> Clients {
     let ask_for_clients = async |channel| insight(channel).clients(pb::ClientsRequest {}).await;
     let ask_for_locks = async |channel| insight(channel).locks(pb::LocksRequest::default()).await;
-    let (answers, locks) = tokio::join!(
-        members.ask_all(ask_for_clients),
+    let ((answers, gaps), locks) = tokio::join!(
+        ask_as_root(members, "clients", ask_for_clients),
         members.ask_any(CALL_TIMEOUT, ask_for_locks)
     );
-    let mut page = Clients::default();
-    let missing = members.missing().join(", ");
-    if !missing.is_empty() {
-        page.problems.push(format!(
-            "The clients of {missing} are missing. The page Overview says why"
-        ));
-    }
+    let mut page = Clients {
+        gaps,
+        ..Clients::default()
+    };
     let (mut traffic, mut renewers) = (BTreeMap::<Name, Traffic>::new(), HashMap::new());
     for (member, answer) in answers {
-        let answer = match answer {
-            Ok(answer) => answer.into_inner(),
-            Err(status) if is_denial(&status) => {
-                page.is_denied = true;
-                continue;
-            }
-            Err(status) => {
-                page.problems.push(format!(
-                    "The clients of {} are missing: {}",
-                    members.name(member),
-                    status.message()
-                ));
-                continue;
-            }
-        };
         for one in answer.busiest {
             traffic
                 .entry(one.client.clone().into())
@@ -103,7 +94,7 @@ pub(crate) async fn clients(members: &Members) -> Clients {
         }
         page.lagging
             .extend(answer.lagging.into_iter().map(|stream| Lagging {
-                member: members.name(member),
+                member: member.clone(),
                 watchers: stream.watchers,
                 revisions_behind: stream.revisions_behind,
                 keys: describe_range(&stream.key, &stream.range_end),
@@ -138,10 +129,38 @@ pub(crate) async fn clients(members: &Members) -> Clients {
             );
         }
         Err(error) => page
+            .gaps
             .problems
-            .push(format!("The locks are missing: {error:#}")),
+            .push(format!("Cannot list the locks: {error:#}")),
     }
     page
+}
+
+/// Sends a request that needs the role root to all members. Returns the responses with the names of their members.
+pub(crate) async fn ask_as_root<T>(
+    members: &Members,
+    subject: &str,
+    call: impl AsyncFn(Authorized) -> Result<Response<T>, Status>,
+) -> (Vec<(String, T)>, Gaps) {
+    let (mut answers, mut gaps) = (Vec::new(), Gaps::default());
+    for (member, answer) in members.ask_all(call).await {
+        let member = members.name(member);
+        match answer {
+            Ok(answer) => answers.push((member, answer.into_inner())),
+            Err(status) if is_denial(&status) => gaps.is_denied = true,
+            Err(status) => gaps.problems.push(format!(
+                "Cannot list the {subject} of {member}: {}",
+                status.message()
+            )),
+        }
+    }
+    let missing = members.missing().join(", ");
+    if !missing.is_empty() {
+        gaps.problems.push(format!(
+            "Cannot list the {subject} of {missing}. The Overview page shows why"
+        ));
+    }
+    (answers, gaps)
 }
 
 fn lock(found: &pb::Lock, renewers: &HashMap<i64, Name>) -> Lock {
@@ -156,7 +175,7 @@ fn lock(found: &pb::Lock, renewers: &HashMap<i64, Name>) -> Lock {
     }
 }
 
-fn describe_range(key: &[u8], range_end: &[u8]) -> String {
+pub(crate) fn describe_range(key: &[u8], range_end: &[u8]) -> String {
     let is_prefix = match (key.split_last(), range_end.split_last()) {
         (Some((last, start)), Some((end, end_start))) => {
             start == end_start && last.checked_add(1) == Some(*end)

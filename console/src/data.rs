@@ -1,4 +1,4 @@
-//! The page Data: sizes by prefix, the history of a key, and values on request.
+//! The page Data: sizes by prefix, keys by name, the history of a key, and values on request.
 
 use std::time::Duration;
 
@@ -10,11 +10,15 @@ use raftery_proto::insight as pb;
 use serde::Serialize;
 
 use crate::members::{CALL_TIMEOUT, Members, insight};
-use crate::text::{escape_value, short_key};
+use crate::text::short_key;
+use crate::value::{Value, View};
 
 /// A scan visits each key, and a large value may come through a slow port-forward.
 const LONG_CALL_TIMEOUT: Duration = Duration::from_secs(30);
 const VALUE_ANSWER_BYTES_MAX: usize = 64 << 20;
+const PAGE_KEYS_MAX: usize = 50;
+/// A member examines a limited number of keys for each request. One page is filled from at most so many requests.
+const PAGE_REQUESTS_MAX: usize = 10;
 
 /// The children of a prefix.
 #[derive(Debug, Serialize)]
@@ -59,6 +63,14 @@ pub struct Size {
     pub total_bytes: u64,
 }
 
+/// One page of keys, in the order of their names.
+#[derive(Debug, Serialize)]
+pub(crate) struct Keys {
+    keys: Vec<Row>,
+    /// The key after which the next page begins, in hexadecimal digits and as text. `None` at the end.
+    next: Option<(String, String)>,
+}
+
 /// Revisions are text, because JavaScript rounds large numbers.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -88,13 +100,6 @@ pub(crate) struct Lease {
     remaining_seconds: u64,
 }
 
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct Value {
-    text: String,
-    is_escaped: bool,
-}
-
 pub(crate) async fn usage(members: &Members, prefix: Bytes) -> Result<Listing> {
     let ask = async |channel| {
         insight(channel)
@@ -104,18 +109,54 @@ pub(crate) async fn usage(members: &Members, prefix: Bytes) -> Result<Listing> {
             .await
     };
     let answer = members.ask_any(LONG_CALL_TIMEOUT, ask).await?.into_inner();
-    let row = |child: pb::Child| Row {
-        hex: hex::encode(&child.name),
-        name: short_key(child.name.strip_prefix(&prefix[..]).unwrap_or(&child.name)),
-        is_prefix: child.is_prefix,
-        size: child.size.into(),
-    };
     Ok(Listing {
         prefix: short_key(&prefix),
-        children: answer.children.into_iter().map(row).collect(),
+        children: rows(answer.children, &prefix),
         count: answer.count,
         total: answer.total.into(),
     })
+}
+
+pub(crate) async fn keys(
+    members: &Members,
+    prefix: Bytes,
+    after: Bytes,
+    contains: Bytes,
+) -> Result<Keys> {
+    let mut request = pb::KeysRequest {
+        prefix,
+        after,
+        contains,
+    };
+    let mut found = Vec::new();
+    for _ in 0..PAGE_REQUESTS_MAX {
+        let ask = async |channel| insight(channel).keys(request.clone()).await;
+        let answer = members.ask_any(LONG_CALL_TIMEOUT, ask).await?.into_inner();
+        found.extend(answer.keys);
+        request.after = answer.next;
+        if request.after.is_empty() || found.len() >= PAGE_KEYS_MAX {
+            break;
+        }
+    }
+    if found.len() > PAGE_KEYS_MAX {
+        found.truncate(PAGE_KEYS_MAX);
+        request.after = found[PAGE_KEYS_MAX - 1].name.clone();
+    }
+    let after = request.after;
+    Ok(Keys {
+        keys: rows(found, b""),
+        next: (!after.is_empty()).then(|| (hex::encode(&after), short_key(&after))),
+    })
+}
+
+fn rows(children: Vec<pb::Child>, prefix: &[u8]) -> Vec<Row> {
+    let row = |child: pb::Child| Row {
+        hex: hex::encode(&child.name),
+        name: short_key(child.name.strip_prefix(prefix).unwrap_or(&child.name)),
+        is_prefix: child.is_prefix,
+        size: child.size.into(),
+    };
+    children.into_iter().map(row).collect()
 }
 
 pub(crate) async fn history(members: &Members, key: Bytes) -> Result<History> {
@@ -139,7 +180,13 @@ pub(crate) async fn history(members: &Members, key: Bytes) -> Result<History> {
     })
 }
 
-pub(crate) async fn value(members: &Members, key: Bytes, revision: i64) -> Result<Value> {
+pub(crate) async fn value(
+    members: &Members,
+    key: Bytes,
+    revision: i64,
+    view: View,
+    reveals_secret: bool,
+) -> Result<Value> {
     let request = RangeRequest {
         key,
         revision,
@@ -155,8 +202,7 @@ pub(crate) async fn value(members: &Members, key: Bytes, revision: i64) -> Resul
         .kvs
         .first()
         .with_context(|| format!("the key does not exist at revision {revision}"))?;
-    let (text, is_escaped) = escape_value(&pair.value);
-    Ok(Value { text, is_escaped })
+    Ok(Value::new(&pair.key, &pair.value, view, reveals_secret))
 }
 
 impl From<Option<pb::Size>> for Size {

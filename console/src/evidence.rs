@@ -39,38 +39,35 @@ type Reading = fn(&Interval) -> Option<i64>;
 
 /// The name, whether it is a time, the reason that rests on it, and the reading. Nobody measures a leader from outside.
 const MEASURES: [(&str, bool, &str, Reading); 7] = [
-    ("Disk sync", true, "slow_disk", |it| {
+    ("fsync latency", true, "slow_disk", |it| {
         it.sync_p95_us
             .max((it.oldest_write_us > 0).then_some(it.oldest_write_us))
     }),
-    (
-        "Acknowledgement of entries",
-        true,
-        "slow_acknowledgements",
-        |it| it.append_p95_us,
-    ),
-    ("Round trip to the leader", true, "slow_links", |it| {
+    ("Replication latency", true, "slow_acknowledgements", |it| {
+        it.append_p95_us
+    }),
+    ("Round-trip time to the leader", true, "slow_links", |it| {
         it.round_trip_p50_us
     }),
-    ("Heartbeats missed", false, "heartbeats_missed", |it| {
+    ("Missed heartbeats", false, "heartbeats_missed", |it| {
         (!it.is_leader).then_some(it.heartbeats_missed)
     }),
-    ("Silent for", true, "unreachable", |it| {
+    ("Time since last contact", true, "unreachable", |it| {
         it.last_heard_ms.map(|ms| ms.saturating_mul(1_000))
     }),
-    ("Oldest entry that it lacks", true, "far_behind", |it| {
+    ("Replication lag (time)", true, "far_behind", |it| {
         (!it.is_leader).then_some(it.lag_ms.saturating_mul(1_000))
     }),
-    ("Entries that it lacks", false, "", |it| {
+    ("Replication lag (entries)", false, "", |it| {
         (!it.is_leader).then_some(it.lag_entries)
     }),
 ];
 
 /// The followers' measurements that show a leader's distance, its bandwidth and its CPU.
 const OF_LEADER: [(&str, Reading); 3] = [
-    ("Round trip to its followers", |it| it.round_trip_p95_us),
-    ("Wait for their acknowledgements", |it| it.append_p95_us),
-    ("Lateness of its heartbeats", |it| it.lateness_p95_us),
+    ("Round-trip time to followers", |it| it.round_trip_p95_us),
+    ("Replication latency of followers", |it| it.append_p95_us),
+    ("Heartbeat delay", |it| it.lateness_p95_us),
 ];
 
 impl Batch {
@@ -185,7 +182,7 @@ mod tests {
                 .into(),
         };
         let expected = Measure {
-            name: "Disk sync",
+            name: "fsync latency",
             is_time: true,
             is_cause: true,
             own: Some(90_000),

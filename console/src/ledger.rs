@@ -135,7 +135,7 @@ impl Ledger {
             (json, None) => json.map(|_| None)?,
         };
         let evidence = batch.and_then(|batch| batch.evidence(member, reason));
-        evidence.context("the measurements of this window are no longer kept")
+        evidence.context("the measurements of this scoring window are no longer retained")
     }
 
     async fn catch_up(&self) {

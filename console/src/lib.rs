@@ -2,7 +2,9 @@
 //!
 //! ```text
 //! browser ──> server ──> pages ──┬──> overview ─────────> members ──> the service Insight of each member
-//!                                ├──> data, clients ────> members
+//!                                ├──> data ─────────────> members, value
+//!                                ├──> clients, requests > members
+//!                                ├──> manual
 //!                                └──> ledger, evidence ─┬> members
 //!                                       └── timeline    └> archive ──> MongoDB
 //! ```
@@ -17,14 +19,17 @@ mod data;
 mod endpoints;
 mod evidence;
 mod ledger;
+mod manual;
 mod members;
 mod overview;
 mod pages;
 mod play;
+mod requests;
 mod served;
 mod server;
 pub mod text;
 mod timeline;
+mod value;
 
 use std::convert::Infallible;
 use std::net::Ipv4Addr;
@@ -67,7 +72,7 @@ impl Console {
         let mut token = [0; 16];
         getrandom::fill(&mut token)
             .map_err(std::io::Error::other)
-            .context("cannot draw a token")?;
+            .context("cannot generate the console's token")?;
         if let Some(mongodb) = &mongodb {
             mongodb.connect(0).await?;
         }

@@ -82,7 +82,7 @@ impl Members {
                 .any(|status| status.message().starts_with(OTHER_CLUSTER))
         {
             bail!(
-                "the endpoints belong to different clusters; name those of one. `etcdctl endpoint status -w json` shows their clusters"
+                "the endpoints belong to different clusters; pass only those of one cluster. With the same endpoints, `etcdctl endpoint status -w json` shows the cluster ID of each"
             );
         }
         if failures.len() == links.len() && (failures.iter().any(is_lasting) || !has_operator) {
@@ -118,7 +118,7 @@ impl Members {
         let poll = async |link: &Rc<Link>| {
             if timeout(CALL_TIMEOUT, self.poll(link)).await.is_err() {
                 let contact = &mut *link.contact.borrow_mut();
-                let cause = format!("{}: no answer within {CALL_TIMEOUT:?}", contact.address);
+                let cause = format!("{}: no response within {CALL_TIMEOUT:?}", contact.address);
                 contact.view = Err(Some(Status::unavailable(cause)));
             }
         };
@@ -217,7 +217,13 @@ impl Members {
         {
             bail!(refusal);
         }
-        let ask = async |link: Rc<Link>| self.call(&link, limit, &call).await;
+        let ask = async |link: Rc<Link>| match self.call(&link, limit, &call).await {
+            // During a rolling upgrade, another member may be newer.
+            Err(status) if status.code() == Code::Unimplemented => {
+                Err(Status::unavailable(status.message()))
+            }
+            answer => answer,
+        };
         let answer = try_each(links, |_| {}, ask).await;
         answer.map_err(|status| anyhow!("{}", status.message()))
     }
@@ -362,9 +368,15 @@ impl Members {
             .connection
             .call(|| address.clone(), connect, limit, call);
         answer.await.map_err(|status| match status.code() {
-            Code::Unimplemented => Status::unimplemented(format!(
-                "{address} is etcd, a Raftery before 0.8.0, or no client port; this command needs Raftery 0.8.0 or later"
-            )),
+            Code::Unimplemented => Status::unimplemented(match &link.contact.borrow().view {
+                Ok(view) => format!(
+                    "{address} runs Raftery {}; this view needs 0.11.0 or later",
+                    view.version
+                ),
+                Err(_) => format!(
+                    "{address} is etcd, a Raftery older than 0.8.0, or not a client port; this command needs Raftery 0.8.0 or later"
+                ),
+            }),
             _ if status.message().ends_with("user name is empty") => {
                 Status::unauthenticated("the cluster needs a login; name a user with --user, or present a certificate with --cert and --key")
             }
@@ -376,7 +388,7 @@ impl Members {
         let cause = match timeout(CONNECT_TIMEOUT, self.cluster.connect(address)).await {
             Ok(Ok(connection)) => return Ok(connection),
             Ok(Err(error)) => format!("{error:#}"),
-            Err(_) => format!("no answer within {} s", CONNECT_TIMEOUT.as_secs()),
+            Err(_) => format!("no response within {} s", CONNECT_TIMEOUT.as_secs()),
         };
         // A kubelet's message for a pod that is being deleted fills several lines.
         Err(match cause.contains("error forwarding port") {

@@ -15,7 +15,8 @@ use crate::ledger::Ledger;
 use crate::members::Members;
 use crate::overview::Overview;
 use crate::play::{Play, play};
-use crate::{clients, data};
+use crate::value::View;
+use crate::{clients, data, manual, requests};
 
 /// Keys are hexadecimal digits.
 #[derive(Debug, Deserialize)]
@@ -34,14 +35,28 @@ pub(crate) enum Question {
     Usage {
         hex: String,
     },
+    Keys {
+        prefix: String,
+        after: String,
+        contains: String,
+    },
     History {
         hex: String,
     },
     Value {
         hex: String,
         revision: String,
+        #[serde(default)]
+        view: View,
+        #[serde(default)]
+        reveals_secret: bool,
     },
     Clients,
+    Requests,
+    Manual {
+        page: String,
+        anchor: String,
+    },
     Play {
         command: String,
     },
@@ -103,17 +118,29 @@ impl Pages {
             } => to_value(ledger.evidence(index, member.0, &reason).await?),
             Question::Usage { hex } => to_value(data::usage(members, key(&hex)?).await?),
             Question::History { hex } => to_value(data::history(members, key(&hex)?).await?),
-            Question::Value { hex, revision } => {
-                let revision = revision.parse().context("the revision is no number")?;
-                to_value(data::value(members, key(&hex)?, revision).await?)
+            Question::Keys {
+                prefix,
+                after,
+                contains,
+            } => to_value(data::keys(members, key(&prefix)?, key(&after)?, key(&contains)?).await?),
+            Question::Value {
+                hex,
+                revision,
+                view,
+                reveals_secret,
+            } => {
+                let revision = revision.parse().context("the revision is not a number")?;
+                to_value(data::value(members, key(&hex)?, revision, view, reveals_secret).await?)
             }
             Question::Clients => to_value(clients::clients(members).await),
+            Question::Requests => to_value(requests::requests(members).await),
+            Question::Manual { page, anchor } => to_value(manual::section(&page, &anchor)?),
         }?)
     }
 }
 
 fn key(digits: &str) -> Result<Bytes> {
     Ok(hex::decode(digits)
-        .context("the address names no key")?
+        .context("the URL does not contain a valid key")?
         .into())
 }

@@ -18,9 +18,9 @@ pub struct Played {
 
 pub(crate) async fn play(playground: Option<&mpsc::Sender<Play>>, line: String) -> Result<Played> {
     let playground = playground
-        .context("this console is read-only; only that of a playground takes commands")?;
+        .context("this console is read-only; only the console of a playground accepts commands")?;
     let (reply, played) = oneshot::channel();
     // A failure drops `reply`.
     let _ = playground.send((line, reply)).await;
-    played.await.context("the playground has ended")
+    played.await.context("the playground has stopped")
 }

@@ -1,4 +1,4 @@
-//! Turns the members' samples of requests into lines, and lists the times in which a member has shed its clients.
+//! Turns the members' samples of requests and resources into lines, and lists the times in which a member has shed its clients.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -33,6 +33,17 @@ pub(crate) struct ServedLine {
     rate: Vec<Option<f32>>,
     /// The worst one of each point's samples.
     p99_micros: Vec<Option<u32>>,
+    /// Whether some samples come from a member before 0.11.0. They leave gaps in the next five series.
+    has_old_samples: bool,
+    /// Failed requests per second.
+    failure_rate: Vec<Option<f32>>,
+    /// The worst one of each point's samples.
+    sync_p99_micros: Vec<Option<u32>>,
+    /// The CPU time per second, in cores.
+    cpu: Vec<Option<f32>>,
+    /// The largest of each point's samples.
+    resident_bytes: Vec<Option<u64>>,
+    total_bytes: Vec<Option<u64>>,
     /// Beginning, end and evidence.
     shed: Vec<(u64, u64, String)>,
 }
@@ -72,43 +83,65 @@ impl Record {
         let length = range.end - range.start;
         let count = (length / SAMPLE_MS).clamp(1, POINTS_MAX);
         let point = |ms: u64| (ms.saturating_sub(range.start) * count / length) as usize;
-        let mut points = vec![(0.0, 0.0, 0); count as usize];
+        let mut points = vec![Vec::new(); count as usize];
         for sample in (self.samples.iter()).filter(|it| range.contains(&it.at_unix_ms)) {
             // A late sample also fills the points that it has skipped.
             let before = point(sample.at_unix_ms.saturating_sub(sample.span_ms.into()));
             let last = point(sample.at_unix_ms);
-            for (requests, ms, p99) in &mut points[last.min(before + 1)..=last] {
-                *requests += sample.requests as f32;
-                *ms += sample.span_ms as f32;
-                *p99 = sample.p99_micros.max(*p99);
+            for samples in &mut points[last.min(before + 1)..=last] {
+                samples.push(sample);
             }
         }
+        let detailed =
+            Vec::from_iter(points.iter().map(|samples| {
+                Vec::from_iter(samples.iter().copied().filter(|it| has_details(it)))
+            }));
         let shed = (self.episodes.values())
             .filter(|it| it.from_unix_ms < range.end && it.until_unix_ms >= range.start)
             .filter_map(|it| Some((it.from_unix_ms, it.until_unix_ms, explain(it.cause?))));
         ServedLine {
             member,
-            rate: (points.iter())
-                .map(|&(requests, ms, _)| (ms > 0.0).then(|| 1e3 * requests / ms))
-                .collect(),
-            p99_micros: (points.iter())
-                .map(|&(.., p99)| (p99 > 0).then_some(p99))
-                .collect(),
+            rate: per_second(&points, |it| it.requests as f32),
+            p99_micros: largest(&points, |it| (it.p99_micros > 0).then_some(it.p99_micros)),
+            has_old_samples: points.iter().flatten().any(|it| !has_details(it)),
+            failure_rate: per_second(&detailed, |it| it.failed_requests as f32),
+            sync_p99_micros: largest(&detailed, |it| (it.syncs > 0).then_some(it.sync_p99_micros)),
+            cpu: per_second(&detailed, |it| it.cpu_ms as f32 / 1e3),
+            resident_bytes: largest(&detailed, |it| Some(it.resident_bytes)),
+            total_bytes: largest(&detailed, |it| Some(it.total_bytes)),
             shed: shed.collect(),
         }
     }
 }
 
+/// A field that a member doesn't send reads as 0, and no process runs without memory.
+fn has_details(sample: &Sample) -> bool {
+    sample.resident_bytes > 0
+}
+
+fn per_second(points: &[Vec<&Sample>], amount: fn(&Sample) -> f32) -> Vec<Option<f32>> {
+    let rate = |samples: &Vec<&Sample>| {
+        let ms: f32 = samples.iter().map(|it| it.span_ms as f32).sum();
+        (ms > 0.0).then(|| 1e3 * samples.iter().map(|it| amount(it)).sum::<f32>() / ms)
+    };
+    points.iter().map(rate).collect()
+}
+
+fn largest<T: Ord>(points: &[Vec<&Sample>], value: fn(&Sample) -> Option<T>) -> Vec<Option<T>> {
+    let of = |samples: &Vec<&Sample>| samples.iter().filter_map(|it| value(it)).max();
+    points.iter().map(of).collect()
+}
+
 pub(crate) fn explain(shedding: Shedding) -> String {
     let cause = match shedding.is_behind {
-        true => "It does not keep up with the log".to_owned(),
+        true => "The member lags behind the leader".to_owned(),
         false => format!(
-            "Its clients waited {:.0} ms, against {:.1} ms at the others",
+            "The member's request latency is {:.0} ms, compared with {:.1} ms on the other members",
             shedding.delay_micros as f64 / 1e3,
             shedding.usual_micros as f64 / 1e3
         ),
     };
-    format!("{cause}, so it asks clients to connect again until it has recovered.")
+    format!("{cause}, so it asks clients to reconnect until it has recovered.")
 }
 
 #[cfg(test)]
@@ -127,12 +160,13 @@ mod tests {
             span_ms,
             requests,
             p99_micros,
+            ..Sample::default()
         });
         let mut served = Served::default();
         served.add(ServedResponse {
             member: 1,
             samples: samples.into(),
-            episodes: Vec::new(),
+            ..ServedResponse::default()
         });
         let line = served.lines(&(0..10_000)).remove(0);
         assert_eq!(
@@ -141,5 +175,43 @@ mod tests {
         );
         assert_eq!(line.p99_micros, [Some(5), None, None, Some(250), Some(250)]);
         assert!(served.lines(&(10_000..20_000)).is_empty());
+    }
+
+    #[test]
+    fn samples_from_before_an_upgrade_leave_gaps() {
+        let old = Sample {
+            at_unix_ms: 1_000,
+            span_ms: 2_000,
+            requests: 8,
+            ..Sample::default()
+        };
+        let idle = Sample {
+            at_unix_ms: 3_000,
+            resident_bytes: 7,
+            ..old
+        };
+        let busy = Sample {
+            at_unix_ms: 5_000,
+            failed_requests: 4,
+            syncs: 1,
+            sync_p99_micros: 256_000,
+            cpu_ms: 500,
+            total_bytes: 9,
+            ..idle
+        };
+        let mut served = Served::default();
+        served.add(ServedResponse {
+            samples: vec![old, idle, busy],
+            ..ServedResponse::default()
+        });
+        let line = served.lines(&(0..6_000)).remove(0);
+        assert!(line.has_old_samples);
+        assert_eq!(line.rate, [Some(4.0); 3]);
+        assert_eq!(line.failure_rate, [None, Some(0.0), Some(2.0)]);
+        assert_eq!(line.sync_p99_micros, [None, None, Some(256_000)]);
+        assert_eq!(line.cpu, [None, Some(0.0), Some(0.25)]);
+        assert_eq!(line.resident_bytes, [None, Some(7), Some(7)]);
+        assert_eq!(line.total_bytes, [None, Some(0), Some(9)]);
+        assert!(!served.lines(&(2_000..6_000))[0].has_old_samples);
     }
 }

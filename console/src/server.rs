@@ -28,7 +28,7 @@ const LOOPBACK_HOSTS: [&str; 3] = ["127.0.0.1", "localhost", "[::1]"];
 const TEXT: &str = "text/plain; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
-const ASSETS: [(&str, &str, &str); 15] = [
+const ASSETS: [(&str, &str, &str); 20] = [
     (
         "",
         "text/html; charset=utf-8",
@@ -57,9 +57,14 @@ const ASSETS: [(&str, &str, &str); 15] = [
     ("dom.js", SCRIPT, include_str!("../assets/dom.js")),
     ("format.js", SCRIPT, include_str!("../assets/format.js")),
     ("key.js", SCRIPT, include_str!("../assets/key.js")),
+    ("keys.js", SCRIPT, include_str!("../assets/keys.js")),
+    ("manual.js", SCRIPT, include_str!("../assets/manual.js")),
     ("overview.js", SCRIPT, include_str!("../assets/overview.js")),
     ("play.js", SCRIPT, include_str!("../assets/play.js")),
+    ("plots.js", SCRIPT, include_str!("../assets/plots.js")),
+    ("requests.js", SCRIPT, include_str!("../assets/requests.js")),
     ("source.js", SCRIPT, include_str!("../assets/source.js")),
+    ("value.js", SCRIPT, include_str!("../assets/value.js")),
 ];
 
 /// With Trusted Types, the browser refuses to turn any text into markup.
@@ -100,7 +105,7 @@ async fn respond(request: Request<Incoming>, token: &str, pages: &Pages) -> Resp
         return response(
             StatusCode::FORBIDDEN,
             TEXT,
-            "The console answers only at 127.0.0.1 or localhost.\n",
+            "The console accepts only requests for 127.0.0.1 or localhost.\n",
         );
     }
     let path = request.uri().path().trim_start_matches('/');
@@ -108,7 +113,7 @@ async fn respond(request: Request<Incoming>, token: &str, pages: &Pages) -> Resp
         .split_once('/')
         .map_or((path, None), |(given, file)| (given, Some(file)));
     if !is_same_secret(given, token) {
-        let text = "This address lacks the token. Open the whole address that the console has printed; it changes with each start.\n";
+        let text = "The token in this URL is missing or wrong. Open the complete URL that the console printed. It changes whenever the console starts.\n";
         return response(StatusCode::FORBIDDEN, TEXT, text);
     }
     let asset = ASSETS.iter().find(|(name, ..)| Some(*name) == file);
