@@ -11,7 +11,7 @@ from machine import wait_for
 
 HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 ELEMENT = "element-6066-11e4-a52e-4f735466cecf"
-TAB, ENTER = "\ue004", "\ue007"
+TAB, ENTER, END = "\ue004", "\ue007", "\ue010"
 FLAGS = [
     "--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
     "--disable-component-update", "--disable-sync", "--disable-dev-shm-usage", "--no-proxy-server", "--hide-scrollbars",
@@ -74,6 +74,26 @@ class Browser:
             return wait_for(repr(text), lambda: text in (found := self.text(selector).replace("\xa0", " ")) and found, 60)
         except AssertionError as error:
             raise AssertionError(f"{error}. The page shows:\n{self.text()[:3000]}") from None
+
+    def rows(self, label):
+        """Returns the rows of a table of records, each with its texts by heading."""
+        code = """return [...document.querySelectorAll(`[aria-label='${arguments[0]}'] tbody tr`)].map(row =>
+            Object.fromEntries([...row.cells].map(it => [it.dataset.label, it.textContent.replaceAll('\\xa0', ' ')])))"""
+        return self.script(code, label)
+
+    def drawn(self, kind, is_logarithmic=False):
+        """Returns the last point of each member's line in a plot, or None, in the unit of the axis' second label."""
+        code = """
+            const all = (selector) => [...document.querySelectorAll(`.chart .${arguments[0]} ${selector}`)];
+            const [first, second] = all('.grid').map(it => it.y1.baseVal.value);
+            const ends = all('.stripes').map(it => parseFloat(it.getAttribute('d').split(' ').at(-1)));
+            return [all('.end').map(it => parseFloat(it.textContent.replace(',', ''))), ends.map(y => (first - y) / (first - second))];"""
+        ticks, steps = self.script(code, kind)
+
+        def value(step):
+            return ticks[0] * (ticks[1] / ticks[0]) ** step if is_logarithmic else ticks[0] + (ticks[1] - ticks[0]) * step
+
+        return [None if step is None else value(step) for step in steps]
 
     def find(self, selector, text=""):
         code = "return [...document.querySelectorAll(arguments[0])].find(it => it.textContent.includes(arguments[1]))"

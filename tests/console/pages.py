@@ -7,6 +7,7 @@ import os
 import signal
 import socket
 import ssl
+import subprocess
 import sys
 import time
 import traceback
@@ -14,10 +15,10 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import browser as chromium
+import data
+import incidents
 from machine import Machine, wait_for
-from programs import Cluster, Playground, ask, printed
-
-MARKUP = "<img src=x onerror=alert(1)><script>alert(2)</script>"
+from programs import MARKUP, Cluster, Playground, ask, printed
 
 
 def is_closed(url):
@@ -35,8 +36,9 @@ def test_a_slow_leader_is_penalised_and_replaced_on_the_open_page(machine, brows
     wait_for("a penalty", lambda: any(f"{leader} slow disk" in it and "−" in it for it in browser.text(".events").replace("\n−", " −").split("\n")))
     browser.tab_to(f"{leader} slow disk")
     browser.press(chromium.ENTER)
-    assert "Median of the others" in browser.shows("Its disk took", ".evidence")
-    assert browser.text(".cause").startswith("Disk sync")
+    assert "Median of the others" in browser.shows("An fsync took", ".evidence")
+    assert browser.text(".cause").startswith("fsync latency")
+    wait_for("its fsync latency in the chart", lambda: browser.drawn("fsync", True)[int(leader[-1]) - 1] > 150)
     browser.shows(f" {leader}, in term", ".events")
     print(f"figure: penalty, evidence and new leader on the page {time.monotonic() - began:.1f} s after the fault")
     assert playground.prints(r"(node-\d) leads") != leader
@@ -46,11 +48,12 @@ def test_a_slow_leader_is_penalised_and_replaced_on_the_open_page(machine, brows
     browser.click("nav a", "Clients")
     wait_for("a lock with its holder", lambda: "/shop/locks/billing\t127.0.0.1" in browser.text("[aria-label='Locks and elections']"))
     browser.click("nav a", "Overview")
+    wait_for("its fsync latency in the table", lambda: any(it["Member"] == leader and it["fsync p99"] in ["256 ms", "512 ms"] for it in browser.rows("Members")))
     playground.type("heal")
     members = chromium.post(f"{playground.endpoints.split(',')[1]}/v3/cluster/member/list", {})["members"]
     peers = {it["name"]: it["peerURLs"][0] for it in members}
     playground.type("kill 1")
-    browser.shows("node-1: does not answer")
+    browser.shows("node-1: unreachable")
     assert [name for name, url in peers.items() if is_closed(url)] == ["node-1"]
     playground.type("freeze 2")
     browser.shows("Clients cannot write")
@@ -64,16 +67,7 @@ def test_a_slow_leader_is_penalised_and_replaced_on_the_open_page(machine, brows
     assert playground.process.wait(60) == 0
     assert list(playground.directory.iterdir()) == []
     assert all(is_closed(url) for url in playground.endpoints.split(","))
-    browser.shows("The console has ended")
-
-
-def drawn_p99_ms(browser):
-    """Returns the last point of each member's line, as the axis labels it."""
-    code = """
-        const [at5, at50] = [...document.querySelectorAll('.p99 .grid')].map(it => it.y1.baseVal.value);
-        const ends = [...document.querySelectorAll('.p99 .stripes')].map(it => parseFloat(it.getAttribute('d').split(' ').at(-1)));
-        return ends.map(y => Math.round(5 * 10 ** ((at5 - y) / (at5 - at50))));"""
-    return {f"node-{at + 1}": ms for at, ms in enumerate(browser.script(code)) if ms}
+    browser.shows("The console has stopped")
 
 
 def test_a_slow_network_shows_as_rise_verdict_and_recovery(machine, browser):
@@ -83,7 +77,7 @@ def test_a_slow_network_shows_as_rise_verdict_and_recovery(machine, browser):
     def draws_as_slow(names):
         # A put over the slow network takes more than 100 ms, and the next step is 250 ms.
         expected = {name: name in names for name in everyone}
-        wait_for(f"a high p99 at {names}", lambda: {name: ms > 150 for name, ms in drawn_p99_ms(browser).items()} == expected)
+        wait_for(f"a high p99 at {names}", lambda: {name: ms and ms > 150 for name, ms in zip(everyone, browser.drawn("p99", True), strict=False)} == expected)
 
     everyone = ["node-1", "node-2", "node-3"]
     draws_as_slow([])
@@ -91,9 +85,9 @@ def test_a_slow_network_shows_as_rise_verdict_and_recovery(machine, browser):
     leader = playground.prints(r"Messages between (node-\d)")
     browser.shows(f"{leader}: slow network", ".play")
     draws_as_slow(everyone)
-    assert f"takes over from {leader}" in browser.shows("after its slow links", ".events")
+    assert f"takes over from {leader}" in browser.shows('after the verdict "slow links"', ".events")
     browser.click("li:has(.badge) ~ li button.event", f"{leader} slow links")
-    assert "Round trip to its followers" in browser.shows("As the leader", ".evidence")
+    assert "Round-trip time to followers" in browser.shows("The leader reached", ".evidence")
     draws_as_slow([leader])
     browser.click(".play button", "Heal all")
     draws_as_slow([])
@@ -145,10 +139,10 @@ def test_keys_and_values_are_text(machine, browser):
     browser.click("#key button", "Show all")
     wait_for("the whole value", lambda: browser.script("return document.querySelector('pre').textContent.length") == len(large))
     cluster.put(b"large", large[:800_000] + b"<b>new</b>" + large[800_000:])
-    browser.click("#key button", "Difference")
+    browser.click("#key button", "Diff")
     assert browser.shows("new", "ins") == "<b>new</b>"
     assert browser.text("del") == ""
-    browser.type("input", r"invalid \xff\xc3")
+    browser.type("input[name=text]", r"invalid \xff\xc3")
     browser.click("form button", "Open key")
     browser.shows("Created at revision 5", "#key")
     assert browser.script("return document.querySelectorAll('main :is(img, script, b)').length") == 0
@@ -193,6 +187,10 @@ def test_a_user_sees_only_its_prefix(machine, browser):
     assert not any(word in browser.text() for word in ["theirs", "other", "secret"])
     for question in ["usage", "history", "value"]:
         assert "permission denied" in ask(console, question, hex=b"other/secret".hex(), revision="0")["problem"]
+    assert "permission denied" in ask(console, "keys", prefix=b"other/".hex(), after="", contains="")["problem"]
+    assert ask(console, "keys", prefix="", after="", contains=b"secret".hex()) == {"keys": [], "next": None}
+    browser.click("button", "By name")
+    assert browser.shows("shop/mine/a", ".names a") == "shop/mine/a"
     browser.click("nav a", "Clients")
     browser.shows("Only a user with the role root")
     assert browser.errors() == []
@@ -241,7 +239,7 @@ def test_a_watcher_that_does_not_read_is_named(machine, browser):
     with machine.frozen("watcher"):
         wait_for("the lag", lambda: [cluster.put(b"busy/key", bytes(500_000)) for _ in range(8)] and ask(console, "clients")["lagging"])
         browser.open(f"{console}#clients")
-        browser.shows("127.0.0.1\tprefix busy/", "[aria-label='Watchers that lag']")
+        browser.shows("127.0.0.1\tprefix busy/", "[aria-label='Lagging watchers']")
     assert browser.errors() == []
 
 
@@ -269,14 +267,15 @@ def test_earlier_times_come_from_mongodb(machine, browser):
     browser.open(f"{consoles[1]}#behaviour")
     browser.shows("The cluster does not answer")
     browser.click("button.event", f"{follower} unreachable")
-    browser.shows("Silent for", ".evidence")
+    browser.shows("Time since last contact", ".evidence")
     browser.click("button", "Earlier")
     browser.shows("from MongoDB")
     assert browser.errors() == []
 
 
 def main():
-    tests = [it for name, it in globals().items() if name.startswith("test_") and any(part in name for part in sys.argv[1:] or [""])]
+    names = globals() | vars(data) | vars(incidents)
+    tests = [it for name, it in names.items() if name.startswith("test_") and any(part in name for part in sys.argv[1:] or [""])]
     failed = 0
     with Machine() as outer, chromium.started(outer) as browser:
         for test in tests:
@@ -289,7 +288,7 @@ def main():
                         browser.open("about:blank")
                         browser.errors()
                 print(f"passed in {time.monotonic() - began:.0f} s: {test.__name__}", flush=True)
-            except (AssertionError, OSError):
+            except (AssertionError, OSError, subprocess.CalledProcessError):
                 failed += 1
                 print(f"FAILED: {test.__name__}\n{traceback.format_exc()}", flush=True)
     sys.exit(1 if failed or not tests else 0)

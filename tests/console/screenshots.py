@@ -13,7 +13,7 @@ OUTPUT = Path(sys.argv[1])
 
 
 def save_pages(browser, playground, state):
-    for page in ["overview", "behaviour", "data", "clients"]:
+    for page in ["overview", "behaviour", "requests", "data", "clients", "runbooks/rafterynospace"]:
         browser.emulate(1280)
         browser.open("about:blank")
         browser.open(f"{playground.url}#{page}")
@@ -22,13 +22,13 @@ def save_pages(browser, playground, state):
         if page == "data" and state != "empty":
             browser.click(".prefix", "orders/")
             browser.click(".tree a", "settings")
-            browser.click("#key button", "Difference")
+            browser.click("#key button", "Diff")
         time.sleep(1)
         for (size, width), theme in itertools.product([("wide", 1280), ("narrow", 390)], ["light", "dark"]):
             browser.emulate(width, theme)
             browser.script("scrollTo(0, 0); document.activeElement.blur()")
             time.sleep(0.7)
-            browser.save(OUTPUT / f"{state}-{page}-{size}-{theme}.png")
+            browser.save(OUTPUT / f"{state}-{page.split('/')[0]}-{size}-{theme}.png")
             assert browser.overflow() == 0, (state, page, size)
         assert browser.errors() == []
 
