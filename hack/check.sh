@@ -18,6 +18,8 @@ affected_by() {
   local directory=$1
   case $1 in
     Cargo.toml | Cargo.lock | .cargo/* | .config/* | tests/table.toml) say 'all()' && return ;;
+    # The console's binary contains these pages.
+    docs/guides/runbooks.md | docs/guides/troubleshoot.md) say 'rdeps(raftery-console)' && return ;;
   esac
   while [[ $directory == */* ]]; do
     directory=${directory%/*}
