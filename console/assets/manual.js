@@ -14,7 +14,7 @@ export function manualPage(page) {
       { key: anchor, class: "manual" },
       shown(read("manual", { page, anchor }, Infinity), (content) => content),
       note([
-        "Names in brackets refer to other pages of the manual, which is part of each release. ",
+        "The commands assume a RaftCluster named demo, or the systemd unit raftery-node. Names in brackets refer to other pages of the manual, which is part of each release. ",
         h("a", { href: "#runbooks" }, "All runbooks"),
         " · ",
         h("a", { href: "#troubleshoot" }, "Troubleshooting"),

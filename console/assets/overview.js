@@ -139,7 +139,8 @@ function memberCells(member) {
  * @returns {string}
  */
 function percentile(micros, lastBucket) {
-  return micros === ABOVE_BUCKETS ? `>\u00a0${duration(lastBucket)}` : duration(micros);
+  if (micros === null || micros === undefined) return MISSING;
+  return micros === ABOVE_BUCKETS ? `>\u00a0${duration(lastBucket)}` : `<\u00a0${duration(micros)}`;
 }
 
 /**

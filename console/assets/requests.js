@@ -32,20 +32,29 @@ function slowest({ slowest, thresholdsMicros }) {
   const rows = slowest.map((it) => [
     `${it.member} ${it.atMs}`,
     [
-      h("strong", {}, it.method),
+      [h("strong", {}, it.method), it.range && h("div", { class: "key" }, it.range)],
       duration(it.tookMicros),
       time(it.atMs),
       clientName(it.client),
       it.member,
-      it.range ? h("span", { class: "key" }, it.range) : MISSING,
       count(it.keys),
       bytes(it.requestBytes),
       bytes(it.responseBytes),
       result(it.code),
     ],
   ]);
-  const headings = ["Method", ">Latency", "Ended", "Client", "Member", "Key range", ">Keys"];
-  return [records("Slowest requests", [...headings, ">Bytes in", ">Bytes out", "Result"], rows), note(scope)];
+  const headings = [
+    "Method and key range",
+    ">Latency",
+    "Ended",
+    "Client",
+    "Member",
+    ">Keys",
+    ">Bytes in",
+    ">Bytes out",
+    "Result",
+  ];
+  return [h("div", { class: "slowest" }, records("Slowest requests", headings, rows)), note(scope)];
 }
 
 /**

@@ -53,7 +53,7 @@ export function valuePanel(opened) {
     heading,
     newer && shown(newer, show),
     values.some((it) => it?.format === "kubernetes") &&
-      note("Decoded from Kubernetes protobuf. Fields that the console does not know appear under their numbers."),
+      note("Decoded from Kubernetes protobuf, without managedFields. Unknown fields appear under their numbers."),
     values.some((it) => it?.isEscaped) && note("Non-printable bytes appear as \\xNN, and a backslash as \\\\."),
   ];
 }

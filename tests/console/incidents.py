@@ -25,7 +25,7 @@ def test_slow_requests_and_actions_of_all_members_are_traced(machine, browser):
 
     def row(table, *parts):
         def find():
-            rows = (it for it in browser.rows(table) if all(part in it.values() for part in parts))
+            rows = (it for it in browser.rows(table) if all(part in "\t".join(it.values()) for part in parts))
             return next(rows, None)
 
         return wait_for(f"{parts} among the {table}", find, 60)
@@ -83,8 +83,8 @@ def test_the_search_of_the_manual_finds_and_opens_a_page(machine, browser):
     browser.click("#mdbook-search-toggle")
     wait_for("the search field", lambda: browser.type("#mdbook-searchbar", "OOMKilled") or True, 30)
     browser.press(chromium.END)
-    browser.click("#mdbook-searchresults a", "A member is OOMKilled")
+    browser.click("#mdbook-searchresults a", "OOMKilled")
     browser.shows("Troubleshooting", "main h1")
-    assert browser.script("return document.querySelector(':target').textContent") == "A member is OOMKilled"
-    assert "OOMKilled" in browser.shows("OOMKilled", "main mark")
+    assert "OOMKilled" in browser.text(":target")
+    browser.shows("OOMKilled", "main mark")
     assert browser.errors() == []

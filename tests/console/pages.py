@@ -48,7 +48,7 @@ def test_a_slow_leader_is_penalised_and_replaced_on_the_open_page(machine, brows
     browser.click("nav a", "Clients")
     wait_for("a lock with its holder", lambda: "/shop/locks/billing\t127.0.0.1" in browser.text("[aria-label='Locks and elections']"))
     browser.click("nav a", "Overview")
-    wait_for("its fsync latency in the table", lambda: any(it["Member"] == leader and it["fsync p99"] in ["256 ms", "512 ms"] for it in browser.rows("Members")))
+    wait_for("its fsync latency in the table", lambda: any(it["Member"] == leader and it["fsync p99"] in ["< 256 ms", "< 512 ms"] for it in browser.rows("Members")))
     playground.type("heal")
     members = chromium.post(f"{playground.endpoints.split(',')[1]}/v3/cluster/member/list", {})["members"]
     peers = {it["name"]: it["peerURLs"][0] for it in members}
@@ -265,7 +265,7 @@ def test_earlier_times_come_from_mongodb(machine, browser):
     for name in cluster.urls.keys() - {follower}:
         machine.stop(name)
     browser.open(f"{consoles[1]}#behaviour")
-    browser.shows("The cluster does not answer")
+    browser.shows("The cluster is unreachable")
     browser.click("button.event", f"{follower} unreachable")
     browser.shows("Time since last contact", ".evidence")
     browser.click("button", "Earlier")

@@ -70,6 +70,9 @@ impl Printer {
                 self.field(&format!("{number}:"), wire, "", depth)?;
                 continue;
             };
+            if kind == "omitted" {
+                continue;
+            }
             let plain = name.trim_end_matches(['[', ']', '{', '}']);
             if plain == name {
                 // Kubernetes also writes the strings and the messages that are not set.
@@ -98,7 +101,6 @@ impl Printer {
             (Wire::Varint(flag @ 0..=1), "bool") => (flag == 1).to_string(),
             (Wire::Varint(number), _) => number.cast_signed().to_string(),
             (Wire::Fixed(bytes), _) => escape_key(bytes),
-            (Wire::Bytes(_), "omitted") => "(see the raw view)".to_owned(),
             (Wire::Bytes(bytes), "time") if let Some(time) = time(bytes) => time.to_string(),
             (Wire::Bytes(bytes), "quantity") if let Some(text) = bytes_of(bytes, 1) => {
                 escape_key(text)

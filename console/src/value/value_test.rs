@@ -10,7 +10,7 @@ fn formatted(value: &[u8]) -> Value {
 
 /// Returns a field of protobuf with a length.
 fn field(number: u8, content: &[u8]) -> Vec<u8> {
-    let (mut bytes, mut length) = (vec![number << 3 | 2], content.len());
+    let (mut bytes, mut length) = (vec![(number << 3) | 2], content.len());
     while length >= 0x80 {
         bytes.push(length as u8 | 0x80);
         length >>= 7;
@@ -68,9 +68,7 @@ fn a_deployment_of_a_real_api_server_has_named_fields() {
     for part in [
         "apiVersion: apps/v1\nkind: Deployment\nmetadata:\n  name: web\n  namespace: default\n",
         "\n  creationTimestamp: 20",
-        "\n  labels:\n    app: web\n",
-        "\n  managedFields:\n    - manager: kubectl",
-        "\nspec:\n  replicas: 3\n",
+        "\n  labels:\n    app: web\nspec:\n  replicas: 3\n",
         "\n      containers:\n        - name: web\n          image: example/web:1.0\n",
         "\n            limits:\n              memory: 64Mi\n",
         "\n  paused: false\n",
