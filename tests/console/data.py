@@ -71,10 +71,11 @@ def test_values_are_formatted_and_secrets_stay_hidden(machine, browser):
 
 def test_keys_are_paged_by_name_and_filtered(machine, browser):
     cluster = Cluster(machine, 1, "--max-txn-ops=5000")
-    names = [f"item/{number:05}" for number in range(25_000)]
-    for start in range(0, len(names), 5_000):
-        puts = [{"requestPut": {"key": base64.b64encode(name.encode()).decode()}} for name in names[start : start + 5_000]]
-        post(f"{cluster.url}/v3/kv/txn", {"success": puts})
+    names = [f"item/{number:04}" for number in range(3_000)]
+    post(f"{cluster.url}/v3/kv/txn", {"success": [{"requestPut": {"key": base64.b64encode(it.encode()).decode()}} for it in names]})
+    # These names exceed what a member searches for one request, so it responds with an empty page.
+    for number in range(30):
+        cluster.put(b"long/%d" % number + b"-" * 1_000_000, b"")
     cluster.put(b"z\xff" + MARKUP.encode(), b"")
     cluster.ctl("del", names.pop(7))
     browser.open(f"{cluster.console()}#data")
@@ -93,13 +94,14 @@ def test_keys_are_paged_by_name_and_filtered(machine, browser):
     lists(names[50:100])
     browser.click("button", "Previous")
     lists(names[:50])
-    search("item/2", "99")
-    matches = [name for name in names if name.startswith("item/2") and "99" in name]
+    search("item/2", "21")
+    matches = [name for name in names if name.startswith("item/2") and "21" in name]
     lists(matches[:50])
     browser.click("button", "Next")
-    lists(matches[50:])
+    lists(matches[50:100])
+    browser.click("button", "Next")
+    lists(matches[100:])
     assert browser.text("button[aria-disabled]") == "Next"
-    # A member responds with empty pages before it reaches this key.
     search("", r"\xff<img")
     lists([rf"z\xff{MARKUP}"])
     browser.click(".names a")
