@@ -13,12 +13,12 @@ pub(super) const SLOW_FSYNC_MICROS: u32 = 50_000;
 pub(super) const HIGH_P99_MICROS: u32 = 500_000;
 /// A member lacks CPU if it is throttled for this share of a sample or more.
 const THROTTLED_PERCENT: u64 = 20;
-/// Any disk has a slow fsync now and then, so only this many slow samples in a row begin a period.
-const SLOW_SAMPLES_MIN: usize = 3;
-/// A measurement explains a period if it is high in at least one of this many samples.
+/// Any disk has a slow fsync now and then, so a measurement counts once it is high in this many samples in a row.
+const HIGH_SAMPLES_MIN: usize = 3;
+/// In a short period, it is enough that one of this many samples is high.
 const SAMPLES_PER_HIGH_MAX: usize = 4;
 /// Symptoms with a shorter pause between them belong to one period.
-const PAUSE_MS_MAX: u64 = 30_000;
+const PAUSE_MS_MAX: u64 = 15_000;
 /// The members take their samples at different moments, so their times for one event differ by up to this much.
 const SAMPLE_MS: u64 = 2_500;
 
@@ -35,6 +35,13 @@ pub(super) struct Alarm<'a> {
     pub(super) member: Option<MemberId>,
     pub(super) period: Period,
     pub(super) is_active: bool,
+}
+
+/// The samples of a member in which a measurement was high.
+pub(super) struct High {
+    pub(super) member: MemberId,
+    pub(super) mean: u64,
+    pub(super) period: Period,
 }
 
 impl Period {
@@ -57,6 +64,14 @@ impl Period {
     pub(super) fn is_within(self, ms: u64, other: Self) -> bool {
         self.from_ms <= other.until_ms.saturating_add(ms)
             && other.from_ms <= self.until_ms.saturating_add(ms)
+    }
+
+    /// Returns the shortest period that covers both.
+    pub(super) fn union(self, other: Self) -> Self {
+        Self::new(
+            self.from_ms.min(other.from_ms),
+            self.until_ms.max(other.until_ms),
+        )
     }
 
     pub(super) fn touches(self, other: Self) -> bool {
@@ -82,13 +97,13 @@ impl Period {
     }
 
     /// Returns the members whose fsync was slow, each with the mean of its slow samples in microseconds.
-    pub(super) fn slow_fsyncs(self, dossier: &Dossier) -> Vec<(MemberId, u64)> {
+    pub(super) fn slow_fsyncs(self, dossier: &Dossier) -> Vec<High> {
         let micros = |it: &Sample| (it.syncs > 0).then_some(it.sync_mean_micros.into());
         self.high(dossier, micros, SLOW_FSYNC_MICROS.into())
     }
 
     /// Returns the members whose CPU was throttled, each with the share of the time in percent.
-    pub(super) fn throttling(self, dossier: &Dossier) -> Vec<(MemberId, u64)> {
+    pub(super) fn throttling(self, dossier: &Dossier) -> Vec<High> {
         // The kernel adds up the throttled time of all CPUs.
         let percent = |it: &Sample| {
             (100 * u64::from(it.throttled_ms.min(it.span_ms))).checked_div(it.span_ms.into())
@@ -101,17 +116,26 @@ impl Period {
         dossier: &Dossier,
         measure: impl Fn(&Sample) -> Option<u64>,
         threshold: u64,
-    ) -> Vec<(MemberId, u64)> {
-        let mut values = BTreeMap::<_, Vec<u64>>::new();
+    ) -> Vec<High> {
+        let mut values = BTreeMap::<MemberId, Vec<(u64, Self)>>::new();
         for (member, sample) in self.samples(dossier) {
-            values.entry(member).or_default().extend(measure(sample));
+            let value = measure(sample).map(|it| (it, Self::of(sample)));
+            values.entry(member).or_default().extend(value);
         }
-        let mean = |(member, all): (MemberId, Vec<u64>)| {
-            let high = Vec::from_iter(all.iter().copied().filter(|it| *it >= threshold));
-            let mean = high.iter().sum::<u64>().checked_div(high.len() as u64)?;
-            (high.len() * SAMPLES_PER_HIGH_MAX >= all.len()).then_some((member, mean))
+        let find = |(member, all): (MemberId, Vec<(u64, Self)>)| {
+            let runs = || all.split(|it| it.0 < threshold);
+            let high = Vec::from_iter(runs().flatten());
+            let period = Self::new(high.first()?.1.from_ms, high.last()?.1.until_ms);
+            let mean = high.iter().map(|it| it.0).sum::<u64>() / high.len() as u64;
+            let is_lasting = runs().any(|run| run.len() >= HIGH_SAMPLES_MIN);
+            let is_frequent = high.len() * SAMPLES_PER_HIGH_MAX >= all.len();
+            (is_lasting || is_frequent).then_some(High {
+                member,
+                mean,
+                period,
+            })
         };
-        values.into_iter().filter_map(mean).collect()
+        values.into_iter().filter_map(find).collect()
     }
 }
 
@@ -160,7 +184,7 @@ fn slow_majority(dossier: &Dossier) -> Vec<Period> {
     for served in &dossier.served {
         let synced = Vec::from_iter(served.samples.iter().filter(|it| it.syncs > 0));
         for run in synced.split(|it| it.sync_mean_micros < SLOW_FSYNC_MICROS) {
-            if let ([first, .., last], true) = (run, run.len() >= SLOW_SAMPLES_MIN) {
+            if let ([first, .., last], true) = (run, run.len() >= HIGH_SAMPLES_MIN) {
                 edges.extend([(Period::of(first).from_ms, 1), (last.at_unix_ms, -1)]);
             }
         }
@@ -181,7 +205,7 @@ fn join(mut periods: Vec<Period>, pause_ms_max: u64) -> Vec<Period> {
     periods.dedup_by(|next, kept| {
         let is_joined = kept.is_within(pause_ms_max, *next);
         if is_joined {
-            kept.until_ms = kept.until_ms.max(next.until_ms);
+            *kept = kept.union(*next);
         }
         is_joined
     });

@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use raftery_behaviour::MemberId;
 use raftery_proto::insight::Sample;
 
 use super::format::{and, clock, date, during, heading, latency, length, list};
@@ -11,7 +10,7 @@ use super::timeline::{self, Outage};
 use super::unhealthy;
 use crate::cluster::screen::Screen;
 use crate::incident::dossier::Dossier;
-use crate::incident::periods::{self, HIGH_P99_MICROS, Period};
+use crate::incident::periods::{self, HIGH_P99_MICROS, High, Period};
 use crate::incident::redact::Redactor;
 use crate::output::count;
 
@@ -31,7 +30,10 @@ pub(super) fn show(dossier: &Dossier, redactor: &Redactor, screen: &mut Screen) 
     for period in affected {
         screen.section();
         let Period { from_ms, until_ms } = period;
-        let length = length(from_ms, until_ms.max(from_ms + 1));
+        let mut length = length(from_ms, until_ms.max(from_ms + 1));
+        if period.touches(Period::new(dossier.now_ms, dossier.now_ms)) {
+            length += ", possibly ongoing";
+        }
         screen.line(&format!(
             "{} to {} ({length})",
             date(from_ms),
@@ -91,7 +93,7 @@ fn errors(dossier: &Dossier, period: Period, redactor: &Redactor) -> Vec<String>
         let own = Period::new(it.from_unix_ms, it.until_unix_ms);
         let (number, all, members) = by_error.entry(&it.error).or_insert((0, own, vec![]));
         *number += it.count;
-        *all = Period::new(all.from_ms.min(own.from_ms), all.until_ms.max(own.until_ms));
+        *all = all.union(own);
         members.push(dossier.name(member));
     }
     let mut errors = Vec::from_iter(by_error);
@@ -155,9 +157,10 @@ fn causes(dossier: &Dossier, period: Period, outages: &[&Outage]) -> Vec<String>
         };
         lines.push(format!("{} {when}.", timeline::alarm_name(dossier, alarm)));
     }
-    let each = |values: Vec<(MemberId, u64)>, unit: fn(u64) -> String| {
-        let one = |(id, value)| format!("{} ({})", dossier.name(id), unit(value));
-        (!values.is_empty()).then(|| and(values.into_iter().map(one)))
+    let each = |all: Vec<High>, unit: fn(u64) -> String| {
+        let when = all.iter().map(|it| it.period).reduce(Period::union)?;
+        let one = |it: &High| format!("{} ({})", dossier.name(it.member), unit(it.mean));
+        Some(format!("{} {}", and(all.iter().map(one)), during(when)))
     };
     if let Some(members) = each(period.slow_fsyncs(dossier), latency) {
         lines.push(format!("Slow disk: the mean fsync was high on {members}."));

@@ -58,8 +58,8 @@ fn assert_says(dossier: &Dossier, texts: &[&str]) -> String {
     words
 }
 
-fn client(user: &str, port: u64) -> Option<ClientName> {
-    let (user, address) = (user.to_owned(), format!("10.0.0.7:{port}"));
+fn client(user: &str) -> Option<ClientName> {
+    let (user, address) = (user.to_owned(), "10.0.0.7".to_owned());
     Some(ClientName { user, address })
 }
 
@@ -87,7 +87,7 @@ fn each_symptom_has_its_period_and_its_likely_cause() {
                 period,
                 "Errors: None were recorded.",
                 "The worst p99 was up to 250 ms, on m1 at 00:01:02.",
-                "Likely cause: Slow disk: the mean fsync was high on m1 (150 ms), m2 (150 ms) and m3 (150 ms). UNHEALTHY",
+                "Likely cause: Slow disk: the mean fsync was high on m1 (150 ms), m2 (150 ms) and m3 (150 ms) from 00:01:00 to 00:01:20. UNHEALTHY",
             ],
         ),
         (
@@ -99,7 +99,7 @@ fn each_symptom_has_its_period_and_its_likely_cause() {
             &[
                 period,
                 "up to 2.5 s, on m2",
-                "Likely cause: The CPU was throttled on m2 (60% of the time). UNHEALTHY",
+                "Likely cause: The CPU was throttled on m2 (60% of the time) from 00:01:00 to 00:01:20. UNHEALTHY",
             ],
         ),
         (
@@ -127,6 +127,21 @@ fn each_symptom_has_its_period_and_its_likely_cause() {
     for (fault, texts) in table {
         assert_says(&cluster(fault), texts);
     }
+}
+
+#[test]
+fn a_long_period_keeps_the_cause_of_its_part() {
+    let mut dossier = cluster(|_, it| it.sync_mean_micros = 150_000);
+    for sample in &mut dossier.served[0].samples {
+        sample.p99_micros = 1_000_000;
+    }
+    assert_says(
+        &dossier,
+        &[
+            "00:00:00 to 00:05:00",
+            "m3 (150 ms) from 00:01:00 to 00:01:20.",
+        ],
+    );
 }
 
 #[test]
@@ -158,7 +173,7 @@ fn failures_and_alarms_of_all_members_are_told_once() {
         &[
             "and 12 failures. Service was degraded in 2 periods.",
             &format!("\"{NO_SPACE}\" for 12 requests to m1, m2 and m3 from 00:01:00 to 00:01:20."),
-            "Likely cause: The NOSPACE alarm was active from 00:01:00 to 00:01:30. 1970-01-01 00:03:20 to 00:05:00",
+            "Likely cause: The NOSPACE alarm was active from 00:01:00 to 00:01:30. 1970-01-01 00:03:20 to 00:05:00 (1m 40s, possibly ongoing)",
             "Likely cause: The CORRUPT alarm of m2 has been active since 00:03:20.",
             "TIMELINE",
             "00:01:00 The NOSPACE alarm was raised.",
@@ -176,7 +191,7 @@ fn the_timeline_names_actions_and_summarises_routine_ones() {
     let action = |second: u64, method: &str, user, subject: &str, code: &str| Action {
         at_unix_ms: second * 1_000,
         method: format!("/etcdserverpb.Service/{method}"),
-        client: client(user, second),
+        client: client(user),
         subject: subject.to_owned(),
         code: code.to_owned(),
         count: 1,
@@ -187,13 +202,7 @@ fn the_timeline_names_actions_and_summarises_routine_ones() {
         compact(10),
         action(15, "Compact", "root", "revision 15", "OK"),
         compact(30),
-        action(
-            40,
-            "MemberRemove",
-            "",
-            "member 0000000000000003",
-            "Unavailable",
-        ),
+        action(40, "Swap", "", "member 2 replaces member 3", "Unavailable"),
     ];
     for (name, actions) in [
         ("m1", m1),
@@ -215,9 +224,9 @@ fn the_timeline_names_actions_and_summarises_routine_ones() {
         );
     }
     let expected = "TIMELINE \
-        1970-01-01 00:00:15 Compact (revision 15) succeeded, sent by root at 10.0.0.7:15 to m1. \
-        1970-01-01 00:00:30 Compact (revision 30) succeeded, sent by apiserver at 10.0.0.7:30 to m1, the last of 7 such requests. \
-        1970-01-01 00:00:40 MemberRemove (m3) failed with Unavailable, sent by 10.0.0.7:40 to m1. \
+        1970-01-01 00:00:15 Compact (revision 15) succeeded, sent by root at 10.0.0.7 to m1. \
+        1970-01-01 00:00:30 Compact (revision 30) succeeded, sent by apiserver at 10.0.0.7 to m1, the last of 7 such requests. \
+        1970-01-01 00:00:40 Swap (m2 replaces m3) failed with Unavailable, sent by 10.0.0.7 to m1. \
         SLOWEST REQUESTS No recorded request took longer than 300 ms.";
     assert_says(&dossier, &[expected]);
 }
@@ -229,7 +238,7 @@ fn slow_requests_appear_without_their_keys() {
         let slowest = vec![SlowRequest {
             at_unix_ms: 60_000,
             method: "/etcdserverpb.KV/Range".to_owned(),
-            client: client("shop\x1b[2J", 1),
+            client: client("shop\x1b[2J"),
             took_micros,
             code: "OK".to_owned(),
             keys: Some(9_000),

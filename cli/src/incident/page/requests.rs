@@ -2,8 +2,8 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 
+use raftery_behaviour::MemberId;
 use raftery_proto::insight::{Action, ClientName, SlowRequest};
 
 use super::format::{clock, heading, latency};
@@ -56,7 +56,7 @@ pub(super) fn actions(dossier: &Dossier) -> Vec<(u64, String)> {
     let mut groups = BTreeMap::<_, Vec<(&str, &Action)>>::new();
     for (member, requests) in &dossier.requests {
         for action in &requests.actions {
-            let sender = action.client.as_ref().map(|it| (&it.user, host(it)));
+            let sender = action.client.as_ref().map(|it| (&it.user, &it.address));
             let key = (method(&action.method), sender, &action.code);
             groups.entry(key).or_default().push((&**member, action));
         }
@@ -74,15 +74,7 @@ pub(super) fn actions(dossier: &Dossier) -> Vec<(u64, String)> {
 }
 
 fn describe(dossier: &Dossier, member: &str, action: &Action, times: u64) -> String {
-    let mut subject = action.subject.clone();
-    for (id, name) in dossier.names.iter().filter(|(_, it)| !it.is_empty()) {
-        for spelling in [id.to_string(), format!("{:x}", id.0)] {
-            let old = format!("member {spelling}");
-            if subject == old || subject.ends_with(&format!(" {old}")) {
-                subject = subject.replace(&old, name);
-            }
-        }
-    }
+    let mut subject = with_names(dossier, &action.subject);
     if !subject.is_empty() {
         subject = format!(" ({subject})");
     }
@@ -98,6 +90,17 @@ fn describe(dossier: &Dossier, member: &str, action: &Action, times: u64) -> Str
     format!("{method}{subject} {result}, sent by {client} to {member}{repeated}.")
 }
 
+/// Replaces each `member ID` with the member's name.
+fn with_names(dossier: &Dossier, subject: &str) -> String {
+    let mut words = Vec::<String>::new();
+    for word in subject.split(' ') {
+        let id = u64::from_str_radix(word, 16).ok();
+        let id = id.filter(|_| words.pop_if(|last| *last == "member").is_some());
+        words.push(id.map_or_else(|| word.to_owned(), |id| dossier.name(MemberId(id))));
+    }
+    words.join(" ")
+}
+
 fn method(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
 }
@@ -108,10 +111,4 @@ fn client(name: Option<&ClientName>) -> String {
         Some(("", one) | (one, "")) => one.to_owned(),
         Some((user, address)) => format!("{user} at {address}"),
     }
-}
-
-/// A client gets another port each time it connects.
-fn host(client: &ClientName) -> String {
-    let parsed = client.address.parse::<SocketAddr>();
-    parsed.map_or_else(|_| client.address.clone(), |it| it.ip().to_string())
 }
