@@ -281,6 +281,8 @@ async fn members_are_added_promoted_and_removed() -> Outcome {
             let mut parts = Vec::from_iter(text.split(['"', ',']).map(str::to_owned));
             parts.sort();
             transcripts.push(parts);
+            // etcd derives an ID from the peer URL and the current second, and refuses an ID that was removed.
+            tokio::time::sleep(Duration::from_secs(1)).await;
         }
         assert_eq!(transcripts[0], transcripts[1]);
 
