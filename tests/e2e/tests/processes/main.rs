@@ -25,6 +25,7 @@ mod full_disks;
 mod hashes;
 mod impostor;
 mod incident;
+mod insight;
 mod join;
 mod lagging;
 mod large_reads;
