@@ -26,6 +26,7 @@ mod full_disks;
 mod hashes;
 mod impostor;
 mod incident;
+mod insight;
 mod join;
 mod kv_commands;
 mod lagging;
