@@ -3,16 +3,13 @@
 use std::collections::BTreeMap;
 
 use raftery_behaviour::MemberId;
+use raftery_console::{
+    LATE_TIMER_MICROS, SLOW_REQUEST_MICROS, SLOW_SYNC_MICROS, THROTTLED_PERCENT,
+};
 use raftery_proto::insight::{Failures, Sample};
 
 use super::dossier::Dossier;
 
-/// A mean fsync of this duration or more is slow.
-pub(super) const SLOW_FSYNC_MICROS: u32 = 50_000;
-/// A request p99 above this is high.
-pub(super) const HIGH_P99_MICROS: u32 = 500_000;
-/// A member lacks CPU if it is throttled for this share of a sample or more.
-const THROTTLED_PERCENT: u64 = 20;
 /// Any disk has a slow fsync now and then, so a measurement counts once it is high in this many samples in a row.
 const HIGH_SAMPLES_MIN: usize = 3;
 /// In a short period, it is enough that one of this many samples is high.
@@ -99,7 +96,7 @@ impl Period {
     /// Returns the members whose fsync was slow, each with the mean of its slow samples in microseconds.
     pub(super) fn slow_fsyncs(self, dossier: &Dossier) -> Vec<High> {
         let micros = |it: &Sample| (it.syncs > 0).then_some(it.sync_mean_micros.into());
-        self.high(dossier, micros, SLOW_FSYNC_MICROS.into())
+        self.high(dossier, micros, SLOW_SYNC_MICROS.into())
     }
 
     /// Returns the members whose CPU was throttled, each with the share of the time in percent.
@@ -109,6 +106,12 @@ impl Period {
             (100 * u64::from(it.throttled_ms.min(it.span_ms))).checked_div(it.span_ms.into())
         };
         self.high(dossier, percent, THROTTLED_PERCENT)
+    }
+
+    /// Returns the members that waited for the CPU, each with the delay of its timers in microseconds.
+    pub(super) fn late_timers(self, dossier: &Dossier) -> Vec<High> {
+        let micros = |it: &Sample| Some(it.timer_delay_micros.into());
+        self.high(dossier, micros, LATE_TIMER_MICROS.into())
     }
 
     fn high(
@@ -144,7 +147,7 @@ impl Period {
 pub(super) fn affected(dossier: &Dossier, outages: impl Iterator<Item = Period>) -> Vec<Period> {
     let whole = Period::whole(dossier);
     let is_affected = |it: &Sample| {
-        it.failed_requests > 0 || it.p99_micros > HIGH_P99_MICROS || it.connection_refusals > 0
+        it.failed_requests > 0 || it.p99_micros > SLOW_REQUEST_MICROS || it.connection_refusals > 0
     };
     let samples = whole.samples(dossier).filter(|(_, it)| is_affected(it));
     let failures = whole.failures(dossier);
@@ -183,7 +186,7 @@ fn slow_majority(dossier: &Dossier) -> Vec<Period> {
     let mut edges = Vec::new();
     for served in &dossier.served {
         let synced = Vec::from_iter(served.samples.iter().filter(|it| it.syncs > 0));
-        for run in synced.split(|it| it.sync_mean_micros < SLOW_FSYNC_MICROS) {
+        for run in synced.split(|it| it.sync_mean_micros < SLOW_SYNC_MICROS) {
             if let ([first, .., last], true) = (run, run.len() >= HIGH_SAMPLES_MIN) {
                 edges.extend([(Period::of(first).from_ms, 1), (last.at_unix_ms, -1)]);
             }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
+pub(super) use raftery_console::format_duration as latency;
 
 use crate::cluster::screen::Screen;
 use crate::incident::periods::Period;
@@ -54,12 +55,4 @@ fn time(unix_ms: u64) -> Timestamp {
 pub(super) fn length(from_ms: u64, until_ms: u64) -> String {
     let seconds = until_ms.saturating_sub(from_ms).div_ceil(1_000);
     humantime::format_duration(Duration::from_secs(seconds)).to_string()
-}
-
-/// Returns `0.4 ms`, `250 ms` or `2.5 s`.
-pub(super) fn latency(micros: u64) -> String {
-    match (micros as f64 / 100.0).round() / 10.0 {
-        ms @ ..1_000.0 => format!("{ms} ms"),
-        ms => format!("{} s", (ms / 100.0).round() / 10.0),
-    }
 }

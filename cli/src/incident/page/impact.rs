@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use raftery_console::SLOW_REQUEST_MICROS;
 use raftery_proto::insight::Sample;
 
 use super::format::{and, clock, date, during, heading, latency, length, list};
@@ -10,7 +11,7 @@ use super::timeline::{self, Outage};
 use super::unhealthy;
 use crate::cluster::screen::Screen;
 use crate::incident::dossier::Dossier;
-use crate::incident::periods::{self, HIGH_P99_MICROS, High, Period};
+use crate::incident::periods::{self, High, Period};
 use crate::incident::redact::Redactor;
 use crate::output::count;
 
@@ -76,7 +77,7 @@ fn summary(dossier: &Dossier, affected: usize) -> String {
     let periods = match affected {
         0 => format!(
             "They recorded no outage, and no p99 latency above {}.",
-            latency(HIGH_P99_MICROS.into())
+            latency(SLOW_REQUEST_MICROS.into())
         ),
         n => format!("Service was degraded in {}.", count(n as u64, "period")),
     };
@@ -169,6 +170,10 @@ fn causes(dossier: &Dossier, period: Period, outages: &[&Outage]) -> Vec<String>
         format!("{it}% of the time")
     }) {
         lines.push(format!("The CPU was throttled on {members}."));
+    } else if let Some(members) = each(period.late_timers(dossier), latency) {
+        lines.push(format!(
+            "CPU starvation: the process waited for the CPU on {members}."
+        ));
     }
     let members_with = |measure: fn(&Sample) -> u32| {
         let samples = period.samples(dossier).filter(|(_, it)| measure(it) > 0);

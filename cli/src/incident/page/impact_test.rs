@@ -66,12 +66,12 @@ fn client(user: &str) -> Option<ClientName> {
 #[test]
 fn each_symptom_has_its_period_and_its_likely_cause() {
     let healthy =
-        "4500 requests and no failures. They recorded no outage, and no p99 latency above 500 ms.";
+        "4500 requests and no failures. They recorded no outage, and no p99 latency above 250 ms.";
     let period = "1970-01-01 00:01:00 to 00:01:20 (20s)";
-    let table: [(Fault, &[&str]); 9] = [
+    let table: [(Fault, &[&str]); 10] = [
         (|_, _| {}, &[healthy]),
-        // The p99 is rounded up, so this one was at most 500 ms.
-        (|_, it| it.p99_micros = 500_000, &[healthy]),
+        // The p99 is rounded up, so this one was at most 250 ms.
+        (|_, it| it.p99_micros = 250_000, &[healthy]),
         // One slow disk does not delay commits, and one slow sample is chance.
         (
             |member, it| it.sync_mean_micros *= if member == 1 { 150 } else { 1 },
@@ -100,6 +100,13 @@ fn each_symptom_has_its_period_and_its_likely_cause() {
                 period,
                 "up to 2.5 s, on m2",
                 "Likely cause: The CPU was throttled on m2 (60% of the time) from 00:01:00 to 00:01:20. UNHEALTHY",
+            ],
+        ),
+        (
+            |_, it| (it.timer_delay_micros, it.p99_micros) = (60_000, 500_000),
+            &[
+                period,
+                "CPU starvation: the process waited for the CPU on m1 (60 ms), m2",
             ],
         ),
         (
