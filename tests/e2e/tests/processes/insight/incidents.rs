@@ -28,6 +28,8 @@ async fn a_member_remembers_an_incident_after_its_repair() -> Outcome {
     cluster.start().await?;
     let node = &cluster.nodes[0];
     let mut client = node.client().await?;
+    // On a busy machine, reads can fail while the member starts.
+    let start = member(node).await?.recent.context("no sample")?.at_unix_ms;
 
     // These are mistakes of the sender.
     for (key, value_bytes) in [("", 1), ("key", 1_800_000), ("key", 3_000_000)] {
@@ -41,8 +43,10 @@ async fn a_member_remembers_an_incident_after_its_repair() -> Outcome {
     let refusal = post(node, "kv/put", r#"{"key":"a2V5"}"#).await?;
     assert!(refusal.contains(NO_SPACE), "{refusal}");
     let during = member(node).await?;
-    assert_eq!(counts(&during.recent_failures), [(NO_SPACE, 3)]);
-    assert_eq!(during.recent.context("no sample")?.failed_requests, 3);
+    assert_eq!(counts(&during.recent_failures, start), [(NO_SPACE, 3)]);
+    let failed: u64 = during.recent_failures.iter().map(|it| it.count).sum();
+    let recent = during.recent.context("no sample")?;
+    assert_eq!(u64::from(recent.failed_requests), failed);
     let alarm = pb::Alarm {
         kind: "NOSPACE".to_owned(),
         member: 0,
@@ -80,15 +84,17 @@ async fn a_member_remembers_an_incident_after_its_repair() -> Outcome {
     );
     let (after, _) = wait::until("the failures are sampled", TIMEOUT, async || {
         let served = served(node).await?;
-        let failed: u32 = served.samples.iter().map(|it| it.failed_requests).sum();
-        ensure!(failed == 3, "{served:?}");
+        let failures = counts(&served.failures, start);
+        ensure!(failures == [(NO_SPACE, 3)], "{served:?}");
         Ok(served)
     })
     .await?;
-    assert_eq!(counts(&after.failures), [(NO_SPACE, 3)]);
+    let sampled: u32 = after.samples.iter().map(|it| it.failed_requests).sum();
+    let failed: u64 = after.failures.iter().map(|it| it.count).sum();
+    assert_eq!(u64::from(sampled), failed);
     assert_eq!(after.alarms.len(), 1);
     assert_eq!(after.alarms[0].alarm, Some(alarm));
-    assert!(after.alarms[0].until_unix_ms >= Some(after.failures[0].until_unix_ms));
+    assert!(after.alarms[0].until_unix_ms >= Some(recent.at_unix_ms));
 
     replace_file(&fsync_delay, "2500")?;
     let put = PutRequest {
@@ -164,6 +170,9 @@ async fn served(node: &Node) -> Result<pb::ServedResponse> {
     Ok(response.into_inner())
 }
 
-fn counts(failures: &[pb::Failures]) -> Vec<(&str, u64)> {
-    failures.iter().map(|it| (&*it.error, it.count)).collect()
+fn counts(failures: &[pb::Failures], after_unix_ms: u64) -> Vec<(&str, u64)> {
+    let later = failures
+        .iter()
+        .filter(|it| it.until_unix_ms > after_unix_ms);
+    later.map(|it| (&*it.error, it.count)).collect()
 }
