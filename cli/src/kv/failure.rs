@@ -8,7 +8,7 @@ pub(super) const MANAGED_ADVICE: &str = "To add or remove members, change spec.r
     To replace a member, run `kubectl raftery replace MEMBER`.";
 
 /// The advice for the first text that an error contains.
-const ADVICE: [(&str, &str); 15] = [
+const ADVICE: [(&str, &str); 16] = [
     ("an operator manages the membership", MANAGED_ADVICE),
     (
         "no leader",
@@ -43,10 +43,9 @@ const ADVICE: [(&str, &str); 15] = [
     ),
     ("request is too large", TOO_LARGE_ADVICE),
     ("larger than max", TOO_LARGE_ADVICE),
-    (
-        "Peer URLs already exists",
-        "Find the member that has this URL with `raftery member list`. To replace it, remove it first.",
-    ),
+    ("Peer URLs already exists", DUPLICATE_ADVICE),
+    // etcd returns this instead if the member was added within the same second.
+    ("member ID already exist", DUPLICATE_ADVICE),
     ("unhealthy cluster", QUORUM_RISK_ADVICE),
     ("not enough started members", QUORUM_RISK_ADVICE),
     (
@@ -58,6 +57,8 @@ const ADVICE: [(&str, &str); 15] = [
         "Check that the member is running and reachable. On a slow network, raise --dial-timeout.",
     ),
 ];
+const DUPLICATE_ADVICE: &str =
+    "Find the member that has this URL with `raftery member list`. To replace it, remove it first.";
 const TOO_LARGE_ADVICE: &str =
     "Store a smaller value, or raise --max-request-bytes on all members.";
 const QUORUM_RISK_ADVICE: &str = "This change would endanger the quorum. Check the members with `raftery status`, \

@@ -125,7 +125,7 @@ async fn check_reports_after_the_repair(cluster: &Cluster) -> Result<()> {
         "Likely cause: The NOSPACE alarm",
         "was cleared after",
         "Compact (revision ",
-        "MoveLeader (m2) succeeded, sent by root at 127.",
+        "MoveLeader (m1) succeeded, sent by root at 127.",
         "SLOWEST REQUESTS TIME",
     ];
     // A member notices the end of an alarm with its next sample.
