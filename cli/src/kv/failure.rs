@@ -43,8 +43,9 @@ const ADVICE: [(&str, &str); 15] = [
     ),
     ("request is too large", TOO_LARGE_ADVICE),
     ("larger than max", TOO_LARGE_ADVICE),
+    // etcd derives the ID from the peer URL, so it may report either as a duplicate.
     (
-        "Peer URLs already exists",
+        "already exist",
         "Find the member that has this URL with `raftery member list`. To replace it, remove it first.",
     ),
     ("unhealthy cluster", QUORUM_RISK_ADVICE),
