@@ -33,8 +33,8 @@
     "start startup boot",
     "bootstrap setup form",
     "restart reboot shutdown",
-    "slow latency performance delay",
-    "disk io iowait ssd fsync",
+    "slow latency performance delay spike",
+    "disk io iowait ssd fsync fdatasync",
     "database db",
     "directory dir",
     "full enospc space",
@@ -55,6 +55,7 @@
     "health healthy unhealthy readiness liveness",
     "watch watcher",
     "lease ttl keepalive",
+    "expire revoke",
     "recover recovery unrecoverable",
     "join rejoin",
   ].map((group) => group.split(" ").map(stemmer));

@@ -8,7 +8,7 @@ pub(super) const MANAGED_ADVICE: &str = "To add or remove members, change spec.r
     To replace a member, run `kubectl raftery replace MEMBER`.";
 
 /// The advice for the first text that an error contains.
-const ADVICE: [(&str, &str); 16] = [
+const ADVICE: [(&str, &str); 15] = [
     ("an operator manages the membership", MANAGED_ADVICE),
     (
         "no leader",
@@ -43,9 +43,11 @@ const ADVICE: [(&str, &str); 16] = [
     ),
     ("request is too large", TOO_LARGE_ADVICE),
     ("larger than max", TOO_LARGE_ADVICE),
-    ("Peer URLs already exists", DUPLICATE_ADVICE),
-    // etcd returns this instead if the member was added within the same second.
-    ("member ID already exist", DUPLICATE_ADVICE),
+    // etcd derives the ID from the peer URL, so it may report either as a duplicate.
+    (
+        "already exist",
+        "Find the member that has this URL with `raftery member list`. To replace it, remove it first.",
+    ),
     ("unhealthy cluster", QUORUM_RISK_ADVICE),
     ("not enough started members", QUORUM_RISK_ADVICE),
     (
@@ -57,8 +59,6 @@ const ADVICE: [(&str, &str); 16] = [
         "Check that the member is running and reachable. On a slow network, raise --dial-timeout.",
     ),
 ];
-const DUPLICATE_ADVICE: &str =
-    "Find the member that has this URL with `raftery member list`. To replace it, remove it first.";
 const TOO_LARGE_ADVICE: &str =
     "Store a smaller value, or raise --max-request-bytes on all members.";
 const QUORUM_RISK_ADVICE: &str = "This change would endanger the quorum. Check the members with `raftery status`, \

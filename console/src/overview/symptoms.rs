@@ -299,11 +299,9 @@ fn slow_requests(view: &MemberResponse) -> Option<String> {
     let recent = view.recent?;
     (recent.requests >= REQUESTS_FOR_P99_MIN && recent.p99_micros > SLOW_REQUEST_MICROS).then(
         || {
-            format!(
-                "the p99 of {} requests is {}",
-                recent.requests,
-                format_percentile(recent.p99_micros)
-            )
+            let limit = format_duration(SLOW_REQUEST_MICROS.into());
+            let (requests, p99) = (recent.requests, format_percentile(recent.p99_micros));
+            format!("at least 1 % of {requests} requests took longer than {limit} (p99 {p99})")
         },
     )
 }
