@@ -27,8 +27,9 @@ pub const LATE_TIMER_MICROS: u32 = 20_000;
 pub const THROTTLED_PERCENT: u64 = 25;
 const ERROR_PERCENT: f64 = 1.0;
 const FAILED_REQUESTS_MIN: u32 = 3;
-/// Applies to memory and to connections.
-const NEAR_LIMIT_PERCENT: u64 = 90;
+const MEMORY_PERCENT_MAX: u64 = 90;
+/// One address may have only three quarters of the connections.
+const CONNECTIONS_PERCENT_MAX: u64 = 70;
 const VOLUME_FREE_PERCENT_MIN: u64 = 10;
 const FULL_VOLUME_BYTES: u64 = 1 << 20;
 /// The operator and cert-manager renew a certificate when a third of its lifetime is left.
@@ -250,15 +251,15 @@ fn distant_quorum(view: &MemberResponse) -> Option<String> {
     ))
 }
 
-fn is_near(used: u64, limit: u64) -> bool {
-    u128::from(used) * 100 >= u128::from(limit) * u128::from(NEAR_LIMIT_PERCENT)
+fn reaches(used: u64, percent: u64, limit: u64) -> bool {
+    u128::from(used) * 100 >= u128::from(limit) * u128::from(percent)
 }
 
 fn low_memory(view: &MemberResponse) -> Option<String> {
     let (recent, process) = (view.recent?, view.process?);
     let is_harmful = recent.failed_requests > 0 || slow_requests(view).is_some();
     match process.anonymous_bytes.zip(process.memory_limit_bytes) {
-        Some((used, limit)) if is_near(used, limit) => Some(format!(
+        Some((used, limit)) if reaches(used, MEMORY_PERCENT_MAX, limit) => Some(format!(
             "the process uses {} of its limit of {}, and may be OOMKilled",
             size(used),
             size(limit)
@@ -275,7 +276,7 @@ fn many_connections(view: &MemberResponse) -> Option<String> {
     let (recent, process) = (view.recent?, view.process?);
     let (open, refused) = (process.connections, recent.connection_refusals);
     match process.connections_max {
-        Some(limit) if is_near(open, limit) => Some(format!(
+        Some(limit) if reaches(open, CONNECTIONS_PERCENT_MAX, limit) => Some(format!(
             "{open} of at most {limit} client connections are open"
         )),
         _ => (refused > 0)
