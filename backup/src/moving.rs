@@ -122,11 +122,7 @@ pub async fn run(
 /// Lets etcd take writes again. The target keeps its copy, so that the move can be repeated.
 pub async fn abort(plan: &Plan, place: &Workplace) -> Result<()> {
     let source = Session::new(Rc::new(plan.source.clone()));
-    let source_id = source
-        .revision()
-        .await
-        .context("etcd must be reachable to roll back a migration")?
-        .cluster_id;
+    // The target comes first, because nobody may start etcd again once the target serves clients.
     let target = Target::look(plan).await.context(
         "cannot confirm that the target does not serve clients. If the target is permanently lost, run `etcdctl \
          alarm disarm` against etcd",
@@ -135,7 +131,9 @@ pub async fn abort(plan: &Plan, place: &Workplace) -> Result<()> {
     let target = target.context(
         "the target serves clients, so the migration can't be rolled back. Keep etcd stopped",
     )?;
-    target.expect_source(source_id)?;
+    let header = source.revision().await;
+    let header = header.context("etcd must be reachable to roll back a migration")?;
+    target.expect_source(header.cluster_id)?;
     Fence::new(&source, &target).take_back().await?;
     let alarms = fence::alarms(&source).await?.alarms;
     if let Some(other) = alarms.iter().find(|it| it.alarm() == AlarmType::Corrupt) {
@@ -242,11 +240,11 @@ async fn retreat(place: &Workplace, fence: &Fence<'_>, target: &Target) -> Strin
     if !target.has_held() {
         return "etcd accepts writes as before, and the target keeps its copy".to_owned();
     }
-    place.note("Removing the fence");
     let was_sealed = target.state().phase() == Phase::Sealed;
     if was_sealed && !fence.source_answers().await {
         return format!("etcd has no quorum at --from. {SEALED_ADVICE}");
     }
+    place.note("Removing the fence");
     match fence.take_back().await {
         Ok(()) => "etcd accepts writes again. If the switch command has changed the clients' address, change it \
                    back. Repeat the command to resume the migration"

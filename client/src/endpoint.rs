@@ -104,7 +104,7 @@ impl Endpoint {
             // That hint is meant for servers. Here, the URL does begin so.
             let cause =
                 format!("{error:#}").replace("; check that its URL begins with https://", "");
-            anyhow!("{cause}; {advice}")
+            anyhow!("{cause}; {advice}. A member at its connection limit also closes new connections, and logs that")
         })
     }
 

@@ -169,6 +169,7 @@ impl Sightings {
         let current = self.views().next().and(reference);
         findings.extend(current.and_then(|view| self.quota(view)));
         findings.extend(self.symptoms());
+        findings.extend(current.and_then(|view| self.history_on_full_disks(view)));
         findings.extend(members.iter().flat_map(|row| self.advise(row)));
         findings.extend(self.strangers(&peers));
         findings.extend(self.is_replaced.then(|| {

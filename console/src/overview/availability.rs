@@ -43,12 +43,14 @@ impl Sightings {
         let is_own_alarm = view.id != view.leader && is_disk_full(view);
         let pause_max = COMMIT_PAUSE_MAX.max(3 * Duration::from_millis(view.window_ms));
         if !view.is_open {
-            cannot("The cluster is still bootstrapping, or is waiting for an import.")
+            cannot(
+                "The cluster is still bootstrapping, or is waiting for an import or a migration to finish. If `raftery move` was interrupted, its last message says how to continue.",
+            )
         } else if has_alarm("CORRUPT") {
             cannot("The alarm CORRUPT is active, because the members have different data.")
                 .with_runbook("RafteryDataCorrupt")
         } else if has_alarm("NOSPACE") && !is_own_alarm {
-            cannot("The alarm NOSPACE is active, because the quota is reached or a disk is full. Deletes and compactions still work.")
+            cannot("The alarm NOSPACE is active, because the quota is reached or a disk is full. Puts are rejected unless they still fit. Deletes and compactions work.")
                 .with_runbook("RafteryNoSpace")
         } else if self.without_majority(view, is_disk_full) {
             cannot("Too many members have a full disk.").with_runbook("RafteryNoSpace")

@@ -13,6 +13,8 @@ use crate::cluster::{Finding, Level};
 const LIVE_WARNING_SHARE: f64 = 0.75;
 const TOTAL_WARNING_SHARE: f64 = 0.95;
 const TOTAL_NOTE_SHARE: f64 = 0.8;
+/// A compaction of a smaller database frees no file.
+const HISTORY_BYTES_MIN: u64 = 1 << 20;
 /// Half of what the members keep, as in the alert RafteryLedgerBacklog.
 const PENDING_BATCHES_MAX: u64 = 21_600;
 
@@ -32,20 +34,46 @@ impl Sightings {
         } else {
             return None;
         };
-        let history = size(view.total_bytes.saturating_sub(view.live_bytes));
-        let compact = self.command(Step::Compact(view.revision));
-        let advice = match live > LIVE_WARNING_SHARE || (is_reached && live >= 0.5) {
-            true => format!(
-                "A compaction would free only {history}. Find the largest prefixes with {}. Then delete keys and compact, or raise the quota.",
+        let advice = if live > LIVE_WARNING_SHARE || (is_reached && live >= 0.5) {
+            format!(
+                "Current keys take {}. Raise the quota, or find the largest prefixes with {} and delete keys. Deleted keys \
+                 count until a compaction, for which the status then shows the command.",
+                size(view.live_bytes),
                 self.command(Step::ShowUsage)
-            ),
-            false => format!(
-                "A compaction frees {history} of old revisions. Unless automatic compaction is enabled, run {compact}."
-            ),
+            )
+        } else if level == Level::Plain {
+            format!(
+                "That is normal if the cluster compacts at its quota. {}",
+                self.compaction(view)
+            )
+        } else {
+            self.compaction(view)
         };
         let title = format!("The database takes {:.0} % of the quota", 100.0 * total);
         let text = format!("A write that exceeds the quota is rejected. {advice}");
         Some(Finding::new(level, title, text).with_runbook(runbook))
+    }
+
+    /// Deleted keys keep their space on a full disk until a compaction.
+    pub(super) fn history_on_full_disks(&self, view: &MemberResponse) -> Option<Finding> {
+        let is_worthwhile =
+            view.live_bytes < view.total_bytes / 10 * 9 && view.total_bytes >= HISTORY_BYTES_MIN;
+        (is_worthwhile && self.views().any(is_disk_full)).then(|| {
+            Finding::new(
+                Level::Warning,
+                "Old revisions take disk space",
+                self.compaction(view),
+            )
+            .with_runbook("RafteryVolumeNearlyFull")
+        })
+    }
+
+    fn compaction(&self, view: &MemberResponse) -> String {
+        format!(
+            "A compaction frees {} of old revisions, and cancels watches that lag behind. To compact now, run {}.",
+            size(view.total_bytes.saturating_sub(view.live_bytes)),
+            self.command(Step::Compact(view.revision))
+        )
     }
 
     pub(super) fn export(&self, view: &MemberResponse) -> Vec<Finding> {

@@ -55,7 +55,7 @@ const SYMPTOMS: [Symptom; 12] = [
         level: Level::Bad,
         runbook: "RafteryVolumeNearlyFull",
         evidence: |view, _| is_disk_full(view).then(|| free_space(view)),
-        advice: "Expand the volume or remove other programs' files, but delete nothing in the data directory. {} shows which keys take the space.",
+        advice: "Any free space is the member's reserve. Expand the volume, remove other programs' files, or delete keys and compact; {} shows the largest prefixes. Delete no file in the data directory.",
         step: Step::ShowUsage,
     },
     Symptom {
@@ -164,9 +164,10 @@ impl Sightings {
                 count if count > 1 && count == views[0].members.len() => "all members".to_owned(),
                 _ => Vec::from_iter(affected.iter().map(|(name, _)| name.as_str())).join(", "),
             };
-            let facts = affected
-                .iter()
-                .map(|(name, fact)| format!("On {name}, {fact}. "));
+            let facts = affected.iter().map(|(name, fact)| match affected.len() {
+                1 => format!("{}{}. ", fact[..1].to_uppercase(), &fact[1..]),
+                _ => format!("On {name}, {fact}. "),
+            });
             let advice = symptom.advice.replace("{}", &self.command(symptom.step));
             let title = format!("{} on {names}", symptom.title);
             let finding = Finding::new(symptom.level, title, String::from_iter(facts) + &advice);
@@ -280,7 +281,7 @@ fn many_connections(view: &MemberResponse) -> Option<String> {
             "{open} of at most {limit} client connections are open"
         )),
         _ => (refused > 0)
-            .then(|| format!("{refused} connections were refused or closed, and {open} are open")),
+            .then(|| format!("the number of recently refused or closed connections is {refused}")),
     }
 }
 
