@@ -131,7 +131,11 @@ pub(crate) fn program_name(path: &OsStr) -> &'static str {
 fn with_hint(error: clap::Error, program: &str) -> clap::Error {
     let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
     let name = context(ContextKind::InvalidSubcommand);
-    if ETCDCTL_COMMANDS.split(' ').any(|it| it == name) {
+    let name = match name == "update" && context(ContextKind::Usage).contains("raftery member") {
+        true => "member update".to_owned(),
+        false => name,
+    };
+    if name == "member update" || ETCDCTL_COMMANDS.split(' ').any(|it| it == name) {
         let message = format!(
             "unrecognized subcommand '{name}'. Use `etcdctl {name}`, which works with Raftery, or see \
              `{program} --help`.\n"

@@ -25,8 +25,12 @@ pub(crate) fn user_unless_inherited(args: &LoginArgs) -> Result<Option<User>> {
 
 /// Returns the name that a suggested command needs in `--user`.
 pub(crate) fn name_to_type(user: Option<&User>) -> Option<String> {
-    let is_inherited = std::env::var("ETCDCTL_USER").is_ok_and(|it| !it.is_empty());
-    Some(user.filter(|_| !is_inherited)?.name().to_owned())
+    let (name, inherited) = (
+        user?.name(),
+        std::env::var("ETCDCTL_USER").unwrap_or_default(),
+    );
+    let is_inherited = inherited == name || inherited.split(':').next() == Some(name);
+    (!is_inherited).then(|| name.to_owned())
 }
 
 fn name_and_password(args: &LoginArgs) -> Result<Option<(String, String)>> {

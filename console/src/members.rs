@@ -39,8 +39,8 @@ impl std::fmt::Display for Unreachable {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
-            "{}\nNo member responds. Check that the processes are running and not frozen, and read their logs. \
-             The members of a new cluster respond once a majority has started.",
+            "{}\nNo member has reported its status. Unless the errors above name the cause, check that the \
+             processes are running and not frozen, and read their logs. The members of a new cluster respond once a majority has started.",
             self.0
         )
     }

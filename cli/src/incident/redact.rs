@@ -114,6 +114,8 @@ fn without_login(word: &str) -> String {
 fn private_rest(line: &str) -> Option<usize> {
     let ends = |word: &'static str| line.match_indices(word).map(move |(at, _)| at + word.len());
     let values = PRIVATE_NAMES.into_iter().flat_map(ends).filter_map(|end| {
+        // In a suggested command, this option has a quoted path.
+        (!(line[..end].ends_with(" --key") && line[end..].starts_with(" '"))).then_some(())?;
         let rest = line[end..].trim_start_matches(['"', '\'', '\\']);
         let signs = ["=", ":", " =", " \"", " \\\"", " '"];
         let value = signs.iter().find_map(|sign| rest.strip_prefix(sign))?;
@@ -139,6 +141,10 @@ mod tests {
             (r#"{\"Password\": \"a\"}"#, r#"{\"Password\": #"#),
             (r#"the key "/a" is damaged"#, "the key \"#"),
             (r#"left: b"a""#, "left: b\"#"),
+            (
+                "`raftery usage --key 'a b'` shows",
+                "`raftery usage --key 'a b'` shows",
+            ),
             ("Bearer a", "Bearer #"),
             ("a -----BEGIN X-----\nb\n-----END X----- c", "a # c"),
             ("keys: 3 at http://a:1/b", "keys: 3 at http://a:1/b"),

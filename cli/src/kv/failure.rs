@@ -8,7 +8,7 @@ pub(super) const MANAGED_ADVICE: &str = "To add or remove members, change spec.r
     To replace a member, run `kubectl raftery replace MEMBER`.";
 
 /// The advice for the first text that an error contains.
-const ADVICE: [(&str, &str); 15] = [
+const ADVICE: [(&str, &str); 16] = [
     ("an operator manages the membership", MANAGED_ADVICE),
     (
         "no leader",
@@ -47,6 +47,10 @@ const ADVICE: [(&str, &str); 15] = [
     (
         "already exist",
         "Find the member that has this URL with `raftery member list`. To replace it, remove it first.",
+    ),
+    (
+        "member URLs are invalid",
+        "A peer URL has a scheme, a host and a port, such as https://node-3:2380.",
     ),
     ("unhealthy cluster", QUORUM_RISK_ADVICE),
     ("not enough started members", QUORUM_RISK_ADVICE),

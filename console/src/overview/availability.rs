@@ -143,7 +143,7 @@ impl Sightings {
             Some(best) => {
                 let entry = (best.last_index > 0)
                     .then(|| format!(" (term {}, index {})", best.last_term, best.last_index));
-                let save = self.command_for(best, Step::SaveSnapshot("survivor.db"));
+                let save = self.save_snapshot(best);
                 format!(
                     "the best survivor is {}{}. Save its data with {save}, and follow",
                     own_name(best),
@@ -156,10 +156,17 @@ impl Sightings {
             "The quorum is lost",
             format!(
                 "{responding} of {all} voters can be reached, and a majority is {}. Bring the others back, and delete no data \
-             directory; then no write is lost. If they are permanently lost, {recovery} \"Recover from a lost quorum\" in the manual.",
+             directory; then no write is lost. If they are permanently lost, {recovery} \"Disaster recovery: lost quorum\" in the manual.",
                 all / 2 + 1
             ),
         )
+    }
+
+    /// A snapshot overwrites its file, so the name differs for each member and revision.
+    fn save_snapshot(&self, view: &MemberResponse) -> String {
+        let file = format!("{:.8}-{}.db", MemberId(view.id).to_string(), view.revision);
+        let command = self.command_for(view, Step::SaveSnapshot(&file));
+        format!("{command} (as a user with the role root, if authentication is enabled)")
     }
 
     /// Returns true if the alarm CORRUPT names this member.
@@ -179,10 +186,7 @@ impl Sightings {
                     .view(peer.id)
                     .filter(|_| !self.supervision.has_operator);
                 let save = match own {
-                    Some(own) => format!(
-                        "save its data with {}",
-                        self.command_for(own, Step::SaveSnapshot("corrupt.db"))
-                    ),
+                    Some(own) => format!("save its data with {}", self.save_snapshot(own)),
                     None => format!(
                         "save a snapshot from it, and the evidence with {}",
                         self.command(Step::Report)

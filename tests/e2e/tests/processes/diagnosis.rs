@@ -88,7 +88,7 @@ async fn status_names_each_cause_and_its_advice_works() -> Outcome {
     let lost = finding(&cluster, "The quorum is lost").await?;
     assert!(lost.contains("the best survivor is m3 (term "), "{lost}");
     follow(&cluster, &lost).await?;
-    assert!(cluster.directory().join("survivor.db").exists());
+    shell(&cluster, "raftery snapshot status *.db").await?;
     Ok(())
 }
 

@@ -180,6 +180,8 @@ async fn a_move_that_has_opened_is_never_taken_back() -> Outcome {
     let mut trial = Trial::start(1).await?;
     trial.kill_mover(Moment::Opened).await?;
     trial.rig.complete().await?;
+    let output = trial.rig.run(&["--abort"], 1).await?;
+    assert!(output.contains("Keep etcd stopped"), "{output}");
     trial.rig.restart_etcd().await?;
     trial.rig.run(&["--abort"], 1).await?;
     trial.expect(Phase::Open, true).await?;
