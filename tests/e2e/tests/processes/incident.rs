@@ -22,7 +22,7 @@ async fn the_command_line_follows_a_cluster_until_its_quorum_is_lost() -> Outcom
     cluster.wait_until_names_published(TIMEOUT).await?;
     let mut client = cluster.nodes[0].client().await?;
     client.put("/shop/PLANTED", "PLANTED", None).await?;
-    exceed_the_quota_and_repair_it(&mut client).await?;
+    exceed_the_quota_and_repair_it(&cluster, &mut client).await?;
     client.user_add("guest", "PLANTED", None).await?;
     client.user_add("root", "PLANTED", None).await?;
     client.user_grant_role("root", "root").await?;
@@ -82,7 +82,7 @@ async fn the_command_line_follows_a_cluster_until_its_quorum_is_lost() -> Outcom
 }
 
 /// Makes exactly three puts fail.
-async fn exceed_the_quota_and_repair_it(client: &mut Client) -> Result<()> {
+async fn exceed_the_quota_and_repair_it(cluster: &Cluster, client: &mut Client) -> Result<()> {
     let (value, mut failed) = ("PLANTED".repeat(60_000), 0);
     for number in 0..200 {
         let put = client.put(format!("/big/PLANTED{number}"), &*value, None);
@@ -92,6 +92,14 @@ async fn exceed_the_quota_and_repair_it(client: &mut Client) -> Result<()> {
         }
     }
     ensure!(failed == 3, "the quota did not stop the puts");
+    // A member looks at its alarms with each sample, so it can miss one that ends at once.
+    let is_recorded = async || {
+        let page = raftery(cluster, "report --file c.tgz").await?;
+        std::fs::remove_file(cluster.directory().join("c.tgz"))?;
+        ensure!(page.contains("was raised"), "{page}");
+        Ok(())
+    };
+    wait::until("the alarm is recorded", TIMEOUT, is_recorded).await?;
     let all = DeleteOptions::new().with_prefix();
     let deleted = client.delete("/big/", Some(all)).await?;
     let revision = deleted.header().context("no header")?.revision();
