@@ -58,7 +58,7 @@ pub(crate) async fn run(command: &ClusterCommand, program: &'static str) -> Resu
     match subject.endpoints(program).await? {
         Some(node) => {
             task.run(&node, login::user(&direct.login)?, program)
-                .await?
+                .await?;
         }
         None => (cluster::run(command, program).await).map_err(|it| subject.advise(it, program))?,
     }

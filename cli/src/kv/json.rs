@@ -103,7 +103,9 @@ fn id(id: u64, is_hex: bool) -> String {
 }
 
 fn object<const N: usize>(fields: [(&str, String); N]) -> String {
-    let set = fields.iter().filter(|it| !ZERO_VALUES.contains(&&*it.1));
+    let set = fields
+        .into_iter()
+        .filter(|it| !ZERO_VALUES.contains(&&*it.1));
     let set = Vec::from_iter(set.map(|(name, value)| format!("\"{name}\":{value}")));
     format!("{{{}}}", set.join(","))
 }
