@@ -262,7 +262,7 @@ fn a_healthy_cluster_has_no_warning() {
                 recent(it).syncs,
                 recent(it).sync_mean_micros,
                 recent(it).sync_p99_micros,
-            ) = (3, 70_000, 256_000)
+            ) = (3, 70_000, 256_000);
         },
         // One slow list of an idle cluster.
         |it| {
@@ -270,7 +270,7 @@ fn a_healthy_cluster_has_no_warning() {
                 recent(it).requests,
                 recent(it).failed_requests,
                 recent(it).p99_micros,
-            ) = (2, 0, 1_000_000)
+            ) = (2, 0, 1_000_000);
         },
         // A burst that briefly waits for memory.
         |it| (recent(it).memory_refusals, recent(it).failed_requests) = (50, 0),
@@ -278,7 +278,7 @@ fn a_healthy_cluster_has_no_warning() {
         |it| {
             it.members
                 .iter_mut()
-                .for_each(|it| it.round_trip_micros = Some(70_000))
+                .for_each(|it| it.round_trip_micros = Some(70_000));
         },
         // Members of 0.10.0.
         |it| (it.recent, it.certificates) = (None, Vec::new()),
