@@ -10,6 +10,7 @@ mod diagnosis;
 mod document;
 pub(crate) mod env;
 mod evidence;
+pub(crate) mod findings;
 pub(crate) mod fleet;
 mod forward;
 mod freshness;
@@ -48,16 +49,21 @@ use self::namespace::Namespace;
 use self::request::Request;
 use self::resource::RaftCluster;
 use self::screen::Screen;
-use crate::args::{ClusterCommand, DirectArgs, KubeArgs, Output, ReportArgs};
+use crate::args::{ClusterCommand, DirectArgs, Failure, KubeArgs, Output, ReportArgs};
 use crate::output;
 use crate::progress::Progress;
-use crate::status::Shown;
 
 /// How often a request is tried if the RaftCluster changes between reading and writing it.
 const ATTEMPTS_MAX: usize = 5;
 
 /// Shows one RaftCluster.
 type Report = fn(&RaftCluster, &Freshness<'_>, &mut Screen);
+
+/// The status at one moment.
+pub(crate) struct Shown {
+    pub(crate) text: String,
+    pub(crate) failure: Option<Failure>,
+}
 
 pub(crate) async fn run(command: &ClusterCommand, program: &'static str) -> Result<()> {
     match command {

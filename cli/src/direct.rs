@@ -1,4 +1,4 @@
-//! `raftery status`, `members` and `transfer` for endpoints. They ask the members, and show the console's overview.
+//! `raftery members` and `transfer` for endpoints. They query the members, and use the console's overview.
 
 use std::io::{self, Write};
 use std::rc::Rc;
@@ -9,30 +9,17 @@ use raftery_client::{User, describe, is_denial};
 use raftery_console::{Cluster, Level, MemberRow, Overview};
 use raftery_proto::etcdserverpb::MoveLeaderRequest;
 use raftery_proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use serde_json::{Value, json};
 
 use crate::args::{ClusterCommand, KubeArgs, NodeArgs, Output};
-use crate::cluster::screen::{self, Screen};
+use crate::cluster::findings::{answers_at, document, leader, members};
+use crate::cluster::screen::Screen;
 use crate::node::within;
-use crate::output::{self, format_bytes, printable};
+use crate::output::{self, printable};
 use crate::progress::Progress;
 use crate::subject::Subject;
-use crate::{cluster, console, findings, login, status};
+use crate::{cluster, console, login, status};
 
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(30);
-
-type Column = screen::Column<MemberRow>;
-
-const MEMBER: Column = ("MEMBER", |m| Some(m.name.clone()));
-const ID: Column = ("ID", |m| Some(m.id.to_string()));
-const ROLE: Column = ("ROLE", |m| Some(m.role.to_owned()));
-const STATE: Column = ("STATE", |m| Some(m.state.title.clone()));
-const SCORE: Column = ("SCORE", |m| Some(m.score?.to_string()));
-const SLOWNESS: Column = ("SLOWNESS", |m| Some(m.fast_score?.to_string()));
-const FREE: Column = ("FREE", |m| Some(format_bytes(m.disk?.0.cast_signed())));
-const VERDICT: Column = ("LAST VERDICT", last_verdict);
-const VERSION: Column = ("VERSION", |m| m.version.clone());
-const ADDRESS: Column = ("ADDRESS", |m| m.address.clone());
 
 /// Passes the command on to Kubernetes, unless it means endpoints.
 pub(crate) async fn run(command: &ClusterCommand, program: &'static str) -> Result<bool> {
@@ -90,106 +77,6 @@ impl Task<'_> {
         });
         Ok(writeln!(io::stdout(), "{}", text.await?.trim_end())?)
     }
-}
-
-/// `edit` gets each text that may repeat an error.
-pub(crate) fn status_with(overview: &Overview, edit: impl Fn(&str) -> String, screen: &mut Screen) {
-    let writes = &overview.writes;
-    screen.paragraph("Cluster: ", &overview.title);
-    screen.paragraph(
-        "Writes:  ",
-        &format!("{}. {}", writes.title, edit(&writes.text)),
-    );
-    if let Some(storage) = &overview.storage {
-        let [data, quota] =
-            [storage.total_bytes, storage.quota_bytes].map(|it| format_bytes(it.cast_signed()));
-        let keys = output::count(storage.keys, "key");
-        let text = format!(
-            "{data} of data, {quota} quota, {keys}, revision {}",
-            storage.revision
-        );
-        screen.paragraph("Storage: ", &text);
-    }
-    if let Some(backup) = overview
-        .backup
-        .as_ref()
-        .filter(|it| it.level == Level::Good)
-    {
-        screen.paragraph(
-            "Backup:  ",
-            &format!("{}. {}", backup.title, edit(&backup.text)),
-        );
-    }
-    let expiries = overview
-        .members
-        .iter()
-        .filter_map(|it| it.certificate_expiry_ms);
-    if let Some(first) = expiries.min() {
-        let date = output::format_date(first - first % 1_000);
-        screen.paragraph(
-            "TLS:     ",
-            &format!("the first certificate to expire is valid until {date}"),
-        );
-    }
-    screen.section();
-    table(
-        overview,
-        &[MEMBER, ROLE, STATE, SCORE, SLOWNESS, FREE, VERDICT],
-        screen,
-    );
-    findings::show(overview, edit, screen);
-}
-
-fn members(overview: &Overview, screen: &mut Screen) {
-    let columns = [MEMBER, ID, ROLE, STATE, SCORE, SLOWNESS, VERSION, ADDRESS];
-    table(overview, &columns, screen);
-}
-
-fn table(overview: &Overview, columns: &[Column], screen: &mut Screen) {
-    if !overview.members.is_empty() {
-        screen.columns(columns, &overview.members);
-    }
-}
-
-/// Programs read this: fields may be added, but never renamed or removed.
-pub(crate) fn document(overview: &Overview) -> Value {
-    let member = |member: &MemberRow| {
-        json!({
-            "name": member.name,
-            "id": member.id,
-            "role": member.role,
-            "address": member.address,
-            "answers": answers_at(member).is_some(),
-            "state": member.state,
-            "score": member.score,
-            "fastScore": member.fast_score,
-            "lastVerdict": last_verdict(member),
-            "shedsClients": member.is_shedding,
-            "lagEntries": member.lag_entries,
-            "diskFreeBytes": member.disk.map(|(free, _)| free),
-            "version": member.version,
-            "vitals": member.vitals,
-            "certificateExpiry": member.certificate_expiry_ms.map(output::format_date),
-        })
-    };
-    let storage = overview.storage.as_ref().map(|it| {
-        json!({"dataBytes": it.total_bytes, "quotaBytes": it.quota_bytes, "keys": it.keys, "revision": it.revision})
-    });
-    json!({
-        "writable": overview.writes.level == Level::Good,
-        "writes": overview.writes,
-        "leader": leader(overview).map(|member| &member.name),
-        "bestSurvivor": overview.best_survivor,
-        "backup": overview.backup,
-        "storage": storage,
-        "members": Value::from_iter(overview.members.iter().map(member)),
-        "findings": overview.findings,
-    })
-}
-
-/// Returns the address at which this very member has answered. An advertised one may lead to another cluster.
-pub(crate) fn answers_at(member: &MemberRow) -> Option<&str> {
-    member.version.as_ref().and(member.address.as_deref())
 }
 
 async fn transfer(cluster: &dyn Cluster, overview: &Overview, wanted: &str) -> Result<String> {
@@ -256,13 +143,4 @@ fn find_member<'a>(overview: &'a Overview, wanted: &str) -> Result<&'a MemberRow
         [] => bail!("no member has the name or ID {wanted:?}; the members are {known}"),
         _ => bail!("{wanted:?} is ambiguous; name the ID of one of {known}"),
     }
-}
-
-pub(crate) fn leader(overview: &Overview) -> Option<&MemberRow> {
-    overview.members.iter().find(|it| it.role == "Leader")
-}
-
-fn last_verdict(member: &MemberRow) -> Option<String> {
-    let (points, reason) = member.verdict.as_ref()?;
-    Some(format!("{points:+} {reason}"))
 }

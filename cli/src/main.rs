@@ -19,7 +19,6 @@ mod backup;
 mod cluster;
 mod console;
 mod direct;
-mod findings;
 mod import;
 mod incident;
 mod kv;

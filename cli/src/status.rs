@@ -11,20 +11,15 @@ use tokio::time::sleep;
 
 use crate::args::{ClusterCommand, DirectArgs, Failure, KubeArgs, Output, ReportArgs, StatusArgs};
 use crate::cluster::screen::Screen;
+use crate::cluster::{Shown, findings};
 use crate::progress::Progress;
 use crate::subject::Subject;
-use crate::{cluster, console, direct, login, output};
+use crate::{cluster, console, login, output};
 
 const WATCH_PERIOD: Duration = Duration::from_secs(2);
 /// Each round opens a port-forward to each pod.
 const KUBERNETES_WATCH_PERIOD: Duration = Duration::from_secs(5);
 const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
-
-/// The status at one moment.
-pub(crate) struct Shown {
-    pub(crate) text: String,
-    pub(crate) failure: Option<Failure>,
-}
 
 /// Returns false if `--exit-code` applies.
 pub(crate) async fn run(
@@ -103,9 +98,9 @@ async fn watch_endpoints(
 
 fn show(monitor: &Monitor, format: Output, program: &'static str) -> Result<Shown> {
     let overview = monitor.overview();
-    let text = output::format(format, &direct::document(&overview), |_| {
+    let text = output::format(format, &findings::document(&overview), |_| {
         let mut screen = Screen::new(program, &KubeArgs::default());
-        direct::status_with(&overview, str::to_owned, &mut screen);
+        findings::status_with(&overview, str::to_owned, &mut screen);
         screen.text()
     })?;
     let failure = match overview.writes.level {

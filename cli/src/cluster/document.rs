@@ -4,10 +4,10 @@
 use serde_json::{Value, json};
 
 use super::advice::next_action;
+use super::findings;
 use super::freshness::Freshness;
 use super::resource::RaftCluster;
 use super::screen::Screen;
-use crate::direct;
 
 /// `screen` adapts the suggested commands to the user's program and context.
 pub(super) fn document(cluster: &RaftCluster, freshness: &Freshness<'_>, screen: &Screen) -> Value {
@@ -40,7 +40,7 @@ pub(super) fn document(cluster: &RaftCluster, freshness: &Freshness<'_>, screen:
         "pending": Vec::from_iter(cluster.pending_requests()),
         "plan": status.plan,
         "next": screen.adapt_commands(&next_action(cluster, freshness)),
-        "diagnosis": freshness.overview().map(direct::document),
+        "diagnosis": freshness.overview().map(findings::document),
         "diagnosisError": freshness.diagnosis.and_then(|it| it.as_ref().err()),
         "staleness": {
             "stale": freshness.is_stale(),

@@ -2,11 +2,11 @@
 
 use super::advice::next_action;
 use super::backup;
+use super::findings;
 use super::freshness::Freshness;
 use super::origin::{Import, Recovery, Survivor};
 use super::resource::{Alarm, Condition, Member, RaftCluster, Rollout, Status, Storage};
 use super::screen::{self, Screen};
-use crate::findings;
 use crate::output::format_bytes;
 
 type Column = screen::Column<Member>;

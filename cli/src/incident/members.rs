@@ -17,8 +17,8 @@ use tonic::{Code, Status};
 
 use super::dossier::{Content, Dossier};
 use super::ledger;
+use crate::cluster::findings;
 use crate::cluster::supervised::SupervisedCluster;
-use crate::direct;
 use crate::node::{get_page, within};
 use crate::progress::Progress;
 
@@ -123,7 +123,7 @@ impl Members {
                 false => member.name.clone(),
             };
             dossier.names.insert(member.id, member.name.clone());
-            match direct::answers_at(member) {
+            match findings::answers_at(member) {
                 Some(address) => addresses.push((name, address.to_owned())),
                 None => {
                     let cause = member.state.title.to_lowercase();
@@ -134,7 +134,7 @@ impl Members {
             }
         }
         if let Some(overview) = &overview {
-            dossier.add("status.json", Content::Json(direct::document(overview)));
+            dossier.add("status.json", Content::Json(findings::document(overview)));
         }
         dossier.overview = overview;
         // Metrics and ledger need no login, and older members have them too.

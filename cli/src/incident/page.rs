@@ -10,8 +10,8 @@ use self::format::{and, date, heading};
 use super::dossier::Dossier;
 use super::redact::Redactor;
 use crate::args::KubeArgs;
+use crate::cluster::findings;
 use crate::cluster::screen::Screen;
-use crate::direct;
 
 const HOUR_MS: u64 = 3_600_000;
 /// A member keeps its samples and its ledger for this long.
@@ -30,7 +30,7 @@ pub(super) fn first_page(dossier: &Dossier, redactor: &Redactor, program: &'stat
     if let Some(overview) = &dossier.overview {
         heading("CURRENT STATUS", screen);
         // Wrapping would part a secret from the name by which it is found.
-        direct::status_with(overview, |text| redactor.text(text), screen);
+        findings::status_with(overview, |text| redactor.text(text), screen);
     }
     let moments = timeline::moments(dossier, redactor);
     unhealthy::show(dossier, &moments, screen);

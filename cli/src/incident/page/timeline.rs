@@ -4,8 +4,8 @@ use raftery_behaviour::MemberId;
 
 use super::format::{clock, date, heading, latency, length};
 use super::requests;
+use crate::cluster::findings;
 use crate::cluster::screen::Screen;
-use crate::direct;
 use crate::incident::dossier::Dossier;
 use crate::incident::periods::{self, Alarm, Period};
 use crate::incident::redact::Redactor;
@@ -93,7 +93,7 @@ pub(super) fn outages(dossier: &Dossier) -> Vec<Outage> {
 
 fn lasting_outage(dossier: &Dossier) -> Option<Outage> {
     let (_, at_ms) = dossier.story.span()?;
-    let has_leader = (dossier.overview.as_ref()).map(|it| direct::leader(it).is_some());
+    let has_leader = (dossier.overview.as_ref()).map(|it| findings::leader(it).is_some());
     let since = clock(at_ms);
     let text = match has_leader {
         Some(false) => format!(
