@@ -23,7 +23,7 @@
   const NAME = /(?<=--)[a-z-]+|\b[a-z]+(_[a-z]+)+/g;
   const SYNONYMS = [
     "member node peer pod instance machine master replica follower",
-    "crash panic fatal die died dead killed segfault exit terminate",
+    "crash crashloop panic fatal die died dead killed segfault exit terminate",
     "hang stuck forever block freeze frozen unresponsive stall timeout",
     "cannot fail failure broken break",
     "down unavailable outage unhealthy stop",
@@ -107,11 +107,11 @@
 
   /**
    * Returns the terms that may stand for a term of the query: its synonyms, or else its completions.
-   * @type {(term: string, isBeingTyped: boolean) => string[]}
+   * @type {(term: string, isIncomplete: boolean) => string[]}
    */
-  function alternatives(term, isBeingTyped) {
+  function alternatives(term, isIncomplete) {
     const synonyms = SYNONYMS.filter((group) => group.includes(term)).flat();
-    if (synonyms.length > 0 || !isBeingTyped) return synonyms;
+    if (synonyms.length > 0 || !isIncomplete) return synonyms;
     // A word that is almost complete can be longer than its stem, as "certifica" is longer than "certif".
     const stem = vocabulary.has(term) ? term : term.slice(0, Math.max(6, term.length - 3));
     return [...vocabulary].filter((word) => word.startsWith(stem));
@@ -137,10 +137,12 @@
       vocabulary = new Set(entries.flatMap(({ counts }) => [...counts.keys()].filter((term) => !term.includes(" "))));
     }
     const words = stems(query);
+    /** @param {string} term */
+    const mayBeAbbreviated = (term) => term === words.at(-1) || (term.length >= 8 && words.includes(term));
     const results = entries.map((entry) => ({ ...entry, count: 0, score: 0 }));
     for (const term of new Set(terms(query))) {
-      const isBeingTyped = term === words.at(-1) && (words.length <= 2 || !vocabulary.has(term));
-      const others = alternatives(term, isBeingTyped).filter((word) => word !== term);
+      const isIncomplete = vocabulary.has(term) ? term === words.at(-1) && words.length <= 2 : mayBeAbbreviated(term);
+      const others = alternatives(term, isIncomplete).filter((word) => word !== term);
       for (const result of results) {
         const other = Math.max(0, ...others.map((word) => result.counts.get(word) ?? 0));
         result.count = (result.counts.get(term) ?? 0) + WEIGHT.synonym * other;

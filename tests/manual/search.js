@@ -6,6 +6,7 @@ const fs = require("node:fs");
 const vm = require("node:vm");
 
 const ANSWERS = {
+  "etcd runs into a crashloop and couldn't recover": "troubleshoot.html#a-member-crashes",
   "etcd cannot join the cluster": "troubleshoot.html#a-member-cannot-join",
   "etcd crashes at startup": "troubleshoot.html#a-member-crashes",
   "etcdserver: mvcc: database space exceeded": "runbooks.html#rafterynospace",
