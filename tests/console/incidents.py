@@ -59,7 +59,7 @@ def test_a_full_database_is_charted_and_links_to_its_runbook(machine, browser):
     browser.click("nav a", "Overview")
     wait_for("an error rate", lambda: any(it["Error rate"] not in ["–", "0 %"] for it in browser.rows("Members")))
     browser.click("a.runbook", "RafteryNoSpace")
-    browser.shows("etcdctl compaction", ".manual pre")
+    browser.shows("kubectl raftery status demo", ".manual pre")
     assert browser.text(".manual h2") == "RafteryNoSpace"
     browser.click(".manual a", "Find the largest prefixes")
     browser.shows("RafteryQuotaNearlyFull", ".manual h2")
