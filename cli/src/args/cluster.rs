@@ -30,7 +30,7 @@ Examples:
   raftery status -A               one line for each RaftCluster of all namespaces
   raftery status raftcluster/demo -o json
   raftery status demo --watch     updates the status until you press Ctrl-C
-  raftery status demo --exit-code in a script: fails if the cluster has a problem
+  raftery status --exit-code      fails if the cluster has a problem
   raftery status --endpoint node-1:2379
                                   without Kubernetes; it finds the other members")]
     Status {

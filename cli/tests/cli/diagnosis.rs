@@ -7,7 +7,7 @@ use raftery_proto::insight::{MemberResponse, Peer, Process, Sample};
 use serde_json::{Value, json};
 use tonic::Code;
 
-use crate::member::{answer, sending};
+use crate::member::{answer, sending, snapshot};
 use crate::mock::{certificates_for, printed, raftery, serve};
 use crate::port_forward::{SERVICE, api_server, secret, serve_member};
 
@@ -36,7 +36,7 @@ async fn cluster(sync_micros: u32) -> Result<String> {
     let describe = post(async move || answer(&[view], Code::Ok));
     let member = Router::new().route("/raftery.insight.v1.Insight/Member", describe);
     let own = certificates_for(SERVICE)?;
-    let port = serve_member(member.merge(sending(b"", 1, true)), &own, true).await?;
+    let port = serve_member(member.merge(sending(&snapshot(&[]), 1, true)), &own, true).await?;
     serve(api_server(
         &json!({}),
         json!({"demo-client": secret(&own)}),
@@ -61,7 +61,7 @@ async fn slow_disks_of_a_raft_cluster_are_a_problem() -> Result<()> {
         text.contains("Next:    Resolve the problem \"Slow disk on demo-2\""),
         "{text}"
     );
-    let command = text.split('`').nth(1).unwrap();
+    let command = text.rsplit('`').nth(1).unwrap();
     assert!(
         command.starts_with("raftery report demo -n shop --kubeconfig "),
         "{text}"

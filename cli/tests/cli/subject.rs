@@ -18,7 +18,7 @@ async fn variables_count_only_if_there_is_no_raft_cluster() -> Result<()> {
             .await?;
     let (empty, other) = (listing(json!([])).await?, serve(Router::new()).await?);
     let failing = serve(Router::new().fallback(failure(StatusCode::UNAUTHORIZED))).await?;
-    let (typed, at_endpoint) = (format!("status --endpoint {other}"), "no client port");
+    let (typed, at_endpoint) = (format!("status --endpoint {other}"), "not a client port");
     for (server, line, expected) in [
         (&demo, "status", "RaftCluster /demo"),
         (&demo, "members", "The status lists no members"),
