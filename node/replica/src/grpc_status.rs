@@ -358,7 +358,7 @@ mod tests {
                     bytes_max: 1,
                 },
                 ResourceExhausted,
-                "the answer has 2 bytes; the limit is 1. Request fewer keys at a time, or raise \
+                "the response has 2 bytes; the limit is 1. Request fewer keys at a time, or raise \
                  --max-response-bytes",
             ),
             (
