@@ -15,7 +15,7 @@ pub(crate) struct StatusArgs {
     pub(crate) backup_status: Option<String>,
 }
 
-/// What is wrong with a cluster, from the lesser to the worse.
+/// The conditions that `--exit-code` can check, in order of increasing severity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum Failure {
     /// Anything needs attention.

@@ -25,7 +25,7 @@ pub(super) struct Evidence {
     pub(super) pods: Reading<Vec<Pod>>,
     /// By `NAMESPACE/NAME`. `None` stands for a Lease that does not exist.
     pub(super) leases: BTreeMap<String, Reading<Option<Lease>>>,
-    /// What the members say. Only `status` queries them, and only for a single RaftCluster.
+    /// The diagnosis from the members' responses. Only `status` queries them, and only for a single RaftCluster.
     pub(super) diagnosis: Option<Reading<Overview>>,
 }
 

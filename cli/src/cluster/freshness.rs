@@ -23,7 +23,7 @@ pub(super) struct Freshness<'a> {
     pub(super) unchecked: Vec<String>,
     /// The members' pods, if they could be read.
     pub(super) pods: Option<Vec<&'a Pod>>,
-    /// What the members say, or why they could not be queried.
+    /// The diagnosis from the members' responses, or the reason why they could not be queried.
     pub(super) diagnosis: Option<&'a Result<Overview, String>>,
     cluster: &'a RaftCluster,
     now: Timestamp,

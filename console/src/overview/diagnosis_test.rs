@@ -18,7 +18,7 @@ const DAY_MS: u64 = 86_400_000;
 /// 1971-01-01.
 const NOW_MS: u64 = 365 * DAY_MS;
 
-/// What goes wrong. A function edits the view of each member; m1 is the leader.
+/// The fault to inject. A function edits the view of each member; m1 is the leader.
 enum Fault {
     Members(fn(&mut MemberResponse)),
     /// These members are killed or frozen.

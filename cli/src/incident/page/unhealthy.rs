@@ -15,7 +15,7 @@ use crate::output::{count, format_details};
 
 const EPISODES_MAX: usize = 20;
 const CONSEQUENCES_MAX: usize = 10;
-/// What happens to a member within this time of an episode is listed with it.
+/// An episode lists the events of its member that occur within this time of it.
 const CONSEQUENCE_MS: u64 = 5_000;
 
 pub(super) fn show(dossier: &Dossier, moments: &[Moment], screen: &mut Screen) {

@@ -24,7 +24,7 @@ pub(crate) const CODES: [&str; 17] = [
     "DataLoss", "Unauthenticated",
 ];
 
-/// What is known about a request. It holds no part of the request's message, whose memory no pool counts once the
+/// The outcome and sizes of a request. It holds no part of the request's message, whose memory no pool counts once the
 /// response has begun.
 pub(super) struct Ending {
     pub(super) method: &'static Method,

@@ -1,4 +1,4 @@
-//! What a member tells about itself in its log and through the Insight service.
+//! Tests of the diagnostics in a member's log and in its Insight service.
 
 mod incidents;
 mod keys;
