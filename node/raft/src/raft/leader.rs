@@ -58,6 +58,7 @@ impl Raft {
         self.leave_joint();
         if is_due {
             self.send_heartbeats();
+            self.repeat_timeout_now();
         }
     }
 

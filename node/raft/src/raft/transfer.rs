@@ -87,6 +87,17 @@ impl Raft {
         }
     }
 
+    /// Tells the target of a transfer again. The message may have been lost, and a member that has just started
+    /// ignores it. Otherwise the leader would refuse proposals until it gives up.
+    pub(super) fn repeat_timeout_now(&mut self) {
+        if let Role::Leader(leader) = &self.role
+            && let Some(transfer) = leader.transfer.as_ref().filter(|it| it.is_sent)
+        {
+            self.outbox
+                .send(transfer.to, self.term, MessageBody::TimeoutNow);
+        }
+    }
+
     /// The leader has asked this member to take over. Campaign at once, without a PreVote.
     pub(super) fn on_timeout_now(&mut self, from: MemberId) {
         let Role::Follower(follower) = &self.role else {

@@ -92,11 +92,12 @@ fn no_lease_read_after_timeout_now() {
     c.run();
     assert_eq!(c.count("TimeoutNow"), 1);
     assert_eq!(c.lease(A), None);
-    c.heal();
     c.comment("A gives up the transfer and continues to lead. It gets promises, but has no lease.");
     for _ in 0..=ELECTION_TIMEOUT.as_millis() / HEARTBEAT_INTERVAL.as_millis() {
         c.fire(A);
     }
+    c.heal();
+    c.fire(A);
     assert_eq!(c.status(A).transferee, None);
     assert_eq!(c.lease(A), None);
     c.comment("A read needs a heartbeat round.");

@@ -291,8 +291,8 @@ impl Handle {
         let election_timeout = self.shared.config.election_timeout;
         let transferred = async {
             request_transfer(running, to, is_chosen).await?;
-            // Raft cancels the transfer after an election timeout, so ask again. The request to campaign
-            // may have been lost, or the target may have ignored it because it has just started.
+            // Raft cancels the transfer after an election timeout, so ask again. The target may have been
+            // unreachable or behind for that long.
             loop {
                 let leads = status.wait_for(|status| status.leader == Some(to));
                 let waited = tokio::time::timeout(election_timeout, leads).await;

@@ -159,10 +159,11 @@ async fn round(rng: &mut Rng, restores: u32, totals: &Totals) -> Result<()> {
         rng: rng.fork(),
     };
     let restore = async {
-        // On a busy machine, the first restores may all precede the first user.
+        // On a busy machine, the first restores may all precede the first user, or have only leases that had ended.
         while totals.restores.get() < restores
             || totals.servers_killed.get() < KILLS_MIN
             || totals.users.get() == 0
+            || totals.leases_without_ttl.get() == totals.leases.get()
         {
             restorer.restore_any().await?;
         }
