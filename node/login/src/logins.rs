@@ -15,10 +15,8 @@ use crate::jwt::{self, JwtKeys};
 use crate::passwords::Passwords;
 use crate::simple;
 use crate::tokens::{Reading, Tokens};
-use crate::worker::Worker;
+use crate::worker::{WAIT_MAX, Worker};
 
-/// A login is refused after this time. etcd's clients usually give up after 5 s.
-const LOGIN_TIME_MAX: Duration = Duration::from_secs(4);
 /// How long a login waits for a leader. etcdctl gives up after 2 s.
 const ELECTION_WAIT: Duration = Duration::from_secs(1);
 /// The most passwords that wait for their check. Equal ones count once.
@@ -52,18 +50,16 @@ impl Logins {
     /// # Errors
     /// With etcd's error for a failed login, as a linearizable read, or if too many others log in.
     pub async fn log_in(&self, name: &str, password: &[u8]) -> Result<String, LoginError> {
-        let began = Instant::now();
-        let deadline = began + LOGIN_TIME_MAX;
         let patience = if self.handle.has_leader() {
-            deadline
+            WAIT_MAX
         } else {
-            began + ELECTION_WAIT
+            ELECTION_WAIT
         };
-        match self.catch_up(patience).await {
-            Ok(()) => self.check_password(name, password, deadline).await,
+        match self.catch_up(Instant::now() + patience).await {
+            Ok(()) => self.check_password(name, password).await,
             // Snapshots and serializable reads need no quorum. They return data that is as old as the users here.
             Err(RequestError::NoLeader) => {
-                match self.check_password(name, password, deadline).await {
+                match self.check_password(name, password).await {
                     // The user or the password may be newer.
                     Err(LoginError::Request(
                         RequestError::Auth(AuthError::LoginFailed) | RequestError::PoolFull(_),
@@ -75,12 +71,7 @@ impl Logins {
         }
     }
 
-    async fn check_password(
-        &self,
-        name: &str,
-        password: &[u8],
-        deadline: Instant,
-    ) -> Result<String, LoginError> {
+    async fn check_password(&self, name: &str, password: &[u8]) -> Result<String, LoginError> {
         // The token gets the revision of the hash that is checked. So a change of the password during the
         // check ends the token.
         let auth = self.handle.auth();
@@ -90,18 +81,17 @@ impl Logins {
             .map(|user| user.password.clone().ok_or(LoginError::NoPassword));
         let (key, revision, hash) = (key.clone(), auth.revision(), hash.transpose()?);
         drop(auth);
-        let matches = timeout_at(
-            deadline,
-            self.passwords.matches(name, password, hash.as_ref()),
-        );
-        if !matches.await.map_err(|_| self.passwords.too_busy())?? {
+        if !self
+            .passwords
+            .matches(name, password, hash.as_ref())
+            .await?
+        {
             return Err(AuthError::LoginFailed.into());
         }
         let Some(keys) = &self.tokens.jwt else {
             return Ok(simple::issue(&key, name, revision, now_ms()));
         };
-        let signed = timeout_at(deadline, self.sign(keys, name, revision));
-        signed.await.map_err(|_| self.signing.too_busy())?
+        self.sign(keys, name, revision).await
     }
 
     /// All logins of a user within a second have the same claims, and share one signature.
@@ -129,8 +119,7 @@ impl Logins {
     /// # Errors
     /// If the password is too long, or too many others log in.
     pub async fn hash(&self, name: &str, password: &[u8]) -> Result<PasswordHash, LoginError> {
-        let hash = tokio::time::timeout(LOGIN_TIME_MAX, self.passwords.hash(name, password, None));
-        hash.await.map_err(|_| self.passwords.too_busy())?
+        self.passwords.hash(name, password, None).await
     }
 
     /// Reads a token with what this member has applied. A token that is in use costs no allocation.
@@ -166,7 +155,7 @@ impl Logins {
     /// # Errors
     /// As a linearizable read.
     pub async fn read_latest(&self, token: &[u8]) -> Result<Option<Login>, RequestError> {
-        let caught_up = self.catch_up(Instant::now() + LOGIN_TIME_MAX).await;
+        let caught_up = self.catch_up(Instant::now() + WAIT_MAX).await;
         let auth = self.handle.auth();
         // While authentication is off here, the same request would pass without its token.
         if auth.is_enabled() {

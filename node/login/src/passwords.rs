@@ -140,11 +140,6 @@ impl Passwords {
             .await?;
         Ok(matched.is_some())
     }
-
-    /// Returns the error for a caller that has waited for too long.
-    pub(crate) fn too_busy(&self) -> RequestError {
-        self.worker.too_busy()
-    }
 }
 
 impl Suspects {

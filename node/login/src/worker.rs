@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -22,6 +23,9 @@ const GENERATION_BYTES_MAX: usize = 2 << 20;
 const ENTRY_BYTES: usize = 160;
 /// On a busy core, a job gets a third of the time that another thread gets.
 const NICENESS: i32 = 5;
+
+/// A client's job is refused if it hasn't begun after this time. etcd's clients usually give up after 5 s.
+pub(crate) const WAIT_MAX: Duration = Duration::from_secs(4);
 
 /// A keyed hash.
 type Digest = [u8; 32];
@@ -47,6 +51,8 @@ struct State {
     under_way: HashMap<Digest, (Digest, WeakShared<Job>)>,
     /// The latest result of each subject.
     results: Recent<Digest, Kept>,
+    /// The secret of the job that runs, or that ran last.
+    begun: Option<Digest>,
 }
 
 struct Kept {
@@ -83,6 +89,7 @@ impl Worker {
             state: Mutex::new(State {
                 under_way: HashMap::new(),
                 results: Recent::new(GENERATION_BYTES_MAX),
+                begun: None,
             }),
         })
     }
@@ -113,6 +120,13 @@ impl Worker {
             state.under_way.extend(latest);
             job
         };
+        // A job that has begun is slow because of its cost or a busy machine, and refusing it would help nobody.
+        if self.queue.is_some()
+            && tokio::time::timeout(WAIT_MAX, job.clone()).await.is_err()
+            && self.lock().begun != Some(id.secret)
+        {
+            return Err(RequestError::PoolFull(self.name));
+        }
         job.await.map_err(|()| self.turn.refuse())
     }
 
@@ -120,11 +134,6 @@ impl Worker {
     pub(crate) fn remember(&self, subject: &[&[u8]], secret: &[u8], result: Bytes) {
         let id = self.id_of(subject, secret);
         self.lock().keep(id, result);
-    }
-
-    /// Returns the error for a caller that has waited for too long.
-    pub(crate) fn too_busy(&self) -> RequestError {
-        RequestError::PoolFull(self.name)
     }
 
     fn new_job(
@@ -142,6 +151,7 @@ impl Worker {
             if let Some(result) = worker.lock().result_in_turn(id) {
                 return Ok(Some(result));
             }
+            worker.lock().begun = Some(id.secret);
             let (sender, result) = oneshot::channel();
             // A thread can't regain its priority, so none of Tokio's is used.
             let thread = std::thread::Builder::new().name(worker.name.to_owned());

@@ -32,6 +32,23 @@ fn must_not_run() -> Option<Bytes> {
 }
 
 #[tokio::test]
+async fn only_a_job_that_waits_for_others_is_refused_after_a_while() {
+    let metrics = Metrics::new();
+    let queue = Arc::new(Pool::shared("queue", 8, &metrics));
+    let worker = Worker::new("test", Some(queue), &metrics);
+    let (release, released) = mpsc::channel::<()>();
+    let work = move || released.recv().err().and(DONE);
+    let slow = worker.run(Caller::unique(), &[b"slow"], &[], work);
+    let waiting = async {
+        let refused = (worker.run(Caller::unique(), &[b"waiting"], &[], must_not_run)).await;
+        drop(release);
+        refused
+    };
+    let results = futures::future::join(slow, waiting).await;
+    assert_eq!(results, (Ok(DONE), Err(RequestError::PoolFull("test"))));
+}
+
+#[tokio::test]
 async fn equal_jobs_take_one_place_and_run_once() {
     let (worker, release) = busy_worker(8);
     let run = |work: fn() -> Option<Bytes>| worker.run(Caller::unique(), &[b"equal"], &[], work);

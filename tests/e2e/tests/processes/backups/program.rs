@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use age::secrecy::ExposeSecret;
 use anyhow::{Context, Result, ensure};
@@ -18,6 +19,9 @@ use tempfile::TempDir;
 
 use super::TIMEOUT;
 use super::state::State;
+
+/// Base backups and test restores run at a low priority, so they get a tenth of the CPU time that other tests get.
+const WORK_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// The URL of a backup, with the settings of its commands.
 pub(super) struct Backup {
@@ -169,8 +173,10 @@ impl Backup {
         flags: &[&str],
     ) -> Result<(String, String)> {
         let mut command = tokio::process::Command::from(self.command(verb, cluster)?);
-        let output =
-            tokio::time::timeout(2 * TIMEOUT, command.args(flags).kill_on_drop(true).output());
+        let output = tokio::time::timeout(
+            WORK_TIMEOUT,
+            command.args(flags).kill_on_drop(true).output(),
+        );
         let output = output
             .await
             .with_context(|| format!("{verb} doesn't end"))??;
@@ -321,7 +327,7 @@ impl Runner {
             ensure!(holds(&status), "the status is {status}");
             Ok(status)
         };
-        let waited = wait::until(what, TIMEOUT, check).await;
+        let waited = wait::until(what, WORK_TIMEOUT, check).await;
         Ok(waited.with_context(|| self.process.last_log_lines())?.0)
     }
 
