@@ -45,6 +45,12 @@ end_servers() {
 # The default timeouts are too short for a busy machine. Unlike environment variables, flags let a guide set its own.
 etcdctl() { command etcdctl --dial-timeout=1m --command-timeout=1m "$@"; }
 
+# A reader restores on hosts whose configuration is as without-kubernetes.md has left it. Nodes start only in the background.
+raftery-node() {
+  [[ $* != *--wait-for-import* && $* != *--import-file* ]] || set -- --config-file="$work/installed.yaml" "$@"
+  exec raftery-node "$@"
+}
+
 # start_member NAME: starts a member of the cluster in without-kubernetes.md.
 start_member() {
   raftery-node --config-file="$1.yaml" 2>> "$1.log" &
@@ -91,6 +97,7 @@ trap finish EXIT
 unset "${!ETCDCTL_@}" "${!ETCD_@}" "${!KUBERNETES_@}" RAFTERY_ENDPOINT
 # `raftery status` prefers a RaftCluster to the endpoints.
 export PATH=$RAFTERY_BIN_DIR:$PATH KUBECONFIG=$work/no-kubeconfig
+echo "initial-cluster-state: existing" > "$work/installed.yaml"
 for page in backup.md snapshots.md move-from-etcd.md json.md users.md; do
   mkdir "$work/$page"
   cd "$work/$page"
@@ -121,7 +128,7 @@ ETCDCTL_COMMAND_TIMEOUT=1m follow without-kubernetes.md
 
 place="the start of the replaced member"
 rm -r c
-echo "initial-cluster-state: existing" | tee --append a.yaml b.yaml >> c.yaml
+tee --append a.yaml b.yaml < "$work/installed.yaml" >> c.yaml
 start_member c
 until [ "$(etcdctl member list 2> /dev/null | grep -c ', started, .*, false$')" = 3 ]; do sleep 0.1; done
 
