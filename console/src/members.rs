@@ -40,7 +40,8 @@ impl std::fmt::Display for Unreachable {
         write!(
             f,
             "{}\nNo member has reported its status. Unless the errors above name the cause, check that the \
-             processes are running and not frozen, and read their logs. The members of a new cluster respond once a majority has started.",
+             processes are running and not frozen, and read their logs. The members of a new cluster respond once a majority has started \
+             with --initial-cluster-state=new.",
             self.0
         )
     }

@@ -1,5 +1,6 @@
 //! The two calls that a node without an identity can make on its peers.
 
+use std::error::Error;
 use std::time::Duration;
 
 use raftery_config::NodeConfig;
@@ -14,6 +15,8 @@ use tracing::info;
 
 /// Time for DNS, TCP, TLS and a request. The connection's own limits notice a dead peer sooner.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(8);
+/// The error with which a node of any release responds until it belongs to a cluster.
+const NO_IDENTITY: &str = "this node has no identity yet";
 
 /// Calls peers in the name of this node.
 #[derive(Debug)]
@@ -39,7 +42,11 @@ pub(super) enum Joined {
     NotAdded(String),
     /// The cluster will never accept this disk, for this reason.
     Refused(String),
-    /// The call has failed, and may succeed later.
+    /// The peer belongs to no cluster either.
+    Blank,
+    /// The connection to the peer has failed.
+    Unreachable,
+    /// The call has failed for another reason, and may succeed later.
     NotYet,
 }
 
@@ -104,7 +111,13 @@ impl Calls {
             Code::FailedPrecondition => Joined::Refused(status.message().to_owned()),
             _ => {
                 self.log_failure(url, &status);
-                Joined::NotYet
+                if status.message() == NO_IDENTITY {
+                    Joined::Blank
+                } else if status.source().is_some() {
+                    Joined::Unreachable
+                } else {
+                    Joined::NotYet
+                }
             }
         }
     }

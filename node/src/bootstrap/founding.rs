@@ -109,7 +109,9 @@ impl Founding<'_> {
                 Joined::NotAdded(reason) | Joined::Refused(reason) => {
                     return Err(RunError::JoinRefused { url, reason });
                 }
-                Joined::NotYet => self.ask(peer, None, IDLE_PAUSE),
+                Joined::Blank | Joined::Unreachable | Joined::NotYet => {
+                    self.ask(peer, None, IDLE_PAUSE)
+                }
             },
         }
         Ok(None)

@@ -175,6 +175,20 @@ async fn a_blank_node_hides_its_disk_from_earlier_releases() -> Outcome {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn blank_nodes_that_all_want_to_join_name_the_remedy() -> Outcome {
+    let mut cluster = Cluster::new(3)?;
+    cluster.set("initial-cluster-state", "existing");
+    let majority = &mut cluster.nodes[..2];
+    majority.iter_mut().try_for_each(Node::start)?;
+    for node in &mut *majority {
+        logs(node, "restart all members with --initial-cluster-state=new").await?;
+        node.set("initial-cluster-state", "new");
+    }
+    majority.iter_mut().try_for_each(Node::kill)?;
+    Ok(start_and_serve(majority).await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_joins_under_another_name_for_its_address() -> Outcome {
     let mut cluster = Cluster::started(1).await?;
     let etcdctl = cluster.etcdctl();
