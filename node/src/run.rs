@@ -252,6 +252,7 @@ fn start_member(
     let (running, mut tasks) = start::start(config, data, handle.metrics(), peers)?;
     // This can't fail: a process starts its member only once.
     let _ = handle.running_cell().set(Arc::clone(&running));
+    handle.recall_last_recovery();
     let report_load = handle.clone().report_client_load();
     tasks.others.push(tokio::spawn(report_load));
     for (period, data) in [

@@ -3,6 +3,7 @@
 pub(crate) mod boot_id_key;
 pub(crate) mod boots;
 pub mod identity;
+pub(crate) mod last_recovery;
 pub mod moved;
 pub(crate) mod new_lineage;
 pub(crate) mod playground;

@@ -74,6 +74,13 @@ pub(super) fn actions(dossier: &Dossier) -> Vec<(u64, String)> {
 }
 
 fn describe(dossier: &Dossier, member: &str, action: &Action, times: u64) -> String {
+    if action.method == "ForcedRecovery" {
+        return format!(
+            "Forced recovery: {member} became the only member ({}). Any acknowledged writes that {member} had not \
+             received were lost.",
+            action.subject
+        );
+    }
     let mut subject = with_names(dossier, &action.subject);
     if !subject.is_empty() {
         subject = format!(" ({subject})");

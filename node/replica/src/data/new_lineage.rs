@@ -14,6 +14,7 @@ use raftery_wal::{RecoveredState, Wal};
 use tracing::warn;
 
 use crate::data::identity::random_id;
+use crate::data::last_recovery;
 use crate::error::StartError;
 
 /// Contains the lineage that `--force-new-cluster` has begun and its bump, as long as the node is started
@@ -65,6 +66,7 @@ pub(crate) fn begin_lineage_if_forced(
         &[lineage, bump].map(u64::to_le_bytes).concat(),
     )?;
     let wal = wal.replace(&contents).map_err(StartError::Wal)?;
+    last_recovery::note(config, bump);
     warn!(
         member = %contents.identity.member_id,
         lineage = format!("{lineage:x}"),

@@ -21,6 +21,7 @@ use raftery_wal::{RecoveredState, Wal};
 use tracing::{error, warn};
 
 use crate::data::identity::random_id;
+use crate::data::last_recovery;
 use crate::data::new_lineage::{
     address_commands, append_committed, continue_alone, ending_commands,
 };
@@ -103,6 +104,7 @@ pub(crate) fn recover_if_requested(
             Ok(alone) => {
                 log = append_committed(alone, commands).map_err(StateError::from)?;
                 wal = wal.replace(&log).map_err(StartError::Wal)?;
+                last_recovery::note(config, bump.try_into().map_or(0, u64::from_le_bytes));
                 warn!(
                     member = %log.identity.member_id,
                     lineage = format!("{lineage:x}"),

@@ -4,6 +4,7 @@ use raftery_raft::MemberId;
 use tracing::warn;
 
 use super::Handle;
+use crate::data::last_recovery;
 use crate::data::moved::MovedMember;
 use crate::data::recovery::{RecoverError, record_request};
 use crate::tasks::driver::Input;
@@ -47,6 +48,13 @@ impl Handle {
             Ok(())
         });
         recorded.await.map_err(std::io::Error::other)?
+    }
+
+    /// Adds this member's last forced recovery to its administrative actions. This blocks.
+    pub fn recall_last_recovery(&self) {
+        if let Some(action) = last_recovery::action(self.config()) {
+            self.actions().record(action);
+        }
     }
 
     /// Ends this member, because another one has continued alone.

@@ -77,6 +77,15 @@ pub(crate) fn isolated(program: &Path) -> Command {
     command
 }
 
+/// Returns the summary of `raftery report` as one line.
+pub(crate) async fn report(node: &Node) -> Result<String> {
+    let directory = tempfile::tempdir()?;
+    let mut command = isolated(&environment::raftery()?);
+    command.args(["report", "--endpoint", &node.client_url()]);
+    command.current_dir(directory.path());
+    Ok(Vec::from_iter(run(command).await?.split_whitespace()).join(" "))
+}
+
 async fn run(command: Command) -> Result<String> {
     process::run(&mut command.into()).await
 }

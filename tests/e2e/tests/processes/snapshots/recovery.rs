@@ -10,7 +10,7 @@ use tonic::Code;
 
 use super::history::write_random;
 use super::view::{Digest, View, watch};
-use super::{BUMP, TIMEOUT, channel};
+use super::{BUMP, TIMEOUT, channel, report};
 use crate::data_directory::exit_code;
 
 const EXIT_REMOVED: i32 = 10;
@@ -84,6 +84,7 @@ async fn the_best_survivor_continues_and_the_old_majority_ends() -> Outcome {
     new.serves(TIMEOUT).await?;
     after.check(&cluster.nodes[1..]).await?;
     after.check(&lost[..1]).await?;
+    check_reported(&cluster.nodes[1]).await?;
 
     // The new member, too, ends a member of the old lineage.
     cluster.nodes[1].kill()?;
@@ -154,6 +155,7 @@ async fn a_managed_survivor_continues_when_the_operator_asks() -> Outcome {
 
     survivor.start()?;
     survivor.serves(TIMEOUT).await?;
+    check_reported(survivor).await?;
     assert_eq!(exit_code(returning).await?, Some(EXIT_REMOVED));
     std::fs::remove_dir_all(&returning.data)?;
     returning.start()?;
@@ -164,6 +166,15 @@ async fn a_managed_survivor_continues_when_the_operator_asks() -> Outcome {
         [old.lineage]
     );
     after.check(&cluster.nodes[2..]).await?;
+    Ok(())
+}
+
+/// Checks that a report lists the recovery once, although the survivor has restarted since.
+async fn check_reported(survivor: &Node) -> Result<()> {
+    let (page, name) = (report(survivor).await?, &survivor.name);
+    let line =
+        format!("Forced recovery: {name} became the only member (revision bumped by {BUMP})");
+    ensure!(page.matches(&line).count() == 1, "{page}");
     Ok(())
 }
 
