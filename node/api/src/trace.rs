@@ -1,5 +1,5 @@
 //! The facts about a request that only its service knows. The service notes them here, and the request's meter takes
-//! them. Noting them takes no lock, allocates nothing and copies no key.
+//! them. Noting them takes no lock and copies no key.
 
 use std::cell::RefCell;
 
@@ -17,6 +17,8 @@ pub(crate) struct Trace {
     pub(crate) keys: Option<u64>,
     /// Sending a large response can make a request slow after its service has finished.
     pub(crate) has_large_response: bool,
+    /// The subject of an administrative action that depends on the result of the request.
+    pub(crate) subject: Option<Box<str>>,
 }
 
 /// Runs `call` with an empty trace. The trace is also available while a canceled `call` is dropped.
@@ -34,6 +36,10 @@ pub(crate) fn note_keys(keys: i64) {
 
 pub(crate) fn note_large_response() {
     note(|trace| trace.has_large_response = true);
+}
+
+pub(crate) fn note_subject(subject: String) {
+    note(|trace| trace.subject = Some(subject.into()));
 }
 
 /// Returns the trace of the enclosing [`scope`], and leaves an empty one.

@@ -81,6 +81,10 @@ fn describe(dossier: &Dossier, member: &str, action: &Action, times: u64) -> Str
             action.subject
         );
     }
+    let (method, client) = (method(&action.method), client(action.client.as_ref()));
+    if let Some(event) = import_event(method, action, times) {
+        return format!("{event}. The request was sent by {client} to {member}.");
+    }
     let mut subject = with_names(dossier, &action.subject);
     if !subject.is_empty() {
         subject = format!(" ({subject})");
@@ -93,8 +97,24 @@ fn describe(dossier: &Dossier, member: &str, action: &Action, times: u64) -> Str
         0 | 1 => String::new(),
         times => format!(", the last of {times} such requests"),
     };
-    let (method, client) = (method(&action.method), client(action.client.as_ref()));
     format!("{method}{subject} {result}, sent by {client} to {member}{repeated}.")
+}
+
+/// Describes a step of an import, a restore or a migration. Returns `None` for other actions.
+fn import_event(method: &str, action: &Action, times: u64) -> Option<String> {
+    let what = match method {
+        "Step" => "An import or restore",
+        "Move" => "A migration from etcd",
+        _ => return None,
+    };
+    Some(match (&*action.code, &*action.subject) {
+        ("OK", "begin") if times > 1 => format!("{what} was resumed"),
+        ("OK", "begin") => format!("{what} began"),
+        ("OK", "seal") => format!("{what} had copied all data, and sealed this cluster"),
+        ("OK", "cancel") => format!("{what} was cancelled"),
+        ("OK", other) => format!("{what} finished{}", other.strip_prefix("finish")?),
+        (code, verb) => format!("{what} failed to {verb} with {code}"),
+    })
 }
 
 /// Replaces each `member ID` with the member's name.

@@ -64,7 +64,8 @@ impl Ending {
         };
         (self.request_bytes, self.keys) = (message.len() as u64, trace.keys);
         if self.method.right != Right::Content {
-            if let Some(subject) = summary::subject(self.method, &message) {
+            let noted = trace.subject.map(String::from);
+            if let Some(subject) = noted.or_else(|| summary::subject(self.method, &message)) {
                 self.details().subject = Some(subject);
             }
         } else if (may_be_reported || trace.has_large_response) && !message.is_empty() {

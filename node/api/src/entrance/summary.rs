@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use prost::Message;
-use prost::encoding::{DecodeContext, decode_key, skip_field};
 use raftery_config::parse_url;
 use raftery_proto::etcdserverpb as pb;
 use raftery_proto::etcdserverpb::alarm_request::AlarmAction;
@@ -12,8 +11,6 @@ use crate::methods::Method;
 
 /// Keys are truncated to this length.
 const KEY_BYTES_MAX: usize = 256;
-/// The numbers of the fields of `MoveRequest` whose steps change something.
-const MOVE_STEP_FIELDS: std::ops::RangeInclusive<u32> = 3..=9;
 
 /// Returns copies of the key and the range end of a get, a put or a delete, or of the first range of a transaction.
 /// Returns `None` for other methods, and for a malformed message.
@@ -43,7 +40,7 @@ fn first_range(op: &Op) -> Option<[&[u8]; 2]> {
 }
 
 /// Returns the subject of an administrative request, which contains no key and no password. Returns `None` for all
-/// other requests.
+/// other requests, and for the steps of imports, whose service notes their subjects.
 pub(super) fn subject(method: &Method, message: &Bytes) -> Option<String> {
     let member = |id: u64| format!("member {id:x}");
     let user = |name: String| format!("user {name}");
@@ -80,8 +77,7 @@ pub(super) fn subject(method: &Method, message: &Bytes) -> Option<String> {
         "RoleRevokePermission" => {
             role(decode::<pb::AuthRoleRevokePermissionRequest>(message)?.role)
         }
-        "AuthEnable" | "AuthDisable" | "Defragment" | "Snapshot" | "Step" => String::new(),
-        "Move" => changes_import(message).then(String::new)?,
+        "AuthEnable" | "AuthDisable" | "Defragment" | "Snapshot" => String::new(),
         _ => return None,
     })
 }
@@ -99,25 +95,12 @@ fn alarm_change(request: &pb::AlarmRequest) -> Option<String> {
     })
 }
 
-/// Reads only the field numbers of a `MoveRequest`, since a step can contain megabytes of records.
-fn changes_import(mut message: &[u8]) -> bool {
-    let mut numbers = std::iter::from_fn(|| {
-        let (number, kind) = decode_key(&mut message).ok()?;
-        skip_field(kind, number, &mut message, DecodeContext::default()).ok()?;
-        Some(number)
-    });
-    numbers.any(|number| MOVE_STEP_FIELDS.contains(&number))
-}
-
 fn decode<M: Message + Default>(message: &Bytes) -> Option<M> {
     M::decode(message.clone()).ok()
 }
 
 #[cfg(test)]
 mod tests {
-    use raftery_proto::imports::move_request::Step;
-    use raftery_proto::imports::{Begin, MoveRequest};
-
     use super::*;
     use crate::methods::{METHODS, Right};
 
@@ -156,22 +139,5 @@ mod tests {
             Vec::from_iter(others.map(Method::name)),
             ["Downgrade", "UserList", "RoleList", "Clients", "Requests"]
         );
-    }
-
-    #[test]
-    fn asking_for_the_state_of_a_migration_is_no_action() {
-        for (step, is_action) in [
-            (None, false),
-            (Some(Step::HashRevision(5)), false),
-            (Some(Step::Begin(Begin {})), true),
-        ] {
-            let request = MoveRequest {
-                source_id: 1,
-                attempt: 2,
-                step,
-            };
-            let found = subject(method("Move"), &request.encode_to_vec().into());
-            assert_eq!(found.is_some(), is_action);
-        }
     }
 }

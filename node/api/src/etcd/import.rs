@@ -1,8 +1,11 @@
 //! The service through which data enters a new cluster.
 
+mod milestone;
 mod moving;
 
 use raftery_proto::imports::import_server::Import;
+use raftery_proto::imports::move_request::Step as MoveStep;
+use raftery_proto::imports::move_state::Phase;
 use raftery_proto::imports::step_request::Step;
 use raftery_proto::imports::{self as pb, Position};
 use raftery_replica::error::RequestError;
@@ -13,6 +16,8 @@ use raftery_state::{ImportSource, ImportStep, LEASE_TTL_MAX_S};
 use raftery_store::{ImportedPut, ImportedWrite};
 use tonic::{Request, Response, Status};
 
+use self::milestone::Milestone;
+
 pub(crate) struct ImportService(pub(crate) Handle);
 
 #[tonic::async_trait]
@@ -21,18 +26,45 @@ impl Import for ImportService {
         &self,
         request: Request<pb::StepRequest>,
     ) -> Result<Response<pb::Progress>, Status> {
-        import_step(self.0.clone(), request.into_inner())
-            .await
-            .map(Response::new)
+        let request = request.into_inner();
+        let milestone = match (request.source, &request.step) {
+            (Some(_), Some(Step::Begin(_) | Step::BeginWithUsers(_))) => Some(Milestone::Begin),
+            (Some(source), Some(Step::Finish(_) | Step::FinishWithUsers(_))) => {
+                let revision = source.revision.saturating_add_unsigned(source.bump);
+                Some(Milestone::Finish { revision })
+            }
+            (None, _) | (_, None | Some(Step::Records(_) | Step::Leases(_))) => None,
+        };
+        let result = import_step(self.0.clone(), request).await;
+        if let Some(milestone) = milestone {
+            milestone.note(result.as_ref().map(|it| it.is_finished));
+        }
+        result.map(Response::new)
     }
 
     async fn r#move(
         &self,
         request: Request<pb::MoveRequest>,
     ) -> Result<Response<pb::MoveState>, Status> {
-        moving::step(&self.0, request.into_inner())
-            .await
-            .map(Response::new)
+        let request = request.into_inner();
+        let milestone = request.step.as_ref().and_then(|step| match step {
+            MoveStep::Begin(_) => Some(Milestone::Begin),
+            MoveStep::Seal(_) => Some(Milestone::Seal),
+            MoveStep::Cancel(_) => Some(Milestone::Cancel),
+            // Waiting clients raise the revision as soon as this step is applied.
+            MoveStep::Finish(_) => Some(Milestone::Finish {
+                revision: self.0.header().revision,
+            }),
+            MoveStep::Writes(_)
+            | MoveStep::Hold(_)
+            | MoveStep::Leases(_)
+            | MoveStep::HashRevision(_) => None,
+        });
+        let result = moving::step(&self.0, request).await;
+        if let Some(milestone) = milestone {
+            milestone.note(result.as_ref().map(|it| it.phase() == Phase::Open));
+        }
+        result.map(Response::new)
     }
 }
 

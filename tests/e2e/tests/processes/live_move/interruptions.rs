@@ -18,7 +18,7 @@ use super::rig::Rig;
 use super::tap::{Moment, Tap};
 use crate::snapshots::etcds::Etcd;
 use crate::snapshots::history::write_large;
-use crate::snapshots::{channel, start_waiting};
+use crate::snapshots::{channel, report, start_waiting};
 
 /// A base with these values takes four steps or more.
 const LARGE_VALUES: usize = 16;
@@ -161,7 +161,26 @@ async fn a_mover_is_killed_after_its_switch_command() -> Outcome {
     trial.kill_mover(Moment::Switched).await?;
     let switch = trial.rig.switch()?;
     assert!(trial.rig.run(&[&switch], 1).await?.contains("--finish"));
+    let revision = trial
+        .rig
+        .state()
+        .await?
+        .position
+        .unwrap_or_default()
+        .revision;
     trial.rig.run(&["--finish"], 0).await?;
+    let page = report(&trial.rig.target.nodes[0]).await?;
+    let finished = format!("finished at revision {revision}.");
+    for event in ["began", "was cancelled", &finished] {
+        assert!(
+            page.contains(&format!("A migration from etcd {event}")),
+            "{page}"
+        );
+    }
+    assert!(
+        !page.contains("failed with") && !page.contains("failed to"),
+        "{page}"
+    );
     Ok(trial.check().await?)
 }
 

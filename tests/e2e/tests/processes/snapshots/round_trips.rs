@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::etcds::Etcd;
 use super::history::{compact, revision_of, write_random};
 use super::view::View;
-use super::{import, isolated, run, start, start_waiting, text};
+use super::{import, isolated, report, run, start, start_waiting, text};
 
 /// The etcd at the end of one trip is the source of the next. After so many trips, an empty one takes its place.
 const TRIPS_IN_A_ROW: usize = 5;
@@ -141,5 +141,25 @@ async fn check_status(file: &Path, expected: &Value) -> Result<()> {
             "{field}: {found} instead of {expected}"
         );
     }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_report_lists_an_import_without_its_probes() -> Outcome {
+    let (source, mut target) = (Cluster::started(1).await?, Cluster::new(1)?);
+    source.nodes[0].client().await?.put("key", "", None).await?;
+    let file = source.directory().join("snapshot.db");
+    let save = ["snapshot", "save", &text(&file)];
+    source.etcdctl().run(&save).await?;
+    start_waiting(&mut target).await?;
+    import(&target.nodes[0], &file, &["--bump-revision=1000"]).await?;
+    let page = report(&target.nodes[0]).await?;
+    for event in ["began.", "finished at revision 1002."] {
+        assert!(
+            page.contains(&format!("An import or restore {event}")),
+            "{page}"
+        );
+    }
+    assert_eq!(page.matches("sent by").count(), 2, "{page}");
     Ok(())
 }
