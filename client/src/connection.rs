@@ -132,7 +132,7 @@ impl Connection {
         call: impl AsyncFn(Authorized) -> Result<T, Status>,
     ) -> Result<T, Status> {
         let answer = match (call(self.authorized()).await, user) {
-            (Err(status), Some(user)) if is_denial(&status) => {
+            (Err(status), Some(user)) if self.needs_login(&status) => {
                 self.token = user
                     .log_in(self.channel.clone())
                     .await
@@ -155,7 +155,7 @@ impl Connection {
         };
         if self.token.is_set() {
             match call(self.authorized()).await {
-                Err(status) if is_denial(&status) => {}
+                Err(status) if self.needs_login(&status) => {}
                 answer => return answer,
             }
         }
@@ -166,6 +166,12 @@ impl Connection {
             token => token?,
         };
         call(self.authorized()).await
+    }
+
+    /// A new token does not help a user who is logged in but lacks the permission.
+    fn needs_login(&self, status: &Status) -> bool {
+        is_denial(status)
+            && !(self.token.is_set() && status.message().ends_with("permission denied"))
     }
 
     /// Returns the channel with the present token. A denied call on it causes no login.

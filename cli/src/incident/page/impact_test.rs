@@ -207,6 +207,13 @@ fn the_timeline_names_actions_and_summarises_routine_ones() {
     let m1 = vec![
         action(1, "UserAdd", "root", "user earlier", "OK"),
         compact(10),
+        action(
+            14,
+            "Compact",
+            "certificate",
+            "revision 15",
+            "PermissionDenied",
+        ),
         action(15, "Compact", "root", "revision 15", "OK"),
         compact(30),
         action(40, "Swap", "", "member 2 replaces member 3", "Unavailable"),

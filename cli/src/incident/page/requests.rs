@@ -16,6 +16,8 @@ const SLOWEST_MAX: usize = 10;
 const ROUTINE_METHODS: [&str; 3] = ["Compact", "Defragment", "Snapshot"];
 /// If one client has more records of a routine action than this, they become one line.
 const ROUTINE_LINES_MAX: usize = 2;
+/// A client logs in and repeats a denied request within this time.
+const LOGIN_MS_MAX: u64 = 3_000;
 
 pub(super) fn show_slowest(dossier: &Dossier, screen: &mut Screen) {
     let thresholds = dossier.requests.iter().map(|(_, it)| it.threshold_micros);
@@ -55,7 +57,12 @@ pub(super) fn show_slowest(dossier: &Dossier, screen: &mut Screen) {
 pub(super) fn actions(dossier: &Dossier) -> Vec<(u64, String)> {
     let mut groups = BTreeMap::<_, Vec<(&str, &Action)>>::new();
     for (member, requests) in &dossier.requests {
-        for action in &requests.actions {
+        for (at, action) in requests.actions.iter().enumerate() {
+            if (requests.actions.get(at + 1))
+                .is_some_and(|next| is_repeated_after_login(action, next))
+            {
+                continue;
+            }
             let sender = action.client.as_ref().map(|it| (&it.user, &it.address));
             let key = (method(&action.method), sender, &action.code);
             groups.entry(key).or_default().push((&**member, action));
@@ -71,6 +78,22 @@ pub(super) fn actions(dossier: &Dossier) -> Vec<(u64, String)> {
         }
     }
     lines
+}
+
+/// A client may try its certificate, or no credentials, before it logs in. Only the second attempt is of interest.
+fn is_repeated_after_login(first: &Action, next: &Action) -> bool {
+    let (Some(before), Some(after)) = (&first.client, &next.client) else {
+        return false;
+    };
+    // etcd's code for a missing user is InvalidArgument.
+    let is_denied = first.code == "PermissionDenied"
+        || (first.code == "InvalidArgument" && before.user.is_empty());
+    is_denied
+        && first.count == 1
+        && before.user != after.user
+        && (&first.method, &first.subject, &before.address)
+            == (&next.method, &next.subject, &after.address)
+        && next.at_unix_ms.saturating_sub(first.at_unix_ms) <= LOGIN_MS_MAX
 }
 
 fn describe(dossier: &Dossier, member: &str, action: &Action, times: u64) -> String {

@@ -41,6 +41,12 @@ async fn the_command_line_follows_a_cluster_until_its_quorum_is_lost() -> Outcom
         assert_eq!(cluster.leader(TIMEOUT).await?.0, to);
     }
     refuses(&cluster, "transfer m9", "the members are m1").await;
+    refuses(
+        &cluster,
+        "compact 1 --user guest:PLANTED",
+        "permission denied",
+    )
+    .await;
     check_reports_after_the_repair(&cluster).await?;
 
     cluster.nodes[2].kill()?;
@@ -133,6 +139,7 @@ async fn check_reports_after_the_repair(cluster: &Cluster) -> Result<()> {
         "Likely cause: The NOSPACE alarm",
         "was cleared after",
         "Compact (revision ",
+        "failed with PermissionDenied, sent by guest at 127.0.0.1 to m1.",
         "MoveLeader (m1) succeeded, sent by root at 127.",
         "SLOWEST REQUESTS TIME",
     ];
