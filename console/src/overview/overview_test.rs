@@ -98,6 +98,22 @@ fn a_member_that_only_the_console_misses_is_not_blamed() {
 }
 
 #[test]
+fn a_refused_connection_is_excused_only_by_pings_and_a_quorum() {
+    let refused = Status::unavailable("m3: Connection refused (os error 111)");
+    for (has_quorum, round_trip_micros, state) in [
+        (true, Some(500), "No access"),
+        (true, None, "Unreachable"),
+        (false, Some(500), "Unreachable"),
+    ] {
+        let seen = sightings(&refused, 1, |view| {
+            (view.has_quorum, view.members[2].round_trip_micros) = (has_quorum, round_trip_micros);
+            view.id != 3
+        });
+        assert_eq!(seen.overview().members[2].state.title, state);
+    }
+}
+
+#[test]
 fn a_view_without_a_leader_confirms_nothing() {
     let handing_over = overview(1, |view| {
         if view.id == 2 {

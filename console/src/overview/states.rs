@@ -3,7 +3,7 @@
 use raftery_behaviour::MemberId;
 use raftery_client::is_denial;
 use raftery_proto::insight::{MemberResponse, Peer};
-use tonic::Code;
+use tonic::{Code, Status};
 
 use super::symptoms::DISK_FULL;
 use super::{Contact, MemberRow, Sightings, conduct, shedding};
@@ -83,7 +83,10 @@ impl Sightings {
             .flat_map(|view| &view.members)
             .any(|it| it.id == peer.id && it.round_trip_micros.is_some());
         let plain = |title: &str, text: &str| Finding::new(Level::Plain, title, text);
-        match (is_heard.unwrap_or(leads || is_pinged), failure) {
+        // A refused connection usually means that the process has exited, which the others notice only after a timeout.
+        let is_gone = failure.is_some_and(is_refused)
+            && !(self.confirmed().is_some() && (leads || is_pinged));
+        match (is_heard.unwrap_or(leads || is_pinged) && !is_gone, failure) {
             (_, Some(status)) if is_denial(status) => plain("Refuses the login", ""),
             (_, Some(status)) if status.code() == Code::Unimplemented => plain(
                 "Older version",
@@ -162,6 +165,11 @@ impl Sightings {
             false => id.to_string(),
         }
     }
+}
+
+fn is_refused(status: &Status) -> bool {
+    let texts = ["Connection refused", "refuses the connection"];
+    texts.iter().any(|text| status.message().contains(text))
 }
 
 fn at_peer_url(peer: &Peer) -> String {

@@ -190,6 +190,13 @@ impl Handle {
             .round_trip(member)
     }
 
+    /// Returns true while the connection to another member is open.
+    #[must_use]
+    pub fn is_connected_to(&self, member: MemberId) -> bool {
+        let running = self.running_cell().get();
+        running.is_some_and(|it| it.peer_streams.links.is_connected(member))
+    }
+
     /// Returns how long a check of health waits for a linearizable read. At a follower, that takes two round trips.
     #[must_use]
     pub fn health_read_timeout(&self) -> Duration {

@@ -115,6 +115,11 @@ impl Links {
         times.get(times.len() / 2).copied()
     }
 
+    /// Returns true while the connection to a member is open.
+    pub(crate) fn is_connected(&self, peer: MemberId) -> bool {
+        self.get(peer).is_some_and(|link| link.is_active.get() > 0)
+    }
+
     /// etcd writes IDs without leading zeros.
     fn labels(&self, peer: MemberId) -> [Labels; 3] {
         let label = |name, id: MemberId| (name, format!("{:x}", id.0));

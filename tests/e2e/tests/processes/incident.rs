@@ -59,6 +59,8 @@ async fn the_command_line_follows_a_cluster_until_its_quorum_is_lost() -> Outcom
     refuses(&cluster, "transfer m3", "m3 cannot lead").await;
 
     cluster.nodes[1].kill()?;
+    let at_once = raftery(&cluster, "status").await?;
+    assert!(!at_once.contains("no access"), "{at_once}");
     says(
         &cluster,
         "status",

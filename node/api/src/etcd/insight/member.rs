@@ -42,7 +42,9 @@ pub(super) async fn describe(
                 }),
             }),
         shedding: shedding(handle).filter(|_| id == raft.id),
-        round_trip_micros: handle.round_trip(id).map(|took| took.as_micros() as u64),
+        round_trip_micros: (handle.round_trip(id))
+            .filter(|_| handle.is_connected_to(id))
+            .map(|took| took.as_micros() as u64),
         progress: (progress.iter().find(|it| it.id == id && id != raft.id)).map(|it| {
             pb::Progress {
                 lag_entries: raft.last_index.0.saturating_sub(it.matched),
