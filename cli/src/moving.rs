@@ -6,9 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use futures::FutureExt;
+use futures::future::LocalBoxFuture;
 use raftery_backup::Workplace;
 use raftery_backup::moving::{self, Findings, Moved, Plan};
-use raftery_client::{Endpoint, Endpoints, TlsFiles};
+use raftery_client::{Advice, Connection, Endpoint, Endpoints, Members, Purpose, TlsFiles, User};
 use serde_json::json;
 use tokio::sync::oneshot;
 
@@ -18,6 +20,38 @@ use crate::progress::Progress;
 use crate::{login, signals};
 
 const UNFINISHED: &str = "etcd may still be fenced. Continue with the same command, or roll back the migration with --abort";
+const TARGET_ADVICE: Advice = Advice {
+    unreachable: "check that --to has the client URLs of running members",
+    with_tls: "check --to-cacert, --to-cert and --to-key, which default to the files for etcd, and that the port has TLS",
+    without_tls: "check that this is a client port. A port with TLS needs https://, --to-cacert, --to-cert and --to-key",
+};
+
+/// The members in `--to`. Their errors name the flags of the target.
+struct Target(Vec<Endpoint>);
+
+impl Members for Target {
+    fn count(&self) -> usize {
+        self.0.len()
+    }
+
+    fn name(&self, member: usize) -> String {
+        self.0[member].name()
+    }
+
+    fn user(&self) -> Option<&User> {
+        None
+    }
+
+    fn connect(&self, member: usize) -> LocalBoxFuture<'_, Result<Connection, String>> {
+        let endpoint = &self.0[member];
+        async move {
+            let greet = async |stream| endpoint.greet(stream, Purpose::Snapshot).await;
+            let opened = endpoint.reach(&TARGET_ADVICE, greet).await;
+            opened.map_err(|error| format!("cannot use {}: {error:#}", endpoint.name()))
+        }
+        .boxed_local()
+    }
+}
 
 /// Returns false if `--check` has found an obstacle.
 pub(crate) async fn run(args: &MoveArgs) -> Result<bool> {
@@ -103,10 +137,7 @@ fn plan(args: &MoveArgs) -> Result<Plan> {
         } else {
             target.clone()
         },
-        target: Rc::new(Endpoints {
-            all: target,
-            user: None,
-        }),
+        target: Rc::new(Target(target)),
         switch: args.switch.clone(),
     })
 }

@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use futures::future::join_all;
+use raftery_client::Advice;
 use raftery_proto::etcdserverpb::auth_client::AuthClient;
 use raftery_proto::etcdserverpb::cluster_client::ClusterClient;
 use raftery_proto::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -23,6 +24,12 @@ use crate::client::{CALL_TIMEOUT, Endpoint, Purpose, Reads, Session, describe};
 use crate::workplace::Workplace;
 
 const LEASES_MAX: usize = 1_000_000;
+
+const SOURCE_ADVICE: Advice = Advice {
+    unreachable: "check that --from has the client URLs of running members",
+    with_tls: "check --from-cacert, --from-cert and --from-key, and that the port has TLS",
+    without_tls: "check that this is a client port. A port with TLS needs https://, --from-cacert, --from-cert and --from-key",
+};
 
 /// From this size on, clients may notice that a member of etcd computes its hash.
 const SLOW_HASH_BYTES: u64 = 256 << 20;
@@ -66,7 +73,8 @@ pub async fn check(plan: &Plan, place: &Workplace) -> Findings {
 
 async fn member_status(plan: &Plan, endpoint: &Endpoint) -> Result<StatusResponse> {
     let ask = async {
-        let mut connection = endpoint.connect(Purpose::Import).await?;
+        let greet = async |stream| endpoint.greet(stream, Purpose::Import).await;
+        let mut connection = endpoint.reach(&SOURCE_ADVICE, greet).await?;
         ensure!(
             !connection.has_service,
             "it is a member of Raftery; --from takes the members of etcd"

@@ -124,7 +124,7 @@ async fn certificates_that_clients_would_refuse_are_an_obstacle() -> Outcome {
     let mut foreign = Cluster::with_tls(1)?;
     start_waiting(&mut foreign).await?;
     rig.to = foreign.client_urls();
-    expect_obstacle(&rig, "check the CA").await?;
+    expect_obstacle(&rig, "check --to-cacert, --to-cert and --to-key").await?;
     let files = foreign.pki().user();
     let options = [
         ("cacert", files.ca),
