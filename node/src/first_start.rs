@@ -6,7 +6,7 @@ use tracing::{error, warn};
 use crate::bootstrap::Beginning;
 use crate::discovery::{discover, peer_server_name};
 use crate::error::RunError;
-use crate::import::{Arrival, Source, adopt_members, open_source};
+use crate::import::{Arrival, Source, adopt_members, has_source, open_source};
 
 /// How a node without data takes part in a new cluster.
 #[derive(Debug)]
@@ -32,6 +32,11 @@ pub(crate) async fn check(config: &NodeConfig, has_data: bool) -> Result<FirstSt
     if has_data {
         for harmful in &config.harmful_overrides {
             error!("{harmful}. The node starts only because it has data");
+        }
+        if config.import.bump_revision > 0 && !config.force_new_cluster && !has_source(config) {
+            warn!(
+                "--bump-revision is ignored: on a member with data, it needs --force-new-cluster"
+            );
         }
         return Ok(first);
     }

@@ -209,6 +209,16 @@ async fn a_node_joins_under_another_name_for_its_address() -> Outcome {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_member_warns_about_a_bump_that_it_ignores() -> Outcome {
+    let mut cluster = Cluster::started(1).await?;
+    let node = &mut cluster.nodes[0];
+    node.kill()?;
+    node.set("bump-revision", "1000");
+    node.start()?;
+    Ok(logs(node, "--bump-revision is ignored").await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_has_moved_names_the_command_that_helps() -> Outcome {
     let mut cluster = Cluster::started(3).await?;
     let id = cluster.nodes[2].admin()?.status().await?.member_id;
