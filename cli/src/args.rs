@@ -149,6 +149,13 @@ fn with_hint(error: clap::Error, program: &str) -> clap::Error {
         {
             "the name of the RaftCluster is missing"
         }
+        ErrorKind::MissingRequiredArgument
+            if context(ContextKind::Usage).contains("raftery recover") =>
+        {
+            let message = "the name of the RaftCluster is missing. For a cluster that has no operator, follow \
+                           \"Recover without Kubernetes\" in the manual: docs/guides/recover.md#recover-without-kubernetes\n";
+            return clap::Error::raw(error.kind(), message);
+        }
         _ => return error,
     };
     let hint = RESTORE_HINT.replace("raftery", program);

@@ -57,3 +57,12 @@ async fn a_recovery_needs_consent_and_renews_a_declined_request() -> Result<()> 
     );
     Ok(())
 }
+
+#[tokio::test]
+async fn without_a_name_the_command_points_to_the_manual() -> Result<()> {
+    let output = raftery(&serve(Router::new()).await?, &["recover"]).await?;
+    let error = String::from_utf8(output.stderr)?;
+    assert!(error.contains("Recover without Kubernetes"), "{error}");
+    assert_eq!(output.status.code(), Some(2));
+    Ok(())
+}
