@@ -38,6 +38,11 @@ pub(super) fn judge(peer: &Peer, own: &MemberResponse, leader: Option<&MemberRes
             "Slow links",
             format!("Its network latency is high, so it should not be the leader. It is not defective, and loses no points.{trips}"),
         ),
+        "restarted" if !is_slow => Finding::new(
+            Level::Plain,
+            "Restarted",
+            "It has just restarted, which costs points. If that was not intended, read its log.",
+        ),
         reason if last.points < 0 || (is_slow && last.points == 0 && reason != "not_measured") => {
             Finding::new(
                 Level::Warning,

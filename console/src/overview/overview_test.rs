@@ -161,6 +161,28 @@ fn each_consequence_is_named_with_its_evidence() {
 }
 
 #[test]
+fn a_restart_is_not_diagnosed_as_slowness() {
+    let seen = overview(1, |view| {
+        view.members[0].standing = Some(Standing {
+            slow: -6,
+            fast: 1,
+            last_verdict: Some(Verdict {
+                member: 1,
+                points: -10,
+                reason: "restarted".to_owned(),
+            }),
+        });
+        true
+    });
+    assert_says(
+        &seen,
+        "Clients can write",
+        ["Restarted", "Healthy", "Healthy"],
+    );
+    assert!(!seen.has_problem());
+}
+
+#[test]
 fn a_member_is_distant_only_if_the_leader_is_not() {
     for (near, state) in [(500, "Distant"), (30_000, "Healthy")] {
         let seen = overview(1, |view| {
