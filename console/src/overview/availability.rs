@@ -42,7 +42,11 @@ impl Sightings {
         // A follower also lists the alarm for its own full disk, which doesn't stop writes.
         let is_own_alarm = view.id != view.leader && is_disk_full(view);
         let pause_max = COMMIT_PAUSE_MAX.max(3 * Duration::from_millis(view.window_ms));
-        if !view.is_open {
+        if view.is_sealed {
+            cannot(
+                "The cluster is the sealed target of a migration: it has all data, but is not open yet. If `raftery move` was interrupted, stop all etcd members and run it with --finish, or start etcd and run it with --abort.",
+            )
+        } else if !view.is_open {
             cannot(
                 "The cluster is still bootstrapping, or is waiting for an import or a migration to finish. If `raftery move` was interrupted, its last message says how to continue.",
             )

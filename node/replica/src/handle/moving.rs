@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raftery_state::live_move::{self, Move, MoveStep};
+use raftery_state::live_move::{self, Move, MovePhase, MoveStep};
 use raftery_state::{ClusterVersion, ImportError, ImportSource};
 use raftery_store::{ImportedWrite, KvHash, WritePosition};
 use tracing::info;
@@ -63,6 +63,15 @@ impl Handle {
     pub fn holds_clients(&self) -> bool {
         let running = self.running_cell().get();
         running.is_some_and(|it| it.shared.is_importing() && *it.shared.holds_clients().borrow())
+    }
+
+    /// Returns true if a move has copied all data, but has not opened the cluster yet.
+    pub async fn is_sealed(&self) -> bool {
+        let Some(running) = self.running_cell().get().filter(|_| self.holds_clients()) else {
+            return false;
+        };
+        let state = running.read_state().await;
+        (state.cluster.live_move()).is_some_and(|it| matches!(it.phase, MovePhase::Sealed { .. }))
     }
 
     /// Returns true if an attempt to finish a move was cancelled, and no other has begun.

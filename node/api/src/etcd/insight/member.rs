@@ -64,6 +64,7 @@ pub(super) async fn describe(
         term: raft.term.0,
         has_quorum,
         is_open: handle.is_open(),
+        is_sealed: handle.is_sealed().await,
         is_serving: handle.availability() == Availability::Serving,
         commit_index: raft.commit.0,
         revision: store.revision,

@@ -4,9 +4,9 @@ use anyhow::{Result, ensure};
 use fastrand::Rng;
 use raftery_e2e::bare::Node;
 use raftery_e2e::environment::{is_soak, seed};
-use raftery_e2e::linear;
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::recorder::Recorder;
+use raftery_e2e::{linear, wait};
 use raftery_proto::imports::import_client::ImportClient;
 use raftery_proto::imports::move_state::Phase;
 use rustix::process::Signal;
@@ -190,6 +190,12 @@ async fn a_sealed_target_restarts_and_is_opened_by_hand() -> Outcome {
     trial.kill_mover(Moment::Switched).await?;
     trial.rig.target.nodes.iter_mut().try_for_each(Node::kill)?;
     start_waiting(&mut trial.rig.target).await?;
+    wait::until("the status names the seal", TIMEOUT, async || {
+        let page = report(&trial.rig.target.nodes[0]).await?;
+        ensure!(page.contains("sealed target of a migration"), "{page}");
+        Ok(())
+    })
+    .await?;
     trial.rig.run(&["--finish"], 0).await?;
     Ok(trial.check().await?)
 }
