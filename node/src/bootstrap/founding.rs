@@ -110,7 +110,7 @@ impl Founding<'_> {
                     return Err(RunError::JoinRefused { url, reason });
                 }
                 Joined::Blank | Joined::Unreachable | Joined::NotYet => {
-                    self.ask(peer, None, IDLE_PAUSE)
+                    self.ask(peer, None, IDLE_PAUSE);
                 }
             },
         }
