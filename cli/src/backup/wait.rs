@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use jiff::Timestamp;
-use raftery_backup::catalog::{BUMP, Catalog, History, Label, Moment, Raise};
+use raftery_backup::catalog::{BUMP, Bond, Catalog, History, Label, Moment, Raise};
 use raftery_backup::name::{Kind, Name};
 use tokio::time::{sleep, timeout};
 
@@ -91,6 +91,13 @@ fn success(
         return Ok(None);
     }
     let chosen = catalog.choose_for(owner, None, Moment::Latest).ok();
+    if chosen.is_none()
+        && catalog
+            .candidates(owner)
+            .is_sorted_by(|a, b| are_twins(a, b))
+    {
+        return Ok(None);
+    }
     let is_fork = catalog
         .candidates(owner)
         .is_sorted_by(|a, b| a.owner() == b.owner());
@@ -134,6 +141,16 @@ fn success(
              the next revision that can be restored is {base}."
         )
     }))
+}
+
+/// Returns true if two processes of one cluster seem to have written these histories at the same time. That needs no
+/// choice: a process that sees both compares them with the cluster, and links the newer one to the older one.
+fn are_twins(older: &History, newer: &History) -> bool {
+    let parent = older.parent().map(|link| link.history);
+    let is_related = newer.parent().map_or(parent.is_none(), |link| {
+        link.bond != Bond::Fork && (link.history == older.id || Some(link.history) == parent)
+    });
+    is_related && older.lineage().is_some() && older.lineage() == newer.lineage()
 }
 
 /// Returns true if the base backup of revision `base` includes the write of an earlier `revision`. It lacks the writes

@@ -311,3 +311,31 @@ async fn lost_writes_never_pass_for_a_continuation() -> Outcome {
     )?;
     Ok(())
 }
+
+/// Two processes of one cluster can begin two histories if neither sees a base of the other.
+#[tokio::test(flavor = "multi_thread")]
+async fn waiting_outlasts_two_histories_of_one_cluster() -> Outcome {
+    let cluster = single().await?;
+    let (backup, twin) = (Backup::in_directory()?, Backup::in_directory()?);
+    back_up(&backup, &cluster, 0..5).await?;
+    // A contested directory makes the second process take the next number.
+    let contested = twin.objects_directory().join(&backup.list().await?[0].id);
+    std::fs::create_dir_all(&contested)?;
+    std::fs::write(contested.join("claim-0000000000000000"), "contested")?;
+    back_up(&twin, &cluster, 5..10).await?;
+    let id = &twin.list().await?[0].id;
+    copy(
+        &twin.objects_directory().join(id),
+        &backup.objects_directory().join(id),
+    )?;
+    assert_refused(backup.restore(&[]).await, &[id, "--history"]);
+    let waited = backup.run("wait", None, &["--timeout=1s"]).await;
+    assert_refused(waited, &["after 1s"]);
+
+    let runner = backup.start(&cluster, &[QUICK])?;
+    backup.wait().await?;
+    runner.stop().await?;
+    let live = State::of_cluster(&cluster).await?;
+    assert_eq!(backup.restore(&[]).await?.1, live);
+    Ok(())
+}
