@@ -2,7 +2,7 @@
 
 use std::iter::{once, repeat_n};
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use bytes::{Buf, Bytes, BytesMut};
@@ -67,10 +67,18 @@ async fn keep_alives_beyond_the_window_are_all_answered_in_order() -> Outcome {
         .map(|&id| frame(&pb::LeaseKeepAliveRequest { id }));
     let client = RawClient::connect(&cluster.nodes[0]).await?;
     let path = "/etcdserverpb.Lease/LeaseKeepAlive";
+    let began = Instant::now();
     let renewed: Vec<pb::LeaseKeepAliveResponse> =
         burst(&client, path, requests, ids.len()).await?;
-    let renewed = renewed.iter().map(|it| (it.id, it.ttl));
-    assert!(renewed.eq(ids.iter().map(|id| (*id, 600))));
+    // A response that takes more than 0.1 s reports the TTL minus its delay.
+    let ttls = 599 - began.elapsed().as_secs().cast_signed()..=600;
+    for (at, (response, id)) in renewed.iter().zip(&ids).enumerate() {
+        assert!(
+            response.id == *id && ttls.contains(&response.ttl),
+            "response {at} should renew {id} for {ttls:?} s: {response:?}"
+        );
+    }
+    assert_eq!(renewed.len(), ids.len());
     Ok(())
 }
 
