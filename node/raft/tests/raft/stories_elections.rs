@@ -145,23 +145,6 @@ fn transfer_to_lagging_follower_waits_until_it_has_caught_up() {
 }
 
 #[test]
-fn a_transfer_succeeds_once_a_restarted_target_may_campaign() {
-    let mut c = Cluster::new("", &[A, B, C]);
-    c.run();
-    c.elect(A);
-    c.crash(C);
-    c.restart(C);
-    c.transfer(A, C).expect("C votes");
-    c.run();
-    assert_eq!(c.status(C).role, RoleKind::Follower, "C only listens");
-    let given_up = c.now() + ELECTION_TIMEOUT;
-    while c.status(A).role == RoleKind::Leader && c.now() < given_up {
-        c.fire(A);
-    }
-    assert_eq!(c.status(A).leader, Some(C));
-}
-
-#[test]
 fn an_unsuccessful_transfer_ends_after_an_election_timeout() {
     let title = "A leadership transfer to an unreachable member is given up.";
     let mut c = Cluster::new(title, &[A, B, C]);

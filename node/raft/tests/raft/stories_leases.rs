@@ -196,6 +196,22 @@ fn suspended_leader_serves_no_lease_read() {
 }
 
 #[test]
+fn a_transfer_succeeds_once_a_restarted_target_may_campaign() {
+    let mut c = with_leader("");
+    c.crash(C);
+    c.restart(C);
+    c.lead_until(A, c.now() + (PROMISE_MAX - 3 * HEARTBEAT_INTERVAL));
+    c.transfer(A, C).expect("C votes");
+    c.run();
+    assert_eq!(c.status(C).role, RoleKind::Follower, "C only listens");
+    let given_up = c.now() + ELECTION_TIMEOUT;
+    while c.status(A).role == RoleKind::Leader && c.now() < given_up {
+        c.fire(A);
+    }
+    assert_eq!(c.status(A).leader, Some(C));
+}
+
+#[test]
 fn start_waits_before_voting() {
     let title = "After a start, a member neither campaigns nor votes while its promises from \
                  before the restart may still hold.";
