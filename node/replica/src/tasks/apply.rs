@@ -121,6 +121,10 @@ impl ApplyTask {
                 Ok(Some(ApplyWork::Entries(batch))) => {
                     work.waiting = batch.into();
                     apply.apply_entries(&mut work).await?;
+                    if !work.waiting.is_empty() {
+                        // The driver has ended. No later batch may overtake these entries.
+                        return Ok(());
+                    }
                     if !committed.is_empty() {
                         // Heartbeats must not wait until a backlog is applied.
                         tokio::task::yield_now().await;
