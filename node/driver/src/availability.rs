@@ -44,6 +44,8 @@ pub enum Availability {
     Behind,
     /// It has known no leader for a while. It serves what needs none.
     Leaderless,
+    /// Its history has diverged from the cluster's. It serves no keys until a person has decided.
+    Quarantined,
 }
 
 /// Why a member asks its clients to connect to another one.

@@ -1,6 +1,7 @@
 //! The driver's state, and the order of the work in one turn. The submodules have the inputs.
 
 mod disk_space;
+mod history;
 mod pace;
 mod peers;
 mod proposals;
@@ -17,6 +18,7 @@ use raftery_state::{ClusterVersion, CommandStreams, LeaseClock, LogRetention, Se
 
 use self::disk_space::DiskSpace;
 pub use self::disk_space::SpaceUser;
+use self::history::Trust;
 use self::ready::{Awaiting, Pending, Work};
 use crate::admission::Stragglers;
 use crate::availability::{Availability, Shedding};
@@ -56,7 +58,7 @@ pub struct DriverParts {
     /// The lease clock in the applied state.
     pub lease_clock_ms: u64,
     /// The number of the first command that renews leases. No earlier run of this member, and no other
-    /// proposal of this run, may have numbers near it.
+    /// proposal of this run, may have numbers near it. It also identifies the terms that this run leads.
     pub first_renewal: u64,
 }
 
@@ -87,6 +89,7 @@ pub struct Driver<C: Clients> {
     stall: StallGuard,
     space: DiskSpace,
     claims: PeerClaims,
+    trust: Trust,
     /// When this leader last tried to transfer leadership because its disk is full.
     transfer_tried_at: Instant,
     streams: CommandStreams,
@@ -141,6 +144,10 @@ impl<C: Clients> Driver<C> {
             stall: StallGuard::default(),
             space: DiskSpace::default(),
             claims: PeerClaims::default(),
+            trust: Trust::new(
+                first_renewal,
+                (!started.repairing).then_some(started.last_index),
+            ),
             transfer_tried_at: Instant::default(),
             streams: CommandStreams::default(),
             group_commit: GroupCommit::new(),
@@ -171,6 +178,7 @@ impl<C: Clients> Driver<C> {
 
     /// Lets Raft's timers expire. Call this in each turn, before the inputs of peers.
     pub fn tick(&mut self, now: Instant) {
+        self.continue_inquiry(now);
         let is_leader = self.raft.last_id_if_leader().is_some();
         if self.stall.may_tick(now, is_leader) {
             self.raft.tick(now);
@@ -191,6 +199,8 @@ impl<C: Clients> Driver<C> {
     /// Decides what follows from the inputs of this turn.
     pub fn end_turn(&mut self, now: Instant, facts: Facts) {
         self.work.now = now;
+        self.continue_inquiry(now);
+        self.update_marks(now);
         self.work.behaviour.continue_hand_over(now, &mut self.raft);
         self.sweep(now);
         self.propose_due_renewals(now);

@@ -7,6 +7,7 @@ use raftery_state::LogCut;
 
 use crate::availability::{Availability, Shedding};
 use crate::clients::{Clients, WriteError};
+use crate::divergence::Divergence;
 use crate::link::Outgoing;
 
 /// Work for the host, which executes effects in their order.
@@ -42,6 +43,8 @@ pub enum Effect<C: Clients> {
     Shedding(Option<Shedding>),
     /// Something to count or to check.
     Observed(Observed),
+    /// Store this proof, and call `quarantine` with it after each later start in the same lineage.
+    Quarantine(Divergence),
 }
 
 /// A committed entry, with the client that waits for it if this member has one.

@@ -16,10 +16,12 @@ pub mod availability;
 mod behaviour;
 mod claims;
 mod clients;
+mod divergence;
 mod driver;
 mod effect;
 mod group_commit;
 mod highest;
+mod inquiry;
 mod link;
 mod read_waiters;
 mod renewals;
@@ -32,6 +34,7 @@ pub use self::availability::Shedding;
 pub use self::clients::{
     Clients, Proposal, RETRY_AFTER, Waiter, WriteError, request_timeout, write_deadline,
 };
+pub use self::divergence::{Divergence, Stamp};
 pub use self::driver::{Driver, DriverConfig, DriverParts, Facts, SpaceUser};
 pub use self::effect::{Committed, Effect, Observed};
 pub use self::link::{Lane, Liveness, Outgoing, PING_INTERVAL, Refusal};

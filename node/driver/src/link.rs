@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raftery_raft::{MessageBody, PeerMessage, Term};
 
+use crate::divergence::Stamp;
 use crate::reports::{FollowerReport, Note, VerdictNotice};
 
 /// The interval between pings on each connection. While pings wait behind data, their receiver gives another
@@ -44,6 +45,8 @@ pub enum Outgoing {
     Renewed(u64, Vec<u64>),
     /// A note.
     Note(Note),
+    /// Like [`Outgoing::Raft`], for `on_stamped` of the receiver.
+    Stamped(PeerMessage, Option<VerdictNotice>, Stamp),
 }
 
 /// The reason why a member didn't append a command that was forwarded to it.
@@ -62,7 +65,7 @@ impl Outgoing {
     #[must_use]
     pub fn lane(&self) -> Lane {
         match self {
-            Self::Raft(message, _) => lane_of(&message.body),
+            Self::Raft(message, _) | Self::Stamped(message, ..) => lane_of(&message.body),
             // The fate of a command follows from the order on its stream.
             // A mandate must arrive before the request to campaign.
             Self::Command(..) | Self::Note(Note::TakeOver(_)) => Lane::Data,
@@ -78,7 +81,7 @@ impl Outgoing {
     #[must_use]
     pub fn approximate_bytes(&self) -> usize {
         let payload = match self {
-            Self::Raft(message, _) => match &message.body {
+            Self::Raft(message, _) | Self::Stamped(message, ..) => match &message.body {
                 MessageBody::Append { entries, .. } => entries
                     .iter()
                     .map(|entry| OVERHEAD_BYTES + entry.payload.len())

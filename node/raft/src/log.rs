@@ -262,7 +262,7 @@ impl Log {
             .extend(entries.into_iter().skip_while(|e| e.id.index < first));
     }
 
-    fn truncate_from(&mut self, first: LogIndex) {
+    pub(crate) fn truncate_from(&mut self, first: LogIndex) {
         let keep = first.prev();
         self.entries.truncate(self.count_in_memory_up_to(keep));
         self.durable = self.durable.min(keep);

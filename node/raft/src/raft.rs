@@ -5,6 +5,7 @@ mod early_commit;
 mod election;
 mod eligibility;
 mod follower;
+mod history;
 mod invariants;
 mod leader;
 mod lost_leader;
@@ -21,6 +22,8 @@ mod validation;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
+
+use bytes::Bytes;
 
 use crate::config::{ReadShortcuts, ShortcutCounts};
 use crate::limits::HEARTBEATS_AWAITED_AFTER_START;
@@ -87,6 +90,10 @@ pub struct Raft {
     /// Set if this member must never vote again, because its disk was rolled back to an earlier
     /// state.
     rolled_back: Option<DiskRollback>,
+    /// See [`Raft::set_vote_floor`].
+    vote_floor: LogId,
+    /// See [`Raft::set_first_entry`].
+    first_entry: Option<Bytes>,
     /// Old entries that the host must read from disk for other members.
     old_entries: Vec<(MemberId, OldEntries)>,
     /// Members to which the host must send a snapshot.
@@ -192,6 +199,8 @@ impl Raft {
             pending_install: None,
             repair_until,
             rolled_back: is_rolled_back.then_some(DiskRollback::KnownBeforeStart),
+            vote_floor: LogId::default(),
+            first_entry: None,
             old_entries: Vec::new(),
             snapshots: Vec::new(),
             promises,

@@ -64,6 +64,13 @@ pub enum DiskRollback {
     BootCounterWentBack,
     /// The rollback was detected before the last restart of the member.
     KnownBeforeStart,
+    /// A peer has seen an earlier process of this member store committed entries that its log lacked at its start.
+    LostCommitted {
+        /// The last committed entry that the member had stored.
+        held: LogIndex,
+        /// The end of the log at the start.
+        last: LogIndex,
+    },
 }
 
 /// A summary of Raft's state.

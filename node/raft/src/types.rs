@@ -99,6 +99,14 @@ pub struct LogId {
     pub index: LogIndex,
 }
 
+impl LogId {
+    /// Comes after the entries of every log.
+    pub const UNREACHABLE: Self = Self {
+        term: Term(u64::MAX),
+        index: LogIndex(u64::MAX),
+    };
+}
+
 impl fmt::Display for LogId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}@{}", self.index, self.term)

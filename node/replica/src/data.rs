@@ -7,6 +7,7 @@ pub(crate) mod last_recovery;
 pub mod moved;
 pub(crate) mod new_lineage;
 pub(crate) mod playground;
+pub(crate) mod quarantine;
 pub mod recovery;
 pub mod reserve;
 pub(crate) mod state_lock;

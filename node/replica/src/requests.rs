@@ -87,7 +87,7 @@ pub(crate) enum ClientRequest {
         /// The number of the new stream.
         stream: u64,
         /// Receives the ID of the last log entry if this member leads.
-        reply: oneshot::Sender<Option<LogId>>,
+        reply: oneshot::Sender<(Option<LogId>, Option<raftery_driver::Stamp>)>,
     },
     /// Wait until a linearizable read may proceed.
     Read(Reply<()>),

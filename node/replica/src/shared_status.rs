@@ -4,8 +4,9 @@ mod of_apply;
 mod of_driver;
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
+use raftery_driver::Divergence;
 use raftery_driver::availability::{Availability, Shedding};
 use raftery_raft::LogIndex;
 use raftery_state::auth::Auth;
@@ -30,6 +31,9 @@ pub struct SharedStatus {
     term: AtomicU64,
     /// The index of the last log entry.
     last_index: AtomicU64,
+    /// See [`raftery_driver::Driver::held_index`].
+    held_index: AtomicU64,
+    divergence: OnceLock<Divergence>,
     lease_clock_ms: AtomicU64,
     /// Whether this member's disk is full.
     is_full: AtomicBool,
@@ -112,7 +116,9 @@ impl SharedStatus {
     }
 
     pub(crate) fn availability(&self) -> Availability {
-        if self.is_hanging() {
+        if self.divergence.get().is_some() {
+            Availability::Quarantined
+        } else if self.is_hanging() {
             Availability::Behind
         } else if self.is_serving.load(Ordering::Relaxed) {
             Availability::Serving

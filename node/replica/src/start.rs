@@ -29,6 +29,7 @@ use crate::data::identity::{LocalMember, random_id};
 use crate::data::moved::MovedMember;
 use crate::data::new_lineage::begin_lineage_if_forced;
 use crate::data::playground;
+use crate::data::quarantine::QuarantineFile;
 use crate::data::recovery::{apply_committed, recover_if_requested, request_path};
 use crate::data::reserve::{self, Reserve};
 use crate::data::state_lock::{State, StateLock};
@@ -201,6 +202,9 @@ pub fn start(
 
     let shared = Arc::new(SharedStatus::new(&state, raft.last_index()));
     let lease_clock_ms = state.cluster.leases.clock_ms();
+    let leaderships = state.cluster.leaderships.clone();
+    let quarantine = QuarantineFile::new(&config.data_dir, me.lineage);
+    let divergence = quarantine.read(&RealFs)?;
     let state = Arc::new(StateLock::new(state));
     let peer_versions = Arc::new(PeerVersions::default());
     let boots = Arc::new(PeerBoots::open(RealFs, &config.data_dir)?);
@@ -233,6 +237,7 @@ pub fn start(
         Arc::clone(&boots),
         connector.clone().measured_as(links.step.clone()),
     );
+    let witness = Arc::clone(&transport.witness);
     let writer = WalWriter::spawn_slowed(wal, playground::sync_delay(config), {
         let events: EventSender<WalEvent> = EventSender::new(&driver_handle.inputs);
         move |event| {
@@ -251,6 +256,7 @@ pub fn start(
             config.segment_bytes,
             EventSender::new(&driver_handle.inputs),
         )?,
+        quarantine,
         transport,
         apply: committed,
         metrics: DriverMetrics::new(metrics),
@@ -284,6 +290,11 @@ pub fn start(
         clients: clients_in,
     };
     let mut driver = Driver::new(clock::now(), timers, parts);
+    driver.set_leaderships(&leaderships);
+    if let Some(divergence) = divergence {
+        shared.set_divergence(divergence);
+        driver.quarantine(clock::now(), divergence);
+    }
     if !config.leader_placement {
         driver.disable_placement();
     }
@@ -332,6 +343,7 @@ pub fn start(
         status: driver_handle.status.clone(),
         shared: Arc::clone(&shared),
         boots,
+        witness,
         links,
         verdicts: VerdictMetrics::new(metrics),
         next_stream: AtomicU64::new(1),

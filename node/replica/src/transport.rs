@@ -19,6 +19,7 @@ mod refusals;
 mod snapshot;
 mod snapshot_sender;
 mod stream;
+mod witness;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -48,6 +49,7 @@ pub use self::refusals::RefusedCalls;
 pub(crate) use self::snapshot::refused_snapshots;
 pub use self::snapshot::{ReceivedState, SnapshotEvent, SnapshotReceiveLock, SnapshotReceivers};
 pub use self::snapshot_sender::SnapshotSender;
+pub(crate) use self::witness::Witness;
 use crate::data::boots::PeerBoots;
 use crate::data::identity::LocalMember;
 use crate::shared_status::SharedStatus;
@@ -85,6 +87,7 @@ pub struct Transport {
     shared: Arc<SharedStatus>,
     peer_versions: Arc<PeerVersions>,
     boots: Arc<PeerBoots>,
+    pub(crate) witness: Arc<Witness>,
     connector: PeerConnector,
     /// The connections to the members whose records this member has.
     peers: BTreeMap<MemberId, PeerLink>,
@@ -132,6 +135,7 @@ impl Transport {
             events,
             links,
             boots,
+            witness: Arc::default(),
             connector,
             peers: BTreeMap::new(),
             unknown_senders: VecDeque::new(),
@@ -163,13 +167,17 @@ impl Transport {
 
     /// Queues a message. Returns false if it was dropped, and so certainly not sent.
     pub(crate) fn queue(&self, to: MemberId, outgoing: Outgoing) -> bool {
+        let answer = |notices: NoticeSender, message, stamp| {
+            let answer = proto::PeerNotice {
+                messages: vec![codec::encode_stamped(message, stamp)],
+                ..Default::default()
+            };
+            notices.try_send(Ok(answer)).is_ok()
+        };
         let queued = match (self.stream_of_unknown_sender(to), outgoing) {
-            (Some(notices), Outgoing::Raft(message, _)) => {
-                let answer = proto::PeerNotice {
-                    messages: vec![codec::encode_message(message)],
-                    ..Default::default()
-                };
-                notices.try_send(Ok(answer)).is_ok()
+            (Some(notices), Outgoing::Raft(message, _)) => answer(notices, message, None),
+            (Some(notices), Outgoing::Stamped(message, _, stamp)) => {
+                answer(notices, message, Some(stamp))
             }
             (_, outgoing) => (self.peers.get(&to)).is_some_and(|link| link.queue(outgoing)),
         };
@@ -245,6 +253,7 @@ impl Transport {
             shared: Arc::clone(&self.shared),
             peer_versions: Arc::clone(&self.peer_versions),
             boots: Arc::clone(&self.boots),
+            witness: Arc::clone(&self.witness),
             connector: self.connector.clone(),
             link: self.links.add(id),
             is_control_open: Arc::clone(&is_control_open),

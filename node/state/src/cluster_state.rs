@@ -21,6 +21,7 @@ use crate::cluster_version::ClusterVersion;
 use crate::command::{self, Command, Outcome};
 use crate::error::{CommandError, MembershipError};
 use crate::import::{Import, ImportStep};
+use crate::leaderships::{LEADERSHIPS_MAX, Leadership};
 use crate::leases::{LEASE_TTL_MAX_S, Leases};
 use crate::live_move::{Move, MovePhase};
 use crate::members::{MemberRecord, Members, peer_url_in_use};
@@ -65,6 +66,9 @@ pub struct ClusterState {
     /// Users and roles. Each change replaces the whole value, so that requests can hold it without a lock.
     #[serde(skip)]
     pub auth: Arc<Auth>,
+    /// The marks of the latest leaders, oldest first.
+    #[serde(skip)]
+    pub leaderships: Vec<Leadership>,
 }
 
 /// Where a cluster's data comes from, if it wasn't all written by the clients of one lineage.
@@ -86,6 +90,9 @@ const LAYOUT_WITH_USERS: u8 = 10;
 /// The same for a state whose [`Origin`], [`Auth`] and [`Move`] follow. Only entries of
 /// [`ClusterVersion::MOVES`] begin one.
 const LAYOUT_WITH_MOVE: u8 = 11;
+/// The same for a state whose [`Origin`], [`Auth`], optional [`Move`] and [`Leadership`]s follow. Only entries of
+/// [`ClusterVersion::MARKS_LEADERSHIPS`] add the latter.
+const LAYOUT_WITH_LEADERSHIPS: u8 = 12;
 const ENDED_LINEAGES_MAX: usize = 64;
 
 /// A change of [`ClusterState`] by one log entry.
@@ -103,7 +110,11 @@ impl ClusterState {
     /// # Errors
     /// If a value can't be encoded, which can't happen for a `ClusterState`.
     pub fn encode(&self) -> Result<Bytes, CommandError> {
-        let bytes = if let Some(live_move) = self.live_move() {
+        let bytes = if !self.leaderships.is_empty() {
+            let (live_move, leaderships) = (self.live_move(), &self.leaderships);
+            let fields = (self, &self.origin, &self.auth, live_move, leaderships);
+            postcard::to_extend(&fields, vec![LAYOUT_WITH_LEADERSHIPS])
+        } else if let Some(live_move) = self.live_move() {
             let fields = (self, &self.origin, &self.auth, live_move);
             postcard::to_extend(&fields, vec![LAYOUT_WITH_MOVE])
         } else if *self.auth != Auth::default() {
@@ -144,6 +155,19 @@ impl ClusterState {
                 Ok(Self {
                     origin,
                     auth,
+                    ..state
+                })
+            }
+            Some((&LAYOUT_WITH_LEADERSHIPS, fields)) => {
+                let (state, mut origin, auth, live_move, leaderships): (Self, Origin, _, _, _) =
+                    postcard::from_bytes(fields).map_err(CommandError::Command)?;
+                if let Some(import) = &mut origin.import {
+                    import.live_move = live_move;
+                }
+                Ok(Self {
+                    origin,
+                    auth,
+                    leaderships,
                     ..state
                 })
             }
@@ -198,7 +222,7 @@ impl ClusterState {
                     .apply_batch(at.index.0, at.term.0, &batch, scoring);
                 Ok(Outcome::Done)
             }
-            Change::Command(command) => Ok(self.apply_command(command)),
+            Change::Command(command) => Ok(self.apply_command(at, command)),
             Change::Membership(change) => {
                 self.apply_conf_change(at.index, &change)?;
                 Ok(Outcome::Membership)
@@ -221,7 +245,7 @@ impl ClusterState {
         }
     }
 
-    fn apply_command(&mut self, command: Command) -> Outcome {
+    fn apply_command(&mut self, at: LogId, command: Command) -> Outcome {
         match command {
             // The store executes writes, and `apply` handles the command that can fail.
             Command::Write { .. } | Command::Ledger(_) => {}
@@ -234,6 +258,11 @@ impl ClusterState {
                 let ended = &mut self.origin.ended_lineages;
                 ended.push(lineage);
                 ended.drain(..ended.len().saturating_sub(ENDED_LINEAGES_MAX));
+            }
+            Command::MarkLeadership { id } => {
+                let marks = &mut self.leaderships;
+                marks.push(Leadership::new(at, id));
+                marks.drain(..marks.len().saturating_sub(LEADERSHIPS_MAX));
             }
             Command::Auth(change) => {
                 let changed = self.auth.apply(change);

@@ -10,6 +10,7 @@
 //! | 5 | [`crate::ImportStep::Move`] |
 //! | 6 | an idle leader writes the lease clock and the ledger less often |
 //! | 7 | the store packs large values, and followers read and write in one round trip |
+//! | 8 | [`crate::command::Command::MarkLeadership`] |
 //!
 //! Each member reports the highest version that it supports in its handshakes. The leader proposes a
 //! higher cluster version once all members that have ever started are connected and support it.
@@ -46,8 +47,10 @@ impl ClusterVersion {
     pub const PACKS: Self = Self(7);
     /// From this version on, a follower's question confirms its leader, and a follower may commit first.
     pub const TRUSTS_FOLLOWERS: Self = Self(7);
+    /// From this version on, each leader marks its term with a random number.
+    pub const MARKS_LEADERSHIPS: Self = Self(8);
     /// The highest version that this build supports.
-    pub const HIGHEST: Self = Self(7);
+    pub const HIGHEST: Self = Self(8);
 }
 
 impl Default for ClusterVersion {

@@ -148,6 +148,12 @@ pub enum Command {
     },
     /// Changes users or roles. Needs [`ClusterVersion::USERS`].
     Auth(AuthChange),
+    /// Identifies the leader of this entry's term; see [`crate::Leadership`]. Needs
+    /// [`ClusterVersion::MARKS_LEADERSHIPS`].
+    MarkLeadership {
+        /// A random number of the leader's process.
+        id: u64,
+    },
 }
 
 /// How a command uses the lease clock.
@@ -186,6 +192,7 @@ impl Command {
             | Self::ExpireLeases { .. }
             | Self::RestartLeases { .. }
             | Self::Import(_)
+            | Self::MarkLeadership { .. }
             | Self::EndLineage { .. } => None,
         }
     }
@@ -214,6 +221,7 @@ impl Command {
             | Self::AdvanceLeaseClock { .. }
             | Self::ExpireLeases { .. }
             | Self::RestartLeases { .. }
+            | Self::MarkLeadership { .. }
             | Self::EndLineage { .. } => false,
         }
     }
@@ -261,6 +269,7 @@ impl Command {
             | Self::ExpireLeases { .. }
             | Self::Import(_)
             | Self::Auth(_)
+            | Self::MarkLeadership { .. }
             | Self::EndLineage { .. } => ClockUse::None,
         }
     }
@@ -358,6 +367,7 @@ pub fn check_forwarded(from: MemberId, data: &[u8]) -> Result<Command, ForwardEr
         | Command::Ledger(_)
         | Command::LedgerExported { .. }
         | Command::SetClusterVersion { .. }
+        | Command::MarkLeadership { .. }
         | Command::AdvanceLeaseClock { .. }
         | Command::ExpireLeases { .. }
         | Command::RestartLeases { .. } => return Err(ForwardError::LeaderOnly),
@@ -541,6 +551,7 @@ pub fn adds_data(data: &[u8]) -> bool {
             | Command::ExpireLeases { .. }
             | Command::RestartLeases { .. }
             | Command::Auth(_)
+            | Command::MarkLeadership { .. }
             | Command::EndLineage { .. },
         ) => false,
     }

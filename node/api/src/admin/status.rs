@@ -217,6 +217,9 @@ fn describe_rollback(evidence: DiskRollback) -> String {
         DiskRollback::BootCounterWentBack => {
             "a peer has seen a later start of this member than the present one".to_owned()
         }
+        DiskRollback::LostCommitted { held, last } => format!(
+            "a peer has seen this member store entries up to index {held}, but its log ended at {last} when it started"
+        ),
         DiskRollback::KnownBeforeStart => {
             "the rollback was detected before the last restart".to_owned()
         }

@@ -27,7 +27,7 @@ impl Admission {
     pub(crate) fn of(handle: &Handle, method: &Method) -> Option<Self> {
         match handle.availability() {
             Availability::Serving | Availability::Leaderless => None,
-            Availability::CatchingUp | Availability::Behind => {
+            Availability::CatchingUp | Availability::Behind | Availability::Quarantined => {
                 if method.kind == Kind::TwoWay {
                     return Some(Self::ResumedStream);
                 }
@@ -50,9 +50,8 @@ impl Admission {
             // The others would have replaced this leader if they could do better. Its data can
             // still be read, and deletes may free space.
             Ok(Availability::Behind) if self == Self::Call && handle.is_running_leader() => Ok(()),
-            Ok(Availability::Behind | Availability::CatchingUp) | Err(_) => {
-                Err(RequestError::Behind)
-            }
+            Ok(Availability::Behind | Availability::CatchingUp | Availability::Quarantined)
+            | Err(_) => Err(RequestError::Behind),
         }
     }
 }

@@ -47,7 +47,7 @@ pub(super) fn takes_part(handle: &Handle) -> Result<(), CannotServe> {
     match handle.availability() {
         Availability::Serving | Availability::Leaderless => Ok(()),
         Availability::CatchingUp => Err(CannotServe::CatchingUp),
-        Availability::Behind => Err(CannotServe::Behind),
+        Availability::Behind | Availability::Quarantined => Err(CannotServe::Behind),
     }
 }
 

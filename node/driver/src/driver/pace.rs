@@ -16,7 +16,7 @@ impl<C: Clients> Driver<C> {
         self.behind_since = self.behind_since.or(Some(now)).filter(|_| is_behind);
         // On long links, a member may be behind for a moment only because its connection is replaced.
         let lasts = |since| now.since(since) >= patience(self.config.election_timeout);
-        let is_behind = self.behind_since.is_some_and(lasts);
+        let is_behind = self.behind_since.is_some_and(lasts) || self.trust.divergence.is_some();
         let slow = self.asked_to_shed.map(|(felt, _)| Shedding::Slow(felt));
         let shedding = is_behind.then_some(Shedding::Behind).or(slow);
         if std::mem::replace(&mut self.shedding, shedding) != shedding {
@@ -35,6 +35,8 @@ impl<C: Clients> Driver<C> {
             is_receiving_snapshot,
             awaits_promotion: self.is_added_as_voter && self.work.is_learner,
         });
+        let availability =
+            (self.trust.divergence).map_or(availability, |_| Availability::Quarantined);
         if std::mem::replace(&mut self.availability, availability) == availability {
             return;
         }
@@ -53,6 +55,8 @@ impl<C: Clients> Driver<C> {
                 warn!(%applied, "no leader is known: serializable reads may return old data");
             }
             Availability::Serving => info!(%applied, "caught up with the cluster"),
+            // The proof was logged.
+            Availability::Quarantined => {}
         }
     }
 }

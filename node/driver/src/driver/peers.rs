@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use raftery_behaviour::Event;
-use raftery_raft::{DiskRollback, Instant, LogId, MemberId, MessageBody, PeerMessage, StepError};
+use raftery_raft::{DiskRollback, Instant, LogId, MemberId, PeerMessage, StepError};
 
 use super::Driver;
 use crate::clients::{Clients, WriteError};
+use crate::divergence::Proof;
 use crate::effect::Effect;
 use crate::link::Refusal;
 use crate::reports::{FollowerReport, Note};
@@ -23,9 +24,7 @@ impl<C: Clients> Driver<C> {
     /// # Errors
     /// If Raft refuses the message.
     pub fn on_message(&mut self, now: Instant, message: PeerMessage) -> Result<(), StepError> {
-        self.work.behaviour.on_receive(now, &message);
-        self.new_reads += usize::from(matches!(message.body, MessageBody::ReadIndex { .. }));
-        self.raft.step(now, message)
+        self.receive(now, message, Proof::Missing)
     }
 
     /// Called when `from` has opened a data stream to this member. A later stream has a higher number. Commands
@@ -44,6 +43,9 @@ impl<C: Clients> Driver<C> {
     /// the peer's process. `leader_log_end` is its result of [`Driver::on_stream_opened`].
     pub fn on_connected(&mut self, peer: MemberId, start: u64, leader_log_end: Option<LogId>) {
         self.claims.on_accepted(peer);
+        if let Some(inquiry) = &mut self.trust.inquiry {
+            inquiry.on_connected(peer);
+        }
         self.stragglers.on_interrupted(peer);
         if let Some(end) = leader_log_end {
             self.work.entries.on_connected(peer, end);
@@ -55,6 +57,9 @@ impl<C: Clients> Driver<C> {
     /// Called when the data stream to `peer` has broken, before the next one is opened.
     pub fn on_disconnected(&mut self, now: Instant, peer: MemberId) {
         self.claims.on_disconnected(peer);
+        if let Some(inquiry) = &mut self.trust.inquiry {
+            inquiry.on_disconnected(peer);
+        }
         self.work.entries.on_disconnected(peer);
         if self.work.leader == Some(peer) {
             self.work.admission.forget_until(now);
@@ -154,7 +159,9 @@ impl<C: Clients> Driver<C> {
             DiskRollback::LogEndsEarly { term, .. } => {
                 self.claims.on_rolled_back(by, term, evidence);
             }
-            DiskRollback::BootCounterWentBack | DiskRollback::KnownBeforeStart => {
+            DiskRollback::BootCounterWentBack
+            | DiskRollback::LostCommitted { .. }
+            | DiskRollback::KnownBeforeStart => {
                 self.raft.on_rolled_back(now, evidence);
             }
         }

@@ -17,6 +17,7 @@ use crate::admission::Admission;
 use crate::availability::Pace;
 use crate::behaviour::BehaviourTracker;
 use crate::clients::{Clients, WriteError};
+use crate::divergence::Marks;
 use crate::effect::{Committed, Effect, Observed};
 use crate::link::{Outgoing, Refusal};
 use crate::read_waiters::ReadWaiters;
@@ -79,6 +80,7 @@ pub(super) struct Work<C: Clients> {
     pub(super) behaviour: BehaviourTracker,
     pub(super) retention: LogRetention,
     pub(super) lease_clock: LeaseClock,
+    pub(super) marks: Marks,
     pub(super) term: Term,
     pub(super) leader: Option<MemberId>,
     pub(super) applied: LogIndex,
@@ -118,6 +120,7 @@ impl<C: Clients> Work<C> {
             behaviour,
             retention,
             lease_clock,
+            marks: Marks::new(applied, None),
             term: Term(0),
             leader: None,
             applied: applied.index,
@@ -193,7 +196,12 @@ impl<C: Clients> ReadyHandler for Work<C> {
 
     fn send(&mut self, message: PeerMessage) {
         let notice = self.behaviour.on_send(self.now, &message);
-        self.send_to(message.to, Outgoing::Raft(message, notice));
+        let to = message.to;
+        let outgoing = match self.marks.stamp(&message.body) {
+            Some(stamp) => Outgoing::Stamped(message, notice, stamp),
+            None => Outgoing::Raft(message, notice),
+        };
+        self.send_to(to, outgoing);
     }
 
     fn apply(&mut self, entries: Vec<Entry>) {

@@ -49,6 +49,7 @@ impl<C: Clients> Driver<C> {
         self.work.behaviour.service.on_applied(now, last.index);
         (self.work.lease_clock).on_installed(now, last, lease_clock_ms);
         self.raft.on_installed(now, last);
+        self.work.marks.on_installed(last);
         self.work.serve_reads();
     }
 
@@ -61,6 +62,7 @@ impl<C: Clients> Driver<C> {
     /// Called after a start, and when the applied settings have changed.
     pub fn on_settings_changed(&mut self, settings: Settings) {
         self.settings = settings;
+        self.allow_marks();
     }
 
     /// Called when the entries up to `durable` are durable in the store, whose snapshot would have `snapshot_bytes`.

@@ -52,6 +52,7 @@ impl<C: Clients> Driver<C> {
     /// Called after a start that isn't the member's first.
     pub fn on_restarted(&mut self) {
         self.work.behaviour.service.on_restarted();
+        self.begin_inquiry();
     }
 
     /// Called about once a second with the [load](behaviour::Situation::load) of this member's clients.

@@ -216,7 +216,7 @@ impl Raft {
         } else {
             self.log.last_id()
         };
-        last >= own && self.may_vote_for(last)
+        last >= own.max(self.vote_floor) && self.may_vote_for(last)
     }
 
     pub(super) fn on_pre_vote_response(&mut self, from: MemberId, term: Term, granted: bool) {

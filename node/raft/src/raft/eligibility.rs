@@ -61,7 +61,9 @@ impl Raft {
                     self.mark_as_rolled_back(evidence);
                 }
             }
-            DiskRollback::BootCounterWentBack | DiskRollback::KnownBeforeStart => {
+            DiskRollback::BootCounterWentBack
+            | DiskRollback::LostCommitted { .. }
+            | DiskRollback::KnownBeforeStart => {
                 self.mark_as_rolled_back(evidence);
             }
         }
@@ -86,6 +88,7 @@ impl Raft {
     /// are checked separately by [`Raft::is_bound_by_promise`].
     pub(super) fn may_campaign(&self) -> bool {
         self.is_voter()
+            && self.log.last_id() >= self.vote_floor
             && self.pending_install.is_none()
             && self.repair_until.is_none()
             && self.rolled_back.is_none()

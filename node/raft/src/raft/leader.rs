@@ -18,6 +18,7 @@ impl Raft {
         let others = self.membership.members().filter(|id| *id != own_id);
         let progress: BTreeMap<_, _> = others.map(|id| (id, Progress::new(next))).collect();
         let uncommitted = self.log.range(self.log.commit(), self.log.last_index());
+        let first = (self.first_entry.clone()).map_or(Payload::Blank, Payload::Data);
         self.role = Role::Leader(Box::new(Leader {
             elected_at: self.now,
             progress,
@@ -28,13 +29,14 @@ impl Raft {
             reads: PendingReads::default(),
             lease: Lease::default(),
             pending_conf: self.log.first_uncommitted_conf_change(),
-            uncommitted_bytes: uncommitted.map(|entry| entry.payload.len()).sum(),
+            uncommitted_bytes: uncommitted.map(|entry| entry.payload.len()).sum::<usize>()
+                + first.len(),
             transfer: None,
             silence: Silence::default(),
         }));
         // Committing this entry also commits the entries of earlier terms (Ongaro's thesis,
         // §3.6.2).
-        self.append_as_leader(Payload::Blank);
+        self.append_as_leader(first);
     }
 
     pub(super) fn tick_leader(&mut self) {

@@ -119,6 +119,12 @@ impl Raft {
         }
     }
 
+    /// Returns true while a snapshot is about to replace the state machine.
+    #[must_use]
+    pub fn is_installing(&self) -> bool {
+        self.pending_install.is_some()
+    }
+
     /// A snapshot has arrived. It is installed unless another one is being installed or the log
     /// already contains its last entry.
     ///

@@ -57,6 +57,15 @@ impl BootIdKey {
         self.sign(boot, random) == id
     }
 
+    /// Signs that the start with the ID `start` has stored the committed entry at `index`.
+    pub(crate) fn sign_held(&self, lineage: u64, start: u64, index: u64) -> u64 {
+        let hash = Sha256::new()
+            .chain_update(self.0)
+            .chain_update([lineage, start, index].map(u64::to_le_bytes).as_flattened())
+            .finalize();
+        u64::from_le_bytes(std::array::from_fn(|at| hash[at]))
+    }
+
     /// Returns an ID with `random` in the upper half, and a signature of `boot` and `random` in the
     /// lower half.
     fn sign(&self, boot: u64, random: u32) -> u64 {

@@ -3,6 +3,8 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use raftery_driver::Divergence;
+
 use super::Handle;
 use crate::availability::{Availability, Shedding};
 use crate::tasks::driver::Input;
@@ -24,10 +26,18 @@ impl Handle {
             .await
     }
 
-    /// Completes once this member can't keep up with its cluster.
+    /// Returns why this member is quarantined, if it is.
+    #[must_use]
+    pub fn divergence(&self) -> Option<Divergence> {
+        self.running_cell().get()?.shared.divergence()
+    }
+
+    /// Completes once this member can't keep up with its cluster, or is quarantined.
     pub async fn fell_behind(&self) {
-        self.wait_for_availability(|now| now == Availability::Behind)
-            .await;
+        self.wait_for_availability(|now| {
+            matches!(now, Availability::Behind | Availability::Quarantined)
+        })
+        .await;
     }
 
     async fn wait_for_availability(&self, is_wanted: fn(Availability) -> bool) -> Availability {

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use raftery_driver::availability::{Availability, Shedding};
-use raftery_driver::{Clients, Driver};
+use raftery_driver::{Clients, Divergence, Driver};
 use raftery_raft::{Instant, LogIndex, MemberId, RoleKind, Status};
 
 use super::SharedStatus;
@@ -36,6 +36,19 @@ impl SharedStatus {
         LogIndex(self.last_index.load(Ordering::Acquire))
     }
 
+    pub(crate) fn held_index(&self) -> LogIndex {
+        LogIndex(self.held_index.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn set_divergence(&self, divergence: Divergence) {
+        // Only the first proof counts.
+        let _ = self.divergence.set(divergence);
+    }
+
+    pub(crate) fn divergence(&self) -> Option<Divergence> {
+        self.divergence.get().copied()
+    }
+
     pub(crate) fn set_availability(&self, availability: Availability) {
         let is_serving = availability == Availability::Serving;
         self.is_serving.store(is_serving, Ordering::Relaxed);
@@ -64,6 +77,7 @@ impl SharedStatus {
     /// Updates what may change in each turn. The driver task calls this before it executes the effects of the turn.
     pub(crate) fn set_driver_values(&self, driver: &Driver<impl Clients>) {
         self.set_last_index(driver.raft().last_index());
+        (self.held_index).store(driver.held_index().0, Ordering::Relaxed);
         self.set_full(!driver.has_space());
         self.set_refuses_new_data(driver.refuses_new_data());
         if let Some(ms) = driver.lease_clock().estimate() {

@@ -28,6 +28,7 @@ pub(crate) use self::inputs::{DriverHandle, Inbox, Input};
 pub(crate) use self::metrics::DriverMetrics;
 pub(crate) use self::old_entries::OldEntryReader;
 use crate::clock;
+use crate::data::quarantine::QuarantineFile;
 use crate::data::reserve::Reserve;
 use crate::error::RequestError;
 use crate::requests::Replies;
@@ -66,6 +67,8 @@ pub(crate) struct Outputs {
     pub old_entries: OldEntryReader,
     /// Reserves disk space for operations that free space.
     pub reserve: Reserve,
+    /// Records that this member is quarantined.
+    pub quarantine: QuarantineFile,
     /// Sends messages to the other members.
     pub transport: Transport,
     /// Sends work to the apply task.

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use raftery_behaviour::{self as behaviour, LeaderRating, Link, Percentiles, Report};
-use raftery_driver::{FollowerReport, Refusal};
+use raftery_driver::{FollowerReport, Refusal, Stamp};
 use raftery_proto::peer as proto;
 use raftery_raft::{
     Entry, Heartbeat, LogId, LogIndex, MemberId, MessageBody, Payload, PeerMessage, ReadId, Term,
 };
+use raftery_state::Leadership;
 
 use super::membership_codec::{CodecError, decode_change, encode_change};
 
@@ -111,7 +112,41 @@ pub fn encode_message(message: PeerMessage) -> proto::Message {
         to: message.to.0,
         term: message.term.0,
         body: Some(encode_body(message.body)),
+        stamp: None,
     }
+}
+
+pub(super) fn encode_stamped(message: PeerMessage, stamp: Option<Stamp>) -> proto::Message {
+    proto::Message {
+        stamp: stamp.map(encode_stamp),
+        ..encode_message(message)
+    }
+}
+
+pub(super) fn encode_stamp(Stamp { at, mark }: Stamp) -> proto::Stamp {
+    let marked = mark.map(Leadership::at).unwrap_or_default();
+    proto::Stamp {
+        term: at.term.0,
+        index: at.index.0,
+        mark_term: marked.term.0,
+        mark_index: marked.index.0,
+        mark_id: mark.map_or(0, Leadership::id),
+    }
+}
+
+/// Returns `None` for a stamp that no log can have.
+pub(super) fn decode_stamp(stamp: proto::Stamp) -> Option<Stamp> {
+    let entry = |term, index| LogId {
+        term: Term(term),
+        index: LogIndex(index),
+    };
+    let marked = entry(stamp.mark_term, stamp.mark_index);
+    let is_valid =
+        stamp.mark_term <= stamp.term && stamp.mark_index <= stamp.index && stamp.index < u64::MAX;
+    is_valid.then(|| Stamp {
+        at: entry(stamp.term, stamp.index),
+        mark: (stamp.mark_term > 0).then(|| Leadership::new(marked, stamp.mark_id)),
+    })
 }
 
 fn encode_body(body: MessageBody) -> proto::message::Body {

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use raftery_driver::{FollowerReport, Note, Refusal};
-use raftery_raft::{DiskRollback, LogId, MemberId, PeerMessage};
+use raftery_driver::{FollowerReport, Note, Refusal, Stamp};
+use raftery_raft::{DiskRollback, LogId, LogIndex, MemberId, PeerMessage};
 use tokio::sync::oneshot;
 
 use super::WeakNoticeSender;
@@ -13,6 +13,12 @@ use super::WeakNoticeSender;
 pub enum PeerEvent {
     /// A Raft message has arrived.
     Message(PeerMessage),
+    /// A Raft message has arrived with a stamp.
+    Stamped(PeerMessage, Stamp),
+    /// This peer has answered a handshake with its last committed entry.
+    Committed(MemberId, Stamp),
+    /// A peer has proven that an earlier process of this member held this committed entry.
+    Witnessed(LogIndex),
     /// A member has sent messages, but this member may have no record of it.
     UnknownSender {
         /// The member that has sent messages.

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use prost::Message;
-use raftery_driver::{Lane, PING_INTERVAL};
+use raftery_driver::{Lane, PING_INTERVAL, Stamp};
 use raftery_proto::peer::{self as proto, peer_notice};
-use raftery_raft::{MemberId, PeerMessage, Status as RaftStatus, Term};
+use raftery_raft::{LogId, MemberId, Status as RaftStatus, Term};
 use raftery_state::{ClusterVersion, command};
 use raftery_tls::Remote;
 use tokio::sync::mpsc::{self, error::TrySendError};
@@ -23,6 +23,7 @@ use super::links::Links;
 use super::membership_codec::CodecError;
 use super::note_codec::decode_note;
 use super::refusals::old_release_reason;
+use super::witness::{self, Witness};
 use super::{
     ENTRY_BYTES_MAX, FRAME_MESSAGES_MAX, NoticeSender, PROTOCOL_VERSIONS, PeerEvent, codec,
 };
@@ -51,6 +52,7 @@ pub struct PeerStreams {
     pub(crate) status: watch::Receiver<RaftStatus>,
     pub(crate) shared: Arc<SharedStatus>,
     pub(crate) boots: Arc<PeerBoots>,
+    pub(crate) witness: Arc<Witness>,
     pub(crate) links: Arc<Links>,
     pub(crate) verdicts: VerdictMetrics,
     /// The number of the next stream.
@@ -114,11 +116,20 @@ impl PeerStreams {
         };
         let Boot { number: boot, id } = self.me.boot;
         let answer = match lane {
-            Lane::Data => proto::PeerNotice {
-                start: Some(proto::Start { boot, id }),
-                leader_log_end: self.supersede_streams(from, stream.number).await?,
-                ..self.check_disk(&hello)
-            },
+            Lane::Data => {
+                if let Some(held) = hello.witnessed.and_then(|it| witness::verify(&self.me, it)) {
+                    // An error means that the driver has ended.
+                    let _ = self.events.send(PeerEvent::Witnessed(held)).await;
+                }
+                let (log_end, committed) = self.supersede_streams(from, stream.number).await?;
+                proto::PeerNotice {
+                    start: Some(proto::Start { boot, id }),
+                    leader_log_end: log_end.map(codec::encode_log_id),
+                    committed: committed.map(codec::encode_stamp),
+                    witnessed: committed.and(self.witness.recall(from)),
+                    ..self.check_disk(&hello)
+                }
+            }
             // The peer acknowledges entries on its data stream meanwhile, so its `last_index` proves nothing.
             Lane::Control => self.build_notice(peer_notice::Kind::Accepted),
         };
@@ -178,13 +189,13 @@ impl PeerStreams {
     }
 
     /// Makes the driver refuse commands from earlier streams of this peer. Returns the last entry of the
-    /// log if this member leads.
+    /// log if this member leads, and the stamp of its last committed entry.
     async fn supersede_streams(
         &self,
         from: MemberId,
         stream: u64,
-    ) -> Result<Option<proto::LogId>, Status> {
-        let (reply, leader_log_end) = oneshot::channel();
+    ) -> Result<(Option<LogId>, Option<Stamp>), Status> {
+        let (reply, answer) = oneshot::channel();
         let opened = ClientRequest::StreamOpened {
             from,
             stream,
@@ -192,10 +203,7 @@ impl PeerStreams {
         };
         let stopped = |_| Status::unavailable("this member is stopping");
         self.clients.send(opened).await.map_err(stopped)?;
-        let leader_log_end = leader_log_end.await;
-        let leader_log_end =
-            leader_log_end.map_err(|_| Status::unavailable("this member is stopping"))?;
-        Ok(leader_log_end.map(codec::encode_log_id))
+        (answer.await).map_err(|_| Status::unavailable("this member is stopping"))
     }
 
     /// Returns the answer to a handshake. It contains the evidence if the peer's disk was rolled back.
@@ -276,10 +284,7 @@ fn silence_status() -> Status {
 /// # Errors
 /// If the message is malformed, names another sender, or contains an entry that is too large. Such an
 /// entry would have to stay in the log.
-pub(super) fn decode_message(
-    message: proto::Message,
-    from: MemberId,
-) -> Result<PeerMessage, Status> {
+pub(super) fn decode_message(message: proto::Message, from: MemberId) -> Result<PeerEvent, Status> {
     use proto::{entry::Payload, message::Body};
     if let Some(Body::Append(append)) = &message.body {
         for entry in &append.entries {
@@ -290,13 +295,19 @@ pub(super) fn decode_message(
             }
         }
     }
+    let stamp = message.stamp.map(|stamp| {
+        codec::decode_stamp(stamp).ok_or_else(|| Status::invalid_argument("invalid stamp"))
+    });
     let message =
         codec::decode_message(message).map_err(|e| Status::invalid_argument(e.to_string()))?;
     if message.from != from {
         let why = "message of one member on the stream of another";
         return Err(Status::invalid_argument(why));
     }
-    Ok(message)
+    Ok(match stamp.transpose()? {
+        Some(stamp) => PeerEvent::Stamped(message, stamp),
+        None => PeerEvent::Message(message),
+    })
 }
 
 fn too_large_status(what: &str, bytes: usize, bytes_max: usize) -> Status {
@@ -424,6 +435,10 @@ impl IncomingStream {
             let answer = proto::PeerNotice {
                 ping: frame.ping,
                 is_full: self.streams.shared.is_full(),
+                held: Some(witness::sign(
+                    &self.streams.me,
+                    self.streams.shared.held_index(),
+                )),
                 ..Default::default()
             };
             // If the answer can't be sent at once, drop it: it would measure the queue and not the
@@ -470,8 +485,7 @@ impl IncomingStream {
             self.report(PeerEvent::UnknownSender { id, answers }).await;
         }
         for message in frame.messages {
-            let message = decode_message(message, id)?;
-            self.report(PeerEvent::Message(message)).await;
+            self.report(decode_message(message, id)?).await;
         }
         Ok(())
     }

@@ -21,6 +21,7 @@ use super::incoming::decode_message;
 use super::links::Link;
 use super::refusals::old_release_reason;
 use super::stream::{FLUSH_TIMEOUT, PeerStream, StreamEnd};
+use super::witness::{self, Witness};
 use super::{PROTOCOL_VERSIONS, PeerEvent, codec};
 use crate::clock;
 use crate::data::boots::{Boot, PeerBoots};
@@ -51,6 +52,7 @@ pub(super) struct PeerTask {
     pub(super) shared: Arc<SharedStatus>,
     pub(super) peer_versions: Arc<PeerVersions>,
     pub(super) boots: Arc<PeerBoots>,
+    pub(super) witness: Arc<Witness>,
     pub(super) connector: PeerConnector,
     pub(super) link: Arc<Link>,
     /// Whether control messages go into their own queue.
@@ -153,6 +155,15 @@ impl PeerTask {
                 let boots = Arc::clone(&self.boots);
                 // Don't wait for the disk here: heartbeats must not be delayed.
                 drop(tokio::task::spawn_blocking(move || boots.save()));
+            }
+            if let Some(held) = answer
+                .witnessed
+                .and_then(|it| witness::verify(&self.me, it))
+            {
+                self.report(PeerEvent::Witnessed(held)).await;
+            }
+            if let Some(stamp) = answer.committed.and_then(codec::decode_stamp) {
+                self.report(PeerEvent::Committed(self.id, stamp)).await;
             }
             let (handled, is_handled) = oneshot::channel();
             self.report(PeerEvent::Connected {
@@ -277,6 +288,9 @@ impl PeerTask {
                 Some(_) => is_full = None,
                 None => {}
             }
+            if let Some(held) = notice.held {
+                self.witness.remember(id, held);
+            }
             if notice.is_data_arriving {
                 let _ = self.events.try_send(PeerEvent::DataArriving);
             }
@@ -316,7 +330,7 @@ impl PeerTask {
         for message in notice.messages {
             let message = decode_message(message, self.id).map_err(|e| e.message().to_owned())?;
             // Raft handles the loss of messages.
-            let _ = self.events.try_send(PeerEvent::Message(message));
+            let _ = self.events.try_send(message);
         }
         let by = self.id;
         let event = match peer_notice::Kind::try_from(notice.kind) {
@@ -375,6 +389,9 @@ impl PeerTask {
             last_index: self.shared.last_index().0,
             cluster_version_max: self.me.cluster_version_max.0,
             start: self.me.boot.id,
+            // What a quarantined member knows belongs to a history that the others have left.
+            witnessed: (self.witness.recall(self.id))
+                .filter(|_| self.shared.divergence().is_none()),
         }
     }
 }

@@ -5,9 +5,9 @@ use std::io;
 use std::time::Duration;
 
 use prost::Message;
-use raftery_driver::{Lane, Liveness, Outgoing, PING_INTERVAL};
+use raftery_driver::{Lane, Liveness, Outgoing, PING_INTERVAL, Stamp, VerdictNotice};
 use raftery_proto::peer as proto;
-use raftery_raft::{Instant, Term};
+use raftery_raft::{Instant, PeerMessage, Term};
 use tokio::sync::mpsc;
 use tokio::time::{Interval, MissedTickBehavior};
 use tokio_stream::wrappers::ReceiverStream;
@@ -218,16 +218,9 @@ fn pack_into_frames(
         (bytes, count) = (bytes + added, count + 1);
         let frame = frames.back_mut().expect("there is always one frame");
         match outgoing {
-            Outgoing::Raft(message, notice) => {
-                frame.messages.push(codec::encode_message(message));
-                if let Some(notice) = notice {
-                    frame.verdict = Some(proto::Verdict {
-                        term: notice.term.0,
-                        window: notice.window.0,
-                        points: notice.verdict.points,
-                        reason: notice.verdict.reason.name().to_owned(),
-                    });
-                }
+            Outgoing::Raft(message, notice) => add_message(frame, message, notice, None),
+            Outgoing::Stamped(message, notice, stamp) => {
+                add_message(frame, message, notice, Some(stamp));
             }
             Outgoing::Report(report) => frame.report = Some(codec::encode_report(*report)),
             Outgoing::Note(note) => frame.notes.push(encode_note(note)),
@@ -243,6 +236,23 @@ fn pack_into_frames(
                 frame.renewed.push(proto::Renewed { request, ttls_s });
             }
         }
+    }
+}
+
+fn add_message(
+    frame: &mut proto::PeerFrame,
+    message: PeerMessage,
+    notice: Option<VerdictNotice>,
+    stamp: Option<Stamp>,
+) {
+    frame.messages.push(codec::encode_stamped(message, stamp));
+    if let Some(notice) = notice {
+        frame.verdict = Some(proto::Verdict {
+            term: notice.term.0,
+            window: notice.window.0,
+            points: notice.verdict.points,
+            reason: notice.verdict.reason.name().to_owned(),
+        });
     }
 }
 

@@ -301,6 +301,7 @@ impl Cluster {
                 self.seen.elections += u32::from(before != status.term);
             }
             Effect::Availability(availability) => node.availability = availability,
+            Effect::Quarantine(divergence) => panic!("no disk has gone back: {divergence:?}"),
             Effect::Shedding(shedding) => {
                 let did = std::mem::replace(&mut node.sheds, shedding.is_some());
                 self.seen.shedding.extend((!did).then_some(at));
@@ -427,7 +428,9 @@ impl Cluster {
         }
         let from = id(from);
         self.input(at, |it, now| match message {
-            Outgoing::Raft(message, _) => _ = it.on_message(now, message),
+            Outgoing::Raft(message, _) | Outgoing::Stamped(message, ..) => {
+                _ = it.on_message(now, message)
+            }
             Outgoing::Report(report) => it.on_report(from, *report),
             Outgoing::Command(data, term) => it.on_forwarded(now, stream, term, data),
             Outgoing::Refusal(request, refusal) => it.on_refused(now, from, request, refusal),

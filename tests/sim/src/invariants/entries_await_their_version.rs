@@ -39,6 +39,14 @@ impl Invariant for EntriesAwaitTheirVersion {
                         entry.id, self.version
                     ));
                 }
+                Ok(Command::MarkLeadership { .. })
+                    if self.version < ClusterVersion::MARKS_LEADERSHIPS =>
+                {
+                    return Err(format!(
+                        "{} is a mark at version {}",
+                        entry.id, self.version
+                    ));
+                }
                 _ => {}
             }
         }

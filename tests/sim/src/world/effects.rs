@@ -82,6 +82,7 @@ impl World<'_> {
             Effect::Observed(Observed::WriteQueued) => self.report.queued += 1,
             Effect::ReleaseReserve
             | Effect::Shedding(_)
+            | Effect::Quarantine(_)
             | Effect::Observed(
                 Observed::LeaderChanged | Observed::SteppedDown | Observed::Timers(_),
             ) => {}
@@ -110,7 +111,9 @@ impl World<'_> {
     ) -> Result<(), BrokenProperty> {
         let mut command = None;
         match &outgoing {
-            Outgoing::Raft(message, _) => self.observe_message(id, message)?,
+            Outgoing::Raft(message, _) | Outgoing::Stamped(message, ..) => {
+                self.observe_message(id, message)?
+            }
             Outgoing::Command(data, _) => command = command::decode_client_request_id(data).ok(),
             Outgoing::Report(_)
             | Outgoing::Note(_)
@@ -120,7 +123,7 @@ impl World<'_> {
         }
         let is_sent = match outgoing {
             _ if self.cloud.is_some() => self.send_on_link(id, to, outgoing),
-            Outgoing::Raft(message, _) => {
+            Outgoing::Raft(message, _) | Outgoing::Stamped(message, ..) => {
                 self.route(id, message);
                 true
             }

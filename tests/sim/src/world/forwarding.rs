@@ -231,7 +231,7 @@ impl World<'_> {
         message: Outgoing,
     ) -> Result<(), BrokenProperty> {
         let done = match message {
-            Outgoing::Raft(message, _) => {
+            Outgoing::Raft(message, _) | Outgoing::Stamped(message, ..) => {
                 return self.deliver(id, self.members[&id].process, message);
             }
             Outgoing::Command(data, term) => {

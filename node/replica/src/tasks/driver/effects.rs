@@ -53,6 +53,11 @@ impl DriverTask {
                 self.changed_status = Some(status);
             }
             Effect::Availability(availability) => outputs.shared.set_availability(availability),
+            Effect::Quarantine(divergence) => {
+                // Nothing waits for the file: the report protects the disk, and a lost proof is found again.
+                outputs.shared.set_divergence(divergence);
+                tokio::spawn(outputs.quarantine.clone().store(divergence));
+            }
             Effect::Shedding(shedding) => self.publish_shedding(shedding),
             Effect::Observed(Observed::LeasesRestarted) => info!(
                 leases = outputs.shared.lease_count(),

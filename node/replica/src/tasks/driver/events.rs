@@ -1,7 +1,8 @@
 //! Passes the events of the member's tasks, of peers and of clients to the driver.
 
 use raftery_driver::{Refusal, SpaceUser};
-use raftery_raft::{Instant, PeerMessage, StepError};
+use raftery_raft::{Instant, StepError};
+use raftery_state::ClusterState;
 use raftery_wal::WalEvent;
 use tracing::{debug, error, info, warn};
 
@@ -30,8 +31,13 @@ impl DriverTask {
                 return Some(ExitReason::StateFailed(failure));
             }
             Input::Snapshot(SnapshotEvent::Received { message, received }) => {
+                let result = match ClusterState::decode(received.state.meta()) {
+                    Ok(state) => driver.on_snapshot(now, message, &state.leaderships),
+                    // The installation reports this error.
+                    Err(_) => driver.on_message(now, message),
+                };
                 self.received = Some(received);
-                self.on_message(now, message);
+                self.report_refusal(result);
             }
             Input::Snapshot(SnapshotEvent::Sent { to, last }) => {
                 driver.on_snapshot_sent(now, to, last);
@@ -139,14 +145,26 @@ impl DriverTask {
                 from,
                 stream,
                 reply,
-            } => _ = reply.send(driver.on_stream_opened(from, stream)),
+            } => {
+                let log_end = driver.on_stream_opened(from, stream);
+                let _ = reply.send((log_end, driver.committed_stamp()));
+            }
         }
     }
 
     pub(super) fn on_peer_event(&mut self, event: PeerEvent) -> Option<ExitReason> {
         let (now, driver) = (clock::now(), &mut self.driver);
         match event {
-            PeerEvent::Message(message) => self.on_message(now, message),
+            PeerEvent::Message(message) => {
+                let result = driver.on_message(now, message);
+                self.report_refusal(result);
+            }
+            PeerEvent::Stamped(message, stamp) => {
+                let result = driver.on_stamped(now, message, stamp);
+                self.report_refusal(result);
+            }
+            PeerEvent::Committed(peer, stamp) => driver.on_peer_committed(peer, stamp),
+            PeerEvent::Witnessed(held) => driver.on_witnessed(now, held),
             PeerEvent::UnknownSender { id, answers } => {
                 self.outputs.transport.on_unknown_sender(id, answers);
             }
@@ -205,8 +223,8 @@ impl DriverTask {
         None
     }
 
-    fn on_message(&mut self, now: Instant, message: PeerMessage) {
-        match self.driver.on_message(now, message) {
+    fn report_refusal(&self, result: Result<(), StepError>) {
+        match result {
             Ok(()) => {}
             Err(
                 error @ (StepError::WrongReceiver { .. }
