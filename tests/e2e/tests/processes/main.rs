@@ -64,5 +64,6 @@ mod transactions;
 mod unix_sockets;
 mod users;
 mod versions;
+mod volume_snapshots;
 mod volumes;
 mod watchers;

@@ -138,7 +138,7 @@ async fn wait_until_restart_is_saved(node: &Node, witness: &Node) -> Result<()> 
 }
 
 /// Waits until a node reports that its data directory was rolled back.
-async fn wait_until_rolled_back(node: &Node) -> Result<StatusResponse> {
+pub(crate) async fn wait_until_rolled_back(node: &Node) -> Result<StatusResponse> {
     let (status, _) = wait::until("the node reports the rollback", TIMEOUT, async || {
         let status = node.admin()?.status().await?;
         ensure!(
