@@ -9,6 +9,8 @@ use crate::values::{parse_switch, serde_as_text};
 
 /// Compares the members' data after compactions.
 const COMPACT_HASH_CHECK: &str = "CompactHashCheck";
+/// Compares a member with its cluster before it serves clients. This node always does that.
+const INITIAL_CORRUPT_CHECK: &str = "InitialCorruptCheck";
 /// Switches on all features that are off by default.
 const ALL_ALPHA: &str = "AllAlpha";
 /// etcd's features. Apart from [`COMPACT_HASH_CHECK`], they change how etcd works inside, or this node
@@ -18,7 +20,7 @@ const FEATURES: [&str; 11] = [
     "AllBeta",
     COMPACT_HASH_CHECK,
     "FastLeaseKeepAlive",
-    "InitialCorruptCheck",
+    INITIAL_CORRUPT_CHECK,
     "LeaseCheckpoint",
     "LeaseCheckpointPersist",
     "PriorityRequest",
@@ -40,10 +42,15 @@ impl FeatureGates {
             .is_some_and(|(_, is_on)| *is_on)
     }
 
+    /// Returns true if the comparison at a member's start is switched off.
+    pub(crate) fn disables_initial_corrupt_check(&self) -> bool {
+        self.0.contains(&(INITIAL_CORRUPT_CHECK, false))
+    }
+
     /// Returns the names of the given features that have no effect.
     pub(crate) fn ignored(&self) -> impl Iterator<Item = &'static str> {
         let names = self.0.iter().map(|(name, _)| *name);
-        names.filter(|name| ![COMPACT_HASH_CHECK, ALL_ALPHA].contains(name))
+        names.filter(|name| ![COMPACT_HASH_CHECK, INITIAL_CORRUPT_CHECK, ALL_ALPHA].contains(name))
     }
 }
 

@@ -312,7 +312,8 @@ options! {
         /// Time between corruption checks of compacted data, with --feature-gates=CompactHashCheck=true [default:
         /// 1m].
         compact_hash_check_time: TimeSpan = "TIME",
-        /// etcd's feature gates, as NAME=BOOL,NAME=BOOL. Only CompactHashCheck has an effect.
+        /// etcd's feature gates, as NAME=BOOL,NAME=BOOL. Only CompactHashCheck has an effect. InitialCorruptCheck is
+        /// always on, and --experimental-initial-corrupt-check is accepted as its older name.
         feature_gates: FeatureGates = "FEATURES",
     }
     LEDGER {

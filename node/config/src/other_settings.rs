@@ -72,6 +72,9 @@ const OBSOLETE: [&str; 15] = [
     "vv",
 ];
 
+/// The name of the feature gate `InitialCorruptCheck` before etcd 3.6. This check is always on.
+pub(crate) const INITIAL_CORRUPT_CHECK: &str = "experimental-initial-corrupt-check";
+
 const DISCOVERY: &str = "discovery through another etcd; use --initial-cluster or --discovery-srv";
 
 /// Flags that this node can't obey yet: the missing feature, and the value that etcd uses by default. A
@@ -133,6 +136,7 @@ pub(crate) fn flags() -> impl Iterator<Item = (&'static str, bool)> {
         .chain(OBSOLETE)
         .map(|name| (name, false))
         .chain(IGNORED_SWITCHES.map(|name| (name, true)))
+        .chain([(INITIAL_CORRUPT_CHECK, true)])
         .chain(unsupported)
 }
 
@@ -195,6 +199,11 @@ impl OtherSettings {
             self.0.entry(name).or_insert(given);
         }
         self
+    }
+
+    /// Removes a setting, and returns its value.
+    pub(crate) fn take(&mut self, name: &str) -> Option<String> {
+        self.0.remove(name).map(|given| given.value)
     }
 
     /// Returns the names of the given settings, which have no effect.

@@ -182,8 +182,17 @@ pub fn parse(
             return Err(UsageError::TestFlag { flag, variable });
         }
     }
-    let mut ignored = settings.others.check()?;
     let features = settings.options.feature_gates.iter();
+    let old_flag = settings.others.take(other_settings::INITIAL_CORRUPT_CHECK);
+    if old_flag.is_some_and(|value| value == "false")
+        || (features.clone()).any(FeatureGates::disables_initial_corrupt_check)
+    {
+        warnings.push(
+            "InitialCorruptCheck is always on: a member whose history has diverged from its leader's is quarantined"
+                .to_owned(),
+        );
+    }
+    let mut ignored = settings.others.check()?;
     let features = features.flat_map(FeatureGates::ignored);
     ignored.extend(features.map(|name| format!("feature gate {name}")));
     let mut config = Box::new(NodeConfig::from_options(settings.options)?);

@@ -142,7 +142,7 @@ fn flags_that_can_not_be_obeyed_end_the_node_and_others_are_listed() {
             let message = result.expect_err(flag).to_string();
             let start = format!("--{flag} is not supported yet: this version has no ");
             assert!(message.starts_with(&start), "{message}");
-        } else {
+        } else if flag != other_settings::INITIAL_CORRUPT_CHECK {
             assert_eq!(result.expect(flag).1, [flag]);
         }
     }
@@ -325,7 +325,32 @@ fn settings_of_common_manifests_have_an_effect() {
         ..NodeConfig::default()
     };
     assert_eq!(config, expected);
-    assert_eq!(ignored, ["feature gate InitialCorruptCheck"]);
+    assert_eq!(ignored, [""; 0]);
+}
+
+#[test]
+fn the_initial_corruption_check_is_always_on() {
+    for is_on in [true, false] {
+        for parsed in [
+            run(
+                &[format!("--feature-gates=InitialCorruptCheck={is_on}")],
+                &[],
+            ),
+            run(
+                &[format!("--experimental-initial-corrupt-check={is_on}")],
+                &[],
+            ),
+            run_with_file(&format!("experimental-initial-corrupt-check: {is_on}")),
+        ] {
+            let (config, ignored) = parsed.expect("valid");
+            assert_eq!(ignored, [""; 0]);
+            let warnings = config.warnings.concat();
+            assert_eq!(warnings.contains("is always on"), !is_on, "{warnings}");
+        }
+    }
+    let (_, ignored) =
+        run(&["--feature-gates=LeaseCheckpoint=true".to_owned()], &[]).expect("valid");
+    assert_eq!(ignored, ["feature gate LeaseCheckpoint"]);
 }
 
 #[test]
