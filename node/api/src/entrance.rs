@@ -409,6 +409,11 @@ impl ClientPort {
 
     /// Checks what the row demands. A client may take its time with its message, so this comes afterwards.
     async fn check(&self, method: &Method, client: &Client) -> Result<(), RequestError> {
+        if let Err(quarantined) = self.handle.check_not_quarantined()
+            && !method.is_served_in_quarantine()
+        {
+            return Err(quarantined);
+        }
         self.check_can_serve(method)?;
         match method.right {
             Right::Nothing | Right::Content => Ok(()),

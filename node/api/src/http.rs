@@ -180,7 +180,9 @@ async fn health(
     let alarms = handle.alarms().affecting(me);
     let mut alarm_names = alarms.iter().map(|alarm| alarm.kind.to_string());
     let alarm = alarm_names.find(|name| !query.excluded_alarms.contains(name));
-    let reason = if let Some(name) = alarm {
+    let reason = if handle.divergence().is_some() {
+        Some(CannotServe::Quarantined.to_string())
+    } else if let Some(name) = alarm {
         Some(format!("ALARM {name}"))
     } else if query.serializable {
         match can_serve(&handle) {

@@ -18,6 +18,7 @@ mod json;
 mod methods;
 mod peers;
 mod process;
+mod quarantine;
 mod router;
 mod server;
 mod trace;

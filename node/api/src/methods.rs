@@ -203,6 +203,17 @@ impl Method {
         matches!(self.service, Kv | Watch | Lease | Lock | Election)
     }
 
+    /// Returns true if a quarantined member answers. These calls describe it, or save and compare its data.
+    pub(crate) fn is_served_in_quarantine(&self) -> bool {
+        match self.service {
+            Health => true,
+            Insight => self.right != Content,
+            Maintenance => self.right != Root,
+            Cluster | Auth => matches!(self.name(), "MemberList" | "Authenticate"),
+            Kv | Watch | Lease | Lock | Election | Import => false,
+        }
+    }
+
     /// Returns true if a call waits for the end of a move or a bootstrap. Status doesn't, so that a mover can tell who answers.
     pub(crate) fn waits_for_move(&self) -> bool {
         self.is_etcds() && self.path != "/etcdserverpb.Maintenance/Status"

@@ -186,7 +186,11 @@ impl peer_server::Peer for PeerService {
         self.check_newcomer(remote.as_ref(), &caller.peer_urls)?;
         self.check_expected(remote.as_ref())?;
         let running = self.handle.running_cell().get();
-        let answer = self.bootstrap.answer(&caller, running).await?;
+        let mut answer = self.bootstrap.answer(&caller, running).await?;
+        if self.handle.divergence().is_some() {
+            // The cluster may have replaced the caller since.
+            answer.caller_incarnation = 0;
+        }
         Ok(Response::new(answer))
     }
 
@@ -197,6 +201,7 @@ impl peer_server::Peer for PeerService {
         let (caller, remote) = split(request);
         self.check_newcomer(remote.as_ref(), &caller.peer_urls)?;
         let running = Arc::clone(self.running()?);
+        self.handle.check_not_quarantined()?;
         let members = self.handle.members().await;
         let recorded = addresses::recorded_urls(&members, &caller.peer_urls).await;
         let peer_urls = recorded.unwrap_or(caller.peer_urls);
@@ -235,11 +240,38 @@ impl peer_server::Peer for PeerService {
         let gate = &self.running()?.peer_streams.gate;
         gate.check_any_member(remote.as_ref())?;
         gate.check_cluster(request.cluster_id, request.lineage)?;
+        // Its hash would make the leader raise the alarm CORRUPT, which stops all writes.
+        self.handle.check_not_quarantined()?;
         let hashed = self.handle.hash_keys_for_peer(request.revision).await;
         let hash = hashed.map_err(|error| to_status(&error))?;
         Ok(Response::new(proto::HashKeysResponse {
             hash: hash.hash,
             compact_revision: hash.compact_revision,
         }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raftery_proto::peer::peer_server::Peer as _;
+
+    use super::*;
+    use crate::testing::TestMember;
+
+    #[tokio::test]
+    async fn a_quarantined_member_is_left_out_of_corruption_checks() {
+        let healthy = TestMember::start().await;
+        let quarantined = healthy.quarantined_copy().await;
+        for (member, is_compared) in [(healthy, true), (quarantined, false)] {
+            let bootstrap = BootstrapInfo::new(member.handle.config(), 1);
+            let service = PeerService::new(member.handle.clone(), bootstrap);
+            let request = Request::new(proto::HashKeysRequest {
+                cluster_id: 1,
+                lineage: 1,
+                revision: 1,
+            });
+            let answer = service.hash_keys(request).await;
+            assert_eq!(answer.is_ok(), is_compared, "{answer:?}");
+        }
     }
 }

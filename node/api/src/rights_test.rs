@@ -5,6 +5,7 @@ mod cases;
 mod every_method;
 mod insight;
 mod mistakes;
+mod quarantine;
 mod streams;
 
 use bytes::Bytes;

@@ -1,6 +1,7 @@
 //! A running member without a network, for tests of services.
 
 use std::future::Future;
+use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -17,9 +18,9 @@ use raftery_replica::handle::Handle;
 use raftery_replica::metrics::Metrics;
 use raftery_replica::start::{self, MemberTasks};
 use raftery_replica::transport::PeerConnector;
-use raftery_state::MemberRecord;
 use raftery_state::auth::Login;
 use raftery_state::command::{self, ClientRequestId, Command};
+use raftery_state::{Alarm, AlarmKind, MemberRecord};
 use raftery_wal::{Wal, WalIdentity, WalOptions};
 use tokio::sync::mpsc;
 use tower::Service;
@@ -59,6 +60,46 @@ impl TestMember {
             ..config
         };
         write_first_entries(&config);
+        let member = Self::run(config, dir);
+        while !(member.handle.is_open() && member.handle.availability() == Availability::Serving) {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+        member
+    }
+
+    /// Starts a quarantined member on a copy of this member's data.
+    pub(crate) async fn quarantined_copy(&self) -> Self {
+        let wanted = self.handle.current_status().await.unwrap().applied;
+        // A copy applies only the entries that it knows to be committed, and the next write records that.
+        loop {
+            let alarm = Alarm {
+                kind: AlarmKind::NoSpace,
+                member: MemberId(1),
+            };
+            self.handle.set_alarm(alarm, false).await.unwrap();
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            let (dir, config) = (tempfile::tempdir().unwrap(), self.handle.config());
+            // The original may rename a file meanwhile.
+            if copy_dir(&config.data_dir, dir.path()).is_err() {
+                continue;
+            }
+            let proof = dir.path().join("diverged-0000000000000001");
+            std::fs::write(proof, "ab 300@3 20@4\n").unwrap();
+            let config = NodeConfig {
+                data_dir: dir.path().into(),
+                ..config.clone()
+            };
+            let copy = Self::run(config, dir);
+            if copy.handle.current_status().await.unwrap().commit >= wanted {
+                while copy.handle.current_status().await.unwrap().applied < wanted {
+                    tokio::time::sleep(Duration::from_millis(5)).await;
+                }
+                return copy;
+            }
+        }
+    }
+
+    fn run(config: NodeConfig, dir: tempfile::TempDir) -> Self {
         let metrics = Arc::new(Metrics::new());
         let log = start::open_wal(&config).unwrap().unwrap();
         let data = start::OpenedData::open(&config, log).unwrap();
@@ -66,9 +107,6 @@ impl TestMember {
         let (running, tasks) = start::start(&config, data, &metrics, &peers).unwrap();
         let handle = Handle::new(config, 1, metrics, mpsc::channel(1).0);
         handle.running_cell().set(running).unwrap();
-        while !(handle.is_open() && handle.availability() == Availability::Serving) {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
         Self {
             gateway: client_service_router(handle.clone(), NodeTls::default(), None),
             client: Clients::new(handle.clone()).with(Login::Member),
@@ -89,6 +127,20 @@ impl TestMember {
             .clone()
             .for_connection(certificate, "127.0.0.1")
     }
+}
+
+fn copy_dir(from: &Path, to: &Path) -> std::io::Result<()> {
+    for entry in std::fs::read_dir(from)? {
+        let entry = entry?;
+        let target = to.join(entry.file_name());
+        if entry.file_type()?.is_dir() {
+            std::fs::create_dir(&target)?;
+            copy_dir(&entry.path(), &target)?;
+        } else {
+            std::fs::copy(entry.path(), target)?;
+        }
+    }
+    Ok(())
 }
 
 fn write_first_entries(config: &NodeConfig) {

@@ -58,12 +58,12 @@ impl Logins {
         match self.catch_up(Instant::now() + patience).await {
             Ok(()) => self.check_password(name, password).await,
             // Snapshots and serializable reads need no quorum. They return data that is as old as the users here.
-            Err(RequestError::NoLeader) => {
+            Err(error @ (RequestError::NoLeader | RequestError::Quarantined)) => {
                 match self.check_password(name, password).await {
                     // The user or the password may be newer.
                     Err(LoginError::Request(
                         RequestError::Auth(AuthError::LoginFailed) | RequestError::PoolFull(_),
-                    )) => Err(RequestError::NoLeader.into()),
+                    )) => Err(error.into()),
                     other => other,
                 }
             }

@@ -23,6 +23,9 @@ pub const DESCRIPTORS: &[u8] = tonic::include_file_descriptor_set!("descriptors"
 /// With this metadata, `Maintenance.Snapshot` sends only leases and users. etcd ignores it.
 pub const SNAPSHOT_WITHOUT_KEYS: &str = "raftery-without-keys";
 
+/// The errors of a quarantined member contain this text, and so does an entry of `errors` in its `Maintenance.Status`.
+pub const QUARANTINED: &str = "this member is quarantined";
+
 /// etcd's v3 API.
 pub mod etcdserverpb {
     tonic::include_proto!("etcdserverpb");

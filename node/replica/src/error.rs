@@ -69,6 +69,13 @@ pub enum RequestError {
     /// for a lock.
     #[error("this member cannot keep up with the cluster; use another endpoint")]
     Behind,
+    /// This member has committed other entries than its leader. The request had no effect, unless it was waiting
+    /// for a lock.
+    #[error(
+        "{}, because its history has diverged from the cluster's; use another endpoint",
+        raftery_proto::QUARANTINED
+    )]
+    Quarantined,
     /// This member knows no leader.
     #[error("no leader")]
     NoLeader,

@@ -103,6 +103,7 @@ pub fn to_status(error: &RequestError) -> Status {
         | RequestError::RightLost
         | RequestError::Importing
         | RequestError::Moved
+        | RequestError::Quarantined
         | RequestError::Behind => {
             return raftery_status(Code::Unavailable, error);
         }

@@ -203,8 +203,9 @@ impl Handle {
     /// Ongaro's thesis on Raft).
     ///
     /// # Errors
-    /// If no leader confirms the commit index in time.
+    /// If no leader confirms the commit index in time, or this member is quarantined.
     pub async fn linearizable_barrier(&self) -> Result<(), RequestError> {
+        self.check_not_quarantined()?;
         let running = self.running()?;
         let (reply, answer) = Reply::channel();
         running.send_to_driver(ClientRequest::Read(reply)).await?;

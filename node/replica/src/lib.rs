@@ -33,7 +33,7 @@ pub mod transport;
 pub mod user_table;
 pub mod watch;
 
-pub use raftery_driver::availability;
+pub use raftery_driver::{Divergence, availability};
 
 pub use self::data::boots::BOOT_COUNT_FILE;
 pub use self::data::{identity, moved, recovery, reserve, volume};

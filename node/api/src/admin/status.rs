@@ -11,6 +11,8 @@ use raftery_replica::moved::MovedMember;
 use raftery_replica::volume::VolumeSpace;
 use raftery_state::{Alarm, AlarmKind, Alarms, ClusterVersion, MemberRecord, Members};
 
+use crate::quarantine;
+
 pub(super) async fn status_response(handle: &Handle) -> pb::StatusResponse {
     let mut response = pb::StatusResponse {
         incarnation: handle.incarnation(),
@@ -60,6 +62,7 @@ pub(super) async fn status_response(handle: &Handle) -> pb::StatusResponse {
     response.removed_ids = membership.removed.iter().map(|id| id.0).collect();
     response.cluster_config = Some(handle.scoring().await.into());
     response.rolled_back = raft.rolled_back.map(describe_rollback).unwrap_or_default();
+    response.quarantined = quarantine::describe(handle.divergence());
     response.repairing = raft.repairing;
     response.db_bytes = handle.db_bytes();
     response.quota_bytes = handle.quota_bytes();
@@ -68,7 +71,8 @@ pub(super) async fn status_response(handle: &Handle) -> pb::StatusResponse {
     response.disk = encode_disk(handle.volume(), handle.lacks_disk_space());
     response.store_file_bytes = handle.store_file_bytes();
     response.behind = handle.availability() == Availability::Behind;
-    response.shedding = handle.shedding().map(encode_shedding);
+    let shedding = handle.shedding().filter(|_| handle.divergence().is_none());
+    response.shedding = shedding.map(encode_shedding);
     response.comparison = Some(encode_comparison(handle.comparison()));
     response.cluster_version = handle.cluster_version().0;
     response.auth = Some(auth_status(&handle.auth()));
@@ -138,6 +142,7 @@ fn moved_response(
         removed_ids: membership.removed.iter().map(|id| id.0).collect(),
         cluster_config: Some(cluster.settings.scoring.into()),
         rolled_back: rollback.map(describe_rollback).unwrap_or_default(),
+        quarantined: quarantine::describe(moved.divergence),
         repairing: moved.is_repairing,
         cluster_version: cluster.settings.cluster_version.0,
         cluster_version_max: supported.unwrap_or(ClusterVersion::HIGHEST.0),

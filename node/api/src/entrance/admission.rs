@@ -1,5 +1,5 @@
 //! Holds or refuses the calls that need this member's data while it lags behind its cluster. Calls
-//! for its status, for alarms and for members always pass.
+//! for its status, for alarms and for members always pass. A quarantined member refuses even more calls.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -27,7 +27,8 @@ impl Admission {
     pub(crate) fn of(handle: &Handle, method: &Method) -> Option<Self> {
         match handle.availability() {
             Availability::Serving | Availability::Leaderless => None,
-            Availability::CatchingUp | Availability::Behind | Availability::Quarantined => {
+            Availability::Quarantined => (!method.is_served_in_quarantine()).then_some(Self::Call),
+            Availability::CatchingUp | Availability::Behind => {
                 if method.kind == Kind::TwoWay {
                     return Some(Self::ResumedStream);
                 }
@@ -50,13 +51,15 @@ impl Admission {
             // The others would have replaced this leader if they could do better. Its data can
             // still be read, and deletes may free space.
             Ok(Availability::Behind) if self == Self::Call && handle.is_running_leader() => Ok(()),
-            Ok(Availability::Behind | Availability::CatchingUp | Availability::Quarantined)
-            | Err(_) => Err(RequestError::Behind),
+            Ok(Availability::Quarantined) => Err(RequestError::Quarantined),
+            Ok(Availability::Behind | Availability::CatchingUp) | Err(_) => {
+                Err(RequestError::Behind)
+            }
         }
     }
 }
 
-/// Cancels a call that may wait for ever, such as for a lock, once the member can't keep up.
+/// Cancels a call that may wait for ever, such as for a lock, once the member can't keep up or is quarantined.
 pub(crate) async fn unless_behind(
     handle: Handle,
     call: impl Future<Output = Result<Response<Body>, Infallible>>,
@@ -64,6 +67,6 @@ pub(crate) async fn unless_behind(
     tokio::select! {
         biased;
         answer = call => answer,
-        () = handle.fell_behind() => Ok(Status::from(RequestError::Behind).into_http()),
+        error = handle.stopped_serving() => Ok(Status::from(error).into_http()),
     }
 }

@@ -86,6 +86,7 @@ impl Maintenance for MaintenanceService {
     ) -> Result<Response<pb::AlarmResponse>, Status> {
         let (client, request) = open(request)?;
         if request.action() != AlarmAction::Get {
+            self.handle.check_not_quarantined()?;
             client.authorize_latest(Need::Root).await?;
         }
         let alarms = self.handle_alarm(&request).await?;
@@ -127,11 +128,13 @@ impl Maintenance for MaintenanceService {
         if response.leader == 0 {
             response.errors.push("etcdserver: no leader".to_owned());
         }
-        if self.handle.availability() == Availability::Behind {
-            response
-                .errors
-                .push(Status::from(RequestError::Behind).message().to_owned());
-        }
+        let refusal = match self.handle.availability() {
+            Availability::Behind => Some(RequestError::Behind),
+            Availability::Quarantined => Some(RequestError::Quarantined),
+            Availability::Serving | Availability::CatchingUp | Availability::Leaderless => None,
+        };
+        let refusal = refusal.map(|error| Status::from(error).message().to_owned());
+        response.errors.extend(refusal);
         let alarms = self.handle.alarms().active();
         response.errors.extend(alarms.into_iter().map(alarm_text));
         Ok(Response::new(response))

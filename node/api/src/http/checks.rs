@@ -171,6 +171,10 @@ impl Check {
                 (handle.status()).is_some_and(|raft| raft.role == RoleKind::Learner),
                 "not supported for learner",
             ),
+            // A probe may exclude the checks of reads, and rely on these.
+            Self::NoCorruption | Self::KeepsClients if handle.divergence().is_some() => {
+                Err(CannotServe::Quarantined.to_string())
+            }
             Self::NoCorruption => fails_if(
                 handle.alarms().refuses_write(false).is_some(),
                 "alarm activated: CORRUPT",

@@ -114,6 +114,31 @@ fn blank_node() -> Handle {
 }
 
 #[tokio::test]
+async fn a_quarantined_member_is_alive_but_not_healthy() {
+    let member = TestMember::start().await.quarantined_copy().await;
+    let router = metrics_router(member.handle.clone(), NodeTls::default());
+    for (path, status, text) in [
+        ("/livez", 200, "ok"),
+        ("/metrics", 200, "\nraftery_member_quarantined 1\n"),
+        ("/health", 503, "is quarantined"),
+        ("/health?serializable=true", 503, "is quarantined"),
+        ("/readyz/serializable_read", 503, "is quarantined"),
+        ("/readyz/data_corruption", 503, "is quarantined"),
+        (
+            "/trafficz",
+            503,
+            "shedding failed: this member is quarantined",
+        ),
+    ] {
+        let (found, page) = ask(&router, "GET", path).await;
+        assert!(
+            found == status && page.contains(text),
+            "{path}: {found} {page}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn load_balancers_get_the_real_status_with_every_method() {
     let member = TestMember::start().await;
     for (handle, status) in [(member.handle.clone(), 200), (blank_node(), 503)] {

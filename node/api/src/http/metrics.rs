@@ -63,6 +63,7 @@ fn read_raft(page: &Metrics, handle: &Handle) {
     page.set("raftery_log_last_index", "The index of the last entry in the log", raft.map_or(0, |raft| raft.last_index.0));
     let is_caught_up = raft.is_some() && handle.availability() == Availability::Serving;
     page.set("raftery_caught_up", "1 if this member has caught up with its cluster and keeps up, else 0", is_caught_up);
+    page.set("raftery_member_quarantined", "1 if this member's history has diverged from the cluster's, so that it serves no keys", handle.divergence().is_some());
     let alarms = handle.alarms().affecting(MemberId(handle.header().member_id));
     for kind in [AlarmKind::NoSpace, AlarmKind::Corrupt] {
         let is_raised: Gauge = page.labelled("raftery_alarm", "1 while an alarm affects this member", &[("alarm", &kind.to_string())]);

@@ -22,6 +22,11 @@ pub(crate) enum CannotServe {
     CatchingUp,
     #[error("this member cannot keep up with the cluster")]
     Behind,
+    #[error(
+        "{}, because its history has diverged from the cluster's",
+        raftery_proto::QUARANTINED
+    )]
+    Quarantined,
 }
 
 /// Checks whether this node can serve clients, without asking other members.
@@ -41,13 +46,12 @@ pub(super) fn takes_part(handle: &Handle) -> Result<(), CannotServe> {
     if !handle.is_importing() && !handle.is_open() {
         return Err(CannotServe::NotOpen);
     }
-    if raft.leader.is_none() {
-        return Err(CannotServe::NoLeader);
-    }
     match handle.availability() {
+        Availability::Quarantined => Err(CannotServe::Quarantined),
+        _ if raft.leader.is_none() => Err(CannotServe::NoLeader),
         Availability::Serving | Availability::Leaderless => Ok(()),
         Availability::CatchingUp => Err(CannotServe::CatchingUp),
-        Availability::Behind | Availability::Quarantined => Err(CannotServe::Behind),
+        Availability::Behind => Err(CannotServe::Behind),
     }
 }
 

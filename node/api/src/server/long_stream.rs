@@ -75,7 +75,7 @@ impl StreamPlaces {
 }
 
 /// Keeps the place of a long stream until `answers` ends. The stream fails once this member can't keep up
-/// with its cluster. If the client requires a leader, it also fails once this member has known none for
+/// with its cluster, or is quarantined. If the client requires a leader, it also fails once this member has known none for
 /// three election timeouts, as in etcd.
 pub(crate) fn serve_long<M, T, A: Stream<Item = Result<T, Status>>>(
     handle: Handle,
@@ -88,7 +88,7 @@ pub(crate) fn serve_long<M, T, A: Stream<Item = Result<T, Status>>>(
         let _place = place;
         let error = tokio::select! {
             () = handle.leader_lost(), if requires_leader => RequestError::NoLeader,
-            () = handle.fell_behind() => RequestError::Behind,
+            error = handle.stopped_serving() => error,
         };
         Err(error.into())
     };

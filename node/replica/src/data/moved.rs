@@ -5,12 +5,15 @@
 //! the operator, which lets the best copy [continue alone](crate::data::recovery).
 
 use raftery_config::{ClusterStart, NodeConfig};
+use raftery_driver::Divergence;
+use raftery_fs::RealFs;
 use raftery_raft::{Entry, HardState, LogId, MemberId, Payload};
 use raftery_state::command::{self, Command};
 use raftery_state::{Change, ClusterState, ImportStep};
 use raftery_wal::{RecoveredState, WalIdentity};
 
 use crate::data::new_lineage::can_continue_alone;
+use crate::data::quarantine::QuarantineFile;
 use crate::data::state_lock::State;
 use crate::data::volume::{self, VolumeSpace};
 
@@ -31,6 +34,8 @@ pub struct MovedMember {
     pub last: LogId,
     /// Whether the log has lost entries.
     pub is_repairing: bool,
+    /// Set if the original was quarantined. A proof that can't be read counts, too.
+    pub divergence: Option<Divergence>,
     /// The members, their configuration and the settings after the last entry in the log.
     pub cluster: ClusterState,
     /// The revision of the store.
@@ -60,6 +65,9 @@ impl MovedMember {
             applied,
             last: log.entries.last().map_or(log.base, |entry| entry.id),
             is_repairing: log.repair_until.is_some(),
+            divergence: QuarantineFile::new(&config.data_dir, log.identity.lineage)
+                .read(&RealFs)
+                .unwrap_or(Some(Divergence::default())),
             cluster,
             revision: state.store.revision(),
             db_bytes: state.store.logical_bytes(),

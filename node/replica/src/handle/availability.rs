@@ -7,6 +7,7 @@ use raftery_driver::Divergence;
 
 use super::Handle;
 use crate::availability::{Availability, Shedding};
+use crate::error::RequestError;
 use crate::tasks::driver::Input;
 
 impl Handle {
@@ -30,6 +31,21 @@ impl Handle {
     #[must_use]
     pub fn divergence(&self) -> Option<Divergence> {
         self.running_cell().get()?.shared.divergence()
+    }
+
+    /// Checks that this member's data belongs to the history of its cluster, as far as it knows.
+    ///
+    /// # Errors
+    /// [`RequestError::Quarantined`].
+    pub fn check_not_quarantined(&self) -> Result<(), RequestError> {
+        self.divergence()
+            .map_or(Ok(()), |_| Err(RequestError::Quarantined))
+    }
+
+    /// Like [`Handle::fell_behind`], and returns the error that ends open streams.
+    pub async fn stopped_serving(&self) -> RequestError {
+        self.fell_behind().await;
+        (self.check_not_quarantined().err()).unwrap_or(RequestError::Behind)
     }
 
     /// Completes once this member can't keep up with its cluster, or is quarantined.

@@ -1,5 +1,5 @@
 //! The members and alarms of the cluster. People ask for them when something is wrong, so a member
-//! that lags gets them from another one.
+//! that lags or is quarantined gets them from another one.
 
 use std::collections::BTreeSet;
 
@@ -45,16 +45,16 @@ impl Handle {
     /// As [`Handle::linearizable_barrier`].
     pub async fn overview(&self) -> Result<Overview, RequestError> {
         let running = self.running()?;
-        let lags = matches!(
-            self.availability(),
-            Availability::Behind | Availability::CatchingUp
-        );
-        if !lags {
-            return self.own_overview().await;
-        }
-        tokio::select! {
-            Some(overview) = ask_others(running) => Ok(overview),
-            own = self.own_overview() => own,
+        match self.availability() {
+            Availability::Serving | Availability::Leaderless => self.own_overview().await,
+            Availability::Behind | Availability::CatchingUp => tokio::select! {
+                Some(overview) = ask_others(running) => Ok(overview),
+                own = self.own_overview() => own,
+            },
+            Availability::Quarantined => {
+                let asked = tokio::time::timeout(self.health_read_timeout(), ask_others(running));
+                asked.await.ok().flatten().ok_or(RequestError::Quarantined)
+            }
         }
     }
 

@@ -8,8 +8,8 @@ use raftery_replica::handle::Handle;
 
 use super::recorder::{self, Recorder, shedding};
 use crate::journal::unix_ms;
-use crate::process;
 use crate::server::tls::NodeTls;
+use crate::{process, quarantine};
 
 /// Answers even if no majority confirms the leader.
 pub(super) async fn describe(
@@ -91,6 +91,8 @@ pub(super) async fn describe(
         last_index: raft.last_index.0,
         all_alarms: recorder::alarms(handle),
         certificates,
+        quarantined: quarantine::describe(handle.divergence()),
+        is_rolled_back: raft.rolled_back.is_some(),
     })
 }
 
