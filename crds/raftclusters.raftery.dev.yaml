@@ -4023,6 +4023,11 @@ spec:
                     problem:
                       description: Why the member does not work. Absent if it does.
                       type: string
+                    quarantined:
+                      description: |-
+                        The proof that the member's history has diverged from the cluster's. The member serves no keys,
+                        and its volume stays until you replace it or recover from it. Absent unless it is quarantined.
+                      type: string
                     rank:
                       description: Rank in the preferred order of leadership. 1 is best.
                       format: int32
@@ -4122,7 +4127,7 @@ spec:
                     type: array
                   survivors:
                     default: []
-                    description: The members that respond and have data, the best one first.
+                    description: The members that respond and have data, the best one first. Quarantined members come last.
                     items:
                       description: A member that responds and has data.
                       properties:

@@ -143,6 +143,16 @@ pub(crate) fn of_status(previous: &RaftClusterStatus, next: &RaftClusterStatus) 
         };
         events.push(event(&format!("Restore{:?}", it.phase), &it.describe()));
     }
+    let known = previous.notes().quarantined;
+    for new in next.notes().quarantined {
+        if known.iter().all(|old| old.id != new.id) {
+            let note = format!(
+                "member {} at ordinal {} is quarantined, and keeps its volume until you decide: {}",
+                new.id, new.ordinal, new.proof
+            );
+            events.push(warning("MemberQuarantined", &note));
+        }
+    }
     events.extend(of_growth(previous, next));
     events.extend(of_shedding(previous, next));
     events

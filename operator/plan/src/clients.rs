@@ -29,6 +29,7 @@ impl ClusterView<'_> {
         own.is_some_and(|own| {
             own.open
                 && own.moved.is_none()
+                && own.quarantined.is_none()
                 && !self.is_left_behind(own)
                 && own.own_record().is_some_and(|record| !record.is_learner)
                 && !own.alarms.contains(&Alarm::Corrupt(Some(own.member_id)))

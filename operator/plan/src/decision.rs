@@ -39,6 +39,8 @@ pub enum Obstacle {
     DiskFull,
     /// The members have different data.
     Corrupt,
+    /// A member's history has diverged, and a person must decide which one continues.
+    Quarantined,
     /// A restore in place keeps the old data, because its last write is not in the backup.
     RestoreHeld,
     /// Anything else that takes too long.
@@ -65,6 +67,7 @@ impl Obstacle {
             Self::QuotaExceeded => "QuotaExceeded",
             Self::DiskFull => "DiskFull",
             Self::Corrupt => "Corrupt",
+            Self::Quarantined => "Quarantined",
             Self::RestoreHeld => "RestoreHeld",
             Self::NoProgress => "NoProgress",
         }

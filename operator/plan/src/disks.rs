@@ -73,7 +73,7 @@ pub(crate) fn recreate_pod_without_claim(view: &ClusterView<'_>) -> Option<Decis
 
 /// Returns why the disk at an ordinal without a member may be deleted.
 fn why_unneeded(view: &ClusterView<'_>, ordinal: u32) -> Option<String> {
-    let claim = view.claim(ordinal)?;
+    let claim = (view.claim(ordinal)).filter(|_| view.quarantine_at(ordinal).is_none())?;
     let own = view.node(ordinal).and_then(|node| node.identity.as_ref());
     // The survivor of a lost quorum has only removed the members that it knew of.
     let is_old = view.notes.fence.is_some() && claim.member.is_some();

@@ -24,6 +24,21 @@ impl ClusterView<'_> {
 
     /// Waits for an ordinal that has no ready voter, and names the most basic cause.
     pub(crate) fn wait_for(&self, ordinal: u32) -> Decision {
+        let Some(note) = self.quarantine_at(ordinal) else {
+            return self.wait_for_pod(ordinal);
+        };
+        let quarantine = self.describe_quarantine(note);
+        if self.node(ordinal).is_some() {
+            return Decision::wait(quarantine);
+        }
+        let wait = self.wait_for_pod(ordinal);
+        Decision {
+            summary: format!("{quarantine}; {}", wait.summary),
+            ..wait
+        }
+    }
+
+    fn wait_for_pod(&self, ordinal: u32) -> Decision {
         if let Some(wait) = self.wait_for_machine(ordinal) {
             return wait;
         }
@@ -74,11 +89,29 @@ impl ClusterView<'_> {
         }
         let mut summary = "no leader with a quorum responds".to_owned();
         summary.extend(waits.iter().map(|wait| format!("; {}", wait.summary)));
+        for (ordinal, own) in self.identities() {
+            if let Some(note) = self.quarantine_at(ordinal) {
+                summary += &format!("; {}", self.describe_quarantine(note));
+            } else if own.rolled_back {
+                let name = self.spec.pod_name(ordinal);
+                summary +=
+                    &format!("; {name} has an outdated copy of its disk, and never votes again");
+            }
+        }
         let first = waits.into_iter().find_map(|wait| wait.advice);
-        let first = first.unwrap_or_else(|| self.advise_network(&self.spec.pod_name(0)));
-        Decision::wait(summary).because(Obstacle::QuorumLost).stalls_after(SHORT_DEADLINE).advise(format!(
-            "Do not delete any volume: a majority of the members must return with their data. {first}"
-        ))
+        let advice = if self.has_too_few_eligible_voters() {
+            format!(
+                "Do not delete any volume. Too few members may vote, so no leader can be elected. {}",
+                first.unwrap_or_default()
+            )
+        } else {
+            format!(
+                "Do not delete any volume: a majority of the members must return with their data. {}",
+                first.unwrap_or_else(|| self.advise_network(&self.spec.pod_name(0)))
+            )
+        };
+        let wait = Decision::wait(summary).because(Obstacle::QuorumLost);
+        wait.stalls_after(SHORT_DEADLINE).advise(advice.trim_end())
     }
 
     /// Returns the command that replaces the member at this ordinal.
@@ -292,7 +325,9 @@ impl ClusterView<'_> {
 
     /// Says how to replace a voter, and after which `setting` the operator does so by itself.
     fn advise_replacement(&self, ordinal: u32, setting: Option<&str>) -> String {
-        if self.voters().all(|placed| placed.ordinal != ordinal) {
+        if self.voters().all(|placed| placed.ordinal != ordinal)
+            || self.quarantine_at(ordinal).is_some()
+        {
             return String::new();
         }
         let later = setting.map(|setting| {

@@ -91,6 +91,7 @@ impl<'a> ClusterView<'a> {
     /// not about to stop.
     pub(crate) fn is_up_to_date(&self, placed: PlacedMember<'a>) -> bool {
         matches!(self.presence(placed), Presence::ExpectedMember(own) if !own.rolled_back)
+            && !self.is_quarantined(placed)
             && self.is_heard(placed)
             && (placed.member.caught_up || self.is_leader(placed))
             && self.pod(placed.ordinal).is_some_and(|pod| !pod.terminating)
@@ -108,7 +109,9 @@ impl<'a> ClusterView<'a> {
 
     /// Returns whether a member contributes nothing to the quorum, and is not merely restarting.
     pub(crate) fn is_dead(&self, placed: PlacedMember<'a>) -> bool {
-        self.has_lost_its_data(placed) || self.time_unreachable(placed) >= RESTART_TIME
+        self.is_quarantined(placed)
+            || self.has_lost_its_data(placed)
+            || self.time_unreachable(placed) >= RESTART_TIME
     }
 
     pub(crate) fn has_lost_its_data(&self, placed: PlacedMember<'a>) -> bool {
@@ -118,8 +121,12 @@ impl<'a> ClusterView<'a> {
         )
     }
 
-    /// Returns why a member needs another disk, or `None` if it works or another disk cannot help.
+    /// Returns why a member needs another disk, or `None` if it works, if another disk cannot help,
+    /// or if only a person may decide that.
     pub(crate) fn fault(&self, placed: PlacedMember<'a>) -> Option<Fault> {
+        if self.is_quarantined(placed) {
+            return None;
+        }
         let ordinal = placed.ordinal;
         let fault = match self.presence(placed) {
             Presence::ExpectedMember(own) if own.rolled_back || own.is_held() => {

@@ -43,6 +43,10 @@ fn add_learner(view: &ClusterView<'_>, ordinal: u32) -> Option<Decision> {
 
 fn advance_learner<'a>(view: &ClusterView<'a>, learner: PlacedMember<'a>) -> Option<Decision> {
     let (id, ordinal) = (learner.member.id, learner.ordinal);
+    // A learner may also be the last member with the writes that a majority has forgotten.
+    if view.is_quarantined(learner) && view.spec.replace != Some(id) {
+        return None;
+    }
     if let Some(why) = why_drop(view, learner) {
         return Some(replace::remove(view, learner, &why));
     }

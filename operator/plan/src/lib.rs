@@ -26,6 +26,7 @@ mod moved;
 mod notes;
 mod observed;
 mod plan;
+mod quarantine;
 mod recovery;
 mod refresh;
 mod replace;
@@ -51,7 +52,8 @@ pub use fence::{Fence, PendingRecovery};
 pub use growth::{SEGMENTS_PER_VOLUME, largest_quota};
 pub use ids::{ClusterId, Incarnation, Lineage, MemberId, ParseIdError};
 pub use notes::{
-    Audition, FailedRollout, Grown, HandledRequests, MemberNote, Notes, RolloutSlot, Slowness,
+    Audition, FailedRollout, Grown, HandledRequests, MemberNote, Notes, Quarantine, RolloutSlot,
+    Slowness,
 };
 pub use observed::{
     Alarm, AuthReport, Blocker, Claim, ClaimSize, ClaimTemplate, Comparison, Container, Disk, Exit,

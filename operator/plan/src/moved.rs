@@ -10,9 +10,9 @@ use std::time::Duration;
 use crate::decision::{Decision, Obstacle};
 use crate::notes::Recovery;
 use crate::observed::Identity;
-use crate::size;
 use crate::step::Step;
 use crate::view::ClusterView;
+use crate::{quarantine, size};
 
 /// Plans while there is no leader. Returns `None` unless all data comes from elsewhere.
 pub(crate) fn plan(view: &ClusterView<'_>) -> Option<Decision> {
@@ -39,6 +39,9 @@ pub(crate) fn plan(view: &ClusterView<'_>) -> Option<Decision> {
         return Some(ask_for_upgrade(view).in_context(&context));
     }
     if let Some(wait) = wait_for_copies(view, ordinal) {
+        return Some(wait.in_context(&context));
+    }
+    if let Some(wait) = quarantine::wait_before_choosing_a_copy(view) {
         return Some(wait.in_context(&context));
     }
     let step = Step::Recover {

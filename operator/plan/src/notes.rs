@@ -46,6 +46,9 @@ pub struct Notes {
     /// How the last new image passed the comparison of the data.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub audition: Option<Audition>,
+    /// The members whose volumes stay until a person decides, by ordinal.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub quarantined: Vec<Quarantine>,
     /// The annotations that were handled last.
     pub handled: HandledRequests,
     /// Set from the decision to recover from a lost quorum until the last old disk is gone.
@@ -91,6 +94,18 @@ pub(crate) struct Recovery {
     pub(crate) ended: Lineage,
     /// A node has reported the new lineage.
     pub(crate) has_successor: bool,
+}
+
+/// A member has reported that its history has diverged from the cluster's.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Quarantine {
+    /// The member.
+    pub id: MemberId,
+    /// Its place in the StatefulSet.
+    pub ordinal: u32,
+    pub(crate) lineage: Lineage,
+    /// The member's evidence, for users.
+    pub proof: String,
 }
 
 /// The operator's note about one member.

@@ -279,6 +279,8 @@ pub struct Identity {
     pub removed: BTreeSet<MemberId>,
     /// The disk was reset to an earlier state, so the member may have forgotten its votes.
     pub rolled_back: bool,
+    /// The proof that its history has diverged from the leader's. It then takes no part in Raft.
+    pub quarantined: Option<String>,
     /// The replicated scoring settings.
     pub scoring: Scoring,
     /// State of the ledger's export.

@@ -12,15 +12,16 @@ use crate::spec::Spec;
 use crate::step::Step;
 use crate::view::ClusterView;
 use crate::{
-    audition, disks, fail_slow, founding, join, leadership, moved, recovery, replace, restore,
-    rollout, size, slot, stop, takeover, volumes,
+    audition, disks, fail_slow, founding, join, leadership, moved, quarantine, recovery, replace,
+    restore, rollout, size, slot, stop, takeover, volumes,
 };
 
 type Part = fn(&ClusterView<'_>) -> Option<Decision>;
 
 /// The parts that plan for a cluster with a leader, the most urgent first. The first step wins. If
 /// no part has a step, the plan reports the first wait.
-const WITH_LEADER: [Part; 20] = [
+const WITH_LEADER: [Part; 21] = [
+    quarantine::report,
     takeover::mark_old_claims,
     replace::plan,
     leadership::transfer_from_differing_leader,
@@ -142,6 +143,7 @@ fn plan_for(spec: &Spec, observed: &Observed, notes: Notes, now: Timestamp) -> P
     let mut view = ClusterView::new(spec, observed, before.notes, now);
     view.lift_fence();
     view.refresh_recovery();
+    view.refresh_quarantines();
     view.refresh_progress();
     let restoring = restore::plan(&view);
     let conflict = || founding::find_conflict(&view).filter(|_| restoring.is_none());
@@ -242,6 +244,18 @@ fn assemble(mut view: ClusterView<'_>, state: PlanState, mut decision: Decision)
     let deadline = decision.deadline.unwrap_or(view.spec.patience() * 2);
     let mut stalled =
         (!is_idle && view.time_without_progress() >= deadline).then_some(decision.obstacle);
+    // A quarantine stays in the report while the operator takes other steps.
+    let is_restoring = (view.notes.restore.as_ref()).is_some_and(restore::Note::is_under_way);
+    if stalled.is_none()
+        && !is_idle
+        && !is_restoring
+        && view.leader.is_some()
+        && let Some(quarantine) = quarantine::report(&view)
+    {
+        stalled = Some(quarantine.obstacle);
+        decision.summary = format!("{}; {}", decision.summary, quarantine.summary);
+        decision.advice = quarantine.advice;
+    }
     // A failed rollout stays in the report while the operator deals with something else.
     if let Some(failure) = rollout::report_failure(&view).filter(|_| !is_idle && stalled.is_none())
     {

@@ -1,4 +1,5 @@
-//! Lets one member continue after a lost quorum, when a person asks for it.
+//! Lets one member continue after a lost quorum, when a person asks for it. A quarantined
+//! member may also replace a majority that still has a quorum.
 //!
 //! ```text
 //! StartRecovery   the notes get the decision, and the client Service its fence
@@ -75,7 +76,8 @@ fn decide(view: &ClusterView<'_>, request: &RecoverRequest) -> Decision {
     let id = request.member;
     let checked = check(view, request).and_then(|ordinal| {
         let why = "a quorum may still return by itself; wait for status.recovery";
-        view.lost_quorum().map(|_| ordinal).ok_or(why.to_owned())
+        let is_due = view.lost_quorum().is_some() || is_quarantined(view, request);
+        is_due.then_some(ordinal).ok_or(why.to_owned())
     });
     match checked {
         Ok(ordinal) => {
@@ -95,11 +97,13 @@ fn decide(view: &ClusterView<'_>, request: &RecoverRequest) -> Decision {
 
 /// Returns the ordinal of the requested member, or why it must not continue.
 fn check(view: &ClusterView<'_>, request: &RecoverRequest) -> Result<u32, String> {
-    if view.may_have_quorum() {
+    let is_quarantined = is_quarantined(view, request);
+    if view.may_have_quorum() && !is_quarantined {
         return Err("the cluster has a quorum".to_owned());
     }
     let mut survivors = view.survivors().into_iter();
     match survivors.find(|(_, own)| own.member_id == request.member) {
+        None if is_quarantined => Err("it does not respond, or was removed".to_owned()),
         None => Err("it is not among the survivors in status.recovery".to_owned()),
         Some((_, own)) if own.lineage != request.lineage => Err(format!(
             "the request is for lineage {}, but the member has lineage {}",
@@ -110,6 +114,10 @@ fn check(view: &ClusterView<'_>, request: &RecoverRequest) -> Result<u32, String
         }
         Some((ordinal, _)) => Ok(ordinal),
     }
+}
+
+fn is_quarantined(view: &ClusterView<'_>, request: &RecoverRequest) -> bool {
+    (view.notes.quarantined.iter()).any(|note| note.id == request.member)
 }
 
 fn advance(view: &ClusterView<'_>, pending: PendingRecovery) -> Decision {

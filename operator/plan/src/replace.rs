@@ -51,6 +51,7 @@ pub(crate) fn plan(view: &ClusterView<'_>) -> Option<Decision> {
 pub(crate) fn outgoing<'a>(view: &ClusterView<'a>) -> Option<PlacedMember<'a>> {
     view.voters()
         .filter(|voter| is_started(view, *voter) && !may_leave_at_once(view, *voter))
+        .filter(|voter| !view.is_quarantined(*voter))
         .min_by_key(|voter| !view.is_dead(*voter))
 }
 
@@ -173,6 +174,9 @@ fn plan_voter<'a>(view: &ClusterView<'a>, voter: PlacedMember<'a>) -> Option<Dec
 fn reason<'a>(view: &ClusterView<'a>, voter: PlacedMember<'a>) -> Option<Reason> {
     if view.spec.replace == Some(voter.member.id) {
         return Some(Reason::Requested);
+    }
+    if view.is_quarantined(voter) {
+        return None;
     }
     // A drained Kubernetes node is often deleted next, and its cordon with it.
     let is_drained = view.must_leave_machine(voter.ordinal)

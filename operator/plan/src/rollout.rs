@@ -41,7 +41,9 @@ pub(crate) fn renew_broken_pod(view: &ClusterView<'_>) -> Option<Decision> {
 pub(crate) fn restart_voter(view: &ClusterView<'_>) -> Option<Decision> {
     // A step would hide the report that asks a person which data is right.
     let has_difference = view.voters().any(|it| view.difference(it).is_some());
-    if view.notes.failed_rollout.is_some() || view.lacks_slot() || has_difference {
+    let has_quarantine = !view.notes.quarantined.is_empty();
+    if view.notes.failed_rollout.is_some() || view.lacks_slot() || has_difference || has_quarantine
+    {
         return None;
     }
     let (voter, pod) = view
@@ -134,6 +136,10 @@ fn is_broken(view: &ClusterView<'_>, ordinal: u32, pod: &Pod) -> bool {
     if pod.ready
         || placed.is_some_and(|placed| view.is_heard(placed) || view.fault(placed).is_some())
     {
+        return false;
+    }
+    // No template makes it ready, and a person may be saving its data.
+    if view.quarantine_at(ordinal).is_some() && view.responds(ordinal) {
         return false;
     }
     let failed = view.notes.failed_rollout.as_ref();

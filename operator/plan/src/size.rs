@@ -76,7 +76,7 @@ pub(crate) fn shrink(view: &ClusterView<'_>) -> Option<Decision> {
     }
     let surplus = view
         .voters()
-        .filter(|voter| voter.ordinal >= view.spec.replicas);
+        .filter(|voter| voter.ordinal >= view.spec.replicas && !view.is_quarantined(*voter));
     let voter = surplus.max_by_key(|voter| (view.is_dead(*voter), voter.ordinal))?;
     // An additional voter stays until the one that it stands in for has left.
     let is_needed = view.voter_count() <= view.spec.replicas + replace::started_count(view);

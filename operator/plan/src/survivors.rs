@@ -16,7 +16,8 @@ const QUORUM_LOST_AFTER: Duration = Duration::from_secs(30);
 pub struct LostQuorum<'a> {
     /// The lineage that a recovery would end.
     pub lineage: Lineage,
-    /// The members that respond and have data, with their ordinals. The first has the newest log.
+    /// The members that respond and have data, with their ordinals. The first has the newest log,
+    /// except that quarantined members come last.
     pub survivors: Vec<(u32, &'a Identity)>,
     /// The ordinals of the voters that do not respond. They may have newer data.
     pub silent: Vec<u32>,
@@ -59,7 +60,10 @@ impl<'a> ClusterView<'a> {
     /// The order is that of Raft's elections. The commit index would not do: a member may have
     /// acknowledged writes without knowing that they are committed.
     pub(crate) fn survivors(&self) -> Vec<(u32, &'a Identity)> {
-        let is_removed = |id| self.identities().any(|(_, own)| own.removed.contains(&id));
+        let is_removed = |id| {
+            (self.identities())
+                .any(|(_, own)| own.quarantined.is_none() && own.removed.contains(&id))
+        };
         let mut survivors: Vec<_> = self
             .identities()
             .filter(|(_, own)| own.open && own.moved.is_none() && own.own_record().is_some())
@@ -67,9 +71,28 @@ impl<'a> ClusterView<'a> {
             .collect();
         survivors.sort_by_key(|(ordinal, own)| {
             let is_learner = own.own_record().is_some_and(|record| record.is_learner);
-            (Reverse(own.last_entry), is_learner, *ordinal)
+            let is_quarantined = self.quarantine_at(*ordinal).is_some();
+            (
+                is_quarantined,
+                Reverse(own.last_entry),
+                own.rolled_back,
+                is_learner,
+                *ordinal,
+            )
         });
         survivors
+    }
+
+    /// Returns whether no leader could be elected even if all missing members returned.
+    pub(crate) fn has_too_few_eligible_voters(&self) -> bool {
+        self.survivors().first().is_some_and(|&(_, best)| {
+            let voters = || (self.members_known_to(best)).filter(|it| !it.member.is_learner);
+            let eligible = voters().filter(|voter| {
+                !self.is_quarantined(*voter)
+                    && !matches!(self.presence(*voter), Presence::ExpectedMember(own) if own.rolled_back)
+            });
+            eligible.count() <= voters().count() / 2
+        })
     }
 
     /// Adds what a person can do if the missing members never return.
@@ -93,11 +116,29 @@ impl<'a> ClusterView<'a> {
             });
             let unread = "The command also shows how to restore the backup instead. ";
             let backup = backup.or_else(|| has_backup.then(|| unread.to_owned()));
-            format!(
-                "If they cannot return, {} continues with the data of {}, and loses the writes \
-                 that only they have. {}{}{}",
+            let (recover, pod) = (
                 self.spec.kubectl(&format!("raftery recover {name}")),
                 self.spec.pod_name(ordinal),
+            );
+            let effect = if lost.silent.is_empty() && self.has_too_few_eligible_voters() {
+                format!("Run {recover} to continue with the data of {pod}.")
+            } else {
+                format!(
+                    "If they cannot return, {recover} continues with the data of {pod}, and loses \
+                     the writes that only they have."
+                )
+            };
+            let quarantines = String::from_iter(self.notes.quarantined.iter().map(|note| {
+                if note.ordinal == ordinal {
+                    format!(
+                        "{pod} is quarantined, so it lacks all writes since its history diverged. "
+                    )
+                } else {
+                    self.advise_saving(note.ordinal) + " "
+                }
+            }));
+            format!(
+                "{effect} {quarantines}{}{}{}",
                 backup.unwrap_or_default(),
                 again.unwrap_or_default(),
                 upgrade.unwrap_or_default()
@@ -166,6 +207,7 @@ impl<'a> ClusterView<'a> {
     fn may_vote_soon(&self, voter: PlacedMember<'a>, waited: Duration) -> bool {
         let ordinal = voter.ordinal;
         match self.presence(voter) {
+            _ if self.is_quarantined(voter) => return false,
             Presence::ExpectedMember(own) => return !own.rolled_back,
             Presence::Unassigned | Presence::OtherDisk => return false,
             Presence::NoResponse => {}

@@ -240,7 +240,9 @@ impl<'a> ClusterView<'a> {
             Container::Started(_) if self.uptime(pod) < patience && pod.restarts == 0 => false,
             Container::Started(_) => match (self.member_at(ordinal), self.leader) {
                 (Some(placed), _) => {
-                    self.time_unreachable(placed) >= patience && !self.has_lost_its_data(placed)
+                    self.time_unreachable(placed) >= patience
+                        && !self.has_lost_its_data(placed)
+                        && !self.is_quarantined(placed)
                 }
                 (None, Some(_)) => !self.responds(ordinal),
                 // The lack of a quorum is not the fault of the template while others are down.

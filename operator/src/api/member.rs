@@ -51,6 +51,10 @@ pub(crate) struct MemberStatus {
     /// Why the member does not work. Absent if it does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) problem: Option<String>,
+    /// The proof that the member's history has diverged from the cluster's. The member serves no keys,
+    /// and its volume stays until you replace it or recover from it. Absent unless it is quarantined.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) quarantined: Option<String>,
     /// Score, -1000 (worst) to 1000 (best): the sum of the member's verdicts, in which
     /// old verdicts fade. The scores, the rank and the last verdict are refreshed every 30 seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]

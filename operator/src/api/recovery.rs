@@ -11,7 +11,7 @@ pub(crate) struct RecoveryStatus {
     pub(crate) lineage: String,
     /// ID of the survivor with the newest data, in hexadecimal.
     pub(crate) best: String,
-    /// The members that respond and have data, the best one first.
+    /// The members that respond and have data, the best one first. Quarantined members come last.
     pub(crate) survivors: Vec<SurvivorStatus>,
     /// Pods of the voters that are unreachable. Their volumes may have newer data.
     pub(crate) silent: Vec<String>,

@@ -13,6 +13,8 @@ use raftery_proto::admin;
 const IMPORT_VERSION: u32 = 3;
 /// The cluster version that has users, and limits the certificate of the monitoring.
 const USERS_VERSION: u32 = 4;
+/// The status repeats the proof of a quarantine several times, so a longer one is cut.
+const PROOF_BYTES_MAX: usize = 256;
 
 /// Converts a node's answer. Returns `None` for an invalid answer, which counts as no answer.
 ///
@@ -78,6 +80,10 @@ pub(super) fn from_wire(
         is_joint: answer.joint,
         members_may_be_stale: answer.members_may_be_stale,
         rolled_back: !answer.rolled_back.is_empty(),
+        quarantined: (!answer.quarantined.is_empty()).then(|| {
+            let proof = &answer.quarantined;
+            proof[..proof.floor_char_boundary(PROOF_BYTES_MAX)].to_owned()
+        }),
         scoring: answer.cluster_config.unwrap_or_default().scoring(wanted),
         ledger: LedgerExport {
             mongodb: ledger.mongodb,

@@ -68,6 +68,9 @@ pub(super) fn member_status(
         problem: view
             .problem(ordinal)
             .filter(|_| !matches!(inputs.plan.state, PlanState::Steady | PlanState::Stopped)),
+        quarantined: (view.quarantine_at(ordinal))
+            .filter(|quarantine| quarantine.id == note.id)
+            .map(|quarantine| quarantine.proof.clone()),
         score: member.map(|member| member.score).or_else(|| known?.score),
         fast_score: member.map_or_else(|| known?.fast_score, |member| member.fast_score),
         rank: rank.or_else(|| known?.rank),

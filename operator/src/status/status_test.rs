@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use raftery_plan::certificates::{self, Report, State};
 use raftery_plan::{Alarm, ClusterId, ClusterView, Identity, Observed, plan};
-use raftery_walks::Model;
+use raftery_walks::{Flaw, Model};
 use serde_json::json;
 
 use super::{
@@ -161,6 +161,30 @@ fn a_lost_quorum_stalls_and_keeps_the_last_scores() {
             .contains("`kubectl")
     );
     assert_eq!((status.leader, status.members[1].score), (None, Some(17)));
+}
+
+#[test]
+fn a_quarantine_is_reported_at_once() {
+    let mut model = Model::founded(3);
+    let before = status_of(&model);
+    model.set_flaw(1, Some(Flaw::Diverged));
+    let status = status_after(&before, &model, model.observe());
+    assert_eq!(reason(&status, "Stalled"), ("True", "Quarantined"));
+    assert_eq!(reason(&status, "Ready"), ("False", "Quarantined"));
+    assert_eq!(reason(&status, "Writable").0, "True");
+    let quarantined = status.members.iter().map(|it| it.quarantined.is_some());
+    assert_eq!(Vec::from_iter(quarantined), [false, true, false]);
+    let reasons = events::of_status(&before, &status)
+        .into_iter()
+        .map(|it| it.reason);
+    assert_eq!(
+        Vec::from_iter(reasons),
+        ["Quarantined", "MemberQuarantined"]
+    );
+
+    let stored: RaftClusterStatus = serde_json::from_value(json!(status)).unwrap();
+    assert_eq!(stored.notes().quarantined, status.notes().quarantined);
+    assert!(events::of_status(&stored, &status).is_empty());
 }
 
 #[test]

@@ -258,6 +258,10 @@ defects! { node {
     StoreBeforeFence,
     /// A request for a restore also counts for a later lineage.
     RestoreAnyLineage,
+    /// A quarantine is forgotten while its member does not respond.
+    ForgetQuarantine,
+    /// A scale-down removes a quarantined member.
+    ShrinkQuarantined,
 } backup {
     /// A cluster that has gone back or is empty counts as one that has compacted.
     LossIsGap,

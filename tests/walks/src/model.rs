@@ -5,6 +5,7 @@ mod images;
 mod kubernetes;
 mod lineages;
 mod observe;
+mod quarantines;
 mod raft;
 mod restores;
 mod rules;
@@ -70,6 +71,8 @@ pub struct Model {
     has_orphans: bool,
     /// The cluster before a recovery, until the Service shows that its lineage has ended.
     before_recovery: Option<Box<Raft>>,
+    /// The quarantined members that an operator has seen since the status was last lost.
+    known_quarantines: BTreeSet<MemberId>,
     config_maps: BTreeSet<String>,
     /// Stands for the resource versions of the StatefulSet and the disruption budget.
     pub(crate) workload_version: u64,
@@ -148,11 +151,20 @@ pub struct Claim {
 pub enum Flaw {
     Slow,
     RolledBack,
+    /// Its member is quarantined. Some of these members also count as rolled back.
+    Diverged,
     /// The node exits with code 12.
     Damaged,
     /// The node hangs after each start, until its liveness probe fails.
     Hangs,
     Unmountable,
+}
+
+impl Flaw {
+    /// Returns whether the flaw ends with the data or with its lineage.
+    fn is_in_data(self) -> bool {
+        matches!(self, Self::RolledBack | Self::Diverged)
+    }
 }
 
 impl Model {
@@ -212,6 +224,7 @@ impl Model {
             forced_class: None,
             has_orphans: false,
             before_recovery: None,
+            known_quarantines: BTreeSet::new(),
             config_maps: BTreeSet::new(),
             workload_version: 0,
             rng: fastrand::Rng::with_seed(1),
@@ -235,14 +248,16 @@ impl Model {
 
     /// Lets the operator reconcile once, then lets one second pass.
     pub fn turn(&mut self) -> Plan {
-        let plan = self.plan();
+        let observed = self.observe();
+        let plan = raftery_plan::plan(&self.spec, &observed, self.notes.clone(), self.now);
         self.check_plan(&plan);
+        self.check_quarantines(&plan, &observed);
         self.check_template(&plan);
         self.check_stop(&plan);
         self.check_order_of_copies(&plan);
-        self.notes = plan.notes.clone();
+        self.store_notes(&plan, &observed);
         if plan.notes.fence.is_some() {
-            self.label_pods(&plan, &self.observe());
+            self.label_pods(&plan, &observed);
         }
         self.apply_workload(&plan);
         self.take_step(&plan);
@@ -331,7 +346,7 @@ impl Model {
         if let Some(claim) = self.claims.get_mut(&ordinal) {
             (claim.identity, claim.copy) = (None, None);
             claim.incarnation = Incarnation(self.rng.u64(1..));
-            claim.flaw.take_if(|flaw| *flaw == Flaw::RolledBack);
+            claim.flaw.take_if(|flaw| flaw.is_in_data());
         }
         self.pods
             .entry(ordinal)

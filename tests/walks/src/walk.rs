@@ -4,6 +4,7 @@
 //! When no new faults come, the cluster must match its spec or report an obstacle. When the faults
 //! that people can repair are repaired, it must match its spec unless a majority of disks is gone.
 
+mod divergence;
 mod faults;
 mod fleet;
 mod people;
@@ -15,6 +16,7 @@ use std::time::Duration;
 use raftery_plan::{ClusterView, FailSlow, Observed, Obstacle, Plan, PlanState};
 
 use crate::model::Model;
+use divergence::Divergence;
 use fleet::Fleet;
 use people::Person;
 use restorer::Restorer;
@@ -47,6 +49,7 @@ pub fn walk(seed: u64, trace: bool, counts: &mut Counts) {
     let mut walk = Walk {
         person,
         restorer: Restorer::new(seed),
+        divergence: Divergence::new(seed),
         fleet: Fleet::new(seed, &mut model),
         rng,
         model,
@@ -65,6 +68,7 @@ pub fn walk(seed: u64, trace: bool, counts: &mut Counts) {
         walk.let_person_act();
         walk.let_restorer_act();
         walk.let_fleet_act();
+        walk.let_histories_diverge();
         walk.reconcile();
     }
     walk.model.spec.paused = false;
@@ -79,7 +83,7 @@ pub fn walk(seed: u64, trace: bool, counts: &mut Counts) {
     walk.repair();
     walk.settle("the spec is reached", |walk, plan| match plan.stalled {
         Some(Obstacle::ClusterConflict) if !walk.model.raft.open => true,
-        Some(Obstacle::RestoreHeld) | None => false,
+        Some(Obstacle::RestoreHeld | Obstacle::Quarantined) | None => false,
         Some(_) => {
             walk.is_beyond_repair() && !(walk.model.is_replacing() && walk.model.claims.is_empty())
         }
@@ -94,6 +98,7 @@ struct Walk<'a> {
     model: Model,
     person: Person,
     restorer: Restorer,
+    divergence: Divergence,
     fleet: Fleet,
     trace: bool,
     counts: &'a mut Counts,
@@ -123,6 +128,7 @@ impl Walk<'_> {
         self.count("steps");
         self.count_phase(&plan);
         self.model.check_plan(&plan);
+        self.model.check_quarantines(&plan, &observed);
         if self.lags == [0; 2] {
             self.model.check_template(&plan);
             self.model.check_stop(&plan);
@@ -131,7 +137,7 @@ impl Walk<'_> {
         // The operator may stop before any of its three writes.
         let writes = self.rng.u8(..20);
         if writes > 0 {
-            self.model.notes = plan.notes.clone();
+            self.model.store_notes(&plan, &observed);
         }
         if writes == 1 {
             self.late
@@ -247,6 +253,7 @@ impl Walk<'_> {
             self.retry_rollout();
             self.resolve_difference(&plan);
             self.resolve_hold(&plan);
+            self.resolve_quarantine(&plan);
         }
         self.model.require(false, rule);
     }

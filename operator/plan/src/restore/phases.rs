@@ -82,6 +82,7 @@ fn forget_members(notes: &mut Notes) {
     (notes.fence, notes.recovery, notes.recover_called) = (None, None, None);
     notes.members.clear();
     notes.old_claims.clear();
+    notes.quarantined.clear();
 }
 
 /// Returns the note after a look at the annotation.

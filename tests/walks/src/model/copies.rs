@@ -2,8 +2,8 @@
 
 use raftery_plan::{Identity, Lineage, MemberId, Moved, Plan, Role, Step};
 
-use super::Model;
 use super::raft::Raft;
+use super::{Flaw, Model};
 
 /// What a restored volume contains, until it continues or is emptied. A disk whose lineage has ended
 /// is like a copy that was not moved.
@@ -56,6 +56,9 @@ impl Model {
         let Some(copy) = claim.and_then(|claim| claim.copy.take()) else {
             return;
         };
+        self.claims.entry(ordinal).and_modify(|claim| {
+            claim.flaw.take_if(|flaw| *flaw == Flaw::Diverged);
+        });
         let present = std::mem::replace(&mut self.raft, copy.raft);
         let others: Vec<MemberId> = self.raft.members.keys().copied().collect();
         for other in others.into_iter().filter(|other| *other != id) {

@@ -8,7 +8,7 @@ use raftery_plan::{
 };
 
 use super::raft::Raft;
-use super::{Flaw, Model, Pod};
+use super::{Model, Pod};
 
 /// A node drops a call whose deadline has passed.
 const CALL_DEADLINE: Duration = Duration::from_secs(10);
@@ -120,7 +120,7 @@ impl Model {
         self.raft.ended.push(ended);
         self.before_recovery = Some(Box::new(before.raft));
         self.claims.entry(ordinal).and_modify(|claim| {
-            claim.flaw.take_if(|flaw| *flaw == Flaw::RolledBack);
+            claim.flaw.take_if(|flaw| flaw.is_in_data());
         });
         self.end_process(ordinal, 0);
     }
@@ -176,7 +176,10 @@ impl Model {
                     request.is_some_and(|it| (it.member, it.lineage) == (id, lineage)),
                     "only a person starts a recovery",
                 );
-                self.require(self.raft.leader.is_none(), "a quorum is never given up");
+                self.require(
+                    self.raft.leader.is_none() || self.is_quarantined(id),
+                    "a quorum is only given up for a quarantined member",
+                );
                 self.require(
                     self.fence.iter().any(|it| it.pending.is_some()),
                     "the Service has the decision before a recovery begins",

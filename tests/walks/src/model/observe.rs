@@ -104,6 +104,7 @@ impl Model {
         let is_own = raft.cluster_id == Some(cluster_id);
         let template = self.pods.get(&ordinal).map(|pod| &pod.object.template);
         let (heard, term) = raft.members.get(&id).map(|it| it.heard).unwrap_or_default();
+        let is_diverged = self.flaw(ordinal) == Some(Flaw::Diverged);
         Identity {
             cluster_id,
             lineage: Lineage(cluster_id.0.wrapping_add(raft.recoveries)),
@@ -126,7 +127,9 @@ impl Model {
             is_joint: raft.joint.is_some(),
             members_may_be_stale: raft.unlisted.is_some(),
             removed: raft.removed.clone(),
-            rolled_back: self.flaw(ordinal) == Some(Flaw::RolledBack),
+            rolled_back: self.flaw(ordinal) == Some(Flaw::RolledBack)
+                || (is_diverged && id.0.is_multiple_of(2)),
+            quarantined: is_diverged.then(|| "it has other entries".to_owned()),
             scoring: raft.scoring,
             ledger: LedgerExport {
                 judged_ago: Some(raft.judged_ago),

@@ -103,7 +103,7 @@ impl Model {
                 self.has_disk(id)
                     && self.is_serving(ordinal)
                     && self.copy_at(ordinal).is_none()
-                    && self.flaw(ordinal) != Some(Flaw::RolledBack)
+                    && !self.flaw(ordinal).is_some_and(Flaw::is_in_data)
                     && self.pods[&ordinal].object.template != "isolated"
             })
     }

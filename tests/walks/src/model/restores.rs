@@ -70,6 +70,7 @@ impl Model {
 
     pub(crate) fn lose_status(&mut self) {
         (self.notes, self.restores.lineage) = (raftery_plan::Notes::default(), None);
+        self.known_quarantines.clear();
     }
 
     pub(super) fn observe_restore(&self) -> Seen {

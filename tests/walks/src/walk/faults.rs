@@ -88,7 +88,7 @@ impl Walk<'_> {
         model.raft.leader.is_none() && model.claims.keys().any(|ordinal| !self.is_usable(*ordinal))
     }
 
-    fn can_return(&self, id: MemberId) -> bool {
+    pub(super) fn can_return(&self, id: MemberId) -> bool {
         !self.model.has_lost_data(id) && self.is_usable(self.model.raft.members[&id].ordinal)
     }
 
@@ -228,7 +228,9 @@ impl Walk<'_> {
         let model = &self.model;
         let is_plain = |claim: &Claim| {
             let is_member = |(_, id)| model.raft.members.contains_key(&id);
-            claim.copy.is_none() && claim.identity.is_none_or(is_member)
+            claim.copy.is_none()
+                && claim.identity.is_none_or(is_member)
+                && claim.flaw != Some(Flaw::Diverged)
         };
         if !model.raft.open
             || model.fence.is_some()

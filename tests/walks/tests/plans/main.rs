@@ -14,6 +14,7 @@ mod importing;
 mod incidents;
 mod levers;
 mod moved;
+mod quarantine;
 mod recovery;
 mod restore;
 mod rollout;
