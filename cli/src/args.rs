@@ -51,7 +51,9 @@ pub(crate) use self::moving::MoveArgs;
 pub(crate) use self::node::NodeArgs;
 pub(crate) use self::status::{Failure, StatusArgs};
 pub(crate) use self::subject::DirectArgs;
-pub(crate) use self::transfer::{ImportArgs, SnapshotCommand, SnapshotStatusArgs, TargetArgs};
+pub(crate) use self::transfer::{
+    ImportArgs, SnapshotCommand, SnapshotSaveArgs, SnapshotStatusArgs, TargetArgs,
+};
 pub(crate) use self::values::{JsonArgs, Output};
 
 const HELP_EXAMPLES: &str = "\
@@ -196,7 +198,8 @@ Examples:
     /// The command shows the surviving members and the data that may be lost, and asks you to type
     /// the name of the cluster. It then sets the annotation raftery.dev/recover and waits until the
     /// cluster serves clients. The operator erases the volumes of the other members. If those
-    /// members can come back, wait for them instead.
+    /// members can come back, wait for them instead. A cluster that has a quorum can be recovered
+    /// only from a quarantined member, whose history then replaces that of the others.
     #[command(after_help = "\
 Examples:
   raftery recover demo -n shop

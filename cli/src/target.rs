@@ -54,6 +54,14 @@ impl Target {
         })
     }
 
+    /// Leaves out all members of a RaftCluster except the one with this pod or ID.
+    pub(crate) async fn keep_only(&mut self, member: &str) -> Result<()> {
+        match &mut self.members {
+            Addresses::Endpoints(_) => Ok(()),
+            Addresses::Pods(pods) => pods.keep_only(member).await,
+        }
+    }
+
     /// Returns `NAMESPACE/NAME` if a RaftCluster was named.
     pub(crate) fn raft_cluster(&self) -> Option<String> {
         match &self.members {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
 use hyper_util::rt::TokioIo;
+use raftery_proto::QUARANTINED;
 use raftery_proto::etcdserverpb::auth_client::AuthClient;
 use raftery_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use raftery_proto::etcdserverpb::{AuthStatusRequest, StatusRequest};
@@ -53,6 +54,8 @@ pub struct Connection {
     pub has_service: bool,
     /// The member's revision, if it says that it has no leader.
     pub leaderless_revision: Option<i64>,
+    /// Whether the member says that its history has diverged from the cluster's.
+    pub is_quarantined: bool,
     /// Set if the server has refused the greeting because of who made it.
     pub denial: Option<Status>,
 }
@@ -77,6 +80,7 @@ impl Connection {
                 token: Token::default(),
                 has_service: false,
                 leaderless_revision: None,
+                is_quarantined: false,
                 denial: None,
             };
             connection.greet(purpose, None).await
@@ -112,6 +116,8 @@ impl Connection {
             Err(status) if status.source().is_some() => bail!(describe(&status)),
             Err(status) => (None, Some(status)),
         };
+        let mut errors = status.iter().flat_map(|status| &status.errors);
+        let is_quarantined = errors.any(|error| error.contains(QUARANTINED));
         let leaderless = status.filter(|status| status.leader == 0);
         Ok(Self {
             has_service: refusal
@@ -119,6 +125,7 @@ impl Connection {
                 .is_none_or(|it| it.code() != Code::Unimplemented),
             leaderless_revision: leaderless
                 .map(|status| status.header.unwrap_or_default().revision),
+            is_quarantined,
             denial: refusal.filter(is_denial),
             ..self
         })

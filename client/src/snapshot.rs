@@ -85,8 +85,8 @@ impl Download {
     }
 }
 
-/// Returns the first member with a leader, or else the one with the highest revision. Removes it from
-/// `untried`, and also the members that fail.
+/// Returns the first member with a leader, or else the one with the highest revision. A quarantined member comes
+/// last. Removes the chosen member from `untried`, and also the members that fail.
 pub async fn snapshot_member(
     members: &impl Members,
     untried: &mut Vec<usize>,
@@ -109,7 +109,7 @@ pub async fn snapshot_member(
     }
     let best = answered
         .into_iter()
-        .min_by_key(|(_, at)| Reverse(at.leaderless_revision));
+        .min_by_key(|(_, at)| (at.is_quarantined, Reverse(at.leaderless_revision)));
     let best = best.context("no member is left to try")?;
     untried.retain(|other| *other != best.0);
     Ok(best)

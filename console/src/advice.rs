@@ -39,6 +39,8 @@ pub enum Step<'a> {
     Compact(i64),
     /// Saves a snapshot into this file.
     SaveSnapshot(&'a str),
+    /// Saves the data of the member with this name into this file.
+    SaveSnapshotOf(&'a str, &'a str),
 }
 
 impl Invocation {
@@ -52,7 +54,13 @@ impl Invocation {
             Step::ShowUsage => ("usage", None),
             Step::Watch => ("status", Some("--watch".to_owned())),
             Step::Compact(revision) => ("compact", Some(revision.to_string())),
-            Step::SaveSnapshot(file) => ("snapshot save", Some(shell_quote(file))),
+            Step::SaveSnapshotOf(member, file) if self.raft_cluster.is_some() => {
+                let (file, member) = (shell_quote(file), shell_quote(member));
+                ("snapshot save", Some(format!("{file} --member {member}")))
+            }
+            Step::SaveSnapshot(file) | Step::SaveSnapshotOf(_, file) => {
+                ("snapshot save", Some(shell_quote(file)))
+            }
         };
         let argument = argument.map(|it| format!(" {it}")).unwrap_or_default();
         // The ledger needs no login.

@@ -1,6 +1,7 @@
 //! Keeps a connection to each member, and the last thing that it has said about itself.
 
 use std::cell::{Cell, RefCell};
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::rc::Rc;
@@ -72,6 +73,14 @@ struct Link {
 /// Returns the client for Raftery's own calls.
 pub(crate) fn insight(channel: Authorized) -> InsightClient<Authorized> {
     InsightClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
+}
+
+/// Returns whether `view` is further than the newest known one. The commit index of a quarantined member belongs to
+/// another history, and never rises again.
+fn compare_progress(view: &MemberResponse, known: Option<&MemberResponse>) -> Ordering {
+    let progress = |it: &MemberResponse| (it.quarantined.is_empty(), it.commit_index);
+    let known = known.filter(|it| it.id != view.id || it.quarantined == view.quarantined);
+    Some(progress(view)).cmp(&known.map(progress))
 }
 
 impl Members {
@@ -354,13 +363,12 @@ impl Members {
             }
             self.is_replaced.set(true);
         }
-        let known = known
-            .filter(|known| known.lineage == view.lineage)
-            .map(|known| known.commit_index);
-        if known < Some(view.commit_index) {
+        let known = known.filter(|known| known.lineage == view.lineage);
+        let order = compare_progress(&view, known.as_deref());
+        if order.is_gt() {
             self.committed_at.set(Instant::now());
         }
-        if known <= Some(view.commit_index) {
+        if order.is_ge() {
             self.newest.replace(Some(Rc::clone(&view)));
         }
         let former = view
@@ -419,5 +427,24 @@ impl Members {
             true => format!("{address}: its pod refuses the connection"),
             false => format!("{address}: {cause}"),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quarantined_member_does_not_hide_the_progress_of_others() {
+        let view = |id, commit_index, proof: &str| MemberResponse {
+            id,
+            commit_index,
+            quarantined: proof.to_owned(),
+            ..MemberResponse::default()
+        };
+        let (healthy, diverged) = (view(1, 20, ""), view(2, 300, "a proof"));
+        assert!(compare_progress(&healthy, Some(&diverged)).is_gt());
+        assert!(compare_progress(&diverged, Some(&healthy)).is_lt());
+        assert!(compare_progress(&diverged, Some(&view(2, 300, ""))).is_gt());
     }
 }

@@ -4,6 +4,7 @@
 mod availability;
 mod conduct;
 mod data;
+mod histories;
 mod states;
 mod symptoms;
 mod vitals;
@@ -30,7 +31,7 @@ use crate::text;
 pub(crate) struct Sightings {
     pub(crate) title: String,
     pub(crate) contacts: Vec<Contact>,
-    /// The answer with the highest commit index, however old it is.
+    /// The answer with the highest commit index, however old it is. That of a quarantined member is the last resort.
     pub(crate) newest: Option<Rc<MemberResponse>>,
     pub(crate) since_commit: Duration,
     /// Another cluster has taken the place of the one that the console started with.
@@ -66,7 +67,7 @@ pub struct Overview {
     pub backup: Option<Finding>,
     /// The worst first.
     pub findings: Vec<Finding>,
-    /// The name of the responding voter with the newest data, if the quorum is lost.
+    /// The name of the responding voter with the newest data, if the quorum is lost. It is never a quarantined member.
     pub best_survivor: Option<String>,
 }
 
@@ -165,6 +166,7 @@ impl Sightings {
         let writes = self.writes();
         let mut findings = self.operators_findings(&writes);
         findings.extend(self.lost_quorum());
+        findings.extend(self.quarantines());
         findings.extend(self.corruption());
         let current = self.views().next().and(reference);
         findings.extend(current.and_then(|view| self.quota(view)));

@@ -46,6 +46,7 @@ MEMBER = {
     'etcd_network_active_peers Remote="b"': 1,
     "raftery_term": 4,
     "raftery_caught_up": 1,
+    "raftery_member_quarantined": 0,
     'raftery_alarm alarm="NOSPACE"': 0,
     'raftery_alarm alarm="CORRUPT"': 0,
     "raftery_fast_score": 1,
@@ -90,6 +91,7 @@ HEALTHY = dict.fromkeys(MEMBERS, MEMBER) | {
 NO_SPACE = {'raftery_alarm alarm="NOSPACE"': 1}
 # A member whose disk is full releases its reserve, which is about a tenth of a small volume.
 DISK_FULL = NO_SPACE | {"raftery_volume_free_bytes": 380}
+QUARANTINED = {"raftery_member_quarantined": 1, "raftery_caught_up": 0, "etcd_server_has_leader": 0, "raftery_shedding_clients": 1}
 ETCD = {"up": 0, "etcd_server_has_leader": 0, "etcd_mvcc_db_total_size_in_bytes": 99, "etcd_server_quota_backend_bytes": 100}
 
 
@@ -134,6 +136,9 @@ FAULTS = [
     ("RafteryMemberDown", 11, {"demo-1": dict.fromkeys(MEMBER)}),
     ("RafteryNoLeader", 2, everywhere({"etcd_server_has_leader": 0})),
     ("RafteryMemberBehind", 16, {"demo-1": {"raftery_caught_up": 0, "etcd_server_has_leader": 0, "raftery_shedding_clients": 1}}),
+    ("RafteryMemberBehind", 16, {"demo-1": {"raftery_caught_up": 0, "raftery_member_quarantined": None}}),
+    ("RafteryMemberQuarantined", 0, {"demo-1": QUARANTINED}),
+    ("RafteryMemberQuarantined", 20, {"demo-1": QUARANTINED}),
     ("RafteryDataCorrupt", 1, everywhere({'raftery_alarm alarm="CORRUPT"': 1})),
     ("RafteryMemberSlow", 6, {"demo-1": {
         "raftery_fast_score": lambda minute: 30 if minute % 4 == 3 else 100, "raftery_score": -50, PENALTIES: lambda minute: 20 * minute,

@@ -8,7 +8,7 @@ use clap::{Arg, Args, Subcommand};
 use super::kube::KubeArgs;
 use super::login::LoginArgs;
 use super::node::NodeArgs;
-use super::values::{Output, cluster_name, revision_count};
+use super::values::{Output, cluster_name, pod_name, revision_count};
 
 #[derive(Debug, Args)]
 pub(crate) struct ImportArgs {
@@ -36,14 +36,15 @@ pub(crate) enum SnapshotCommand {
     /// The command writes FILE.part, which only you can read, verifies its SHA-256 checksum, syncs
     /// it and renames it to FILE. If the command fails, an existing FILE is unchanged. If a member
     /// fails, the command tries the next one. Without a quorum, it uses the member with the highest
-    /// revision.
+    /// revision. It uses a quarantined member only if no other member is left.
     #[command(after_help = "\
 Examples:
   raftery snapshot save demo demo.db -n shop     saves the RaftCluster demo
   raftery snapshot save backup.db                saves the cluster in $ETCDCTL_ENDPOINTS
   raftery snapshot save backup.db --user root    prompts for the password
+  raftery snapshot save demo demo-1.db --member demo-1
   raftery snapshot save backup.db --endpoint https://node-1:2379 --cacert ca.crt --cert tls.crt --key tls.key")]
-    Save(Box<TargetArgs>),
+    Save(Box<SnapshotSaveArgs>),
     /// Verifies a snapshot, and shows its revision, hash, keys, users and size by prefix.
     ///
     /// The hash is the same one that `etcdutl snapshot status` prints. KEYS and SIZE cover the keys
@@ -55,6 +56,16 @@ Examples:
   raftery snapshot status backup.db --depth 3    groups Kubernetes' objects by resource and namespace
   raftery snapshot status backup.db -o json")]
     Status(SnapshotStatusArgs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct SnapshotSaveArgs {
+    /// Save the data of this member of the RaftCluster, and never that of another one. Without
+    /// Kubernetes, pass a single --endpoint instead.
+    #[arg(long, value_name = "POD|ID", value_parser = pod_name)]
+    pub(crate) member: Option<String>,
+    #[command(flatten)]
+    pub(crate) target: TargetArgs,
 }
 
 #[derive(Debug, Args)]

@@ -205,6 +205,7 @@ mod tests {
                 Step::Watch,
                 Step::Compact(5),
                 Step::SaveSnapshot("a.db"),
+                Step::SaveSnapshotOf("demo-1", "a.db"),
             ] {
                 let command = invocation.command(step, "https://a:2379");
                 Cli::try_parse_from(command.trim_matches('`').split(' ')).expect(&command);

@@ -45,7 +45,7 @@ pub(super) struct Recovery {
     pub(super) silent: Vec<String>,
 }
 
-#[derive(Debug, Default, Deserialize, Serialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub(super) struct Survivor {
     pub(super) id: String,

@@ -36,6 +36,8 @@ pub(crate) struct Pods {
     files: NodeArgs,
     /// It is never empty.
     names: RefCell<Vec<String>>,
+    /// The user has chosen the pod, so no other one may take its place.
+    is_pinned: bool,
     credentials: RefCell<Rc<Credentials>>,
     looked_at: Cell<Instant>,
 }
@@ -61,6 +63,7 @@ impl Pods {
         let credentials = Credentials::load(&api, &cluster, files).await;
         Ok(Self {
             names: RefCell::new(names),
+            is_pinned: false,
             credentials: RefCell::new(credentials.map_err(adapt)?.into()),
             looked_at: Cell::new(Instant::now()),
             namespace: cluster.metadata.namespace,
@@ -70,6 +73,12 @@ impl Pods {
             api,
             screen,
         })
+    }
+
+    pub(crate) async fn keep_only(&mut self, member: &str) -> Result<()> {
+        let cluster = read_cluster(&self.api, Some(&self.cluster)).await?;
+        (self.names, self.is_pinned) = (RefCell::new(vec![pod_of(&cluster, member)?]), true);
+        Ok(())
     }
 
     pub(crate) fn raft_cluster(&self) -> String {
@@ -106,7 +115,9 @@ impl Pods {
         let present = candidates(&cluster)?;
         let credentials = Credentials::load(&self.api, &cluster, &self.files).await?;
         self.credentials.replace(credentials.into());
-        self.names.replace_with(|old| keep_positions(old, present));
+        if !self.is_pinned {
+            self.names.replace_with(|old| keep_positions(old, present));
+        }
         Ok(())
     }
 }
@@ -207,6 +218,19 @@ pub(super) fn takes_import(cluster: &RaftCluster, freshness: &Freshness<'_>) -> 
         bail!("{cluster} has not started: {}", stalled.message);
     }
     Ok(false)
+}
+
+/// Returns the pod of the member with this name or ID.
+pub(super) fn pod_of(cluster: &RaftCluster, member: &str) -> Result<String> {
+    let members = &cluster.status.members;
+    let found = (members.iter()).find(|it| it.name == member || it.has_id(member));
+    found.map(|it| it.name.clone()).with_context(|| {
+        let pods = Vec::from_iter(members.iter().map(|it| it.name.as_str()));
+        format!(
+            "{cluster} has no member {member:?}; name one of: {}",
+            pods.join(", ")
+        )
+    })
 }
 
 /// Returns the pods that have data. A well leader comes first, because it has every acknowledged write.

@@ -1,4 +1,5 @@
-//! Decides whether a recovery from a lost quorum may be requested, explains it, and tells how far it is.
+//! Decides whether a recovery from a lost quorum or from a quarantined member may be requested, explains it, and tells
+//! how far it is.
 
 use anyhow::{Context, Result, bail, ensure};
 
@@ -9,11 +10,15 @@ use super::report::show_survivors;
 use super::resource::{RECOVER, RaftCluster, is_same_hex};
 use super::screen::Screen;
 
+const REVISION_RISES: &str = "The revision rises by 1,000,000,000 and all history is compacted, so watchers must list again.";
+
 /// A recovery that the status allows.
 pub(super) struct Choice<'a> {
     cluster: &'a RaftCluster,
-    recovery: &'a Recovery,
-    pub(super) survivor: &'a Survivor,
+    lineage: &'a str,
+    /// `None` if a quarantined member replaces a majority that still has a quorum.
+    recovery: Option<&'a Recovery>,
+    pub(super) survivor: Survivor,
 }
 
 /// How far the operator is with a request.
@@ -46,11 +51,48 @@ impl<'a> Choice<'a> {
             "it is stopped; start it with {}",
             cluster.start_command()
         );
+        let choice = match cluster.condition("QuorumHealthy", "True") {
+            Some(_) => Self::despite_quorum(cluster, member)?,
+            None => Self::among_survivors(cluster, member)?,
+        };
         ensure!(
-            cluster.condition("QuorumHealthy", "True").is_none(),
-            "it has a quorum, so there is nothing to recover. To replace a single member, use \
-             `kubectl raftery replace POD`"
+            !cluster.spec.paused,
+            "it is paused; first run {}",
+            cluster.pause_command(false)
         );
+        Ok(choice)
+    }
+
+    /// A quarantined member is never the default.
+    fn despite_quorum(cluster: &'a RaftCluster, member: Option<&str>) -> Result<Self> {
+        let chosen = member.and_then(|member| cluster.quarantined(member));
+        let Some((chosen, lineage)) = chosen.zip(cluster.status.lineage.as_deref()) else {
+            let mut members = cluster.status.members.iter();
+            match members.find(|it| it.quarantined.is_some()) {
+                Some(other) => bail!(
+                    "it has a quorum. To discard the data of the majority and continue with the \
+                     history of the quarantined member, add --member {}",
+                    other.name
+                ),
+                None => bail!(
+                    "it has a quorum, so there is nothing to recover. To replace a single member, \
+                     use `kubectl raftery replace POD`"
+                ),
+            }
+        };
+        Ok(Self {
+            cluster,
+            lineage,
+            recovery: None,
+            survivor: Survivor {
+                id: chosen.id.clone(),
+                pod: chosen.name.clone(),
+                ..Survivor::default()
+            },
+        })
+    }
+
+    fn among_survivors(cluster: &'a RaftCluster, member: Option<&str>) -> Result<Self> {
         let recovery = cluster.status.recovery.as_ref().with_context(|| {
             format!(
                 "its status lists no survivors. An operator of 0.5.0 or later lists them once the \
@@ -59,11 +101,6 @@ impl<'a> Choice<'a> {
                 cluster.kubectl("raftery status", &[])
             )
         })?;
-        ensure!(
-            !cluster.spec.paused,
-            "it is paused; first run {}",
-            cluster.pause_command(false)
-        );
         let wanted = member.unwrap_or(&recovery.best);
         let mut survivors = recovery.survivors.iter();
         let survivor = survivors.find(|s| s.pod == wanted || is_same_hex(&s.id, wanted));
@@ -76,41 +113,76 @@ impl<'a> Choice<'a> {
         })?;
         Ok(Self {
             cluster,
-            recovery,
-            survivor,
+            lineage: &recovery.lineage,
+            recovery: Some(recovery),
+            survivor: survivor.clone(),
         })
     }
 
     pub(super) fn lineage(&self) -> &str {
-        &self.recovery.lineage
+        self.lineage
     }
 
     /// Returns the value of the annotation.
     pub(super) fn value(&self) -> String {
-        format!("{}@{}", self.survivor.id, self.recovery.lineage)
+        format!("{}@{}", self.survivor.id, self.lineage)
     }
 
     /// Returns whether a user who has agreed to `earlier` has seen all that this choice gives up.
     pub(super) fn is_covered_by(&self, earlier: &Choice<'_>) -> bool {
-        let was_shown = |now: &Survivor| {
-            let mut shown = earlier.recovery.survivors.iter();
-            shown.any(|then| then.id == now.id && then.last_entry() == now.last_entry())
+        let is_covered = match (self.recovery, earlier.recovery) {
+            (Some(now), Some(then)) => now.survivors.iter().all(|now| {
+                let mut shown = then.survivors.iter();
+                shown.any(|then| then.id == now.id && then.last_entry() == now.last_entry())
+            }),
+            (None, None) => true,
+            (Some(_), None) | (None, Some(_)) => false,
         };
-        self.value() == earlier.value() && self.recovery.survivors.iter().all(was_shown)
+        self.value() == earlier.value() && is_covered
     }
 
     pub(super) fn explain(&self, freshness: &Freshness<'_>, screen: &mut Screen) {
-        let Self {
-            cluster,
-            recovery,
-            survivor,
-        } = self;
+        match self.recovery {
+            Some(recovery) => self.explain_lost_quorum(recovery, freshness, screen),
+            None => self.explain_quarantine(screen),
+        }
+    }
+
+    fn explain_quarantine(&self, screen: &mut Screen) {
+        let (cluster, survivor) = (self.cluster, &self.survivor);
+        let choice = format!(
+            "{cluster} has a quorum and serves clients. The quarantined {survivor} will continue \
+             alone with its own history, and the cluster will grow back from it. This cannot be \
+             undone:"
+        );
+        screen.paragraph("", &choice);
+        for consequence in [
+            "All writes that the cluster has acknowledged since the two histories diverged are \
+             lost, with the locks and leases that they granted.",
+            REVISION_RISES,
+            "The other members will be stopped, and their volumes will be wiped.",
+        ] {
+            screen.paragraph("- ", consequence);
+        }
+        screen.section();
+        let save = cluster.kubectl("raftery snapshot save", &["majority.db"]);
+        let note = format!("To keep the data of the majority, first run {save}.");
+        screen.paragraph("Note:    ", &note);
+    }
+
+    fn explain_lost_quorum(
+        &self,
+        recovery: &Recovery,
+        freshness: &Freshness<'_>,
+        screen: &mut Screen,
+    ) {
+        let (cluster, survivor) = (self.cluster, &self.survivor);
         screen.paragraph("", &format!("{cluster} has lost its quorum."));
         for note in freshness.lags.iter().chain(&freshness.unchecked) {
             screen.paragraph("Note:    ", note);
         }
         screen.section();
-        show_survivors(recovery, screen);
+        show_survivors(cluster, recovery, screen);
         let stored = backup::of(cluster);
         let stored = stored.as_ref();
         if let Some(stored) = stored {
@@ -128,14 +200,32 @@ impl<'a> Choice<'a> {
              rely on them.",
             "If the unreachable members are only isolated by a network partition, a majority of \
              them can keep serving its own clients. Make sure that they are stopped.",
-            "The revision rises by 1,000,000,000 and all history is compacted, so watchers must list \
-             again.",
+            REVISION_RISES,
             "The volumes of all other members will be wiped, including those that return later.",
         ] {
             screen.paragraph("- ", consequence);
         }
         screen.section();
-        let mut others = recovery.survivors.iter();
+        for diverged in (cluster.status.members.iter()).filter(|it| it.quarantined.is_some()) {
+            let warning = if diverged.has_id(&survivor.id) {
+                format!(
+                    "{diverged} is quarantined. It lacks all writes that the cluster has \
+                     acknowledged since their histories diverged."
+                )
+            } else {
+                let arguments = ["quarantined.db", "--member", &diverged.name];
+                format!(
+                    "{diverged} is quarantined, and may hold the only copy of acknowledged writes. \
+                     First save them with {}.",
+                    cluster.kubectl("raftery snapshot save", &arguments)
+                )
+            };
+            screen.paragraph("Warning: ", &warning);
+        }
+        // The logs of different histories cannot be compared.
+        let is_comparable = |it: &Survivor| cluster.quarantined(&it.id).is_none();
+        let mut others =
+            (recovery.survivors.iter()).filter(|it| is_comparable(it) && is_comparable(survivor));
         if let Some(newer) = others.find(|other| other.last_entry() > survivor.last_entry()) {
             let warning =
                 format!("{newer} has newer data than {survivor}, and that data will be lost.");
@@ -195,7 +285,8 @@ pub(super) fn stage(cluster: &RaftCluster, value: &str, lineage: &str) -> Result
     }
     // Both would belong to the old lineage.
     if has_quorum || status.recovery.is_some() {
-        let cause = if has_quorum {
+        let was_quarantined = value.split('@').any(|id| cluster.quarantined(id).is_some());
+        let cause = if has_quorum && !was_quarantined {
             ", because the quorum is back"
         } else {
             ""

@@ -6,7 +6,7 @@ use super::backup::show_last_resort;
 use super::cluster_test::{ago, agreeing, assert_contains, assert_says, demo, evidence, lease};
 use super::evidence::Evidence;
 use super::freshness::Freshness;
-use super::pods::{candidates, takes_import};
+use super::pods::{candidates, pod_of, takes_import};
 use super::recovery::{Choice, Stage, stage};
 use super::resource::RaftCluster;
 use super::screen::Screen;
@@ -57,6 +57,39 @@ fn the_best_survivor_continues_unless_another_is_named() {
         );
         assert!(other.ends_with("a0@aa"), "{other}");
     }
+}
+
+#[test]
+fn only_a_named_quarantined_member_replaces_a_quorum() {
+    let mut cluster = demo();
+    cluster["status"]["lineage"] = json!("aa");
+    cluster["status"]["members"][1]["quarantined"] = json!("a proof");
+    for member in [None, Some("demo-0")] {
+        assert_contains(
+            &recover(&cluster, &agreeing(), member),
+            "add --member demo-1",
+        );
+    }
+    for member in ["demo-1", "b1"] {
+        let text = recover(&cluster, &agreeing(), Some(member));
+        assert_contains(&text, "since the two histories diverged are lost");
+        assert!(text.ends_with("b1@aa"), "{text}");
+        assert_eq!(pod_of(&parse(&cluster), member).unwrap(), "demo-1");
+    }
+    let unknown = pod_of(&parse(&cluster), "demo-7").unwrap_err();
+    assert_contains(&unknown.to_string(), "name one of: demo-0, demo-1");
+}
+
+#[test]
+fn a_quarantined_survivor_is_explained() {
+    let mut cluster = lost();
+    cluster["status"]["members"][0]["quarantined"] = json!("a proof");
+    let text = recover(&cluster, &agreeing(), None);
+    assert_contains(&text, "a0 3 90 50 diverged");
+    assert_contains(&text, "save demo quarantined.db --member demo-0");
+    let text = recover(&cluster, &agreeing(), Some("demo-0"));
+    assert_contains(&text, "demo-0 (member a0) is quarantined. It lacks");
+    assert!(!text.contains("has newer data"), "{text}");
 }
 
 #[test]

@@ -68,7 +68,7 @@ pub(super) fn status(cluster: &RaftCluster, freshness: &Freshness<'_>, screen: &
     }
     screen.section();
     if let Some(recovery) = &status.recovery {
-        show_survivors(recovery, screen);
+        show_survivors(cluster, recovery, screen);
         screen.section();
     }
     let next = next_action(cluster, freshness);
@@ -120,13 +120,20 @@ pub(super) fn show_freshness(freshness: &Freshness<'_>, screen: &mut Screen) {
 }
 
 /// TERM and INDEX are those of the last entry, which decide whose data is the newest.
-pub(super) fn show_survivors(recovery: &Recovery, screen: &mut Screen) {
-    let newest = recovery.survivors.iter().map(Survivor::last_entry).max();
+pub(super) fn show_survivors(cluster: &RaftCluster, recovery: &Recovery, screen: &mut Screen) {
+    let is_quarantined = |survivor: &Survivor| cluster.quarantined(&survivor.id).is_some();
+    let comparable = recovery.survivors.iter().filter(|it| !is_quarantined(it));
+    let newest = comparable.map(Survivor::last_entry).max();
     let row = |survivor: &Survivor| {
         let is_newest = Some(survivor.last_entry()) == newest;
         let mut cells = vec![survivor.pod.clone(), survivor.id.clone()];
         cells.extend([survivor.term, survivor.index, survivor.revision].map(|n| n.to_string()));
-        cells.push(if is_newest { "newest" } else { "older" }.to_owned());
+        let data = match is_newest {
+            _ if is_quarantined(survivor) => "diverged",
+            true => "newest",
+            false => "older",
+        };
+        cells.push(data.to_owned());
         cells
     };
     let headings = ["SURVIVOR", "ID", "TERM", "INDEX", "REVISION", "DATA"];

@@ -45,6 +45,10 @@ pub(super) fn replace<'a>(
          once."
     );
     explain(cluster, &summary, evidence, screen);
+    if member.quarantined.is_some() {
+        let warning = "The member is quarantined. Writes that only it has are lost with its disk.";
+        screen.paragraph("Warning: ", warning);
+    }
     explain_cancel(cluster, REPLACE, "the member is removed", screen);
     Ok(Request {
         cluster,

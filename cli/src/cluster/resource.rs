@@ -198,6 +198,8 @@ pub(super) struct Member {
     pub(super) capacity: Option<String>,
     pub(super) disk_free_bytes: Option<i64>,
     pub(super) problem: Option<String>,
+    /// The proof that its history has diverged.
+    pub(super) quarantined: Option<String>,
     pub(super) score: Option<i64>,
     pub(super) fast_score: Option<i64>,
     pub(super) rank: Option<i64>,
@@ -448,6 +450,14 @@ impl Condition {
 impl fmt::Display for Condition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.reason, self.message)
+    }
+}
+
+impl RaftCluster {
+    /// Returns the member with this pod or ID, if it is quarantined.
+    pub(super) fn quarantined(&self, member: &str) -> Option<&Member> {
+        let mut members = self.status.members.iter();
+        members.find(|it| it.quarantined.is_some() && (it.name == member || it.has_id(member)))
     }
 }
 

@@ -3,11 +3,11 @@
 use std::io::{self, Write};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use raftery_client::{Connection, Download, Members, Purpose, User, describe, snapshot_member};
 use tonic::{Code, Status};
 
-use crate::args::TargetArgs;
+use crate::args::SnapshotSaveArgs;
 use crate::output::{format_bytes, printable};
 use crate::part_file::PartFile;
 use crate::progress::{Progress, Unit};
@@ -23,33 +23,47 @@ enum Failure {
     File(anyhow::Error),
 }
 
-pub(super) async fn run(args: &TargetArgs, program: &'static str) -> Result<()> {
-    args.cluster()?;
-    let user = login::user(&args.login)?;
+pub(super) async fn run(args: &SnapshotSaveArgs, program: &'static str) -> Result<()> {
+    ensure!(
+        args.target.cluster()?.is_some() || args.member.is_none(),
+        "--member needs a RaftCluster; without Kubernetes, pass the member's client URL as --endpoint"
+    );
+    let user = login::user(&args.target.login)?;
     let summary = Progress::during(async |progress| {
         signals::cancelling(save(args, user, program, progress)).await
     });
     let summary = summary
         .await
-        .with_context(|| format!("cannot save {}", args.file().display()))?;
+        .with_context(|| format!("cannot save {}", args.target.file().display()))?;
     Ok(writeln!(io::stdout(), "{}", printable(&summary))?)
 }
 
 async fn save(
-    args: &TargetArgs,
+    SnapshotSaveArgs {
+        member,
+        target: args,
+    }: &SnapshotSaveArgs,
     user: Option<User>,
     program: &'static str,
     progress: &Progress,
 ) -> Result<String> {
     let mut file = PartFile::create(args.file())?;
-    let target = Target::find(args, user, Purpose::Snapshot, program, progress).await?;
+    let mut target = Target::find(args, user, Purpose::Snapshot, program, progress).await?;
+    if let Some(member) = member {
+        target.keep_only(member).await?;
+    }
     let mut untried = Vec::from_iter(0..target.count());
     let (name, received) = loop {
         progress.wait("Connecting");
         let warn = |cause: &str| progress.note(&format!("Warning: {cause}"));
         let (member, connection) = snapshot_member(&target, &mut untried, warn).await?;
         let name = target.name(member);
-        if connection.leaderless_revision.is_some() {
+        if connection.is_quarantined {
+            progress.note(&format!(
+                "Warning: {name} is quarantined. The snapshot has its own history, which differs from that of the \
+                 cluster."
+            ));
+        } else if connection.leaderless_revision.is_some() {
             progress.note(&format!(
                 "Warning: no reachable member has a leader. Of these members, {name} has the newest data, which may \
                  lack the latest writes."

@@ -5,6 +5,7 @@ use std::time::Duration;
 use raftery_behaviour::MemberId;
 use raftery_proto::insight::MemberResponse;
 
+use super::histories::{FORCE_NEW_CLUSTER, is_quarantined, may_vote};
 use super::symptoms::is_disk_full;
 use super::vitals::format_duration;
 use super::{Sightings, name, own_name};
@@ -110,26 +111,31 @@ impl Sightings {
         peers.filter(|peer| !peer.is_learner).count()
     }
 
-    /// Returns the responding voter with the newest log, if fewer than a majority respond.
+    /// Returns the responding voter with the newest log, if fewer than a majority respond and may vote. The log of a
+    /// quarantined member cannot be compared with the others.
     pub(super) fn best_survivor(&self) -> Option<&MemberResponse> {
-        let survivors = self
-            .survivors()
-            .filter(|it| it.len() <= self.voters() / 2)?;
+        let mut survivors = (self.survivors())
+            .filter(|all| all.iter().filter(|it| may_vote(it)).count() <= self.voters() / 2)?;
+        survivors.retain(|it| !is_quarantined(it));
         // Members before 0.11.0 don't report their last entry.
         let is_comparable = survivors.len() == 1 || survivors.iter().all(|it| it.last_index > 0);
         let best = survivors
             .into_iter()
             .rev()
-            .max_by_key(|it| (it.last_term, it.last_index));
+            .max_by_key(|it| (it.last_term, it.last_index, may_vote(it)));
         best.filter(|_| is_comparable)
     }
 
     /// An operator gives its own advice on a lost quorum.
     pub(super) fn lost_quorum(&self) -> Option<Finding> {
-        let responding = self
-            .survivors()
-            .filter(|_| !self.supervision.has_operator)?
-            .len();
+        let survivors = (self.survivors()).filter(|_| !self.supervision.has_operator)?;
+        let barred = Vec::from_iter(
+            survivors
+                .iter()
+                .filter(|it| !may_vote(it))
+                .map(|it| own_name(it)),
+        );
+        let responding = survivors.len() - barred.len();
         let (all, watch) = (self.voters(), self.command(Step::Watch));
         let finding = |title, text: String| {
             Some(Finding::new(Level::Bad, title, text).with_runbook("RafteryNoLeader"))
@@ -156,20 +162,48 @@ impl Sightings {
             }
             None => "follow".to_owned(),
         };
+        let (majority, names) = (all / 2 + 1, barred.join(", "));
+        if barred.len() + majority > all && !barred.is_empty() {
+            let next = match self.best_survivor() {
+                Some(best) => format!(
+                    "The best survivor is {0}. Save its data with {1}. Then stop all members, start {0} once with \
+                     {FORCE_NEW_CLUSTER}, and add the others again, as",
+                    own_name(best),
+                    self.save_snapshot(best)
+                ),
+                None => "Choose the data to continue with, as".to_owned(),
+            };
+            return finding(
+                "The quorum is lost",
+                format!(
+                    "No leader can be elected, because a majority is {majority} of {all} voters, and these never vote \
+                     again: {names}. Delete no data directory yet. {}{next} described in \"Disaster recovery: lost \
+                     quorum\" in the manual.",
+                    match survivors.len() < all {
+                        true =>
+                            "First start the unreachable members if you can, because they may have newer data. ",
+                        false => "",
+                    }
+                ),
+            );
+        }
+        let without = match barred.is_empty() {
+            true => String::new(),
+            false => format!(" (not counting {names}, which cannot vote)"),
+        };
         finding(
             "The quorum is lost",
             format!(
-                "{responding} of {all} voters can be reached, and a majority is {}. Bring the others back, and delete no data \
-             directory; then no write is lost. If they are permanently lost, {recovery} \"Disaster recovery: lost quorum\" in the manual.",
-                all / 2 + 1
+                "{responding} of {all} voters can be reached{without}, and a majority is {majority}. Bring the others back, and delete no data \
+             directory; then no write is lost. If they are permanently lost, {recovery} \"Disaster recovery: lost quorum\" in the manual."
             ),
         )
     }
 
     /// A snapshot overwrites its file, so the name differs for each member and revision.
-    fn save_snapshot(&self, view: &MemberResponse) -> String {
+    pub(super) fn save_snapshot(&self, view: &MemberResponse) -> String {
         let file = format!("{:.8}-{}.db", MemberId(view.id).to_string(), view.revision);
-        let command = self.command_for(view, Step::SaveSnapshot(&file));
+        let command = self.command_for(view, Step::SaveSnapshotOf(&own_name(view), &file));
         format!("{command} (as a user with the role root, if authentication is enabled)")
     }
 
@@ -185,11 +219,7 @@ impl Sightings {
             .find(|view| view.alarms.iter().any(|it| it == "CORRUPT"))?;
         let text = match view.members.iter().find(|peer| self.is_corrupt(peer.id)) {
             Some(peer) => {
-                // A command for a RaftCluster chooses the pod itself.
-                let own = self
-                    .view(peer.id)
-                    .filter(|_| !self.supervision.has_operator);
-                let save = match own {
+                let save = match self.view(peer.id) {
                     Some(own) => format!("save its data with {}", self.save_snapshot(own)),
                     None => format!(
                         "save a snapshot from it, and the evidence with {}",

@@ -117,6 +117,17 @@ fn full_disk(view: &mut MemberResponse) {
     (view.volume_free_bytes, view.alarms) = (0, vec!["NOSPACE".to_owned()]);
 }
 
+fn quarantine(view: &mut MemberResponse) {
+    (view.leader, view.has_quorum, view.is_serving) = (0, false, false);
+    (view.quarantined, view.last_term) = ("a proof".to_owned(), 9);
+}
+
+/// m1 and m3 were restored from snapshots, and m2 is intact.
+fn restore_majority(view: &mut MemberResponse) {
+    (view.leader, view.has_quorum, view.is_rolled_back) = (0, false, view.id != 2);
+    view.last_index = if view.id == 2 { 20 } else { 10 };
+}
+
 fn diagnose(fault: &Fault) -> Overview {
     let down = if let Down(ids) = fault { *ids } else { &[] };
     let mut seen = sightings(&Status::unavailable("connection refused"), 1, |view| {
@@ -171,6 +182,11 @@ fn table() -> Vec<(Fault, &'static str, [&'static str; 3])> {
         // The alerts about members.
         (Members(|it| it.has_quorum = false), "RafteryNoLeader", ["No leader is elected", "3 of 3 voters", WATCH]),
         (Members(|it| on_m2(it, |it| it.is_serving = false)), "RafteryMemberBehind", ["m2: catching up", "caught up", WHY]),
+        (Members(|it| on_m2(it, quarantine)),
+            "RafteryMemberQuarantined", ["m2: quarantined", "a proof", "`raftery snapshot save 00000000-77.db --endpoint m2`"]),
+        (Members(restore_majority),
+            "RafteryNoLeader", ["The quorum is lost", "never vote again: m1, m3", "start m2 once with `--force-new-cluster"]),
+        (Members(|it| it.is_rolled_back = it.id == 2), "Rolled-back members", ["m2: rolled back", "older copy", "Replace the member"]),
         (Members(|it| {
             it.alarms = vec!["CORRUPT".to_owned()];
             it.all_alarms = vec![Alarm { kind: "CORRUPT".to_owned(), member: 2 }];
@@ -312,6 +328,14 @@ fn the_state_of_a_member_names_the_cause() {
         (Members(slow_cpu), ["CPU starvation"; 3]),
         (Members(corrupt), ["Healthy", "Corrupt", "Healthy"]),
         (
+            Members(|it| on_m2(it, quarantine)),
+            ["Healthy", "Quarantined", "Healthy"],
+        ),
+        (
+            Members(restore_majority),
+            ["Rolled back", "No quorum", "Rolled back"],
+        ),
+        (
             Members(slow_because_full),
             ["Healthy", "Disk full", "Healthy"],
         ),
@@ -357,5 +381,21 @@ fn the_best_survivor_has_the_highest_term_before_the_highest_index() {
             view.id != 3
         });
         assert_eq!(seen.overview().best_survivor.as_deref(), expected);
+    }
+}
+
+#[test]
+fn a_quarantined_member_is_never_the_best_survivor() {
+    for (responding, expected) in [(&[2, 3][..], Some("m3")), (&[2], None)] {
+        let seen = sightings(&Status::unavailable(""), 1, |view| {
+            make_healthy(view);
+            view.has_quorum = false;
+            on_m2(view, quarantine);
+            responding.contains(&view.id)
+        });
+        let overview = seen.overview();
+        assert_eq!(overview.best_survivor.as_deref(), expected);
+        let text = &overview.findings[0].text;
+        assert!(text.contains("not counting m2"), "{text}");
     }
 }

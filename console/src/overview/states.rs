@@ -5,6 +5,7 @@ use raftery_client::is_denial;
 use raftery_proto::insight::{MemberResponse, Peer};
 use tonic::{Code, Status};
 
+use super::histories::ROLLBACK_RUNBOOK;
 use super::symptoms::DISK_FULL;
 use super::{Contact, MemberRow, Sightings, conduct, shedding};
 use crate::advice::Step;
@@ -20,6 +21,9 @@ impl Sightings {
             .leader()
             .and(peer.progress)
             .map(|progress| progress.is_active);
+        if let Some(state) = (self.view(peer.id)).and_then(|own| self.state_of_history(own)) {
+            return state;
+        }
         let state = match self.view(peer.id) {
             Some(own) => self.state_with_response(peer, own, is_heard),
             None => self.state_without_response(peer, is_heard),
@@ -134,7 +138,11 @@ impl Sightings {
                     "{} {why} shows since when it fails.",
                     self.supervision.remedy
                 ),
-                Level::Warning if row.score.is_some() => format!("{why} shows the measurements."),
+                Level::Warning
+                    if row.score.is_some() && state.runbook != Some(ROLLBACK_RUNBOOK) =>
+                {
+                    format!("{why} shows the measurements.")
+                }
                 Level::Warning | Level::Plain | Level::Good => String::new(),
             };
             Finding {

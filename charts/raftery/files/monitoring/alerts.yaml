@@ -31,13 +31,22 @@ groups:
       description: No member of {{ $labels.raftcluster }} has a leader, so clients cannot write. Do not delete any volume.
       runbook_url: docs/guides/runbooks.md#rafterynoleader
   - alert: RafteryMemberBehind
-    expr: raftery_caught_up == 0
+    expr: raftery_caught_up == 0 unless raftery_member_quarantined == 1
     for: 15m
     labels: {severity: warning}
     annotations:
       summary: A member lags behind the leader.
       description: Member {{ $labels.instance }} of {{ $labels.raftcluster }} is missing committed entries, and does not serve clients.
       runbook_url: docs/guides/runbooks.md#rafterymemberbehind
+  - alert: RafteryMemberQuarantined
+    expr: raftery_member_quarantined == 1
+    labels: {severity: critical}
+    annotations:
+      summary: The history of a member has diverged from the cluster's.
+      description: >-
+        Member {{ $labels.instance }} of {{ $labels.raftcluster }} serves no keys and does not vote. It may hold the only
+        copy of acknowledged writes, so save its data before you replace it.
+      runbook_url: docs/guides/runbooks.md#rafterymemberquarantined
   - alert: RafteryDataCorrupt
     expr: max by (namespace, raftcluster) (raftery_alarm{alarm="CORRUPT"}) == 1
     labels: {severity: critical}

@@ -1,0 +1,63 @@
+//! Diagnoses members that no longer vote because of their data: quarantined and rolled-back ones.
+
+use raftery_proto::insight::MemberResponse;
+
+use super::{Sightings, own_name};
+use crate::cluster::{Finding, Level};
+
+const QUARANTINE_RUNBOOK: &str = "RafteryMemberQuarantined";
+pub(super) const ROLLBACK_RUNBOOK: &str = "Rolled-back members";
+/// The flags with which a member continues alone.
+pub(super) const FORCE_NEW_CLUSTER: &str = "`--force-new-cluster --bump-revision=1000000000`";
+
+pub(super) fn is_quarantined(view: &MemberResponse) -> bool {
+    !view.quarantined.is_empty()
+}
+
+pub(super) fn may_vote(view: &MemberResponse) -> bool {
+    !is_quarantined(view) && !view.is_rolled_back
+}
+
+impl Sightings {
+    /// Returns the state of a member that doesn't vote because of its data.
+    pub(super) fn state_of_history(&self, own: &MemberResponse) -> Option<Finding> {
+        if is_quarantined(own) {
+            return Some(
+                Finding::new(Level::Bad, "Quarantined", "").with_runbook(QUARANTINE_RUNBOOK),
+            );
+        }
+        let remedy = match (self.confirmed(), self.supervision.has_operator) {
+            (None, _) => "",
+            (Some(_), true) => " The operator replaces it.",
+            (Some(_), false) => " Replace the member.",
+        };
+        own.is_rolled_back.then(|| {
+            let text = format!(
+                "Its disk was restored from an older copy, so it never votes again.{remedy}"
+            );
+            Finding::new(Level::Warning, "Rolled back", text).with_runbook(ROLLBACK_RUNBOOK)
+        })
+    }
+
+    pub(super) fn quarantines(&self) -> impl Iterator<Item = Finding> {
+        let members = self.members_that_respond().into_iter();
+        members.filter(|view| is_quarantined(view)).map(|view| {
+            // The operator's advice has its own commands.
+            let choice = match self.supervision.has_operator {
+                true => "Then decide which history continues; the operator keeps the volume until then.".to_owned(),
+                false => format!(
+                    "Then either replace the member, which keeps the history of the majority, or stop all members and \
+                     start this one once with {FORCE_NEW_CLUSTER}, which discards that history."
+                ),
+            };
+            let text = format!(
+                "Its history has diverged from the cluster's: {}. It serves no keys and does not vote, but may hold the \
+                 only copy of acknowledged writes. Save its data with {}. {choice}",
+                view.quarantined,
+                self.save_snapshot(view)
+            );
+            let title = format!("{}: quarantined", own_name(view));
+            Finding::new(Level::Bad, title, text).with_runbook(QUARANTINE_RUNBOOK)
+        })
+    }
+}
