@@ -57,7 +57,8 @@ impl Inquiry {
 
     /// Returns the entry that the log of a candidate must reach, or `None` while the member waits.
     pub(crate) fn floor(&mut self, now: Instant, membership: &Membership) -> Option<LogId> {
-        let have_answered = (membership.all_voters()).all(|id| self.answered.contains(&id));
+        let mut voters = membership.voters.union(&membership.outgoing);
+        let have_answered = voters.all(|id| self.answered.contains(id));
         (self.waits_until).take_if(|until| have_answered || now >= *until);
         let floor = self.commits.values().copied().max().unwrap_or_default();
         self.waits_until.is_none().then_some(floor)
