@@ -99,7 +99,7 @@ pub trait FsFile {
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<()>;
 
     /// Like [`FsFile::read_at`], but returns false instead of an error, and instead of waiting for the disk.
-    /// It waits if the system can't tell.
+    /// If the system can't tell which bytes are cached, this may wait, but it returns false once reads are slow.
     fn try_read_at(&self, offset: u64, buf: &mut [u8]) -> bool {
         self.read_at(offset, buf).is_ok()
     }
@@ -138,6 +138,10 @@ pub trait FsFile {
     /// # Errors
     /// A full disk is reported here, rather than in the middle of a write.
     fn allocate(&self, len: u64) -> io::Result<()>;
+
+    /// Frees the disk space beyond the end of a complete file. XFS reserves up to twice the length of a growing
+    /// file there, and counts it as used while the file is open. No thread may write to the file meanwhile.
+    fn release_preallocation(&self) {}
 
     /// Makes the contents and the length durable.
     ///

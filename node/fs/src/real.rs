@@ -1,28 +1,40 @@
 //! The operating system's file system.
 
+mod direct;
+mod read_delays;
+
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, IoSlice, IoSliceMut};
+use std::io::{self, IoSliceMut};
 use std::num::NonZeroU64;
 use std::ops::Range;
-use std::os::fd::AsRawFd;
-use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::fs::{
     Advice, FallocateFlags, FlockOperation, IFlags, OFlags, fadvise, fallocate, fcntl_getfl, flock,
     ioctl_getflags, ioctl_setflags, statvfs,
 };
-use rustix::io::{Errno, ReadWriteFlags, preadv2, pwritev2, retry_on_intr};
+use rustix::io::{Errno, ReadWriteFlags, preadv2, retry_on_intr};
 
+use self::direct::{DIRECT_BLOCK_BYTES, DirectFile, is_aligned, open_direct};
+use self::read_delays::ReadDelays;
 use crate::{Fs, FsFile, UNKNOWN_FREE_BYTES, is_sector_error};
 
 /// Pause before another attempt to open a file when there was no file descriptor.
 const DESCRIPTOR_RETRY_PAUSE: Duration = Duration::from_millis(20);
 const DESCRIPTOR_RETRIES: u32 = 250;
+/// The unit of `st_blocks`.
+const STAT_BLOCK_BYTES: u64 = 512;
+/// A file may take this much more space than its length for its last block and its metadata.
+const FILE_OVERHEAD_BYTES_MAX: u64 = 64 << 10;
+
+/// The delays of all files that lack `RWF_NOWAIT`. They share a disk, so one file predicts the others.
+static READ_DELAYS: ReadDelays = ReadDelays::new();
 
 /// The operating system's file system. Files are locked while they are open, because two nodes in
 /// one data directory would destroy each other's log.
@@ -36,15 +48,22 @@ pub struct RealFile {
     /// The same file opened with `O_DIRECT`, for [`FsFile::write_and_sync_at`]. Opened on first
     /// use; `None` if the file system doesn't support it.
     direct: OnceLock<Option<DirectFile>>,
+    /// Set when the system refuses `RWF_NOWAIT` for this file. Its reads are timed from then on.
+    lacks_nowait: AtomicBool,
 }
 
 impl RealFile {
+    fn new(file: File) -> Self {
+        Self {
+            file,
+            direct: OnceLock::new(),
+            lacks_nowait: AtomicBool::new(false),
+        }
+    }
+
     fn lock_file(file: File) -> io::Result<Self> {
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-            Ok(()) => Ok(Self {
-                file,
-                direct: OnceLock::new(),
-            }),
+            Ok(()) => Ok(Self::new(file)),
             Err(Errno::WOULDBLOCK) => Err(io::Error::new(
                 io::ErrorKind::WouldBlock,
                 "another process has locked it. Stop the node that uses this data directory, or \
@@ -112,10 +131,7 @@ impl Fs for RealFs {
     }
 
     fn open_read_only(&self, path: &Path) -> io::Result<RealFile> {
-        Ok(RealFile {
-            file: with_descriptor(|| File::open(path))?,
-            direct: OnceLock::new(),
-        })
+        with_descriptor(|| File::open(path)).map(RealFile::new)
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<OsString>> {
@@ -163,15 +179,25 @@ impl FsFile for RealFile {
     }
 
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<()> {
-        self.file.read_exact_at(buf, offset)
+        let began = self.lacks_nowait.load(Ordering::Relaxed).then(Instant::now);
+        let read = self.file.read_exact_at(buf, offset);
+        if let Some(began) = began {
+            READ_DELAYS.record(buf.len(), began.elapsed());
+        }
+        read
     }
 
     fn try_read_at(&self, offset: u64, buf: &mut [u8]) -> bool {
-        let parts = &mut [IoSliceMut::new(buf)];
-        match preadv2(&self.file, parts, offset, ReadWriteFlags::NOWAIT) {
-            Err(error) if is_unavailable(error) => self.read_at(offset, buf).is_ok(),
-            read => read == Ok(buf.len()),
+        if !self.lacks_nowait.load(Ordering::Relaxed) {
+            let parts = &mut [IoSliceMut::new(buf)];
+            match preadv2(&self.file, parts, offset, ReadWriteFlags::NOWAIT) {
+                Err(error) if is_unavailable(error) => {
+                    self.lacks_nowait.store(true, Ordering::Relaxed);
+                }
+                read => return read == Ok(buf.len()),
+            }
         }
+        !READ_DELAYS.are_high() && self.read_at(offset, buf).is_ok()
     }
 
     fn read_from_disk_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<()> {
@@ -185,7 +211,7 @@ impl FsFile for RealFile {
         match direct.and_then(|file| file.read_at(blocks, offset - skipped as u64)) {
             Ok(read) if read >= wanted.end => buf.copy_from_slice(&blocks[wanted]),
             Err(error) if is_sector_error(&error) => return Err(error),
-            Ok(_) | Err(_) => self.read_at(offset, buf)?,
+            Ok(_) | Err(_) => self.file.read_exact_at(buf, offset)?,
         }
         Ok(())
     }
@@ -206,11 +232,12 @@ impl FsFile for RealFile {
         if let Some(direct) = direct
             && is_aligned(offset, bytes)
         {
-            match direct.write_and_sync_at(offset, bytes) {
+            match direct.write_at(offset, bytes) {
+                Ok(()) => return direct.finish_write(),
                 // The device needs larger blocks, or the system lacks the call. A normal write of
                 // all bytes and a sync are just as durable.
                 Err(error) if is_unavailable(error) => {}
-                done => return Ok(done?),
+                Err(error) => return Err(error.into()),
             }
         }
         self.write_at(offset, bytes)?;
@@ -229,6 +256,16 @@ impl FsFile for RealFile {
         }
     }
 
+    fn release_preallocation(&self) {
+        // The check is independent of the type of the file system, because overlayfs and FUSE may hide XFS.
+        if let Ok(found) = self.file.metadata()
+            && found.blocks() * STAT_BLOCK_BYTES > found.len() + FILE_OVERHEAD_BYTES_MAX
+        {
+            // If this fails, XFS releases the space by itself after some minutes.
+            let _ = self.file.set_len(found.len());
+        }
+    }
+
     fn sync_data(&self) -> io::Result<()> {
         self.file.sync_data()
     }
@@ -239,65 +276,6 @@ impl FsFile for RealFile {
             Err(error) if is_unavailable(error) => self.write_again(),
             done => Ok(done?),
         }
-    }
-}
-
-/// The alignment that `O_DIRECT` may need, both in the file and in memory.
-const DIRECT_BLOCK_BYTES: usize = 4096;
-
-/// The write buffer is shrunk to this size after larger writes.
-const KEPT_BUFFER_BYTES_MAX: usize = 1 << 20;
-
-fn is_aligned(offset: u64, bytes: &[u8]) -> bool {
-    offset.is_multiple_of(DIRECT_BLOCK_BYTES as u64)
-        && bytes.len().is_multiple_of(DIRECT_BLOCK_BYTES)
-}
-
-/// A file that is written with `O_DIRECT`. A durable write then costs the device one request and
-/// one flush, and the kernel neither copies the data nor searches for dirty pages.
-#[derive(Debug)]
-struct DirectFile {
-    file: File,
-    /// A copy of the data being written, because `O_DIRECT` needs aligned memory.
-    aligned: Mutex<Vec<u8>>,
-}
-
-fn open_direct(file: &File, options: &mut OpenOptions) -> io::Result<File> {
-    options.custom_flags(OFlags::DIRECT.bits().cast_signed());
-    options.open(format!("/proc/self/fd/{}", file.as_raw_fd()))
-}
-
-impl DirectFile {
-    fn open(file: &File) -> Option<Self> {
-        let file = open_direct(file, OpenOptions::new().write(true)).ok()?;
-        Some(Self {
-            file,
-            aligned: Mutex::default(),
-        })
-    }
-
-    fn write_and_sync_at(&self, mut offset: u64, bytes: &[u8]) -> Result<(), Errno> {
-        let mut aligned = self.aligned.lock().unwrap_or_else(PoisonError::into_inner);
-        aligned.resize(bytes.len() + DIRECT_BLOCK_BYTES, 0);
-        aligned.shrink_to(KEPT_BUFFER_BYTES_MAX);
-        let start = aligned.as_ptr().align_offset(DIRECT_BLOCK_BYTES);
-        let mut left = &mut aligned[start..start + bytes.len()];
-        left.copy_from_slice(bytes);
-        while !left.is_empty() {
-            let written = match pwritev2(
-                &self.file,
-                &[IoSlice::new(left)],
-                offset,
-                ReadWriteFlags::DSYNC,
-            ) {
-                Err(Errno::INTR) => continue,
-                Ok(0) => return Err(Errno::IO),
-                written => written?,
-            };
-            offset += written as u64;
-            left = &mut left[written..];
-        }
-        Ok(())
     }
 }
 
@@ -325,6 +303,19 @@ mod tests {
         expected[8_190..8_194].fill(3);
         expected[12_290..12_300].fill(4);
         assert!(found == expected);
+    }
+
+    #[test]
+    fn releasing_preallocated_space_keeps_the_bytes_of_a_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("file");
+        let file = RealFs.create(&path).unwrap();
+        file.write_at(0, &[1; 10_000]).unwrap();
+        // Not every file system can reserve space beyond the end of a file.
+        let _ = fallocate(&file.file, FallocateFlags::KEEP_SIZE, 0, 4 << 20);
+        file.release_preallocation();
+        assert!(path.metadata().unwrap().blocks() * STAT_BLOCK_BYTES < 1 << 20);
+        assert!(fs::read(&path).unwrap() == [1; 10_000]);
     }
 
     #[test]

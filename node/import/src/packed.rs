@@ -130,6 +130,8 @@ impl Unpacker {
             copy.write_all(&part).map_err(failed)?;
             on_part();
             if part.is_empty() || is_foreign {
+                // This frees the space that XFS has reserved beyond the end, which the import may need.
+                copy.set_len(bytes).map_err(failed)?;
                 return Ok(copy);
             }
         }

@@ -30,7 +30,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use raftery_fs::Fs;
+use raftery_fs::{Fs, FsFile};
 
 use crate::applied::AppliedId;
 use crate::dir::remove_file;
@@ -376,6 +376,7 @@ impl<F: Fs> RewriteProgress<F> {
     fn swap(&self, sync_point: SyncPoint<F>) -> Result<RewriteStage<F>, StoreIoError> {
         if let Some(segment) = &self.output.segment {
             segment.sync()?;
+            segment.file.release_preallocation();
         }
         // Keep buffering new entries: the following syncs can block other writes as well.
         let _syncing = Arc::clone(&sync_point.syncing);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use raftery_fs::Fs;
+use raftery_fs::{Fs, FsFile};
 
 use crate::applied::AppliedId;
 use crate::error::StoreIoError;
@@ -86,6 +86,9 @@ impl<F: Fs> SyncPoint<F> {
         // Sync the oldest segment first, so that a crash in between leaves a prefix of the log.
         for segment in self.files.iter().rev() {
             segment.sync()?;
+            if segment.id.number < self.synced.newest_number {
+                segment.file.release_preallocation();
+            }
         }
         if self.has_new_name {
             self.fs
