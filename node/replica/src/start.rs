@@ -222,6 +222,7 @@ pub fn start(
     let apply_task = tokio::spawn(Step::new(metrics, "apply").run(apply.run(committed_in)));
     let maintenance = StoreMaintenance::spawn(
         Arc::clone(&state),
+        config.data_dir.clone(),
         wal_dir(config),
         EventSender::new(&driver_handle.inputs),
         Arc::clone(&shared),

@@ -116,13 +116,24 @@ impl<F: Fs> Store<F> {
             || self.is_mostly_dead(live, beyond_slack)
     }
 
+    /// Returns true if [`Store::next_rewrite_for_space`] would find a segment to rewrite on a disk that has
+    /// `extra_bytes` more free space.
+    #[must_use]
+    pub fn can_reclaim_with(&self, extra_bytes: u64) -> bool {
+        self.choose_most_reclaimable_with(extra_bytes).is_some()
+    }
+
     /// Returns the position of the segment whose rewrite frees the most space, or else of one that
     /// pins orphans. Its copy fits on the disk.
     pub(crate) fn choose_most_reclaimable_segment(&self) -> Option<Range<usize>> {
+        self.choose_most_reclaimable_with(0)
+    }
+
+    fn choose_most_reclaimable_with(&self, extra_bytes: u64) -> Option<Range<usize>> {
         let segments = self.listed_segments();
         let freed_min = self.log.segment_bytes / FREED_BYTES_FRACTION;
         // If the free space is unknown, assume that there is none.
-        let free = self.free_bytes().unwrap_or(0);
+        let free = self.free_bytes().unwrap_or(0).saturating_add(extra_bytes);
         let fits = |at: &usize| match segments[*at].required_bytes() {
             0 => true,
             // The copy also needs space for its header and frames.

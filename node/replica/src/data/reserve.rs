@@ -6,14 +6,18 @@
 //!    ^                                  │
 //!    └─────── enough space is free ─────┘
 //! ```
+//!
+//! Another program may take the released space. The store then can't delete a segment, because it must first
+//! write its buffer and a new manifest. A second, smaller file covers this case. This *last reserve* is released
+//! only when a rewrite has failed for lack of space and could succeed with it.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::time::Duration;
 use std::{io, thread};
 
 use raftery_fs::{Fs, FsFile, RealFs, UNKNOWN_FREE_BYTES};
-use tracing::warn;
+use tracing::{info, warn};
 
 use crate::events::EventSender;
 
@@ -22,6 +26,11 @@ const RESERVE_FILE: &str = "reserve";
 /// accepted before the leader knew of the full disk, and for rewriting a segment of the store. Received
 /// snapshots may use it, too.
 const RESERVE_SEGMENTS: u64 = 3;
+const LAST_RESERVE_FILE: &str = "last-reserve";
+/// The last reserve has this fraction (1/4) of a segment.
+const LAST_RESERVE_FRACTION: u64 = 4;
+/// XFS creates a file only if some hundred KiB are free.
+const LAST_RESERVE_BYTES_MIN: u64 = 1 << 20;
 /// If less disk space than this is free, a start might fail.
 const START_FREE_BYTES_MIN: u64 = 16 << 20;
 /// The reserve is released if less than this fraction (1/4) of a segment is free, before a write fails.
@@ -131,36 +140,49 @@ pub fn make_room_to_start<F: Fs>(fs: &F, data_dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Creates the reserve if the disk has space for it and for the log's next segment. Without the latter
-/// condition, the reserve would be released again as soon as the log needs that segment. Returns true if
-/// the reserve exists now.
+/// Creates both reserves, as far as the disk has space. Returns true if the main reserve exists now.
 fn create_reserve<F: Fs>(fs: &F, data_dir: &Path, segment_bytes: u64) -> io::Result<bool> {
-    let reserve_bytes = reserve_bytes(segment_bytes);
-    let path = reserve_path(data_dir);
-    match fs.open_read_only(&path).and_then(|file| file.size()) {
-        Ok(bytes) if bytes == reserve_bytes => return Ok(true),
+    let create = |name, bytes| create_file(fs, data_dir, name, bytes, segment_bytes);
+    let last_bytes = LAST_RESERVE_BYTES_MIN.max(segment_bytes / LAST_RESERVE_FRACTION);
+    create(LAST_RESERVE_FILE, last_bytes)?;
+    create(RESERVE_FILE, reserve_bytes(segment_bytes))
+}
+
+/// Creates a reserve if the disk has space for it and for the log's next segment. Without the latter
+/// condition, the reserve would be released again as soon as the log needs that segment. Returns true if
+/// the file exists now.
+fn create_file<F: Fs>(
+    fs: &F,
+    data_dir: &Path,
+    name: &str,
+    bytes: u64,
+    segment_bytes: u64,
+) -> io::Result<bool> {
+    let path = data_dir.join(name);
+    match file_bytes(fs, &path) {
+        Ok(found) if found == bytes => return Ok(true),
         // The file has another size, or its creation was interrupted.
-        Ok(_) => fs.remove_file(&path)?,
+        Ok(_) => remove(fs, &path)?,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => return Err(error),
     }
-    let needed_bytes = reserve_bytes + segment_bytes;
+    let needed_bytes = bytes + segment_bytes;
     let has_room = match fs.free_bytes(data_dir)? {
         UNKNOWN_FREE_BYTES => {
             let has_room = try_allocate(fs, &path, needed_bytes)?;
-            release_reserve(fs, data_dir)?;
+            remove(fs, &path)?;
             has_room
         }
         free_bytes => free_bytes >= needed_bytes,
     };
-    Ok(has_room && try_allocate(fs, &path, reserve_bytes)?)
+    Ok(has_room && try_allocate(fs, &path, bytes)?)
 }
 
 /// Creates a file of this size. Returns false, and leaves no file, if the disk is too full.
 fn try_allocate<F: Fs>(fs: &F, path: &Path, bytes: u64) -> io::Result<bool> {
-    let allocated = fs.create(path)?.allocate(bytes);
+    let allocated = fs.create(path).and_then(|file| file.allocate(bytes));
     if allocated.is_err() {
-        fs.remove_file(path)?;
+        remove(fs, path)?;
     }
     match allocated {
         Err(error) if error.kind() == io::ErrorKind::StorageFull => Ok(false),
@@ -169,14 +191,36 @@ fn try_allocate<F: Fs>(fs: &F, path: &Path, bytes: u64) -> io::Result<bool> {
 }
 
 pub(crate) fn release_reserve<F: Fs>(fs: &F, data_dir: &Path) -> io::Result<()> {
-    match fs.remove_file(&reserve_path(data_dir)) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
+    remove(fs, &data_dir.join(RESERVE_FILE))
+}
+
+/// Releases the last reserve if the main reserve is gone, and if `is_enough` says that its size lets the store
+/// free more space.
+pub(crate) fn release_last_reserve<F: Fs>(
+    fs: &F,
+    data_dir: &Path,
+    is_enough: impl FnOnce(u64) -> bool,
+) {
+    let path = data_dir.join(LAST_RESERVE_FILE);
+    if file_bytes(fs, &data_dir.join(RESERVE_FILE)).is_err()
+        && file_bytes(fs, &path).is_ok_and(is_enough)
+    {
+        match remove(fs, &path) {
+            Ok(()) => info!("disk full: released the last reserve to remove compacted data"),
+            Err(error) => warn!(%error, "cannot release the last reserve of disk space"),
+        }
     }
 }
 
-fn reserve_path(data_dir: &Path) -> PathBuf {
-    data_dir.join(RESERVE_FILE)
+fn file_bytes<F: Fs>(fs: &F, path: &Path) -> io::Result<u64> {
+    fs.open_read_only(path)?.size()
+}
+
+fn remove<F: Fs>(fs: &F, path: &Path) -> io::Result<()> {
+    match fs.remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => Ok(()),
+    }
 }
 
 #[cfg(test)]
@@ -187,15 +231,16 @@ mod tests {
 
     const SEGMENT_BYTES: u64 = 64 << 20;
     const RESERVE_BYTES: u64 = reserve_bytes(SEGMENT_BYTES);
+    const LAST_BYTES: u64 = SEGMENT_BYTES / LAST_RESERVE_FRACTION;
 
     #[test]
     fn the_reserve_exists_only_while_the_disk_has_enough_space() {
         let (fs, dir) = (MemFs::new(1), Path::new("/data"));
         make_room_to_start(&fs, dir).unwrap();
         fs.create_dir_all(dir).unwrap();
-        fs.set_capacity(Some(RESERVE_BYTES + SEGMENT_BYTES - 1));
+        fs.set_capacity(Some(LAST_BYTES + RESERVE_BYTES + SEGMENT_BYTES - 1));
         assert!(!create_reserve(&fs, dir, SEGMENT_BYTES).unwrap());
-        fs.set_capacity(Some(RESERVE_BYTES + SEGMENT_BYTES));
+        fs.set_capacity(Some(LAST_BYTES + RESERVE_BYTES + SEGMENT_BYTES));
         assert!(create_reserve(&fs, dir, SEGMENT_BYTES).unwrap());
         assert!(
             create_reserve(&fs, dir, SEGMENT_BYTES).unwrap(),
@@ -207,10 +252,27 @@ mod tests {
             SEGMENT_BYTES,
             "enough space to start, so the reserve stays"
         );
-        fs.set_capacity(Some(RESERVE_BYTES));
+        fs.set_capacity(Some(LAST_BYTES + RESERVE_BYTES));
         make_room_to_start(&fs, dir).unwrap();
         assert_eq!(fs.free_bytes(dir).unwrap(), RESERVE_BYTES);
         assert!(!create_reserve(&fs, dir, SEGMENT_BYTES).unwrap());
         release_reserve(&fs, dir).unwrap();
+    }
+
+    #[test]
+    fn the_last_reserve_is_released_last_and_only_if_it_helps() {
+        let (fs, dir) = (MemFs::new(1), Path::new("/data"));
+        fs.create_dir_all(dir).unwrap();
+        fs.set_capacity(Some(LAST_BYTES + RESERVE_BYTES + SEGMENT_BYTES));
+        assert!(create_reserve(&fs, dir, SEGMENT_BYTES).unwrap());
+        release_last_reserve(&fs, dir, |_| true);
+        release_reserve(&fs, dir).unwrap();
+        release_last_reserve(&fs, dir, |bytes| bytes > LAST_BYTES);
+        assert_eq!(fs.used(), LAST_BYTES);
+
+        fs.set_capacity(Some(LAST_BYTES));
+        release_last_reserve(&fs, dir, |bytes| bytes == LAST_BYTES);
+        assert!(!create_reserve(&fs, dir, SEGMENT_BYTES).unwrap());
+        assert_eq!(fs.used(), 0, "the store hasn't used the space yet");
     }
 }

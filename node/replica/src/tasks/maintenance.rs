@@ -27,6 +27,7 @@ use raftery_store::{Rewrite, RewriteNeeds, StoreOptions, distrust_segment};
 use tracing::debug;
 
 use super::scans::Scans;
+use crate::data::reserve::release_last_reserve;
 use crate::data::state_lock::StateLock;
 use crate::events::EventSender;
 use crate::limits::disk_share::DiskShare;
@@ -78,6 +79,7 @@ impl StoreMaintenance {
     /// If the system can't create a thread.
     pub(crate) fn spawn(
         state: Arc<StateLock>,
+        data_dir: PathBuf,
         log_dir: PathBuf,
         driver: EventSender<MaintenanceEvent>,
         shared: Arc<SharedStatus>,
@@ -109,6 +111,8 @@ impl StoreMaintenance {
                         Ok(false) => wait = Duration::ZERO,
                         Err(error) if error.is_out_of_space() => {
                             debug!(%error, "disk full: store maintenance will be retried");
+                            let is_enough = |bytes| state.read().store.can_reclaim_with(bytes);
+                            release_last_reserve(&RealFs, &data_dir, is_enough);
                         }
                         Err(error) => {
                             if let StateError::Store(error) = &error {
