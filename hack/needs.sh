@@ -9,9 +9,9 @@ probe() (
   cd "$scratch" && mkdir storage mountpoint || exit
   case $1 in
     fuse) "$RAFTERY_BIN_DIR/slowfs" "$PWD"/{storage,mountpoint} || die "FUSE needs access to /dev/fuse, and root or fusermount3" ;;
-    ext4 | btrfs)
+    ext4 | xfs | btrfs)
       ((EUID == 0)) || die "only root can mount $1 on a loop device"
-      truncate --size=200M image
+      truncate --size=300M image
       "mkfs.$1" -q image || die "mkfs.$1 is missing, or fails"
       unshare --mount mount -o loop image mountpoint || die "this machine can't mount $1 on a loop device"
       ;;

@@ -81,6 +81,7 @@ find_cluster_packages() {
 find_test_packages() {
   ((EUID == 0)) || return 0
   has mkfs.ext4 || need e2fsprogs
+  has mkfs.xfs || need xfsprogs
   has mkfs.btrfs || need btrfs-progs
 }
 

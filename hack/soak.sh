@@ -21,7 +21,15 @@ script() {
   [ -z "$CASE_EXPECT" ] || grep -E "$CASE_EXPECT" "$STEP_LOG" | tail -n 100 || die "no line of $STEP_LOG matches $CASE_EXPECT"
 }
 
-long_form() { RAFTERY_SOAK=1 script "${processes[@]}" -- --test-threads=1 --show-output --include-ignored "${CASE_TESTS[@]}"; }
+short_form() { script "${processes[@]}" -- --test-threads=1 --show-output --include-ignored "${CASE_TESTS[@]}"; }
+
+long_form() { RAFTERY_SOAK=1 short_form; }
+
+# on_file_systems COMMAND: runs the command once for each file system that the tests' volumes can have.
+on_file_systems() {
+  local name
+  for name in ext4 xfs btrfs fuse; do CASE_ABOUT="$name: $CASE_ABOUT" RAFTERY_FILE_SYSTEM=$name "$1"; done
+}
 
 older_etcds() { step "providing etcd 3.4, 3.5 and 3.6" hack/tools/older-etcds.sh; }
 

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 pub use raftery_rig::mongodb::mongod;
+use raftery_rig::volume::FileSystem;
 
 /// Whether to run the long form of tests that have one. `make soak` sets this.
 #[must_use]
@@ -31,6 +32,18 @@ pub fn seed() -> Result<u64> {
     };
     println!("SEED={seed}");
     Ok(seed)
+}
+
+/// Returns the file system for tests of power loss and full disks: ext4, unless `RAFTERY_FILE_SYSTEM` names
+/// another.
+pub fn file_system() -> Result<FileSystem> {
+    match std::env::var("RAFTERY_FILE_SYSTEM").as_deref() {
+        Ok("ext4") | Err(_) => Ok(FileSystem::Ext4),
+        Ok("xfs") => Ok(FileSystem::Xfs),
+        Ok("btrfs") => Ok(FileSystem::Btrfs),
+        Ok("fuse") => slowfs().map(FileSystem::Fuse),
+        Ok(other) => bail!("RAFTERY_FILE_SYSTEM is {other:?}; expected ext4, xfs, btrfs or fuse"),
+    }
 }
 
 /// Returns the path of raftery-node. `RAFTERY_NODE` names another one than this checkout's.

@@ -12,7 +12,7 @@
 //!   a bandwidth for each node; connections that hang, or break after a number of bytes.
 //! - [`slowfs`]: disks that can be slow, fail, fill up or freeze. They are served by the program
 //!   `slowfs`.
-//! - [`volume`]: disks of a fixed size.
+//! - [`volume`]: disks of a fixed size, with a choice of file systems, which can lose power.
 //! - [`writer`]: clients that put keys in the background, and the checks of their history.
 //! - [`mongodb`]: a MongoDB server.
 //! - [`procfs`]: CPU time and memory of processes.

@@ -41,9 +41,18 @@ pub enum Fault {
 }
 
 impl SlowFs {
-    /// Mounts `directory/NAME.disk`, which stores its files in `directory/NAME.beneath`. `slowfs`
+    /// Mounts `directory/NAME.disk`, which stores its files in `directory/NAME.storage`. `slowfs`
     /// is the path of the program.
     pub fn mount(slowfs: &Path, directory: &Path, name: &str) -> Result<Self> {
+        Self::mount_with(slowfs, directory, name, &[])
+    }
+
+    /// Like `mount`, in FUSE's direct mode.
+    pub(crate) fn mount_direct(slowfs: &Path, directory: &Path, name: &str) -> Result<Self> {
+        Self::mount_with(slowfs, directory, name, &["--direct"])
+    }
+
+    fn mount_with(slowfs: &Path, directory: &Path, name: &str, options: &[&str]) -> Result<Self> {
         let mountpoint = directory.join(format!("{name}.disk"));
         let storage = directory.join(format!("{name}.storage"));
         for made in [&mountpoint, &storage] {
@@ -51,6 +60,7 @@ impl SlowFs {
         }
         let mut program = Command::new(slowfs)
             .args([&storage, &mountpoint])
+            .args(options)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, bail, ensure};
 use etcd_client::{DeleteOptions, Error};
 use raftery_e2e::bare::{Cluster, Node};
 use raftery_e2e::churn::{Churn, ChurnOptions};
-use raftery_e2e::environment::is_soak;
+use raftery_e2e::environment::{file_system, is_soak};
 use raftery_e2e::etcd::unpackable;
 use raftery_e2e::etcd::{self, Etcdctl};
 use raftery_e2e::outcome::Outcome;
@@ -124,7 +124,8 @@ impl Soak {
         let mut volumes = Vec::new();
         let directory = cluster.directory().to_owned();
         for node in &mut cluster.nodes {
-            let volume = Volume::mount(&directory, &node.name, scale.volume_bytes)?;
+            let volume =
+                Volume::mount_as(file_system()?, &directory, &node.name, scale.volume_bytes)?;
             place_on_volume(node, &volume, &scale);
             volumes.push(volume);
         }

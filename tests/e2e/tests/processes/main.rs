@@ -46,6 +46,7 @@ mod moved;
 mod non_voters;
 mod overrides;
 mod peers;
+mod power_loss;
 mod quota;
 mod range_stream;
 mod releases;

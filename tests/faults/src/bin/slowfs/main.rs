@@ -14,6 +14,9 @@
 //! - `freeze`: no operation returns.
 //! - `heal`: ends all faults. Delayed and frozen operations continue at once.
 //!
+//! With the third argument `--direct`, files are opened in FUSE's direct mode. The kernel then has no page
+//! cache for them, and sends no sync after a write with `RWF_DSYNC`.
+//!
 //! At the end of its input it unmounts and exits, so it never outlives its parent. It is a separate
 //! process, because a process that waits for a file system that it serves itself would deadlock.
 
@@ -27,11 +30,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use fuser::{Config, MountOption, Session};
+use fuser::{Config, FopenFlags, MountOption, Session};
 use raftery_rig::slowfs::unmount;
 
 use crate::faults::Faults;
 use crate::passthrough::Passthrough;
+
+const USAGE: &str = "usage: slowfs STORAGE MOUNTPOINT [--direct]";
 
 fn main() -> ExitCode {
     match run() {
@@ -46,10 +51,15 @@ fn main() -> ExitCode {
 fn run() -> Result<()> {
     let mut arguments = std::env::args_os().skip(1).map(PathBuf::from);
     let (Some(storage), Some(mountpoint)) = (arguments.next(), arguments.next()) else {
-        bail!("usage: slowfs STORAGE MOUNTPOINT");
+        bail!(USAGE);
+    };
+    let open_flags = match arguments.next() {
+        None => FopenFlags::empty(),
+        Some(option) if option == Path::new("--direct") => FopenFlags::FOPEN_DIRECT_IO,
+        Some(_) => bail!(USAGE),
     };
     let faults = Arc::new(Faults::default());
-    let files = Passthrough::new(storage.clone(), Arc::clone(&faults));
+    let files = Passthrough::new(storage.clone(), Arc::clone(&faults), open_flags);
     let mut config = Config::default();
     config.mount_options = vec![
         MountOption::FSName("slowfs".to_owned()),

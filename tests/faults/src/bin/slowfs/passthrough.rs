@@ -32,6 +32,7 @@ const BLOCK_BYTES: u64 = 4096;
 pub(crate) struct Passthrough {
     storage: PathBuf,
     faults: Arc<Faults>,
+    open_flags: FopenFlags,
     names: Mutex<InodeNumbers>,
     open: Mutex<HashMap<u64, Arc<File>>>,
     next_handle: AtomicU64,
@@ -78,11 +79,12 @@ impl InodeNumbers {
 }
 
 impl Passthrough {
-    pub(crate) fn new(storage: PathBuf, faults: Arc<Faults>) -> Self {
+    pub(crate) fn new(storage: PathBuf, faults: Arc<Faults>, open_flags: FopenFlags) -> Self {
         let root = INodeNo::ROOT.0;
         Self {
             storage: storage.clone(),
             faults,
+            open_flags,
             names: Mutex::new(InodeNumbers {
                 paths: HashMap::from([(root, storage.clone())]),
                 inodes: HashMap::from([(storage, root)]),
@@ -352,7 +354,7 @@ impl Filesystem for Passthrough {
             let writes = flags.acc_mode() != OpenAccMode::O_RDONLY;
             Ok(OpenOptions::new().read(true).write(writes).open(path)?)
         });
-        answer!(reply, opened, file => reply.opened(self.keep_open(file), FopenFlags::empty()));
+        answer!(reply, opened, file => reply.opened(self.keep_open(file), self.open_flags));
     }
 
     fn create(
@@ -377,7 +379,7 @@ impl Filesystem for Passthrough {
         });
         answer!(reply, created, (entry, file) => {
             let handle = self.keep_open(file);
-            reply.created(&CACHE_TIME, &entry, Generation(0), handle, FopenFlags::empty());
+            reply.created(&CACHE_TIME, &entry, Generation(0), handle, self.open_flags);
         });
     }
 
