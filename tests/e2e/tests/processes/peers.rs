@@ -392,6 +392,7 @@ fn message_from_another_member(hello: &Handshake) -> PeerFrame {
             to: hello.to,
             term: 1 << 40,
             body: Some(body),
+            stamp: None,
         }],
         ..PeerFrame::default()
     }
@@ -418,6 +419,7 @@ fn entry(hello: &Handshake, bytes: usize) -> PeerFrame {
             to: hello.to,
             term: 1 << 40,
             body: Some(message::Body::Append(append)),
+            stamp: None,
         }],
         ..PeerFrame::default()
     }

@@ -334,6 +334,7 @@ fn message(hello: &Handshake, term: u64, body: Body) -> PeerFrame {
             to: hello.to,
             term,
             body: Some(body),
+            stamp: None,
         }],
         ..PeerFrame::default()
     }
