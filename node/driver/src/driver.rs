@@ -7,6 +7,7 @@ mod peers;
 mod proposals;
 mod ready;
 mod shortcuts;
+mod step;
 mod storage;
 mod windows;
 

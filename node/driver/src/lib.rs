@@ -6,9 +6,9 @@
 //!
 //! ```text
 //! sleep for Driver::sleep_time, or until an input arrives
-//! pass the inputs that wait, each with the present time:  tick, on_message, propose, read, renew, on_durable, ...
+//! Driver::step for each Input that waits, with the present time
 //! Driver::end_turn
-//! execute Driver::take_effects:                           write, send, apply, answer, ...
+//! execute Driver::take_effects: write, send, apply, answer, ...
 //! ```
 
 mod admission;
@@ -21,6 +21,7 @@ mod driver;
 mod effect;
 mod group_commit;
 mod highest;
+mod input;
 mod inquiry;
 mod link;
 mod read_waiters;
@@ -29,6 +30,7 @@ mod reports;
 mod rush;
 mod stall;
 mod successors;
+mod wiring;
 
 pub use self::availability::Shedding;
 pub use self::clients::{
@@ -37,6 +39,8 @@ pub use self::clients::{
 pub use self::divergence::{Divergence, Stamp};
 pub use self::driver::{Driver, DriverConfig, DriverParts, Facts, SpaceUser};
 pub use self::effect::{Committed, Effect, Observed};
+pub use self::input::{Input, InputKind, Response};
 pub use self::link::{Lane, Liveness, Outgoing, PING_INTERVAL, Refusal};
 pub use self::reports::{FollowerReport, Note, Service, VerdictNotice};
 pub use self::successors::followers;
+pub use self::wiring::AppliedChanges;
