@@ -13,21 +13,21 @@ use crate::link::Outgoing;
 /// Work for the host, which executes effects in their order.
 #[derive(Debug)]
 pub enum Effect<C: Clients> {
-    /// Write a batch to the log, then call `on_durable`.
+    /// Write a batch to the log, then pass `Input::Durable`.
     Persist(PersistBatch),
     /// Drop old entries from the log.
     CutLog(LogCut),
     /// Give up the disk space that is kept in reserve.
     ReleaseReserve,
-    /// Queue a message for a peer. If a command is certainly not sent, call `on_refused`.
+    /// Queue a message for a peer. If a command is certainly not sent, pass `Input::Refused`.
     Send(MemberId, Outgoing),
-    /// Apply entries and answer their clients. Then call `on_renewed` for renewals, and `on_applied`.
+    /// Apply entries and answer their clients. Then pass `Input::Renewed` for renewals, and `Input::Applied`.
     Apply(Vec<Committed<C::Writer>>),
-    /// Replace the state by the snapshot that was just received, then call `on_installed`.
+    /// Replace the state by the snapshot that was just received, then pass `Input::Installed`.
     Install(SnapshotMeta),
-    /// Read entries from the disk for a member that lags, then call `on_old_entries`.
+    /// Read entries from the disk for a member that lags, then pass `Input::OldEntries`.
     ReadOldEntries(MemberId, OldEntries),
-    /// Send a member a snapshot as the leader of this term, then call `on_snapshot_sent`.
+    /// Send a member a snapshot as the leader of this term, then pass `Input::SnapshotSent`.
     SendSnapshot(MemberId, Term),
     /// Tell a client that no applied entry will answer it.
     Fail(C::Writer, WriteError),
@@ -43,7 +43,7 @@ pub enum Effect<C: Clients> {
     Shedding(Option<Shedding>),
     /// Something to count or to check.
     Observed(Observed),
-    /// Store this proof, and call `quarantine` with it after each later start in the same lineage.
+    /// Store this proof, and pass it as `Input::Quarantine` after each later start in the same lineage.
     Quarantine(Divergence),
 }
 

@@ -45,7 +45,7 @@ pub enum Outgoing {
     Renewed(u64, Vec<u64>),
     /// A note.
     Note(Note),
-    /// Like [`Outgoing::Raft`], for `on_stamped` of the receiver.
+    /// Like [`Outgoing::Raft`], with the stamp that the receiver compares with its log.
     Stamped(PeerMessage, Option<VerdictNotice>, Stamp),
 }
 

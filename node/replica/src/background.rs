@@ -19,9 +19,9 @@ use tracing::{debug, info, warn};
 use crate::availability::Availability;
 use crate::data::volume;
 use crate::limits::quota::Quota;
+use crate::requests::DriverInput;
 use crate::running::RunningMember;
 use crate::shared_status::SharedStatus;
-use crate::tasks::driver::Input;
 
 /// How often the leader checks whether there is background work.
 const LEADER_WORK_PERIOD: Duration = Duration::from_millis(500);
@@ -177,11 +177,9 @@ fn raise_cluster_version(running: &RunningMember) {
             .peer_versions
             .highest_common(me.id, me.cluster_version_max, &membership, &records);
     if let Some(to) = supported.filter(|to| *to > running.shared.cluster_version()) {
+        let input = DriverInput::RaiseClusterVersion(to, membership.index);
         // Ignore an error: the driver has ended.
-        let _ = running.driver.inputs.send(Input::RaiseClusterVersion {
-            to,
-            expected: membership.index,
-        });
+        let _ = running.driver.inputs.send(input.into());
     }
 }
 

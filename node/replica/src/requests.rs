@@ -27,6 +27,9 @@ impl Clients for Replies {
     type Renewer = Reply<Vec<u64>>;
 }
 
+/// An input of the server's driver.
+pub(crate) type DriverInput = raftery_driver::Input<Replies>;
+
 /// Sends one answer to a request.
 #[derive(Debug)]
 pub(crate) struct Reply<T>(oneshot::Sender<T>);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use raftery_config::{ClusterStart, NodeConfig, ShedClients};
-use raftery_driver::{Driver, DriverConfig, DriverParts, request_timeout};
+use raftery_driver::{Driver, DriverConfig, DriverParts, Input, request_timeout};
 use raftery_export::{ExportSettings, MongodbTls};
 use raftery_fs::RealFs;
 use raftery_raft::{
@@ -291,16 +291,14 @@ pub fn start(
         clients: clients_in,
     };
     let mut driver = Driver::new(clock::now(), timers, parts);
-    driver.set_leaderships(&leaderships);
     if let Some(divergence) = divergence {
         shared.set_divergence(divergence);
-        driver.quarantine(clock::now(), divergence);
     }
     if !config.leader_placement {
         driver.disable_placement();
     }
-    if me.boot.number > 1 {
-        driver.on_restarted();
+    for input in Input::at_start(leaderships, divergence, me.boot.number > 1) {
+        driver.step(clock::now(), input);
     }
     let driver = DriverTask::new(driver, inbox, outputs);
     let driver_task = tokio::spawn(Step::new(metrics, "driver").run(driver.run()));

@@ -39,7 +39,7 @@ impl Trust {
 
 impl<C: Clients> Driver<C> {
     /// Called before the first turn, with the leaderships in the applied state.
-    pub fn set_leaderships(&mut self, leaderships: &[Leadership]) {
+    pub(super) fn set_leaderships(&mut self, leaderships: &[Leadership]) {
         let index = self.work.applied;
         let term = self.raft.term_at(index).unwrap_or_default();
         self.work.marks = Marks::new(LogId { term, index }, Some(leaderships));
@@ -49,7 +49,7 @@ impl<C: Clients> Driver<C> {
     ///
     /// # Errors
     /// If Raft refuses the message.
-    pub fn on_stamped(
+    pub(super) fn on_stamped(
         &mut self,
         now: Instant,
         message: PeerMessage,
@@ -62,7 +62,7 @@ impl<C: Clients> Driver<C> {
     ///
     /// # Errors
     /// If Raft refuses the message.
-    pub fn on_snapshot(
+    pub(super) fn on_snapshot(
         &mut self,
         now: Instant,
         message: PeerMessage,
@@ -78,7 +78,7 @@ impl<C: Clients> Driver<C> {
     }
 
     /// Called when a peer has proven that an earlier process of this member had this [`Driver::held_index`].
-    pub fn on_witnessed(&mut self, now: Instant, held: LogIndex) {
+    pub(super) fn on_witnessed(&mut self, now: Instant, held: LogIndex) {
         match (self.trust.started_with, &mut self.trust.inquiry) {
             (Some(last), _) if last < held => {
                 let evidence = DiskRollback::LostCommitted { held, last };
@@ -90,13 +90,13 @@ impl<C: Clients> Driver<C> {
     }
 
     /// Returns the stamp for a peer that opens a data stream. A quarantined member has none.
-    pub fn committed_stamp(&mut self) -> Option<Stamp> {
+    pub(super) fn committed_stamp(&mut self) -> Option<Stamp> {
         self.work.marks.update(&self.raft);
         (self.trust.divergence.is_none()).then(|| self.work.marks.committed())
     }
 
     /// Called before [`Driver::on_connected`], with the peer's result of [`Driver::committed_stamp`].
-    pub fn on_peer_committed(&mut self, peer: MemberId, stamp: Stamp) {
+    pub(super) fn on_peer_committed(&mut self, peer: MemberId, stamp: Stamp) {
         self.work.marks.update(&self.raft);
         if let Some(inquiry) = &mut self.trust.inquiry
             && !self.work.marks.contradicts(&self.raft, &stamp)
@@ -112,7 +112,7 @@ impl<C: Clients> Driver<C> {
     }
 
     /// Ends this member's part in Raft for good. The host calls this after a start if it has stored a proof.
-    pub fn quarantine(&mut self, now: Instant, divergence: Divergence) {
+    pub(super) fn quarantine(&mut self, now: Instant, divergence: Divergence) {
         let Divergence {
             leader,
             own,

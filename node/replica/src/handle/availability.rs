@@ -8,7 +8,7 @@ use raftery_driver::Divergence;
 use super::Handle;
 use crate::availability::{Availability, Shedding};
 use crate::error::RequestError;
-use crate::tasks::driver::Input;
+use crate::requests::DriverInput;
 
 impl Handle {
     /// Returns what this member does with calls that need its data. A node without an identity knows no
@@ -86,8 +86,8 @@ impl Handle {
             let (before, since) = (self.accounts().total(), Instant::now());
             tokio::time::sleep(Duration::from_secs(1)).await;
             let load = (self.accounts().total() - before).load() / since.elapsed().as_secs_f64();
-            let input = Input::ClientLoad(load as u64);
-            if running.driver.inputs.send(input).is_err() {
+            let input = DriverInput::ClientLoad(load as u64);
+            if running.driver.inputs.send(input.into()).is_err() {
                 return;
             }
         }

@@ -1,15 +1,14 @@
 //! The apply task. It is the only writer of the replicated state.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use raftery_behaviour::Score;
-use raftery_driver::{Committed, Waiter};
+use raftery_driver::{AppliedChanges, Committed, SpaceUser, Waiter};
 use raftery_fs::RealFs;
-use raftery_raft::{LogId, LogIndex, Payload};
-use raftery_state::command::{self, ClientRequestId, Outcome};
-use raftery_state::{Alarms, ApplyOptions, ClusterState, Members, Settings, StateError};
+use raftery_raft::LogIndex;
+use raftery_state::command::Outcome;
+use raftery_state::{Alarms, ApplyOptions, ClusterState, StateError};
 use raftery_store::{WriteLock, distrust_segment};
 use tokio::sync::{mpsc, watch};
 use tracing::{info, warn};
@@ -17,7 +16,7 @@ use tracing::{info, warn};
 use crate::data::state_lock::{self, LOCK_TIME_MAX, State, StateLock};
 use crate::events::EventSender;
 use crate::metrics::{Counter, Metrics};
-use crate::requests::ProposalReply;
+use crate::requests::{DriverInput, ProposalReply};
 use crate::shared_status::SharedStatus;
 use crate::transport::ReceivedState;
 
@@ -30,35 +29,6 @@ const LOCK_ATTEMPTS_MAX: usize = 16;
 const SPACE_RETRY_AFTER: Duration = Duration::from_secs(1);
 
 type CommittedEntry = Committed<ProposalReply>;
-
-/// Events that this task sends to the driver.
-#[derive(Debug)]
-pub(crate) enum ApplyEvent {
-    /// Entries up to this one are applied.
-    Applied(LogIndex),
-    /// A command has renewed leases. These are their times to live.
-    Renewed(ClientRequestId, Vec<u64>),
-    /// A large entry isn't applied yet, but the work on it goes on.
-    Progressed,
-    /// A snapshot has replaced the state.
-    Installed {
-        /// The last entry that the snapshot contains.
-        last: LogId,
-        /// The lease clock in the new state.
-        lease_clock_ms: u64,
-    },
-    /// The disk ran out of space for applied entries, or has space again.
-    SpaceChanged {
-        /// Whether the disk has space.
-        has_space: bool,
-    },
-    /// The record of at least one member changed.
-    MembersChanged(Members),
-    /// The cluster's settings changed.
-    SettingsChanged(Settings),
-    /// The scores changed because another window was judged.
-    ScoresChanged(BTreeMap<raftery_behaviour::MemberId, Score>),
-}
 
 /// Work for the apply task, in log order.
 #[derive(Debug)]
@@ -76,7 +46,7 @@ pub(crate) struct ApplyTask {
     /// durable.
     pub state: Arc<StateLock>,
     /// Sends events to the driver.
-    pub driver: EventSender<ApplyEvent>,
+    pub driver: EventSender<DriverInput>,
     /// The status that every request reads; this task updates the values that applied entries change.
     pub shared: Arc<SharedStatus>,
     /// Publishes the applied index to tasks other than the driver.
@@ -161,7 +131,7 @@ impl ApplyTask {
             // Notify the driver before the clients, since a client may read as soon as it has its
             // answer. The driver may have ended already, for instance because this leader removed
             // itself; the remaining entries are applied nevertheless.
-            let _ = self.driver.send(ApplyEvent::Applied(applied));
+            let _ = self.driver.send(DriverInput::Applied(applied));
             self.applied.send_replace(applied);
             for (reply, answer) in answers {
                 reply.send(Ok(answer));
@@ -194,7 +164,7 @@ impl ApplyTask {
             let chunk = apply.apply_chunk(&mut *apply.state.write(), work, false)?;
             if chunk.is_next_long && work.waiting.len() == before {
                 // Ignore an error: the driver has ended.
-                let on_progress = || _ = apply.driver.send(ApplyEvent::Progressed);
+                let on_progress = || _ = apply.driver.send(DriverInput::ApplyProgress);
                 return apply
                     .state
                     .write_in_steps(&on_progress, |state| apply.apply_chunk(state, work, true));
@@ -269,11 +239,9 @@ impl ApplyTask {
                 }
             };
             let index = entry.id.index;
-            if let (Outcome::Renewed(ttls), Payload::Data(data)) = (&outcome, &entry.payload)
-                && let Ok(id) = command::decode_client_request_id(data)
-            {
+            if let Some(input) = DriverInput::of_applied(entry, &outcome) {
                 // Ignore an error: the driver has ended.
-                let _ = self.driver.send(ApplyEvent::Renewed(id, ttls.clone()));
+                let _ = self.driver.send(input);
             }
             if let Some(reply) = waiting.pop_front().and_then(|next| next.client) {
                 answers.push((reply, (index, outcome)));
@@ -326,9 +294,9 @@ impl ApplyTask {
         if is_full != reported.is_full {
             reported.is_full = is_full;
             // Ignore an error: the driver has ended.
-            let _ = self.driver.send(ApplyEvent::SpaceChanged {
-                has_space: !is_full,
-            });
+            let _ = self
+                .driver
+                .send(DriverInput::SpaceChanged(SpaceUser::Store, !is_full));
         }
         Ok(())
     }
@@ -345,10 +313,9 @@ impl ApplyTask {
         self.publish_changes(&state, reported);
         let lease_clock_ms = state.cluster.leases.clock_ms();
         drop(state);
-        let _ = self.driver.send(ApplyEvent::Installed {
-            last,
-            lease_clock_ms,
-        });
+        let _ = self
+            .driver
+            .send(DriverInput::Installed(last, lease_clock_ms));
         self.applied.send_replace(last.index);
         // Readers may still use the files of the replaced state. Files that can't be removed now are
         // removed at the next start.
@@ -363,9 +330,7 @@ impl ApplyTask {
     /// Publishes the changes of the state to the driver and to requests.
     fn publish_changes(&self, state: &State, reported: &mut ReportedValues) {
         let ClusterState {
-            members,
             settings,
-            ledger,
             alarms,
             leases,
             origin,
@@ -401,24 +366,13 @@ impl ApplyTask {
             self.shared.set_alarms(alarms.clone());
             info!(alarms = ?alarms.active(), "the list of active alarms has changed");
         }
-        // Ignore errors: the driver may have ended.
-        if *members != reported.members {
-            reported.members.clone_from(members);
-            self.shared.set_members(members.clone());
-            let _ = self
-                .driver
-                .send(ApplyEvent::MembersChanged(members.clone()));
-        }
-        if *settings != reported.settings {
-            reported.settings = *settings;
-            let _ = self.driver.send(ApplyEvent::SettingsChanged(*settings));
-        }
-        if ledger.last_index() != reported.scores_index {
-            reported.scores_index = ledger.last_index();
-            let _ = self
-                .driver
-                .send(ApplyEvent::ScoresChanged(ledger.scores().collect()));
-        }
+        reported.changes.report(&state.cluster, |input| {
+            if let DriverInput::MembersChanged(members) = &input {
+                self.shared.set_members(members.clone());
+            }
+            // Ignore an error: the driver has ended.
+            let _ = self.driver.send(input);
+        });
     }
 }
 
@@ -441,12 +395,9 @@ struct AppliedChunk {
 /// The values that were last reported to the driver.
 #[derive(Default)]
 struct ReportedValues {
-    members: Members,
-    settings: Settings,
+    changes: AppliedChanges,
     alarms: Alarms,
     ended_lineages: Vec<u64>,
-    /// The Raft index of the ledger batch whose scores were reported last.
-    scores_index: u64,
     /// Whether the disk was full.
     is_full: bool,
 }

@@ -31,7 +31,7 @@ use crate::clock;
 use crate::data::quarantine::QuarantineFile;
 use crate::data::reserve::Reserve;
 use crate::error::RequestError;
-use crate::requests::Replies;
+use crate::requests::{DriverInput, Replies};
 use crate::shared_status::SharedStatus;
 use crate::tasks::apply::ApplyWork;
 use crate::transport::{ReceivedState, SnapshotSender, Transport};
@@ -161,7 +161,7 @@ impl DriverTask {
                 return Some(ended);
             }
         }
-        self.driver.tick(clock::now());
+        self.step(DriverInput::Tick);
         for _ in 0..INPUTS_PER_TURN {
             let Ok(event) = self.inbox.peers.try_recv() else {
                 break;

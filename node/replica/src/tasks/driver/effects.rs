@@ -1,12 +1,11 @@
 //! Executes the driver's effects: passes them on to the tasks of this member. Never waits.
 
-use raftery_driver::{Effect, Observed, Outgoing, Refusal, Shedding};
+use raftery_driver::{Effect, Observed, Outgoing, Shedding};
 use raftery_raft::MemberId;
-use raftery_state::{LogCut, applied_id, command};
+use raftery_state::{LogCut, applied_id};
 use tracing::{info, warn};
 
 use super::DriverTask;
-use crate::clock;
 use crate::requests::Replies;
 use crate::tasks::apply::ApplyWork;
 
@@ -84,14 +83,11 @@ impl DriverTask {
     }
 
     fn send(&mut self, to: MemberId, outgoing: Outgoing) {
-        let command = match &outgoing {
-            Outgoing::Command(data, _) => command::decode_client_request_id(data).ok(),
-            _ => None,
-        };
+        let if_unsent = outgoing.input_if_unsent(to);
         if !self.outputs.transport.queue(to, outgoing)
-            && let Some(id) = command
+            && let Some(input) = if_unsent
         {
-            (self.driver).on_refused(clock::now(), to, id.request, Refusal::NotLeader);
+            self.step(input);
         }
     }
 }

@@ -1,8 +1,7 @@
-//! Passes the events of the member's tasks, of peers and of clients to the driver.
+//! Turns the events of the member's tasks, of peers and of clients into inputs of the driver.
 
-use raftery_driver::{Refusal, SpaceUser};
-use raftery_raft::{Instant, StepError};
-use raftery_state::ClusterState;
+use raftery_driver::{Refusal, Response, SpaceUser};
+use raftery_raft::StepError;
 use raftery_wal::WalEvent;
 use tracing::{debug, error, info, warn};
 
@@ -11,134 +10,127 @@ use super::{DriverTask, ExitReason, Input};
 use crate::clock;
 use crate::data::reserve::ReserveEvent;
 use crate::error::RequestError;
-use crate::requests::{ClientRequest, Reply};
-use crate::tasks::apply::ApplyEvent;
+use crate::requests::{ClientRequest, DriverInput, Reply};
 use crate::tasks::maintenance::MaintenanceEvent;
 use crate::transport::{PeerEvent, SnapshotEvent};
 
 impl DriverTask {
+    /// Passes an input to the driver, with the present time.
+    pub(super) fn step(&mut self, input: DriverInput) -> Response {
+        if let DriverInput::MembersChanged(members) = &input {
+            self.outputs.transport.set_members(members);
+        }
+        let response = self.driver.step(clock::now(), input);
+        if let Response::MessageRefused(error) = &response {
+            self.report_refusal(error);
+        }
+        response
+    }
+
     pub(super) fn on_input(&mut self, input: Input) -> Option<ExitReason> {
-        let (now, driver) = (clock::now(), &mut self.driver);
-        match input {
-            Input::Wal(event) => return self.on_wal_event(now, event),
-            Input::Apply(event) => self.on_apply_event(now, event),
+        let input = match input {
+            Input::Driver(input) => input,
+            Input::Wal(WalEvent::Durable { seq, sync_time, .. }) => {
+                (self.outputs.metrics.wal_sync_seconds).observe(sync_time.as_secs_f64());
+                DriverInput::Durable(seq, sync_time)
+            }
+            Input::Wal(WalEvent::SpaceLow { .. }) => {
+                DriverInput::SpaceChanged(SpaceUser::Log, false)
+            }
+            Input::Wal(WalEvent::SpaceRegained) => DriverInput::SpaceChanged(SpaceUser::Log, true),
+            Input::Wal(WalEvent::Failed(failure)) => {
+                error!(error = %failure, "the write-ahead log failed; this process must exit");
+                return Some(ExitReason::WalFailed(failure));
+            }
             Input::Maintenance(MaintenanceEvent::Durable { last, free_bytes }) => {
-                let snapshot_bytes = self.outputs.shared.logical_bytes();
-                driver.on_stored(now, last.index, snapshot_bytes, free_bytes);
+                DriverInput::Stored {
+                    durable: last.index,
+                    snapshot_bytes: self.outputs.shared.logical_bytes(),
+                    free_bytes,
+                }
             }
             Input::Maintenance(MaintenanceEvent::Failed(failure)) => {
                 error!(error = %failure, "the store failed; this process must exit");
                 return Some(ExitReason::StateFailed(failure));
             }
             Input::Snapshot(SnapshotEvent::Received { message, received }) => {
-                let result = match ClusterState::decode(received.state.meta()) {
-                    Ok(state) => driver.on_snapshot(now, message, &state.leaderships),
-                    // The installation reports this error.
-                    Err(_) => driver.on_message(now, message),
-                };
+                let input = DriverInput::of_snapshot(message, received.state.meta());
                 self.received = Some(received);
-                self.report_refusal(result);
+                input
             }
             Input::Snapshot(SnapshotEvent::Sent { to, last }) => {
-                driver.on_snapshot_sent(now, to, last);
+                DriverInput::SnapshotSent(to, last)
             }
-            Input::Snapshot(SnapshotEvent::LacksSpace) => driver.free_space(now),
+            Input::Snapshot(SnapshotEvent::LacksSpace) => DriverInput::FreeSpace,
             Input::Reserve(ReserveEvent { is_held }) => {
-                driver.on_space_changed(now, SpaceUser::Reserve, is_held);
+                DriverInput::SpaceChanged(SpaceUser::Reserve, is_held)
             }
             Input::OldEntriesRead(OldEntriesRead { to, entries }) => {
-                driver.on_old_entries(now, to, entries);
+                DriverInput::OldEntries(to, entries)
             }
             Input::Transfer {
                 to,
                 is_chosen,
                 reply,
             } => {
-                let _ = reply.send(match is_chosen {
-                    true => driver.choose_leader(now, to),
-                    false => driver.transfer_leader(now, to),
+                let input = match is_chosen {
+                    true => DriverInput::ChooseLeader(to),
+                    false => DriverInput::TransferLeader(to),
+                };
+                let _ = reply.send(match self.step(input) {
+                    Response::TransferRefused(error) => Err(error),
+                    _ => Ok(()),
                 });
+                return None;
             }
-            Input::Successors(reply) => _ = reply.send(driver.successors()),
-            Input::ClientLoad(load) => driver.on_client_load(load),
+            Input::Successors(reply) => {
+                let _ = reply.send(self.driver.successors());
+                return None;
+            }
             Input::Change {
                 change,
                 expected,
                 reply,
             } => {
                 let (client, applied) = Reply::channel();
-                let proposed = driver.propose_change(now, change, expected, client);
-                let _ = reply.send(proposed.map(|()| applied).map_err(RequestError::from));
+                let input = DriverInput::ChangeMembers(change, expected, client);
+                let _ = reply.send(match self.step(input) {
+                    Response::ChangeRefused(error) => Err(RequestError::from(error)),
+                    _ => Ok(applied),
+                });
+                return None;
             }
-            Input::RaiseClusterVersion { to, expected } => {
-                driver.raise_cluster_version(now, to, expected);
+            Input::PublishStatus(reply) => {
+                self.status_waiters.push(reply);
+                return None;
             }
-            Input::PublishStatus(reply) => self.status_waiters.push(reply),
             Input::LineageEnded => return Some(ExitReason::LineageEnded),
             Input::Stop => return Some(ExitReason::Stopped),
-        }
+        };
+        self.step(input);
         None
-    }
-
-    fn on_wal_event(&mut self, now: Instant, event: WalEvent) -> Option<ExitReason> {
-        match event {
-            WalEvent::Durable { seq, sync_time, .. } => {
-                (self.outputs.metrics.wal_sync_seconds).observe(sync_time.as_secs_f64());
-                self.driver.on_durable(now, seq, sync_time);
-            }
-            WalEvent::SpaceLow { .. } => self.driver.on_space_changed(now, SpaceUser::Log, false),
-            WalEvent::SpaceRegained => self.driver.on_space_changed(now, SpaceUser::Log, true),
-            WalEvent::Failed(failure) => {
-                error!(error = %failure, "the write-ahead log failed; this process must exit");
-                return Some(ExitReason::WalFailed(failure));
-            }
-        }
-        None
-    }
-
-    fn on_apply_event(&mut self, now: Instant, event: ApplyEvent) {
-        let driver = &mut self.driver;
-        match event {
-            ApplyEvent::Applied(index) => driver.on_applied(now, index),
-            ApplyEvent::Renewed(id, ttls) => driver.on_renewed(now, id, ttls),
-            ApplyEvent::Progressed => driver.on_apply_progress(now),
-            ApplyEvent::Installed {
-                last,
-                lease_clock_ms,
-            } => driver.on_installed(now, last, lease_clock_ms),
-            ApplyEvent::SpaceChanged { has_space } => {
-                driver.on_space_changed(now, SpaceUser::Store, has_space);
-            }
-            ApplyEvent::MembersChanged(members) => {
-                driver.on_members_changed(&members);
-                self.outputs.transport.set_members(&members);
-            }
-            ApplyEvent::SettingsChanged(settings) => driver.on_settings_changed(settings),
-            ApplyEvent::ScoresChanged(scores) => driver.on_scores_changed(now, &scores),
-        }
     }
 
     pub(super) fn on_client(&mut self, request: ClientRequest) {
-        let driver = &mut self.driver;
         match request {
-            ClientRequest::Propose(proposal) => driver.propose(clock::now(), proposal),
-            ClientRequest::Read(reply) => driver.read(reply),
+            ClientRequest::Propose(proposal) => _ = self.step(DriverInput::Propose(proposal)),
+            ClientRequest::Read(reply) => _ = self.step(DriverInput::Read(reply)),
             ClientRequest::Renew {
                 arrived,
                 leases,
                 reply,
-            } => driver.renew(arrived, leases, reply),
+            } => _ = self.step(DriverInput::Renew(arrived, leases, reply)),
             ClientRequest::Forwarded {
                 from,
                 stream,
                 commands,
             } => {
-                if !driver.is_newest_stream(from, stream.number) {
+                if !self.driver.is_newest_stream(from, stream.number) {
                     stream.superseded.cancel();
                 }
                 let now = clock::now();
                 for (term, data) in commands {
-                    driver.on_forwarded(now, stream.number, term, data);
+                    (self.driver).step(now, DriverInput::Forwarded(stream.number, term, data));
                 }
             }
             ClientRequest::StreamOpened {
@@ -146,27 +138,38 @@ impl DriverTask {
                 stream,
                 reply,
             } => {
-                let log_end = driver.on_stream_opened(from, stream);
-                let _ = reply.send((log_end, driver.committed_stamp()));
+                if let Response::Accepted {
+                    leader_log_end,
+                    committed,
+                } = self.step(DriverInput::StreamOpened(from, stream))
+                {
+                    let _ = reply.send((leader_log_end, committed));
+                }
             }
         }
     }
 
     pub(super) fn on_peer_event(&mut self, event: PeerEvent) -> Option<ExitReason> {
-        let (now, driver) = (clock::now(), &mut self.driver);
-        match event {
-            PeerEvent::Message(message) => {
-                let result = driver.on_message(now, message);
-                self.report_refusal(result);
+        let input = match event {
+            PeerEvent::Message(message) => DriverInput::Message(message),
+            PeerEvent::Stamped(message, stamp) => DriverInput::Stamped(message, stamp),
+            PeerEvent::Committed(peer, stamp) => DriverInput::PeerCommitted(peer, stamp),
+            PeerEvent::Witnessed(held) => DriverInput::Witnessed(held),
+            PeerEvent::PingAnswered { id, took } => DriverInput::PingAnswered(id, took),
+            PeerEvent::ConnectionRefused(id) => DriverInput::ConnectionRefused(id),
+            PeerEvent::Note(from, note) => DriverInput::Note(from, note),
+            PeerEvent::DataArriving => DriverInput::DataArriving,
+            PeerEvent::Receiving(from) => DriverInput::Receiving(from),
+            PeerEvent::DiskSpace { id, is_full } => DriverInput::PeerSpace(id, is_full),
+            PeerEvent::Report { id, report } => DriverInput::Report(id, report),
+            PeerEvent::LateRenewals(data) => DriverInput::LateRenewals(data),
+            PeerEvent::Renewed { by, request, ttls } => DriverInput::RenewedBy(by, request, ttls),
+            PeerEvent::RollbackClaimed { by, evidence } => {
+                DriverInput::RollbackClaimed(by, evidence)
             }
-            PeerEvent::Stamped(message, stamp) => {
-                let result = driver.on_stamped(now, message, stamp);
-                self.report_refusal(result);
-            }
-            PeerEvent::Committed(peer, stamp) => driver.on_peer_committed(peer, stamp),
-            PeerEvent::Witnessed(held) => driver.on_witnessed(now, held),
             PeerEvent::UnknownSender { id, answers } => {
                 self.outputs.transport.on_unknown_sender(id, answers);
+                return None;
             }
             PeerEvent::Connected {
                 id,
@@ -174,36 +177,26 @@ impl DriverTask {
                 leader_log_end,
                 handled,
             } => {
-                driver.on_connected(id, start, leader_log_end);
+                self.step(DriverInput::Connected(id, start, leader_log_end));
                 let _ = handled.send(());
+                return None;
             }
             PeerEvent::StreamBroke { id, handled } => {
-                driver.on_disconnected(now, id);
+                self.step(DriverInput::Disconnected(id));
                 let _ = handled.send(());
+                return None;
             }
-            PeerEvent::PingAnswered { id, took } => driver.on_ping_answered(id, took),
-            PeerEvent::ConnectionRefused(id) => driver.on_connection_refused(now, id),
-            PeerEvent::Note(from, note) => driver.on_note(now, from, note),
-            PeerEvent::DataArriving => driver.on_data_arriving(now),
-            PeerEvent::Receiving(from) => driver.on_receiving(from),
-            PeerEvent::DiskSpace { id, is_full } => driver.on_peer_space(id, is_full),
-            PeerEvent::Report { id, report } => driver.on_report(id, *report),
             PeerEvent::Refused { by, refusals } => {
                 for (request, refusal) in refusals {
-                    driver.on_refused(now, by, request, refusal);
+                    self.step(DriverInput::Refused(by, request, refusal));
                 }
-            }
-            PeerEvent::LateRenewals(data) => driver.on_late_renewals(now, data),
-            PeerEvent::Renewed { by, request, ttls } => {
-                driver.on_renewed_by(now, by, request, &ttls);
+                return None;
             }
             PeerEvent::Overflowed { from, requests } => {
                 for request in requests {
                     (self.outputs.transport).refuse(from, request, Refusal::TooManyRequests);
                 }
-            }
-            PeerEvent::RollbackClaimed { by, evidence } => {
-                driver.on_rollback_claimed(now, by, evidence);
+                return None;
             }
             // A survivor is alone, so nobody could confirm its claim. The claim isn't stored, so a false
             // one ends when its sender does.
@@ -213,25 +206,26 @@ impl DriverTask {
                 return Some(ExitReason::LineageEnded);
             }
             PeerEvent::RemovalClaimed { by } => {
-                if driver.on_removal_claimed(now, by) {
+                if self.step(DriverInput::RemovalClaimed(by)) == Response::Removed {
                     info!(%by, "this member was removed from the cluster, as other members confirm");
                     return Some(ExitReason::Removed);
                 }
                 debug!(%by, "a peer claims that this member was removed; waiting for another peer to confirm it");
+                return None;
             }
-        }
+        };
+        self.step(input);
         None
     }
 
-    fn report_refusal(&self, result: Result<(), StepError>) {
-        match result {
-            Ok(()) => {}
-            Err(
-                error @ (StepError::WrongReceiver { .. }
-                | StepError::Removed { .. }
-                | StepError::NotMember { .. }),
-            ) => debug!(%error, "message refused"),
-            Err(error @ StepError::Malformed { .. }) => {
+    fn report_refusal(&self, error: &StepError) {
+        match error {
+            StepError::WrongReceiver { .. }
+            | StepError::Removed { .. }
+            | StepError::NotMember { .. } => {
+                debug!(%error, "message refused");
+            }
+            StepError::Malformed { .. } => {
                 self.outputs.metrics.malformed_messages.inc();
                 warn!(%error, "malformed message refused");
             }

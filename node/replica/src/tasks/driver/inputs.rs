@@ -4,15 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use raftery_raft::{ConfChange, LogIndex, MemberId, Status, TransferError};
-use raftery_state::{ClusterVersion, StateError};
+use raftery_state::StateError;
 use raftery_wal::{WalError, WalEvent};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::old_entries::OldEntriesRead;
 use crate::data::reserve::ReserveEvent;
 use crate::error::RequestError;
-use crate::requests::{ClientRequest, ProposalResult};
-use crate::tasks::apply::ApplyEvent;
+use crate::requests::{ClientRequest, DriverInput, ProposalResult};
 use crate::tasks::maintenance::MaintenanceEvent;
 use crate::transport::{PeerEvent, SnapshotEvent};
 
@@ -21,8 +20,8 @@ use crate::transport::{PeerEvent, SnapshotEvent};
 pub(crate) enum Input {
     /// From the write-ahead log.
     Wal(WalEvent),
-    /// From the task that applies entries.
-    Apply(ApplyEvent),
+    /// From the apply task and from background work, which need no answer.
+    Driver(DriverInput),
     /// From the store's maintenance.
     Maintenance(MaintenanceEvent),
     /// From the transfer of snapshots.
@@ -42,8 +41,6 @@ pub(crate) enum Input {
     },
     /// Reply with the other voters, the best successor first.
     Successors(oneshot::Sender<Vec<MemberId>>),
-    /// The load of this member's clients in the last second.
-    ClientLoad(u64),
     /// Change the membership.
     Change {
         /// The requested membership change.
@@ -53,13 +50,6 @@ pub(crate) enum Input {
         /// Receives a refusal, or, when the change is in the log, a channel for the result of applying
         /// it.
         reply: oneshot::Sender<Result<oneshot::Receiver<ProposalResult>, RequestError>>,
-    },
-    /// Raise the cluster version, if the present configuration is still that of index `expected`.
-    RaiseClusterVersion {
-        /// The new version. All members support it.
-        to: ClusterVersion,
-        /// The index of the configuration whose members support the version.
-        expected: LogIndex,
     },
     /// Publish the status at the end of this turn, and reply then.
     PublishStatus(oneshot::Sender<()>),
@@ -75,9 +65,9 @@ impl From<WalEvent> for Input {
     }
 }
 
-impl From<ApplyEvent> for Input {
-    fn from(event: ApplyEvent) -> Self {
-        Self::Apply(event)
+impl From<DriverInput> for Input {
+    fn from(input: DriverInput) -> Self {
+        Self::Driver(input)
     }
 }
 
