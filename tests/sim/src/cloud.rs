@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use raftery_driver::{Lane, Liveness, Outgoing};
-use raftery_raft::{Instant, LogId, MemberId};
+use raftery_raft::{Instant, MemberId};
 
 pub(crate) use self::weather::{Trouble, Weather};
+use crate::handshake::{Pong, Welcome};
 
 /// The product's default timers.
 pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
@@ -93,8 +94,8 @@ pub(crate) enum Step {
     Dial(Pair, Lane),
     /// The handshake reaches the receiver.
     Accept(Address),
-    /// The answer reaches the sender, with the end of the log if the receiver leads.
-    Open(Address, Option<LogId>),
+    /// The answer reaches the sender. That for a control connection tells nothing.
+    Open(Address, Option<Box<Welcome>>),
     /// A packet has left, so the next one may.
     Sent(Address),
     /// A packet arrives with the ends of these frames.
@@ -102,7 +103,7 @@ pub(crate) enum Step {
     /// The sender's interval between pings is over.
     Ping(Address),
     /// A sign of life reaches the sender: the answer to the ping that was sent then, or that data is arriving.
-    Notice(Address, Option<Instant>),
+    Notice(Address, Option<(Instant, Pong)>),
     /// The quiet clients make their next calls.
     Call,
     /// The holders of leases look at their timers.

@@ -12,9 +12,10 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use raftery_behaviour::Score;
+use raftery_driver::Response;
 use raftery_raft::{ConfChange, Instant, MemberId};
 
-use self::host::{Call, Event, Node};
+use self::host::{Call, Event, Input, Node};
 pub use self::machine::{Machine, Noise, Rhythm};
 pub use self::sound::sound_hour;
 use crate::member::Patient;
@@ -160,16 +161,15 @@ impl Cluster {
 
     /// Moves leadership as a person does.
     pub fn move_leader(&mut self, to: usize) {
-        self.input(self.leader(), |it, now| _ = it.choose_leader(now, id(to)));
+        self.input(self.leader(), Input::ChooseLeader(id(to)));
     }
 
     /// Stops a member, which first passes leadership on.
     pub fn stop(&mut self, member: usize) {
-        self.input(member, |it, now| {
-            if let Some(to) = it.successors().first() {
-                let _ = it.transfer_leader(now, *to);
-            }
-        });
+        let driver = self.nodes[member].driver.as_ref();
+        if let Some(to) = driver.and_then(|it| it.successors().first().copied()) {
+            self.input(member, Input::TransferLeader(to));
+        }
         self.run(Duration::from_secs(3));
         self.kill(member);
     }
@@ -183,7 +183,10 @@ impl Cluster {
     /// Lets a member believe that the leader's process is gone.
     pub fn raise_false_alarm(&mut self, member: usize) {
         let leader = id(self.leader());
-        self.input(member, |it, now| it.raft_mut().on_peer_gone(now, leader));
+        if let Some(driver) = &mut self.nodes[member].driver {
+            driver.raft_mut().on_peer_gone(self.now, leader);
+        }
+        self.turn(member);
     }
 
     /// Adds a learner, whose process has yet to start. Returns its number.
@@ -206,10 +209,8 @@ impl Cluster {
     }
 
     fn change(&mut self, change: ConfChange) {
-        self.input(self.leader(), |it, now| {
-            let proposed = it.propose_change(now, change, None, Patient(Call::default()));
-            proposed.expect("the leader takes the change");
-        });
+        let input = Input::ChangeMembers(change, None, Patient(Call::default()));
+        assert_eq!(self.input(self.leader(), input), Some(Response::Done));
         self.run(Duration::from_secs(3));
     }
 

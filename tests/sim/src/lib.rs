@@ -8,7 +8,7 @@
 //! - the clocks, which drift, and the processes, which are suspended, some together with their clock
 //! - the network, which drops, delays, duplicates and reorders messages, delivers some after a
 //!   restart of their receiver, and has partitions of every shape
-//! - the streams on which members forward commands: they break while commands are under way
+//! - the streams between members, with their handshakes and pings: they break while commands are under way
 //! - the disk below the log and the state: syncs take time, a crash loses unsynced bytes or mangles
 //!   the last writes, durable sectors get damaged, and space runs out
 //! - the clients, which send a write again if it was certainly lost, and renew leases or forget them
@@ -21,7 +21,7 @@
 //! ```text
 //!          ┌─────────── events in the order of simulated time ───────────┐
 //!          ▼                                                             │
-//!   World ── input ──► Driver ─ end_turn ─► effects ──► disk, network, state
+//!   World ── Input ──► Driver ─ end_turn ─► effects ──► disk, network, state
 //!                        │                     │
 //!                check_invariants      observations ──► invariants/*, one property per file
 //! ```
@@ -46,7 +46,9 @@ mod cloud;
 mod disk;
 mod expected_disk;
 mod faults;
+mod handshake;
 pub mod hours;
+mod inputs;
 mod invariants;
 mod key;
 mod member;
@@ -61,6 +63,7 @@ mod users;
 mod world;
 
 pub use faults::FaultCounts;
+pub use inputs::InputCounts;
 pub use report::{FIRST_CLOUD_SEED, NO_PANIC, Options, Reads, Report, Violation};
 pub use trace::Listener;
 pub use world::{has_straggler_beside_few_bytes, run, run_traced};

@@ -3,16 +3,18 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use raftery_driver::availability::Availability;
-use raftery_driver::{Clients, Committed, Waiter};
+use raftery_driver::{AppliedChanges, Clients, Committed, Waiter};
 use raftery_fs::MemFs;
 use raftery_raft::{
     Entry, Instant, LogId, LogIndex, MemberId, PersistBatch, Raft, ReadId, RoleKind, Status, Term,
 };
-use raftery_state::{LeaseExpiry, Members, Settings, State};
+use raftery_state::{LeaseExpiry, State};
 
 use crate::clients::Write;
 use crate::clock::Clock;
 use crate::disk::Disk;
+use crate::handshake::Handshakes;
+use crate::inputs::InputCounts;
 use crate::key::Key;
 use crate::queue::Event;
 use crate::store_maintenance::StoreMaintenance;
@@ -20,6 +22,7 @@ use crate::streams::{CommandStream, Received, Receiving, Sending};
 
 /// The product's driver, with simulated clients.
 pub(crate) type Driver = raftery_driver::Driver<Simulated>;
+pub(crate) type Input = raftery_driver::Input<Simulated>;
 
 #[derive(Debug)]
 pub(crate) struct Simulated;
@@ -51,14 +54,6 @@ pub(crate) enum Writer {
     Operator,
 }
 
-/// The applied state that a member has reported to its driver.
-#[derive(Debug, Default)]
-struct Reported {
-    members: Members,
-    settings: Settings,
-    scores_index: u64,
-}
-
 /// A member, running or not.
 #[derive(Debug)]
 pub(crate) struct Member {
@@ -82,7 +77,8 @@ pub(crate) struct Running {
     /// Whether the driver has got an input since its last turn.
     pub(crate) needs_turn: bool,
     pub(crate) state: State<MemFs>,
-    reported: Reported,
+    changes: AppliedChanges,
+    pub(crate) handshakes: Handshakes,
     pub(crate) availability: Availability,
     /// The last entry before the log, and the log as it was passed to the disk.
     pub(crate) base: LogId,
@@ -94,7 +90,7 @@ pub(crate) struct Running {
     pub(crate) expiry_checked_at: Instant,
     /// The term in which a command that revokes expired leases is under way.
     pub(crate) revokes_in: Option<Term>,
-    /// The streams on which this member forwards commands.
+    /// The data streams that this member has opened.
     pub(crate) streams_to: BTreeMap<MemberId, CommandStream>,
     /// Committed entries that aren't applied yet, with the clients that wait for them.
     pub(crate) to_apply: VecDeque<Committed<Patient<Writer>>>,
@@ -118,12 +114,19 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    pub(crate) fn new(driver: Driver, state: State<MemFs>, base: LogId, log: Vec<Entry>) -> Self {
+    pub(crate) fn new(
+        driver: Driver,
+        handshakes: Handshakes,
+        state: State<MemFs>,
+        base: LogId,
+        log: Vec<Entry>,
+    ) -> Self {
         Self {
             driver,
             needs_turn: true,
             state,
-            reported: Reported::default(),
+            changes: AppliedChanges::default(),
+            handshakes,
             availability: Availability::default(),
             base,
             log,
@@ -150,20 +153,9 @@ impl Running {
     }
 
     /// Tells the driver what has changed in the applied state, like the server's apply task.
-    pub(crate) fn report_changes(&mut self, now: Instant) {
-        let (cluster, reported) = (&self.state.cluster, &mut self.reported);
-        if cluster.members != reported.members {
-            reported.members.clone_from(&cluster.members);
-            self.driver.on_members_changed(&cluster.members);
-        }
-        if cluster.settings != reported.settings {
-            reported.settings = cluster.settings;
-            self.driver.on_settings_changed(cluster.settings);
-        }
-        if cluster.ledger.last_index() != reported.scores_index {
-            reported.scores_index = cluster.ledger.last_index();
-            (self.driver).on_scores_changed(now, &cluster.ledger.scores().collect());
-        }
+    pub(crate) fn report_changes(&mut self, counts: &mut InputCounts, now: Instant) {
+        let pass = |input: Input| _ = counts.pass(&mut self.driver, now, input);
+        self.changes.report(&self.state.cluster, pass);
         self.needs_turn = true;
     }
 

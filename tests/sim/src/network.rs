@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fastrand::Rng;
+use raftery_driver::Stamp;
 use raftery_raft::{Instant, MemberId, MessageBody, PeerMessage};
 
 use crate::FaultCounts;
@@ -11,6 +12,13 @@ use crate::faults::{FaultRates, happens, micros};
 /// Late messages per thousand that ask a member to campaign. They are so rare that they need a
 /// higher rate.
 const LATE_TIMEOUT_NOW: u32 = 200;
+
+/// A Raft message with its stamp.
+#[derive(Clone, Debug)]
+pub(crate) struct Envelope {
+    pub(crate) message: PeerMessage,
+    pub(crate) stamp: Option<Stamp>,
+}
 
 /// The links between members, and which of them are cut.
 #[derive(Debug, Default)]
@@ -21,7 +29,7 @@ pub(crate) struct Network {
     scenario_cuts: BTreeSet<(MemberId, MemberId)>,
     /// Links whose messages are held back.
     holding: BTreeSet<(MemberId, MemberId)>,
-    held: Vec<PeerMessage>,
+    held: Vec<Envelope>,
     /// Arrival time of the latest message on each link.
     latest: BTreeMap<(MemberId, MemberId), Instant>,
 }
@@ -34,15 +42,16 @@ impl Network {
         fault_rates: &FaultRates,
         faults: &mut FaultCounts,
         now: Instant,
-        message: &PeerMessage,
+        envelope: &Envelope,
     ) -> [Option<Instant>; 2] {
+        let message = &envelope.message;
         let link = (message.from, message.to);
         if self.is_cut(message.from, message.to) {
             faults.partitioned += 1;
             return [None, None];
         }
         if self.holding.contains(&link) {
-            self.held.push(message.clone());
+            self.held.push(envelope.clone());
             return [None, None];
         }
         if happens(rng, fault_rates.dropped) {
@@ -182,9 +191,9 @@ impl Network {
 
     /// Stops holding back messages on a link. Returns those held back, to be delivered in any
     /// order.
-    pub(crate) fn release(&mut self, from: MemberId, to: MemberId) -> Vec<PeerMessage> {
+    pub(crate) fn release(&mut self, from: MemberId, to: MemberId) -> Vec<Envelope> {
         self.holding.remove(&(from, to));
-        let is_of_link = |message: &mut PeerMessage| (message.from, message.to) == (from, to);
+        let is_of_link = |it: &mut Envelope| (it.message.from, it.message.to) == (from, to);
         self.held.extract_if(.., is_of_link).collect()
     }
 
@@ -195,11 +204,11 @@ impl Network {
         to: MemberId,
     ) -> impl Iterator<Item = &PeerMessage> {
         let is_of_link = move |message: &&PeerMessage| (message.from, message.to) == (from, to);
-        self.held.iter().filter(is_of_link)
+        self.held.iter().map(|it| &it.message).filter(is_of_link)
     }
 
     /// Ends all cuts and delays of a scenario. Returns the messages that are still held back.
-    pub(crate) fn end_scenario(&mut self) -> Vec<PeerMessage> {
+    pub(crate) fn end_scenario(&mut self) -> Vec<Envelope> {
         self.scenario_cuts.clear();
         self.holding.clear();
         std::mem::take(&mut self.held)

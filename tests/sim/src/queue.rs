@@ -4,11 +4,12 @@ use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 use std::time::Duration;
 
-use raftery_raft::{Entry, Instant, LogId, MemberId, PeerMessage, ReadId};
+use raftery_raft::{Entry, Instant, LogId, MemberId, ReadId};
 
 use crate::clients::Write;
 use crate::cloud::Step;
 use crate::key::Key;
+use crate::network::Envelope;
 use crate::streams::Forwarding;
 
 /// An event. `process` is the number of the process that the event is meant for. If the member
@@ -19,7 +20,7 @@ pub(crate) enum Event {
     Deliver {
         member: MemberId,
         process: u64,
-        message: PeerMessage,
+        envelope: Envelope,
     },
     /// The driver's next deadline.
     Tick { member: MemberId, process: u64 },

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use raftery_raft::{ConfChange, Entry, MemberChange, Payload};
 
-use crate::FaultCounts;
+use crate::{FaultCounts, InputCounts};
 
 /// Runs with seeds from here on take place in a cloud.
 pub const FIRST_CLOUD_SEED: u64 = 1_000_000_000_000_000;
@@ -127,6 +127,8 @@ pub struct Report {
     pub queued: u64,
     /// Number of faults of each kind.
     pub faults: FaultCounts,
+    /// Number of inputs of each kind that the drivers got.
+    pub inputs: InputCounts,
 }
 
 impl Report {
@@ -167,6 +169,7 @@ impl Report {
         self.windows += other.windows;
         self.queued += other.queued;
         self.faults.add(&other.faults);
+        self.inputs.add(&other.inputs);
     }
 
     /// Counts the membership changes among entries that a leader committed.

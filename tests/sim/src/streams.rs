@@ -8,6 +8,8 @@ use raftery_fs::MemFs;
 use raftery_raft::{Instant, LogId, MemberId, SnapshotMeta, Term};
 use raftery_store::{ReceivedSnapshot, Snapshot, SnapshotReceiver};
 
+use crate::handshake::Welcome;
+
 /// The sender's state of a transfer.
 pub(crate) struct Sending {
     pub(crate) snapshot: Snapshot<MemFs>,
@@ -52,13 +54,15 @@ pub(crate) enum CommandStream {
 /// What happens at one end of a [`CommandStream`].
 #[derive(Debug)]
 pub(crate) enum Forwarding {
+    /// The sender pings its peers, and connects to those to which it has no stream.
+    Ping,
     /// The sender connects to `to`.
     Connect { to: MemberId },
-    /// The sender learns that `to` has accepted the stream, and where its log ends if it leads.
+    /// The sender learns that `to` has accepted the stream.
     Connected {
         to: MemberId,
         stream: CommandStream,
-        leads_at: Option<LogId>,
+        welcome: Box<Welcome>,
     },
     /// The sender learns that the stream to `to` is broken.
     Broken { to: MemberId },

@@ -309,6 +309,12 @@ impl<'a> World<'a> {
         member.running.as_mut().expect("it runs")
     }
 
+    /// Returns a member's process, if it runs and isn't suspended.
+    fn awake(&self, id: MemberId) -> Option<&Running> {
+        let running = self.members.get(&id)?.running.as_ref();
+        running.filter(|running| !running.is_suspended())
+    }
+
     /// Returns the time on a member's clock.
     fn local_time(&self, id: MemberId) -> Instant {
         self.members[&id].clock.read(self.now)

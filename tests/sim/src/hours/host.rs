@@ -8,7 +8,7 @@ use raftery_behaviour::Scoring;
 use raftery_driver::availability::Availability;
 use raftery_driver::{
     Clients, Committed, DriverConfig, DriverParts, Effect, Facts, Lane, Observed, Outgoing,
-    PING_INTERVAL, Proposal, RETRY_AFTER, WriteError,
+    PING_INTERVAL, Proposal, RETRY_AFTER, Response, WriteError,
 };
 use raftery_ledger::Ledger;
 use raftery_raft::{
@@ -17,11 +17,13 @@ use raftery_raft::{
     Term,
 };
 use raftery_state::command::{self, ClientRequestId, Command, NO_CLIENT};
-use raftery_state::{ClusterVersion, LogRetention, Settings};
+use raftery_state::{ClusterVersion, LEADERSHIPS_MAX, Leadership, LogRetention, Settings};
 use raftery_store::{PutOp, WriteOp};
 
 use super::{Cluster, Rhythm, id, number};
 use crate::cloud::{ELECTION_TIMEOUT, HEARTBEAT_INTERVAL};
+use crate::handshake::{Handshakes, Pong};
+use crate::inputs::InputCounts;
 use crate::member::Patient;
 
 const MEMBERS_MAX: usize = 32;
@@ -31,6 +33,7 @@ const SNAPSHOT_TIME: Duration = Duration::from_secs(30);
 const BUFFER_TIME: Duration = Duration::from_millis(50);
 
 type Driver = raftery_driver::Driver<Call>;
+pub(super) type Input = raftery_driver::Input<Call>;
 
 /// A put. Only those of the quiet client have a time.
 #[derive(Clone, Copy, Debug, Default)]
@@ -57,10 +60,10 @@ pub(super) enum Event {
     Synced(u64, PersistSeq, Duration),
     SendPings(u64),
     Ping(usize, Instant),
-    Pong(usize, Instant),
+    Pong(usize, Instant, Pong),
     /// On the connection with this number.
     Message(usize, u64, Box<Outgoing>),
-    Snapshot(Box<(PeerMessage, SnapshotMeta, Ledger)>),
+    Snapshot(Box<(PeerMessage, SnapshotMeta, Ledger, Vec<Leadership>)>),
     Dial(usize),
 }
 
@@ -77,6 +80,10 @@ pub(super) struct Node {
     applied: LogId,
     unapplied: VecDeque<Entry>,
     membership: Membership,
+    leaderships: Vec<Leadership>,
+    /// The leaderships in the last snapshot that has arrived.
+    received: Vec<Leadership>,
+    handshakes: Handshakes,
     unsynced: Option<PersistSeq>,
     is_syncing: bool,
     receives_snapshot_until: Instant,
@@ -130,7 +137,7 @@ impl Cluster {
             retention: LogRetention::default(),
             applied: node.applied,
             lease_clock_ms: 0,
-            first_renewal: u64::MAX / 2,
+            first_renewal: u64::MAX / 2 + (id(member).0 << 48) + (node.process << 32),
         };
         let timers = DriverConfig {
             heartbeat_interval,
@@ -138,13 +145,14 @@ impl Cluster {
             adaptive_timers: true,
         };
         let driver = (node.driver).insert(Box::new(Driver::new(now, timers, parts)));
-        driver.on_settings_changed(Settings {
+        let settings = Input::SettingsChanged(Settings {
             is_open: true,
             cluster_version: ClusterVersion::HIGHEST,
             ..Settings::default()
         });
-        if node.process > 0 {
-            driver.on_restarted();
+        let at_start = Input::at_start(node.leaderships.clone(), None, node.process > 0);
+        for input in at_start.chain([settings]) {
+            driver.step(now, input);
         }
         if !self.places_leader {
             driver.disable_placement();
@@ -152,6 +160,7 @@ impl Cluster {
         (node.availability, node.sheds) = (Availability::CatchingUp, false);
         (node.unsynced, node.is_syncing, node.tick_at) = (None, false, None);
         node.process += 1;
+        node.handshakes = Handshakes::new(id(member), node.process);
         let first = now + PING_INTERVAL.mul_f64(self.rng.f64());
         (self.queue).put(first, (member, Event::SendPings(node.process)));
         self.reset_connections(member);
@@ -162,7 +171,7 @@ impl Cluster {
         for peer in self.running().into_iter().filter(|peer| *peer != member) {
             for (from, to) in [(member, peer), (peer, member)] {
                 self.nodes[from].links[to].0 = 0;
-                self.input(from, |it, now| it.on_disconnected(now, id(to)));
+                self.input(from, Input::Disconnected(id(to)));
                 let [a, b] = [from, to].map(|at| &self.machines[at]);
                 let takes = a.delay_to(b, self.noise, &mut self.rng) * 3;
                 self.queue.put(self.now + takes, (from, Event::Dial(to)));
@@ -184,32 +193,39 @@ impl Cluster {
         match event {
             Event::Ping(..) | Event::Pong(..) | Event::Message(..) if machine.is_deaf => {}
             Event::Put(call) => self.put(at, call),
-            Event::Get(since) => self.input(at, |it, _| it.read(Patient(since))),
+            Event::Get(since) => _ = self.input(at, Input::Read(Patient(since))),
             Event::Tick(due) if node.tick_at == Some(due) => {
                 node.tick_at = None;
-                self.input(at, |_, _| {});
+                self.turn(at);
             }
             Event::Synced(process, seq, took) if process == node.process => {
                 node.is_syncing = false;
-                self.input(at, |it, now| it.on_durable(now, seq, took));
+                self.input(at, Input::Durable(seq, took));
                 self.sync(at);
             }
             Event::SendPings(process) if process == node.process => {
-                driver.on_client_load(machine.load);
+                driver.step(now, Input::ClientLoad(machine.load));
                 self.queue.put(now + PING_INTERVAL, (at, event));
                 for to in 0..self.nodes.len() {
                     self.transmit(at, to, Lane::Control, 0, Event::Ping(at, now));
                 }
             }
-            Event::Ping(to, sent) => self.transmit(at, to, Lane::Control, 0, Event::Pong(at, sent)),
-            Event::Pong(from, sent) => driver.on_ping_answered(id(from), now.since(sent)),
+            Event::Ping(to, sent) => {
+                let pong = Event::Pong(at, sent, node.handshakes.pong(driver));
+                self.transmit(at, to, Lane::Control, 0, pong);
+            }
+            Event::Pong(from, sent, pong) => {
+                driver.step(now, node.handshakes.on_pong(id(from), pong));
+                driver.step(now, Input::PingAnswered(id(from), now.since(sent)));
+            }
             Event::Message(from, stream, message) => self.receive(at, from, stream, *message),
             Event::Snapshot(snapshot) => {
-                let (message, meta, ledger) = *snapshot;
+                let (message, meta, ledger, leaderships) = *snapshot;
                 let (from, last) = (number(message.from), Some(meta.last));
                 node.ledger = ledger;
-                self.input(at, |it, now| _ = it.on_message(now, message));
-                self.input(from, |it, now| it.on_snapshot_sent(now, id(at), last));
+                node.received.clone_from(&leaderships);
+                self.input(at, Input::Snapshot(message, leaderships));
+                self.input(from, Input::SnapshotSent(id(at), last));
             }
             Event::Dial(to) => self.dial(at, to),
             Event::End
@@ -220,14 +236,20 @@ impl Cluster {
         }
     }
 
+    /// Passes an input to a member's driver and ends its turn. Returns `None` if the member is down.
+    pub(super) fn input(&mut self, at: usize, input: Input) -> Option<Response> {
+        let response = self.nodes[at].driver.as_mut()?.step(self.now, input);
+        self.turn(at);
+        Some(response)
+    }
+
     /// Runs a turn of a member's driver.
-    pub(super) fn input(&mut self, at: usize, input: impl FnOnce(&mut Driver, Instant)) {
+    pub(super) fn turn(&mut self, at: usize) {
         let (now, node) = (self.now, &mut self.nodes[at]);
         let Some(driver) = &mut node.driver else {
             return;
         };
-        input(driver, now);
-        driver.tick(now);
+        driver.step(now, Input::Tick);
         let facts = Facts {
             wall_clock_ms: 0,
             cluster_version: ClusterVersion::HIGHEST,
@@ -247,13 +269,8 @@ impl Cluster {
         }
         self.nodes[at].effects = effects;
         if self.nodes[at].applied != applied {
-            self.run_another_turn(at);
+            self.turn(at);
         }
-    }
-
-    /// A closure within `input` would make the compiler instantiate it without end.
-    fn run_another_turn(&mut self, at: usize) {
-        self.input(at, |_, _| {});
     }
 
     fn execute(&mut self, at: usize, effect: Effect<Call>) {
@@ -284,18 +301,23 @@ impl Cluster {
                     term,
                     body,
                 };
-                let event = Event::Snapshot(Box::new((message, meta, node.ledger.clone())));
+                let snapshot = (message, meta, node.ledger.clone(), node.leaderships.clone());
+                let event = Event::Snapshot(Box::new(snapshot));
                 self.nodes[number(to)].receives_snapshot_until = now + SNAPSHOT_TIME;
                 self.queue.put(now + SNAPSHOT_TIME, (number(to), event));
             }
             Effect::Install(SnapshotMeta { last, membership }) => {
                 (node.applied, node.membership) = (last, membership);
-                (node.driver.as_mut().expect("it runs")).on_installed(now, last, 0);
+                node.leaderships = std::mem::take(&mut node.received);
+                (node.driver.as_mut().expect("it runs")).step(now, Input::Installed(last, 0));
             }
             Effect::Fail(Patient(call), WriteError::Refused(_) | WriteError::Raft(_)) => {
                 self.queue.put(now + RETRY_AFTER, (at, Event::Put(call)));
             }
             Effect::ServeRead(Patient(since)) => self.seen.calls.push(now.since(since)),
+            Effect::Status(status) if status.rolled_back.is_some() => {
+                panic!("no disk has gone back: {:?}", status.rolled_back);
+            }
             Effect::Status(status) if status.role == RoleKind::Leader => {
                 let before = std::mem::replace(&mut node.led_in, status.term);
                 self.seen.elections += u32::from(before != status.term);
@@ -323,7 +345,11 @@ impl Cluster {
         let (now, node, LogId { term, index }) = (self.now, &mut self.nodes[at], entry.id);
         let driver = node.driver.as_mut().expect("it runs");
         node.applied = entry.id;
-        driver.on_applied(now, index);
+        driver.step(now, Input::Applied(index));
+        node.leaderships.extend(Leadership::of(&entry));
+        if node.leaderships.len() > LEADERSHIPS_MAX {
+            node.leaderships.remove(0);
+        }
         if let Payload::ConfChange(change) = &entry.payload {
             node.membership.apply_conf_change(index, change);
         } else if let Payload::Data(data) = &entry.payload
@@ -332,7 +358,7 @@ impl Cluster {
         {
             let before = node.ledger.last_window().filter(|(of, _)| *of == term.0);
             (node.ledger).apply_batch(index.0, term.0, &batch, &Scoring::default());
-            driver.on_scores_changed(now, &node.ledger.scores().collect());
+            driver.step(now, Input::ScoresChanged(node.ledger.scores().collect()));
             let unneeded = LogIndex(index.0.saturating_sub(LOG_ENTRIES_KEPT));
             driver.raft_mut().compact(now, unneeded);
             if self.last_batch < index.0 {
@@ -374,7 +400,7 @@ impl Cluster {
             caller: call.since.is_some().into(),
             client: Patient(call),
         };
-        self.input(at, |it, now| it.propose(now, proposal));
+        self.input(at, Input::Propose(proposal));
     }
 
     fn sync(&mut self, at: usize) {
@@ -389,14 +415,25 @@ impl Cluster {
     }
 
     fn dial(&mut self, from: usize, to: usize) {
-        let Some(peer) = &mut self.nodes[to].driver else {
-            return self.input(from, |it, now| it.on_connection_refused(now, id(to)));
-        };
+        if self.nodes[to].driver.is_none() {
+            self.input(from, Input::ConnectionRefused(id(to)));
+            return;
+        }
         self.number += 1;
-        let log_end = peer.on_stream_opened(id(from), self.number);
-        self.nodes[from].links[to].0 = self.number;
-        let start = self.nodes[to].process;
-        self.input(from, |it, _| it.on_connected(id(to), start, log_end));
+        let Ok([sender, receiver]) = self.nodes.get_disjoint_mut([from, to]) else {
+            return;
+        };
+        let (Some(driver), Some(peer)) = (&mut sender.driver, &mut receiver.driver) else {
+            return;
+        };
+        let hello = sender.handshakes.hello(driver, id(to), self.number);
+        let welcome =
+            (receiver.handshakes).accept(peer, &mut InputCounts::default(), self.now, hello);
+        sender.links[to].0 = self.number;
+        for input in sender.handshakes.on_welcome(&welcome) {
+            driver.step(self.now, input);
+        }
+        self.turn(from);
     }
 
     fn transmit(&mut self, from: usize, to: usize, lane: Lane, bytes: usize, event: Event) {
@@ -426,17 +463,6 @@ impl Cluster {
         if self.nodes[from].links[at].0 != stream {
             return;
         }
-        let from = id(from);
-        self.input(at, |it, now| match message {
-            Outgoing::Raft(message, _) | Outgoing::Stamped(message, ..) => {
-                _ = it.on_message(now, message)
-            }
-            Outgoing::Report(report) => it.on_report(from, *report),
-            Outgoing::Command(data, term) => it.on_forwarded(now, stream, term, data),
-            Outgoing::Refusal(request, refusal) => it.on_refused(now, from, request, refusal),
-            Outgoing::LateRenewals(data) => it.on_late_renewals(now, data),
-            Outgoing::Renewed(request, ttls) => it.on_renewed_by(now, from, request, &ttls),
-            Outgoing::Note(note) => it.on_note(now, from, note),
-        });
+        self.input(at, message.into_input(id(from), stream));
     }
 }

@@ -12,7 +12,7 @@ use crate::clients::Write;
 use crate::faults::micros;
 use crate::invariants::Observation;
 use crate::key::Key;
-use crate::member::{Patient, Writer};
+use crate::member::{Input, Patient, Writer};
 use crate::queue::Event;
 
 /// A client gives up after this many attempts, except in a cloud.
@@ -106,8 +106,7 @@ impl World<'_> {
             caller: write.caller(),
             client: Patient(Writer::Client(write)),
         };
-        self.input(id, |driver, now| driver.propose(now, proposal))
-            .map(drop)
+        self.turn(id, Input::Propose(proposal)).map(drop)
     }
 
     /// No entry will answer a write. If it is certainly lost, its client tries again, up to a number of times.
@@ -155,8 +154,7 @@ impl World<'_> {
         read: ReadId,
         key: Key,
     ) -> Result<(), BrokenProperty> {
-        self.input(id, |driver, _| driver.read(Patient((read, key))))
-            .map(drop)
+        self.turn(id, Input::Read(Patient((read, key)))).map(drop)
     }
 
     /// Raft has confirmed a read round.

@@ -79,11 +79,11 @@ impl World<'_> {
         match step {
             Step::Dial(pair, lane) => self.dial(pair, lane),
             Step::Accept(address) => self.accept(address),
-            Step::Open(address, leader_log_end) => return self.open(address, leader_log_end),
+            Step::Open(address, welcome) => return self.open(address, welcome),
             Step::Sent(address) => self.send_packet(address),
             Step::Arrive(address, frames) => return self.arrive(address, frames),
             Step::Ping(address) => return self.ping(address),
-            Step::Notice(address, pinged_at) => return self.notice(address, pinged_at),
+            Step::Notice(address, pong) => return self.notice(address, pong),
             Step::Call | Step::Renew | Step::Trouble if !self.cloud().has_clients => {}
             Step::Call => return self.call(),
             Step::Renew => return self.renew(),

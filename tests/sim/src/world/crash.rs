@@ -3,12 +3,13 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use raftery_driver::Response;
 use raftery_raft::{Entry, MemberId, Payload, RoleKind};
 
 use super::{BrokenProperty, World, disk_violation};
 use crate::disk::{Damage, DiskError, Loss};
 use crate::faults::{happens, micros};
-use crate::member::Running;
+use crate::member::{Input, Running};
 use crate::queue::Event;
 use crate::store_maintenance::StoreMaintenance;
 
@@ -149,6 +150,14 @@ impl World<'_> {
         })
     }
 
+    /// Tells a member that `by` knows of its removal. It stops if its driver believes that.
+    pub(super) fn claim_removal(&mut self, id: MemberId, by: MemberId) {
+        if self.awake(id).is_some() && self.step(id, Input::RemovalClaimed(by)) == Response::Removed
+        {
+            self.stop_removed(id);
+        }
+    }
+
     /// Stops a member permanently, after it learned that it was removed.
     pub(super) fn stop_removed(&mut self, id: MemberId) {
         if let Some(member) = self.members.get_mut(&id)
@@ -219,7 +228,7 @@ impl World<'_> {
         if reads_first {
             held.sort_by_key(|event| !event.is_read());
         } else if self.rng.bool() {
-            self.input(id, |driver, now| driver.tick(now))?;
+            self.turn(id, Input::Tick)?;
         }
         for event in held {
             self.handle(event)?;

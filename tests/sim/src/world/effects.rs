@@ -1,18 +1,20 @@
 //! Executes the effects that members request.
 
-use raftery_driver::{Committed, Effect, Facts, Observed, Outgoing, Refusal};
-use raftery_raft::{MemberId, MessageBody, Payload, PeerMessage, PersistBatch, RoleKind, Status};
-use raftery_state::command::{self, Outcome};
+use raftery_driver::{Committed, Effect, Facts, Observed, Outgoing, Stamp};
+use raftery_raft::{MemberId, MessageBody, PeerMessage, PersistBatch, RoleKind, Status};
 use raftery_state::{ApplyOptions, LogCut};
 
 use super::{BrokenProperty, World};
 use crate::faults::{FaultRates, happens, micros};
 use crate::invariants::{Observation, Promise};
-use crate::member::{Patient, Simulated, Writer};
+use crate::member::{Input, Patient, Simulated, Writer};
+use crate::network::Envelope;
 use crate::queue::Event;
 
 /// Members compare their states after each entry whose index is a multiple of this number.
 const COMPARED_EVERY: u64 = 128;
+/// No member is quarantined or loses its vote unless a disk has gone back.
+const NO_FALSE_ALARM: &str = "no false alarm";
 
 impl World<'_> {
     /// Ends a member's turn, executes its effects, and schedules its next tick.
@@ -80,9 +82,11 @@ impl World<'_> {
             Effect::Observed(Observed::Judged(_)) => self.report.windows += 1,
             Effect::Observed(Observed::HandedOver) => self.print(format_args!("{id} is slow")),
             Effect::Observed(Observed::WriteQueued) => self.report.queued += 1,
+            Effect::Quarantine(proof) => {
+                return Err((NO_FALSE_ALARM, format!("{id} is quarantined: {proof:?}")));
+            }
             Effect::ReleaseReserve
             | Effect::Shedding(_)
-            | Effect::Quarantine(_)
             | Effect::Observed(
                 Observed::LeaderChanged | Observed::SteppedDown | Observed::Timers(_),
             ) => {}
@@ -109,22 +113,18 @@ impl World<'_> {
         to: MemberId,
         outgoing: Outgoing,
     ) -> Result<(), BrokenProperty> {
-        let mut command = None;
-        match &outgoing {
-            Outgoing::Raft(message, _) | Outgoing::Stamped(message, ..) => {
-                self.observe_message(id, message)?
-            }
-            Outgoing::Command(data, _) => command = command::decode_client_request_id(data).ok(),
-            Outgoing::Report(_)
-            | Outgoing::Note(_)
-            | Outgoing::Refusal(..)
-            | Outgoing::LateRenewals(_)
-            | Outgoing::Renewed(..) => {}
+        if let Outgoing::Raft(message, _) | Outgoing::Stamped(message, ..) = &outgoing {
+            self.observe_message(id, message)?;
         }
+        let if_unsent = outgoing.input_if_unsent(to);
         let is_sent = match outgoing {
             _ if self.cloud.is_some() => self.send_on_link(id, to, outgoing),
-            Outgoing::Raft(message, _) | Outgoing::Stamped(message, ..) => {
-                self.route(id, message);
+            Outgoing::Raft(message, _) => {
+                self.route(id, message, None);
+                true
+            }
+            Outgoing::Stamped(message, _, stamp) => {
+                self.route(id, message, Some(stamp));
                 true
             }
             Outgoing::Command(data, term) => self.forward(id, to, term, data),
@@ -134,11 +134,8 @@ impl World<'_> {
             | Outgoing::LateRenewals(_)
             | Outgoing::Renewed(..) => self.tell(id, to, outgoing),
         };
-        if let Some(command) = command.filter(|_| !is_sent) {
-            let now = self.local_time(id);
-            let running = self.running(id);
-            (running.driver).on_refused(now, to, command.request, Refusal::NotLeader);
-            running.needs_turn = true;
+        if let Some(input) = if_unsent.filter(|_| !is_sent) {
+            self.step(id, input);
         }
         Ok(())
     }
@@ -175,7 +172,8 @@ impl World<'_> {
     }
 
     /// Passes a message to the network that loses, delays and duplicates messages.
-    fn route(&mut self, id: MemberId, message: PeerMessage) {
+    fn route(&mut self, id: MemberId, message: PeerMessage, stamp: Option<Stamp>) {
+        let envelope = Envelope { message, stamp };
         let calm = FaultRates::calm();
         let fault_rates = if self.conditions.are_faults_paused {
             &calm
@@ -187,8 +185,9 @@ impl World<'_> {
             fault_rates,
             &mut self.report.faults,
             self.now,
-            &message,
+            &envelope,
         );
+        let message = &envelope.message;
         let mut to = message.to;
         if message.body == MessageBody::TimeoutNow {
             self.conditions.last_transfer_from = Some(id);
@@ -202,17 +201,17 @@ impl World<'_> {
             return;
         };
         let (member, process) = (to, receiver.process);
-        let deliver = |message| Event::Deliver {
+        let deliver = |envelope| Event::Deliver {
             member,
             process,
-            message,
+            envelope,
         };
         match arrivals {
             [None, None] => {}
-            [Some(at), None] | [None, Some(at)] => self.queue.put(at, deliver(message)),
+            [Some(at), None] | [None, Some(at)] => self.queue.put(at, deliver(envelope)),
             [Some(first), Some(second)] => {
-                self.queue.put(first, deliver(message.clone()));
-                self.queue.put(second, deliver(message));
+                self.queue.put(first, deliver(envelope.clone()));
+                self.queue.put(second, deliver(envelope));
             }
         }
     }
@@ -327,10 +326,8 @@ impl World<'_> {
                 }
                 Err(error) => return self.disk_failed(id, error),
             };
-            if let (Some(Outcome::Renewed(ttls)), Payload::Data(data)) = (&outcome, &entry.payload)
-                && let Ok(request) = command::decode_client_request_id(data)
-            {
-                running.driver.on_renewed(now, request, ttls.clone());
+            if let Some(input) = (outcome.as_ref()).and_then(|it| Input::of_applied(&entry, it)) {
+                self.report.inputs.pass(&mut running.driver, now, input);
             }
             match (client, outcome) {
                 (Some(Patient(Writer::Client(write))), Some(outcome)) => {
@@ -350,8 +347,8 @@ impl World<'_> {
             _ => {}
         }
         let applied = running.state.applied().index;
-        running.report_changes(now);
-        running.driver.on_applied(now, applied);
+        running.report_changes(&mut self.report.inputs, now);
+        self.step(id, Input::Applied(applied));
         for (write, entry, outcome) in done {
             self.acknowledge(write, entry, &outcome)?;
         }
@@ -373,6 +370,9 @@ impl World<'_> {
                 status.membership.learners
             ),
         );
+        if let Some(evidence) = status.rolled_back {
+            return Err((NO_FALSE_ALARM, format!("{id} loses its vote: {evidence:?}")));
+        }
         let led = running
             .status
             .as_ref()

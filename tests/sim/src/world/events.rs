@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use raftery_defects::are_assertions_off;
-use raftery_raft::{Instant, MemberId, PeerMessage, StepError};
+use raftery_driver::Response;
+use raftery_raft::{Instant, MemberId, StepError};
 
 use super::scenario::Clients;
 use super::{BrokenProperty, World};
 use crate::faults::{around, happens, micros};
-use crate::member::Driver;
+use crate::member::{Driver, Input};
 use crate::queue::Event;
 use crate::trace::Line;
 
@@ -57,8 +58,12 @@ impl World<'_> {
             Event::Deliver {
                 member,
                 process,
-                message,
-            } => self.deliver(member, process, message),
+                envelope,
+            } => self.deliver(
+                member,
+                process,
+                Input::of_message(envelope.message, envelope.stamp),
+            ),
             Event::Tick { member, process } => self.tick(member, process),
             Event::Synced {
                 member,
@@ -99,11 +104,9 @@ impl World<'_> {
                 process,
                 to,
                 entries,
-            } if self.is_current(member, process) => self
-                .input(member, |driver, now| {
-                    driver.on_old_entries(now, to, entries);
-                })
-                .map(drop),
+            } if self.is_current(member, process) => {
+                self.turn(member, Input::OldEntries(to, entries)).map(drop)
+            }
             Event::Install { member, process } if self.is_current(member, process) => {
                 self.install_received(member)
             }
@@ -228,7 +231,33 @@ impl World<'_> {
         member.process == process && member.running.is_some()
     }
 
-    /// Passes an input to a running member and executes the effects. Returns `None` if it is down.
+    /// Passes an input to a running member. Its effects follow with the member's next turn.
+    pub(super) fn step(&mut self, id: MemberId, input: Input) -> Response {
+        let member = self.members.get_mut(&id).expect("installed");
+        let running = member.running.as_mut().expect("it runs");
+        running.needs_turn = true;
+        (self.report.inputs).pass(&mut running.driver, member.clock.read(self.now), input)
+    }
+
+    /// Passes an input to a member and executes the effects. Returns `None` if it is down.
+    pub(super) fn turn(
+        &mut self,
+        id: MemberId,
+        input: Input,
+    ) -> Result<Option<Response>, BrokenProperty> {
+        if self.members[&id].running.is_none() {
+            return Ok(None);
+        }
+        // The server also looks at the timers in each turn, but may be suspended right afterwards.
+        if self.cloud.is_some() {
+            self.step(id, Input::Tick);
+        }
+        let response = self.step(id, input);
+        self.execute_effects(id)?;
+        Ok(Some(response))
+    }
+
+    /// Like [`World::turn`], for a random decision that takes the place of the driver's.
     pub(super) fn input<T>(
         &mut self,
         id: MemberId,
@@ -239,42 +268,45 @@ impl World<'_> {
         let Some(running) = &mut member.running else {
             return Ok(None);
         };
-        // The server also looks at the timers in each turn, but may be suspended right afterwards.
-        if self.cloud.is_some() {
-            running.driver.tick(now);
-        }
         let result = input(&mut running.driver, now);
         self.execute_effects(id)?;
         Ok(Some(result))
     }
 
+    /// Passes a peer's message to a member. `process` was running when it was sent.
     pub(super) fn deliver(
         &mut self,
         id: MemberId,
         process: u64,
-        message: PeerMessage,
+        input: Input,
     ) -> Result<(), BrokenProperty> {
+        let (Input::Message(message) | Input::Stamped(message, _) | Input::Snapshot(message, _)) =
+            &input
+        else {
+            return self.turn(id, input).map(drop);
+        };
         let (from, is_ours) = (message.from, message.to == id);
         if self.trace.is_on() {
-            let line = Line(&message);
+            let line = Line(message);
             self.trace.print(self.now, format_args!("{id} gets {line}"));
         }
         let is_later_life = self.members[&id].process != process;
         self.faults().across_restarts += u64::from(is_later_life);
-        match self.input(id, |driver, now| driver.on_message(now, message))? {
-            None | Some(Ok(())) => Ok(()),
-            Some(Err(StepError::WrongReceiver { .. })) if !is_ours => Ok(()),
-            Some(Err(StepError::Removed { .. })) => {
-                // The sender learns that it was removed.
-                self.stop_removed(from);
+        let Some(Response::MessageRefused(error)) = self.turn(id, input)? else {
+            return Ok(());
+        };
+        match error {
+            StepError::WrongReceiver { .. } if !is_ours => Ok(()),
+            StepError::Removed { .. } => {
+                self.claim_removal(from, id);
                 Ok(())
             }
             // After a restart, the sender may know only an older configuration.
-            Some(Err(StepError::NotMember { .. })) => Ok(()),
+            StepError::NotMember { .. } => Ok(()),
             // With a deliberate defect, members may contradict each other. Only the consequences
             // count.
-            Some(Err(_)) if are_assertions_off() => Ok(()),
-            Some(Err(error)) => Err(("valid messages are accepted", error.to_string())),
+            _ if are_assertions_off() => Ok(()),
+            error => Err(("valid messages are accepted", error.to_string())),
         }
     }
 
@@ -283,7 +315,7 @@ impl World<'_> {
         match &mut member.running {
             Some(running) if member.process == process && running.tick_at == Some(self.now) => {
                 running.tick_at = None;
-                self.input(id, |driver, now| driver.tick(now))?;
+                self.turn(id, Input::Tick)?;
                 self.work_as_leader(id)
             }
             Some(_) | None => Ok(()),
@@ -302,7 +334,7 @@ impl World<'_> {
         match member.disk.end_sync() {
             Ok(None) => {}
             Ok(Some(seq)) => {
-                self.input(id, |driver, now| driver.on_durable(now, seq, took))?;
+                self.turn(id, Input::Durable(seq, took))?;
                 self.check_repair(id);
             }
             Err(error) => self.disk_failed(id, error)?,

@@ -1,16 +1,17 @@
-//! Members forward their clients' writes to the leader. The streams for that keep commands in
-//! order, but break while commands are under way, and some of those still arrive late.
+//! Each member keeps a stream to every peer, and forwards its clients' writes on that to the leader. The streams keep
+//! commands in order, but break while commands are under way, and some of those still arrive late.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use raftery_driver::Outgoing;
+use raftery_driver::{Outgoing, PING_INTERVAL};
 use raftery_raft::{MemberId, Term};
 use raftery_state::command;
 
 use super::{BrokenProperty, World};
 use crate::faults::{happens, micros};
-use crate::member::Member;
+use crate::handshake::Welcome;
+use crate::member::{Input, Member};
 use crate::queue::Event;
 use crate::streams::{CommandStream, Forwarding};
 
@@ -116,7 +117,7 @@ impl World<'_> {
         self.schedule_forwarding(takes, id, process, Forwarding::Connect { to });
     }
 
-    fn schedule_forwarding(
+    pub(super) fn schedule_forwarding(
         &mut self,
         takes: Duration,
         member: MemberId,
@@ -138,25 +139,22 @@ impl World<'_> {
         step: Forwarding,
     ) -> Result<(), BrokenProperty> {
         match step {
-            Forwarding::Connect { to } => {
-                self.connect(id, to);
+            Forwarding::Ping => {
+                self.ping_peers(id);
                 return Ok(());
             }
+            Forwarding::Connect { to } => return self.connect(id, to),
             Forwarding::Connected {
                 to,
                 stream,
-                leads_at,
+                welcome,
             } => {
-                let start = self.members[&to].process;
-                let running = self.running(id);
-                running.streams_to.insert(to, stream);
-                running.driver.on_connected(to, start, leads_at);
+                self.running(id).streams_to.insert(to, stream);
+                self.on_welcome(id, &welcome);
             }
             Forwarding::Broken { to } => {
-                let now = self.local_time(id);
-                let running = self.running(id);
-                running.driver.on_disconnected(now, to);
-                running.streams_to.insert(to, CommandStream::Connecting);
+                self.step(id, Input::Disconnected(to));
+                (self.running(id).streams_to).insert(to, CommandStream::Connecting);
                 self.connect_soon(id, to);
             }
             Forwarding::Command {
@@ -170,43 +168,105 @@ impl World<'_> {
         self.execute_effects(id)
     }
 
-    /// Opens a stream. The receiver learns of it at once, its answer takes a while or gets lost.
-    fn connect(&mut self, id: MemberId, to: MemberId) {
-        let is_cut = self.network.is_cut(id, to) || self.network.is_cut(to, id);
-        let number = self.report.events;
-        let receiver = self.members.get_mut(&to).filter(|_| !is_cut);
-        let opened = receiver.and_then(|receiver| {
-            let process = receiver.process;
-            let running = receiver.running.as_mut().filter(|r| !r.is_suspended())?;
-            let leads_at = running.driver.on_stream_opened(id, number);
-            Some((process, leads_at))
-        });
-        let is_answered = !happens(&mut self.rng, self.fault_rates.broken_streams);
-        let Some((process, leads_at)) = opened.filter(|_| is_answered) else {
-            let running = self.running(id);
-            if running
-                .status
-                .as_ref()
-                .is_some_and(|it| it.leader == Some(to))
-            {
-                self.connect_soon(id, to);
-            } else {
-                running.streams_to.remove(&to);
+    /// Pings the members in the applied state, and connects to those to which there is no stream.
+    fn ping_peers(&mut self, id: MemberId) {
+        self.schedule_forwarding(
+            PING_INTERVAL,
+            id,
+            self.members[&id].process,
+            Forwarding::Ping,
+        );
+        let members = self.running(id).state.cluster.members.keys().copied();
+        for to in Vec::from_iter(members.filter(|to| *to != id)) {
+            let process = match self.running(id).streams_to.get(&to) {
+                Some(CommandStream::Open { process, .. }) => *process,
+                Some(CommandStream::Connecting | CommandStream::Broken) => continue,
+                None => {
+                    (self.running(id).streams_to).insert(to, CommandStream::Connecting);
+                    self.connect_soon(id, to);
+                    continue;
+                }
+            };
+            let Some(peer) = self.awake(to).filter(|_| self.are_linked(id, to)) else {
+                continue;
+            };
+            if !self.is_current(to, process) || peer.raft().membership().removed.contains(&id) {
+                self.break_stream(id, to);
+                continue;
             }
-            return;
-        };
-        let step = Forwarding::Connected {
-            to,
-            stream: CommandStream::Open {
+            let pong = peer.handshakes.pong(&peer.driver);
+            let input = self.running(id).handshakes.on_pong(to, pong);
+            self.step(id, input);
+        }
+    }
+
+    fn are_linked(&self, one: MemberId, other: MemberId) -> bool {
+        !self.network.is_cut(one, other) && !self.network.is_cut(other, one)
+    }
+
+    /// Opens a stream. The receiver learns of it at once, its answer takes a while or gets lost.
+    fn connect(&mut self, id: MemberId, to: MemberId) -> Result<(), BrokenProperty> {
+        let is_linked = self.are_linked(id, to);
+        let peer = self.awake(to).filter(|_| is_linked);
+        let is_removed = peer.map(|peer| peer.raft().membership().removed.contains(&id));
+        let number = self.report.events;
+        let welcome = (is_removed == Some(false)).then(|| self.accept_stream(id, to, number));
+        let is_answered = !happens(&mut self.rng, self.fault_rates.broken_streams);
+        if let Some(welcome) = welcome.flatten().filter(|_| is_answered) {
+            let stream = CommandStream::Open {
                 number,
-                process,
+                process: self.members[&to].process,
                 latest: self.now,
-            },
-            leads_at,
-        };
-        let takes = micros(&mut self.rng, 300, 5_000);
-        let process = self.members[&id].process;
-        self.schedule_forwarding(takes, id, process, step);
+            };
+            let step = Forwarding::Connected {
+                to,
+                stream,
+                welcome,
+            };
+            let takes = micros(&mut self.rng, 300, 5_000);
+            self.schedule_forwarding(takes, id, self.members[&id].process, step);
+        } else if self.running(id).raft().known_leader() == Some(to) {
+            self.connect_soon(id, to);
+        } else {
+            self.running(id).streams_to.remove(&to);
+        }
+        let is_down = self.members.get(&to).is_none_or(|it| it.running.is_none());
+        match is_removed {
+            Some(false) => self.execute_effects(to)?,
+            Some(true) => self.claim_removal(id, to),
+            None if is_linked && is_down && self.settings.refuses_connections => {
+                self.turn(id, Input::ConnectionRefused(to))?;
+            }
+            None => {}
+        }
+        Ok(())
+    }
+
+    /// Lets `to` answer the handshake of `from`. Returns `None` if `from` has crashed since it dialled.
+    pub(super) fn accept_stream(
+        &mut self,
+        from: MemberId,
+        to: MemberId,
+        stream: u64,
+    ) -> Option<Box<Welcome>> {
+        let sender = self.members[&from].running.as_ref()?;
+        let hello = sender.handshakes.hello(&sender.driver, to, stream);
+        let now = self.local_time(to);
+        let receiver = self.members.get_mut(&to)?.running.as_mut()?;
+        let counts = &mut self.report.inputs;
+        Some(Box::new((receiver.handshakes).accept(
+            &mut receiver.driver,
+            counts,
+            now,
+            hello,
+        )))
+    }
+
+    /// The answer to a member's handshake arrives.
+    pub(super) fn on_welcome(&mut self, id: MemberId, welcome: &Welcome) {
+        for input in self.running(id).handshakes.on_welcome(welcome) {
+            self.step(id, input);
+        }
     }
 
     /// Sends a refusal, a report or the result of renewals. It may get lost. Returns whether it was sent.
@@ -230,30 +290,17 @@ impl World<'_> {
         stream: u64,
         message: Outgoing,
     ) -> Result<(), BrokenProperty> {
-        let done = match message {
-            Outgoing::Raft(message, _) | Outgoing::Stamped(message, ..) => {
-                return self.deliver(id, self.members[&id].process, message);
-            }
-            Outgoing::Command(data, term) => {
-                let checked = command::check_forwarded(from, &data);
-                checked.map_err(|error| ("valid commands are accepted", error.to_string()))?;
-                let is_newest = self.running(id).driver.is_newest_stream(from, stream);
-                self.faults().late_commands += u64::from(!is_newest);
-                self.report.forwarded += u64::from(is_newest);
-                self.input(id, |it, now| it.on_forwarded(now, stream, term, data))
-            }
-            Outgoing::Refusal(request, refusal) => {
-                self.input(id, |it, now| it.on_refused(now, from, request, refusal))
-            }
-            Outgoing::LateRenewals(data) => {
-                self.input(id, |it, now| it.on_late_renewals(now, data))
-            }
-            Outgoing::Renewed(request, ttls) => {
-                self.input(id, |it, now| it.on_renewed_by(now, from, request, &ttls))
-            }
-            Outgoing::Note(note) => self.input(id, |it, now| it.on_note(now, from, note)),
-            Outgoing::Report(report) => self.input(id, |it, _| it.on_report(from, *report)),
-        };
-        done.map(drop)
+        if let Outgoing::Command(data, _) = &message {
+            let checked = command::check_forwarded(from, data);
+            checked.map_err(|error| ("valid commands are accepted", error.to_string()))?;
+            let is_newest = self.running(id).driver.is_newest_stream(from, stream);
+            self.faults().late_commands += u64::from(!is_newest);
+            self.report.forwarded += u64::from(is_newest);
+        }
+        self.deliver(
+            id,
+            self.members[&id].process,
+            message.into_input(from, stream),
+        )
     }
 }

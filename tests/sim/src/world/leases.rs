@@ -13,7 +13,7 @@ use super::{BrokenProperty, World};
 use crate::clients::{FIRST_OWN_REQUEST, Write};
 use crate::invariants::Observation;
 use crate::key::Key;
-use crate::member::{Patient, Writer};
+use crate::member::{Input, Patient, Writer};
 use crate::queue::Event;
 
 /// How often a leader looks for expired leases, as in the server.
@@ -68,9 +68,7 @@ impl World<'_> {
                 true => ClusterVersion::HIGHEST,
                 false => ClusterVersion::IDLES,
             };
-            self.input(id, |it, now| {
-                it.raise_cluster_version(now, version, expected);
-            })?;
+            self.turn(id, Input::RaiseClusterVersion(version, expected))?;
         }
         Ok(())
     }
@@ -93,8 +91,7 @@ impl World<'_> {
             caller: 0,
             client: Patient(writer),
         };
-        self.input(id, |driver, now| driver.propose(now, proposal))
-            .map(drop)
+        self.turn(id, Input::Propose(proposal)).map(drop)
     }
 
     /// After all members agree, a client is granted a lease and attaches a key. Then the client and the

@@ -10,13 +10,13 @@ use raftery_state::log_id;
 
 use super::{BrokenProperty, World};
 use crate::faults::micros;
+use crate::member::Input;
 use crate::queue::Event;
 use crate::store_maintenance::MaintenanceStep;
 
 impl World<'_> {
     /// Runs the next step of the store's maintenance, and cuts the log after a sync.
     pub(super) fn maintain_store(&mut self, id: MemberId) -> Result<(), BrokenProperty> {
-        let now = self.local_time(id);
         let member = self.members.get_mut(&id).expect("installed");
         let process = member.process;
         let running = member.running.as_mut().expect("it runs");
@@ -57,11 +57,18 @@ impl World<'_> {
                 let store = &running.state.store;
                 let (snapshot_bytes, free_bytes) = (store.logical_bytes(), store.free_bytes());
                 let free_bytes = free_bytes.unwrap_or(u64::MAX);
-                (running.driver).on_stored(now, durable, snapshot_bytes, free_bytes);
+                self.step(
+                    id,
+                    Input::Stored {
+                        durable,
+                        snapshot_bytes,
+                        free_bytes,
+                    },
+                );
             }
         }
-        if is_full || !running.driver.has_space() {
-            (running.driver).on_space_changed(now, SpaceUser::Store, !is_full);
+        if is_full || !self.running(id).driver.has_space() {
+            self.step(id, Input::SpaceChanged(SpaceUser::Store, !is_full));
         }
         let pause = match result {
             MaintenanceStep::Nothing | MaintenanceStep::Rewritten => {

@@ -1,5 +1,6 @@
 //! An operator that constantly adds, removes, demotes and renames members and moves leadership.
 
+use raftery_driver::Response;
 use raftery_raft::{
     ConfChange, ConfChangeError, LogIndex, MemberChange, MemberId, Membership, ProposeError,
     RecoveredState,
@@ -8,7 +9,7 @@ use raftery_state::command::Command;
 
 use super::start::member_record;
 use super::{BrokenProperty, World};
-use crate::member::{Patient, Writer};
+use crate::member::{Input, Patient, Writer};
 
 impl World<'_> {
     /// One step: changes the membership, hands over leadership, or renames a member.
@@ -28,9 +29,7 @@ impl World<'_> {
                 .copied()
                 .expect("there is a voter");
             self.print(format_args!("operator: {leader} hands over to {to}"));
-            return self
-                .input(leader, |driver, now| driver.transfer_leader(now, to))
-                .map(drop);
+            return self.turn(leader, Input::TransferLeader(to)).map(drop);
         }
         if self.rng.u8(0..6) == 0 {
             return self.rename(leader, &membership);
@@ -74,22 +73,15 @@ impl World<'_> {
             | ConfChange::LeaveJoint => None,
         };
         let expected: LogIndex = membership.index;
-        let proposed = self.input(leader, |driver, now| {
-            driver.propose_change(
-                now,
-                change.clone(),
-                Some(expected),
-                Patient(Writer::Operator),
-            )
-        })?;
-        let is_proposed = matches!(proposed, Some(Ok(())));
-        let is_greedy = |error: &ProposeError| {
-            let ProposeError::InvalidConfChange(error) = error else {
-                return false;
-            };
-            matches!(error, ConfChangeError::TooManyVotersLost { .. })
-        };
-        let is_greedy = proposed.is_some_and(|result| result.is_err_and(|e| is_greedy(&e)));
+        let input = Input::ChangeMembers(change.clone(), Some(expected), Patient(Writer::Operator));
+        let response = self.turn(leader, input)?;
+        let is_proposed = response == Some(Response::Done);
+        let is_greedy = matches!(
+            response,
+            Some(Response::ChangeRefused(ProposeError::InvalidConfChange(
+                ConfChangeError::TooManyVotersLost { .. }
+            )))
+        );
         self.faults().greedy_changes += u64::from(is_greedy);
         if is_proposed {
             self.prepare_change_scenario(leader, &change);

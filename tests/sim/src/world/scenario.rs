@@ -23,11 +23,12 @@ mod rotten_witness;
 
 use std::time::Duration;
 
-use raftery_raft::{ConfChange, Instant, MemberId, PeerMessage, RoleKind};
+use raftery_raft::{ConfChange, Instant, MemberId, RoleKind};
 
 use super::{BrokenProperty, World};
 use crate::Reads;
 use crate::faults::micros;
+use crate::network::Envelope;
 use crate::queue::Event;
 use figure_eight::FigureEight;
 use forgotten_promise::ForgottenPromise;
@@ -222,14 +223,14 @@ impl World<'_> {
     }
 
     /// Delivers messages that were held back, in any order.
-    fn deliver_late(&mut self, held: Vec<PeerMessage>) {
+    fn deliver_late(&mut self, held: Vec<Envelope>) {
         self.deliver_after(Duration::ZERO, held);
     }
 
     /// Like [`World::deliver_late`], after an additional delay.
-    fn deliver_after(&mut self, delay: Duration, held: Vec<PeerMessage>) {
-        for message in held {
-            let member = message.to;
+    fn deliver_after(&mut self, delay: Duration, held: Vec<Envelope>) {
+        for envelope in held {
+            let member = envelope.message.to;
             let Some(process) = self.members.get(&member).map(|receiver| receiver.process) else {
                 continue;
             };
@@ -238,7 +239,7 @@ impl World<'_> {
             let event = Event::Deliver {
                 member,
                 process,
-                message,
+                envelope,
             };
             self.schedule_in(takes, event);
         }

@@ -11,7 +11,7 @@ use super::{BrokenProperty, World};
 use crate::disk::DiskError;
 use crate::faults::{happens, micros};
 use crate::invariants::Observation;
-use crate::member::{Member, Running};
+use crate::member::{Input, Member, Running};
 use crate::queue::Event;
 use crate::streams::{Received, Receiving, Sending};
 
@@ -276,7 +276,9 @@ impl World<'_> {
             },
         };
         let process = self.members[&to].process;
-        self.deliver(to, process, message)?;
+        let received = self.running(to).received.as_ref().expect("it is complete");
+        let input = Input::of_snapshot(message, received.snapshot.meta());
+        self.deliver(to, process, input)?;
         // If Raft hasn't requested the installation by now, it doesn't need the snapshot.
         let member = self.members.get_mut(&to).expect("installed");
         if let Some(running) = &mut member.running
@@ -297,8 +299,7 @@ impl World<'_> {
         let member = self.members.get_mut(&id).expect("it runs");
         let running = member.running.as_mut().expect("it runs");
         running.sending.remove(&to);
-        self.input(id, |driver, now| driver.on_snapshot_sent(now, to, last))
-            .map(drop)
+        self.turn(id, Input::SnapshotSent(to, last)).map(drop)
     }
 
     /// Raft requests the installation of the received snapshot. The member may be busy.
@@ -346,7 +347,7 @@ impl World<'_> {
             Err(error) => return self.disk_failed(id, error),
         };
         let lease_clock_ms = running.state.cluster.leases.clock_ms();
-        running.report_changes(now);
+        running.report_changes(&mut self.report.inputs, now);
         member.disk.expected.applied = last;
         if let Err(error) = retired.remove() {
             return self.disk_failed(id, error);
@@ -356,7 +357,7 @@ impl World<'_> {
         self.invariants
             .observe(&Observation::Installed { member: id, last })?;
         self.check_state(id)?;
-        self.input(id, |it, now| it.on_installed(now, last, lease_clock_ms))
+        self.turn(id, Input::Installed(last, lease_clock_ms))
             .map(drop)
     }
 }

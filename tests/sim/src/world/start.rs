@@ -11,9 +11,11 @@ use crate::clock::Clock;
 use crate::cloud;
 use crate::disk::{Disk, Started};
 use crate::faults::micros;
+use crate::handshake::Handshakes;
 use crate::invariants::Observation;
-use crate::member::{Driver, Member, Running};
+use crate::member::{Driver, Input, Member, Running};
 use crate::queue::Event;
+use crate::streams::Forwarding;
 use bytes::Bytes;
 use raftery_driver::{DriverConfig, DriverParts};
 use raftery_raft::{
@@ -38,6 +40,8 @@ pub(super) struct Settings {
     pub(super) lease_reads: bool,
     /// Whether the clock of a suspended member may stand still.
     pub(super) may_clocks_stop: bool,
+    /// Whether connections to a member that is down are refused. Otherwise they time out.
+    pub(super) refuses_connections: bool,
     /// Whether each start uses another election timeout, as during a rolling change of settings.
     /// All of them are at least five heartbeats.
     are_timers_mixed: bool,
@@ -72,6 +76,7 @@ impl Settings {
             promise_max,
             lease_reads,
             may_clocks_stop,
+            refuses_connections: rng.bool(),
             are_timers_mixed: rng.u8(0..4) == 0,
             retention: LogRetentionOptions {
                 spare_in_memory_bytes: rng.u64(0..4 << 10),
@@ -97,6 +102,7 @@ impl Settings {
             promise_max: PROMISE_MAX,
             lease_reads: rng.u8(0..8) == 0,
             may_clocks_stop: false,
+            refuses_connections: false,
             are_timers_mixed: false,
             retention: LogRetentionOptions::default(),
         }
@@ -222,14 +228,23 @@ impl World<'_> {
             retention: LogRetention::new(self.settings.retention),
             applied: state.applied(),
             lease_clock_ms: state.cluster.leases.clock_ms(),
-            first_renewal: 2 * FIRST_OWN_REQUEST + (process << 32),
+            first_renewal: 2 * FIRST_OWN_REQUEST + (id.0 << 48) + (process << 32),
         };
         let mut driver = Driver::new(now, timers, parts);
         if !self.options.takes_shortcuts {
             driver.forgo_shortcuts();
         }
-        let mut running = Running::new(driver, state, base, log.clone());
-        running.report_changes(now);
+        for input in Input::at_start(state.cluster.leaderships.clone(), None, process > 1) {
+            self.report.inputs.pass(&mut driver, now, input);
+        }
+        let mut running = Running::new(
+            driver,
+            Handshakes::new(id, process),
+            state,
+            base,
+            log.clone(),
+        );
+        running.report_changes(&mut self.report.inputs, now);
         member.running = Some(running);
         let last = log.last().map_or(base, |entry| entry.id);
         self.print(format_args!(
@@ -262,6 +277,9 @@ impl World<'_> {
                 process,
             },
         );
+        if self.cloud.is_none() {
+            self.schedule_forwarding(Duration::from_millis(1), id, process, Forwarding::Ping);
+        }
         self.execute_effects(id)
     }
 

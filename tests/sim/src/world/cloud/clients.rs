@@ -10,7 +10,7 @@ use crate::cloud::{Call, ELECTION_TIMEOUT, Holder, Step, Weather};
 use crate::faults::around;
 use crate::invariants::Observation;
 use crate::key::Key;
-use crate::member::Patient;
+use crate::member::{Input, Patient};
 use crate::queue::Event;
 use crate::world::{BrokenProperty, World};
 
@@ -193,9 +193,8 @@ impl World<'_> {
                 self.faults().moved_holders += 1;
                 self.cloud().holders[number].member = MemberId(member.0 % size + 1);
             } else if is_due && !self.running(member).is_suspended() {
-                self.input(member, |it, now| {
-                    it.renew(now, vec![lease], Patient(number));
-                })?;
+                let arrived = self.local_time(member);
+                self.turn(member, Input::Renew(arrived, vec![lease], Patient(number)))?;
             }
         }
         Ok(())

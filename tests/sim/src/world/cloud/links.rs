@@ -5,9 +5,11 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use raftery_driver::{Lane, Liveness, Outgoing, PING_INTERVAL};
-use raftery_raft::{Instant, LogId, MemberId};
+use raftery_raft::{Instant, MemberId};
 
 use crate::cloud::{Address, Connection, ELECTION_TIMEOUT, Frame, Pair, Step};
+use crate::handshake::{Pong, Welcome};
+use crate::member::Input;
 use crate::queue::Event;
 use crate::world::{BrokenProperty, World};
 
@@ -50,19 +52,18 @@ impl World<'_> {
 
     pub(super) fn accept(&mut self, address: Address) {
         let (from, to) = address.pair;
-        let driver = &mut self.running(to).driver;
-        let leader_log_end = match address.lane {
-            Lane::Data => driver.on_stream_opened(from, address.number),
+        let welcome = match address.lane {
+            Lane::Data => self.accept_stream(from, to, address.number),
             Lane::Control => None,
         };
         let takes = self.cloud().weather.round_trip(address.pair) / 2;
-        self.schedule_step(takes, Step::Open(address, leader_log_end));
+        self.schedule_step(takes, Step::Open(address, welcome));
     }
 
     pub(super) fn open(
         &mut self,
         address: Address,
-        leader_log_end: Option<LogId>,
+        welcome: Option<Box<Welcome>>,
     ) -> Result<(), BrokenProperty> {
         let Address { pair, lane, number } = address;
         let connection = Connection {
@@ -75,17 +76,20 @@ impl World<'_> {
         };
         let connections = &mut self.cloud().connections;
         let has_data = connections.contains_key(&(pair, Lane::Data));
-        if connections.contains_key(&(pair, lane)) || (lane == Lane::Control && !has_data) {
+        let is_usable = match lane {
+            Lane::Data => welcome.is_some(),
+            Lane::Control => has_data,
+        };
+        if connections.contains_key(&(pair, lane)) || !is_usable {
             return Ok(());
         }
         connections.insert((pair, lane), connection);
         self.schedule_step(Duration::ZERO, Step::Ping(address));
-        if lane == Lane::Data {
+        if let Some(welcome) = welcome {
             self.dial(pair, Lane::Control);
-            let start = self.members[&pair.1].process;
-            self.input(pair.0, |it, _| {
-                it.on_connected(pair.1, start, leader_log_end);
-            })?;
+            self.step(pair.0, Input::Tick);
+            self.on_welcome(pair.0, &welcome);
+            self.execute_effects(pair.0)?;
         }
         Ok(())
     }
@@ -167,24 +171,26 @@ impl World<'_> {
         let (now, connection) = (self.now, self.cloud().connection(address));
         if connection.is_some_and(|it| now.since(it.answered_at) > PING_INTERVAL.mul_f64(1.5)) {
             self.answer(address, None);
-            self.input(to, |it, _| it.on_receiving(from))?;
+            self.turn(to, Input::Receiving(from))?;
         }
         Ok(())
     }
 
     fn answer(&mut self, address: Address, pinged_at: Option<Instant>) {
+        let receiver = self.members[&address.pair.1].running.as_ref();
+        let pong = pinged_at.zip(receiver.map(|it| it.handshakes.pong(&it.driver)));
         let (now, cloud) = (self.now, self.cloud());
         let takes = cloud.weather.round_trip(address.pair) / 2;
         if let Some(connection) = cloud.connection(address).filter(|it| !it.hangs) {
             connection.answered_at = now;
-            self.schedule_step(takes, Step::Notice(address, pinged_at));
+            self.schedule_step(takes, Step::Notice(address, pong));
         }
     }
 
     pub(super) fn notice(
         &mut self,
         address: Address,
-        pinged_at: Option<Instant>,
+        pong: Option<(Instant, Pong)>,
     ) -> Result<(), BrokenProperty> {
         let (now, cloud, (from, to)) = (self.now, self.cloud(), address.pair);
         let has_control = (cloud.connections).contains_key(&(address.pair, Lane::Control));
@@ -192,10 +198,14 @@ impl World<'_> {
             return Ok(());
         };
         connection.liveness.on_sign_of_life();
-        match pinged_at {
+        if let Some((_, pong)) = pong {
+            let input = self.running(from).handshakes.on_pong(to, pong);
+            self.step(from, input);
+        }
+        match pong {
             Some(_) if address.lane == Lane::Data && has_control => None,
-            Some(at) => self.input(from, |it, _| it.on_ping_answered(to, now.since(at)))?,
-            None => self.input(from, |it, now| it.on_data_arriving(now))?,
+            Some((at, _)) => self.turn(from, Input::PingAnswered(to, now.since(at)))?,
+            None => self.turn(from, Input::DataArriving)?,
         };
         Ok(())
     }
@@ -223,7 +233,7 @@ impl World<'_> {
         self.faults().replaced_connections += 1;
         self.schedule_step(RECONNECT_PAUSE, Step::Dial(pair, lane));
         if lane == Lane::Data {
-            self.input(pair.0, |it, now| it.on_disconnected(now, pair.1))?;
+            self.turn(pair.0, Input::Disconnected(pair.1))?;
         }
         Ok(())
     }
@@ -236,7 +246,7 @@ impl World<'_> {
     ) -> Result<(), BrokenProperty> {
         self.cloud().connections.retain(|((_, to), _), _| *to != id);
         for peer in Vec::from_iter(self.members.keys().copied().filter(|it| *it != id)) {
-            self.input(peer, |it, now| it.on_disconnected(now, id))?;
+            self.turn(peer, Input::Disconnected(id))?;
             for pair in [(id, peer), (peer, id)] {
                 self.schedule_step(away + RECONNECT_PAUSE, Step::Dial(pair, Lane::Data));
             }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use raftery_raft::MemberId;
 
 use super::{Next, Plot};
+use crate::member::Input;
 use crate::world::{BrokenProperty, World};
 
 #[derive(Debug)]
@@ -22,7 +23,7 @@ impl HandOver {
         };
         let to = world.rng.choice(others).expect("others follow");
         world.conditions.last_transfer_from = None;
-        world.input(leader, |driver, now| driver.transfer_leader(now, to))?;
+        world.turn(leader, Input::TransferLeader(to))?;
         let plot = Plot::HandOver(Self { leader });
         Ok(Some((plot, Duration::from_millis(300))))
     }

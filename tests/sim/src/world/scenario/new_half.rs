@@ -86,8 +86,8 @@ impl NewHalf {
         for id in &self.sides.old {
             let mut held = world.network.release(*id, self.sides.leader);
             // The last answer implies the earlier ones, so drop those.
-            let furthest = held.iter().map(accepts).max().flatten();
-            held.retain(|message| accepts(message).is_none_or(|to| Some(to) == furthest));
+            let furthest = held.iter().map(|it| accepts(&it.message)).max().flatten();
+            held.retain(|it| accepts(&it.message).is_none_or(|to| Some(to) == furthest));
             world.deliver_late(held);
         }
         for id in &self.sides.new {
@@ -111,7 +111,7 @@ impl NewHalf {
     fn trigger(&self, world: &mut World<'_>, leave: LogIndex) -> Next {
         for id in &self.sides.new {
             let mut held = world.network.release(self.sides.leader, *id);
-            held.retain(|message| says_left(message, leave));
+            held.retain(|it| says_left(&it.message, leave));
             world.deliver_late(held);
         }
         self.sides.separate(world, false);
