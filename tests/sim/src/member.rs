@@ -94,6 +94,8 @@ pub(crate) struct Running {
     pub(crate) streams_to: BTreeMap<MemberId, CommandStream>,
     /// Committed entries that aren't applied yet, with the clients that wait for them.
     pub(crate) to_apply: VecDeque<Committed<Patient<Writer>>>,
+    /// Whether they wait for a large entry whose progress is reported. Otherwise the member hangs.
+    pub(crate) applies_large_entry: bool,
     /// The store's current maintenance task.
     pub(crate) maintenance: StoreMaintenance,
     /// Snapshots that are being sent to other members.
@@ -136,6 +138,7 @@ impl Running {
             revokes_in: None,
             streams_to: BTreeMap::new(),
             to_apply: VecDeque::new(),
+            applies_large_entry: false,
             maintenance: StoreMaintenance::default(),
             sending: BTreeMap::new(),
             receiving: None,

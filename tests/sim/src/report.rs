@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use raftery_driver::InputKind;
 use raftery_raft::{ConfChange, Entry, MemberChange, Payload};
 
 use crate::{FaultCounts, InputCounts};
@@ -243,6 +244,13 @@ impl Report {
     /// should.
     pub fn missing(&self) -> impl Iterator<Item = &'static str> {
         let kinds = self.work().chain(self.faults.kinds());
+        kinds.filter(|(_, count)| *count == 0).map(|(kind, _)| kind)
+    }
+
+    /// Returns the kinds of input that no driver got. Over many runs, there should be none.
+    pub fn missing_inputs(&self) -> impl Iterator<Item = InputKind> {
+        // A stored proof of a diverged history needs a disk that has gone back. Here it would be a false alarm.
+        let kinds = (self.inputs.kinds()).filter(|(kind, _)| *kind != InputKind::Quarantine);
         kinds.filter(|(_, count)| *count == 0).map(|(kind, _)| kind)
     }
 }

@@ -1,4 +1,4 @@
-//! Checks that a number of runs violate no property and that every kind of fault happens in them.
+//! Checks that a number of runs violate no property and that every kind of fault and input occurs in them.
 //! Also repeats the seeds that once found a bug, and checks that stale reads are found.
 
 use raftery_sim::{FIRST_CLOUD_SEED, Options, Reads, Report, run};
@@ -30,6 +30,8 @@ fn every_property_holds_in_every_run_and_every_fault_happens() {
     }
     let missing: Vec<_> = sum.missing().collect();
     assert!(missing.is_empty(), "never happened: {missing:?}");
+    let missing: Vec<_> = sum.missing_inputs().collect();
+    assert!(missing.is_empty(), "no driver got: {missing:?}");
 }
 
 /// For `make check`, which skips the test above.

@@ -278,6 +278,7 @@ impl World<'_> {
         let is_ambushed = self.conditions.slow_machine == Some(id);
         if is_ambushed || happens(&mut self.rng, self.fault_rates.slow_applies) {
             self.faults().slow_applies += 1;
+            self.running(id).applies_large_entry = !is_ambushed && self.rng.u8(0..4) == 0;
             let takes = if is_ambushed {
                 micros(&mut self.rng, 60_000, 100_000)
             } else if happens(&mut self.rng, 2) {
@@ -303,6 +304,7 @@ impl World<'_> {
         let now = self.local_time(id);
         let member = self.members.get_mut(&id).expect("it runs");
         let running = member.running.as_mut().expect("it runs");
+        running.applies_large_entry = false;
         let mut done = Vec::new();
         // A snapshot may have replaced the entries.
         while let Some(Committed { entry, client }) = running.to_apply.pop_front() {

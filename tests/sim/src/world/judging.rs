@@ -8,6 +8,7 @@ use raftery_raft::{MemberId, Timers};
 
 use super::{BrokenProperty, World};
 use crate::faults::micros;
+use crate::member::Input;
 
 impl World<'_> {
     /// Changes the timers of a random member. If it leads, it may instead ask the others to delay
@@ -21,6 +22,8 @@ impl World<'_> {
         let Some(&id) = self.rng.choice(&awake) else {
             return Ok(());
         };
+        let load = self.rng.u64(0..10_000);
+        self.step(id, Input::ClientLoad(load));
         if self.rng.bool() {
             return self.change_timers(id);
         }

@@ -70,6 +70,9 @@ impl World<'_> {
         if is_full || !self.running(id).driver.has_space() {
             self.step(id, Input::SpaceChanged(SpaceUser::Store, !is_full));
         }
+        if self.running(id).applies_large_entry {
+            self.step(id, Input::ApplyProgress);
+        }
         let pause = match result {
             MaintenanceStep::Nothing | MaintenanceStep::Rewritten => {
                 micros(&mut self.rng, 20_000, 250_000)

@@ -29,7 +29,11 @@ impl World<'_> {
                 .copied()
                 .expect("there is a voter");
             self.print(format_args!("operator: {leader} hands over to {to}"));
-            return self.turn(leader, Input::TransferLeader(to)).map(drop);
+            let input = match self.rng.bool() {
+                true => Input::ChooseLeader(to),
+                false => Input::TransferLeader(to),
+            };
+            return self.turn(leader, input).map(drop);
         }
         if self.rng.u8(0..6) == 0 {
             return self.rename(leader, &membership);

@@ -124,6 +124,7 @@ impl World<'_> {
             Chunk::Died(error) if error.is_out_of_space() => {
                 self.running(to).receiving = None;
                 self.faults().unplaced_snapshots += 1;
+                self.turn(to, Input::FreeSpace)?;
                 self.streamed(id, to, None)
             }
             Chunk::Died(error) => {
