@@ -115,6 +115,23 @@ impl<T> Admission<T> {
         self.classes.iter().any(|class| !class.waiting.is_empty())
     }
 
+    pub(crate) fn waiting(&self) -> impl Iterator<Item = &T> {
+        self.classes.iter().flat_map(|class| class.waiting.items())
+    }
+
+    pub(crate) fn check_invariants(&self) {
+        for (number, class) in self.classes.iter().enumerate() {
+            let sizes = self.flights.iter().map(|(_, ticket)| ticket.bytes);
+            let sizes = sizes.filter(|bytes| class_of(*bytes) == number);
+            let sums = sizes.fold((0, 0), |(count, sum), bytes| (count + 1, sum + bytes));
+            assert_eq!(
+                (class.count, class.bytes),
+                sums,
+                "the writes in flight are miscounted"
+            );
+        }
+    }
+
     pub(crate) fn has_flights(&self) -> bool {
         !self.flights.is_empty()
     }

@@ -150,6 +150,25 @@ impl Marks {
         }
     }
 
+    pub(crate) fn check_invariants(&self, raft: &Raft) {
+        let is_before = |a: &Leadership, b: &Leadership| {
+            a.at().index < b.at().index && a.at().term < b.at().term
+        };
+        assert!(
+            self.marks.is_sorted_by(is_before),
+            "the marks are out of order, or a term has two"
+        );
+        assert!(
+            self.commit.index <= raft.commit(),
+            "an uncommitted mark counts as committed"
+        );
+        let last = self.marks.last().map(|mark| mark.at());
+        assert!(
+            last.is_none_or(|at| !has_other_term(raft, at)),
+            "the last mark is not in the log"
+        );
+    }
+
     pub(crate) fn on_snapshot_accepted(&mut self, marks: Option<&[Leadership]>) {
         self.received = marks.map(<[_]>::to_vec);
     }

@@ -2,6 +2,7 @@
 
 mod disk_space;
 mod history;
+mod invariants;
 mod pace;
 mod peers;
 mod proposals;

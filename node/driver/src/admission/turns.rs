@@ -29,6 +29,10 @@ impl<K: Copy + Ord, T> Turns<K, T> {
         self.order.is_empty()
     }
 
+    pub(super) fn items(&self) -> impl Iterator<Item = &T> {
+        self.queues.values().flatten().map(|(_, item)| item)
+    }
+
     pub(super) fn push(&mut self, key: K, bytes: usize, item: T) {
         let queue = self.queues.entry(key).or_default();
         if queue.is_empty() {

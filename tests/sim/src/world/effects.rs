@@ -1,5 +1,6 @@
 //! Executes the effects that members request.
 
+use raftery_defects::are_assertions_off;
 use raftery_driver::{Committed, Effect, Facts, Observed, Outgoing, Stamp};
 use raftery_raft::{MemberId, MessageBody, PeerMessage, PersistBatch, RoleKind, Status};
 use raftery_state::{ApplyOptions, LogCut};
@@ -36,8 +37,9 @@ impl World<'_> {
             running.needs_turn = false;
             running.driver.end_turn(now, facts);
             // The check reads the whole log, which is long in a cloud.
-            if self.cloud.is_none() || self.report.events.is_multiple_of(COMPARED_EVERY) {
-                running.raft().check_invariants();
+            let is_due = self.cloud.is_none() || self.report.events.is_multiple_of(COMPARED_EVERY);
+            if is_due && !are_assertions_off() {
+                running.driver.check_invariants();
             }
             running.driver.take_effects(&mut effects);
             for effect in effects.drain(..) {
