@@ -8,17 +8,18 @@ pub(crate) mod lease_expiry;
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use raftery_config::NodeConfig;
 use raftery_raft::{ConfChange, MemberId};
 use raftery_state::command::Command;
+use raftery_state::{Quota, SpaceAlarm, SpaceUsage, highest_common_version, learners_to_promote};
 use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
 use crate::availability::Availability;
+use crate::clock;
 use crate::data::volume;
-use crate::limits::quota::Quota;
 use crate::requests::DriverInput;
 use crate::running::RunningMember;
 use crate::shared_status::SharedStatus;
@@ -81,39 +82,26 @@ pub(crate) async fn warn_of_changed_urls(
 pub(crate) async fn report_space(running: Arc<RunningMember>, quota: Quota) {
     let mut ticks = tokio::time::interval(SPACE_CHECK_PERIOD);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let (id, shared) = (running.me.id, &running.shared);
-    let (mut bytes, mut resized_at) = (0, Instant::now());
-    // Whether this task has seen the reason of the alarm. Otherwise a refused write has raised it.
-    let mut is_measured = false;
+    let shared = &running.shared;
+    let mut alarm = SpaceAlarm::new(clock::now(), running.me.id, quota, running.request_timeout);
     loop {
         ticks.tick().await;
         if running.driver.inputs.is_closed() {
             return;
         }
-        let before = std::mem::replace(&mut bytes, shared.logical_bytes());
-        if bytes != before {
-            resized_at = Instant::now();
-        }
-        let has_alarm = shared.alarms().lacks_space(id);
-        // Writes wait for a compaction that is due. A leader with other settings never proposes it.
-        let expects_room = !has_alarm
-            && resized_at.elapsed() < running.request_timeout
-            && quota.is_compaction_due(shared, bytes);
-        let is_full = (bytes >= quota.alarm_bytes() && !expects_room) || shared.refuses_new_data();
-        is_measured = is_full || (is_measured && has_alarm);
-        let is_refusing = has_alarm && !is_measured && quota.is_tight(bytes);
-        let has_space = !is_full && !is_refusing;
-        if has_space != has_alarm {
-            continue; // The other members know it already.
-        }
-        let report = Command::ReportSpace {
-            id: id.0,
-            has_space,
+        let usage = SpaceUsage {
+            bytes: shared.logical_bytes(),
+            live_bytes: shared.live_bytes(),
+            refuses_new_data: shared.refuses_new_data(),
+            alarms: &shared.alarms(),
+        };
+        let Some(report) = alarm.check(clock::now(), usage) else {
+            continue;
         };
         match running.proposer.replicate(&report).await {
-            Ok(_) => is_measured = is_full,
+            Ok(_) => alarm.on_reported(),
             Err(error) => {
-                debug!(%error, has_space, "cannot report this member's disk space to the cluster yet; will retry");
+                debug!(%error, ?report, "cannot report this member's disk space to the cluster yet; will retry");
             }
         }
     }
@@ -172,10 +160,14 @@ fn raise_cluster_version(running: &RunningMember) {
     let membership = running.driver.status.borrow().membership.clone();
     let me = &running.me;
     let records = running.shared.members().borrow().clone();
-    let supported =
-        running
-            .peer_versions
-            .highest_common(me.id, me.cluster_version_max, &membership, &records);
+    let of_peer = |id| running.peer_versions.get(id);
+    let supported = highest_common_version(
+        me.id,
+        me.cluster_version_max,
+        &membership,
+        &records,
+        of_peer,
+    );
     if let Some(to) = supported.filter(|to| *to > running.shared.cluster_version()) {
         let input = DriverInput::RaiseClusterVersion(to, membership.index);
         // Ignore an error: the driver has ended.
@@ -218,7 +210,9 @@ async fn promote_learners(running: &RunningMember) {
     if !running.is_leader() {
         return;
     }
-    for id in learners_to_promote(running).await {
+    let membership = running.driver.status.borrow().membership.clone();
+    let learners = learners_to_promote(&membership, &running.shared.members().borrow());
+    for id in learners {
         match running
             .propose_membership_change(ConfChange::Promote { id }, None)
             .await
@@ -229,22 +223,4 @@ async fn promote_learners(running: &RunningMember) {
             }
         }
     }
-}
-
-async fn learners_to_promote(running: &RunningMember) -> Vec<MemberId> {
-    let status = running.driver.status.borrow().clone();
-    let state = running.read_state().await;
-    let wants = |id: &MemberId| {
-        state
-            .cluster
-            .members
-            .get(id)
-            .is_some_and(|r| r.promote_when_ready)
-    };
-    status
-        .membership
-        .learners
-        .into_iter()
-        .filter(wants)
-        .collect()
 }

@@ -38,7 +38,7 @@ pub use crate::data::volume::wal_dir;
 use crate::error::StartError;
 use crate::events::EventSender;
 use crate::limits::answers::AnswerBudget;
-use crate::limits::quota::Quota;
+use crate::limits::quota::quota_of;
 use crate::metrics::Metrics;
 use crate::metrics::steps::Step;
 use crate::metrics::verdict_metrics::VerdictMetrics;
@@ -377,7 +377,7 @@ pub fn start(
     });
     let publish = background::publish_until_open(Arc::clone(&running), config.clone());
     let leader_work = background::run_leader_work(Arc::clone(&running));
-    let quota = Quota::new(config);
+    let quota = quota_of(config);
     let space_reports = background::report_space(Arc::clone(&running), quota);
     let measure = background::measure_volume(Arc::clone(&running.shared), config.data_dir.clone());
     let urls = config.initial_advertise_peer_urls.clone();

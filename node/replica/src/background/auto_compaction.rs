@@ -1,31 +1,21 @@
 //! Compacts old revisions automatically: at the same times as etcd, or when the quota is nearly reached.
 //!
-//! Only the leader compacts, with the same entry as a client. In etcd's modes, the other members record
-//! the revisions, too, so that the next leader knows the old ones.
+//! Only the leader compacts, with the same entry as a client. [`Compactor`] and [`Quota`] decide when.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use raftery_config::AutoCompaction;
 use raftery_state::command::{Command, Outcome};
+use raftery_state::{Compactor, HistoryRetention, Quota};
 use raftery_store::{StoreError, WriteOp};
 use tokio::time::MissedTickBehavior;
 use tracing::{info, warn};
 
 use crate::error::RequestError;
-use crate::limits::quota::Quota;
 use crate::metrics::{Counter, Metrics};
 use crate::running::RunningMember;
 
-/// Time between two compactions, unless revisions are kept for a shorter time.
-const COMPACTION_PERIOD_MAX: Duration = Duration::from_secs(3_600);
-/// In this time, revisions are recorded so often.
-const RECORDS_PER_COMPACTION: u32 = 10;
-/// Time between two compactions if a number of revisions is kept.
-const REVISION_MODE_PERIOD: Duration = Duration::from_secs(300);
-/// A shorter period would only cost CPU time.
-const TICK_MIN: Duration = Duration::from_millis(1);
 /// The shortest time between two comparisons with the quota. Writes that don't fit wait about so long.
 const QUOTA_CHECK_PAUSE: Duration = Duration::from_millis(10);
 /// How long to wait after a compaction for the quota has failed.
@@ -48,8 +38,8 @@ pub(crate) async fn run(
         return;
     }
     let retention = match settings {
-        AutoCompaction::Periodic(period) => Retention::Periodic(period),
-        AutoCompaction::Revision(kept) => Retention::Revision(kept),
+        AutoCompaction::Periodic(period) => HistoryRetention::Periodic(period),
+        AutoCompaction::Revision(kept) => HistoryRetention::Revision(kept),
         AutoCompaction::Quota => return compact_for_quota(&running, quota, &compactions).await,
     };
     compact_regularly(&running, Compactor::new(retention)).await;
@@ -64,12 +54,16 @@ pub(crate) fn quota_compactions(metrics: &Metrics) -> Counter {
 }
 
 async fn compact_for_quota(running: &RunningMember, quota: Quota, compactions: &Counter) {
-    let mut applied = running.applied.clone();
+    let (shared, mut applied) = (&running.shared, running.applied.clone());
     loop {
         applied.mark_unchanged();
         if running.is_leader()
-            && !running.shared.is_importing()
-            && quota.is_compaction_due(&running.shared, running.shared.logical_bytes())
+            && !shared.is_importing()
+            && quota.is_compaction_due(
+                shared.logical_bytes(),
+                shared.live_bytes(),
+                &shared.alarms(),
+            )
             && let Some((revision, bytes)) = choose_revision(running, quota).await
         {
             if let Err(error) = compact(running, revision).await {
@@ -77,7 +71,7 @@ async fn compact_for_quota(running: &RunningMember, quota: Quota, compactions: &
                 tokio::time::sleep(QUOTA_RETRY_AFTER).await;
                 continue;
             }
-            running.shared.set_compacted_for_quota(revision);
+            shared.set_compacted_for_quota(revision);
             compactions.inc();
             info!(
                 revision,
@@ -134,113 +128,5 @@ async fn compact(running: &RunningMember, revision: i64) -> Result<(), RequestEr
         (_, Outcome::Write(Ok(_) | Err(StoreError::Compacted { .. }))) => Ok(()),
         (_, Outcome::Write(Err(error))) => Err(error.into()),
         _ => Err(RequestError::LeaderChanged),
-    }
-}
-
-/// What etcd's modes keep; see [`AutoCompaction`].
-#[derive(Clone, Copy, Debug)]
-enum Retention {
-    Periodic(Duration),
-    Revision(i64),
-}
-
-/// Decides which revisions are compacted, and when.
-#[derive(Debug)]
-struct Compactor {
-    retention: Retention,
-    /// The revisions at the latest ticks, oldest first.
-    recorded: VecDeque<i64>,
-    last_compacted: i64,
-    /// Ticks since the last compaction; `None` before the first.
-    ticks_since: Option<u32>,
-}
-
-impl Compactor {
-    fn new(retention: Retention) -> Self {
-        Self {
-            retention,
-            recorded: VecDeque::new(),
-            last_compacted: 0,
-            ticks_since: None,
-        }
-    }
-
-    /// Returns the time between two calls of [`Compactor::on_tick`].
-    fn tick(&self) -> Duration {
-        match self.retention {
-            Retention::Periodic(period) => {
-                (period.min(COMPACTION_PERIOD_MAX) / RECORDS_PER_COMPACTION).max(TICK_MIN)
-            }
-            Retention::Revision(_) => REVISION_MODE_PERIOD,
-        }
-    }
-
-    /// Records the present revision. Returns the one that is to be compacted now, if any.
-    fn on_tick(&mut self, revision: i64) -> Option<i64> {
-        self.ticks_since = self.ticks_since.map(|ticks| ticks.saturating_add(1));
-        let due = match self.retention {
-            Retention::Revision(kept) => revision - kept,
-            Retention::Periodic(period) => {
-                let ticks = period.as_nanos() / self.tick().as_nanos();
-                self.recorded.push_back(revision);
-                if (self.recorded.len() as u128) <= ticks {
-                    return None;
-                }
-                let oldest = self.recorded.pop_front()?;
-                let waits = self.ticks_since.is_some_and(|t| t < RECORDS_PER_COMPACTION);
-                if waits { 0 } else { oldest }
-            }
-        };
-        (due > 0 && due != self.last_compacted).then_some(due)
-    }
-
-    fn on_compacted(&mut self, revision: i64) {
-        self.last_compacted = revision;
-        self.ticks_since = Some(0);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const HOUR: Duration = Duration::from_secs(3_600);
-
-    /// Returns the minute and the revision of each compaction. The store has one revision more each minute.
-    fn compactions(retention: Retention, minutes: u64) -> Vec<(u64, i64)> {
-        let mut compactor = Compactor::new(retention);
-        let tick = compactor.tick().as_secs() / 60;
-        let mut compactions = Vec::new();
-        for minute in (0..=minutes).step_by(usize::try_from(tick).unwrap()) {
-            if let Some(revision) = compactor.on_tick(1 + i64::try_from(minute).unwrap()) {
-                compactor.on_compacted(revision);
-                compactions.push((minute, revision));
-            }
-        }
-        compactions
-    }
-
-    #[test]
-    fn revisions_are_compacted_when_they_are_old_enough() {
-        let hourly = compactions(Retention::Periodic(HOUR), 200);
-        assert_eq!(hourly, [(60, 1), (120, 61), (180, 121)]);
-        let kept_longer = compactions(Retention::Periodic(5 * HOUR), 430);
-        assert_eq!(kept_longer, [(300, 1), (360, 61), (420, 121)]);
-    }
-
-    #[test]
-    fn a_number_of_revisions_is_kept() {
-        let compacted = compactions(Retention::Revision(100), 110);
-        assert_eq!(compacted, [(100, 1), (105, 6), (110, 11)]);
-    }
-
-    #[test]
-    fn nothing_is_compacted_twice_or_while_another_member_leads() {
-        let mut compactor = Compactor::new(Retention::Periodic(HOUR));
-        let due: Vec<_> = (0..13).filter_map(|_| compactor.on_tick(7)).collect();
-        assert_eq!(due, [7, 7, 7], "due until this member has compacted it");
-        compactor.on_compacted(7);
-        assert!((0..30).all(|_| compactor.on_tick(7).is_none()));
-        assert_eq!(compactor.on_tick(8), None, "the new revision is too young");
     }
 }

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use raftery_state::Quota;
 use raftery_state::command::Command;
 use tokio::time::{Instant, timeout_at};
 
 use super::Client;
 use crate::error::RequestError;
-use crate::limits::quota::Quota;
+use crate::limits::quota::quota_of;
 use crate::running::RunningMember;
 
 /// The room that a new lease needs in the quota, as in etcd.
@@ -16,7 +17,7 @@ pub(super) const LEASE_BYTES: u64 = 64;
 impl Client {
     /// Returns true if the quota has room for so many more bytes now.
     pub(super) fn fits_quota(&self, running: &RunningMember, added_bytes: u64) -> bool {
-        Quota::new(self.handle().config()).fits(running.shared.logical_bytes(), added_bytes)
+        quota_of(self.handle().config()).fits(running.shared.logical_bytes(), added_bytes)
     }
 
     /// Waits for room in the quota as long as a compaction is due, but no longer than for any request.
@@ -25,17 +26,17 @@ impl Client {
         running: &Arc<RunningMember>,
         added_bytes: u64,
     ) -> Result<(), RequestError> {
-        let quota = Quota::new(self.handle().config());
+        let quota = quota_of(self.handle().config());
         let deadline = Instant::now() + running.request_timeout;
-        let mut applied = running.applied.clone();
+        let (shared, mut applied) = (&running.shared, running.applied.clone());
         loop {
             applied.mark_unchanged();
             // Both decisions need the same size, since a compaction may be applied between them.
-            let bytes = running.shared.logical_bytes();
+            let bytes = shared.logical_bytes();
             if quota.fits(bytes, added_bytes) {
                 return Ok(());
             }
-            if !quota.is_compaction_due(&running.shared, bytes) {
+            if !quota.is_compaction_due(bytes, shared.live_bytes(), &shared.alarms()) {
                 return Err(self.refuse_for_space(running, quota));
             }
             match timeout_at(deadline, applied.changed()).await {
