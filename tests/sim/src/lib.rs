@@ -40,6 +40,7 @@
 //! reads are wrong when clocks stand still, so these two are only combined to check that stale reads
 //! are found ([`Reads`]).
 
+mod background;
 mod clients;
 mod clock;
 mod cloud;

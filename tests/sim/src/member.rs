@@ -10,6 +10,7 @@ use raftery_raft::{
 };
 use raftery_state::{LeaseExpiry, State};
 
+use crate::background::Background;
 use crate::clients::Write;
 use crate::clock::Clock;
 use crate::disk::Disk;
@@ -50,6 +51,10 @@ pub(crate) enum Writer {
     Client(Write),
     /// The leader's work that revokes expired leases.
     Expiry,
+    /// The report that raises or ends the member's alarm NOSPACE.
+    SpaceReport,
+    /// The automatic compaction at this revision.
+    Compaction(i64),
     /// The operator, which only looks at the outcome.
     Operator,
 }
@@ -85,6 +90,7 @@ pub(crate) struct Running {
     pub(crate) log: Vec<Entry>,
     /// The last published status. Role, term, leader and membership are current.
     pub(crate) status: Option<Status>,
+    pub(crate) background: Background,
     pub(crate) expiry: LeaseExpiry,
     /// When the member last looked for expired leases.
     pub(crate) expiry_checked_at: Instant,
@@ -119,6 +125,7 @@ impl Running {
     pub(crate) fn new(
         driver: Driver,
         handshakes: Handshakes,
+        background: Background,
         state: State<MemFs>,
         base: LogId,
         log: Vec<Entry>,
@@ -133,6 +140,7 @@ impl Running {
             base,
             log,
             status: None,
+            background,
             expiry: LeaseExpiry::default(),
             expiry_checked_at: Instant::default(),
             revokes_in: None,

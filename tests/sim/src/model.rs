@@ -9,7 +9,7 @@ use raftery_fs::MemFs;
 use raftery_raft::{Entry, LogId, LogIndex, Payload};
 use raftery_state::State;
 use raftery_state::command::{self, Command};
-use raftery_store::{Event, KeyRange, KeyValue, RangeOp};
+use raftery_store::{Event, KeyRange, KeyValue, RangeOp, WriteOp};
 
 use self::rights::Rights;
 use crate::clients::{Operation, Value, Write, WriteId};
@@ -142,6 +142,14 @@ impl Model {
                 | Operation::Revoke(_) => {
                     place.effect = Some((write, false));
                 }
+            }
+        } else if let Some(Command::Write {
+            op: WriteOp::Compact { revision },
+            ..
+        }) = decode(entry)
+        {
+            if revision <= before.revision {
+                place.compacted = before.compacted.max(revision);
             }
         } else {
             place.revision = self.apply_leader_command(entry);

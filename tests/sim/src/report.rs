@@ -126,6 +126,16 @@ pub struct Report {
     pub windows: u64,
     /// Writes that waited for their turn.
     pub queued: u64,
+    /// Alarms that members have raised for lack of space.
+    pub alarms: u64,
+    /// Those that they have ended again.
+    pub ended_alarms: u64,
+    /// Automatic compactions of old revisions.
+    pub periodic_compactions: u64,
+    /// Automatic compactions to stay below the quota.
+    pub quota_compactions: u64,
+    /// Learners that a leader has promoted by itself.
+    pub promotions: u64,
     /// Number of faults of each kind.
     pub faults: FaultCounts,
     /// Number of inputs of each kind that the drivers got.
@@ -169,6 +179,11 @@ impl Report {
         self.transfers += other.transfers;
         self.windows += other.windows;
         self.queued += other.queued;
+        self.alarms += other.alarms;
+        self.ended_alarms += other.ended_alarms;
+        self.periodic_compactions += other.periodic_compactions;
+        self.quota_compactions += other.quota_compactions;
+        self.promotions += other.promotions;
         self.faults.add(&other.faults);
         self.inputs.add(&other.inputs);
     }
@@ -236,6 +251,11 @@ impl Report {
             ("rewrites", self.rewrites),
             ("received snapshots", self.snapshots),
             ("installed snapshots", self.installed),
+            ("raised alarms", self.alarms),
+            ("ended alarms", self.ended_alarms),
+            ("periodic compactions", self.periodic_compactions),
+            ("compactions for the quota", self.quota_compactions),
+            ("automatic promotions", self.promotions),
         ]
         .into_iter()
     }

@@ -1,5 +1,6 @@
 //! The simulated world: processes all events in the order of simulated time.
 
+mod background;
 mod clients;
 mod cloud;
 mod crash;
@@ -255,7 +256,7 @@ impl<'a> World<'a> {
     }
 
     /// Whether every usable member has applied the leader's whole log, and the leader knows that it
-    /// is committed.
+    /// is committed. Without a quota, the alarms of these members must have ended as well.
     fn has_converged(&self) -> bool {
         let Some(leader) = self.leader() else {
             return false;
@@ -272,7 +273,11 @@ impl<'a> World<'a> {
                 };
                 let running = member.running.as_ref();
                 member.is_log_lost
-                    || running.is_some_and(|r| r.state.applied().index == leader.commit)
+                    || running.is_some_and(|r| {
+                        let has_alarm = r.state.cluster.alarms.lacks_space(id)
+                            && self.settings.space.is_unlimited();
+                        r.state.applied().index == leader.commit && !has_alarm
+                    })
             })
     }
 

@@ -116,13 +116,9 @@ impl World<'_> {
         writer: &Writer,
         error: &WriteError,
     ) -> Result<(), BrokenProperty> {
-        let write = match writer {
-            Writer::Client(write) => *write,
-            Writer::Expiry => {
-                self.running(id).revokes_in = None;
-                return Ok(());
-            }
-            Writer::Operator => return Ok(()),
+        let &Writer::Client(write) = writer else {
+            self.on_background_done(id, writer, false);
+            return Ok(());
         };
         self.print(format_args!("{id}: {write} fails: {error:?}"));
         if *error == WriteError::FateUnknown {

@@ -307,7 +307,7 @@ impl World<'_> {
         let member = self.members.get_mut(&id).expect("it runs");
         let running = member.running.as_mut().expect("it runs");
         running.applies_large_entry = false;
-        let mut done = Vec::new();
+        let (mut done, mut own) = (Vec::new(), Vec::new());
         // A snapshot may have replaced the entries.
         while let Some(Committed { entry, client }) = running.to_apply.pop_front() {
             let options = ApplyOptions {
@@ -337,7 +337,7 @@ impl World<'_> {
                 (Some(Patient(Writer::Client(write))), Some(outcome)) => {
                     done.push((write, entry.id, outcome));
                 }
-                (Some(Patient(Writer::Expiry)), _) => running.revokes_in = None,
+                (Some(Patient(writer)), _) => own.push(writer),
                 _ => {}
             }
             if entry.id.index.0.is_multiple_of(COMPARED_EVERY) {
@@ -353,6 +353,9 @@ impl World<'_> {
         let applied = running.state.applied().index;
         running.report_changes(&mut self.report.inputs, now);
         self.step(id, Input::Applied(applied));
+        for writer in own {
+            self.on_background_done(id, &writer, true);
+        }
         for (write, entry, outcome) in done {
             self.acknowledge(write, entry, &outcome)?;
         }

@@ -316,7 +316,7 @@ impl World<'_> {
             Some(running) if member.process == process && running.tick_at == Some(self.now) => {
                 running.tick_at = None;
                 self.turn(id, Input::Tick)?;
-                self.work_as_leader(id)
+                self.work_in_background(id)
             }
             Some(_) | None => Ok(()),
         }

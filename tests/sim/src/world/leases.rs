@@ -1,11 +1,11 @@
-//! The leader's work beside the driver: it opens the cluster, raises its version, and revokes expired leases.
+//! A member's periodic work beside the driver. A leader opens the cluster and revokes expired leases.
 //! Also ends some of the runs with the death of a lease's holder.
 
 use std::time::Duration;
 
 use raftery_driver::Proposal;
 use raftery_raft::{MemberId, RoleKind};
-use raftery_state::ClusterVersion;
+use raftery_state::auth::Login;
 use raftery_state::command::{self, ClientRequestId, Command};
 
 use super::crash::Crash;
@@ -31,11 +31,9 @@ const RETURN_TIME: Duration = Duration::from_millis(300);
 const ORDINARY_CHANGE_MAX: Duration = Duration::from_millis(1_950);
 
 impl World<'_> {
-    /// Does what the server's background tasks do, if this member leads.
-    pub(super) fn work_as_leader(&mut self, id: MemberId) -> Result<(), BrokenProperty> {
+    /// Does what the server's background tasks do.
+    pub(super) fn work_in_background(&mut self, id: MemberId) -> Result<(), BrokenProperty> {
         let now = self.local_time(id);
-        let is_upgraded =
-            !self.settings.is_upgraded_late || self.report.events > self.options.events / 2;
         let member = self.members.get_mut(&id).expect("installed");
         let Some(running) = &mut member.running else {
             return Ok(());
@@ -47,14 +45,14 @@ impl World<'_> {
             return Ok(());
         }
         running.expiry_checked_at = now;
-        let (expected, is_open) = (
-            status.membership.index,
-            running.state.cluster.settings.is_open,
-        );
+        let is_open = running.state.cluster.settings.is_open;
         if let Some(command) = running.expiry.next(now, term, &running.state) {
             running.revokes_in = term;
             self.report.revocations += 1;
             self.propose_own(id, &command, Writer::Expiry)?;
+        }
+        if self.awake(id).is_some() {
+            self.watch_space(id)?;
         }
         if term.is_none() {
             return Ok(());
@@ -63,14 +61,8 @@ impl World<'_> {
         if !is_open && self.settings.is_scored {
             self.propose_own(id, &Command::OpenCluster, Writer::Operator)?;
         }
-        if is_upgraded {
-            let version = match self.options.takes_shortcuts {
-                true => ClusterVersion::HIGHEST,
-                false => ClusterVersion::IDLES,
-            };
-            self.turn(id, Input::RaiseClusterVersion(version, expected))?;
-        }
-        Ok(())
+        self.promote_learners(id)?;
+        self.raise_cluster_version(id)
     }
 
     /// Proposes a command that no client has sent.
@@ -83,11 +75,12 @@ impl World<'_> {
         self.print(format_args!("{id} proposes {command:?}"));
         self.own_requests += 1;
         let (origin, request) = (id, FIRST_OWN_REQUEST + self.own_requests);
-        let data = command::encode(ClientRequestId { origin, request }, command);
+        let login = command.need().map(|_| &Login::Member);
+        let data = command::encode_as(ClientRequestId { origin, request }, login, command);
         let proposal = Proposal {
             data: data.expect("commands always encode"),
             request,
-            may_forward: false,
+            may_forward: matches!(writer, Writer::SpaceReport),
             caller: 0,
             client: Patient(writer),
         };

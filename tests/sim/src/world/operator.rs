@@ -158,7 +158,7 @@ impl World<'_> {
         }
         Some(ConfChange::AddLearner {
             id: self.next_member,
-            context: member_record(self.next_member),
+            context: member_record(self.next_member, self.rng.u8(0..4) == 0),
         })
     }
 }

@@ -6,6 +6,7 @@ use fastrand::Rng;
 
 use super::{BrokenProperty, World, disk_violation};
 use crate::Reads;
+use crate::background::{Background, SpaceSettings};
 use crate::clients::FIRST_OWN_REQUEST;
 use crate::clock::Clock;
 use crate::cloud;
@@ -45,6 +46,7 @@ pub(super) struct Settings {
     /// Whether each start uses another election timeout, as during a rolling change of settings.
     /// All of them are at least five heartbeats.
     are_timers_mixed: bool,
+    pub(super) space: SpaceSettings,
     /// Tiny limits, so that lagging members often need old entries from the disk or a snapshot.
     retention: LogRetentionOptions,
 }
@@ -78,6 +80,7 @@ impl Settings {
             may_clocks_stop,
             refuses_connections: rng.bool(),
             are_timers_mixed: rng.u8(0..4) == 0,
+            space: SpaceSettings::random(rng),
             retention: LogRetentionOptions {
                 spare_in_memory_bytes: rng.u64(0..4 << 10),
                 lagging_bytes_max: rng.u64(0..8 << 10),
@@ -104,6 +107,7 @@ impl Settings {
             may_clocks_stop: false,
             refuses_connections: false,
             are_timers_mixed: false,
+            space: SpaceSettings::USUAL,
             retention: LogRetentionOptions::default(),
         }
     }
@@ -121,7 +125,10 @@ impl World<'_> {
     /// Creates the first members with the same first entry.
     pub(super) fn create_cluster(&mut self) -> Result<(), BrokenProperty> {
         let ids: Vec<_> = (1..=self.size as u64).map(MemberId).collect();
-        let members = ids.iter().map(|id| (*id, member_record(*id))).collect();
+        let members = ids
+            .iter()
+            .map(|id| (*id, member_record(*id, false)))
+            .collect();
         let founding = Entry {
             id: LogId {
                 term: Term(1),
@@ -240,6 +247,7 @@ impl World<'_> {
         let mut running = Running::new(
             driver,
             Handshakes::new(id, process),
+            Background::new(now, id, self.settings.space),
             state,
             base,
             log.clone(),
@@ -293,9 +301,12 @@ impl World<'_> {
 }
 
 /// Returns the context with which a member is added.
-pub(super) fn member_record(id: MemberId) -> Bytes {
+pub(super) fn member_record(id: MemberId, promote_when_ready: bool) -> Bytes {
     let record = MemberRecord {
         peer_urls: vec![format!("http://member-{id}:2380")],
+        // A new member may be added before it has a disk.
+        incarnation: (!promote_when_ready).then_some(id.0),
+        promote_when_ready,
         ..MemberRecord::default()
     };
     record.encode().expect("records always encode")
