@@ -101,6 +101,11 @@ pub(crate) enum Observation<'a> {
         member: MemberId,
         state: &'a State<MemFs>,
     },
+    /// A member has applied some entries. This is too frequent for checks of the whole state.
+    Advanced {
+        member: MemberId,
+        state: &'a State<MemFs>,
+    },
     /// A snapshot replaced the member's state.
     Installed { member: MemberId, last: LogId },
     /// All faults have ended, and there has been no leader for this long.

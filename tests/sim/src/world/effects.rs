@@ -350,7 +350,8 @@ impl World<'_> {
             Err(error) if !error.is_out_of_space() => return self.disk_failed(id, error),
             _ => {}
         }
-        let applied = running.state.applied().index;
+        let (state, applied) = (&running.state, running.state.applied().index);
+        (self.invariants).observe(&Observation::Advanced { member: id, state })?;
         running.report_changes(&mut self.report.inputs, now);
         self.step(id, Input::Applied(applied));
         for writer in own {
