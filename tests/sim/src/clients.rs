@@ -21,7 +21,9 @@ use crate::users::{User, UserChange};
 /// Usual size of a value, so that logs fill several segments.
 const VALUE_BYTES: usize = 64;
 /// Maximum size of the occasional large value, which fills several sectors.
-const LARGE_BYTES_MAX: u64 = 3000;
+pub(crate) const LARGE_BYTES_MAX: u64 = 3000;
+/// The store packs values from this size on.
+pub(crate) const PACKED_BYTES_MIN: usize = 2 << 10;
 /// The numbers that each write has for its attempts.
 const ATTEMPT_NUMBERS: u64 = 10_000;
 /// The members' own commands have numbers from here on.
@@ -235,16 +237,20 @@ impl WriteId {
         i64::try_from(self.0).expect("a small number")
     }
 
-    /// Returns the register's value for this write.
-    pub(crate) fn value(self) -> Bytes {
-        let len = match self.0 % 20 {
+    /// Returns the size of this write's value.
+    pub(crate) fn value_bytes(self) -> usize {
+        match self.0 % 20 {
             0 => usize::try_from(self.0 % LARGE_BYTES_MAX)
                 .expect("small")
                 .max(8),
             _ => VALUE_BYTES,
-        };
+        }
+    }
+
+    /// Returns the register's value for this write.
+    pub(crate) fn value(self) -> Bytes {
         let mut bytes = self.0.to_le_bytes().to_vec();
-        bytes.resize(len, b'v');
+        bytes.resize(self.value_bytes(), b'v');
         Bytes::from(bytes)
     }
 
@@ -307,9 +313,10 @@ pub(crate) struct Clients {
 }
 
 impl Clients {
-    pub(crate) fn new() -> Self {
+    /// The requests have the numbers after `last`.
+    pub(crate) fn new(last: u64) -> Self {
         Self {
-            next: 0,
+            next: last,
             seen: [None; Key::COUNT],
             revision: 0,
             acknowledged: 0,

@@ -31,8 +31,7 @@ pub(crate) struct Simulated;
 impl Clients for Simulated {
     type Writer = Patient<Writer>;
     type Reader = Patient<(ReadId, Key)>;
-    /// The number of a lease's holder.
-    type Renewer = Patient<usize>;
+    type Renewer = Patient<Renewer>;
 }
 
 /// A client that never leaves.
@@ -57,6 +56,14 @@ pub(crate) enum Writer {
     Compaction(i64),
     /// The operator, which only looks at the outcome.
     Operator,
+}
+
+/// The party that waits for the renewal of a lease.
+#[derive(Debug)]
+pub(crate) enum Renewer {
+    /// The holder with this number, in a cloud.
+    Holder(usize),
+    Client(Write),
 }
 
 /// A member, running or not.

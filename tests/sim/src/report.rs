@@ -136,6 +136,12 @@ pub struct Report {
     pub quota_compactions: u64,
     /// Learners that a leader has promoted by itself.
     pub promotions: u64,
+    /// Renewals that a driver has collected and confirmed, outside of clouds.
+    pub promised_renewals: u64,
+    /// Reads of values that the store packs, outside of clouds.
+    pub packed_reads: u64,
+    /// Entries that the last process of each member has committed before its leader told it to.
+    pub early_commits: u64,
     /// Number of faults of each kind.
     pub faults: FaultCounts,
     /// Number of inputs of each kind that the drivers got.
@@ -184,6 +190,9 @@ impl Report {
         self.periodic_compactions += other.periodic_compactions;
         self.quota_compactions += other.quota_compactions;
         self.promotions += other.promotions;
+        self.promised_renewals += other.promised_renewals;
+        self.packed_reads += other.packed_reads;
+        self.early_commits += other.early_commits;
         self.faults.add(&other.faults);
         self.inputs.add(&other.inputs);
     }
@@ -256,6 +265,9 @@ impl Report {
             ("periodic compactions", self.periodic_compactions),
             ("compactions for the quota", self.quota_compactions),
             ("automatic promotions", self.promotions),
+            ("renewals that a driver confirmed", self.promised_renewals),
+            ("reads of packed values", self.packed_reads),
+            ("early commits", self.early_commits),
         ]
         .into_iter()
     }

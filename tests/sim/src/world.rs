@@ -24,7 +24,7 @@ use std::time::Duration;
 use fastrand::Rng;
 use raftery_raft::{Instant, MemberId, Status};
 
-use crate::clients::Clients;
+use crate::clients::{Clients, LARGE_BYTES_MAX};
 use crate::cloud::Cloud;
 use crate::disk::DiskError;
 use crate::faults::FaultRates;
@@ -109,6 +109,11 @@ impl<'a> World<'a> {
             (None, 1 | 3 | 5) => 5,
             (None, _) => 7,
         };
+        // The sizes of values follow from the numbers of their writes, and only a cloud has enough writes for all.
+        let last_request = match cloud {
+            Some(_) => 0,
+            None => rng.u64(..LARGE_BYTES_MAX),
+        };
         Self {
             options,
             trace,
@@ -124,7 +129,7 @@ impl<'a> World<'a> {
             next_member: MemberId(size as u64 + 1),
             scenario: None,
             conditions: Conditions::default(),
-            clients: Clients::new(),
+            clients: Clients::new(last_request),
             own_requests: 0,
             invariants: Invariants::default(),
             report: Report::default(),
@@ -139,6 +144,10 @@ impl<'a> World<'a> {
             Err((NO_PANIC, text.unwrap_or_default().to_owned()))
         });
         self.report.elapsed = self.now.0;
+        let running = self.members.values().filter_map(|it| it.running.as_ref());
+        self.report.early_commits = running
+            .map(|it| it.raft().shortcut_counts().early_commits)
+            .sum();
         let clients = &self.clients;
         self.report.acknowledged = clients.acknowledged;
         self.report.swapped = clients.swapped;

@@ -79,6 +79,8 @@ pub(crate) enum Observation<'a> {
     },
     /// A member tells its client that this request isn't in the log and never will be.
     NotDone { request: RequestId },
+    /// A client is told that the renewal for which it asked then has succeeded.
+    RenewalPromised { lease: i64, asked_at: Instant },
     /// A client sends a read.
     ReadAsked { read: ReadId },
     /// A read is answered from the state after index `at`.

@@ -1,5 +1,6 @@
-//! No lease expires before its time to live has passed since a client asked for the last renewal. This
-//! is checked by the simulator's time, while the clocks of members drift and stand still.
+//! No lease expires before its time to live has passed since a client asked for the last renewal. A renewal counts if
+//! it is in the log, or if its client was told that it has succeeded. This is checked by the simulator's time, while
+//! the clocks of members drift and stand still.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,6 +24,8 @@ pub(super) struct NoEarlyExpiry {
     asked: BTreeMap<WriteId, Instant>,
     /// The time to live of each lease, and when its last renewal was asked for.
     renewed: BTreeMap<i64, (Duration, Instant)>,
+    /// When each expired lease has expired.
+    expired: BTreeMap<i64, Instant>,
 }
 
 impl Default for NoEarlyExpiry {
@@ -32,6 +35,7 @@ impl Default for NoEarlyExpiry {
             last: LogId::default(),
             asked: BTreeMap::new(),
             renewed: BTreeMap::new(),
+            expired: BTreeMap::new(),
         }
     }
 }
@@ -46,6 +50,10 @@ impl Invariant for NoEarlyExpiry {
             Observation::WriteAsked { write } => {
                 self.asked.insert(write.id, write.asked_at);
             }
+            Observation::RenewalPromised { lease, asked_at } => {
+                self.prolong(*lease, *asked_at);
+                self.check(*lease)?;
+            }
             Observation::Applied { entries, at, .. } => {
                 for entry in *entries {
                     if entry.id <= self.last {
@@ -55,14 +63,8 @@ impl Invariant for NoEarlyExpiry {
                     self.model.apply(entry);
                     self.record_renewal(entry.id);
                     for lease in self.model.expired() {
-                        let (ttl, renewed) = self.renewed[lease];
-                        let lived = at.since(renewed);
-                        if lived + ttl / DRIFT_FRACTION + PRECISION < ttl {
-                            return Err(format!(
-                                "lease {lease} has expired {lived:?} after its last renewal, at {}",
-                                entry.id
-                            ));
-                        }
+                        self.expired.insert(*lease, *at);
+                        self.check(*lease)?;
                     }
                 }
             }
@@ -86,12 +88,27 @@ impl NoEarlyExpiry {
                 let ttl = Duration::from_secs(ttl_s);
                 self.renewed.insert(write.id.lease(), (ttl, asked));
             }
-            Operation::Renew(lease) => {
-                if let Some((_, renewed)) = self.renewed.get_mut(&lease) {
-                    *renewed = asked.max(*renewed);
-                }
-            }
+            Operation::Renew(lease) => self.prolong(lease, asked),
             _ => {}
         }
+    }
+
+    fn prolong(&mut self, lease: i64, asked: Instant) {
+        if let Some((_, renewed)) = self.renewed.get_mut(&lease) {
+            *renewed = asked.max(*renewed);
+        }
+    }
+
+    fn check(&self, lease: i64) -> Result<(), String> {
+        let Some(expired) = self.expired.get(&lease) else {
+            return Ok(());
+        };
+        let (ttl, renewed) = self.renewed[&lease];
+        if expired.since(renewed) + ttl / DRIFT_FRACTION + PRECISION < ttl {
+            return Err(format!(
+                "lease {lease} has expired at {expired:?}, but was renewed at {renewed:?}"
+            ));
+        }
+        Ok(())
     }
 }

@@ -8,11 +8,11 @@ use raftery_store::WriteResult;
 
 use super::scenario::Clients;
 use super::{BrokenProperty, World};
-use crate::clients::Write;
+use crate::clients::{Operation, PACKED_BYTES_MIN, Write};
 use crate::faults::micros;
 use crate::invariants::Observation;
 use crate::key::Key;
-use crate::member::{Input, Patient, Writer};
+use crate::member::{Input, Patient, Renewer, Writer};
 use crate::queue::Event;
 
 /// A client gives up after this many attempts, except in a cloud.
@@ -99,6 +99,14 @@ impl World<'_> {
     /// A client's write arrives.
     pub(super) fn propose(&mut self, id: MemberId, write: Write) -> Result<(), BrokenProperty> {
         self.print(format_args!("{id} proposes {write}"));
+        // The other half are proposed as commands, whose results the model knows exactly.
+        if let Operation::Renew(lease) = write.operation
+            && write.id.0.is_multiple_of(2)
+        {
+            let client = Patient(Renewer::Client(write));
+            let input = Input::Renew(self.local_time(id), vec![lease], client);
+            return self.turn(id, input).map(drop);
+        }
         let proposal = Proposal {
             data: write.encode(self.now, id).expect("commands always encode"),
             request: write.request().0,
@@ -107,6 +115,22 @@ impl World<'_> {
             client: Patient(Writer::Client(write)),
         };
         self.turn(id, Input::Propose(proposal)).map(drop)
+    }
+
+    /// Tells a client the time to live of the lease that it has renewed through the driver.
+    pub(super) fn answer_renewal(
+        &mut self,
+        write: Write,
+        ttl_s: u64,
+    ) -> Result<(), BrokenProperty> {
+        self.print(format_args!("{write} is answered with {ttl_s} s"));
+        self.clients.written(&write, ttl_s > 0, 0);
+        let (Operation::Renew(lease), 1..) = (write.operation, ttl_s) else {
+            return Ok(());
+        };
+        self.report.promised_renewals += 1;
+        let asked_at = write.asked_at;
+        (self.invariants).observe(&Observation::RenewalPromised { lease, asked_at })
     }
 
     /// No entry will answer a write. If it is certainly lost, its client tries again, up to a number of times.
@@ -187,8 +211,12 @@ impl World<'_> {
         let at = running.state.applied().index;
         let value = key.read(&running.state.store);
         let value = value.map_err(|error| ("reads", error.to_string()))?;
+        let packs = running.state.cluster.settings.cluster_version >= ClusterVersion::PACKS;
         let has_lapsed = running.raft().lease_until().is_some_and(|it| it <= now);
         self.faults().lapsed_leases += u64::from(has_lapsed);
+        let is_large = value.is_some_and(|id| id.value_bytes() >= PACKED_BYTES_MIN);
+        let is_counted = self.cloud.is_none() && !self.settings.is_upgraded_late;
+        self.report.packed_reads += u64::from(is_large && is_counted && packs);
         self.clients.read(key, value);
         self.on_call_ended(read.0);
         self.print(format_args!(

@@ -8,7 +8,7 @@ use raftery_state::{ApplyOptions, LogCut};
 use super::{BrokenProperty, World};
 use crate::faults::{FaultRates, happens, micros};
 use crate::invariants::{Observation, Promise};
-use crate::member::{Input, Patient, Simulated, Writer};
+use crate::member::{Input, Patient, Renewer, Simulated, Writer};
 use crate::network::Envelope;
 use crate::queue::Event;
 
@@ -73,7 +73,12 @@ impl World<'_> {
             Effect::SendSnapshot(to, term) => return self.send_snapshot(id, to, term),
             Effect::Fail(Patient(writer), error) => return self.fail(id, &writer, &error),
             Effect::ServeRead(Patient((read, key))) => return self.serve_read(id, read, key),
-            Effect::Renewed(Patient(holder), ttls) => return self.on_renewed(holder, ttls[0]),
+            Effect::Renewed(Patient(Renewer::Holder(number)), ttls) => {
+                return self.on_renewed(number, ttls[0]);
+            }
+            Effect::Renewed(Patient(Renewer::Client(write)), ttls) => {
+                return self.answer_renewal(write, ttls[0]);
+            }
             Effect::Status(status) => return self.publish_status(id, *status),
             Effect::Availability(availability) => {
                 self.print(format_args!("{id} is {availability:?}"));

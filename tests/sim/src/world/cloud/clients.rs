@@ -10,7 +10,7 @@ use crate::cloud::{Call, ELECTION_TIMEOUT, Holder, Step, Weather};
 use crate::faults::around;
 use crate::invariants::Observation;
 use crate::key::Key;
-use crate::member::{Input, Patient};
+use crate::member::{Input, Patient, Renewer};
 use crate::queue::Event;
 use crate::world::{BrokenProperty, World};
 
@@ -194,7 +194,10 @@ impl World<'_> {
                 self.cloud().holders[number].member = MemberId(member.0 % size + 1);
             } else if is_due && !self.running(member).is_suspended() {
                 let arrived = self.local_time(member);
-                self.turn(member, Input::Renew(arrived, vec![lease], Patient(number)))?;
+                self.turn(
+                    member,
+                    Input::Renew(arrived, vec![lease], Patient(Renewer::Holder(number))),
+                )?;
             }
         }
         Ok(())
