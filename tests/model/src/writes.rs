@@ -2,6 +2,9 @@
 //!
 //! Members 0 to 2 vote, and the last one is a learner. The log has one place, for which the leaders of all terms
 //! compete. Appends and announcements may arrive at any later time, and a crash loses what isn't synced.
+//!
+//! After the follower has answered its client, a read asks a leader for its commit index. The model `reads` checks
+//! how a leader is confirmed.
 
 use stateright::{Model, Property};
 
@@ -24,7 +27,7 @@ pub enum Condition {
     ReadsCover,
 }
 
-/// Has the properties "nothing is lost", "reads are current" and "a follower commits".
+/// Has the properties "nothing is lost", "reads are current", "a follower commits" and "a read is answered".
 #[derive(Debug)]
 pub struct WriteModel {
     /// The deliberate defect.
@@ -39,6 +42,8 @@ pub struct State {
     sent: [Option<(usize, bool)>; TERM_MAX as usize + 1],
     /// The entry that a follower has acknowledged to its client before the leader committed it.
     acknowledged: u8,
+    /// The entry that a later read has returned.
+    read: Option<u8>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
@@ -47,6 +52,8 @@ struct Member {
     leads: bool,
     entry: u8,
     synced: u8,
+    /// Whether this leader's commit index has reached the entry of its own term.
+    has_committed: bool,
 }
 
 impl WriteModel {
@@ -66,9 +73,13 @@ impl Model for WriteModel {
 
     fn actions(&self, state: &State, actions: &mut Vec<State>) {
         let mut step = |is_possible: bool, change: &dyn Fn(&mut State)| {
-            if is_possible {
+            if is_possible && state.read.is_none() {
                 let mut next = *state;
                 change(&mut next);
+                // A commit index counts only for the term in which its member leads.
+                for member in &mut next.members {
+                    member.has_committed &= member.leads && member.entry == member.term;
+                }
                 actions.push(next);
             }
         };
@@ -102,6 +113,24 @@ impl Model for WriteModel {
                     && self.holds(Condition::LeaderSynced, is_synced),
                 &|it| it.sent[at] = Some((id, true)),
             );
+            let others = || {
+                (0..VOTERS)
+                    .filter(|it| *it != id)
+                    .map(|it| state.members[it])
+            };
+            let is_replicated = own.synced == own.term && others().any(|it| it.synced == own.term);
+            step(own.leads && is_replicated, &|it| {
+                it.members[id].has_committed = true
+            });
+            // A leader commits the entries of earlier terms before it grants any read.
+            let is_committed = own.has_committed || own.entry < own.term;
+            let is_announced = state.sent[at] == Some((id, true));
+            let grants = own.leads
+                && others().any(|it| it.term == own.term)
+                && self.holds(Condition::ReadsCover, is_committed || !is_announced);
+            step(grants && state.acknowledged > 0, &|it| {
+                it.read = Some(if is_committed { own.entry } else { 0 });
+            });
             for (term, sent) in (0..).zip(state.sent) {
                 let Some((_, is_announced)) = sent.filter(|(leader, _)| *leader != id) else {
                     continue;
@@ -134,16 +163,10 @@ impl Model for WriteModel {
                     (it.members.iter()).filter(|m| m.leads && m.term >= it.acknowledged);
                 it.acknowledged == 0 || later.all(|leader| leader.entry == it.acknowledged)
             }),
-            // The model `reads` has the leaders of other terms.
-            Property::always("reads are current", |model: &Self, it: &State| {
-                let is_announced = matches!(it.sent[usize::from(it.acknowledged)], Some((_, true)));
-                let grants_without_entry = model.holds(Condition::ReadsCover, !is_announced);
-                !(grants_without_entry
-                    && it
-                        .members
-                        .iter()
-                        .any(|m| m.leads && m.term == it.acknowledged))
+            Property::always("reads are current", |_, it: &State| {
+                it.read.is_none_or(|entry| entry == it.acknowledged)
             }),
+            Property::sometimes("a read is answered", |_, it: &State| it.read.is_some()),
             Property::sometimes("a follower commits", |_, it: &State| it.acknowledged > 0),
         ]
     }
