@@ -12,7 +12,7 @@ set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 cd "$ROOT"
 copy=$CHECKOUT_CACHE/defects/tree
-crates=(backup/catalog node/behaviour node/driver node/raft node/state node/store node/wal operator/plan)
+crates=(backup/catalog node/behaviour node/driver node/raft node/state node/store node/wal node/watch operator/plan)
 
 # The copy is a Git repository whose index has the files without defects.
 copy_git() { GIT_CONFIG_GLOBAL=/dev/null git -C "$copy" "$@"; }

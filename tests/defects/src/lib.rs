@@ -142,6 +142,12 @@ defects! { node {
     ExpireRenewedLease,
     /// A leader renews leases without advancing the lease clock first.
     RenewAtOldTime,
+    /// A renewal is answered when it is proposed.
+    RenewBeforeCommit,
+    /// The alarm NOSPACE stays although the member has space again.
+    KeepAlarm,
+    /// A watcher whose stream has no room goes on after the events that it didn't get.
+    SkipEventsWithoutRoom,
     /// A write is applied although its user has lost the right since it was proposed.
     ApplyWithoutRight,
     /// Checkpoints and snapshots lack users and roles.

@@ -78,13 +78,10 @@ fn search(defect: Defect) -> Search {
         let options = Options {
             // Refused writes would only make the other defects rarer.
             has_users: matches!(defect, Defect::ApplyWithoutRight | Defect::ForgetUsers),
-            // The first seeds above show their defects only without them.
-            takes_shortcuts: matches!(
+            // These are rare, and their first seeds above show them only without the shortcuts.
+            takes_shortcuts: !matches!(
                 defect,
-                Defect::QuestionOfMinority
-                    | Defect::QuestionBeforeOwnCommit
-                    | Defect::ReadBelowAnnounced
-                    | Defect::CommitAnnouncedUnsynced
+                Defect::MixUpRate | Defect::RateOfStandstill | Defect::OverlookFullLinks
             ),
             ..Options::new(seed, EVENTS)
         };
