@@ -19,7 +19,6 @@ use raftery_raft::{Instant, LogId, MemberId, Raft, dispatch};
 use raftery_state::{ClusterVersion, CommandStreams, LeaseClock, LogRetention, Settings};
 
 use self::disk_space::DiskSpace;
-pub use self::disk_space::SpaceUser;
 use self::history::Trust;
 use self::ready::{Awaiting, Pending, Work};
 use crate::admission::Stragglers;

@@ -14,7 +14,6 @@ use raftery_state::{ClusterVersion, Leadership, Members, Settings};
 
 use crate::clients::{Clients, Proposal};
 use crate::divergence::{Divergence, Stamp};
-use crate::driver::SpaceUser;
 use crate::link::Refusal;
 use crate::reports::{FollowerReport, Note};
 
@@ -134,6 +133,17 @@ pub enum Input<C: Clients> {
     SettingsChanged(Settings),
     /// The verdicts of another window are applied.
     ScoresChanged(BTreeMap<raftery_behaviour::MemberId, Score>),
+}
+
+/// The kinds of demand for space on a member's disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SpaceUser {
+    /// The next segment of the log.
+    Log,
+    /// The entries that the store has applied.
+    Store,
+    /// The reserve for operations that free space.
+    Reserve,
 }
 
 /// The immediate result of an input. Everything else follows as an [`Effect`](crate::Effect).

@@ -37,9 +37,9 @@ pub use self::clients::{
     Clients, Proposal, RETRY_AFTER, Waiter, WriteError, request_timeout, write_deadline,
 };
 pub use self::divergence::{Divergence, Stamp};
-pub use self::driver::{Driver, DriverConfig, DriverParts, Facts, SpaceUser};
+pub use self::driver::{Driver, DriverConfig, DriverParts, Facts};
 pub use self::effect::{Committed, Effect, Observed};
-pub use self::input::{Input, InputKind, Response};
+pub use self::input::{Input, InputKind, Response, SpaceUser};
 pub use self::link::{Lane, Liveness, Outgoing, PING_INTERVAL, Refusal};
 pub use self::reports::{FollowerReport, Note, Service, VerdictNotice};
 pub use self::successors::followers;

@@ -8,17 +8,7 @@ use tracing::{debug, info, warn};
 use super::Driver;
 use crate::clients::Clients;
 use crate::effect::Effect;
-
-/// The kinds of demand for space on a member's disk.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum SpaceUser {
-    /// The next segment of the log.
-    Log,
-    /// The entries that the store has applied.
-    Store,
-    /// The reserve for operations that free space.
-    Reserve,
-}
+use crate::input::SpaceUser;
 
 /// Which members' disks have space, as far as this member knows.
 #[derive(Debug)]
