@@ -281,8 +281,9 @@ impl Report {
 
     /// Returns the kinds of input that no driver got. Over many runs, there should be none.
     pub fn missing_inputs(&self) -> impl Iterator<Item = InputKind> {
-        // A stored proof of a diverged history needs a disk that has gone back. Here it would be a false alarm.
-        let kinds = (self.inputs.kinds()).filter(|(kind, _)| *kind != InputKind::Quarantine);
+        // These come from disks that go back, which these runs don't have.
+        let needs_rollback = [InputKind::Quarantine, InputKind::RollbackClaimed];
+        let kinds = (self.inputs.kinds()).filter(move |(kind, _)| !needs_rollback.contains(kind));
         kinds.filter(|(_, count)| *count == 0).map(|(kind, _)| kind)
     }
 }
