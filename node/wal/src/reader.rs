@@ -1,8 +1,9 @@
 //! Reading old entries from the log's files while the writer is running.
 //!
-//! A segment may contain entries that later ones replaced. Index and term together identify an
-//! entry (the Log Matching Property, §3.5 of Ongaro's thesis), so the reader returns only entries
-//! with the requested term. If a segment's file is reused during a read, its old frames stay valid
+//! A segment may contain entries that later ones replaced, so the reader returns only entries with
+//! the requested term. After volumes were restored, even an entry with the same term and index can
+//! replace another one. So the reader looks ahead until its entries were committed, and returns the
+//! last version of each. If a segment's file is reused during a read, its old frames stay valid
 //! for the reader until they are overwritten. So the reader returns the right entries or none.
 
 use std::fmt;
@@ -81,7 +82,7 @@ impl<F: Fs> LogReader<F> {
                 }
                 continue;
             }
-            if let Some(entry) = frame.entry
+            if let Some(entry) = frame.entry.and_then(|it| replace(&mut entries, it))
                 && entry.id.index == cursor.next
                 && entry.id.term == wanted.last.term
             {
@@ -95,8 +96,47 @@ impl<F: Fs> LogReader<F> {
             cursor.offset = frame.next;
             cursor.sequence = Some(frame.sequence);
         }
+        self.look_ahead(&cursor, &mut entries)?;
+        // Replacements may be larger.
+        let mut bytes = 0;
+        let fitting = entries.iter().take_while(|entry| {
+            bytes += entry.payload.len();
+            bytes <= bytes_max
+        });
+        entries.truncate(fitting.count().max(1));
         self.cursor = (!entries.is_empty()).then_some(cursor);
         Ok(entries)
+    }
+
+    /// Replaces `entries` by the versions that were written after the position `from`.
+    fn look_ahead(&self, from: &Cursor<F>, entries: &mut [Entry]) -> Result<(), WalError> {
+        let Some(last) = entries.last().map(|entry| entry.id.index) else {
+            return Ok(());
+        };
+        let (mut number, mut position) = (from.segment.number, (from.offset, from.sequence));
+        // A batch precedes its entries, so the search ends at the state after the one that commits them.
+        let mut is_committed = false;
+        while let Some(segment) = open(&self.fs, &self.dir, number)? {
+            let mut cursor = Cursor::new(segment, last);
+            (cursor.offset, cursor.sequence) = position;
+            loop {
+                let Some(frame) = cursor.read_frame()? else {
+                    return Ok(());
+                };
+                match (frame.commit, frame.entry) {
+                    (Some(_), _) if is_committed => return Ok(()),
+                    (Some(commit), _) => is_committed = commit >= last,
+                    (None, Some(entry)) => _ = replace(entries, entry),
+                    (None, None) => {}
+                }
+                if frame.kind == FrameKind::End {
+                    break;
+                }
+                (cursor.offset, cursor.sequence) = (frame.next, Some(frame.sequence));
+            }
+            (number, position) = (number + 1, (DATA_START, None));
+        }
+        Ok(())
     }
 
     /// Finds the newest segment that began before the log reached `index`. The entry is in this
@@ -116,6 +156,19 @@ impl<F: Fs> LogReader<F> {
             }
         }
         Ok(None)
+    }
+}
+
+/// Puts `entry` in the place of the one that has its ID. Returns it if the consecutive `entries` have none.
+fn replace(entries: &mut [Entry], entry: Entry) -> Option<Entry> {
+    let first = entries.first().map(|first| first.id.index.0);
+    let place = first.and_then(|first| usize::try_from(entry.id.index.0.checked_sub(first)?).ok());
+    match place.and_then(|place| entries.get_mut(place)) {
+        Some(old) if old.id == entry.id => {
+            *old = entry;
+            None
+        }
+        Some(_) | None => Some(entry),
     }
 }
 
@@ -153,6 +206,8 @@ struct FrameInfo {
     entry: Option<Entry>,
     /// In a seal: the log's last index when the seal was written.
     log_ends: Option<LogIndex>,
+    /// In a batch or a seal: the commit index.
+    commit: Option<LogIndex>,
 }
 
 impl<F: Fs> Cursor<F> {
@@ -202,7 +257,8 @@ impl<F: Fs> Cursor<F> {
         Ok(frame.map(|frame| {
             let is_entry = frame.kind == FrameKind::Entry;
             let is_seal = frame.kind == FrameKind::Seal;
-            let state = is_seal.then(|| LogState::decode(frame.payload)).flatten();
+            let has_state = is_seal || frame.kind == FrameKind::Batch;
+            let state = has_state.then(|| LogState::decode(frame.payload)).flatten();
             FrameInfo {
                 kind: frame.kind,
                 sequence: frame.sequence,
@@ -210,7 +266,8 @@ impl<F: Fs> Cursor<F> {
                 entry: is_entry
                     .then(|| entry::decode(frame.payload).ok())
                     .flatten(),
-                log_ends: state.map(|state| state.last.index),
+                log_ends: state.filter(|_| is_seal).map(|state| state.last.index),
+                commit: state.map(|state| state.hard_state.commit),
             }
         }))
     }

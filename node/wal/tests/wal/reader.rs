@@ -33,18 +33,18 @@ fn read_behind(
     }
 }
 
-/// A log in which later leaders replaced entries, within a segment and across segments.
+/// A log in which other leaders replaced entries, within a segment and across segments. Some had the same term.
 fn with_replaced_entries(fs: &MemFs) -> (Wal<MemFs>, Vec<Entry>) {
     let mut wal = create(fs).unwrap();
     let mut log = crate::common::initial_entries();
     let mut rng = fastrand::Rng::with_seed(7);
-    let (mut term, mut seq) = (1, 0);
+    let (mut term, mut seq, mut commit) = (1, 0, 1);
     while log.len() < 300 {
         let mut first = log.len() as u64 + 1;
         if rng.u8(0..6) == 0 {
-            term += 1;
+            term += u64::from(rng.u8(0..3) > 0);
             first -= rng.u64(0..first.min(20));
-            first = first.max(2);
+            first = first.max(commit + 1);
         }
         let entries: Vec<_> = (first..first + rng.u64(1..5))
             .map(|index| data(term, index, rng.usize(1..900)))
@@ -52,7 +52,9 @@ fn with_replaced_entries(fs: &MemFs) -> (Wal<MemFs>, Vec<Entry>) {
         log.truncate(usize::try_from(first - 1).unwrap());
         log.extend(entries.iter().cloned());
         seq += 1;
-        wal.append(&batch(seq, hard_state(term, 0), entries))
+        let lag = if rng.u8(0..10) == 0 { 0 } else { 20 };
+        commit = commit.max((log.len() as u64).saturating_sub(lag));
+        wal.append(&batch(seq, hard_state(term, commit), entries))
             .unwrap();
         if rng.bool() {
             wal.sync().unwrap();
