@@ -7,9 +7,7 @@ use raftery_config::{ClusterStart, NodeConfig, ShedClients};
 use raftery_driver::{Driver, DriverConfig, DriverParts, Input, request_timeout};
 use raftery_export::{ExportSettings, MongodbTls};
 use raftery_fs::RealFs;
-use raftery_raft::{
-    HardState, LogId, LogIndex, PROMISE_MAX, Raft, RaftConfig, RecoveredState, Status,
-};
+use raftery_raft::{HardState, LogIndex, PROMISE_MAX, Raft, RaftConfig, RecoveredState, Status};
 use raftery_state::{ClusterVersion, LogRetention, StateError};
 use raftery_store::StoreOptions;
 use raftery_wal::{Wal, WalError, WalEvent, WalOptions, WalWriter};
@@ -148,7 +146,7 @@ impl OpenedData {
         let dropped = recovered.base.index.0;
         let mut state =
             State::open_reaching(RealFs, &config.data_dir, options, version_max, dropped)?;
-        let recovered = align_log_with_state(&mut wal, recovered, state.applied())?;
+        let recovered = align_log_with_state(&mut wal, recovered, &state)?;
         let membership = state.cluster.membership.clone();
         let log = begin_lineage_if_forced(config, wal, recovered, membership)?;
         if config.force_new_cluster {
@@ -502,15 +500,15 @@ fn start_export(
     Some(export::start(settings, raft, proposer, state, applied))
 }
 
-/// If the log ends before the last applied entry, restarts the log after that entry. Applied entries are
+/// If the log lacks the last applied entry, restarts the log after that entry. Applied entries are
 /// committed, so this is safe, just as after installing a snapshot. It is needed if a crash destroyed
-/// the end of the log, or if the node crashed after installing a snapshot and before the log was cut.
+/// the end of the log, or if the node crashed before the log had recorded a snapshot or replaced entries.
 fn align_log_with_state(
     wal: &mut Wal<RealFs>,
     recovered: raftery_wal::RecoveredState,
-    applied: LogId,
+    state: &State,
 ) -> Result<raftery_wal::RecoveredState, StartError> {
-    let base = recovered.base;
+    let (base, applied) = (recovered.base, state.applied());
     if applied.index < base.index {
         return Err(StartError::StateBehindLog { applied, base });
     }
@@ -519,10 +517,11 @@ fn align_log_with_state(
         None => Some(base),
         Some(place) => recovered.entries.get(place).map(|entry| entry.id),
     };
-    if at == Some(applied) {
+    let mark = state.cluster.leaderships.last();
+    if at == Some(applied) && !mark.is_some_and(|it| it.is_contradicted_by(&recovered.entries)) {
         return Ok(recovered);
     }
-    warn!(%applied, "log ends before the last applied entry; restarting the log after that entry");
+    warn!(%applied, "log lacks the last applied entry; restarting the log after that entry");
     let old = recovered.hard_state;
     let hard_state = HardState {
         // If the log has lost the term of the applied entry, the member can't have voted in that term:

@@ -45,6 +45,16 @@ impl Leadership {
         }
     }
 
+    /// Returns true if the consecutive `entries` have another entry in the place of this mark.
+    ///
+    /// The store can become durable before the log. After a crash, the log may then still contain the entries of
+    /// another leader of the same term, although the state has applied those that replaced them.
+    #[must_use]
+    pub fn is_contradicted_by(self, entries: &[Entry]) -> bool {
+        let place = entries.binary_search_by_key(&self.index, |entry| entry.id.index.0);
+        place.is_ok_and(|place| Self::of(&entries[place]) != Some(self))
+    }
+
     /// Returns the term and the index of the entry.
     #[must_use]
     pub fn at(self) -> LogId {
@@ -84,6 +94,26 @@ mod tests {
             assert_eq!(of(Command::MarkLeadership { id }), Some(expected));
         }
         assert_eq!(of(Command::OpenCluster), None);
+    }
+
+    #[test]
+    fn only_another_entry_at_its_index_contradicts_a_mark() {
+        let data = command::encode(NO_CLIENT, &Command::MarkLeadership { id: 1 }).unwrap();
+        let log = [(7, Payload::Data(data)), (8, Payload::Blank)];
+        let log = log.map(|(index, payload)| Entry {
+            id: at(index),
+            payload,
+        });
+        for (index, id, expected) in [
+            (6, 2, false),
+            (7, 1, false),
+            (7, 2, true),
+            (8, 1, true),
+            (9, 2, false),
+        ] {
+            let mark = Leadership::new(at(index), id);
+            assert_eq!(mark.is_contradicted_by(&log), expected, "{mark:?}");
+        }
     }
 
     #[test]

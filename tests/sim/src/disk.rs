@@ -215,7 +215,7 @@ impl Disk {
             ));
         }
         self.expected.applied = applied;
-        let (found, is_rebased) = self.align_log_with_state(&mut wal, found, applied)?;
+        let (found, is_rebased) = self.align_log_with_state(&mut wal, found, &state)?;
         let repair_until = wal.repair_until();
         self.is_damaged = false;
         self.is_repairing = repair_until.is_some();
@@ -242,14 +242,17 @@ impl Disk {
         &mut self,
         wal: &mut Wal<MemFs>,
         recovered: raftery_wal::RecoveredState,
-        applied: LogId,
+        state: &State<MemFs>,
     ) -> Result<(raftery_wal::RecoveredState, bool), DiskError> {
-        let base = recovered.base;
+        let (base, applied) = (recovered.base, state.applied());
         if applied.index < base.index {
             return Err(DiskError::StateBehindLog { base, applied });
         }
         let found = recovered.hard_state;
-        if contents(found, base, &recovered.entries).holds(applied) {
+        let mark = state.cluster.leaderships.last();
+        if contents(found, base, &recovered.entries).holds(applied)
+            && !mark.is_some_and(|it| it.is_contradicted_by(&recovered.entries))
+        {
             return Ok((recovered, false));
         }
         let hard_state = HardState {
