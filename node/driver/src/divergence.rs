@@ -98,7 +98,10 @@ impl<'a> History<'a> {
     /// Returns true if neither history can be the beginning of the other.
     fn contradicts(self, other: Self) -> bool {
         let is_out_of_order = |a: LogId, b: LogId| a.index <= b.index && a.term > b.term;
-        self.lacks_a_mark_of(other)
+        // A history has only one mark for each term.
+        let are_rivals = |a: &Leadership, b: &Leadership| a.at().term == b.at().term && a != b;
+        (self.marks.iter()).any(|own| other.marks.iter().any(|it| are_rivals(own, it)))
+            || self.lacks_a_mark_of(other)
             || other.lacks_a_mark_of(self)
             || self.entries().any(|own| {
                 (other.entries()).any(|it| is_out_of_order(own, it) || is_out_of_order(it, own))
@@ -265,7 +268,7 @@ impl Marks {
             || (theirs.end.index <= own.end.index && has_other_term(raft, theirs.end))
     }
 
-    /// Looks for terms in which this log has the entries of another leader than the one that wrote `marks`.
+    /// Looks for places at which this log has other entries than `marks`, although Raft would keep them.
     fn compare_marks(
         &self,
         raft: &Raft,
@@ -278,7 +281,10 @@ impl Marks {
             if own == Some(&theirs) {
                 return None;
             }
-            let is_taken = at.index >= self.from && raft.term_at(at.index) == Some(at.term);
+            // Raft trusts every entry in the place of a compacted one.
+            let is_committed = at.index <= self.commit.index;
+            let is_taken =
+                at.index >= self.from && (is_committed || raft.term_at(at.index) == Some(at.term));
             let foreign = [own.map(|own| own.at().index), is_taken.then_some(at.index)];
             Some((foreign.into_iter().flatten().min()?, at))
         });

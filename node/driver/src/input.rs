@@ -155,7 +155,7 @@ pub enum Response {
     Accepted {
         /// The last entry of the log, if this member leads.
         leader_log_end: Option<LogId>,
-        /// The stamp of the last committed entry. A quarantined member has none.
+        /// The stamp of the last committed entry. Learners and quarantined members have none.
         committed: Option<Stamp>,
     },
     /// Enough peers confirm that this member was removed. The process should exit.

@@ -8,8 +8,8 @@
 //! - A peer that was restarted too only knows its own log. While it is connected, this member supports no candidate
 //!   that lacks the peer's committed entries. So if all volumes were restored, the newest copy wins.
 //!
-//! Unless a peer vouches for it, the member waits a moment for all voters to answer. Everything here ends when it
-//! knows a leader.
+//! Unless a peer vouches for it or it knows a leader, the member waits a moment for all voters to answer. Everything
+//! here ends when it has caught up with a leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -39,7 +39,7 @@ impl Inquiry {
         }
     }
 
-    pub(crate) fn on_vouched(&mut self) {
+    pub(crate) fn stop_waiting(&mut self) {
         self.waits_until = None;
     }
 

@@ -156,6 +156,29 @@ fn no_append_is_accepted_on_top_of_other_entries() {
 }
 
 #[test]
+fn a_mark_in_the_place_of_a_compacted_entry_is_not_acknowledged() {
+    let (mut own, leader) = (
+        member(&[(2, 20, 9)], 9),
+        member(&[(2, 20, 2), (3, 30, 1)], 2),
+    );
+    let (now, last) = (Instant::default(), own.raft.commit());
+    while own.raft.take_ready().is_some() {}
+    own.raft.on_applied(now, last);
+    assert_eq!(own.raft.compact(now, last).index, last);
+    assert_eq!(
+        own.compare(&leader.append(2), &leader),
+        Comparison::Contradicts
+    );
+}
+
+#[test]
+fn a_later_mark_of_the_same_term_contradicts_a_short_history() {
+    let own = member(&[(2, 20, 2), (3, 30, 1)], 3);
+    let peer = member(&[(2, 20, 5), (3, 31, 1)], 6);
+    assert!(own.marks.contradicts(&own.raft, &peer.marks.committed()));
+}
+
+#[test]
 fn a_leader_without_stamps_is_compared_by_its_terms() {
     let (own, leader) = (
         member(&[(2, 20, 5)], 5),

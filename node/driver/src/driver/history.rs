@@ -84,15 +84,17 @@ impl<C: Clients> Driver<C> {
                 let evidence = DiskRollback::LostCommitted { held, last };
                 self.raft.on_rolled_back(now, evidence);
             }
-            (Some(_), Some(inquiry)) => inquiry.on_vouched(),
+            (Some(_), Some(inquiry)) => inquiry.stop_waiting(),
             (Some(_), None) | (None, _) => {}
         }
     }
 
-    /// Returns the stamp for a peer that opens a data stream. A quarantined member has none.
+    /// Returns the stamp for a peer that opens a data stream. A quarantined member has none. Neither has a learner:
+    /// if its volume is the newest copy, no candidate could ever reach its entries.
     pub(super) fn committed_stamp(&mut self) -> Option<Stamp> {
         self.work.marks.update(&self.raft);
-        (self.trust.divergence.is_none()).then(|| self.work.marks.committed())
+        let is_voter = self.raft.membership().is_voter(self.work.me);
+        (is_voter && self.trust.divergence.is_none()).then(|| self.work.marks.committed())
     }
 
     /// Called before [`Driver::on_connected`], with the peer's result of [`Driver::committed_stamp`].
@@ -141,7 +143,12 @@ impl<C: Clients> Driver<C> {
         let Some(inquiry) = &mut self.trust.inquiry else {
             return true;
         };
-        let floor = if self.raft.known_leader().is_some() {
+        let has_leader = self.raft.known_leader().is_some();
+        if has_leader {
+            inquiry.stop_waiting();
+        }
+        // If the leader fails earlier, this member's log may still be an old one.
+        let floor = if has_leader && self.raft.commit_id().term == self.raft.term() {
             self.trust.inquiry = None;
             Some(LogId::default())
         } else {
@@ -181,7 +188,7 @@ impl<C: Clients> Driver<C> {
             message.body,
             MessageBody::PreVote { .. } | MessageBody::Vote { .. }
         );
-        // A leader that was heard in this turn ends the inquiry, too.
+        // A leader that was heard in this turn ends the wait, too.
         let is_waiting = !self.continue_inquiry(now);
         if self.trust.divergence.is_some() || (is_candidate && is_waiting) {
             return Ok(());
@@ -248,3 +255,6 @@ impl<C: Clients> Driver<C> {
         false
     }
 }
+
+#[cfg(test)]
+mod history_test;

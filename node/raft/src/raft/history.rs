@@ -76,6 +76,7 @@ impl Raft {
     /// Forgets the leader, and never votes or campaigns again.
     pub fn withdraw(&mut self, now: Instant) {
         self.set_vote_floor(now, LogId::UNREACHABLE);
+        self.unanswered_vote = None;
         self.become_follower(self.term, None);
     }
 }

@@ -126,7 +126,8 @@ impl PeerStreams {
                     start: Some(proto::Start { boot, id }),
                     leader_log_end: log_end.map(codec::encode_log_id),
                     committed: committed.map(codec::encode_stamp),
-                    witnessed: committed.and(self.witness.recall(from)),
+                    witnessed: (self.witness.recall(from))
+                        .filter(|_| self.shared.divergence().is_none()),
                     ..self.check_disk(&hello)
                 }
             }

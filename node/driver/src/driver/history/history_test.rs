@@ -1,0 +1,135 @@
+use std::time::Duration;
+
+use bytes::Bytes;
+use raftery_raft::{
+    ConfChange, HardState, Heartbeat, Membership, PROMISE_MAX, PersistSeq, Raft, RaftConfig,
+    RecoveredState, Term,
+};
+use raftery_state::LogRetention;
+
+use super::*;
+use crate::{DriverConfig, DriverParts, Facts, Input, Outgoing, Waiter};
+
+#[derive(Debug)]
+struct Nobody;
+
+impl Waiter for Nobody {
+    fn is_waiting(&self) -> bool {
+        false
+    }
+}
+
+impl Clients for Nobody {
+    type Writer = Self;
+    type Reader = Self;
+    type Renewer = Self;
+}
+
+fn at(index: u64) -> LogId {
+    let (term, index) = (Term(2), LogIndex(index));
+    LogId { term, index }
+}
+
+/// Returns a member whose log ends at index 2. The voters are the members 1 to 3.
+fn start(id: u64) -> Driver<Nobody> {
+    let (heartbeat_interval, election_timeout) =
+        (Duration::from_millis(100), Duration::from_secs(1));
+    let members = (1..=3).map(|id| (MemberId(id), Bytes::new())).collect();
+    let mut membership = Membership::default();
+    membership.apply_conf_change(LogIndex(1), &ConfChange::Bootstrap { members });
+    let config = RaftConfig {
+        id: MemberId(id),
+        heartbeat_interval,
+        election_timeout,
+        promise_max: PROMISE_MAX,
+        lease_reads: false,
+        seed: 1,
+    };
+    let recovered = RecoveredState {
+        hard_state: HardState {
+            term: Term(2),
+            ..HardState::default()
+        },
+        base: at(2),
+        applied: LogIndex(2),
+        membership,
+        ..RecoveredState::default()
+    };
+    let parts = DriverParts {
+        raft: Raft::new(Instant::default(), config, recovered),
+        retention: LogRetention::default(),
+        applied: at(2),
+        lease_clock_ms: 0,
+        first_renewal: 1,
+    };
+    let config = DriverConfig {
+        heartbeat_interval,
+        election_timeout,
+        adaptive_timers: false,
+    };
+    Driver::new(Instant::default(), config, parts)
+}
+
+fn message(from: u64, term: u64, body: MessageBody) -> Input<Nobody> {
+    Input::Message(PeerMessage {
+        from: MemberId(from),
+        to: MemberId(1),
+        term: Term(term),
+        body,
+    })
+}
+
+/// Runs a turn at this second. Returns true if the member grants a vote or a PreVote.
+fn grants(driver: &mut Driver<Nobody>, second: u64, input: Input<Nobody>) -> bool {
+    let (now, mut effects) = (Instant(Duration::from_secs(second)), Vec::new());
+    let facts = Facts {
+        wall_clock_ms: 0,
+        cluster_version: ClusterVersion::HIGHEST,
+        first_lease_deadline_ms: None,
+        is_receiving_snapshot: false,
+    };
+    driver.step(now, input);
+    driver.end_turn(now, facts);
+    driver.take_effects(&mut effects);
+    effects.iter().any(|effect| {
+        matches!(effect, Effect::Send(_, Outgoing::Raft(message, _)) if matches!(
+            message.body,
+            MessageBody::PreVoteResponse { granted: true } | MessageBody::VoteResponse { granted: true }
+        ))
+    })
+}
+
+#[test]
+fn a_leader_that_fails_early_lets_no_old_candidate_win() {
+    let (mut driver, mark) = (start(1), None);
+    for input in [
+        Input::Restarted,
+        Input::PeerCommitted(MemberId(2), Stamp { at: at(9), mark }),
+        message(2, 3, MessageBody::Heartbeat(Heartbeat::default())),
+    ] {
+        grants(&mut driver, 0, input);
+    }
+    let asks = |index| message(3, 4, MessageBody::PreVote { last: at(index) });
+    assert!(!grants(&mut driver, 3, asks(8)));
+    assert!(grants(&mut driver, 3, asks(9)));
+}
+
+#[test]
+fn only_a_voter_demands_its_entries_of_candidates() {
+    assert_eq!(start(1).committed_stamp().map(|it| it.at), Some(at(2)));
+    assert_eq!(start(4).committed_stamp(), None);
+}
+
+#[test]
+fn a_quarantine_cancels_a_vote_that_waits_for_the_disk() {
+    for is_quarantined in [false, true] {
+        let (mut driver, last, transfer) = (start(1), at(2), None);
+        let vote = message(2, 3, MessageBody::Vote { last, transfer });
+        assert!(!grants(&mut driver, 3, vote));
+        if is_quarantined {
+            grants(&mut driver, 3, Input::Quarantine(Divergence::default()));
+        }
+        let durable = Input::Durable(PersistSeq(1), Duration::ZERO);
+        assert_eq!(grants(&mut driver, 3, durable), !is_quarantined);
+    }
+}
