@@ -58,6 +58,12 @@ simulator() {
   tail -n 20 "$STEP_LOG"
 }
 
+# Searches new seeds in which disks go back to volume snapshots, for an hour or for FOR=seconds.
+lies() {
+  LIES=1 FOR=${FOR:-3600} step "simulator, restored volumes" hack/sim.sh
+  tail -n 40 "$STEP_LOG"
+}
+
 # Simulates 1,000 hours of sound clusters, or HOURS, in which no member may be blamed.
 sound-hours() {
   step "simulator, hours of sound clusters" "$(hack/build.sh sim)/sim" --hours "${HOURS:-1000}"

@@ -1,6 +1,8 @@
 //! A member's disk: the real log and the real state on an in-memory file system. Writes to the log
 //! are queued, and a sync takes simulated time.
 
+mod lies;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 

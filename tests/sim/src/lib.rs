@@ -52,6 +52,7 @@ pub mod hours;
 mod inputs;
 mod invariants;
 mod key;
+pub mod lies;
 mod member;
 mod model;
 mod network;

@@ -1,5 +1,8 @@
 //! Searches for seeds that violate a property, or repeats a run and prints its events.
 
+#[path = "sim/lies.rs"]
+mod lies;
+
 use std::io::{BufWriter, Write};
 use std::process::ExitCode;
 use std::sync::Mutex;
@@ -18,6 +21,7 @@ Searches for seeds that violate a property, or repeats a run and prints its even
   sim --seeds 10000 --from 1   the given seeds
   sim --seed 17                one seed, printing each event (--quiet: only the result)
   sim --hours 1000 [--from 1]  hours of sound clusters, in which no member may be blamed
+  sim --lies [OPTIONS]         disks go back to volume snapshots; takes the first three forms' options
 
 Seeds from 1000000000000000 on run in a cloud, with slow links and greedy clients. A search
 for new seeds spends half of its time on those.
@@ -59,6 +63,16 @@ fn main() -> ExitCode {
         let value = words.get(place + 1).and_then(|word| word.parse().ok());
         Some(value.unwrap_or_else(|| panic!("{name} requires a number")))
     };
+    if words.iter().any(|word| word == "--lies") {
+        return match number("--seed") {
+            Some(seed) => lies::repeat(seed),
+            None => lies::search(
+                number("--from").unwrap_or_else(new_seed),
+                number("--seeds"),
+                Duration::from_secs(number("--seconds").unwrap_or(180)),
+            ),
+        };
+    }
     let events = number("--events").unwrap_or(10_000);
     if let Some(seed) = number("--seed") {
         return repeat(

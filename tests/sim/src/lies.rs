@@ -1,0 +1,276 @@
+//! Runs in which disks go back to volume snapshots that were taken while the members were running.
+//!
+//! Raft's own invariants don't hold here: a term can have two leaders, and committed entries can get lost. So these
+//! runs record every history that any member commits in a tree (`history`), and check what the driver promises in
+//! spite of that (`properties`). Members run the product's driver, Raft, write-ahead log and state, as in the other
+//! runs. Their connections begin with the server's handshake, because that carries the evidence of a rollback.
+//!
+//! A run begins with ordinary faults, during which volumes are copied. Up to three restores follow (`restores`).
+//! After each one, all faults end, and every member must either follow the leader or be quarantined. Some runs end
+//! with bit rot in the stores (`rot`).
+//!
+//! `sim --lies --seed 17` repeats a run and prints each event.
+
+mod effects;
+mod history;
+mod links;
+mod member;
+mod properties;
+mod restores;
+mod rot;
+mod tally;
+
+use std::collections::BTreeSet;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Duration;
+
+use fastrand::Rng;
+use raftery_driver::{Input, Proposal};
+use raftery_raft::{Entry, Instant, MemberId};
+use raftery_state::LogRetentionOptions;
+use raftery_state::command::{self, ClientRequestId, Command};
+use raftery_store::{PutOp, WriteOp};
+
+use self::history::{Histories, value_of};
+use self::links::LinkEvent;
+use self::member::{Call, Member};
+use self::properties::Promises;
+pub use self::tally::{Occurrence, Tally};
+use crate::clients::WriteId;
+use crate::faults::{around, micros};
+use crate::key::Key;
+use crate::member::Patient;
+use crate::queue::Queue;
+use crate::trace::Trace;
+use crate::{Listener, NO_PANIC, Violation};
+
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(50);
+const ELECTION_TIMEOUT: Duration = Duration::from_millis(300);
+/// The mean time between the requests of clients.
+const REQUEST_EVERY: Duration = Duration::from_millis(30);
+
+/// The violated property, and a description of the violation.
+type Checked<T = ()> = Result<T, (&'static str, String)>;
+
+/// Runs one seed, and passes a description of each event to `listener`.
+///
+/// # Errors
+/// Returns the first violated property. A panic of the code under test counts as a violation.
+pub fn run(seed: u64, listener: Option<Listener<'_>>) -> Result<Tally, Violation> {
+    let mut cluster = Cluster::new(seed, Trace(listener));
+    let result = catch_unwind(AssertUnwindSafe(|| cluster.run_phases()));
+    let result = result.unwrap_or_else(|panic| {
+        let text = panic.downcast_ref::<String>().map(String::as_str);
+        let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
+        Err((NO_PANIC, text.unwrap_or_default().to_owned()))
+    });
+    match result {
+        Ok(()) => Ok(cluster.tally),
+        Err((property, what)) => Err(Violation {
+            seed,
+            event: cluster.events,
+            elapsed: cluster.now.0,
+            property,
+            what,
+        }),
+    }
+}
+
+enum Event {
+    /// A client sends a request to a random member.
+    Request,
+    /// Ends a call of [`Cluster::run_until`].
+    Deadline,
+    /// Something happens in the process with this number, unless it has ended.
+    At(usize, u64, ProcessEvent),
+}
+
+enum ProcessEvent {
+    Turn,
+    Synced(Duration),
+    Seal,
+    Apply,
+    Maintain,
+    Install,
+    OldEntries(MemberId, Vec<Entry>),
+    StoreQuarantine,
+    Crash,
+    CheckRollbackNoticed,
+    Link(LinkEvent),
+}
+
+/// Members are numbered from 0.
+struct Cluster<'a> {
+    rng: Rng,
+    trace: Trace<'a>,
+    now: Instant,
+    queue: Queue<Event>,
+    events: u64,
+    members: Vec<Member>,
+    /// The pairs of members that can't reach each other, the lower number first.
+    cuts: BTreeSet<(usize, usize)>,
+    retention: LogRetentionOptions,
+    /// The last number that was given to a process, a stream or a write.
+    number: u64,
+    /// Whether members may crash by themselves, at the moment at which it does the most harm.
+    has_ambushes: bool,
+    histories: Histories,
+    promises: Promises,
+    tally: Tally,
+}
+
+fn id(member: usize) -> MemberId {
+    MemberId(member as u64 + 1)
+}
+
+fn number(id: MemberId) -> usize {
+    id.0 as usize - 1
+}
+
+impl<'a> Cluster<'a> {
+    fn new(seed: u64, trace: Trace<'a>) -> Self {
+        let mut rng = Rng::with_seed(seed);
+        // With the small limits, a member that has missed a second needs a snapshot.
+        let on_disk_max = if rng.bool() { 2 << 10 } else { 64 << 10 };
+        let retention = LogRetentionOptions {
+            spare_in_memory_bytes: rng.u64(0..2 << 10),
+            lagging_bytes_max: rng.u64(0..4 << 10),
+            spare_on_disk_bytes: rng.u64(0..on_disk_max),
+            free_bytes_min: 0,
+            block_bytes: rng.u64(0..1 << 10),
+            lagging_member_timeout: ELECTION_TIMEOUT,
+        };
+        Self {
+            rng,
+            trace,
+            now: Instant::default(),
+            queue: Queue::default(),
+            events: 0,
+            members: Vec::new(),
+            cuts: BTreeSet::new(),
+            retention,
+            number: 0,
+            has_ambushes: false,
+            histories: Histories::default(),
+            promises: Promises::default(),
+            tally: Tally::default(),
+        }
+    }
+
+    /// Handles events until `is_done` returns true, but for at most `limit`. Returns its last result.
+    fn run_until(&mut self, limit: Duration, is_done: impl Fn(&Self) -> bool) -> Checked<bool> {
+        let end = self.now + limit;
+        self.queue.put(end, Event::Deadline);
+        while !is_done(self) {
+            if self.now >= end {
+                return Ok(false);
+            }
+            let (at, event) = self.queue.next().expect("the deadline is queued");
+            (self.now, self.events) = (at, self.events + 1);
+            match event {
+                Event::Request => self.send_request()?,
+                Event::At(at, process, event) if self.members[at].is_process(process) => {
+                    let result = self.handle(at, event);
+                    self.tolerate_rot(at, result)?;
+                }
+                Event::At(..) | Event::Deadline => {}
+            }
+        }
+        Ok(true)
+    }
+
+    /// Handles events for a random time between these numbers of milliseconds.
+    fn run_for(&mut self, from_ms: u64, to_ms: u64) -> Checked {
+        let time = micros(&mut self.rng, from_ms * 1_000, to_ms * 1_000);
+        self.run_until(time, |_| false).map(drop)
+    }
+
+    fn send_request(&mut self) -> Checked {
+        let pause = around(&mut self.rng, REQUEST_EVERY);
+        self.queue.put(self.now + pause, Event::Request);
+        let running = self.running();
+        let Some(at) = self.rng.choice(running) else {
+            return Ok(());
+        };
+        if self.rng.u8(0..3) > 0 {
+            return self.write(at);
+        }
+        let call = self.new_call();
+        self.input(at, Input::Read(Patient(call))).map(drop)
+    }
+
+    fn new_call(&mut self) -> Call {
+        Call {
+            key: Key::random(&mut self.rng),
+            began: self.now,
+            must_see: self.promises.must_keep,
+        }
+    }
+
+    fn write(&mut self, at: usize) -> Checked {
+        let (call, origin, request) = (self.new_call(), id(at), self.next_number());
+        let op = match self.rng.u8(0..30) {
+            0 => WriteOp::Compact {
+                revision: self.members[at].process().state.store.revision(),
+            },
+            _ => WriteOp::Put(PutOp {
+                key: call.key.name(),
+                value: value_of(WriteId(request)),
+                ..PutOp::default()
+            }),
+        };
+        let write = Command::Write {
+            op,
+            answer_bytes_max: None,
+        };
+        let proposal = Proposal {
+            data: command::encode(ClientRequestId { origin, request }, &write)
+                .expect("it is valid"),
+            request,
+            may_forward: true,
+            caller: 1,
+            client: Patient(call),
+        };
+        self.input(at, Input::Propose(proposal)).map(drop)
+    }
+
+    fn next_number(&mut self) -> u64 {
+        self.number += 1;
+        self.number
+    }
+
+    /// Schedules an event for a member's process, after a random time between these numbers of microseconds.
+    fn schedule(&mut self, at: usize, (from, to): (u64, u64), event: ProcessEvent) {
+        let due = self.now + micros(&mut self.rng, from, to);
+        self.schedule_at(at, due, event);
+    }
+
+    fn schedule_at(&mut self, at: usize, due: Instant, event: ProcessEvent) {
+        if let Some(process) = &self.members[at].process {
+            self.queue.put(due, Event::At(at, process.number, event));
+        }
+    }
+
+    fn everybody(&self) -> Vec<usize> {
+        (0..self.members.len()).collect()
+    }
+
+    fn running(&self) -> Vec<usize> {
+        let mut running = self.everybody();
+        running.retain(|at| self.members[*at].process.is_some());
+        running
+    }
+
+    /// Returns the leader with the highest term.
+    fn leader(&self) -> Option<usize> {
+        let led = |at: usize| {
+            let raft = self.members[at].process.as_ref()?.driver.raft();
+            Some((raft.last_id_if_leader()?.term, at))
+        };
+        Some((0..self.members.len()).filter_map(led).max()?.1)
+    }
+
+    fn print(&mut self, what: std::fmt::Arguments<'_>) {
+        self.trace.print(self.now, what);
+    }
+}

@@ -1,0 +1,145 @@
+//! The tree of all histories that members have committed. It compares whole entries, and knows nothing of marks.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use bytes::Bytes;
+use fastrand::Rng;
+use raftery_raft::{Entry, LogId, LogIndex, Payload};
+use raftery_state::command::{self, Command};
+use raftery_store::WriteOp;
+
+use crate::clients::{Value, WriteId};
+use crate::key::Key;
+
+/// A sequence of committed entries. The default is the empty one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct History(usize);
+
+#[derive(Debug)]
+struct Node {
+    parent: History,
+    children: Vec<History>,
+    entry: Entry,
+    registers: [Value; Key::COUNT],
+}
+
+/// How an entry continues a history.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Continuation {
+    /// Another member has committed it there before.
+    Known,
+    New,
+    /// Another entry was committed there before.
+    Fork,
+    /// It is a write that was committed on top of another history before. No leader has ever had this log.
+    Mixture,
+}
+
+#[derive(Debug)]
+pub(super) struct Histories {
+    nodes: Vec<Node>,
+    writes: BTreeSet<WriteId>,
+}
+
+impl Default for Histories {
+    fn default() -> Self {
+        let root = Node {
+            parent: History::default(),
+            children: Vec::new(),
+            entry: Entry {
+                id: LogId::default(),
+                payload: Payload::Blank,
+            },
+            registers: [None; Key::COUNT],
+        };
+        Self {
+            nodes: vec![root],
+            writes: BTreeSet::new(),
+        }
+    }
+}
+
+impl Histories {
+    /// Returns the history that consists of `parent` and `entry`.
+    pub(super) fn extend(&mut self, parent: History, entry: &Entry) -> (History, Continuation) {
+        let children = &self.nodes[parent.0].children;
+        if let Some(known) = children.iter().find(|it| self.nodes[it.0].entry == *entry) {
+            return (*known, Continuation::Known);
+        }
+        let mut continuation = match children.len() {
+            0 => Continuation::New,
+            _ => Continuation::Fork,
+        };
+        let mut registers = self.nodes[parent.0].registers;
+        if let Some((key, write)) = put_in(entry) {
+            registers[key.place()] = Some(write);
+            if !self.writes.insert(write) {
+                continuation = Continuation::Mixture;
+            }
+        }
+        let history = History(self.nodes.len());
+        self.nodes[parent.0].children.push(history);
+        self.nodes.push(Node {
+            parent,
+            children: Vec::new(),
+            entry: entry.clone(),
+            registers,
+        });
+        (history, continuation)
+    }
+
+    pub(super) fn end(&self, history: History) -> LogId {
+        self.nodes[history.0].entry.id
+    }
+
+    pub(super) fn value(&self, history: History, key: Key) -> Value {
+        self.nodes[history.0].registers[key.place()]
+    }
+
+    /// Returns `history` without the entries after `index`.
+    pub(super) fn up_to(&self, mut history: History, index: LogIndex) -> History {
+        while self.end(history).index > index {
+            history = self.nodes[history.0].parent;
+        }
+        history
+    }
+
+    /// Returns true if `history` begins with `part`.
+    pub(super) fn contains(&self, history: History, part: History) -> bool {
+        self.up_to(history, self.end(part).index) == part
+    }
+
+    /// Returns true if neither history is the beginning of the other.
+    pub(super) fn differ(&self, one: History, other: History) -> bool {
+        !self.contains(one, other) && !self.contains(other, one)
+    }
+
+    pub(super) fn longer(&self, one: History, other: History) -> History {
+        std::cmp::max_by_key(one, other, |it| self.end(*it).index)
+    }
+}
+
+/// The part of a value that compression leaves as it is, so that it can be found in a file.
+pub(super) const LITERAL_BYTES: Range<usize> = 8..20;
+
+/// Returns the value that a write puts.
+pub(super) fn value_of(write: WriteId) -> Bytes {
+    let mut value = write.value().to_vec();
+    value.resize(value.len().max(2 * LITERAL_BYTES.end), b'v');
+    Rng::with_seed(write.0).fill(&mut value[LITERAL_BYTES]);
+    value.into()
+}
+
+fn put_in(entry: &Entry) -> Option<(Key, WriteId)> {
+    let Payload::Data(data) = &entry.payload else {
+        return None;
+    };
+    match command::decode(data).ok()? {
+        Command::Write {
+            op: WriteOp::Put(put),
+            ..
+        } => Some((Key::of(&put.key)?, WriteId::of(&put.value))),
+        _ => None,
+    }
+}

@@ -1,0 +1,331 @@
+//! The streams between members. As in the server, each member opens one to each peer, and learns from the answers
+//! to its pings what the peer holds.
+
+use raftery_driver::{Input, Outgoing, Response, Stamp};
+use raftery_fs::MemFs;
+use raftery_raft::{
+    DiskRollback, Instant, LogId, LogIndex, MessageBody, PeerMessage, SnapshotMeta, Term,
+};
+use raftery_store::Snapshot;
+
+use super::history::History;
+use super::member::disk_violation;
+use super::{Checked, Cluster, Occurrence, ProcessEvent, id};
+use crate::faults::micros;
+use crate::trace::Line;
+
+/// A member's stream to a peer, and what it remembers of the peer.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Link {
+    /// The number of the stream, unless it is broken.
+    stream: Option<u64>,
+    /// When the driver learned that the stream is open, until it learns that it is broken.
+    connected_at: Option<Instant>,
+    /// When the last message on each lane arrives.
+    arrivals: [Instant; 2],
+    /// The highest index that the peer has claimed to hold, and the process that claimed it.
+    claimed: Option<(LogIndex, u64)>,
+    /// The last committed entry that was really on the peer's disk at such a time.
+    seen: LogIndex,
+}
+
+/// What happens at one end of a stream. A `usize` is the other end, and a `u64` the stream's number.
+pub(super) enum LinkEvent {
+    Dial(usize),
+    Answer(usize, u64, Box<Answer>),
+    Broken(usize),
+    Ping,
+    /// The history is what the sender had committed.
+    Message(usize, u64, Box<Outgoing>, History),
+    /// The sender has transferred a snapshot as the leader of this term.
+    Snapshot(usize, Term, Box<(SnapshotMeta, Snapshot<MemFs>)>),
+}
+
+/// The answer to a handshake.
+pub(super) struct Answer {
+    process: u64,
+    leader_log_end: Option<LogId>,
+    committed: Option<Stamp>,
+    /// What the peer remembers of the caller, unless it is quarantined.
+    memory: Option<Link>,
+    claim: Option<DiskRollback>,
+}
+
+impl Cluster<'_> {
+    pub(super) fn open_links(&mut self, at: usize) {
+        for peer in (0..self.members.len()).filter(|peer| *peer != at) {
+            self.schedule_link(at, (100, 100_000), LinkEvent::Dial(peer));
+        }
+        self.schedule_link(at, (1, 250_000), LinkEvent::Ping);
+    }
+
+    pub(super) fn cut(&mut self, one: usize, other: usize) {
+        if one != other && self.cuts.insert((one.min(other), one.max(other))) {
+            self.print(format_args!("{} can't reach {}", id(one), id(other)));
+            self.break_link(one, other);
+            self.break_link(other, one);
+        }
+    }
+
+    pub(super) fn isolate(&mut self, at: usize) {
+        self.tally.count(Occurrence::Partition);
+        for peer in self.everybody() {
+            self.cut(at, peer);
+        }
+    }
+
+    pub(super) fn end_partitions(&mut self) {
+        self.print(format_args!("all partitions end"));
+        self.cuts.clear();
+    }
+
+    /// Loses the messages that are under way. The sender notices that a little later.
+    pub(super) fn break_link(&mut self, from: usize, to: usize) {
+        if let Some(process) = &mut self.members[from].process
+            && process.links[to].stream.take().is_some()
+        {
+            self.schedule_link(from, (100, 60_000), LinkEvent::Broken(to));
+        }
+    }
+
+    /// Returns since when the streams between two members have been open in both directions.
+    pub(super) fn in_contact_since(&self, one: usize, other: usize) -> Option<Instant> {
+        let since = |from: usize, to: usize| {
+            let link = self.members[from].process.as_ref()?.links[to];
+            link.stream.and(link.connected_at)
+        };
+        Some(since(one, other)?.max(since(other, one)?))
+    }
+
+    fn schedule_link(&mut self, at: usize, wait: (u64, u64), event: LinkEvent) {
+        self.schedule(at, wait, ProcessEvent::Link(event));
+    }
+
+    fn link(&mut self, from: usize, to: usize) -> &mut Link {
+        &mut self.members[from].process().links[to]
+    }
+
+    fn is_open(&self, from: usize, to: usize, stream: u64) -> bool {
+        let process = self.members[from].process.as_ref();
+        process.is_some_and(|it| it.links[to].stream == Some(stream))
+    }
+
+    pub(super) fn on_link_event(&mut self, at: usize, event: LinkEvent) -> Checked {
+        match event {
+            LinkEvent::Dial(to) => self.dial(at, to)?,
+            LinkEvent::Answer(to, stream, answer) if self.is_open(at, to, stream) => {
+                self.on_answer(at, to, &answer)?;
+            }
+            LinkEvent::Broken(to) => {
+                if self.link(at, to).connected_at.take().is_some() {
+                    self.input(at, Input::Disconnected(id(to)))?;
+                }
+                self.schedule_link(at, (1_000, 3_000), LinkEvent::Dial(to));
+            }
+            LinkEvent::Ping => self.ping(at),
+            LinkEvent::Message(from, stream, outgoing, theirs)
+                if self.is_open(from, at, stream) =>
+            {
+                let input = outgoing.into_input(id(from), stream);
+                self.receive(at, input, theirs)?;
+            }
+            LinkEvent::Snapshot(to, term, snapshot) => {
+                let last = self.deliver_snapshot(at, to, term, *snapshot)?;
+                self.input(at, Input::SnapshotSent(id(to), last))?;
+            }
+            LinkEvent::Answer(..) | LinkEvent::Message(..) => {}
+        }
+        Ok(())
+    }
+
+    fn dial(&mut self, from: usize, to: usize) -> Checked {
+        let is_cut = self.cuts.contains(&(from.min(to), from.max(to)));
+        if is_cut || self.members[to].process.is_none() {
+            self.schedule_link(from, (90_000, 110_000), LinkEvent::Dial(to));
+            if !is_cut {
+                self.input(from, Input::ConnectionRefused(id(to)))?;
+            }
+            return Ok(());
+        }
+        let (stream, memory) = (self.next_number(), self.memory(from, to));
+        self.remind(to, memory)?;
+        let Response::Accepted {
+            leader_log_end,
+            committed,
+        } = self.input(to, Input::StreamOpened(id(from), stream))?
+        else {
+            unreachable!("the driver accepts every stream");
+        };
+        let last_index = self.members[from].process().driver.raft().last_index();
+        let peer = self.members[to].process();
+        let status = peer.driver.raft().status();
+        let acknowledged = status.progress.get(&id(from)).map(|it| it.matched);
+        let claim = acknowledged.filter(|it| *it > last_index);
+        let term = status.term;
+        let answer = Box::new(Answer {
+            process: peer.number,
+            leader_log_end,
+            committed,
+            memory: self.memory(to, from),
+            claim: claim.map(|acknowledged| DiskRollback::LogEndsEarly { term, acknowledged }),
+        });
+        self.link(from, to).stream = Some(stream);
+        self.schedule_link(from, (300, 20_000), LinkEvent::Answer(to, stream, answer));
+        Ok(())
+    }
+
+    fn on_answer(&mut self, at: usize, peer: usize, answer: &Answer) -> Checked {
+        self.remind(at, answer.memory)?;
+        if let Some(stamp) = answer.committed {
+            self.input(at, Input::PeerCommitted(id(peer), stamp))?;
+        }
+        self.link(at, peer).connected_at = Some(self.now);
+        let connected = Input::Connected(id(peer), answer.process, answer.leader_log_end);
+        self.input(at, connected)?;
+        if let Some(claim) = answer.claim {
+            self.input(at, Input::RollbackClaimed(id(peer), claim))?;
+        }
+        Ok(())
+    }
+
+    fn memory(&mut self, at: usize, peer: usize) -> Option<Link> {
+        let process = self.members[at].process();
+        (process.driver.divergence().is_none()).then_some(process.links[peer])
+    }
+
+    /// Tells a member what a peer remembers of its earlier processes.
+    fn remind(&mut self, at: usize, memory: Option<Link>) -> Checked {
+        let (Some(memory), process) = (memory, self.members[at].process()) else {
+            return Ok(());
+        };
+        let Some((held, _)) = memory.claimed.filter(|(_, by)| *by != process.number) else {
+            return Ok(());
+        };
+        if memory.seen > process.started_with {
+            self.tally.count(Occurrence::RollbackWitnessed);
+            self.schedule(at, (300_000, 300_001), ProcessEvent::CheckRollbackNoticed);
+        }
+        self.input(at, Input::Witnessed(held)).map(drop)
+    }
+
+    fn ping(&mut self, at: usize) {
+        self.schedule_link(at, (249_000, 251_000), LinkEvent::Ping);
+        for to in self.running() {
+            let link = *self.link(at, to);
+            if link.stream.and(link.connected_at).is_none() {
+                continue;
+            }
+            let peer = &mut self.members[to];
+            let (committed, durable) = (peer.volume.committed, &peer.volume.disk.expected.durable);
+            let committed = self.histories.up_to(committed, durable.last().index);
+            let end = self.histories.end(committed);
+            // After a discard, the disk may have other entries with the same IDs.
+            let end = Some(end).filter(|end| durable.holds(*end));
+            let peer = peer.process();
+            let seen = (end.unwrap_or_default().index).min(peer.driver.raft().durable_index());
+            let claimed = (peer.driver.held_index(), peer.number);
+            let link = self.link(at, to);
+            link.claimed = link.claimed.max(Some(claimed));
+            link.seen = link.seen.max(seen);
+        }
+    }
+
+    pub(super) fn send(&mut self, from: usize, to: usize, outgoing: Outgoing) -> Checked {
+        if let Outgoing::Raft(message, _) | Outgoing::Stamped(message, ..) = &outgoing {
+            self.check_sent(from, message)?;
+        }
+        let link = *self.link(from, to);
+        if link.connected_at.is_none() {
+            let refusal = outgoing.input_if_unsent(id(to));
+            return refusal.map_or(Ok(()), |input| self.step(from, input).map(drop));
+        }
+        if let Some(stream) = link.stream {
+            let (min, max) = self.usually((300, 1_000), (5_000, 60_000));
+            let due = self.now + micros(&mut self.rng, min, max);
+            let arrival = &mut self.link(from, to).arrivals[outgoing.lane() as usize];
+            *arrival = due.max(*arrival);
+            let (due, committed) = (*arrival, self.members[from].volume.committed);
+            let event = LinkEvent::Message(from, stream, Box::new(outgoing), committed);
+            self.schedule_at(to, due, ProcessEvent::Link(event));
+        }
+        Ok(())
+    }
+
+    /// Passes a message to a driver. Its sender has committed the history `theirs`.
+    fn receive(&mut self, at: usize, input: Input<super::Call>, theirs: History) -> Checked {
+        let (Input::Message(message) | Input::Stamped(message, _) | Input::Snapshot(message, _)) =
+            &input
+        else {
+            return self.input(at, input).map(drop);
+        };
+        self.print(format_args!("{}", Line(message)));
+        let cause = match message.body {
+            MessageBody::Append { .. } => Occurrence::QuarantineByAppend,
+            MessageBody::InstallSnapshot { .. } => Occurrence::QuarantineBySnapshot,
+            _ => Occurrence::QuarantineByHeartbeat,
+        };
+        let before = self.members[at].process().driver.divergence();
+        if let Response::MessageRefused(error) = self.input(at, input)? {
+            self.print(format_args!("{} refuses it: {error}", id(at)));
+        }
+        if self.members[at].process().driver.divergence() != before {
+            self.tally.count(cause);
+            self.check_quarantine(at, theirs)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn send_snapshot(&mut self, from: usize, to: usize, term: Term) -> Checked {
+        let state = &mut self.members[from].process().state;
+        let snapshot = match state.snapshot() {
+            Ok(snapshot) => Box::new(snapshot),
+            Err(_) if self.members[from].volume.has_rot => return Ok(()),
+            Err(error) => return Err(disk_violation(error)),
+        };
+        let event = LinkEvent::Snapshot(to, term, snapshot);
+        self.schedule_link(from, (2_000, 100_000), event);
+        Ok(())
+    }
+
+    /// Returns the last entry of the snapshot if the receiver has got it.
+    fn deliver_snapshot(
+        &mut self,
+        from: usize,
+        to: usize,
+        term: Term,
+        (meta, snapshot): (SnapshotMeta, Snapshot<MemFs>),
+    ) -> Checked<Option<LogId>> {
+        if self.link(from, to).stream.is_none() || self.members[to].process().received.is_some() {
+            return Ok(None);
+        }
+        let (last, committed) = (meta.last, self.members[from].volume.committed);
+        let history = self.histories.up_to(committed, last.index);
+        let process = self.members[to].process();
+        let transfer = || -> Result<_, Box<dyn std::error::Error>> {
+            let mut receiver = process.state.store.receive_snapshot(snapshot.size(), 0)?;
+            while receiver.received() < snapshot.size() {
+                receiver.write(&snapshot.read_chunk(receiver.received(), 64 << 10)?)?;
+            }
+            Ok(receiver.finish()?)
+        };
+        let received = match transfer() {
+            Ok(received) => received,
+            Err(_) if self.members[from].volume.has_rot => return Ok(None),
+            Err(error) => return Err(("snapshots arrive", error.to_string())),
+        };
+        // A snapshot may carry damage that its receiver finds later.
+        self.members[to].volume.has_rot |= self.members[from].volume.has_rot;
+        let message = PeerMessage {
+            from: id(from),
+            to: id(to),
+            term,
+            body: MessageBody::InstallSnapshot { meta },
+        };
+        self.receive(to, Input::of_snapshot(message, received.meta()), history)?;
+        let process = self.members[to].process();
+        if process.driver.raft().is_installing() {
+            process.received = Some((received, history));
+        }
+        Ok(Some(last))
+    }
+}

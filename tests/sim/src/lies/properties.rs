@@ -1,0 +1,298 @@
+//! What the members promise although disks go back.
+
+use std::collections::BTreeMap;
+
+use raftery_raft::{DiskRollback, Entry, Instant, MessageBody, Payload, PeerMessage, Term};
+use raftery_state::Leadership;
+use raftery_store::{KeyRange, RangeOp};
+
+use super::history::{Continuation, History, value_of};
+use super::member::Call;
+use super::{Checked, Cluster, Occurrence, id};
+
+const ONE_HISTORY_SERVED: &str = "members in contact serve one history";
+const NO_MIXTURE: &str = "no member mixes two histories";
+const NOT_OVERWRITTEN: &str = "committed entries are not overwritten";
+const QUARANTINE_HOLDS: &str = "a quarantined member does not vote";
+const NO_FALSE_QUARANTINE: &str = "only diverged members are quarantined";
+const NO_FALSE_ROLLBACK: &str = "only restored members lose their vote";
+const NEWEST_DATA_KEPT: &str = "the newest reachable data is kept";
+const ALL_RESTORED_RESUME: &str = "a restore of all volumes needs no help";
+const ROLLBACK_NOTICED: &str = "a witnessed rollback is noticed";
+const VALUES_ARE_RIGHT: &str = "served values match the history";
+pub(super) const PROGRESS: &str = "a majority with one history makes progress";
+
+/// What the faults so far allow the members to promise.
+#[derive(Debug)]
+pub(super) struct Promises {
+    /// The history that must never get lost. `None` once a restore may have lost acknowledged writes unnoticed.
+    pub(super) must_keep: Option<History>,
+    /// Whether no member may be quarantined or lose its vote.
+    pub(super) must_stay_whole: bool,
+    /// When a member last started from a restored volume.
+    pub(super) restored_at: Instant,
+    /// The lowest term of a last entry on a restored volume.
+    pub(super) restored_term: Option<Term>,
+    /// The highest term that began without a mark.
+    unmarked_term: Term,
+    marks: BTreeMap<Term, Vec<Leadership>>,
+    /// When the newest request began that has a response, and the history of that response.
+    pub(super) newest_response: (Instant, History),
+}
+
+impl Default for Promises {
+    fn default() -> Self {
+        Self {
+            must_keep: Some(History::default()),
+            must_stay_whole: true,
+            restored_at: Instant::default(),
+            restored_term: None,
+            unmarked_term: Term(0),
+            marks: BTreeMap::new(),
+            newest_response: Default::default(),
+        }
+    }
+}
+
+impl Promises {
+    /// Returns false if histories may have forked in terms that began before cluster version 8. A member can't tell
+    /// all of those apart.
+    pub(super) fn can_compare(&self) -> bool {
+        self.restored_term
+            .is_none_or(|term| self.unmarked_term <= term)
+    }
+}
+
+/// A member's response to a write or to a linearizable read.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Response {
+    began: Instant,
+    ended: Instant,
+    history: History,
+}
+
+fn require(holds: bool, property: &'static str, what: impl FnOnce() -> String) -> Checked {
+    if holds {
+        Ok(())
+    } else {
+        Err((property, what()))
+    }
+}
+
+impl Cluster<'_> {
+    pub(super) fn observe_written(&mut self, entry: &Entry) {
+        let (promises, term) = (&mut self.promises, entry.id.term);
+        if entry.payload == Payload::Blank {
+            promises.unmarked_term = promises.unmarked_term.max(term);
+        } else if let Some(mark) = Leadership::of(entry) {
+            let marks = promises.marks.entry(term).or_default();
+            if !marks.contains(&mark) {
+                marks.push(mark);
+                if marks.len() == 2 {
+                    self.tally.count(Occurrence::ForkInOneTerm);
+                }
+            }
+        }
+    }
+
+    /// Records the entries that a member has committed since the last call.
+    pub(super) fn follow_commits(&mut self, at: usize) -> Checked {
+        let member = &mut self.members[at];
+        let raft = member.process.as_ref().expect("it runs").driver.raft();
+        let committed = &mut member.volume.committed;
+        let entries = raft.entries_after(self.histories.end(*committed).index);
+        for entry in entries.take_while(|entry| entry.id.index <= raft.commit()) {
+            let continuation;
+            (*committed, continuation) = self.histories.extend(*committed, entry);
+            if continuation == Continuation::Known {
+                continue;
+            }
+            if continuation == Continuation::Fork {
+                self.tally.count(Occurrence::Fork);
+            }
+            let is_mixed = continuation == Continuation::Mixture && self.promises.can_compare();
+            require(!is_mixed, NO_MIXTURE, || {
+                format!("{} commits {} on top of another history", id(at), entry.id)
+            })?;
+            let kept = self.promises.must_keep.unwrap_or_default();
+            require(
+                !self.histories.differ(*committed, kept),
+                NEWEST_DATA_KEPT,
+                || {
+                    let kept = self.histories.end(kept);
+                    format!(
+                        "{} commits {} without the entries up to {kept}",
+                        id(at),
+                        entry.id
+                    )
+                },
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Checks the response that a member gives from its applied state now.
+    pub(super) fn check_response(&mut self, at: usize, call: Call) -> Checked {
+        let (histories, promises, member) =
+            (&self.histories, &mut self.promises, &mut self.members[at]);
+        let (committed, has_rot) = (member.volume.committed, member.volume.has_rot);
+        let process = member.process();
+        let history = histories.up_to(committed, process.state.applied().index);
+        let (end, expected) = (histories.end(history), histories.value(history, call.key));
+        let read = RangeOp::new(KeyRange::Key(call.key.name()));
+        let value = process.state.store.range(&read);
+        let value = value.map(|found| found.kvs.first().map(|it| it.value.clone()));
+        if value.is_err() && has_rot {
+            self.tally.count(Occurrence::ReadRefusedByRot);
+            return Ok(());
+        }
+        let is_right = (value.as_ref()).is_ok_and(|it| *it == expected.map(value_of));
+        require(is_right, VALUES_ARE_RIGHT, || {
+            format!(
+                "{} reads {value:?} instead of {expected:?} at {end}",
+                id(at)
+            )
+        })?;
+        if let (Some(must_see), Some(kept)) = (call.must_see, &mut promises.must_keep)
+            && call.began > promises.restored_at
+        {
+            let is_current =
+                histories.contains(history, must_see) && !histories.differ(history, *kept);
+            require(is_current, NEWEST_DATA_KEPT, || {
+                let must_see = histories.end(must_see);
+                format!(
+                    "{} responds at {end} without the entries up to {must_see}",
+                    id(at)
+                )
+            })?;
+            *kept = histories.longer(*kept, history);
+        }
+        if call.began > promises.newest_response.0 {
+            promises.newest_response = (call.began, history);
+        }
+        let response = Response {
+            began: call.began,
+            ended: self.now,
+            history,
+        };
+        match process.last_response.replace(response) {
+            Some(before) if promises.can_compare() => self.check_one_history(at, before, response),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Two histories are served at the same time if a peer's response lies between two responses of this member.
+    fn check_one_history(&self, at: usize, before: Response, after: Response) -> Checked {
+        for (peer, member) in self.members.iter().enumerate() {
+            if let Some(between) = member.process.as_ref().and_then(|it| it.last_response)
+                && before.ended < between.began
+                && between.ended < after.began
+                && let Some(since) = self.in_contact_since(at, peer)
+                && since.max(self.promises.restored_at) < before.began
+                && self.histories.differ(before.history, between.history)
+            {
+                let [own, theirs] = [after, between].map(|it| self.histories.end(it.history));
+                let what = format!("{} serves {own}, but {} serves {theirs}", id(at), id(peer));
+                return Err((ONE_HISTORY_SERVED, what));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks a snapshot that replaces a member's state.
+    pub(super) fn check_not_overwritten(&self, at: usize, snapshot: History) -> Checked {
+        let committed = self.members[at].volume.committed;
+        let is_kept = self.histories.contains(snapshot, committed);
+        require(
+            is_kept || !self.promises.can_compare(),
+            NOT_OVERWRITTEN,
+            || {
+                let lost = self.histories.end(committed);
+                format!("{} installs a snapshot that lacks its entry {lost}", id(at))
+            },
+        )
+    }
+
+    pub(super) fn check_sent(&mut self, at: usize, message: &PeerMessage) -> Checked {
+        let takes_part = !matches!(
+            message.body,
+            MessageBody::PreVoteResponse { granted: false }
+                | MessageBody::VoteResponse { granted: false }
+        );
+        let is_quarantined = self.members[at].process().is_quarantined;
+        require(!(is_quarantined && takes_part), QUARANTINE_HOLDS, || {
+            format!("{} sends {message:?}", id(at))
+        })
+    }
+
+    /// Checks a member that a message has just quarantined. The sender had committed the history `theirs`.
+    pub(super) fn check_quarantine(&mut self, at: usize, theirs: History) -> Checked {
+        let proof = self.members[at].process().driver.divergence();
+        let what = format!("{} is quarantined: {proof:?}", id(at));
+        self.print(format_args!("{what}"));
+        let differ = (self.histories).differ(self.members[at].volume.committed, theirs);
+        require(differ, NO_FALSE_QUARANTINE, || what.clone())?;
+        require(!self.promises.must_stay_whole, ALL_RESTORED_RESUME, || what)
+    }
+
+    pub(super) fn check_vote_lost(&mut self, at: usize, evidence: Option<DiskRollback>) -> Checked {
+        let member = &mut self.members[at];
+        if evidence.is_none() || std::mem::replace(&mut member.process().has_lost_vote, true) {
+            return Ok(());
+        }
+        let was_restored = member.volume.was_restored;
+        let what = format!("{} loses its vote: {evidence:?}", id(at));
+        self.print(format_args!("{what}"));
+        self.tally.count(Occurrence::VoteLost);
+        require(was_restored, NO_FALSE_ROLLBACK, || what.clone())?;
+        require(!self.promises.must_stay_whole, ALL_RESTORED_RESUME, || what)
+    }
+
+    /// Called a while after a member has met a peer that had seen more committed entries on its disk.
+    pub(super) fn check_rollback_noticed(&mut self, at: usize) -> Checked {
+        let process = self.members[at].process();
+        let is_noticed = process.has_lost_vote || process.is_disk_hanging;
+        require(is_noticed, ROLLBACK_NOTICED, || {
+            format!("{} still votes", id(at))
+        })
+    }
+
+    /// Returns true if a request that began after `since` has a response, and every member that isn't quarantined has
+    /// its history. All members must be running.
+    pub(super) fn has_recovered(&self, since: Instant) -> bool {
+        let (began, history) = self.promises.newest_response;
+        let has_it = |at: usize| {
+            self.histories
+                .contains(self.members[at].volume.committed, history)
+        };
+        began > since
+            && (self.members.iter().enumerate()).all(|(at, member)| {
+                let process = member.process.as_ref().expect("it runs");
+                process.is_quarantined || has_it(at)
+            })
+    }
+
+    /// Returns true if the members need no person to elect a leader: one of them has all committed entries of a
+    /// majority of voters, and no member without a vote has more. A voter doesn't count if its uncommitted entries
+    /// look newer than the candidate's committed ones, and contradict them. All members must be running.
+    pub(super) fn can_recover(&self) -> bool {
+        let members = self.members.iter().filter_map(|member| {
+            let process = member.process.as_deref().expect("it runs");
+            (!process.is_quarantined).then_some((member.volume.committed, process))
+        });
+        let (voters, others): (Vec<_>, Vec<_>) = members.partition(|(_, it)| !it.has_lost_vote);
+        voters.iter().any(|(history, candidate)| {
+            let (end, last) = (
+                self.histories.end(*history),
+                candidate.driver.raft().last_id(),
+            );
+            let supporters = voters.iter().filter(|(other, voter)| {
+                let log = voter.driver.raft();
+                let agrees = other == history || log.term_at(end.index) == Some(end.term);
+                self.histories.contains(*history, *other) && (agrees || log.last_id() <= last)
+            });
+            supporters.count() > self.members.len() / 2
+                && (others.iter()).all(|(other, _)| self.histories.contains(*history, *other))
+        })
+    }
+}

@@ -1,0 +1,361 @@
+//! The course of a run: ordinary faults, volume snapshots, and the kinds of restores.
+
+use std::time::Duration;
+
+use raftery_driver::Input;
+use raftery_raft::LogIndex;
+use raftery_state::ClusterVersion;
+
+use super::history::History;
+use super::properties::PROGRESS;
+use super::{Checked, Cluster, Event, Occurrence, id};
+
+/// The members must agree within this time after all faults have ended.
+const RECOVERY_MAX: Duration = Duration::from_secs(20);
+/// If no majority can elect a leader, they are watched for this time. It includes their wait for each other.
+const STANDSTILL_TIME: Duration = Duration::from_secs(3);
+const ELECTION_MAX: Duration = Duration::from_secs(3);
+
+impl Cluster<'_> {
+    pub(super) fn run_phases(&mut self) -> Checked {
+        let (size, kind) = match self.rng.u8(0..3) {
+            0 => (5, Occurrence::FiveMembers),
+            _ => (3, Occurrence::ThreeMembers),
+        };
+        self.tally.count(kind);
+        self.bootstrap(size)?;
+        self.queue.put(self.now, Event::Request);
+        let marks = ClusterVersion::MARKS_LEADERSHIPS;
+        if self.rng.u8(0..4) == 0 {
+            self.raise_version(ClusterVersion(marks.0 - 1))?;
+            self.run_with_faults()?;
+            self.tally.count(Occurrence::Upgrade);
+        }
+        self.raise_version(ClusterVersion::HIGHEST)?;
+        for round in 0..self.rng.u8(1..=3) {
+            self.run_with_faults()?;
+            // Later rounds may restore copies of an abandoned history, for which less is promised.
+            match self.rng.u8(if round == 0 { 0..7 } else { 3..7 }) {
+                0 => self.restore_while_all_are_down()?,
+                1 | 2 => self.restore_beside_intact_member()?,
+                3 | 4 => self.restore_anyhow()?,
+                _ => self.repeat_a_term()?,
+            }
+            if !self.recover()? {
+                self.tally.count(Occurrence::LeftToPeople);
+                break;
+            }
+            self.tally.count(Occurrence::Recovered);
+        }
+        if self.rng.u8(0..3) == 0 {
+            self.run_with_rot()?;
+        }
+        Ok(())
+    }
+
+    fn raise_version(&mut self, version: ClusterVersion) -> Checked {
+        let has_risen = |cluster: &Self| {
+            let mut running = cluster.members.iter().flat_map(|it| &it.process);
+            running.all(|it| it.state.cluster.settings.cluster_version >= version)
+        };
+        for _ in 0..100 {
+            if let Some(leader) = self.leader() {
+                self.input(leader, Input::RaiseClusterVersion(version, LogIndex(1)))?;
+            }
+            if self.run_until(Duration::from_millis(200), has_risen)? {
+                return Ok(());
+            }
+        }
+        Err((
+            PROGRESS,
+            format!("the cluster version stays below {version}"),
+        ))
+    }
+
+    /// Runs through a few ordinary faults, and copies volumes meanwhile. Each one gets at least one copy.
+    fn run_with_faults(&mut self) -> Checked {
+        self.run_for(50, 300)?;
+        self.copy_volumes(&self.everybody());
+        for _ in 0..self.rng.u8(0..4) {
+            let at = self.victim();
+            match self.rng.u8(0..4) {
+                0 => self.crash(at),
+                1 => self.isolate(at),
+                2 => self.transfer_leadership(None)?,
+                _ => {}
+            }
+            self.run_for(1, 600)?;
+            let some = self.some_members();
+            self.copy_volumes(&some);
+            self.end_faults()?;
+            self.run_for(1, 400)?;
+        }
+        Ok(())
+    }
+
+    /// All members stop, get volumes of any age, and start while they still wait for each other. The newest copy must
+    /// win, and nobody may be blamed.
+    fn restore_while_all_are_down(&mut self) -> Checked {
+        let mut everybody = self.everybody();
+        self.rng.shuffle(&mut everybody);
+        for at in &everybody {
+            self.crash(*at);
+            self.run_for(0, 20)?;
+        }
+        let intact = usize::from(self.rng.u8(0..3) == 0);
+        self.tally.count(match intact {
+            0 => Occurrence::AllRestored,
+            _ => Occurrence::MajorityBesideRestarted,
+        });
+        self.restore(&everybody[intact..]);
+        self.promises.must_keep = Some(History::default());
+        self.rng.shuffle(&mut everybody);
+        // Often the last member starts long after the others could have elected a leader.
+        for at in everybody.iter().copied() {
+            if Some(&at) == everybody.last() {
+                self.run_for(0, 1_000)?;
+            }
+            self.start_restored(at)?;
+            let (kept, own) = (self.promises.must_keep, self.members[at].volume.committed);
+            self.promises.must_keep = kept.map(|kept| self.histories.longer(kept, own));
+            self.run_for(0, 40)?;
+        }
+        Ok(())
+    }
+
+    /// Some members get old volumes while a member that has the newest data is reachable for them. Others may lag.
+    fn restore_beside_intact_member(&mut self) -> Checked {
+        let mut others = self.everybody();
+        self.rng.shuffle(&mut others);
+        let restored = others.split_off(self.rng.usize(1..others.len()));
+        let lagging = others.get(1).copied().filter(|_| self.rng.bool());
+        if let Some(lagging) = lagging {
+            self.tally.count(Occurrence::RestoreBesideLagging);
+            self.isolate(lagging);
+            self.run_for(100, 1_000)?;
+        }
+        for at in &restored {
+            self.crash(*at);
+        }
+        self.run_for(0, 1_000)?;
+        let end = |at: &usize| self.histories.end(self.members[*at].volume.committed);
+        let intact = others.iter().copied().max_by_key(end).expect("not empty");
+        // Without the witness in its memory, only its log protects the data.
+        let restarts = self.rng.bool();
+        if restarts {
+            self.crash(intact);
+            self.start(intact)?;
+        }
+        if restored.len() > others.len() {
+            self.tally.count(match restarts {
+                true => Occurrence::MajorityBesideRestarted,
+                false => Occurrence::MajorityBesideRunning,
+            });
+        }
+        self.end_partitions();
+        if let Some(lagging) = lagging {
+            self.cut(lagging, intact);
+        }
+        self.restore(&restored);
+        self.promises.must_stay_whole = false;
+        self.promises.must_keep = Some(self.members[intact].volume.committed);
+        for at in restored {
+            self.start_restored(at)?;
+            self.run_for(0, 200)?;
+        }
+        // The leader may fail before the restored members have caught up.
+        if let Some(leader) = self.leader().filter(|at| *at != intact && self.rng.bool()) {
+            self.crash(leader);
+        }
+        self.run_for(300, 2_000)
+    }
+
+    /// Any members get old volumes, while the others run, restart, are down or are isolated.
+    fn restore_anyhow(&mut self) -> Checked {
+        let restored = self.some_members();
+        if self.rng.bool() {
+            let lagging = self.victim();
+            self.tally.count(Occurrence::RestoreBesideLagging);
+            self.isolate(lagging);
+            self.run_for(100, 1_000)?;
+            self.end_partitions();
+        }
+        for at in self.everybody() {
+            match self.rng.u8(0..6) {
+                _ if restored.contains(&at) => self.crash(at),
+                0 | 1 => self.crash(at),
+                2 | 3 => self.isolate(at),
+                4 => {
+                    self.crash(at);
+                    self.start(at)?;
+                }
+                _ => {}
+            }
+        }
+        self.restore_unnoticed(&restored)?;
+        self.run_for(0, 1_000)
+    }
+
+    /// A leader is elected and isolated. All others go back to before its election, and elect another one.
+    fn repeat_a_term(&mut self) -> Checked {
+        let everybody = self.everybody();
+        for member in &mut self.members {
+            member.copies.clear();
+        }
+        self.copy_volumes(&everybody);
+        let before = self.leader();
+        self.transfer_leadership(None)?;
+        self.run_until(ELECTION_MAX, |it| {
+            it.leader().is_some_and(|at| Some(at) != before)
+        })?;
+        let hidden = self.victim_or_leader(true);
+        if self.rng.u8(0..3) == 0 {
+            self.run_for(0, 500)?;
+        }
+        self.isolate(hidden);
+        for _ in 0..self.rng.u8(0..60) {
+            self.write(hidden)?;
+        }
+        self.run_for(0, 50)?;
+        let restored = Vec::from_iter(everybody.into_iter().filter(|at| *at != hidden));
+        for at in &restored {
+            self.crash(*at);
+        }
+        // Otherwise the member will prove the rollback.
+        if self.rng.u8(0..4) > 0 {
+            self.crash(hidden);
+        }
+        self.restore_unnoticed(&restored)?;
+        // The returning member may then serve the entries that it has replaced to one that has missed them.
+        let lagging = self
+            .rng
+            .choice(restored)
+            .filter(|at| self.leader() != Some(*at));
+        self.end_partitions();
+        if let Some(lagging) = lagging {
+            self.crash(lagging);
+        }
+        self.has_ambushes = true;
+        self.start(hidden)?;
+        self.run_for(300, 1_500)?;
+        self.has_ambushes = false;
+        self.transfer_leadership(Some(hidden))?;
+        self.run_for(0, 100)
+    }
+
+    /// Restores and starts members that are down, and gives them time to elect a leader without the others.
+    fn restore_unnoticed(&mut self, restored: &[usize]) -> Checked {
+        self.run_for(0, 500)?;
+        self.restore(restored);
+        (self.promises.must_keep, self.promises.must_stay_whole) = (None, false);
+        for at in restored {
+            self.start_restored(*at)?;
+            self.run_for(0, 200)?;
+        }
+        self.run_until(ELECTION_MAX, |it| {
+            it.leader().is_some_and(|at| restored.contains(&at))
+        })?;
+        let longest_ms = if self.rng.bool() { 100 } else { 1_500 };
+        self.run_for(0, longest_ms)?;
+        // Heartbeats only tell of the latest leadership, so entries or a snapshot must reveal an earlier fork.
+        if self.rng.u8(0..3) == 0 {
+            self.run_for(0, 1_500)?;
+            let to = self.rng.choice(restored).copied();
+            self.transfer_leadership(to)?;
+            self.run_for(0, 500)?;
+        }
+        Ok(())
+    }
+
+    /// Ends all faults. Returns true if the members agree again, and false if they need a person for that.
+    fn recover(&mut self) -> Checked<bool> {
+        self.end_faults()?;
+        let since = self.now;
+        while !self.run_until(STANDSTILL_TIME, |it| it.has_recovered(since))? {
+            let must_recover = self.promises.must_stay_whole
+                || (self.promises.can_compare() && self.can_recover());
+            if !must_recover {
+                return Ok(false);
+            }
+            if self.now.since(since) >= RECOVERY_MAX {
+                return Err((
+                    PROGRESS,
+                    "the members don't agree long after all faults ended".into(),
+                ));
+            }
+        }
+        Ok(true)
+    }
+
+    fn end_faults(&mut self) -> Checked {
+        self.end_partitions();
+        for at in self.everybody() {
+            if (self.members[at].process.as_ref()).is_some_and(|it| it.is_disk_hanging) {
+                self.crash(at);
+            }
+            self.start(at)?;
+        }
+        Ok(())
+    }
+
+    fn copy_volumes(&mut self, members: &[usize]) {
+        for at in members {
+            let member = &mut self.members[*at];
+            member.copies.push(member.volume.copy(&mut self.rng));
+            self.print(format_args!("the volume of {} is copied", id(*at)));
+        }
+    }
+
+    /// Replaces the volumes of members that are down by random copies.
+    fn restore(&mut self, members: &[usize]) {
+        for at in members {
+            let member = &mut self.members[*at];
+            let copy = self.rng.choice(&member.copies).expect("each has a copy");
+            member.volume = copy.copy(&mut self.rng);
+            self.print(format_args!("the volume of {} is restored", id(*at)));
+            self.tally.count(Occurrence::Restore);
+        }
+        self.promises.restored_at = self.now;
+    }
+
+    fn start_restored(&mut self, at: usize) -> Checked {
+        self.start(at)?;
+        let (process, promises) = (self.members[at].process(), &mut self.promises);
+        let term = process.driver.raft().last_id().term;
+        promises.restored_term = Some(promises.restored_term.map_or(term, |it| it.min(term)));
+        promises.restored_at = self.now;
+        if process.state.cluster.settings.cluster_version < ClusterVersion::MARKS_LEADERSHIPS {
+            self.tally.count(Occurrence::RestoreBeforeUpgrade);
+        }
+        Ok(())
+    }
+
+    /// Asks the leader to transfer leadership to this member, or to a random other one.
+    fn transfer_leadership(&mut self, to: Option<usize>) -> Checked {
+        let Some(leader) = self.leader() else {
+            return Ok(());
+        };
+        let size = self.members.len();
+        let to = to.unwrap_or_else(|| (leader + self.rng.usize(1..size)) % size);
+        self.input(leader, Input::TransferLeader(id(to))).map(drop)
+    }
+
+    /// Selects a member. The leader is as likely as all others together.
+    fn victim(&mut self) -> usize {
+        let prefers_leader = self.rng.bool();
+        self.victim_or_leader(prefers_leader)
+    }
+
+    fn victim_or_leader(&mut self, prefers_leader: bool) -> usize {
+        let leader = self.leader().filter(|_| prefers_leader);
+        leader.unwrap_or_else(|| self.rng.usize(0..self.members.len()))
+    }
+
+    /// Selects at least one member.
+    fn some_members(&mut self) -> Vec<usize> {
+        let mut members = self.everybody();
+        self.rng.shuffle(&mut members);
+        members.truncate(self.rng.usize(1..=members.len()));
+        members
+    }
+}

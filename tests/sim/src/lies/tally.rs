@@ -1,0 +1,85 @@
+//! Counts the faults and outcomes of runs, so that a search can tell what it has never tested.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+macro_rules! occurrences {
+    ($($name:ident: $text:literal,)*) => {
+        /// A kind of fault or outcome.
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+        pub enum Occurrence {
+            $(#[doc = concat!("Counts ", $text, ".")] $name,)*
+        }
+
+        const ALL: &[(Occurrence, &str)] = &[$((Occurrence::$name, $text)),*];
+    };
+}
+
+occurrences! {
+    ThreeMembers: "clusters of three members",
+    FiveMembers: "clusters of five members",
+    Upgrade: "cluster versions that rose from 7 to 8",
+    Write: "acknowledged writes",
+    Read: "linearizable reads",
+    Crash: "crashes",
+    Partition: "network partitions",
+    LogCut: "cuts of logs",
+    OldEntries: "reads of old entries from the disk",
+    SnapshotInstalled: "installed snapshots",
+    Restore: "restored volumes",
+    RestoreBeforeUpgrade: "restores from before the upgrade",
+    AllRestored: "restores of all volumes",
+    MajorityBesideRunning: "restores of a majority beside an intact member that kept running",
+    MajorityBesideRestarted: "restores of a majority beside an intact member that restarted",
+    RestoreBesideLagging: "restores beside a member that lagged",
+    Fork: "histories that forked",
+    ForkInOneTerm: "terms that had two leaders",
+    QuarantineByAppend: "quarantines caused by entries",
+    QuarantineByHeartbeat: "quarantines caused by a heartbeat",
+    QuarantineBySnapshot: "quarantines caused by a snapshot",
+    QuarantinedStart: "starts of quarantined members",
+    Discard: "uncommitted entries that were replaced by others of the same term",
+    CrashAfterDiscard: "crashes before such a replacement was durable",
+    RollbackWitnessed: "rollbacks that a peer could prove",
+    VoteLost: "members that lost their vote",
+    Recovered: "clusters that served again after a restore",
+    LeftToPeople: "clusters in which no majority could elect a leader after a restore",
+    RotInCurrentValue: "flipped bits in current values",
+    RotInOldValue: "flipped bits in overwritten or compacted values",
+    RotAnywhere: "flipped bits anywhere in a store",
+    RotWhileDown: "flipped bits that became visible at a start",
+    ReadRefusedByRot: "reads that failed because of a flipped bit",
+    FailureByRot: "members that failed because of a flipped bit",
+}
+
+/// How often each kind of fault and outcome has occurred.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Tally(BTreeMap<Occurrence, u64>);
+
+impl Tally {
+    pub(super) fn count(&mut self, kind: Occurrence) {
+        *self.0.entry(kind).or_default() += 1;
+    }
+
+    /// Adds the counts of another run.
+    pub fn add(&mut self, other: &Self) {
+        for (kind, count) in &other.0 {
+            *self.0.entry(*kind).or_default() += count;
+        }
+    }
+
+    /// Describes the kinds that have never occurred.
+    #[must_use]
+    pub fn missing(&self) -> Vec<&'static str> {
+        let missing = ALL.iter().filter(|(kind, _)| !self.0.contains_key(kind));
+        missing.map(|(_, text)| *text).collect()
+    }
+}
+
+impl fmt::Display for Tally {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        ALL.iter().try_for_each(|(kind, text)| {
+            writeln!(f, "{:>12} {text}", self.0.get(kind).unwrap_or(&0))
+        })
+    }
+}
