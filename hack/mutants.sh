@@ -13,15 +13,25 @@ set -euo pipefail
 cd "$ROOT"
 copy=$CHECKOUT_CACHE/defects/tree
 crates=(backup/catalog node/behaviour node/driver node/raft node/state node/store node/wal node/watch operator/plan)
+# There is a patch for each crate, and one for the files of several crates that protect against disks that lie.
+lies=(node/driver/src/{divergence,driver/history,inquiry}.rs node/{state/src/leaderships,store/src/record,wal/src/reader}.rs)
+parts=("${crates[@]}" node/lies)
+
+# Compares the files of one patch with their originals. The first argument is one of the parts.
+diff_part() {
+  local paths=("$1" "${lies[@]/#/:!}")
+  if [ "$1" = node/lies ]; then paths=("${lies[@]}"); fi
+  copy_git diff "${@:2}" -- "${paths[@]}"
+}
 
 # The copy is a Git repository whose index has the files without defects.
 copy_git() { GIT_CONFIG_GLOBAL=/dev/null git -C "$copy" "$@"; }
 
 if [ "${1:-}" = save ]; then
   [ -d "$copy/.git" ] || die "there is no copy to save patches from. Run hack/mutants.sh first."
-  for crate in "${crates[@]}"; do
+  for crate in "${parts[@]}"; do
     # Without the hashes of files, a patch changes only if its defects do.
-    copy_git diff --unified=1 -- "$crate" | sed '/^index /d' > "tests/defects/${crate#*/}.patch"
+    diff_part "$crate" --unified=1 | sed '/^index /d' > "tests/defects/${crate#*/}.patch"
   done
   exit
 fi
@@ -30,14 +40,14 @@ say "applying tests/defects/*.patch to a copy of this checkout: $copy"
 copy_checkout "$copy"
 copy_git add --all --force
 failed=()
-for crate in "${crates[@]}"; do
+for crate in "${parts[@]}"; do
   patch=$ROOT/tests/defects/${crate#*/}.patch
   if ! copy_git apply "$patch"; then
     failed+=("${crate#*/}.patch")
     copy_git apply --reject "$patch" 2> /dev/null || true
   fi
   # Cargo rebuilds crates with newer files. So give patched files the time of their last real change.
-  for file in $(copy_git diff --name-only -- "$crate"); do
+  for file in $(diff_part "$crate" --name-only); do
     if [ "$file" -nt "$patch" ]; then touch -r "$file" "$copy/$file"; else touch -r "$patch" "$copy/$file"; fi
   done
 done

@@ -14,6 +14,7 @@ macro_rules! defects {
     (
         node { $($(#[$node_doc:meta])* $node:ident,)* }
         cloud { $($(#[$cloud_doc:meta])* $cloud:ident,)* }
+        lies { $($(#[$lies_doc:meta])* $lies:ident,)* }
         planner { $($(#[$planner_doc:meta])* $planner:ident,)* }
         backup { $($(#[$backup_doc:meta])* $backup:ident,)* }
     ) => {
@@ -22,6 +23,7 @@ macro_rules! defects {
         pub enum Defect {
             $($(#[$node_doc])* $node,)*
             $($(#[$cloud_doc])* $cloud,)*
+            $($(#[$lies_doc])* $lies,)*
             $($(#[$planner_doc])* $planner,)*
             $($(#[$backup_doc])* $backup,)*
         }
@@ -31,6 +33,8 @@ macro_rules! defects {
             pub const NODE: &[Self] = &[$(Self::$node),*];
             /// The defects that the simulator must detect in a cloud, by a lack of progress.
             pub const CLOUD: &[Self] = &[$(Self::$cloud),*];
+            /// The defects that the simulator must detect when disks go back to volume snapshots, or rot.
+            pub const LIES: &[Self] = &[$(Self::$lies),*];
             /// The defects that the planner's random walks must detect.
             pub const PLANNER: &[Self] = &[$(Self::$planner),*];
             /// The defects that the walks of a backup must detect.
@@ -189,6 +193,37 @@ defects! { node {
     RepeatProbe,
     /// So does each question of a restarted member whether its log matches.
     RepeatProbeAfterRestart,
+} lies {
+    /// Members neither compare their logs nor ask their peers after a start, as in release 0.10.0.
+    TrustEveryDisk,
+    /// Messages carry no stamps.
+    NoStamps,
+    /// All leaders mark their terms with the same number.
+    SameMarkForAll,
+    /// Entries are appended without a comparison of the histories.
+    SkipAppendCheck,
+    /// A snapshot is installed without a comparison of the histories.
+    SkipSnapshotCheck,
+    /// A member keeps uncommitted entries of another leader of the same term.
+    NoDiscard,
+    /// A start keeps such entries although the state has applied those that replaced them.
+    KeepDiscardedAtStart,
+    /// A leader reads such entries from its disk for a lagging member.
+    ReadDiscarded,
+    /// A member is quarantined for entries that it hasn't committed.
+    QuarantineUncommitted,
+    /// A quarantined member goes on campaigning.
+    CampaignInQuarantine,
+    /// A restarted member doesn't wait for its peers.
+    NoWaitForPeers,
+    /// A restarted member supports candidates that lack the committed entries of its peers.
+    NoFloor,
+    /// A restarted member ignores what peers remember of its log.
+    NoWitness,
+    /// A member claims to hold committed entries that aren't durable on its disk.
+    HoldUnsynced,
+    /// The store reads a record without verifying its checksum.
+    TrustRottenRecord,
 } planner {
     /// A disk is wiped if the leader does not list its member.
     WipeUnlisted,
@@ -312,6 +347,7 @@ pub fn selected(defects: &[Defect]) -> Vec<Defect> {
         let mut all = Defect::NODE
             .iter()
             .chain(Defect::CLOUD)
+            .chain(Defect::LIES)
             .chain(Defect::PLANNER)
             .chain(Defect::BACKUP)
             .copied();

@@ -1,6 +1,9 @@
 //! Checks that the simulator's properties detect each deliberate defect within a number of seeds.
 //! `make mutants` runs this in a copy of the source tree that contains the defects.
 
+#[path = "mutants/lies.rs"]
+mod lies;
+
 use std::collections::BTreeMap;
 use std::panic;
 use std::sync::Mutex;
