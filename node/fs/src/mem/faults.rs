@@ -86,6 +86,16 @@ impl MemFs {
         }
     }
 
+    /// Like [`MemFs::flip_bit`], but the page cache keeps the intact byte until a crash.
+    ///
+    /// # Panics
+    /// If the file doesn't exist, or the byte isn't durable.
+    pub fn flip_bit_below_cache(&self, path: &Path, offset: u64, bit: u8) {
+        let mut disk = self.disk();
+        let node = disk.find(path).expect("the file exists");
+        disk.data(node).durable[offset as usize] ^= 1 << bit;
+    }
+
     /// Makes reads of these bytes fail until something is written over them. A file can have one
     /// such range.
     ///

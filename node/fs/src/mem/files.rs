@@ -135,6 +135,20 @@ impl FsFile for MemFile {
         Ok(())
     }
 
+    /// A file with unsynced writes is read from the page cache.
+    fn read_from_disk_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<()> {
+        self.read_at(offset, buf)?;
+        let mut disk = self.disk()?;
+        let data = disk.data(self.node);
+        let durable = data
+            .durable
+            .get(offset as usize..offset as usize + buf.len());
+        if let Some(durable) = durable.filter(|_| data.unsynced.is_empty()) {
+            buf.copy_from_slice(durable);
+        }
+        Ok(())
+    }
+
     /// Every third KiB counts as not in memory, so that tests take both ways.
     fn try_read_at(&self, offset: u64, buf: &mut [u8]) -> bool {
         (offset >> 10) % 3 != 2 && self.read_at(offset, buf).is_ok()
