@@ -111,6 +111,12 @@ founders() {
   grep -E 'ok\. [1-9][0-9]* passed' "$STEP_LOG" || die "founders: the tests didn't run"
 }
 
+# Lets bits rot in many more stores than `make test` does.
+store-rot() {
+  RAFTERY_SOAK=1 step "rot in the store" "${cargo_tests[@]}" --test store -- rot::
+  grep -E 'ok\. [1-9][0-9]* passed' "$STEP_LOG" || die "store-rot: the tests didn't run"
+}
+
 # Measures the operator with 200 RaftClusters, and gives them all a bad image. The tests start their own control plane.
 fleet() {
   PROFILE=release step "building the operator as for a release" hack/build.sh --static raftery-operator

@@ -122,7 +122,7 @@ pub enum StoreIoError {
         cause: io::Error,
     },
     /// Durable data is damaged: a checksum doesn't match, or a file is missing or too short. The
-    /// store hasn't changed any file. This member must be replaced.
+    /// store hasn't changed any file. See [`crate::Store::damage`] for what follows if the store is open.
     #[error("{}: damaged at offset {offset}: {reason}", path.display())]
     Damaged {
         /// The damaged file.
@@ -157,7 +157,7 @@ pub enum StoreIoError {
 }
 
 impl StoreIoError {
-    /// Returns true if durable data is damaged. A restart doesn't help then.
+    /// Returns true if durable data is damaged.
     #[must_use]
     pub fn is_damage(&self) -> bool {
         matches!(self, Self::Damaged { .. })

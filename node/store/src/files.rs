@@ -10,6 +10,7 @@ use raftery_fs::Fs;
 use crate::applied::AppliedId;
 use crate::dir::{ignore_not_found, list, remove_file};
 use crate::error::StoreIoError;
+use crate::finding;
 use crate::index::{FIRST_REVISION, NEVER_COMPACTED};
 use crate::manifest::{Manifest, ManifestFile, epoch_dir, epoch_of};
 use crate::outline;
@@ -54,7 +55,7 @@ pub(crate) fn create_store_files<F: Fs>(
     ManifestFile::create(fs, root, &first_manifest(epoch, checkpoint))
 }
 
-/// Durably deletes all segments in `dir` except `keep`, and their outlines. Crashes and rewrites
+/// Durably deletes all segments in `dir` except `keep`, with their outlines and findings. Crashes and rewrites
 /// leave such files behind.
 pub(crate) fn delete_other_segments<F: Fs>(
     fs: &F,
@@ -63,6 +64,7 @@ pub(crate) fn delete_other_segments<F: Fs>(
 ) -> Result<(), StoreIoError> {
     for name in list(fs, dir)? {
         let id = SegmentId::of(&name).or_else(|| outline::segment_of(&name));
+        let id = id.or_else(|| finding::segment_of(&name));
         if id.is_some_and(|id| !keep.contains(&id)) {
             remove_file(fs, &dir.join(name))?;
         }

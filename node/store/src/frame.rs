@@ -42,7 +42,7 @@ use raftery_fs::le::{i64_at, u32_at, u64_at};
 
 pub(crate) const FRAME_HEADER_BYTES: usize = 40;
 /// Size of the fixed part of a frame's payload, before the records.
-const PAYLOAD_PREFIX_BYTES: usize = 16;
+pub(crate) const PAYLOAD_PREFIX_BYTES: usize = 16;
 const FRAME_VERSION: u8 = 1;
 const PACKED_FRAME_VERSION: u8 = 2;
 const NO_META: u32 = u32::MAX;

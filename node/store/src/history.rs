@@ -69,6 +69,11 @@ impl RecordRef {
         self.size == ValueSize::TOMBSTONE
     }
 
+    /// Returns the size of the value; `None` for a tombstone.
+    pub(crate) fn value_size(&self) -> Option<ValueSize> {
+        (!self.is_tombstone()).then_some(self.size)
+    }
+
     /// Returns the length of the value; 0 for a tombstone.
     pub(crate) fn value_bytes(&self) -> u32 {
         self.size.plain_bytes()

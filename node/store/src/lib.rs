@@ -43,6 +43,11 @@
 //! The modules `frame`, `record`, `segment`, `outline`, `manifest` and `snapshot` document the file formats
 //! byte by byte.
 //!
+//! # Damage
+//! A read fails if the checksum of its record doesn't match, and the other records stay readable. The store records
+//! the damage, and rewrites the segment if the index proves that only dead records are affected; see the module
+//! `repair` and [`Store::damage`].
+//!
 //! # Errors
 //! - [`RequestError`]: the request is invalid. [`PutOp::validate`] and its siblings check this
 //!   once, before the request is proposed.
@@ -55,7 +60,7 @@
 //!
 //! ```text
 //! apply task     lock; apply or record_applied for each entry of a batch; flush; unlock
-//! maintenance    sync_point().run(), on_synced                     several times a second
+//! maintenance    record_damage; sync_point().run(), on_synced      several times a second
 //!                if wants_checkpoint(): checkpoint(meta).run(), on_checkpointed
 //!                sweep() until it returns false; next_rewrite() and its steps
 //!                next_outline(), next_scrub() and their steps
@@ -66,6 +71,7 @@ mod applied;
 mod apply;
 mod blobs;
 mod chunked_queue;
+mod damage;
 mod deleted_ranges;
 mod dir;
 mod error;
@@ -74,6 +80,7 @@ mod etcd_writes;
 mod event;
 mod export;
 mod files;
+mod finding;
 mod foresight;
 mod frame;
 mod hash;
@@ -102,9 +109,12 @@ mod receive;
 mod reclaim;
 mod record;
 mod recovery;
+mod repair;
+mod repairing;
 mod result;
 mod rewrite;
 mod rewriting;
+mod salvage;
 mod scan;
 mod segment;
 mod snapshot;
@@ -138,6 +148,7 @@ mod usage_test;
 pub use answer::AnswerOptions;
 pub use applied::AppliedId;
 pub use blobs::{Blob, BlobHandle};
+pub use damage::DamageStatus;
 pub use error::{ReadError, RequestError, SnapshotError, StoreError, StoreIoError};
 pub use estimate::RangeEstimate;
 pub use etcd_writes::EtcdWrites;
@@ -163,6 +174,7 @@ pub use result::{
     DeleteRangeResult, KeyValue, PutResult, RangeResult, TxnResponseOp, TxnResult, WriteResult,
 };
 pub use rewrite::{Rewrite, RewriteNeeds};
+pub use salvage::{Gap, Salvage};
 pub use scan::Scan;
 pub use snapshot::{Snapshot, SnapshotChunk};
 pub use store::{Opened, Store};

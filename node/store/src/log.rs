@@ -5,10 +5,11 @@ mod many;
 mod neighbours;
 mod probe;
 
+use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use raftery_fs::Fs;
@@ -18,6 +19,7 @@ pub(crate) use self::neighbours::{read_ahead, share_reads};
 pub(crate) use self::probe::CacheProbe;
 use crate::applied::AppliedId;
 use crate::error::StoreIoError;
+use crate::finding::Finding;
 use crate::frame::{FrameInfo, FrameKind, FrameWriter};
 use crate::history::{Attributes, Location, RecordRef, Slot};
 use crate::manifest::SealedSegment;
@@ -48,6 +50,7 @@ pub(crate) struct SegmentState<F: Fs> {
     pub(crate) superseded_from: i64,
     /// Whether it has no outline, and no attempt to make one has begun.
     pub(crate) wants_outline: bool,
+    pub(crate) finding: Option<Finding>,
 }
 
 impl<F: Fs> SegmentState<F> {
@@ -61,6 +64,7 @@ impl<F: Fs> SegmentState<F> {
             orphans_until: 0,
             superseded_from: i64::MAX,
             wants_outline: true,
+            finding: None,
         }
     }
 
@@ -80,9 +84,12 @@ pub(crate) struct DecodedRecord {
     pub(crate) attributes: Attributes,
 }
 
-/// The first damage that any read has found. Clones share it.
+/// The offset and the description of the first damage that was found in each file.
+type Reports = BTreeMap<PathBuf, (u64, &'static str)>;
+
+/// The damage that readers have found, until the store takes it. Clones share it.
 #[derive(Clone, Default)]
-pub(crate) struct DamageReport(Arc<OnceLock<(PathBuf, u64, &'static str)>>);
+pub(crate) struct DamageReport(Arc<Mutex<Reports>>);
 
 impl DamageReport {
     pub(crate) fn record_damage<T>(
@@ -95,17 +102,25 @@ impl DamageReport {
             reason,
         }) = &read
         {
-            self.0.get_or_init(|| (path.clone(), *offset, reason));
+            self.lock().entry(path.clone()).or_insert((*offset, reason));
         }
         read
     }
 
     /// Returns an error if any read has found damage.
     pub(crate) fn check(&self) -> Result<(), StoreIoError> {
-        match self.0.get() {
+        match self.lock().first_key_value() {
             None => Ok(()),
-            Some((path, offset, reason)) => Err(StoreIoError::damaged(path, *offset, reason)),
+            Some((path, (offset, reason))) => Err(StoreIoError::damaged(path, *offset, reason)),
         }
+    }
+
+    pub(crate) fn take(&self) -> Reports {
+        std::mem::take(&mut self.lock())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Reports> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -416,7 +431,7 @@ impl<F: Fs> Log<F> {
         Ok(())
     }
 
-    fn start_segment(&mut self) -> Result<(), StoreIoError> {
+    pub(crate) fn start_segment(&mut self) -> Result<(), StoreIoError> {
         self.flush()?;
         let id = SegmentId::first(self.newest_number() + 1);
         let segment = Segment::create(&*self.fs, &self.dir, id, self.next_sequence)?;

@@ -260,9 +260,13 @@ impl<F: Fs> ManifestFile<F> {
     /// Returns true if the manifest on disk lists this segment, or if its contents are unknown
     /// after an error.
     pub(crate) fn may_list(&self, id: SegmentId) -> bool {
+        !self.holds(|manifest| manifest.segments.iter().all(|sealed| sealed.id != id))
+    }
+
+    /// Returns true if the manifest on disk is known, and meets the condition.
+    pub(crate) fn holds(&self, condition: impl FnOnce(&Manifest) -> bool) -> bool {
         let current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
-        let lists = |manifest: &Manifest| manifest.segments.iter().any(|sealed| sealed.id == id);
-        current.as_ref().is_none_or(lists)
+        current.as_ref().is_some_and(condition)
     }
 
     /// Durably replaces the manifest with the result of `change`. Writes nothing and returns false

@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::StoreIoError;
 use crate::frame::Frame;
+use crate::history::{Attributes, RecordRef};
 use crate::manifest::SealedSegment;
 use crate::packing::ValueSize;
 use crate::record::{Namespace, Put, Record, Revision};
@@ -82,21 +83,51 @@ impl Outline {
         }
     }
 
+    /// Adds a record as the index knows it.
+    pub(crate) fn add_write(
+        &mut self,
+        namespace: Namespace,
+        key: &[u8],
+        write: &RecordRef,
+        it: Attributes,
+    ) {
+        let lengths = write.value_size().map(ValueSize::lengths);
+        let line = Line {
+            offset: write.location.offset(),
+            is_blob: namespace == Namespace::Blobs,
+            key,
+            revision: (write.revision().main, write.revision().sub),
+            put: lengths.map(|(stored, _)| (stored, it.create_revision, it.version, it.lease)),
+            plain_bytes: lengths.and_then(|(_, plain)| plain),
+        };
+        postcard::to_io(&line, &mut self.bytes).expect("numbers and bytes always encode");
+    }
+
     pub(crate) fn size(&self) -> u64 {
         self.bytes.len() as u64
     }
 
-    pub(crate) fn write<F: Fs>(mut self, fs: &F, segment: &Path) -> io::Result<()> {
+    pub(crate) fn into_file(mut self) -> Vec<u8> {
         self.bytes.extend(self.last_index.to_le_bytes());
         self.bytes.extend(crc32c(&self.bytes).to_le_bytes());
+        self.bytes
+    }
+
+    pub(crate) fn write<F: Fs>(self, fs: &F, segment: &Path) -> io::Result<()> {
         remove(fs, segment);
-        let written = fs.create(&path_for(segment))?.write_at(0, &self.bytes);
+        let written = fs
+            .create(&path_for(segment))?
+            .write_at(0, &self.into_file());
         written.inspect_err(|_| remove(fs, segment))
     }
 
     /// Returns `None` unless there is a whole outline of exactly this segment.
     pub(crate) fn read<F: Fs>(fs: &F, segment: &Path, sealed: &SealedSegment) -> Option<Self> {
-        let file = fs.open_read_only(&path_for(segment)).ok()?;
+        Self::read_file(fs, &path_for(segment), sealed)
+    }
+
+    pub(crate) fn read_file<F: Fs>(fs: &F, path: &Path, sealed: &SealedSegment) -> Option<Self> {
+        let file = fs.open_read_only(path).ok()?;
         let size = file.size().ok().filter(|size| *size <= sealed.bytes)?;
         let mut bytes = vec![0; usize::try_from(size).ok()?];
         file.read_at(0, &mut bytes).ok()?;

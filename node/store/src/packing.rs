@@ -44,6 +44,15 @@ impl ValueSize {
         }
     }
 
+    /// Returns arguments for which [`ValueSize::new`] gives this size.
+    pub(crate) fn lengths(self) -> (usize, Option<usize>) {
+        let plain = self.plain_bytes() as usize;
+        match self.0.checked_sub(PACKED_FLAG) {
+            Some(rest) => (plain * (rest >> 24) as usize / SHARES, Some(plain)),
+            None => (plain, None),
+        }
+    }
+
     pub(crate) fn padded_bytes(self) -> usize {
         match self.0.checked_sub(PACKED_FLAG) {
             Some(rest) => (self.plain_bytes() as usize * (rest >> 24) as usize).div_ceil(SHARES),
@@ -74,6 +83,8 @@ mod tests {
             for stored in [plain / 16, plain / 3, plain * 3 / 4] {
                 let size = ValueSize::new(stored, Some(plain)).unwrap();
                 assert_eq!(size.plain_bytes() as usize, plain);
+                let lengths = size.lengths();
+                assert_eq!(ValueSize::new(lengths.0, lengths.1), Some(size));
                 assert!((stored..=stored + plain / 128 + 1).contains(&size.padded_bytes()));
             }
             assert_eq!(ValueSize::new(plain * 4 / 5, Some(plain)), None);

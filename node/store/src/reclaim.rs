@@ -164,6 +164,16 @@ impl<F: Fs> Store<F> {
         let describe = |state: &SegmentState<F>| {
             let is_pinned = state.orphans_until >= pinned_from;
             pinned_from = pinned_from.min(state.superseded_from);
+            if state.finding.is_some() {
+                // Only a repair rewrites it, so it must seem neither small, nor dead, nor a pin.
+                return SegmentUse {
+                    file_bytes: u64::MAX,
+                    shrinkable_bytes: 0,
+                    live_bytes: 0,
+                    pinned_bytes: 0,
+                    superseded_from: i64::MAX,
+                };
+            }
             SegmentUse {
                 file_bytes: state.bytes,
                 shrinkable_bytes: match state.segment.id.generation {
@@ -184,5 +194,6 @@ impl<F: Fs> Store<F> {
 /// only later pins, so they can't keep this choice from reaching every segment.
 fn oldest_pin(segments: &[SegmentUse]) -> Option<usize> {
     let last_pinned = (segments.iter()).rposition(|segment| segment.pinned_bytes > 0)?;
-    (0..last_pinned).min_by_key(|at| segments[*at].superseded_from)
+    let pins = (0..last_pinned).filter(|at| segments[*at].superseded_from < i64::MAX);
+    pins.min_by_key(|at| segments[*at].superseded_from)
 }

@@ -23,6 +23,7 @@ use crate::applied::AppliedId;
 use crate::blobs::BlobIndex;
 use crate::error::StoreIoError;
 use crate::files::delete_other_segments;
+use crate::finding::{self, Finding};
 use crate::frame::{Frame, FrameDecoder, FrameKind};
 use crate::history::{Location, Slot};
 use crate::index::{Index, IndexedWrite};
@@ -75,6 +76,11 @@ pub(crate) fn load<F: Fs>(
         let (segment, offset) = (torn.segment.path.display(), torn.from);
         tracing::warn!(%segment, offset, "discarded incomplete writes at the end of the store; their entries will be applied again");
         overwrite_with_zeros(torn)?;
+    }
+    for slot in &reader.order {
+        let state = reader.table.get_mut(*slot);
+        state.finding = Finding::recorded(&**fs, &state.segment.path);
+        state.wants_outline &= state.finding.is_none();
     }
     let next = SegmentId::first(tail.next_number);
     let keep = reader.segment_ids().chain([next]).collect();
@@ -224,7 +230,7 @@ impl<F: Fs> LogLoader<F> {
             return Err(StoreIoError::damaged(&segment.path, 0, reason));
         }
         // An outline lacks the meta bytes and compactions, which count after the manifest's entry.
-        let outline = Outline::read(fs, &segment.path, sealed);
+        let outline = finding::read_outline(fs, &segment.path, sealed)?;
         if let Some(outline) = outline.filter(|it| it.last_index <= self.manifest_applied.index)
             && segment.size()? >= sealed.bytes
         {

@@ -35,12 +35,15 @@ use raftery_fs::{Fs, FsFile};
 use crate::applied::AppliedId;
 use crate::dir::remove_file;
 use crate::error::StoreIoError;
+use crate::finding;
 use crate::frame::{FrameDecoder, FrameInfo, FrameKind, FrameWriter};
 use crate::history::Slot;
 use crate::key::Key;
+use crate::log::DamageReport;
 use crate::manifest::{ManifestFile, SealedSegment};
 use crate::outline;
 use crate::record::{Namespace, Revision};
+use crate::repair::{Phase, Repair};
 use crate::segment::{DATA_START, Segment, SegmentId};
 use crate::sync::{SyncPoint, Synced};
 
@@ -77,6 +80,7 @@ pub(crate) struct RewriteProgress<F: Fs> {
     pub(crate) epoch: u64,
     pub(crate) is_replaced: Arc<AtomicBool>,
     pub(crate) manifest: Arc<ManifestFile<F>>,
+    pub(crate) damage: DamageReport,
     pub(crate) inputs: Vec<InputSegment<F>>,
     /// Orphans of this revision and later may hide a put in a segment before the first input.
     pub(crate) pinned_from: i64,
@@ -94,6 +98,8 @@ pub(crate) enum RewriteStage<F: Fs> {
     Read(ReadPosition),
     /// Records that have been read. The index decides which of them are live.
     CheckLiveness(RecordWindow, ReadPosition),
+    /// Takes the place of the two stages above if the only input is damaged.
+    Repair(Repair<F>),
     /// All live records are copied. The next call of [`crate::Store::apply_rewrite`] determines what to
     /// sync.
     Copied,
@@ -170,7 +176,8 @@ impl<F: Fs> Rewrite<F> {
     /// or `None` if the rewrite is finished.
     ///
     /// # Errors
-    /// [`StoreIoError::Damaged`] if an old segment can't be read; errors of writes and syncs. After
+    /// [`StoreIoError::Damaged`] if an old segment can't be read, which the next rewrite then repairs.
+    /// Errors of writes and syncs. After
     /// a failed sync, the process must end. If an error occurs before the manifest is updated, the
     /// rewrite ends and its copy is deleted. Later steps can be repeated.
     pub fn step(&mut self) -> Result<Option<RewriteNeeds>, StoreIoError> {
@@ -183,7 +190,7 @@ impl<F: Fs> Rewrite<F> {
             }
             work.remove_output_segment();
         }
-        needs
+        work.damage.record_damage(needs)
     }
 
     /// Syncs the copy once it has grown by `bytes`, and returns true then. One large sync at its end would
@@ -195,7 +202,10 @@ impl<F: Fs> Rewrite<F> {
         let work = &mut *self.lock();
         let output = &mut work.output;
         let is_due = output.bytes - output.synced_bytes >= bytes
-            && matches!(work.stage, RewriteStage::CheckLiveness(..));
+            && matches!(
+                work.stage,
+                RewriteStage::CheckLiveness(..) | RewriteStage::Repair(_)
+            );
         let Some(segment) = output.segment.as_ref().filter(|_| is_due) else {
             return Ok(false);
         };
@@ -209,7 +219,10 @@ impl<F: Fs> Rewrite<F> {
     /// ([`crate::Store::flush`]), so the caller shouldn't delay that step.
     #[must_use]
     pub fn is_syncing(&self) -> bool {
-        matches!(self.lock().stage, RewriteStage::Swap(_))
+        match &self.lock().stage {
+            RewriteStage::Repair(repair) => matches!(repair.phase, Phase::Save(_)),
+            stage => matches!(stage, RewriteStage::Swap(_)),
+        }
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, RewriteProgress<F>> {
@@ -245,11 +258,13 @@ impl<F: Fs> RewriteProgress<F> {
                     self.copy_live_records(&window)?;
                     RewriteStage::Read(next)
                 }
+                RewriteStage::Repair(repair) => return self.step_repair(repair).map(Some),
                 RewriteStage::Swap(sync_point) => self.swap(sync_point)?,
                 RewriteStage::Remove => {
                     self.stage = RewriteStage::Remove;
                     while let Some(input) = self.inputs.last() {
                         outline::remove(&*self.fs, &input.segment.path);
+                        finding::remove(&*self.fs, &input.segment.path);
                         remove_file(&*self.fs, &input.segment.path)?;
                         // Closing the file frees its disk space.
                         self.inputs.pop();
@@ -313,7 +328,7 @@ impl<F: Fs> RewriteProgress<F> {
     }
 
     /// Copies the required records of a window to the new segment, as one frame.
-    fn copy_live_records(&mut self, window: &RecordWindow) -> Result<(), StoreIoError> {
+    pub(crate) fn copy_live_records(&mut self, window: &RecordWindow) -> Result<(), StoreIoError> {
         let output = &mut self.output;
         let mut buffer = Vec::new();
         let mut frame = FrameWriter::begin(&mut buffer);

@@ -3,12 +3,14 @@
 use std::sync::{Arc, Mutex};
 
 use raftery_fs::Fs;
+use tracing::info;
 
 use crate::error::StoreIoError;
 use crate::history::{Location, Slot};
 use crate::key::Key;
 use crate::log::{Log, SegmentState};
 use crate::record::{Namespace, Record};
+use crate::repair::Repair;
 use crate::rewrite::{
     InputSegment, Liveness, OutputSegment, RecordWindow, Relocation, Rewrite, RewriteProgress,
     RewriteStage,
@@ -19,12 +21,15 @@ use crate::store::Store;
 impl<F: Fs> Store<F> {
     /// Returns the unfinished rewrite, or else starts a new one if it is worthwhile. It takes
     /// sealed segments with too little live data, small adjacent ones, and those that keep many
-    /// tombstones from being dropped.
+    /// tombstones from being dropped. The repair of damaged segments comes first.
     ///
     /// Returns `None` while another [`Rewrite`] handle exists. Also returns `None` while
     /// [`Store::sweep`] has work to do: a rewrite would copy records that are about to be freed.
     pub fn next_rewrite(&mut self) -> Option<Rewrite<F>> {
-        self.resume_or_begin_rewrite(Self::choose_worthwhile_segments)
+        self.resume_or_begin_rewrite(|store| {
+            let repair = store.choose_for_repair().map(|at| at..at + 1);
+            repair.or_else(|| store.choose_worthwhile_segments())
+        })
     }
 
     /// Like [`Store::next_rewrite`], but for a full disk. A new rewrite takes the segment with the
@@ -51,7 +56,9 @@ impl<F: Fs> Store<F> {
             }
         }
         self.rewriting = None;
-        if self.index.is_sweep_pending() {
+        self.take_damage_reports();
+        // A rewrite would keep the next start from cutting the log off.
+        if self.index.is_sweep_pending() || self.needs_replay() {
             return None;
         }
         let log = &self.log;
@@ -76,6 +83,7 @@ impl<F: Fs> Store<F> {
             epoch: log.epoch,
             is_replaced: Arc::clone(&log.is_replaced),
             manifest: Arc::clone(&self.manifest),
+            damage: log.damage.clone(),
             inputs,
             pinned_from: self.pinned_from(run.start),
             stage: RewriteStage::Done,
@@ -92,7 +100,10 @@ impl<F: Fs> Store<F> {
                 slot: None,
             },
         };
-        work.stage = RewriteStage::Read(work.start_of_input(0));
+        work.stage = match &log.table.get(work.inputs[0].slot).finding {
+            Some(finding) => RewriteStage::Repair(Repair::new(self.repair_purpose(finding))),
+            None => RewriteStage::Read(work.start_of_input(0)),
+        };
         let work = Arc::new(Mutex::new(work));
         self.rewriting = Some(Arc::clone(&work));
         Some(Rewrite { work })
@@ -113,12 +124,18 @@ impl<F: Fs> Store<F> {
         let work = &mut *rewrite.lock();
         let pinned_from = work.pinned_from;
         let is_replaced = work.epoch != self.log.epoch;
-        if let RewriteStage::CheckLiveness(window, _) = &mut work.stage {
-            if is_replaced {
+        match &mut work.stage {
+            RewriteStage::CheckLiveness(..) | RewriteStage::Repair(_) if is_replaced => {
                 work.stage = RewriteStage::Done;
-            } else {
+            }
+            RewriteStage::CheckLiveness(window, _) => {
                 self.check_window_liveness(window, pinned_from);
             }
+            RewriteStage::Repair(repair) => {
+                let input = &work.inputs[0];
+                repair.collect(&self.index, &self.blobs, input.slot, input.sealed.bytes);
+            }
+            _ => {}
         }
     }
 
@@ -191,11 +208,16 @@ impl<F: Fs> Store<F> {
                 work.stage = RewriteStage::Relocate(synced, end);
                 if end == work.output.relocations.len() {
                     for input in &work.inputs {
+                        if self.log.table.get(input.slot).finding.is_some() {
+                            self.repaired_segments += 1;
+                            info!(segment = %input.segment.path.display(), "repaired the store: a copy of the live records has replaced the damaged segment");
+                        }
                         self.log.table.remove(input.slot);
                     }
                     work.stage = RewriteStage::Remove;
                 }
             }
+            RewriteStage::Repair(_) => self.apply_repair(work)?,
             RewriteStage::Read(_)
             | RewriteStage::CheckLiveness(..)
             | RewriteStage::Swap(_)
@@ -244,6 +266,7 @@ impl<F: Fs> Log<F> {
                 orphans_until: output.orphans_until,
                 superseded_from: i64::MAX,
                 wants_outline: true,
+                finding: None,
             })
         });
         let old: Vec<Slot> = work.inputs.iter().map(|input| input.slot).collect();

@@ -8,7 +8,7 @@ use raftery_fs::{Fs, FsFile};
 
 use crate::error::StoreIoError;
 use crate::frame::FrameDecoder;
-use crate::log::SegmentState;
+use crate::log::{DamageReport, SegmentState};
 use crate::manifest::SealedSegment;
 use crate::outline::{Outline, SIZE_FRACTION};
 use crate::segment::{DATA_START, Segment};
@@ -27,6 +27,7 @@ pub struct Scan<F: Fs> {
     sequence: u64,
     /// `None` in a scrub.
     outline: Option<Outline>,
+    damage: DamageReport,
 }
 
 impl<F: Fs> fmt::Debug for Scan<F> {
@@ -61,7 +62,10 @@ impl<F: Fs> Store<F> {
     }
 
     fn scan(&self, state: &SegmentState<F>) -> Scan<F> {
-        Scan::new(&self.log.fs, &state.segment, state.as_sealed_segment())
+        Scan {
+            damage: self.log.damage.clone(),
+            ..Scan::new(&self.log.fs, &state.segment, state.as_sealed_segment())
+        }
     }
 }
 
@@ -74,6 +78,7 @@ impl<F: Fs> Scan<F> {
             offset: DATA_START,
             sequence: segment.sequence,
             outline: None,
+            damage: DamageReport::default(),
         }
     }
 
@@ -85,8 +90,14 @@ impl<F: Fs> Scan<F> {
     /// Verifies the next frames, and returns their size. Returns `None` once nothing is left to do.
     ///
     /// # Errors
-    /// If the segment is damaged or can't be read. A failure to write the outline is only logged.
+    /// If the segment is damaged or can't be read. The store learns of damage. A failure to write the outline is only
+    /// logged.
     pub fn step(&mut self) -> Result<Option<u64>, StoreIoError> {
+        let read = self.verify_next();
+        self.damage.record_damage(read)
+    }
+
+    fn verify_next(&mut self) -> Result<Option<u64>, StoreIoError> {
         let Some(segment) = self.segment.upgrade() else {
             return Ok(None);
         };
@@ -98,6 +109,9 @@ impl<F: Fs> Scan<F> {
         if start == end {
             self.write_outline(&segment);
             return Ok(None);
+        }
+        if start == DATA_START && self.outline.is_none() {
+            segment.check_header()?;
         }
         let read = match self.outline {
             Some(_) => F::File::read_at,

@@ -40,14 +40,14 @@ use raftery_fs::le::{u32_at, u64_at};
 pub(crate) const DATA_START: u64 = 4096;
 
 /// Frames are read in parts of this size, unless a single frame is larger.
-const FRAME_WINDOW_BYTES: u64 = 256 << 10;
+pub(crate) const FRAME_WINDOW_BYTES: u64 = 256 << 10;
 
 const SEGMENT_MAGIC: &[u8; 8] = b"rafteryS";
 const SEGMENT_FORMAT_VERSION: u32 = 1;
 const SEGMENT_HEADER_BYTES: usize = 48;
 
 /// One of the ways to read a file.
-type Read<F> = fn(&<F as Fs>::File, u64, &mut [u8]) -> io::Result<()>;
+pub(crate) type Read<F> = fn(&<F as Fs>::File, u64, &mut [u8]) -> io::Result<()>;
 
 /// Identifies a segment file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -178,6 +178,14 @@ impl<F: Fs> Segment<F> {
         })
     }
 
+    /// Verifies that the disk still has the header, which a start needs.
+    pub(crate) fn check_header(&self) -> Result<(), StoreIoError> {
+        let mut header = [0; SEGMENT_HEADER_BYTES + 4];
+        self.read_with(F::File::read_from_disk_at, 0, &mut header)?;
+        let damaged = || StoreIoError::damaged(&self.path, 0, "header checksum mismatch");
+        (self.encode_header().starts_with(&header).then_some(())).ok_or_else(damaged)
+    }
+
     fn encode_header(&self) -> Vec<u8> {
         let mut header = Vec::with_capacity(DATA_START as usize);
         header.extend_from_slice(SEGMENT_MAGIC);
@@ -209,7 +217,12 @@ impl<F: Fs> Segment<F> {
         self.read_with(F::File::read_at, offset, buf)
     }
 
-    fn read_with(&self, read: Read<F>, offset: u64, buf: &mut [u8]) -> Result<(), StoreIoError> {
+    pub(crate) fn read_with(
+        &self,
+        read: Read<F>,
+        offset: u64,
+        buf: &mut [u8],
+    ) -> Result<(), StoreIoError> {
         read(&self.file, offset, buf).map_err(|source| match source.kind() {
             io::ErrorKind::UnexpectedEof => {
                 StoreIoError::damaged(&self.path, offset, "the file is too short")

@@ -86,8 +86,10 @@ impl<F: Fs> Store<F> {
     /// state at that entry.
     ///
     /// # Errors
-    /// If the buffer can't be written, or if the system can't provide a random number.
+    /// If the buffer can't be written, or if the system can't provide a random number. If a segment is known to be
+    /// damaged: the receiver would refuse it.
     pub fn snapshot(&mut self, meta: Bytes) -> Result<Snapshot<F>, StoreIoError> {
+        self.check()?;
         let log = &mut self.log;
         log.flush()?;
         let state = log.order.iter().map(|slot| log.table.get(*slot));

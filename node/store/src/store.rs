@@ -48,6 +48,9 @@ pub struct Store<F: Fs> {
     pub(crate) manifest: Arc<ManifestFile<F>>,
     /// The current rewrite. It stays here until it is finished.
     pub(crate) rewriting: Option<Arc<Mutex<RewriteProgress<F>>>>,
+    /// See [`Store::set_log_base`].
+    pub(crate) log_base: Option<u64>,
+    pub(crate) repaired_segments: u64,
 }
 
 impl<F: Fs> fmt::Debug for Store<F> {
@@ -141,6 +144,8 @@ impl<F: Fs> Store<F> {
             log,
             manifest,
             rewriting: None,
+            log_base: None,
+            repaired_segments: 0,
             packs_values: false,
         };
         Ok(Some((store, opened)))
@@ -217,16 +222,6 @@ impl<F: Fs> Store<F> {
     #[must_use]
     pub fn durable(&self) -> AppliedId {
         self.log.durable
-    }
-
-    /// Returns an error if any read has found damaged data since the store was opened or replaced.
-    /// Readers only fail their own request, so the maintenance task must call this and end the
-    /// process.
-    ///
-    /// # Errors
-    /// [`StoreIoError::Damaged`].
-    pub fn check(&self) -> Result<(), StoreIoError> {
-        self.log.damage.check()
     }
 
     /// Returns a handle to read a blob without locking the store. Returns `None` if the blob was

@@ -9,4 +9,5 @@ mod forged;
 mod outlines;
 mod real;
 mod rewrite;
+mod rot;
 mod snapshot;
