@@ -117,7 +117,8 @@ impl RunError {
             }
             12 => {
                 ". Check --data-dir and the disk, and replace this member. If no other member has the data, \
-                 keep this directory and restore a backup or a snapshot"
+                 keep this directory and restore a backup or a snapshot, or save its intact keys with \
+                 raftery-node salvage"
             }
             _ => "",
         }

@@ -13,6 +13,7 @@ mod incarnation;
 mod log;
 mod open_files;
 mod run;
+mod salvage;
 mod same_program;
 mod signals;
 mod systemd;
@@ -37,6 +38,11 @@ const SINGLE_THREAD_CORES_MAX: usize = 2;
 const ASYNC_THREADS_MAX: usize = 4;
 
 fn main() -> ExitCode {
+    let mut arguments = std::env::args_os().skip(1).peekable();
+    if arguments.peek().is_some_and(|it| it == salvage::COMMAND) {
+        open_files::raise_limit();
+        return salvage::run(arguments);
+    }
     let fitted = allocator::fit_to_container();
     let parsed = raftery_config::parse(std::env::args_os(), std::env::vars_os());
     let (config, ignored) = match parsed {

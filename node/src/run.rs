@@ -34,7 +34,7 @@ type AssignmentQueue = mpsc::Receiver<(Assignment, oneshot::Sender<Result<(), As
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum AfterStop {
     Exit,
-    /// The next start recovers the member.
+    /// The next start recovers the member, or restores damaged values from the log.
     StartAgain,
 }
 
@@ -255,6 +255,7 @@ fn start_member(
     handle.recall_last_recovery();
     let report_load = handle.clone().report_client_load();
     tasks.others.push(tokio::spawn(report_load));
+    (tasks.others).push(tokio::spawn(handle.clone().respond_to_damage()));
     for (period, data) in [
         (config.corrupt_check_time, ComparedData::Newest),
         (config.compact_hash_check_time, ComparedData::Compacted),

@@ -232,6 +232,20 @@ impl peer_server::Peer for PeerService {
         Ok(Response::new(proto::GetOverviewResponse { overview }))
     }
 
+    async fn check_store(
+        &self,
+        request: Request<proto::CheckStoreRequest>,
+    ) -> Result<Response<proto::CheckStoreResponse>, Status> {
+        let (request, remote) = split(request);
+        let gate = &self.running()?.peer_streams.gate;
+        gate.check_any_member(remote.as_ref())?;
+        gate.check_cluster(request.cluster_id, request.lineage)?;
+        gate.check_receiver(request.to)?;
+        gate.admit(MemberId(request.from), remote)?;
+        let answer = self.handle.check_store_for_peer(request).await?;
+        Ok(Response::new(answer))
+    }
+
     async fn hash_keys(
         &self,
         request: Request<proto::HashKeysRequest>,

@@ -80,6 +80,9 @@ Examples:
     raftery-node --name=d ... --initial-cluster-state=existing \\
       --initial-cluster=a=http://10.0.0.1:2380,...,d=http://10.0.0.4:2380
 
+  Save the intact keys of a stopped member whose store is damaged (see its own --help):
+    raftery-node salvage --data-dir=/var/lib/raftery --output=salvaged.db
+
 Exit codes: 0 after SIGTERM or SIGINT; 1 after any error not listed here; 2 for invalid
 settings or TLS files; 10 if this member was removed from its cluster; 11 if an fsync of the WAL failed;
 12 if the data is corrupt; 13 if the cluster rejected this node; 14 if the cluster needs a newer version.";

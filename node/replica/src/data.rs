@@ -10,5 +10,6 @@ pub(crate) mod playground;
 pub(crate) mod quarantine;
 pub mod recovery;
 pub mod reserve;
+pub mod salvage;
 pub(crate) mod state_lock;
 pub mod volume;

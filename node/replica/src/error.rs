@@ -28,8 +28,11 @@ pub enum RequestError {
     #[error("corrupt cluster")]
     Corrupt,
     /// This member can't read a value from its disk.
-    #[error("this member cannot read its store: {0}")]
+    #[error("this member cannot read its store: {0}; use another endpoint")]
     Unreadable(String),
+    /// A write is committed, but this member can't read a value that its result depends on.
+    #[error("the write is committed, but this member cannot read its store for the response: {0}")]
+    UnreadableResponse(String),
     /// The encoded request is larger than the limit.
     #[error(transparent)]
     TooLarge(#[from] TooLarge),

@@ -94,7 +94,7 @@ pub fn to_status(error: &RequestError) -> Status {
         RequestError::FromLeader { code, message } => {
             return Status::new(Code::from_i32(*code), message.clone());
         }
-        RequestError::Unreadable(_) => return raftery_status(Code::DataLoss, error),
+        RequestError::UnreadableResponse(_) => return raftery_status(Code::DataLoss, error),
         RequestError::Import(refusal) => {
             return Status::new(import_code(refusal), refusal.to_string());
         }
@@ -104,6 +104,7 @@ pub fn to_status(error: &RequestError) -> Status {
         | RequestError::Importing
         | RequestError::Moved
         | RequestError::Quarantined
+        | RequestError::Unreadable(_)
         | RequestError::Behind => {
             return raftery_status(Code::Unavailable, error);
         }

@@ -4,6 +4,7 @@
 mod alarms;
 mod availability;
 mod comparing;
+mod damage;
 mod forward;
 mod hashing;
 mod importing;

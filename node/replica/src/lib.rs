@@ -36,7 +36,7 @@ pub mod watch;
 pub use raftery_driver::{Divergence, availability};
 
 pub use self::data::boots::BOOT_COUNT_FILE;
-pub use self::data::{identity, moved, recovery, reserve, volume};
+pub use self::data::{identity, moved, recovery, reserve, salvage, volume};
 pub use self::limits::{accounts, answers, caller, log_limit, memory, pool};
 pub use self::metrics::steps;
 pub use self::running::RunningMember;

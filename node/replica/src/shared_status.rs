@@ -2,6 +2,7 @@
 
 mod of_apply;
 mod of_driver;
+mod of_store;
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -80,12 +81,13 @@ pub struct SharedStatus {
     /// The number of snapshots that are being received.
     snapshots_incoming: AtomicU32,
 
-    // The senders of snapshots. The scrub clears it.
+    // The senders of snapshots, and the leader before it lets a damaged member exit. The scrub clears it.
     suspects_rot: AtomicBool,
 
     // The store's maintenance.
     /// The size of the store's files.
     file_bytes: AtomicU64,
+    pub(crate) store: of_store::StoreHealth,
 
     // The automatic compaction.
     /// The revision to which this process last compacted to stay below the quota; 0 if it never did.

@@ -138,14 +138,14 @@ impl OpenedData {
             ..StoreOptions::default()
         };
         let version_max = cluster_version_max(config);
-        if config.force_new_cluster || request_path(config).exists() {
-            // The other members' copies are given up for this one.
-            State::distrust(&RealFs, &config.data_dir)?;
-        }
         // The log drops only entries that are durable in the store.
         let dropped = recovered.base.index.0;
         let mut state =
             State::open_reaching(RealFs, &config.data_dir, options, version_max, dropped)?;
+        if config.force_new_cluster || request_path(config).exists() {
+            // The other members' copies are given up for this one.
+            state.scrub()?;
+        }
         let recovered = align_log_with_state(&mut wal, recovered, &state)?;
         let membership = state.cluster.membership.clone();
         let log = begin_lineage_if_forced(config, wal, recovered, membership)?;
@@ -224,6 +224,7 @@ pub fn start(
         wal_dir(config),
         EventSender::new(&driver_handle.inputs),
         Arc::clone(&shared),
+        driver_handle.status.clone(),
         metrics,
     )?;
     let links = Arc::new(Links::new(me.id, metrics));

@@ -69,6 +69,9 @@ pub struct ClusterState {
     /// The marks of the latest leaders, oldest first.
     #[serde(skip)]
     pub leaderships: Vec<Leadership>,
+    /// The last member that was allowed to exit because of a damaged store.
+    #[serde(skip)]
+    pub exit_grant: Option<MemberId>,
 }
 
 /// Where a cluster's data comes from, if it wasn't all written by the clients of one lineage.
@@ -90,8 +93,8 @@ const LAYOUT_WITH_USERS: u8 = 10;
 /// The same for a state whose [`Origin`], [`Auth`] and [`Move`] follow. Only entries of
 /// [`ClusterVersion::MOVES`] begin one.
 const LAYOUT_WITH_MOVE: u8 = 11;
-/// The same for a state whose [`Origin`], [`Auth`], optional [`Move`] and [`Leadership`]s follow. Only entries of
-/// [`ClusterVersion::MARKS_LEADERSHIPS`] add the latter.
+/// The same for a state whose [`Origin`], [`Auth`], optional [`Move`], [`Leadership`]s and exit grant follow. Only
+/// entries of [`ClusterVersion::MARKS_LEADERSHIPS`] set the last two.
 const LAYOUT_WITH_LEADERSHIPS: u8 = 12;
 const ENDED_LINEAGES_MAX: usize = 64;
 
@@ -110,10 +113,10 @@ impl ClusterState {
     /// # Errors
     /// If a value can't be encoded, which can't happen for a `ClusterState`.
     pub fn encode(&self) -> Result<Bytes, CommandError> {
-        let bytes = if !self.leaderships.is_empty() {
+        let bytes = if !self.leaderships.is_empty() || self.exit_grant.is_some() {
             let (live_move, leaderships) = (self.live_move(), &self.leaderships);
             let fields = (self, &self.origin, &self.auth, live_move, leaderships);
-            postcard::to_extend(&fields, vec![LAYOUT_WITH_LEADERSHIPS])
+            postcard::to_extend(&(fields, self.exit_grant), vec![LAYOUT_WITH_LEADERSHIPS])
         } else if let Some(live_move) = self.live_move() {
             let fields = (self, &self.origin, &self.auth, live_move);
             postcard::to_extend(&fields, vec![LAYOUT_WITH_MOVE])
@@ -159,8 +162,10 @@ impl ClusterState {
                 })
             }
             Some((&LAYOUT_WITH_LEADERSHIPS, fields)) => {
-                let (state, mut origin, auth, live_move, leaderships): (Self, Origin, _, _, _) =
+                let (fields, exit_grant) =
                     postcard::from_bytes(fields).map_err(CommandError::Command)?;
+                let (state, mut origin, auth, live_move, leaderships): (Self, Origin, _, _, _) =
+                    fields;
                 if let Some(import) = &mut origin.import {
                     import.live_move = live_move;
                 }
@@ -168,6 +173,7 @@ impl ClusterState {
                     origin,
                     auth,
                     leaderships,
+                    exit_grant,
                     ..state
                 })
             }
@@ -263,6 +269,17 @@ impl ClusterState {
                 let marks = &mut self.leaderships;
                 marks.push(Leadership::new(at, id));
                 marks.drain(..marks.len().saturating_sub(LEADERSHIPS_MAX));
+            }
+            Command::GrantExit {
+                id,
+                previous,
+                membership_index,
+            } => {
+                if self.exit_grant == previous.map(MemberId)
+                    && self.membership.index.0 == membership_index
+                {
+                    self.exit_grant = Some(MemberId(id));
+                }
             }
             Command::Auth(change) => {
                 let changed = self.auth.apply(change);

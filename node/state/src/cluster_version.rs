@@ -10,7 +10,7 @@
 //! | 5 | [`crate::ImportStep::Move`] |
 //! | 6 | an idle leader writes the lease clock and the ledger less often |
 //! | 7 | the store packs large values, and followers read and write in one round trip |
-//! | 8 | [`crate::command::Command::MarkLeadership`] |
+//! | 8 | [`crate::command::Command::MarkLeadership`], [`crate::command::Command::GrantExit`] |
 //!
 //! Each member reports the highest version that it supports in its handshakes. The leader proposes a
 //! higher cluster version once all members that have ever started are connected and support it.
@@ -49,6 +49,8 @@ impl ClusterVersion {
     pub const TRUSTS_FOLLOWERS: Self = Self(7);
     /// From this version on, each leader marks its term with a random number.
     pub const MARKS_LEADERSHIPS: Self = Self(8);
+    /// From this version on, the log decides whether a member with a damaged store may exit.
+    pub const GRANTS_EXITS: Self = Self(8);
     /// The highest version that this build supports.
     pub const HIGHEST: Self = Self(8);
 }

@@ -154,6 +154,16 @@ pub enum Command {
         /// A random number of the leader's process.
         id: u64,
     },
+    /// Lets a member with a damaged store exit; see [`crate::ExitRequest`]. It has no effect if the state has changed
+    /// since the leader's decision. Needs [`ClusterVersion::GRANTS_EXITS`].
+    GrantExit {
+        /// The ID of the member.
+        id: u64,
+        /// The member that had the permission before.
+        previous: Option<u64>,
+        /// The index of the configuration whose votes the leader has counted.
+        membership_index: u64,
+    },
 }
 
 /// How a command uses the lease clock.
@@ -193,6 +203,7 @@ impl Command {
             | Self::RestartLeases { .. }
             | Self::Import(_)
             | Self::MarkLeadership { .. }
+            | Self::GrantExit { .. }
             | Self::EndLineage { .. } => None,
         }
     }
@@ -222,6 +233,7 @@ impl Command {
             | Self::ExpireLeases { .. }
             | Self::RestartLeases { .. }
             | Self::MarkLeadership { .. }
+            | Self::GrantExit { .. }
             | Self::EndLineage { .. } => false,
         }
     }
@@ -270,6 +282,7 @@ impl Command {
             | Self::Import(_)
             | Self::Auth(_)
             | Self::MarkLeadership { .. }
+            | Self::GrantExit { .. }
             | Self::EndLineage { .. } => ClockUse::None,
         }
     }
@@ -368,6 +381,7 @@ pub fn check_forwarded(from: MemberId, data: &[u8]) -> Result<Command, ForwardEr
         | Command::LedgerExported { .. }
         | Command::SetClusterVersion { .. }
         | Command::MarkLeadership { .. }
+        | Command::GrantExit { .. }
         | Command::AdvanceLeaseClock { .. }
         | Command::ExpireLeases { .. }
         | Command::RestartLeases { .. } => return Err(ForwardError::LeaderOnly),
@@ -552,6 +566,7 @@ pub fn adds_data(data: &[u8]) -> bool {
             | Command::RestartLeases { .. }
             | Command::Auth(_)
             | Command::MarkLeadership { .. }
+            | Command::GrantExit { .. }
             | Command::EndLineage { .. },
         ) => false,
     }

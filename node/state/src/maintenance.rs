@@ -4,7 +4,7 @@
 use std::fmt;
 
 use raftery_fs::Fs;
-use raftery_store::{Rewrite, SyncPoint};
+use raftery_store::{Rewrite, RewriteNeeds, StoreIoError, SyncPoint};
 
 use crate::state::{State, StateError};
 
@@ -30,12 +30,16 @@ impl<F: Fs> fmt::Debug for SpaceWork<F> {
 
 impl<F: Fs> State<F> {
     /// Prepares the sync that makes the applied entries durable; `None` if they are. If the disk is full,
-    /// the sync covers what is written already: the Raft log can then be cut, which frees space.
+    /// the sync covers what is written already: the Raft log can then be cut, which frees space. Also records
+    /// the damage that reads have found.
     ///
     /// # Errors
-    /// If a read has found damaged data, or the store can't be written.
+    /// If the store can't be written.
     pub fn next_sync(&mut self) -> Result<Option<SyncPoint<F>>, StateError> {
-        self.store.check()?;
+        match self.store.record_damage() {
+            Err(error) if error.is_out_of_space() => {}
+            recorded => recorded?,
+        }
         // Write the data that had to wait for the previous sync.
         match self.store.flush() {
             Err(error) if error.is_out_of_space() => {}
@@ -55,5 +59,55 @@ impl<F: Fs> State<F> {
         let for_space = is_full.then(|| self.store.next_rewrite_for_space());
         let rewrite = for_space.flatten().or_else(|| self.store.next_rewrite());
         rewrite.map_or(SpaceWork::Done, SpaceWork::Rewrite)
+    }
+}
+
+impl<F: Fs + Clone> State<F> {
+    /// Reads the whole store past the page cache, and repairs what can be repaired. This blocks.
+    ///
+    /// # Errors
+    /// If values are lost that are still needed, or the store can't be written.
+    pub fn scrub(&mut self) -> Result<(), StateError> {
+        let mut previous = None;
+        while let Some(mut scan) = self.store.next_scrub(previous.as_ref()) {
+            while unless_damaged(scan.step())?.is_some() {}
+            previous = Some(scan);
+        }
+        loop {
+            self.store.record_damage()?;
+            if !self.store.damage().is_repairing {
+                break;
+            }
+            if self.store.wants_checkpoint() {
+                let done = self.checkpoint()?.run()?;
+                self.store.on_checkpointed(done);
+            }
+            while self.store.sweep() {}
+            let Some(mut rewrite) = self.store.next_rewrite() else {
+                break;
+            };
+            while let Some(needs) = unless_damaged(rewrite.step())? {
+                match needs {
+                    RewriteNeeds::CheckLiveness => self.store.check_liveness(&mut rewrite),
+                    RewriteNeeds::ApplyRewrite => self.store.apply_rewrite(&mut rewrite)?,
+                }
+            }
+        }
+        match self.store.damage().lost_values {
+            0 => Ok(()),
+            _ => Ok(self.store.check()?),
+        }
+    }
+}
+
+/// Turns the damage that a step of a scan or of a rewrite has met into the end of that work. The store has learned of
+/// the damage, and begins its repair.
+///
+/// # Errors
+/// All other errors of the step.
+pub fn unless_damaged<T>(step: Result<Option<T>, StoreIoError>) -> Result<Option<T>, StoreIoError> {
+    match step {
+        Err(error) if error.is_damage() => Ok(None),
+        step => step,
     }
 }

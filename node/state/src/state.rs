@@ -10,7 +10,7 @@ use raftery_ledger::{BlockError, DecodedRows, Rows};
 use raftery_raft::{Entry, LogId, LogIndex, Payload, SnapshotMeta, Term};
 use raftery_store::{
     AnswerOptions, AppliedId, Blob, BlobHandle, Checkpoint, Opened, ReceivedSnapshot,
-    ReplacedFiles, Snapshot, Store, StoreIoError, StoreOptions, WriteLock, WriteOp,
+    ReplacedFiles, Salvage, Snapshot, Store, StoreIoError, StoreOptions, WriteLock, WriteOp,
 };
 
 use crate::alarms::AlarmKind;
@@ -22,7 +22,8 @@ use crate::error::CommandError;
 use crate::import::{Import, ImportError, ImportStep, bump_write};
 use crate::live_move::MoveStep;
 
-/// The state can't be read or written. The process must exit, except when the disk is full.
+/// The state can't be read or written. The process must exit, except when the disk is full or an open store
+/// has met damage.
 #[derive(Debug, thiserror::Error)]
 pub enum StateError {
     /// The store's files can't be read or written.
@@ -51,6 +52,12 @@ impl StateError {
             Self::Store(error) => error.is_out_of_space(),
             Self::Command(_) | Self::NoBlock(_) | Self::Block(_) | Self::Stopped => false,
         }
+    }
+
+    /// Returns true if the store's durable data is damaged. The failed operation has changed nothing then.
+    #[must_use]
+    pub fn is_damage(&self) -> bool {
+        matches!(self, Self::Store(error) if error.is_damage())
     }
 }
 
@@ -137,6 +144,21 @@ impl<F: Fs + Clone> State<F> {
             cluster,
             cluster_version_max,
         })
+    }
+
+    /// Reads what is intact of the state under `data_dir`, and changes no file. Returns `None` if there is no state.
+    ///
+    /// # Errors
+    /// See [`Salvage::read`].
+    pub fn salvage(
+        fs: &F,
+        data_dir: &Path,
+    ) -> Result<Option<(Salvage<F>, ClusterState)>, StateError> {
+        let Some(salvage) = Salvage::read(fs, &store_dir(data_dir))? else {
+            return Ok(None);
+        };
+        let cluster = recover_cluster_state(&salvage.opened, ClusterVersion::HIGHEST)?;
+        Ok(Some((salvage, cluster)))
     }
 
     /// Returns true if `data_dir` contains a state.

@@ -11,9 +11,10 @@ use futures::{Stream, StreamExt};
 use raftery_proto::peer::peer_client::PeerClient;
 use raftery_proto::peer::peer_server::{Peer, PeerServer};
 use raftery_proto::peer::{
-    ForwardRequest, ForwardResponse, GetBootstrapInfoRequest, GetBootstrapInfoResponse,
-    GetOverviewRequest, GetOverviewResponse, HashKeysRequest, HashKeysResponse, JoinRequest,
-    JoinResponse, PeerFrame, PeerNotice, SnapshotFrame, SnapshotProgress,
+    CheckStoreRequest, CheckStoreResponse, ForwardRequest, ForwardResponse,
+    GetBootstrapInfoRequest, GetBootstrapInfoResponse, GetOverviewRequest, GetOverviewResponse,
+    HashKeysRequest, HashKeysResponse, JoinRequest, JoinResponse, PeerFrame, PeerNotice,
+    SnapshotFrame, SnapshotProgress,
 };
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -282,6 +283,13 @@ impl Peer for PeerService {
             answer.get_mut().hash ^= 1;
         }
         Ok(answer)
+    }
+
+    async fn check_store(
+        &self,
+        request: Request<CheckStoreRequest>,
+    ) -> Result<Response<CheckStoreResponse>, Status> {
+        self.0.client()?.check_store(request.into_inner()).await
     }
 
     async fn get_overview(

@@ -352,7 +352,7 @@ impl Handle {
 }
 
 /// Returns none if the driver has ended.
-async fn successors(running: &RunningMember) -> Vec<MemberId> {
+pub(super) async fn successors(running: &RunningMember) -> Vec<MemberId> {
     let (reply, answer) = oneshot::channel();
     let _ = running.driver.inputs.send(Input::Successors(reply));
     answer.await.unwrap_or_default()

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use raftery_driver::{AppliedChanges, Committed, SpaceUser, Waiter};
-use raftery_fs::RealFs;
 use raftery_raft::LogIndex;
 use raftery_state::command::Outcome;
 use raftery_state::{Alarms, ApplyOptions, ClusterState, StateError};
-use raftery_store::{WriteLock, distrust_segment};
+use raftery_store::WriteLock;
 use tokio::sync::{mpsc, watch};
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
 use crate::data::state_lock::{self, LOCK_TIME_MAX, State, StateLock};
+use crate::error::RequestError;
 use crate::events::EventSender;
 use crate::metrics::{Counter, Metrics};
 use crate::requests::{DriverInput, ProposalReply};
@@ -25,7 +25,7 @@ const ENTRIES_PER_LOCK: usize = 256;
 /// How often this task yields to other tasks when the state is locked, before a separate thread waits
 /// for the lock.
 const LOCK_ATTEMPTS_MAX: usize = 16;
-/// How long to wait before retrying a write after the disk was full.
+/// How long to wait before retrying an entry after the disk was full, or a value was unreadable.
 const SPACE_RETRY_AFTER: Duration = Duration::from_secs(1);
 
 type CommittedEntry = Committed<ProposalReply>;
@@ -67,7 +67,7 @@ pub(crate) fn slow_applies(metrics: &Metrics) -> Counter {
 impl ApplyTask {
     /// Applies committed entries until the driver has ended and its queue is empty. If the disk is full,
     /// applied entries stay in memory as long as the store can buffer them. After that, this task waits:
-    /// it never skips an entry that is in the log.
+    /// it never skips an entry that is in the log. It also waits while an entry needs a damaged value.
     ///
     /// # Errors
     /// If an entry can't be decoded or the store can't be written. The process must exit then.
@@ -218,7 +218,7 @@ impl ApplyTask {
         let mut result = Ok(());
         let mut is_next_long = false;
         let count_max = if may_take_long { 1 } else { ENTRIES_PER_LOCK };
-        for _ in 0..count_max {
+        while waiting_before - waiting.len() < count_max {
             let Some(Committed { entry, client }) = waiting.front() else {
                 break;
             };
@@ -233,11 +233,28 @@ impl ApplyTask {
                     is_next_long = true;
                     break;
                 }
+                // Perhaps only the response needs the value.
+                Err(error) if error.is_damage() && options.is_awaited => {
+                    if let Some(client) = waiting.front_mut().and_then(|it| it.client.take()) {
+                        client.send(Err(RequestError::UnreadableResponse(error.to_string())));
+                    }
+                    continue;
+                }
+                Err(error) if error.is_damage() => {
+                    if self.shared.store.set_stalled(true) {
+                        error!(entry = %entry.id, %error, "cannot apply an entry that needs a damaged value: this \
+                               member stops applying entries, but keeps logging and voting");
+                    }
+                    break;
+                }
                 Err(error) => {
                     result = Err(error);
                     break;
                 }
             };
+            if self.shared.store.is_stalled() && self.shared.store.set_stalled(false) {
+                info!("the damaged value is readable again; applying entries continues");
+            }
             let index = entry.id.index;
             if let Some(input) = DriverInput::of_applied(entry, &outcome) {
                 // Ignore an error: the driver has ended.
@@ -284,12 +301,7 @@ impl ApplyTask {
                 }
                 true
             }
-            Err(error) => {
-                if let StateError::Store(error) = &error {
-                    distrust_segment(&RealFs, error);
-                }
-                return Err(error);
-            }
+            Err(error) => return Err(error),
         };
         if is_full != reported.is_full {
             reported.is_full = is_full;

@@ -11,8 +11,7 @@
 //!                   then a turn for outlines and the scrub
 //! ```
 //!
-//! If a client's read or the scrub has found damaged data, this thread reports the error, which ends
-//! the process.
+//! Damage that a read or the scrub has found is recorded before each sync, and its repair is the first rewrite.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -21,9 +20,10 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use raftery_fs::{Fs, RealFs};
-use raftery_raft::LogId;
-use raftery_state::{SpaceWork, StateError, log_id};
-use raftery_store::{Rewrite, RewriteNeeds, StoreOptions, distrust_segment};
+use raftery_raft::{LogId, Status};
+use raftery_state::{SpaceWork, StateError, log_id, unless_damaged};
+use raftery_store::{Rewrite, RewriteNeeds, StoreOptions};
+use tokio::sync::watch;
 use tracing::debug;
 
 use super::scans::Scans;
@@ -31,7 +31,7 @@ use crate::data::reserve::release_last_reserve;
 use crate::data::state_lock::StateLock;
 use crate::events::EventSender;
 use crate::limits::disk_share::DiskShare;
-use crate::metrics::{Histogram, Metrics};
+use crate::metrics::{Counter, Gauge, Histogram, Metrics};
 use crate::shared_status::SharedStatus;
 
 /// How often the store is synced. Until then, applied entries are only durable in the Raft log. A longer
@@ -83,6 +83,7 @@ impl StoreMaintenance {
         log_dir: PathBuf,
         driver: EventSender<MaintenanceEvent>,
         shared: Arc<SharedStatus>,
+        raft: watch::Receiver<Status>,
         metrics: &Metrics,
     ) -> std::io::Result<Self> {
         let sync_seconds = metrics.disk_seconds(
@@ -90,6 +91,7 @@ impl StoreMaintenance {
             "Latency of fsync calls on the store",
         );
         let mut scans = Scans::new(metrics);
+        let damage_metrics = DamageMetrics::new(metrics);
         let (stop, stopped) = mpsc::channel();
         let thread = thread::Builder::new()
             .name("store-maint".to_owned())
@@ -100,12 +102,14 @@ impl StoreMaintenance {
                         std::mem::replace(&mut written, state.read().store.written_bytes());
                     wait = sync_period(written.saturating_sub(before), since.elapsed());
                     since = Instant::now();
-                    let done = sync(&state, &log_dir, &driver, &shared, &sync_seconds);
+                    let log_base = raft.borrow().base;
+                    let done = sync(&state, &log_dir, log_base, &driver, &shared, &sync_seconds);
                     let done = done.and_then(|()| free_space(&state, &shared, wait));
                     let done = done.and_then(|is_done| {
                         scans.take_turn(&state, &shared)?;
                         Ok(is_done)
                     });
+                    publish_damage(&state, &shared, &damage_metrics);
                     match done {
                         Ok(true) => {}
                         Ok(false) => wait = Duration::ZERO,
@@ -115,9 +119,6 @@ impl StoreMaintenance {
                             release_last_reserve(&RealFs, &data_dir, is_enough);
                         }
                         Err(error) => {
-                            if let StateError::Store(error) = &error {
-                                distrust_segment(&RealFs, error);
-                            }
                             // An error means that the driver has ended already.
                             let _ = driver.send(MaintenanceEvent::Failed(error));
                             return;
@@ -142,6 +143,40 @@ impl Drop for StoreMaintenance {
     }
 }
 
+struct DamageMetrics {
+    segments: Gauge,
+    lost_values: Gauge,
+    repaired_segments: Counter,
+}
+
+impl DamageMetrics {
+    fn new(metrics: &Metrics) -> Self {
+        Self {
+            segments: metrics.get(
+                "raftery_store_damaged_segments",
+                "Number of the store's segments with damage that is not repaired",
+            ),
+            lost_values: metrics.get(
+                "raftery_store_lost_values",
+                "Number of values that are still needed, but that this member cannot read",
+            ),
+            repaired_segments: metrics.get(
+                "raftery_store_repaired_segments",
+                "Number of damaged segments that were replaced by a copy of their live records",
+            ),
+        }
+    }
+}
+
+fn publish_damage(state: &StateLock, shared: &SharedStatus, metrics: &DamageMetrics) {
+    let damage = state.read().store.damage();
+    shared.store.set_damage(damage);
+    metrics.segments.set(damage.segments as i64);
+    metrics.lost_values.set(damage.lost_values as i64);
+    let repaired = &metrics.repaired_segments;
+    repaired.inc_by(damage.repaired_segments - repaired.get());
+}
+
 /// Returns the time until the next sync, if so many bytes were written `within` the time since the last one.
 fn sync_period(bytes: u64, within: Duration) -> Duration {
     let period = within.mul_f64(SYNC_BYTES as f64 / bytes.max(1) as f64);
@@ -152,11 +187,16 @@ fn sync_period(bytes: u64, within: Duration) -> Duration {
 fn sync(
     state: &StateLock,
     log_dir: &Path,
+    log_base: LogId,
     driver: &EventSender<MaintenanceEvent>,
     shared: &SharedStatus,
     sync_seconds: &Histogram,
 ) -> Result<(), StateError> {
-    let sync_point = state.write().next_sync()?;
+    let sync_point = {
+        let mut state = state.write();
+        state.store.set_log_base(log_base.index.0);
+        state.next_sync()?
+    };
     if let Some(sync_point) = sync_point {
         let began = Instant::now();
         let synced = sync_point.run()?;
@@ -238,7 +278,7 @@ fn free_space(
             true => share.step(shared, || running.step()),
             false => running.step(),
         };
-        let held = match needs? {
+        let held = match unless_damaged(needs)? {
             None => {
                 rewrite = None;
                 continue;

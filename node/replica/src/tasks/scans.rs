@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use raftery_fs::RealFs;
+use raftery_state::unless_damaged;
 use raftery_store::{Scan, StoreIoError};
 
 use crate::data::state_lock::StateLock;
@@ -22,7 +23,8 @@ pub(super) struct Scans {
     scrub: Option<Scan<RealFs>>,
     turn_due: Instant,
     scrub_due: Instant,
-    /// Whether a snapshot was refused, so that no member can join until this round has found the cause.
+    scrub_began_at: Instant,
+    /// Whether another member waits for this round: it has refused a snapshot, or asks to be replaced.
     is_urgent: bool,
     scrubbed_bytes: Counter,
     scrubbed_at: Gauge,
@@ -35,6 +37,7 @@ impl Scans {
             scrub: None,
             turn_due: Instant::now(),
             scrub_due: Instant::now(),
+            scrub_began_at: Instant::now(),
             is_urgent: false,
             scrubbed_bytes: metrics.get(
                 "raftery_store_scrubbed_bytes",
@@ -59,7 +62,7 @@ impl Scans {
             (self.scrub, self.scrub_due, self.is_urgent) = (None, Instant::now(), true);
         }
         let until = Instant::now() + TURN_TIME_MAX;
-        self.scrub(state, until)?;
+        self.scrub(state, shared, until)?;
         // At least one step, however long the scrub has taken.
         while !shared.is_full() && self.outline(state)? && Instant::now() < until {}
         self.turn_due = Instant::now() + TURN_PAUSE;
@@ -72,23 +75,33 @@ impl Scans {
         let Some(mut scan) = self.outline.take().or_else(next) else {
             return Ok(false);
         };
-        self.outline = scan.step()?.map(|_| scan);
+        self.outline = unless_damaged(scan.step())?.map(|_| scan);
         Ok(true)
     }
 
-    fn scrub(&mut self, state: &StateLock, until: Instant) -> Result<(), StoreIoError> {
+    fn scrub(
+        &mut self,
+        state: &StateLock,
+        shared: &SharedStatus,
+        until: Instant,
+    ) -> Result<(), StoreIoError> {
         let mut bytes = 0;
         while (self.is_urgent || bytes < SCRUB_BYTES_PER_TURN)
             && (self.scrub_due..until).contains(&Instant::now())
         {
-            if let Some(read) = self.scrub.as_mut().map_or(Ok(None), Scan::step)? {
+            let step = self.scrub.as_mut().map_or(Ok(None), Scan::step);
+            if let Some(read) = unless_damaged(step)? {
                 self.scrubbed_bytes.inc_by(read);
                 bytes += read;
                 continue;
             }
+            if self.scrub.is_none() {
+                self.scrub_began_at = Instant::now();
+            }
             self.scrub = state.read().store.next_scrub(self.scrub.as_ref());
             if self.scrub.is_none() {
                 (self.scrub_due, self.is_urgent) = (Instant::now() + SCRUB_PAUSE, false);
+                shared.store.on_scrubbed(self.scrub_began_at);
                 let now = SystemTime::now().duration_since(UNIX_EPOCH);
                 (self.scrubbed_at).set(now.unwrap_or_default().as_secs().cast_signed());
             }

@@ -16,6 +16,8 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// Exit code of a node with a damaged store.
 const EXIT_DAMAGED: i32 = 12;
 const MARK: &str = "a mark that is found again in the file";
+pub(crate) const LOST: &str = "raftery_store_lost_values";
+pub(crate) const REPAIRED: &str = "raftery_store_repaired_segments_total";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_damaged_below_its_watermark_is_kept_aside_unchanged_and_repaired_from_the_leader()
@@ -143,7 +145,7 @@ async fn a_damaged_store_ends_the_node_with_its_own_code_and_the_rest_goes_on() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_value_ends_the_node_that_reads_it() -> Outcome {
+async fn a_damaged_value_in_the_newest_segment_is_restored_from_the_log() -> Outcome {
     let mut cluster = Cluster::started(3).await?;
     let (leader, _) = cluster.leader(TIMEOUT).await?;
     let mut client = cluster.nodes[leader].client().await?;
@@ -160,9 +162,10 @@ async fn a_damaged_value_ends_the_node_that_reads_it() -> Outcome {
 
     let read = raftery_e2e::etcd::read_locally(&node.client_url(), "marked").await;
     assert!(read.is_err(), "{read:?}");
-    let status = node.process()?.ended(TIMEOUT).await?;
-    assert_eq!(status.code(), Some(EXIT_DAMAGED), "{status}");
-    client.put("others", "continue", None).await?;
+    wait_for_metric(node, REPAIRED, 1).await?;
+    node.serves(TIMEOUT).await?;
+    let read = raftery_e2e::etcd::read_locally(&node.client_url(), "marked").await?;
+    assert_eq!(read["marked"], MARK);
     Ok(())
 }
 
@@ -255,6 +258,17 @@ async fn with_hidden_rot() -> Result<Cluster> {
     Ok(cluster)
 }
 
+pub(crate) async fn wait_for_metric(node: &Node, name: &str, expected: u64) -> Result<()> {
+    let what = format!("{name} is {expected} on {}", node.name);
+    wait::until(&what, TIMEOUT, async || {
+        let found = node.metric(name).await?;
+        ensure!(found == expected, "it is {found}");
+        Ok(())
+    })
+    .await?;
+    Ok(())
+}
+
 async fn ends_damaged(node: &mut Node, reason: &str) -> Result<()> {
     let status = node.process()?.ended(TIMEOUT).await?;
     ensure!(
@@ -268,30 +282,28 @@ async fn ends_damaged(node: &mut Node, reason: &str) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_scrub_finds_rot_that_nobody_reads_and_the_next_start_refuses_it() -> Outcome {
+async fn the_scrub_finds_rot_that_nobody_reads_and_the_next_start_remembers_it() -> Outcome {
     let node = &mut with_hidden_rot().await?.nodes[0];
-    node.kill()?;
-    for reason in ["frame checksum mismatch", "a durable frame is damaged"] {
+    for _ in 0..2 {
+        node.kill()?;
         node.start()?;
-        ends_damaged(node, reason).await?;
+        wait_for_metric(node, LOST, 1).await?;
+        node.serves(TIMEOUT).await?;
     }
+    assert_eq!(node.log().matches("found damage in the store").count(), 1);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_start_refuses_the_rot_that_a_write_has_found() -> Outcome {
+async fn a_write_is_applied_although_its_response_needs_a_damaged_value() -> Outcome {
     let node = &mut with_hidden_rot().await?.nodes[0];
+    let mut client = node.client().await?;
     let options = etcd_client::PutOptions::new().with_prev_key();
-    assert!(
-        node.client()
-            .await?
-            .put("marked", "", Some(options))
-            .await
-            .is_err()
-    );
-    ends_damaged(node, "record checksum mismatch").await?;
-    node.start()?;
-    Ok(ends_damaged(node, "a durable frame is damaged").await?)
+    let error = client.put("marked", "new", Some(options)).await.err();
+    let error = error.context("the damaged value was served")?.to_string();
+    assert!(error.contains("the write is committed"), "{error}");
+    assert_eq!(client.get("marked", None).await?.kvs()[0].value(), b"new");
+    Ok(wait_for_metric(node, LOST, 1).await?)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -302,7 +314,7 @@ async fn a_leader_finds_its_rot_when_a_new_member_refuses_the_snapshot() -> Outc
     let add = ["member", "add", "m2", "--learner", &urls];
     cluster.etcdctl().run(&add).await?;
     cluster.nodes[1].start()?;
-    ends_damaged(&mut cluster.nodes[0], "frame checksum mismatch").await?;
+    wait_for_metric(&cluster.nodes[0], LOST, 1).await?;
     let log = cluster.nodes[1].log();
     assert!(!log.contains("installed the leader's snapshot"), "{log}");
     Ok(())
@@ -314,7 +326,7 @@ async fn a_member_with_rot_does_not_continue_alone() -> Outcome {
     node.kill()?;
     node.set("force-new-cluster", "true");
     node.start()?;
-    ends_damaged(node, "a durable frame is damaged").await?;
+    ends_damaged(node, "frame checksum mismatch").await?;
     assert!(!node.data.join("forced-lineage").exists());
     Ok(())
 }
@@ -370,7 +382,7 @@ fn last_segment(directory: &Path) -> Result<PathBuf> {
 }
 
 /// Returns the first occurrence of some bytes in the segments, as file and offset.
-fn find(directory: &Path, extension: &str, wanted: &[u8]) -> Result<(PathBuf, usize)> {
+pub(crate) fn find(directory: &Path, extension: &str, wanted: &[u8]) -> Result<(PathBuf, usize)> {
     for file in segments(directory, extension)? {
         let bytes = fs::read(&file)?;
         if let Some(at) = bytes

@@ -51,6 +51,7 @@ mod quota;
 mod range_stream;
 mod releases;
 mod rollback;
+mod rot;
 mod settings;
 mod shares;
 mod slow_links;
