@@ -249,7 +249,7 @@ impl<C: Clients> Driver<C> {
                 self.work.effects.push(Effect::Quarantine(divergence));
             }
             _ => {
-                debug!(%from, ?comparison, "ignoring a message that contradicts this member's log")
+                debug!(%from, ?comparison, "ignoring a message that contradicts this member's log");
             }
         }
         false
