@@ -62,7 +62,7 @@ fn the_volume_stays_and_the_others_serve_whatever_follows() {
 #[test]
 fn a_rollback_of_the_same_disk_changes_nothing() {
     let plan = plan_with(&quarantined(3, 1), |observed| {
-        identity(observed, 1).rolled_back = true
+        identity(observed, 1).rolled_back = true;
     });
     assert_eq!(
         (plan.step, plan.stalled),
@@ -163,7 +163,7 @@ fn it_is_the_last_survivor_although_its_log_is_longer() {
     model.set_power(0, Power::Down);
     model.run(40);
     let plan = plan_with(&model, |observed| {
-        identity(observed, 1).last_entry = (99, 99)
+        identity(observed, 1).last_entry = (99, 99);
     });
     let advice = plan.advice.unwrap();
     assert!(advice.contains("with the data of demo-2"), "{advice}");
