@@ -142,12 +142,14 @@ impl Catalog {
         }
         if let Some(&newest) = found.last() {
             let same = self.before_gaps(newest);
-            // Two processes that follow one lineage at the same time store the same writes.
+            // Two processes that follow one lineage at the same time store the same writes. Copies of
+            // a cluster also have one lineage, but a fork separates their histories.
             let is_twin = |it: &History| {
                 it.id != newest.id
                     && it.lineage().is_some()
                     && it.lineage() == newest.lineage()
                     && it.overlaps(newest)
+                    && self.forked_from(it) == self.forked_from(newest)
                     && newest.parent().is_none_or(|link| link.bond != Bond::Fork)
             };
             found.retain(|it| !same.contains(&it.id) && !is_twin(it));

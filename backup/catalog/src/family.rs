@@ -90,6 +90,14 @@ impl Catalog {
         })
     }
 
+    /// Returns the history that this one, or one before its gaps, was found not to continue.
+    pub(crate) fn forked_from(&self, history: &History) -> Option<HistoryId> {
+        let line = self.before_gaps(history).into_iter().chain([history.id]);
+        let links = line.filter_map(|id| self.directory(id)?.parent());
+        let forks = links.filter(|link| link.bond == Bond::Fork);
+        forks.map(|link| link.history).max()
+    }
+
     /// Returns the histories to which the links lead that `follows` accepts. It gets each with both its ends.
     pub(crate) fn reach<'a>(
         &'a self,

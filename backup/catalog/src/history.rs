@@ -6,9 +6,10 @@ use std::fmt;
 use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
 
+use crate::intent::Intent;
 use crate::label::{Bond, Label, Link, Owner, Raise};
 use crate::moment::Moment;
-use crate::name::{HistoryId, Kind, Name};
+use crate::name::{AuthStamp, HistoryId, Kind, Name};
 
 /// A restore raises the revision so far above all revisions of the backup, so that watchers list again.
 pub const BUMP: i64 = 1_000_000_000;
@@ -135,6 +136,21 @@ impl History {
             _ => None,
         });
         starts.min()
+    }
+
+    /// Returns the states that processes have announced.
+    pub fn intents(&self) -> impl Iterator<Item = Intent> {
+        self.labels.iter().filter_map(|label| match *label {
+            Label::Intent(intent) => Some(intent),
+            _ => None,
+        })
+    }
+
+    /// Returns the intents that can be deleted.
+    #[must_use]
+    pub fn superseded_intents(&self) -> Vec<Intent> {
+        let stored = self.objects.iter().map(|it| it.name.kind);
+        Intent::superseded(&Vec::from_iter(self.intents()), stored)
     }
 
     /// Returns false if it has never had a base, so that none of its writes was ever restorable.
@@ -426,6 +442,15 @@ impl History {
             .iter()
             .map(|it| it.name)
             .filter(|name| matches!(name.kind, Kind::Users(_)))
+    }
+
+    /// Returns the stamp of the newest stored users.
+    #[must_use]
+    pub fn newest_stamp(&self) -> Option<AuthStamp> {
+        self.objects.iter().rev().find_map(|it| match it.name.kind {
+            Kind::Users(stamp) => Some(stamp),
+            _ => None,
+        })
     }
 
     /// Returns the base, the revision and the name of each `verified`.

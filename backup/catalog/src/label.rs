@@ -8,6 +8,8 @@
 //!              seed-FROM-TO                         the restore with which the first of its ancestors began
 //!              writer-LINEAGE-SECONDS               follows these, and puts the links into effect
 //!              start-REVISION                       each process that begins the history stores the changes after it
+//!              intents/keys-REVISION-DIGEST-TOKEN   format 3: a process is about to store this state of the keys
+//!              intents/users-STAMP-DIGEST-TOKEN     the same for users and roles
 //! ```
 
 use std::fmt;
@@ -15,6 +17,7 @@ use std::str::FromStr;
 
 use serde::Serialize;
 
+use crate::intent::{Intent, Subject};
 use crate::name::HistoryId;
 
 /// With the rest of its label, an owner fits into the name of a file.
@@ -77,6 +80,7 @@ pub enum Label {
         since: u64,
     },
     Start(i64),
+    Intent(Intent),
 }
 
 const BONDS: [(Bond, &str); 5] = [
@@ -88,11 +92,20 @@ const BONDS: [(Bond, &str); 5] = [
 ];
 
 impl Label {
-    /// The contents of each label. Tools that copy buckets may drop empty objects.
+    /// The contents of each label but an intent. Tools that copy buckets may drop empty objects.
     pub const TEXT: &str = "A label of a Raftery backup, format 2.\n";
 
     /// A claim that no process makes. It contests a directory, so that the next history begins in another one.
     pub const ABANDONED: Self = Self::Claim(0);
+
+    /// Returns the contents of this label. Intents are empty, because readers of format 2 ignore only empty objects.
+    #[must_use]
+    pub fn text(&self) -> &'static str {
+        match self {
+            Self::Intent(_) => "",
+            _ => Self::TEXT,
+        }
+    }
 
     /// Returns the name of this label of a history, below the backup's URL.
     #[must_use]
@@ -118,6 +131,15 @@ impl Label {
                 since: since.parse().ok()?,
             },
             ("start", [revision]) => Self::Start(revision.parse().ok()?),
+            ("intents/keys" | "intents/users", [position, digest, token]) => Self::Intent(Intent {
+                subject: match word {
+                    "intents/keys" => Subject::Keys,
+                    _ => Subject::Users,
+                },
+                position: position.parse().ok()?,
+                digest: hex(digest)?,
+                token: hex(token)?,
+            }),
             (_, [round, number, cluster, revision]) => Self::Link(Link {
                 history: format!("{number}-{cluster}").parse().ok()?,
                 revision: revision.parse().ok()?,
@@ -147,6 +169,7 @@ impl fmt::Display for Label {
             Self::Seed(raise) => write!(f, "seed-{}-{}", raise.from.unwrap_or(0), raise.to),
             Self::Writer { lineage, since } => write!(f, "writer-{lineage:016x}-{since}"),
             Self::Start(revision) => write!(f, "start-{revision}"),
+            Self::Intent(intent) => write!(f, "{intent}"),
         }
     }
 }
@@ -219,6 +242,8 @@ mod tests {
             "seed-0-1000000007",
             "writer-0000000000000000-9",
             "start-17",
+            "intents/keys-0000000000000000017-00000000000000ff-0000000000000001",
+            "intents/users-0000000000000000009-00000000000000ff-0000000000000001",
         ];
         for file in links.iter().map(String::as_str).chain(others) {
             assert_eq!(parse(file).unwrap().1.to_string(), file);

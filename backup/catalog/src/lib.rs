@@ -5,6 +5,7 @@
 //! | What do the names say? | [`name`], `label`, `history`, `catalog` |
 //! | Which histories have writes that no successor has? | `family` |
 //! | Which history does a cluster write? | `succession` |
+//! | May a process store its cluster's next state in that history? | `intent` |
 //! | Which history does a restore read, and at which revision does its cluster begin? | `choice`, `raise` |
 //! | Which base must be stored, read or verified next? | `care` |
 //! | What may be deleted? | `retention` |
@@ -14,6 +15,7 @@ mod catalog;
 mod choice;
 mod family;
 mod history;
+mod intent;
 mod label;
 mod moment;
 pub mod name;
@@ -28,6 +30,7 @@ pub use self::care::{Care, Work};
 pub use self::catalog::Catalog;
 pub use self::choice::Preference;
 pub use self::history::{BUMP, Flaw, History, Object, Span};
+pub use self::intent::{Intent, Standing, Subject};
 pub use self::label::{Bond, Label, Link, Owner, Raise};
 pub use self::moment::Moment;
 pub use self::retention::Retention;

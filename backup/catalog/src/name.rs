@@ -69,6 +69,13 @@ impl AuthStamp {
     pub fn is_blank(self) -> bool {
         self.revision <= 1 && !self.is_enabled
     }
+
+    /// Returns a number that has the same order as the stamps.
+    #[must_use]
+    pub fn position(self) -> i64 {
+        let revision = self.revision.min(REVISION_MAX.unsigned_abs() - 1);
+        revision.cast_signed() * 2 + i64::from(self.is_enabled)
+    }
 }
 
 impl Kind {

@@ -101,6 +101,28 @@ impl Catalog {
     }
 }
 
+impl Plan {
+    /// Removes and returns the links that cover revisions after `head`, which is 0 for a new history.
+    ///
+    /// A copy of the cluster may still fill the history with other writes. Such a link is therefore written only when
+    /// `Standing::may_link` allows it.
+    pub fn defer_links(&mut self, head: i64) -> Vec<Link> {
+        let (cluster_id, mut deferred) = (self.id.cluster_id, Vec::new());
+        self.labels.retain(|label| match *label {
+            Label::Link(link)
+                if matches!(link.bond, Bond::Gap | Bond::Successor)
+                    && link.history.cluster_id == cluster_id
+                    && link.revision > head =>
+            {
+                deferred.push(link);
+                false
+            }
+            _ => true,
+        });
+        deferred
+    }
+}
+
 impl Cluster {
     /// Returns true if only its data can tell this cluster from a history's writer.
     #[must_use]
@@ -117,6 +139,9 @@ impl<'a> Inquiry<'a> {
     fn plan(&self) -> Result<Plan, Start> {
         let own = self.own_histories();
         for (at, history) in own.iter().enumerate() {
+            if self.is_fork_of_copy(history, &own[at + 1..])? {
+                continue;
+            }
             let kinship = self.kinship(history)?;
             let bond = match kinship {
                 Kinship::Continues | Kinship::Skips => Bond::Gap,
@@ -172,6 +197,25 @@ impl<'a> Inquiry<'a> {
             .rev()
             .filter(|it| is_own(it) && !ended.contains(&it.id))
             .collect()
+    }
+
+    /// Returns true if a history was begun by a copy that lags behind this cluster. This cluster has all of the copy's
+    /// writes, but if it took the history over, the copy would have to begin another one, and so on without end.
+    fn is_fork_of_copy(&self, history: &History, older: &[&History]) -> Result<bool, Start> {
+        let Some(rejected) = self.catalog.forked_from(history) else {
+            return Ok(false);
+        };
+        let progress = |it: &History| (it.highest_revision(), it.newest_stamp());
+        for other in older {
+            if other.id <= rejected
+                && other.has_begun()
+                && progress(other) > progress(history)
+                && self.kinship(other)? == Kinship::Continues
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Two processes of one cluster can come to write two histories. The newer one takes the place of the older.

@@ -135,9 +135,7 @@ impl Scene {
         } else {
             stranger
         };
-        // Only their owners tell two running etcds with one ID apart.
-        let is_distinct = lineage.is_some() || owner != server.owner;
-        match world.rng.u8(..9) {
+        match world.rng.u8(..11) {
             0 => {
                 *server = older;
                 world.note("gone back", at);
@@ -155,7 +153,7 @@ impl Scene {
                 };
                 world.note("emptied", at);
             }
-            2 if has_room && is_distinct => {
+            2 if has_room => {
                 world.note("copied", (at, &owner));
                 self.sites.push(Site::new(Server {
                     lineage,
@@ -194,6 +192,16 @@ impl Scene {
                 }
             }
             7 => self.intervene(),
+            8 | 9 if has_room => {
+                // Nothing but their later writes tells these copies from the original.
+                let twin = if world.rng.bool() {
+                    server.clone()
+                } else {
+                    older
+                };
+                world.note("twinned", at);
+                self.sites.push(Site::new(twin));
+            }
             _ if self.sites.len() > 1 => {
                 self.sites.remove(at);
                 self.world.note("lost", at);

@@ -7,7 +7,8 @@ use std::time::Duration;
 use jiff::Timestamp;
 use raftery_catalog::name::{HistoryId, Kind, Name};
 use raftery_catalog::{
-    Care, Catalog, Cluster, History, Kinship, Label, Raise, Retention, Start, Work,
+    Care, Catalog, Cluster, History, Intent, Kinship, Label, Link, Raise, Retention, Standing,
+    Start, Subject, Work,
 };
 
 use crate::rules::{check_append, check_current, check_deletion};
@@ -30,15 +31,29 @@ pub(crate) struct Process {
     recording: Option<Recording>,
     /// The store's newest time, and when that was first seen.
     store_time: Option<(Option<Timestamp>, i64)>,
+    /// Where another process has stopped this one, and whether that has happened twice.
+    contested_at: Option<(HistoryId, i64, bool)>,
 }
 
 struct Recording {
     id: HistoryId,
     lineage: Option<u64>,
     labels: VecDeque<Label>,
+    deferred_links: Vec<Link>,
     stored: State,
+    standing: Standing,
+    upload: Upload,
+    is_contested: bool,
     care: Care,
     rivals: BTreeSet<HistoryId>,
+}
+
+/// How far the next changes have come. Other processes may get any number of turns between two steps.
+#[derive(Clone, Copy)]
+enum Upload {
+    Idle,
+    Announced(State),
+    Confirmed(State),
 }
 
 /// The surroundings of one round.
@@ -66,15 +81,13 @@ impl Process {
     fn work(&mut self, turn: &mut Turn<'_>) -> Option<Status> {
         let server = turn.server;
         self.recording.take_if(|it| {
-            it.lineage != server.lineage || kinship(turn, it.stored) != Kinship::Continues
+            let newest = match it.upload {
+                Upload::Idle => it.stored,
+                Upload::Announced(state) | Upload::Confirmed(state) => state,
+            };
+            it.lineage != server.lineage || kinship(turn, newest) != Kinship::Continues
         });
         let catalog = turn.world.catalog();
-        // Rounds are hours apart. After such a lapse, a process looks whether another one has gone ahead.
-        self.recording.take_if(|it| {
-            catalog
-                .history(it.id)
-                .is_some_and(|of| of.highest_revision() > turn.world.revision(it.stored))
-        });
         let tended = match &self.recording {
             Some(recording) => recording.labels.is_empty().then_some(recording.id),
             None => match self.start(turn, &catalog) {
@@ -87,7 +100,21 @@ impl Process {
         }
         self.label(turn)?;
         let recording = self.recording.as_mut()?;
-        let catalog = recording.advance(turn)?;
+        let advanced = recording.advance(turn);
+        if recording.is_contested {
+            let (id, revision) = (recording.id, turn.world.revision(recording.stored));
+            // In the product, all attempts to begin a history start at one revision.
+            let is_new = catalog.history(id).is_none();
+            let is_blocked = self
+                .contested_at
+                .is_some_and(|it| it.0 == id && (it.1 == revision || is_new));
+            let event = if is_blocked { "blocked" } else { "overtaken" };
+            turn.world.note(event, id);
+            (self.contested_at, self.recording) = (Some((id, revision, is_blocked)), None);
+            return None;
+        }
+        let catalog = advanced?;
+        self.contested_at = None;
         let history = catalog.history(recording.id)?;
         let rivals = catalog.rivals(history);
         if rivals
@@ -118,10 +145,18 @@ impl Process {
     ) -> Result<Option<HistoryId>, Status> {
         let (cluster, mut known) = (describe(turn), BTreeMap::new());
         let head = |world: &World, id| catalog.history(id).map(|it| world.head(it));
-        let plan = loop {
+        let mut plan = loop {
             match catalog.start(&cluster, &known) {
                 Start::Compare(id) => {
-                    known.insert(id, kinship(turn, head(turn.world, id).ok_or(Status::Busy)?));
+                    let head = head(turn.world, id).ok_or(Status::Busy)?;
+                    let is_blocked = self.contested_at.is_some_and(|(of, revision, is_blocked)| {
+                        is_blocked && of == id && revision >= turn.world.revision(head)
+                    });
+                    let kinship = match kinship(turn, head) {
+                        Kinship::Continues if is_blocked => Kinship::Skips,
+                        other => other,
+                    };
+                    known.insert(id, kinship);
                 }
                 Start::Write(plan) => break plan,
                 Start::Refuse(other) | Start::WrongOwner(other) => {
@@ -130,6 +165,13 @@ impl Process {
                 }
             }
         };
+        if catalog.history(plan.id).is_none()
+            && self.contested_at.is_some_and(|it| it.0 == plan.id && it.2)
+        {
+            let abandon = |world: &mut World| _ = world.labels.insert((plan.id, Label::ABANDONED));
+            turn.world.upload(abandon);
+            return Err(Status::Busy);
+        }
         turn.world.note("started", (&plan, &cluster, &known));
         let (world, server) = (&mut *turn.world, turn.server);
         let is_recorded = |wanted| {
@@ -147,18 +189,22 @@ impl Process {
         {
             world.give_up(server.owner.as_ref());
         }
-        let differs =
-            |it: &&History| !matches!(known.get(&it.id), Some(Kinship::Continues | Kinship::Skips));
+        let (head, token) = (head(world, plan.id), world.rng.u64(..));
         self.recording = Some(Recording {
             id: plan.id,
             lineage: server.lineage,
+            deferred_links: plan.defer_links(head.map_or(0, |it| world.revision(it))),
             labels: plan.labels.into(),
-            stored: head(world, plan.id).unwrap_or(server.state),
+            stored: head.unwrap_or(server.state),
+            standing: head.map_or(Standing::beginning(token), |it| {
+                Standing::continuing(token, world.revision(it), None)
+            }),
+            upload: Upload::Idle,
+            is_contested: false,
             care: Care::default(),
             rivals: catalog
                 .candidates(server.owner.as_ref())
                 .into_iter()
-                .filter(differs)
                 .map(|it| it.id)
                 .collect(),
         });
@@ -209,6 +255,13 @@ impl Process {
             };
             turn.world.note(event, format_args!("{name}"));
         }
+        for intent in catalog
+            .history(tended)
+            .into_iter()
+            .flat_map(History::superseded_intents)
+        {
+            turn.world.labels.remove(&(tended, Label::Intent(intent)));
+        }
         for vacant in catalog.expired_directories(tended) {
             for label in vacant.labels.iter().rev() {
                 turn.request()?;
@@ -222,19 +275,8 @@ impl Process {
 impl Recording {
     /// Stores the changes, does what is due, and returns a new listing.
     fn advance(&mut self, turn: &mut Turn<'_>) -> Option<Catalog> {
-        let (state, now) = (turn.server.state, turn.world.now());
-        let revision = turn.world.revision(state);
-        if self.stored != state {
-            turn.put(
-                self.id,
-                Kind::Changes {
-                    first: turn.world.revision(self.stored) + 1,
-                    last: revision,
-                },
-                now,
-            )?;
-            self.stored = state;
-        }
+        self.store_changes(turn)?;
+        let revision = turn.world.revision(self.stored);
         let mut has_point = false;
         loop {
             let (catalog, now) = (turn.world.catalog(), turn.world.now());
@@ -274,6 +316,82 @@ impl Recording {
             }
         }
     }
+
+    /// Finishes an interrupted upload, and then announces and stores the cluster's present state.
+    fn store_changes(&mut self, turn: &mut Turn<'_>) -> Option<()> {
+        let mut is_present = false;
+        loop {
+            self.upload = match self.upload {
+                Upload::Idle if is_present => return Some(()),
+                Upload::Idle => {
+                    is_present = true;
+                    if let Some(intent) = self.intent(turn.world, turn.server.state) {
+                        turn.request()?;
+                        let label = (self.id, Label::Intent(intent));
+                        turn.world.upload(|world| _ = world.labels.insert(label))?;
+                    }
+                    Upload::Announced(turn.server.state)
+                }
+                Upload::Announced(state) => {
+                    turn.request()?;
+                    self.review(turn, state)?
+                }
+                Upload::Confirmed(state) => {
+                    if state != self.stored {
+                        let changes = Kind::Changes {
+                            first: turn.world.revision(self.stored) + 1,
+                            last: turn.world.revision(state),
+                        };
+                        turn.put_state(self.id, changes, turn.world.now(), state)?;
+                        self.stored = state;
+                    }
+                    let stored = turn.world.revision(self.stored);
+                    let is_due = |it: &Link| self.standing.may_link(it.revision, stored);
+                    while let Some(at) = self.deferred_links.iter().position(is_due) {
+                        turn.request()?;
+                        let label = (self.id, Label::Link(self.deferred_links[at]));
+                        turn.world.upload(|world| _ = world.labels.insert(label))?;
+                        self.deferred_links.remove(at);
+                    }
+                    Upload::Idle
+                }
+            };
+        }
+    }
+
+    /// A state identifies all writes before it, as a fingerprint does.
+    fn intent(&self, world: &World, state: State) -> Option<Intent> {
+        (self.standing).intent(Subject::Keys, world.revision(state), state as u64)
+    }
+
+    fn review(&mut self, turn: &mut Turn<'_>, state: State) -> Option<Upload> {
+        let (world, id) = (&mut *turn.world, self.id);
+        let own = self.intent(world, state);
+        let listed = Vec::from_iter(world.labels.iter().filter_map(|label| match *label {
+            (of, Label::Intent(intent)) if of == id => Some(intent),
+            _ => None,
+        }));
+        let Some(others) = self.standing.review(&listed) else {
+            self.upload = Upload::Idle;
+            return None;
+        };
+        // A process knows only the revisions that it has followed.
+        let is_shared = |it: &Intent| {
+            it.position >= world.revision(self.stored)
+                && world.back_to(turn.server.state, it.position) as u64 == it.digest
+        };
+        if !others.iter().all(is_shared) {
+            if let Some(own) = own.filter(|_| world.fault == StoreFault::None) {
+                world.labels.remove(&(id, Label::Intent(own)));
+            }
+            self.is_contested = true;
+            return None;
+        }
+        if let Some(own) = own {
+            self.standing.confirm(own);
+        }
+        Some(Upload::Confirmed(state))
+    }
 }
 
 impl Turn<'_> {
@@ -283,6 +401,16 @@ impl Turn<'_> {
     }
 
     pub(crate) fn put(&mut self, history: HistoryId, kind: Kind, time: Timestamp) -> Option<Name> {
+        self.put_state(history, kind, time, self.server.state)
+    }
+
+    fn put_state(
+        &mut self,
+        history: HistoryId,
+        kind: Kind,
+        time: Timestamp,
+        state: State,
+    ) -> Option<Name> {
         self.request()?;
         let name = Name {
             history,
@@ -291,8 +419,8 @@ impl Turn<'_> {
             is_encrypted: true,
         };
         self.world.upload(|world| {
-            check_append(world, self.server, name, self.server.state);
-            world.insert(name, self.server.state, *self.keys.end());
+            check_append(world, self.server, name, state);
+            world.insert(name, state, *self.keys.end());
         })?;
         Some(name)
     }

@@ -11,6 +11,8 @@ use crate::world::{Counts, DAY, EMPTY, HOUR, Server, StoreFault, World};
 const STEPS: usize = 100;
 /// No round needs as many requests.
 const UNLIMITED: usize = 1_000;
+/// A process may need several attempts to get past the intents of a process that was killed.
+const SETTLING_ROUNDS: usize = 8;
 /// Those of the retention, the one before it, and a spare one.
 const DAILY_BASES_MAX: usize = 10;
 
@@ -136,9 +138,42 @@ fn step(scene: &mut Scene, is_calm: bool) {
     }
 }
 
+/// Without faults, all clusters soon have a history of their own, and keep it while the first one takes writes.
+fn coexist(scene: &mut Scene) {
+    let rounds = |scene: &mut Scene| {
+        for _ in 0..SETTLING_ROUNDS {
+            scene.world.time += HOUR;
+            scene.write(0);
+            for at in 0..scene.sites.len() {
+                scene.round(at, 0, UNLIMITED);
+            }
+        }
+        Vec::from_iter(scene.sites.iter().map(|it| it.processes[0].history()))
+    };
+    if scene.sites.len() > 1 {
+        let (before, after) = (rounds(scene), rounds(scene));
+        let catalog = scene.world.catalog();
+        let detail = format_args!("{before:?} became {after:?}\n{catalog}");
+        require(
+            before == after,
+            "clusters stop displacing each other",
+            detail,
+        );
+        for (site, id) in scene.sites.iter().zip(after) {
+            let restored = id.map(|id| {
+                let history = catalog.history(id)?;
+                (scene.world).restore(history, history.highest_revision(), *scene.keys.start())
+            });
+            let is_stored = restored.is_none_or(|it| it == Some(site.server.state));
+            require(is_stored, "each side of a fork can be restored", &catalog);
+        }
+    }
+}
+
 /// Without faults, the backup is current, or becomes so when a person does what it asks for.
 fn settle(scene: &mut Scene, may_ask: bool) {
     (scene.world.fault, scene.world.skew) = (StoreFault::None, 0);
+    coexist(scene);
     scene.sites.truncate(1);
     scene.sites[0].processes.truncate(1);
     let days = |scene: &mut Scene, count| {
@@ -148,7 +183,7 @@ fn settle(scene: &mut Scene, may_ask: bool) {
             scene.round(0, 0, UNLIMITED)
         })
     };
-    match days(scene, 3) {
+    match days(scene, SETTLING_ROUNDS) {
         Status::Forked(id) if may_ask => scene.choose(id),
         Status::Refused if may_ask => return,
         Status::Busy | Status::Current | Status::Forked(_) | Status::Refused => {}

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fastrand::Rng;
 use jiff::Timestamp;
-use raftery_catalog::name::{HistoryId, Name};
+use raftery_catalog::name::{HistoryId, Kind, Name};
 use raftery_catalog::{Catalog, History, Label, Moment, Object, Owner, Raise};
 
 pub(crate) const HOUR: i64 = 3_600;
@@ -220,11 +220,21 @@ impl World {
         } else {
             at(self.time)
         };
+        // Writes are as old as their first upload, even if a slower process uploads them again.
+        let is_changes =
+            |it: &Name| it.history == name.history && matches!(it.kind, Kind::Changes { .. });
+        let earlier = self.objects.iter().filter(|(it, _)| {
+            is_changes(&name) && is_changes(it) && it.kind.revision() >= name.kind.revision()
+        });
+        let true_time = earlier
+            .map(|(_, it)| it.true_time)
+            .min()
+            .unwrap_or(self.time);
         self.objects.entry(name).or_insert(Stored {
             state,
             key,
             stored_at,
-            true_time: self.time,
+            true_time,
         });
         self.note("stored", format_args!("{name}"));
     }

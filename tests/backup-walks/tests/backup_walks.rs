@@ -5,11 +5,11 @@ use std::panic::catch_unwind;
 use raftery_backup_walks::{Counts, walk};
 
 /// Walks that never get to one of these would prove little.
-const EXPECTED: &str = "current,forked,refused,contested,unreadable,killed,upgraded,gone back,emptied,copied,recovered,\
+const EXPECTED: &str = "current,forked,refused,contested,unreadable,killed,upgraded,gone back,emptied,copied,twinned,overtaken,blocked,recovered,\
     restored,restored by name,chosen,deleted by a person,a base expired,a base before a gap expired";
 
 /// Later walks that have found a fault. A change of the model may blunt them.
-const PAST_SEEDS: [u64; 5] = [8_701, 10_577, 42_669, 78_425, 89_299];
+const PAST_SEEDS: [u64; 6] = [4_041, 8_701, 10_577, 42_669, 78_425, 89_299];
 
 fn variable(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()

@@ -330,6 +330,10 @@ defects! { node {
     NoRetentionWhenFull,
     /// Two writers begin a history in the same directory.
     IgnoreClaims,
+    /// A process stores its changes without looking at those that a copy of its cluster has announced.
+    IgnoreIntents,
+    /// A cluster takes over the history of a copy that lags behind it.
+    DisplaceCopy,
     /// A person's choice doesn't end a fork.
     ForgetChoice,
 } }
