@@ -31,10 +31,13 @@ pub(crate) use self::store::Entry;
 use self::store::{Abandoned, PARTS_AT_ONCE, Store, parts};
 use crate::catalog::{Object, Owner};
 use crate::fault::Fault;
-use crate::format::{self, FORMAT, Header};
+use crate::format::{self, FORMAT, Fingerprint, Header};
 use crate::keys::Keys;
 use crate::name::{HistoryId, Kind, Name};
 use crate::workplace::{Unit, Workplace};
+
+/// Covers the header of age and its first encrypted chunk.
+const START_BYTES: u64 = 128 << 10;
 
 /// The place of one backup: a prefix in an object store, or a directory.
 ///
@@ -103,6 +106,12 @@ impl Bucket {
     pub(crate) async fn entries(&self) -> Result<Vec<Entry>> {
         let listed = self.store.entries().await;
         listed.map_err(|error| self.cannot("list", "", &error))
+    }
+
+    /// Returns at least those paths in a directory whose file names sort after `start`.
+    pub(crate) async fn paths_after(&self, directory: &str, start: &str) -> Result<Vec<String>> {
+        let listed = self.store.paths_after(directory, start).await;
+        listed.map_err(|error| self.cannot("list", directory, &error))
     }
 
     /// Returns the names of the directories at the top, with one request. In a file system, they may be empty.
@@ -251,6 +260,7 @@ impl Bucket {
         &self,
         place: &Workplace,
         name: Name,
+        fingerprint: Fingerprint,
         mut snapshot: File,
     ) -> Result<u64> {
         let keys = self.keys.clone();
@@ -258,7 +268,11 @@ impl Bucket {
             let mut sealed = BufWriter::new(place.file()?);
             snapshot.rewind()?;
             let written = keys
-                .seal(BufReader::new(snapshot), &mut sealed)
+                .seal_after(
+                    &fingerprint.to_skippable_frame(),
+                    BufReader::new(snapshot),
+                    &mut sealed,
+                )
                 .and_then(|()| sealed.flush());
             written.with_context(|| place.cannot_write())?;
             Ok(sealed.into_inner()?)
@@ -312,9 +326,33 @@ impl Bucket {
     pub(crate) async fn start_of(&self, Object { name, bytes, .. }: Object) -> Result<Bytes> {
         let read = self
             .store
-            .get(&name.to_string(), Some(0..bytes.min(64 << 10)))
+            .get(&name.to_string(), Some(0..bytes.min(START_BYTES)))
             .await;
         read.map_err(|error| self.cannot_read(name, &error))
+    }
+
+    /// Returns the fingerprint of a base's revision, or `None` for a base from before format 3.
+    pub(crate) async fn fingerprint_of(&self, base: Object) -> Result<Option<Fingerprint>> {
+        if base.bytes == 0 {
+            // An object store refuses an empty range.
+            return Ok(None);
+        }
+        let start = self.start_of(base).await?;
+        let read = Fingerprint::from_skippable_frame(self.keys.decrypt(base.name, &start[..])?);
+        Ok(read.map_err(|error| Fault::damaged(base.name, error))?)
+    }
+
+    /// Like [`Bucket::header`], but also returns the digest of each revision.
+    pub(crate) async fn digests(
+        &self,
+        place: &Workplace,
+        name: Name,
+    ) -> Result<(Header, Vec<u32>)> {
+        let (keys, sealed) = (self.keys.clone(), self.get(name).await?);
+        let read = move |_: &Workplace| {
+            format::read_with_digests(name, keys.open(name, &sealed[..])?, |_| Ok(()))
+        };
+        place.blocking(read).await
     }
 
     /// Checks a whole object that is no base, and returns its header.

@@ -14,6 +14,10 @@ pub(crate) enum Fault {
     WrongKey(Name),
     #[error("{name} has format {format}; use a newer version of raftery")]
     NewerFormat { name: Name, format: u32 },
+    #[error(
+        "{name} is from another cluster than the objects before it: their writes up to revision {revision} differ"
+    )]
+    Mixed { name: Name, revision: i64 },
     /// All objects are intact, but together they aren't the cluster's data.
     #[error("{0}")]
     Mismatch(String),
@@ -27,10 +31,12 @@ impl Fault {
         }
     }
 
-    /// Returns the object that an error shows to be lost. Others may have the same contents.
+    /// Returns the object that an error shows to be unusable. Others may have the same contents.
     pub(crate) fn lost_object(error: &anyhow::Error) -> Option<Name> {
         match error.downcast_ref()? {
-            Self::Damaged { name, .. } | Self::Missing(name) => Some(*name),
+            Self::Damaged { name, .. } | Self::Missing(name) | Self::Mixed { name, .. } => {
+                Some(*name)
+            }
             Self::NeedsKey(_)
             | Self::WrongKey(_)
             | Self::NewerFormat { .. }

@@ -1,7 +1,9 @@
 //! The contents of all objects but bases: a [`Header`], and in `changes` one [`Revision`] after the other. Each
 //! is a protobuf message that follows its length, in four bytes, big-endian.
 
+mod continuity;
 mod fields;
+mod fingerprint;
 mod frames;
 mod revision;
 
@@ -11,12 +13,15 @@ use prost::Message;
 use raftery_etcd_file::Lease;
 use raftery_proto::imports::Users;
 
+pub(crate) use self::continuity::Continuity;
 pub(crate) use self::fields::field_bytes;
+pub(crate) use self::fingerprint::{Fingerprint, public_digest};
 pub(crate) use self::frames::{append_frame, read_frame};
 pub(crate) use self::revision::{OpenRevision, Piece, PieceReader, Revision};
 use crate::fault::Fault;
 use crate::name::{Kind, Name, stamp_of};
 
+/// Formats 2 and 3 only add labels and fields that a reader of format 1 can ignore, so objects keep this number.
 pub(crate) const FORMAT: u32 = 1;
 
 #[derive(Clone, PartialEq, Message)]
@@ -44,6 +49,27 @@ pub(crate) struct Header {
     /// In `verified` and `mismatch`: the cluster's HashKV.
     #[prost(uint32, tag = "8")]
     pub(crate) hash: u32,
+    /// Since format 3, in `changes`: the fingerprint of the revision before the first one.
+    #[prost(message, optional, tag = "9")]
+    pub(crate) continues: Option<Fingerprint>,
+    /// Since format 3, in `changes`, `point` and `users`: the fingerprint of the newest stored revision.
+    #[prost(message, optional, tag = "10")]
+    pub(crate) fingerprint: Option<Fingerprint>,
+}
+
+/// Like [`read_object`], but also returns the digest of each revision.
+pub(crate) fn read_with_digests<E: From<Fault>>(
+    name: Name,
+    plain: impl Read,
+    mut each: impl FnMut(&Piece) -> Result<(), E>,
+) -> Result<(Header, Vec<u32>), E> {
+    let (mut digests, mut digest) = (Vec::new(), 0);
+    let header = read_object(name, plain, |piece| {
+        digest = piece.digest(digest);
+        digests.extend((!piece.is_continued).then_some(digest));
+        each(&piece)
+    })?;
+    Ok((header, digests))
 }
 
 /// Reads a whole object, and checks that it has what its name says.

@@ -82,13 +82,23 @@ impl Keys {
     }
 
     pub(crate) fn seal(&self, plain: impl Read, sealed: impl Write) -> io::Result<()> {
+        self.seal_after(&[], plain, sealed)
+    }
+
+    /// `start` is encrypted, but not compressed.
+    pub(crate) fn seal_after(
+        &self,
+        start: &[u8],
+        plain: impl Read,
+        sealed: impl Write,
+    ) -> io::Result<()> {
         let Some(keys) = &self.0 else {
-            return compress(plain, sealed).map(drop);
+            return compress(start, plain, sealed).map(drop);
         };
         let recipients = keys.first.to_recipients().map_err(io::Error::other)?;
         let recipients = recipients.iter().map(|it| &**it as &dyn Recipient);
         let encryptor = Encryptor::with_recipients(recipients).map_err(io::Error::other)?;
-        compress(plain, encryptor.wrap_output(sealed)?)?
+        compress(start, plain, encryptor.wrap_output(sealed)?)?
             .finish()
             .map(drop)
     }
@@ -99,6 +109,15 @@ impl Keys {
         name: Name,
         sealed: impl Read + 'a,
     ) -> Result<impl Read + 'a, Fault> {
+        zstd::Decoder::new(self.decrypt(name, sealed)?).map_err(|error| Fault::damaged(name, error))
+    }
+
+    /// Like [`Keys::open`], but the result is still compressed.
+    pub(crate) fn decrypt<'a>(
+        &self,
+        name: Name,
+        sealed: impl Read + 'a,
+    ) -> Result<Box<dyn Read + 'a>, Fault> {
         let compressed: Box<dyn Read + 'a> = match (name.is_encrypted, &self.0) {
             (false, _) => Box::new(sealed),
             (true, None) => return Err(Fault::NeedsKey(name)),
@@ -111,11 +130,12 @@ impl Keys {
                 }
             }
         };
-        zstd::Decoder::new(compressed).map_err(|error| Fault::damaged(name, error))
+        Ok(compressed)
     }
 }
 
-fn compress<W: Write>(mut plain: impl Read, output: W) -> io::Result<W> {
+fn compress<W: Write>(start: &[u8], mut plain: impl Read, mut output: W) -> io::Result<W> {
+    output.write_all(start)?;
     let mut encoder = zstd::Encoder::new(output, COMPRESSION_LEVEL)?;
     encoder.include_checksum(true)?;
     io::copy(&mut plain, &mut encoder)?;

@@ -4,7 +4,7 @@ use anyhow::Result;
 use jiff::Timestamp;
 
 use crate::bucket::Bucket;
-use crate::catalog::{Catalog, History, Label, Object, Owner};
+use crate::catalog::{Catalog, History, Intent, Label, Object, Owner};
 use crate::name::{HistoryId, Name};
 
 impl Bucket {
@@ -37,7 +37,27 @@ impl Bucket {
 
     /// Adds a label to a history.
     pub async fn put_label(&self, history: HistoryId, label: &Label) -> Result<()> {
-        self.put_text(&label.path(history), Label::TEXT).await
+        self.put_text(&label.path(history), label.text()).await
+    }
+
+    /// Lists the intents of a history. It may leave out those whose names sort before `start`.
+    pub(crate) async fn intents(&self, history: HistoryId, start: &str) -> Result<Vec<Intent>> {
+        let directory = format!("{history}/{}", Intent::DIRECTORY);
+        let paths = self.paths_after(&directory, start).await?;
+        let intent = |path: &String| match Label::parse(path)? {
+            (_, Label::Intent(intent)) => Some(intent),
+            _ => None,
+        };
+        Ok(paths.iter().filter_map(intent).collect())
+    }
+
+    pub(crate) async fn delete_intents(
+        &self,
+        history: HistoryId,
+        intents: &[Intent],
+    ) -> Result<()> {
+        let paths = intents.iter().map(|it| Label::Intent(*it).path(history));
+        self.delete_paths(&Vec::from_iter(paths)).await
     }
 
     /// Deletes the labels of histories whose objects are deleted, unless they link other histories.

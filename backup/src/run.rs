@@ -6,8 +6,10 @@
 //!           lookout ──> other histories, retention
 //! ```
 //!
-//! These tasks share one [`Recording`]. When the cluster can't continue its history, a new one begins.
+//! These tasks share one [`Recording`], and announce each new state before they store it. When the cluster can't
+//! continue its history, a new one begins.
 
+mod announce;
 mod following;
 mod identity;
 mod keeper;
@@ -19,6 +21,7 @@ mod queue;
 mod recording;
 mod start;
 mod tidy;
+mod trail;
 mod uploader;
 
 use std::convert::Infallible;
@@ -34,7 +37,7 @@ pub use self::monitor::Monitor;
 use self::monitor::{Phase, Task};
 pub use self::order::Order;
 use self::proofs::{prove_last_write, prove_restore};
-use self::recording::{Job, Recording};
+use self::recording::{Job, Recording, random};
 use self::uploader::Uploader;
 use crate::bucket::Bucket;
 use crate::client::{Reads, Session};
@@ -46,6 +49,10 @@ const WATCH_RETRY_AFTER: Duration = Duration::from_millis(200);
 /// A restore that fails is repeated at growing distances, since it may read all data.
 const RESTORE_RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+/// A process that cannot add its last writes to a history has this long to store them in another one.
+const NEW_HISTORY_TIMEOUT: Duration = Duration::from_secs(15);
+/// After a conflict, the other process gets between this time and twice this time to store what it has announced.
+const CONTEST_PAUSE_MS: u64 = 1_000;
 /// A lease is asked for so soon after its first key, because it may not live until the upload.
 const LEASE_PERIOD: Duration = Duration::from_millis(200);
 
@@ -84,9 +91,24 @@ pub async fn run(
     let job = Job::new(bucket, place, cluster, settings, monitor);
     monitor.set_interval(settings.interval);
     tokio::select! {
-        ended = back_up(&job, stop) => ended,
+        ended = back_up(&job, stop) => ended?,
         never = prove_restore(&job) => match never {},
     }
+    let Some((id, revision)) = job.contested_at.get() else {
+        return Ok(());
+    };
+    let has_stored = async {
+        while job.contested_at.get().is_some() {
+            sleep(WATCH_RETRY_AFTER).await;
+        }
+    };
+    let ended = timeout(NEW_HISTORY_TIMEOUT, Box::pin(back_up(&job, has_stored))).await;
+    ended.ok().with_context(|| {
+        format!(
+            "the writes after revision {revision} may not be stored, because another process has continued the \
+             history {id} with writes that this process has not seen. Start `backup run` again to store them"
+        )
+    })?
 }
 
 async fn back_up(job: &Job<'_>, stop: impl Future<Output = ()>) -> Result<()> {
@@ -113,6 +135,10 @@ async fn back_up(job: &Job<'_>, stop: impl Future<Output = ()>) -> Result<()> {
         };
         monitor.end_recording();
         let (id, revision) = (recording.id, recording.stored().revision);
+        // A second conflict at the same revision shows an intent that no upload has followed. It may still be
+        // followed by one, so the history cannot be continued.
+        let is_blocked = recording.is_contested.get()
+            && job.contested_at.replace(Some((id, revision))) == Some((id, revision));
         broken = match end {
             None => return Ok(()),
             Some(End::Broken(cause)) => {
@@ -128,6 +154,14 @@ async fn back_up(job: &Job<'_>, stop: impl Future<Output = ()>) -> Result<()> {
                 None
             }
         };
+        if is_blocked {
+            broken = Some((id, revision));
+        } else if recording.is_contested.get() {
+            sleep(Duration::from_millis(
+                CONTEST_PAUSE_MS + random() % CONTEST_PAUSE_MS,
+            ))
+            .await;
+        }
         sleep(WATCH_RETRY_AFTER).await;
     }
 }

@@ -10,6 +10,7 @@ use crate::bucket::Bucket;
 use crate::catalog::{History, Moment, Object};
 use crate::client::Hash;
 use crate::fault::Fault;
+use crate::format::{Continuity, Fingerprint};
 use crate::name::{AuthStamp, HistoryId, Kind, Name};
 use crate::replay::fetch;
 use crate::workplace::{Unit, Workplace};
@@ -27,8 +28,20 @@ pub struct Verdict {
     pub objects: usize,
     /// The number of restores that had the hash that the cluster had reported.
     pub equal_hashes: usize,
+    /// The number of bases and changes without a fingerprint, which releases before 0.11.0 have written.
+    pub without_fingerprint: usize,
     /// Each names an object, or the revisions that it would have. The history is sound if there are none.
     pub problems: BTreeSet<String>,
+}
+
+/// Compares the fingerprints of all objects of a history with its changes.
+#[derive(Default)]
+struct Sequence {
+    continuity: Continuity,
+    /// The other objects, which are read before the changes and checked when these reach their revisions.
+    waiting: Vec<(Name, Fingerprint)>,
+    /// Only the first fault is reported, because all later objects of that cluster would repeat it.
+    fault: Option<Fault>,
 }
 
 /// Fails only if the bucket or the temporary files do, or if the history is encrypted and there is no key.
@@ -59,16 +72,26 @@ async fn verify_listed(bucket: &Bucket, place: &Workplace, history: &History) ->
         history: history.id,
         objects: history.objects.len(),
         equal_hashes: 0,
+        without_fingerprint: 0,
         problems: history.flaws().iter().map(ToString::to_string).collect(),
     };
-    let small = Vec::from_iter(
+    let mut sequence = Sequence::default();
+    for (_, base) in history.bases() {
+        match verdict.note(bucket.fingerprint_of(base).await)? {
+            Some(Some(fingerprint)) => sequence.waiting.push((base.name, fingerprint)),
+            Some(None) => verdict.without_fingerprint += 1,
+            None => {}
+        }
+    }
+    let mut small = Vec::from_iter(
         history
             .objects
             .iter()
             .map(|it| it.name)
             .filter(|name| !matches!(name.kind, Kind::Base { .. })),
     );
-    let read = |&name: &Name| async move { (name, bucket.header(place, name).await) };
+    small.sort_by_key(|name| matches!(name.kind, Kind::Changes { .. }));
+    let read = |&name: &Name| async move { (name, bucket.digests(place, name).await) };
     let mut headers = stream::iter(&small)
         .map(read)
         .buffered(OBJECTS_AT_ONCE)
@@ -90,9 +113,17 @@ async fn verify_listed(bucket: &Bucket, place: &Workplace, history: &History) ->
         if header.as_ref().is_err_and(is_expired_point) {
             continue;
         }
-        let Some(header) = verdict.note(header)? else {
+        let Some((header, digests)) = verdict.note(header)? else {
             continue;
         };
+        if let Kind::Changes { first, .. } = name.kind {
+            verdict.without_fingerprint += usize::from(header.continues.is_none());
+            sequence.add_changes(name, first, header.continues, &digests);
+        } else {
+            sequence
+                .waiting
+                .extend(header.fingerprint.map(|it| (name, it)));
+        }
         users_names.extend(
             header
                 .users_names
@@ -110,6 +141,10 @@ async fn verify_listed(bucket: &Bucket, place: &Workplace, history: &History) ->
             ));
         }
     }
+    sequence.check_until(i64::MAX);
+    verdict
+        .problems
+        .extend(sequence.fault.as_ref().map(describe));
     let (chains, mut oldest_users) = (history.chains(), None);
     for (at, &(base, chain)) in chains.iter().enumerate() {
         let fits = |(of, hash): &&(i64, Hash)| {
@@ -177,6 +212,41 @@ async fn restore(
     place.blocking(discard).await
 }
 
+fn describe(fault: &Fault) -> String {
+    match fault {
+        Fault::Mixed { .. } => format!(
+            "{fault}. Restore a --revision from before the clusters diverged, or move the objects of one cluster out \
+             of this history. Then give each cluster its own URL"
+        ),
+        _ => fault.to_string(),
+    }
+}
+
+impl Sequence {
+    fn add_changes(
+        &mut self,
+        name: Name,
+        first: i64,
+        continues: Option<Fingerprint>,
+        digests: &[u32],
+    ) {
+        self.check_until(first - 1);
+        let added = self.continuity.add_changes(name, first, continues, digests);
+        self.fault = self.fault.take().or(added.err());
+    }
+
+    fn check_until(&mut self, revision: i64) {
+        self.waiting.sort_by_key(|(_, it)| it.revision);
+        let reached = self
+            .waiting
+            .partition_point(|(_, it)| it.revision <= revision);
+        for (name, fingerprint) in self.waiting.drain(..reached) {
+            let checked = self.continuity.check(name, fingerprint);
+            self.fault = self.fault.take().or(checked.err());
+        }
+    }
+}
+
 impl Verdict {
     /// Turns a fault of the backup into a problem.
     fn note<T>(&mut self, result: Result<T>) -> Result<Option<T>> {
@@ -186,7 +256,8 @@ impl Verdict {
                 Err(error)
             }
             Err(fault) => {
-                self.problems.insert(fault.to_string());
+                self.problems
+                    .extend(fault.downcast_ref::<Fault>().map(describe));
                 Ok(None)
             }
         }

@@ -142,10 +142,28 @@ impl Directory {
         Ok(Staged { file, path, target })
     }
 
+    /// An empty file is whole as soon as it exists, so it needs no staging.
+    fn create_empty(&self, path: &Path) -> io::Result<()> {
+        self.provide_root()?;
+        let parent = path.with_file_name("");
+        if !parent.is_dir() {
+            fs::create_dir_all(&parent)?;
+            for above in parent
+                .ancestors()
+                .skip(1)
+                .take_while(|it| it.starts_with(&self.root))
+            {
+                File::open(above)?.sync_all()?;
+            }
+        }
+        File::create(path)?;
+        File::open(parent)?.sync_all()
+    }
+
     /// Writes nothing, so it works on a full disk.
     fn remove(&self, path: &Path) -> io::Result<()> {
         fs::remove_file(path)?;
-        if let Some(parent) = path.parent().filter(|it| *it != self.root) {
+        for parent in path.ancestors().skip(1).take_while(|it| *it != self.root) {
             // It fails unless that was the last file.
             let _ = fs::remove_dir(parent);
         }
@@ -184,6 +202,19 @@ impl Store for Directory {
         .await
     }
 
+    async fn paths_after(&self, directory: &str, _: &str) -> Result<Vec<String>> {
+        let path = self.root.join(directory);
+        self.blocking(move |this| {
+            let all = this.unless_deleted(&path, children(&path))?;
+            Ok(all
+                .iter()
+                .flatten()
+                .map(|it| this.relative(&it.path()))
+                .collect())
+        })
+        .await
+    }
+
     async fn size(&self, path: &str) -> Result<u64> {
         let path = self.root.join(path);
         self.blocking(|_| Ok(fs::metadata(path)?.len())).await
@@ -200,8 +231,11 @@ impl Store for Directory {
 
     async fn put(&self, path: &str, contents: Bytes) -> Result<()> {
         let path = self.root.join(path);
-        self.blocking(move |this| this.stage(path)?.append(&contents)?.publish())
-            .await
+        self.blocking(move |this| match contents.is_empty() {
+            true => Ok(this.create_empty(&path)?),
+            false => this.stage(path)?.append(&contents)?.publish(),
+        })
+        .await
     }
 
     async fn put_file(&self, path: &str, file: &File, report: Report<'_>) -> Result<()> {

@@ -173,6 +173,15 @@ impl Store for Remote {
         Ok((top.common_prefixes.iter().map(|it| self.relative(it))).collect())
     }
 
+    async fn paths_after(&self, directory: &str, start: &str) -> Result<Vec<String>> {
+        let offset = self.key(&format!("{directory}/{start}"))?;
+        let listed = self
+            .store
+            .list_with_offset(Some(&self.key(directory)?), &offset);
+        let paths = listed.map_ok(|it| self.relative(&it.location));
+        Ok(paths.try_collect().await?)
+    }
+
     async fn size(&self, path: &str) -> Result<u64> {
         Ok(self.store.head(&self.key(path)?).await?.size)
     }

@@ -18,14 +18,14 @@ pub(super) enum Patience {
 
 impl Patience {
     /// A server that has never answered is probably a mistake. `run` repeats the upload of a whole object by
-    /// itself, and shows the error meanwhile. Nothing depends on a `HEAD`, or on giving up an upload.
+    /// itself, with the listing of intents before it, and shows the error meanwhile. Nothing depends on a `HEAD`, or on giving up an upload.
     pub(super) fn of(method: &Method, query: &str, has_answered: bool, limit: Duration) -> Self {
         let has = |start| query.split('&').any(|pair| pair.starts_with(start));
         let is_worth_waiting = match *method {
             Method::PUT => has("partNumber=") || has("comp=block"),
             Method::DELETE => !has("uploadId="),
             Method::HEAD => false,
-            _ => true,
+            _ => !has("start-after=") && !has("startFrom="),
         };
         match has_answered && is_worth_waiting {
             true => Self::Lasting(limit),
@@ -64,6 +64,7 @@ mod tests {
     fn only_work_that_would_be_lost_outlasts_an_outage() {
         for (method, query, has_answered, seconds) in [
             (Method::GET, "list-type=2", false, 1..3),
+            (Method::GET, "list-type=2&start-after=a", true, 1..3),
             (Method::GET, "", true, 60..64),
             (Method::PUT, "sig=a", true, 1..3),
             (Method::PUT, "partNumber=1&uploadId=a", true, 60..64),

@@ -42,6 +42,8 @@ pub(super) type Report<'a> = &'a (dyn Fn(u64) + Sync);
 pub(super) trait Store: Send + Sync {
     async fn entries(&self) -> Result<Vec<Entry>>;
     async fn directories(&self) -> Result<BTreeSet<String>>;
+    /// Lists one directory, which may be missing. It may leave out the names up to `start`.
+    async fn paths_after(&self, directory: &str, start: &str) -> Result<Vec<String>>;
     async fn size(&self, path: &str) -> Result<u64>;
     async fn get(&self, path: &str, range: Option<Range<u64>>) -> Result<Bytes>;
     async fn put(&self, path: &str, contents: Bytes) -> Result<()>;

@@ -127,7 +127,11 @@ pub(crate) trait Reads {
     /// Returns the leases with their whole times to live; 0 for those that have ended.
     async fn leases(&self, ids: impl IntoIterator<Item = i64>) -> Result<Vec<Lease>>;
     /// Asks for the newest revision, since etcd answers for that of a recent compaction from a cache.
-    async fn hash(&self) -> Result<(u64, Hash)>;
+    async fn hash(&self) -> Result<(u64, Hash)> {
+        self.hash_at(0).await
+    }
+    /// Returns the cluster's ID and the hash of a revision. 0 is the newest one.
+    async fn hash_at(&self, revision: i64) -> Result<(u64, Hash)>;
     /// Takes a snapshot with all acknowledged writes. Without `needs_keys`, Raftery sends only leases and users.
     async fn snapshot(&self, place: &Workplace, needs_keys: bool) -> Result<Snapshot>;
 }
@@ -196,19 +200,20 @@ impl Reads for Session {
             .await
     }
 
-    async fn hash(&self) -> Result<(u64, Hash)> {
+    async fn hash_at(&self, revision: i64) -> Result<(u64, Hash)> {
         let read = async |channel: Authorized| {
             read_revision(&channel).await?;
             MaintenanceClient::new(channel)
-                .hash_kv(pb::HashKvRequest { revision: 0 })
+                .hash_kv(pb::HashKvRequest { revision })
                 .await
         };
         let answer = self.read_within(LONG_CALL_TIMEOUT, "read the hash", read);
         let answer = answer.await?.into_inner();
         let header = answer.header.unwrap_or_default();
         // etcd names the hash's revision from 3.6 on.
-        let revision = Some(answer.hash_revision)
-            .filter(|it| *it > 0)
+        let revision = [answer.hash_revision, revision]
+            .into_iter()
+            .find(|it| *it > 0)
             .unwrap_or(header.revision);
         Ok((
             header.cluster_id,

@@ -13,7 +13,7 @@ use raftery_proto::imports::Users;
 use crate::bucket::Bucket;
 use crate::catalog::{History, Moment, Object};
 use crate::fault::Fault;
-use crate::format::{self, Header, Piece};
+use crate::format::{self, Continuity, Fingerprint, Header, Piece};
 use crate::name::{AuthStamp, Kind, Name, stamp_of, time_of};
 use crate::workplace::{Unit, Workplace};
 
@@ -45,10 +45,15 @@ struct Collector {
     moment: Moment,
     file: BufWriter<File>,
     base_revision: i64,
-    /// One for each collected revision.
+    /// The newest collected revision.
+    revision: i64,
+    /// One for each revision after the base in the objects that were used.
     digests: Vec<u32>,
-    /// That of the revision which is being read, so far.
-    digest: u32,
+    continuity: Continuity,
+    /// The fingerprint of the base, until the first changes have been compared with it.
+    unchecked_base: Option<(Name, Fingerprint)>,
+    /// Whether any of the objects that were used has no fingerprint.
+    lacks_fingerprint: bool,
     time: Timestamp,
     /// The arrival of the first revision after the moment, and whether it was late.
     next: Option<(Timestamp, bool)>,
@@ -67,12 +72,16 @@ pub(crate) async fn fetch(
 ) -> Result<Fetched> {
     let base_revision = base.name.kind.revision().unwrap_or_default();
     let file = bucket.get_base(place, base).await?;
+    let fingerprint = bucket.fingerprint_of(base).await?;
     let mut collector = Collector {
         moment,
         file: BufWriter::new(place.file()?),
         base_revision,
+        revision: base_revision,
         digests: Vec::new(),
-        digest: 0,
+        continuity: Continuity::default(),
+        unchecked_base: fingerprint.map(|it| (base.name, it)),
+        lacks_fingerprint: fingerprint.is_none(),
         time: base.name.time,
         next: None,
         lease_ttls: HashMap::new(),
@@ -89,18 +98,23 @@ pub(crate) async fn fetch(
     while let Some((Object { name, bytes, .. }, sealed)) = objects.try_next().await? {
         let keys = bucket.keys.clone();
         let add = move |place: &Workplace| {
-            let before = collector.revision();
-            let header = format::read_object(name, keys.open(name, &sealed[..])?, |it| {
-                collector.add(place, name, &it)
-            })?;
-            collector.add_header(&header, collector.revision() > before);
+            let (before, plain) = (collector.revision, keys.open(name, &sealed[..])?);
+            let (header, digests) =
+                format::read_with_digests(name, plain, |it| collector.add(place, it))?;
+            if collector.revision > before {
+                collector.check(name, &header, &digests)?;
+            }
+            collector.add_header(&header, collector.revision > before);
             Ok(collector)
         };
         collector = place.blocking(add).await?;
         done += bytes;
         place.report("Reading the changes", Unit::Bytes, done, total);
     }
-    let revision = collector.revision();
+    let revision = collector.revision;
+    if collector.lacks_fingerprint {
+        compare_unused(bucket, place, history, &changes, &collector).await?;
+    }
     ensure!(
         !matches!(moment, Moment::Revision(wanted) if wanted != revision),
         "the changes end at revision {revision}"
@@ -144,6 +158,41 @@ pub(crate) async fn fetch(
     })
 }
 
+/// Without fingerprints, only other objects with the same revisions can show that two clusters wrote the history.
+async fn compare_unused(
+    bucket: &Bucket,
+    place: &Workplace,
+    history: &History,
+    used: &[Object],
+    collector: &Collector,
+) -> Result<()> {
+    let (base, end) = (collector.base_revision, collector.revision);
+    let used = BTreeSet::from_iter(used.iter().map(|it| it.name));
+    let overlapping = history
+        .changes()
+        .filter(|(first, last, it)| *last > base && *first <= end && !used.contains(&it.name));
+    for (first, _, Object { name, .. }) in overlapping {
+        let digests = match bucket.digests(place, name).await {
+            Ok((_, digests)) => digests,
+            // The restore does not need this object.
+            Err(error) if error.is::<Fault>() => continue,
+            Err(error) => return Err(error),
+        };
+        let differs = |&(revision, digest): &(i64, u32)| {
+            (base + 1..=end).contains(&revision)
+                && collector.digests.get((revision - base - 1) as usize) != Some(&digest)
+        };
+        if let Some((revision, _)) = (first..).zip(digests).find(differs) {
+            return Err(Fault::Mismatch(format!(
+                "{name} and another object differ in revision {revision}, so two clusters have written this history. \
+                 Restore an earlier --revision, or move the objects of one cluster out of the history"
+            ))
+            .into());
+        }
+    }
+    Ok(())
+}
+
 /// Returns the users of `newest`, unless those of the base are as new.
 async fn users(
     bucket: &Bucket,
@@ -163,26 +212,10 @@ async fn users(
 }
 
 impl Collector {
-    fn revision(&self) -> i64 {
-        self.base_revision + self.digests.len() as i64
-    }
-
-    fn add(&mut self, place: &Workplace, name: Name, piece: &Piece) -> Result<()> {
+    fn add(&mut self, place: &Workplace, piece: &Piece) -> Result<()> {
         let arrived = time_of(piece.arrived_unix_ms);
-        let Ok(at) = usize::try_from(piece.number - self.base_revision - 1) else {
+        if piece.number <= self.revision {
             return Ok(());
-        };
-        self.digest = piece.digest(self.digest);
-        if let Some(known) = self.digests.get(at) {
-            let differs = || {
-                Fault::Mismatch(format!(
-                    "{name} and another object differ in revision {}",
-                    piece.number
-                ))
-            };
-            return Ok((piece.is_continued || *known == self.digest)
-                .then_some(())
-                .ok_or_else(differs)?);
         }
         let is_beyond = match self.moment {
             Moment::Latest => false,
@@ -199,9 +232,24 @@ impl Collector {
             .write_all(&frame)
             .with_context(|| place.cannot_write())?;
         if !piece.is_continued {
-            self.digests.push(self.digest);
+            self.revision = piece.number;
         }
         self.time = self.time.max(arrived);
+        Ok(())
+    }
+
+    /// Fails unless these changes continue the base and the earlier changes.
+    fn check(&mut self, name: Name, header: &Header, digests: &[u32]) -> Result<(), Fault> {
+        let first = name.kind.revision().unwrap_or_default() + 1 - digests.len() as i64;
+        self.continuity
+            .add_changes(name, first, header.continues, digests)?;
+        if let Some((base, fingerprint)) = self.unchecked_base.take() {
+            self.continuity.check(base, fingerprint)?;
+        }
+        self.lacks_fingerprint |= header.continues.is_none();
+        let known = self.base_revision + self.digests.len() as i64;
+        let later = (first..).zip(digests).filter(|(at, _)| *at > known);
+        self.digests.extend(later.map(|(_, digest)| digest));
         Ok(())
     }
 

@@ -1,14 +1,15 @@
 //! Asks a cluster who it is, and where its data has come from.
 
 use anyhow::Result;
-use raftery_proto::imports::MoveRequest;
 use raftery_proto::imports::import_client::ImportClient;
+use raftery_proto::imports::{MoveRequest, Users};
 use raftery_proto::insight::MemberRequest;
 use raftery_proto::insight::insight_client::InsightClient;
 use tonic::{Code, Response, Status};
 
 use crate::catalog::{Cluster, Owner, Raise};
 use crate::client::{Reads, Session};
+use crate::format::public_digest;
 
 pub(super) async fn describe(cluster: &Session, owner: Option<&Owner>) -> Result<Cluster> {
     let seen = cluster.revision().await?;
@@ -50,6 +51,18 @@ pub(super) async fn lineage(cluster: &Session) -> Result<Option<u64>> {
         .read("read the cluster's lineage", ask)
         .await?
         .map(|it| it.lineage))
+}
+
+/// Returns a digest of users and roles that is the same on all members of a cluster.
+pub(super) fn users_digest(users: &Users, cluster: &Cluster) -> u64 {
+    let mut users = users.clone();
+    if cluster.lineage.is_none() {
+        // Each member of etcd 3.4 hashes a password with its own salt, and keeps the result after an upgrade.
+        for user in &mut users.users {
+            user.password.clear();
+        }
+    }
+    public_digest(&users)
 }
 
 fn if_implemented<T>(answer: Result<Response<T>, Status>) -> Result<Option<T>, Status> {

@@ -3,18 +3,19 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use tokio::time::sleep;
 
 use super::RETRY_AFTER;
+use super::announce::announce;
 use super::monitor::Task;
 use super::recording::Recording;
 use crate::catalog::{Care, History, Moment, Object, Work};
 use crate::client::{Hash, Reads, Session};
 use crate::fault::Fault;
 use crate::format::Header;
-use crate::name::{Kind, Name, now_rounded_up};
+use crate::name::{Kind, Name, now_rounded_up, stamp_of};
 use crate::replay::fetch;
 use crate::verify::compare;
 use crate::workplace::Workplace;
@@ -95,7 +96,13 @@ impl<'a> Keeper<'a> {
             self.read(base).await?;
         }
         let base = match self.due() {
-            Some(Work::Base) => self.store_base().await?,
+            Some(Work::Base) => {
+                self.recording.trail.borrow_mut().is_held = true;
+                let stored = self.store_base().await;
+                self.recording.trail.borrow_mut().is_held = false;
+                let Some(base) = stored? else { return Ok(()) };
+                base
+            }
             Some(Work::Verify(base)) => base,
             Some(Work::Read(_)) | None => return Ok(()),
         };
@@ -157,20 +164,32 @@ impl<'a> Keeper<'a> {
             .change_care(|care| care.condemn(base.name, fault.to_string()));
     }
 
-    async fn store_base(&mut self) -> Result<Object> {
+    /// Returns `None` if the history has gone on with the writes of another cluster.
+    async fn store_base(&mut self) -> Result<Option<Object>> {
         let (recording, job) = (self.recording, self.recording.job);
         let (before, raw_bytes) = (recording.stored().revision, recording.raw_bytes.get());
         let snapshot = self.cluster.snapshot(&self.place, true).await?;
         let revision = snapshot.file.revision()?;
         self.await_changes(snapshot.cluster_id, before, revision)
             .await?;
+        // The members of etcd 3.4 can disagree on the auth revision, so their users are not compared.
+        let users = match self.cluster.auth_stamp().await? {
+            Some(_) => Some(snapshot.file.users()?).filter(|it| !stamp_of(it).is_blank()),
+            None => None,
+        };
+        if !announce(recording, revision, users.as_ref()).await? {
+            return Ok(None);
+        }
+        let fingerprint = recording.trail.borrow().at(revision);
+        let fingerprint =
+            fingerprint.with_context(|| format!("revision {revision} has not arrived"))?;
         let name = job
             .bucket
             .name(recording.id, Kind::Base { revision }, snapshot.time);
         let base = recording.add(
             name,
             job.bucket
-                .put_base(&self.place, name, snapshot.bytes)
+                .put_base(&self.place, name, fingerprint, snapshot.bytes)
                 .await?,
         );
         self.outweighed_at = Some((
@@ -181,7 +200,7 @@ impl<'a> Keeper<'a> {
             "Stored a base backup of revision {revision}, {} bytes",
             base.bytes
         ));
-        Ok(base)
+        Ok(Some(base))
     }
 
     /// One hash of the cluster checks the new base, and the previous one with all its changes.

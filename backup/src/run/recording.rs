@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, Ref, RefCell};
 use std::collections::BTreeSet;
+use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -13,10 +14,11 @@ use tokio::time::Instant;
 use super::Settings;
 use super::monitor::{Monitor, Task};
 use super::queue::Queue;
+use super::trail::Trail;
 use crate::bucket::Bucket;
-use crate::catalog::{Bond, Care, Catalog, Cluster, History, Label, Object};
+use crate::catalog::{Bond, Care, Catalog, Cluster, History, Label, Link, Object, Standing};
 use crate::client::{Cursor, Session};
-use crate::format::{Header, Revision};
+use crate::format::{Fingerprint, Header, Revision};
 use crate::name::{HistoryId, Kind, Name};
 use crate::workplace::Workplace;
 
@@ -27,9 +29,19 @@ pub(super) struct Job<'a> {
     pub(super) cluster: &'a Session,
     pub(super) settings: Settings,
     pub(super) monitor: &'a Monitor,
+    /// The history and the revision at which another process has stopped this one, until it stores a recovery point.
+    pub(super) contested_at: Cell<Option<(HistoryId, i64)>>,
     has_uploaded: Cell<bool>,
     /// The store's newest time, and when it was first listed.
     store_time: Cell<(Option<Timestamp>, Instant)>,
+}
+
+/// The revision after which a recording adds to its history.
+#[derive(Clone, Copy)]
+pub(super) enum Outset {
+    Beginning(i64),
+    /// The history's newest revision, with its fingerprint if an object has that.
+    Head(Cursor, Option<Fingerprint>),
 }
 
 /// The history that is being written.
@@ -41,6 +53,14 @@ pub(super) struct Recording<'a> {
     /// Keeps the retention from deleting a chain while it is read.
     pub(super) old_objects: Mutex<()>,
     pub(super) queue: RefCell<Queue>,
+    pub(super) trail: RefCell<Trail>,
+    pub(super) standing: Cell<Standing>,
+    /// Lets one task at a time change `standing`.
+    pub(super) announcing: Mutex<()>,
+    /// The links that wait until their revisions are stored.
+    pub(super) deferred_links: Mutex<Vec<Link>>,
+    /// Whether another process has announced a state that the cluster may lack. Nothing more is stored then.
+    pub(super) is_contested: Cell<bool>,
     /// Whether the cluster is known to continue the revisions that have arrived.
     pub(super) is_confirmed: Cell<bool>,
     /// Whether it is known not to continue them.
@@ -76,6 +96,7 @@ impl<'a> Job<'a> {
             cluster,
             settings,
             monitor,
+            contested_at: Cell::new(None),
             has_uploaded: Cell::new(false),
             store_time: Cell::new((None, Instant::now())),
         }
@@ -107,8 +128,24 @@ impl<'a> Recording<'a> {
         catalog: &Catalog,
         cluster: Cluster,
         history: History,
-        stored: Cursor,
+        outset: Outset,
+        deferred_links: Vec<Link>,
     ) -> Self {
+        let (stored, trail, standing) = match outset {
+            Outset::Beginning(revision) => (
+                Cursor {
+                    revision,
+                    digest: None,
+                },
+                Trail::beginning(revision),
+                Standing::beginning(random()),
+            ),
+            Outset::Head(head, fingerprint) => (
+                head,
+                Trail::continuing(fingerprint.unwrap_or(Fingerprint::at_origin(head.revision))),
+                Standing::continuing(random(), head.revision, history.newest_stamp()),
+            ),
+        };
         job.monitor.show_history(&history);
         job.monitor
             .show_rivals(job.place, job.bucket.url(), catalog, &history);
@@ -127,6 +164,11 @@ impl<'a> Recording<'a> {
             job,
             id: history.id,
             queue: RefCell::new(Queue::after(stored.revision)),
+            trail: RefCell::new(trail),
+            standing: Cell::new(standing),
+            announcing: Mutex::default(),
+            deferred_links: Mutex::new(deferred_links),
+            is_contested: Cell::new(false),
             is_confirmed: Cell::new(false),
             is_broken: Cell::new(false),
             raw_bytes: Cell::new(0),
@@ -205,6 +247,9 @@ impl<'a> Recording<'a> {
 
     pub(super) fn enqueue(&self, revisions: &[Revision], newest: Cursor) {
         self.queue.borrow_mut().push(revisions, newest);
+        for revision in revisions {
+            self.trail.borrow_mut().push(revision);
+        }
         if newest.revision == self.stored().revision && newest.digest.is_some() {
             self.stored.set(newest);
         }
@@ -214,6 +259,7 @@ impl<'a> Recording<'a> {
     /// Removes the oldest batch, which is stored now.
     pub(super) fn dequeue(&self, last: Cursor, raw_bytes: usize) {
         self.queue.borrow_mut().pop();
+        self.trail.borrow_mut().forget_before(last.revision);
         self.stored.set(last);
         self.raw_bytes.set(self.raw_bytes.get() + raw_bytes as u64);
         self.changed.notify_waiters();
@@ -233,6 +279,7 @@ impl<'a> Recording<'a> {
         self.add(name, bytes);
         if matches!(kind, Kind::Point { .. }) {
             self.last_point.set(Some(name));
+            self.job.contested_at.set(None);
         }
         Ok(name)
     }
@@ -259,10 +306,11 @@ impl<'a> Recording<'a> {
         let mut catalog = job.bucket.catalog().await?;
         // A person who deletes a chosen history takes the choice back.
         let own = || {
-            before
-                .labels
-                .iter()
-                .filter(|it| !matches!(it, Label::Link(link) if link.bond == Bond::Chosen))
+            before.labels.iter().filter(|it| match it {
+                Label::Link(link) => link.bond != Bond::Chosen,
+                Label::Intent(_) => false,
+                _ => true,
+            })
         };
         if catalog
             .directory(self.id)
@@ -314,4 +362,8 @@ impl<'a> Recording<'a> {
             !self.is_broken.get() && care.vouches_for(&history, self.stored().revision),
         );
     }
+}
+
+pub(super) fn random() -> u64 {
+    RandomState::new().hash_one(())
 }

@@ -6,14 +6,15 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use tokio::time::{sleep, timeout};
 
-use super::identity;
+use super::identity::{self, users_digest};
 use super::monitor::Task;
-use super::recording::{Job, Recording};
+use super::recording::{Job, Outset, Recording};
 use super::tidy::tidy;
 use crate::catalog::{Care, Catalog, Cluster, History, Kinship, Label, Moment, Plan, Start};
 use crate::client::{Cursor, FollowError, Follower, Reads};
 use crate::fault::Fault;
-use crate::name::{HistoryId, Kind, Name};
+use crate::format::Fingerprint;
+use crate::name::{HistoryId, Kind, Name, stamp_of};
 use crate::replay::fetch;
 
 /// One damaged object may look like one with another key.
@@ -70,10 +71,10 @@ pub(super) async fn find<'a>(
         };
         let kinship = match head(job, history).await {
             Ok(head) => {
-                let head = heads.entry(history.id).or_insert(head);
+                let (head, _) = heads.entry(history.id).or_insert(head);
                 let is_broken = broken
                     .is_some_and(|(id, revision)| id == history.id && revision >= head.revision);
-                kinship(job, history, head, is_broken).await?
+                kinship(job, &cluster, history, head, is_broken).await?
             }
             Err(error) if error.is::<Fault>() && newest.is_some_and(|it| it.id != history.id) => {
                 Kinship::Unknown
@@ -91,16 +92,17 @@ pub(super) async fn find<'a>(
         job.bucket.put_label(plan.id, &Label::ABANDONED).await?;
         return Ok(None);
     }
-    carry_out(job, catalog, cluster, &plan, head).await
+    carry_out(job, catalog, cluster, plan, head).await
 }
 
 async fn carry_out<'a>(
     job: &'a Job<'a>,
     mut catalog: Catalog,
     cluster: Cluster,
-    plan: &Plan,
-    head: Option<Cursor>,
+    mut plan: Plan,
+    head: Option<(Cursor, Option<Fingerprint>)>,
 ) -> Result<Option<Recording<'a>>> {
+    let deferred = plan.defer_links(head.map_or(0, |(it, _)| it.revision));
     let (id, mut is_stale) = (plan.id, !plan.labels.is_empty());
     if let Some(tended) = plan.tended {
         is_stale |= timeout(TIDY_TIMEOUT, tidy(job, &catalog, tended, &Care::default()))
@@ -134,16 +136,17 @@ async fn carry_out<'a>(
         )
     };
     let history = catalog.directory(id).with_context(unlisted)?;
-    let stored = if let Some(head) = head {
+    let outset = if let Some((head, fingerprint)) = head {
         job.place.note(&format!(
             "Continuing the history {id} after revision {}",
             head.revision
         ));
-        head
+        Outset::Head(head, fingerprint)
     } else {
         let revision = history.start().with_context(unlisted)?;
-        let parent = history
-            .parent()
+        let links = history.parent().into_iter().chain(deferred.iter().copied());
+        let parent = links
+            .max()
             .map_or(String::new(), |link| format!(". It {link}"));
         job.place.note(&format!(
             "Beginning the history {id} at revision {revision}{parent}"
@@ -153,27 +156,35 @@ async fn carry_out<'a>(
         if !job.bucket.keys.encrypts() && objects.any(|it| it.name.is_encrypted) {
             job.place.note("Warning: earlier histories are encrypted, but this one isn't. To encrypt it, name a key in --key-file");
         }
-        Cursor {
-            revision,
-            digest: None,
-        }
+        Outset::Beginning(revision)
     };
     Ok(Some(Recording::new(
         job,
         &catalog,
         cluster,
         history.clone(),
-        stored,
+        outset,
+        deferred,
     )))
 }
 
-/// Compares the newest revision if the cluster can still send it, and all keys.
+/// Compares the newest revision if the cluster can still send it, and all keys and users.
 async fn kinship(
     job: &Job<'_>,
+    cluster: &Cluster,
     history: &History,
     head: &mut Cursor,
     is_broken: bool,
 ) -> Result<Kinship> {
+    if let Some(stored) = history.newest_stamp()
+        && job
+            .cluster
+            .auth_stamp()
+            .await?
+            .is_some_and(|it| it < stored)
+    {
+        return Ok(Kinship::Differs);
+    }
     let mut follower = Follower::new(job.cluster.separate(), history.id.cluster_id, *head);
     while !is_broken && head.digest.is_some() {
         if follower.is_confirmed() {
@@ -181,7 +192,7 @@ async fn kinship(
             // A heartbeat or a script may have repeated the last write on other data.
             let compared = timeout(
                 SECOND_OPINION_TIMEOUT,
-                compare_keys(job, history, head.revision),
+                compare_data(job, cluster, history, head.revision),
             )
             .await;
             let differs = matches!(compared, Ok(Ok(Kinship::Differs)));
@@ -207,7 +218,7 @@ async fn kinship(
         }
     }
     drop(follower);
-    match compare_keys(job, history, head.revision).await {
+    match compare_data(job, cluster, history, head.revision).await {
         Ok(Kinship::Continues) if is_broken => Ok(Kinship::Skips),
         Err(error)
             if error.is::<Fault>() && !matches!(error.downcast_ref(), Some(Fault::NeedsKey(_))) =>
@@ -219,7 +230,12 @@ async fn kinship(
     }
 }
 
-async fn compare_keys(job: &Job<'_>, history: &History, revision: i64) -> Result<Kinship> {
+async fn compare_data(
+    job: &Job<'_>,
+    cluster: &Cluster,
+    history: &History,
+    revision: i64,
+) -> Result<Kinship> {
     let (moment, place) = (Moment::Revision(revision), job.place.with_low_priority());
     let Some(base) = history.base_for(moment) else {
         return Ok(Kinship::Unknown);
@@ -230,13 +246,20 @@ async fn compare_keys(job: &Job<'_>, history: &History, revision: i64) -> Result
         snapshot.cluster_id == history.id.cluster_id,
         "the endpoints lead to several clusters"
     );
+    let users = snapshot.file.users()?;
+    if history.newest_stamp() == Some(stamp_of(&users))
+        && stamp_of(&fetched.users) == stamp_of(&users)
+        && users_digest(&fetched.users, cluster) != users_digest(&users, cluster)
+    {
+        return Ok(Kinship::Differs);
+    }
     place
         .blocking(move |place| fetched.kinship(place, &snapshot.file))
         .await
 }
 
-/// Returns the newest stored revision. Fails if the keys don't open the newest objects.
-async fn head(job: &Job<'_>, history: &History) -> Result<Cursor> {
+/// Returns the newest stored revision with its fingerprint. Fails if the keys don't open the newest objects.
+async fn head(job: &Job<'_>, history: &History) -> Result<(Cursor, Option<Fingerprint>)> {
     let with_data = history
         .changes()
         .map(|(_, last, _)| last)
@@ -254,14 +277,14 @@ async fn head(job: &Job<'_>, history: &History) -> Result<Cursor> {
     );
     let is_at_head = |name: &Name| has_digest(name) && name.kind.revision() == Some(revision);
     names.sort_by_key(|name| (is_at_head(name), !history.is_ahead(name.time), name.time));
-    let mut refusal = None;
+    let (mut refusal, mut digest, mut fingerprint) = (None, None, None);
     for name in names.iter().rev().take(OBJECTS_TRIED) {
         match job.bucket.header(job.place, *name).await {
             Ok(header) => {
-                return Ok(Cursor {
-                    revision,
-                    digest: header.digest.filter(|_| is_at_head(name)),
-                });
+                digest = header.digest.filter(|_| is_at_head(name));
+                fingerprint = header.fingerprint.filter(|it| it.revision == revision);
+                refusal = None;
+                break;
             }
             Err(error) if Fault::lost_object(&error).is_some() => {
                 job.place.note(&format!("Warning: {error}"));
@@ -272,11 +295,14 @@ async fn head(job: &Job<'_>, history: &History) -> Result<Cursor> {
             Err(error) => return Err(error),
         }
     }
-    match refusal {
-        Some(error) => Err(error),
-        None => Ok(Cursor {
-            revision,
-            digest: None,
-        }),
+    if let Some(error) = refusal {
+        return Err(error);
     }
+    // Another process may have stored its first base, but no point yet.
+    if fingerprint.is_none()
+        && let Some((_, base)) = history.bases().last().filter(|(at, _)| *at == revision)
+    {
+        fingerprint = job.bucket.fingerprint_of(base).await.ok().flatten();
+    }
+    Ok((Cursor { revision, digest }, fingerprint))
 }

@@ -8,10 +8,12 @@ use bytes::Bytes;
 use raftery_etcd_file::Lease;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use super::announce::{announce, store_due_links};
 use super::monitor::Task;
 use super::queue::Batch;
 use super::recording::Recording;
 use super::{RETRY_AFTER, identity};
+use crate::catalog::Subject;
 use crate::client::{Reads, Seen};
 use crate::format::Header;
 use crate::name::{AuthStamp, Kind, Name, stamp_of, time_of};
@@ -72,8 +74,9 @@ impl<'a> Uploader<'a> {
                     recording.doubt("another process has continued the history");
                     return Ok(());
                 }
+                let before = recording.stored().revision;
                 self.store_changes(was_seen).await?;
-                self.store_point().await
+                self.store_point(recording.stored().revision > before).await
             };
             if job.outcome(Task::Upload, stored.await)?.is_none() {
                 sleep(RETRY_AFTER).await;
@@ -136,11 +139,10 @@ impl<'a> Uploader<'a> {
             .auth_stamp()
             .await?
             .filter(|stamp| !stamp.is_blank())
+            && let Some(name) = self.store_users(stamp).await?
+            && self.users_names.last() != Some(&name)
         {
-            let name = self.store_users(stamp).await?;
-            if self.users_names.last() != Some(&name) {
-                self.users_names.push(name);
-            }
+            self.users_names.push(name);
         }
         self.compact_revision = cluster.compact_revision(self.compact_revision).await?;
         if self.pending.len() == PENDING_READS_MAX {
@@ -171,15 +173,15 @@ impl<'a> Uploader<'a> {
         !recording.is_broken.get() && timeout(LAST_READ_TIMEOUT, observed).await == Ok(true)
     }
 
-    /// Returns the name of an object with these users or newer ones.
-    async fn store_users(&self, stamp: AuthStamp) -> Result<Name> {
+    /// Returns the name of an object with these users or newer ones, or `None` if the recording is contested.
+    async fn store_users(&self, stamp: AuthStamp) -> Result<Option<Name>> {
         let (recording, job) = (self.recording, self.recording.job);
-        let stored = recording
-            .history()
-            .users()
-            .find(|name| name.kind == Kind::Users(stamp));
-        if let Some(name) = stored {
-            return Ok(name);
+        let stored = |kind| recording.history().users().find(|name| name.kind == kind);
+        let standing = recording.standing.get();
+        if !standing.must_announce(Subject::Users, stamp.position())
+            && let Some(name) = stored(Kind::Users(stamp))
+        {
+            return Ok(Some(name));
         }
         let snapshot = job.cluster.separate().snapshot(job.place, false).await?;
         ensure!(
@@ -188,17 +190,19 @@ impl<'a> Uploader<'a> {
         );
         let users = snapshot.file.users()?;
         let kind = Kind::Users(stamp_of(&users));
-        recording
-            .put(
-                kind,
-                snapshot.time,
-                Header {
-                    users: Some(users),
-                    ..Header::default()
-                },
-                Bytes::new(),
-            )
-            .await
+        if !announce(recording, recording.stored().revision, Some(&users)).await? {
+            return Ok(None);
+        }
+        if let Some(name) = stored(kind) {
+            return Ok(Some(name));
+        }
+        let header = Header {
+            users: Some(users),
+            fingerprint: recording.trail.borrow().at(recording.stored().revision),
+            ..Header::default()
+        };
+        let name = recording.put(kind, snapshot.time, header, Bytes::new());
+        name.await.map(Some)
     }
 
     async fn store_changes(&mut self, may_ask_cluster: bool) -> Result<()> {
@@ -215,10 +219,14 @@ impl<'a> Uploader<'a> {
         };
         while let Some(batch) = next() {
             let (leases, unknown) = self.leases(&batch, may_ask_cluster).await;
+            if !announce(recording, batch.last.revision, None).await? {
+                break;
+            }
             let header = Header {
                 digest: batch.last.digest,
                 leases,
-                ..self.header()
+                continues: recording.trail.borrow().at(batch.first - 1),
+                ..self.header(batch.last.revision)
             };
             let (kind, bytes) = (
                 Kind::Changes {
@@ -234,6 +242,7 @@ impl<'a> Uploader<'a> {
             recording.dequeue(batch.last, bytes);
             self.unknown_leases = unknown;
             self.users_names = Vec::from_iter(self.users_names.pop());
+            store_due_links(recording).await?;
         }
         Ok(())
     }
@@ -262,17 +271,20 @@ impl<'a> Uploader<'a> {
         (leases, unknown)
     }
 
-    async fn store_point(&mut self) -> Result<()> {
+    async fn store_point(&mut self, has_announced: bool) -> Result<()> {
         let (recording, stored) = (self.recording, self.recording.stored());
         let reached = self
             .pending
             .partition_point(|seen| seen.revision <= stored.revision);
         let is_useful =
             recording.is_confirmed.get() && recording.history().bases().next().is_some();
-        if let Some(newest) = reached.checked_sub(1).filter(|_| is_useful) {
+        if let Some(newest) = reached.checked_sub(1).filter(|_| is_useful)
+            // An idle cluster must not advance the recovery point of a history that another cluster has continued.
+            && (has_announced || announce(recording, stored.revision, None).await?)
+        {
             let header = Header {
                 digest: stored.digest,
-                ..self.header()
+                ..self.header(stored.revision)
             };
             recording
                 .put(
@@ -289,11 +301,12 @@ impl<'a> Uploader<'a> {
         Ok(())
     }
 
-    fn header(&self) -> Header {
+    fn header(&self, revision: i64) -> Header {
         let users_names = self.users_names.iter().map(Name::to_string).collect();
         Header {
             compact_revision: self.compact_revision,
             users_names,
+            fingerprint: self.recording.trail.borrow().at(revision),
             ..Header::default()
         }
     }

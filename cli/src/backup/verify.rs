@@ -55,5 +55,17 @@ fn describe(verdicts: &[Verdict]) -> String {
         0 => "Found no problem.".to_owned(),
         number => format!("Found {}.", count(number as u64, "problem")),
     };
-    format!("{table}\n\n{}{conclusion}", problems.concat())
+    let notes = verdicts.iter().filter(|it| it.without_fingerprint > 0).map(|it| {
+        format!(
+            "Note on {}: {} from before Raftery 0.11.0 cannot prove which writes came earlier. Writes of a second \
+             cluster would show only where revisions overlap or a hash differs.\n",
+            it.history,
+            count(it.without_fingerprint as u64, "object")
+        )
+    });
+    format!(
+        "{table}\n\n{}{}{conclusion}",
+        String::from_iter(notes),
+        problems.concat()
+    )
 }

@@ -3,6 +3,7 @@
 //! [`program`] runs the commands, [`state`] reads what they restore, [`model`] writes random data, and [`story`]
 //! records a small backup. The other modules are tests.
 
+mod copies;
 mod current;
 mod damage;
 mod etcd;

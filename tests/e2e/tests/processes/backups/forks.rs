@@ -16,7 +16,7 @@ use crate::snapshots::history::compact;
 
 const SHORT_LIVED: [&str; 3] = [QUICK, "--retention=1s", "--base-interval=1s"];
 
-fn copy(from: &Path, to: &Path) -> Result<()> {
+pub(super) fn copy(from: &Path, to: &Path) -> Result<()> {
     if to.exists() {
         std::fs::remove_dir_all(to)?;
     }
