@@ -120,7 +120,7 @@ impl Model for WriteModel {
             };
             let is_replicated = own.synced == own.term && others().any(|it| it.synced == own.term);
             step(own.leads && is_replicated, &|it| {
-                it.members[id].has_committed = true
+                it.members[id].has_committed = true;
             });
             // A leader commits the entries of earlier terms before it grants any read.
             let is_committed = own.has_committed || own.entry < own.term;

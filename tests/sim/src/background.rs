@@ -33,7 +33,8 @@ impl SpaceSettings {
         match rng.u8(0..8) {
             0 => settings.quota.bytes = rng.u64(8 << 10..24 << 10),
             1 => {
-                (settings.quota.bytes, settings.quota.compacts) = (rng.u64(8 << 10..24 << 10), true)
+                (settings.quota.bytes, settings.quota.compacts) =
+                    (rng.u64(8 << 10..24 << 10), true);
             }
             2 => settings.retention = Some(HistoryRetention::Periodic(Duration::from_millis(300))),
             _ => {}

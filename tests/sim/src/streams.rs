@@ -74,7 +74,10 @@ pub(crate) enum Forwarding {
         data: Bytes,
     },
     /// A refusal, a report or the result of renewals arrives.
-    Told { by: MemberId, message: Outgoing },
+    Told {
+        by: MemberId,
+        message: Box<Outgoing>,
+    },
 }
 
 impl fmt::Debug for Sending {

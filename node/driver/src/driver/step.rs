@@ -24,7 +24,7 @@ impl<C: Clients> Driver<C> {
                 refusal = result.err().map(Response::ChangeRefused);
             }
             Input::RaiseClusterVersion(to, expected) => {
-                self.raise_cluster_version(now, to, expected)
+                self.raise_cluster_version(now, to, expected);
             }
             Input::TransferLeader(to) => {
                 refusal = (self.transfer_leader(now, to).err()).map(Response::TransferRefused);

@@ -143,10 +143,10 @@ impl Watching {
                         let fits = has_room || self.rng.u8(0..8) > 0;
                         responses.extend(fits.then_some((stream, response)));
                         fits
-                    })
+                    });
                 }
                 None => watchers.on_compacted(compact_revision, |stream, response| {
-                    responses.push((stream, response))
+                    responses.push((stream, response));
                 }),
             }
         }
@@ -162,7 +162,7 @@ impl Watching {
                 HistoryPart::Events { events, next }
             };
             watchers.on_history(&catch_up, part, applied, |response| {
-                responses.push((catch_up.stream(), response))
+                responses.push((catch_up.stream(), response));
             });
         }
         for stream in streams() {
@@ -224,12 +224,14 @@ fn streams() -> impl Iterator<Item = StreamId> {
     (0..WATCHED.len() as u64).map(StreamId)
 }
 
+type Events = Vec<Arc<Event>>;
+
 /// Returns the events of some whole revisions from `first` on, and the next revision; `None` if they are compacted.
 fn read(
     store: &Store<MemFs>,
     first: i64,
     is_watched: impl Fn(&[u8]) -> bool,
-) -> Result<Option<(Vec<Arc<Event>>, i64)>, String> {
+) -> Result<Option<(Events, i64)>, String> {
     let (mut events, mut next) = (Vec::new(), HistoryPosition::start_of(first));
     loop {
         let Ok(located) = store.locate_events(next, VISITS_MAX, &is_watched) else {

@@ -163,7 +163,7 @@ impl World<'_> {
                 term,
                 data,
             } => return self.receive(id, from, stream, Outgoing::Command(data, term)),
-            Forwarding::Told { by, message } => return self.receive(id, by, 0, message),
+            Forwarding::Told { by, message } => return self.receive(id, by, 0, *message),
         }
         self.execute_effects(id)
     }
@@ -277,6 +277,7 @@ impl World<'_> {
         if !self.network.is_cut(id, to) && !happens(&mut self.rng, self.fault_rates.broken_streams)
         {
             let takes = micros(&mut self.rng, 300, 5_000);
+            let message = Box::new(message);
             self.schedule_forwarding(takes, to, process, Forwarding::Told { by: id, message });
         }
         true
