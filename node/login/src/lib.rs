@@ -3,6 +3,7 @@
 //! [`Logins`] issues and reads tokens, and [`Passwords`] hashes and checks passwords. Neither decides about
 //! rights, and neither writes to the log of Raft.
 
+mod catch_up;
 mod error;
 mod jwt;
 mod logins;

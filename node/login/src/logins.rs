@@ -8,8 +8,8 @@ use raftery_replica::error::RequestError;
 use raftery_replica::handle::Handle;
 use raftery_replica::pool::Pool;
 use raftery_state::auth::{AuthError, Login, PasswordHash};
-use tokio::time::{Instant, timeout_at};
 
+use crate::catch_up;
 use crate::error::LoginError;
 use crate::jwt::{self, JwtKeys};
 use crate::passwords::Passwords;
@@ -17,8 +17,6 @@ use crate::simple;
 use crate::tokens::{Reading, Tokens};
 use crate::worker::{WAIT_MAX, Worker};
 
-/// How long a login waits for a leader. etcdctl gives up after 2 s.
-const ELECTION_WAIT: Duration = Duration::from_secs(1);
 /// The most passwords that wait for their check. Equal ones count once.
 const QUEUED_MAX: u64 = 1_024;
 
@@ -50,12 +48,8 @@ impl Logins {
     /// # Errors
     /// With etcd's error for a failed login, as a linearizable read, or if too many others log in.
     pub async fn log_in(&self, name: &str, password: &[u8]) -> Result<String, LoginError> {
-        let patience = if self.handle.has_leader() {
-            WAIT_MAX
-        } else {
-            ELECTION_WAIT
-        };
-        match self.catch_up(Instant::now() + patience).await {
+        let barrier = self.handle.linearizable_barrier();
+        match catch_up::for_password(barrier, || self.handle.has_leader()).await {
             Ok(()) => self.check_password(name, password).await,
             // Snapshots and serializable reads need no quorum. They return data that is as old as the users here.
             Err(error @ (RequestError::NoLeader | RequestError::Quarantined)) => {
@@ -155,7 +149,8 @@ impl Logins {
     /// # Errors
     /// As a linearizable read.
     pub async fn read_latest(&self, token: &[u8]) -> Result<Option<Login>, RequestError> {
-        let caught_up = self.catch_up(Instant::now() + WAIT_MAX).await;
+        let barrier = self.handle.linearizable_barrier();
+        let caught_up = catch_up::within(WAIT_MAX, barrier, || self.handle.has_leader()).await;
         let auth = self.handle.auth();
         // While authentication is off here, the same request would pass without its token.
         if auth.is_enabled() {
@@ -165,14 +160,6 @@ impl Logins {
             Reading::Login(login) => Some(login),
             Reading::Ignored | Reading::Ahead => None,
         })
-    }
-
-    async fn catch_up(&self, deadline: Instant) -> Result<(), RequestError> {
-        match timeout_at(deadline, self.handle.linearizable_barrier()).await {
-            Ok(result) => result,
-            Err(_) if self.handle.has_leader() => Err(RequestError::TimedOut),
-            Err(_) => Err(RequestError::NoLeader),
-        }
     }
 }
 
