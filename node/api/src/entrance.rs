@@ -41,7 +41,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tower::Service as _;
 
-use self::admission::{Admission, unless_behind};
+use self::admission::{Admission, refusal, unless_behind};
 pub(crate) use self::ending::CODES;
 use self::meter::{ConnectionMeters, Meters};
 pub(crate) use self::small_call::Call;
@@ -256,7 +256,8 @@ impl Entrance {
             self.handle().hold_ended().await?;
         }
         if let Some(admission) = Admission::of(self.handle(), terms.method) {
-            admission.wait(self.handle()).await?;
+            let admitted = admission.wait(self.handle()).await;
+            admitted.map_err(|error| refusal(error, terms.method, request.headers()))?;
         }
         let (logins, headers) = (&self.port.logins, request.headers());
         let login = login::establish(logins, &self.certificate, terms.method, headers).await?;

@@ -5,13 +5,17 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::Response;
+use axum::http::{HeaderMap, Response};
 use raftery_replica::availability::{Availability, patience};
 use raftery_replica::error::RequestError;
 use raftery_replica::handle::Handle;
 use tonic::Status;
 
-use crate::methods::{Kind, Method};
+use crate::methods::{Kind, Method, Service};
+use crate::server::stream_move::GO_CLIENT_VERSION;
+
+/// Go's client repeats a write on its next endpoint only after an `Unavailable` with exactly this message.
+const GO_REPEATS_WRITE: &str = "there is no connection available";
 
 /// A call that may have to wait, or to be refused.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -56,6 +60,20 @@ impl Admission {
                 Err(RequestError::Behind)
             }
         }
+    }
+}
+
+/// Returns the response to a call that was not admitted, and so had no effect.
+///
+/// Go's client keeps a quarantined member among its endpoints, because the member still accepts connections. Its writes
+/// must not fail for as long as the quarantine lasts.
+pub(crate) fn refusal(error: RequestError, method: &Method, headers: &HeaderMap) -> Status {
+    let may_write = method.service == Service::Kv && !method.name().starts_with("Range");
+    match error {
+        RequestError::Quarantined if may_write && headers.contains_key(GO_CLIENT_VERSION) => {
+            Status::unavailable(GO_REPEATS_WRITE)
+        }
+        error => error.into(),
     }
 }
 

@@ -282,6 +282,15 @@ async fn diverge(fork: Fork) -> Result<()> {
         check_no_alarm(&cluster.nodes[at]).await?;
     }
 
+    if fork == Fork::Shorter {
+        let etcdctl =
+            etcd::Etcdctl::new(&Vec::from_iter(cluster.nodes.iter().map(Node::client_url)));
+        // Each process of Go's client picks one of the three endpoints.
+        for _ in 0..12 {
+            etcdctl.run(&["put", "other", "value"]).await?;
+        }
+    }
+
     // Without any peer, only the stored proof can keep it from serving.
     cluster.nodes.iter_mut().try_for_each(Node::kill)?;
     let node = &mut cluster.nodes[holder];
