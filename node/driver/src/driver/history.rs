@@ -2,6 +2,7 @@
 
 use raftery_raft::{
     DiskRollback, Instant, LogId, LogIndex, MemberId, MessageBody, Payload, PeerMessage, StepError,
+    Term,
 };
 use raftery_state::command::{self, Command, NO_CLIENT};
 use raftery_state::{ClusterVersion, Leadership};
@@ -20,6 +21,8 @@ pub(super) struct Trust {
     mark: bytes::Bytes,
     /// The end of the log at the start. `None` if it was cut because of damage.
     started_with: Option<LogIndex>,
+    /// The last term whose leader was reported to contradict this member's committed entries.
+    contradicted_in: Term,
     pub(super) inquiry: Option<Inquiry>,
     pub(super) divergence: Option<Divergence>,
 }
@@ -31,6 +34,7 @@ impl Trust {
         Self {
             mark: mark.expect("a number always encodes"),
             started_with,
+            contradicted_in: Term::default(),
             inquiry: None,
             divergence: None,
         }
@@ -247,6 +251,17 @@ impl<C: Clients> Driver<C> {
                 };
                 self.quarantine(now, divergence);
                 self.work.effects.push(Effect::Quarantine(divergence));
+            }
+            // If this leader needs this member for its quorum, it never commits, and nothing else says why.
+            Comparison::Contradicts
+                if is_from_own_leader && message.term > self.trust.contradicted_in =>
+            {
+                self.trust.contradicted_in = message.term;
+                warn!(
+                    leader = %from,
+                    "the leader's new entries contradict this member's committed entries, so this member ignores \
+                     them. A volume may have been restored. Start all members, and keep this member's data"
+                );
             }
             _ => {
                 debug!(%from, ?comparison, "ignoring a message that contradicts this member's log");
