@@ -4,7 +4,7 @@
 use std::fmt;
 
 use raftery_fs::MemFs;
-use raftery_state::{ClusterVersion, SpaceWork, State, StateError};
+use raftery_state::{ClusterVersion, SpaceWork, State, StateError, unless_damaged};
 use raftery_store::{Checkpoint, Rewrite, RewriteNeeds, SyncPoint};
 
 /// The current maintenance task.
@@ -70,7 +70,7 @@ impl StoreMaintenance {
                 state.store.on_checkpointed(checkpoint.run()?);
                 (rewrite(state, is_full), MaintenanceStep::Checkpointed)
             }
-            Self::Rewrite(mut rewrite) => match rewrite.step()? {
+            Self::Rewrite(mut rewrite) => match unless_damaged(rewrite.step())? {
                 None => (Self::Idle, MaintenanceStep::Rewritten),
                 Some(needs) => {
                     match needs {
@@ -100,7 +100,7 @@ fn begin(state: &mut State<MemFs>, is_full: bool) -> Result<StoreMaintenance, St
         && state.cluster.settings.cluster_version >= ClusterVersion::PACKS
         && let Some(mut scan) = state.store.next_outline()
     {
-        while scan.step()?.is_some() {}
+        while unless_damaged(scan.step())?.is_some() {}
     }
     let sync_point = state.next_sync()?;
     Ok(sync_point.map_or_else(|| rewrite(state, is_full), StoreMaintenance::Sync))
