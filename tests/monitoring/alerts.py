@@ -47,6 +47,7 @@ MEMBER = {
     "raftery_term": 4,
     "raftery_caught_up": 1,
     "raftery_member_quarantined": 0,
+    "raftery_store_lost_values": 0,
     'raftery_alarm alarm="NOSPACE"': 0,
     'raftery_alarm alarm="CORRUPT"': 0,
     "raftery_fast_score": 1,
@@ -139,6 +140,7 @@ FAULTS = [
     ("RafteryMemberBehind", 16, {"demo-1": {"raftery_caught_up": 0, "raftery_member_quarantined": None}}),
     ("RafteryMemberQuarantined", 0, {"demo-1": QUARANTINED}),
     ("RafteryMemberQuarantined", 20, {"demo-1": QUARANTINED}),
+    ("RafteryStoreDamaged", 6, {"demo-1": {"raftery_store_lost_values": 2}}),
     ("RafteryDataCorrupt", 1, everywhere({'raftery_alarm alarm="CORRUPT"': 1})),
     ("RafteryMemberSlow", 6, {"demo-1": {
         "raftery_fast_score": lambda minute: 30 if minute % 4 == 3 else 100, "raftery_score": -50, PENALTIES: lambda minute: 20 * minute,

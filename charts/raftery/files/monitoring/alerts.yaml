@@ -47,6 +47,16 @@ groups:
         Member {{ $labels.instance }} of {{ $labels.raftcluster }} serves no keys and does not vote. It may hold the only
         copy of acknowledged writes, so save its data before you replace it.
       runbook_url: docs/guides/runbooks.md#rafterymemberquarantined
+  - alert: RafteryStoreDamaged
+    expr: raftery_store_lost_values > 0
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: A member has lost values because its store is damaged.
+      description: >-
+        Member {{ $labels.instance }} of {{ $labels.raftcluster }} cannot read some of its values, and keeps running
+        because it cannot be replaced yet. Its log says why.
+      runbook_url: docs/guides/runbooks.md#rafterystoredamaged
   - alert: RafteryDataCorrupt
     expr: max by (namespace, raftcluster) (raftery_alarm{alarm="CORRUPT"}) == 1
     labels: {severity: critical}
