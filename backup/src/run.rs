@@ -50,7 +50,7 @@ const WATCH_RETRY_AFTER: Duration = Duration::from_millis(200);
 const RESTORE_RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// A process that cannot add its last writes to a history has this long to store them in another one.
-const NEW_HISTORY_TIMEOUT: Duration = Duration::from_secs(15);
+const NEW_HISTORY_TIMEOUT: Duration = Duration::from_secs(20);
 /// After a conflict, the other process gets between this time and twice this time to store what it has announced.
 const CONTEST_PAUSE_MS: u64 = 1_000;
 /// A lease is asked for so soon after its first key, because it may not live until the upload.

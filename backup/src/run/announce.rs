@@ -15,6 +15,8 @@ use crate::name::stamp_of;
 
 /// While a process waits for an announced revision, it checks this often that the cluster still has it.
 const ARRIVAL_CHECK_PERIOD: Duration = Duration::from_secs(1);
+/// No changes are uploaded while a new history waits for the cluster's hash.
+const SEED_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Returns true if the process may store the keys up to `revision`, which must have arrived, and these users.
 /// Otherwise the recording ends.
@@ -96,9 +98,16 @@ async fn seed(recording: &Recording<'_>) {
     let Some(origin) = recording.trail.borrow().unseeded_origin() else {
         return;
     };
-    let hash = recording.job.cluster.separate().hash_at(origin).await;
+    let hash = timeout(
+        SEED_TIMEOUT,
+        recording.job.cluster.separate().hash_at(origin),
+    )
+    .await;
     // With a random seed, a second process can join this history only by comparing its keys with a base.
-    let seed = hash.map_or_else(|_| random() as u32, |(_, it)| it.hash);
+    let seed = match hash {
+        Ok(Ok((_, it))) => it.hash,
+        Ok(Err(_)) | Err(_) => random() as u32,
+    };
     recording.trail.borrow_mut().set_seed(seed);
 }
 

@@ -60,6 +60,7 @@ pub(super) fn users_digest(users: &Users, cluster: &Cluster) -> u64 {
         // Each member of etcd 3.4 hashes a password with its own salt, and keeps the result after an upgrade.
         for user in &mut users.users {
             user.password.clear();
+            user.options.get_or_insert_default();
         }
     }
     public_digest(&users)

@@ -176,7 +176,9 @@ async fn kinship(
     head: &mut Cursor,
     is_broken: bool,
 ) -> Result<Kinship> {
-    if let Some(stored) = history.newest_stamp()
+    // The members of an etcd that was upgraded from 3.4 can disagree on the auth revision.
+    if cluster.lineage.is_some()
+        && let Some(stored) = history.newest_stamp()
         && job
             .cluster
             .auth_stamp()

@@ -46,12 +46,13 @@ async fn remove_leftovers(job: &Job<'_>, catalog: &Catalog, tended: HistoryId) -
     for history in catalog.directories().filter(|it| it.owner() == owner) {
         job.bucket.remove_unfinished(history.id, idle_for).await?;
     }
+    for vacant in catalog.expired_directories(tended) {
+        job.bucket.delete_labels(vacant).await?;
+    }
+    // This comes last, because it fails as long as a retention lock protects one of them.
     if let Some(history) = catalog.history(tended) {
         let superseded = history.superseded_intents();
         job.bucket.delete_intents(tended, &superseded).await?;
-    }
-    for vacant in catalog.expired_directories(tended) {
-        job.bucket.delete_labels(vacant).await?;
     }
     Ok(())
 }

@@ -68,6 +68,8 @@ async fn a_copy_that_writes_first_becomes_a_fork() -> Outcome {
         let backup = Backup::in_directory()?;
         let runner = backup.follow(&clusters[0], &[QUICK]).await?;
         let of_copy = backup.follow(&clusters[1], &[SLOW]).await?;
+        // Until then, its status shows the recovery point of the other process.
+        (of_copy.until("it follows", |it| it["phase"] == "Following")).await?;
         put(&clusters[1], 10..13).await?;
         of_copy.stop().await?;
         put(&clusters[0], 20..25).await?;
