@@ -49,7 +49,7 @@ pub(super) struct Symptom {
 }
 
 /// Causes come before their effects.
-const SYMPTOMS: [Symptom; 12] = [
+const SYMPTOMS: [Symptom; 13] = [
     Symptom {
         title: DISK_FULL,
         level: Level::Bad,
@@ -57,6 +57,16 @@ const SYMPTOMS: [Symptom; 12] = [
         evidence: |view, _| is_disk_full(view).then(|| free_space(view)),
         advice: "Any free space is the member's reserve. Expand the volume, remove other programs' files, or delete keys and compact; {} shows the largest prefixes. Delete no file in the data directory.",
         step: Step::ShowUsage,
+    },
+    Symptom {
+        title: "Damaged store",
+        level: Level::Bad,
+        runbook: "RafteryStoreDamaged",
+        evidence: |view, _| {
+            (view.lost_values > 0).then(|| format!("unreadable values: {}", view.lost_values))
+        },
+        advice: "Reads of these values fail there. A damaged member exits once it can be replaced, and logs why it keeps running until then. Remove no member while all are damaged. Follow the progress with {}.",
+        step: Step::Watch,
     },
     Symptom {
         title: "Expired certificate",

@@ -93,6 +93,7 @@ pub(super) async fn describe(
         certificates,
         quarantined: quarantine::describe(handle.divergence()),
         is_rolled_back: raft.rolled_back.is_some(),
+        lost_values: handle.lost_values(),
     })
 }
 
