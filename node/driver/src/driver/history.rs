@@ -134,8 +134,8 @@ impl<C: Clients> Driver<C> {
     }
 
     pub(super) fn begin_inquiry(&mut self) {
-        // A log with only the first entry has never seen a leader.
-        if self.raft.last_index() > LogIndex(1) && self.trust.divergence.is_none() {
+        // The entries of the first term stem from the bootstrap, and not from a leader.
+        if self.raft.last_id().term > Term(1) && self.trust.divergence.is_none() {
             let (now, timeout) = (self.work.now, self.config.election_timeout);
             self.trust.inquiry = Some(Inquiry::new(now, self.work.me, timeout));
             self.continue_inquiry(now);
