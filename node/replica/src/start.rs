@@ -28,7 +28,7 @@ use crate::data::moved::MovedMember;
 use crate::data::new_lineage::begin_lineage_if_forced;
 use crate::data::playground;
 use crate::data::quarantine::QuarantineFile;
-use crate::data::recovery::{apply_committed, recover_if_requested, request_path};
+use crate::data::recovery::{apply_committed, recover_if_requested};
 use crate::data::reserve::{self, Reserve};
 use crate::data::state_lock::{State, StateLock};
 use crate::data::volume;
@@ -142,13 +142,9 @@ impl OpenedData {
         let dropped = recovered.base.index.0;
         let mut state =
             State::open_reaching(RealFs, &config.data_dir, options, version_max, dropped)?;
-        if config.force_new_cluster || request_path(config).exists() {
-            // The other members' copies are given up for this one.
-            state.scrub()?;
-        }
         let recovered = align_log_with_state(&mut wal, recovered, &state)?;
         let membership = state.cluster.membership.clone();
-        let log = begin_lineage_if_forced(config, wal, recovered, membership)?;
+        let log = begin_lineage_if_forced(config, wal, recovered, membership, || state.scrub())?;
         if config.force_new_cluster {
             // No client may read from before the bump.
             apply_committed(&log.1, &mut state)?;
@@ -199,6 +195,7 @@ pub fn start(
     };
 
     let shared = Arc::new(SharedStatus::new(&state, raft.last_index()));
+    shared.store.on_log_cut(raft.status().base.index);
     let lease_clock_ms = state.cluster.leases.clock_ms();
     let leaderships = state.cluster.leaderships.clone();
     let quarantine = QuarantineFile::new(&config.data_dir, me.lineage);
@@ -224,7 +221,6 @@ pub fn start(
         wal_dir(config),
         EventSender::new(&driver_handle.inputs),
         Arc::clone(&shared),
-        driver_handle.status.clone(),
         metrics,
     )?;
     let links = Arc::new(Links::new(me.id, metrics));

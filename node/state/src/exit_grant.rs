@@ -16,9 +16,9 @@ use crate::command::Command;
 /// What a member knows about its store. A greater value is worse.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum StoreCondition {
-    /// No value is known to be lost.
+    /// No damage is known.
     Intact,
-    /// Some values are lost.
+    /// Some values are lost, or may be.
     Damaged,
     /// The next entry needs a lost value, so the member applies nothing.
     Stalled,

@@ -73,10 +73,23 @@ impl<F: Fs + Clone> State<F> {
             while unless_damaged(scan.step())?.is_some() {}
             previous = Some(scan);
         }
+        self.finish_repairs()?;
+        match self.store.damage().lost_values {
+            0 => Ok(()),
+            _ => Ok(self.store.check()?),
+        }
+    }
+
+    /// Repairs the known damage, as far as that is possible without a restart. This blocks.
+    ///
+    /// # Errors
+    /// If the store can't be written.
+    pub fn finish_repairs(&mut self) -> Result<(), StateError> {
         loop {
             self.store.record_damage()?;
-            if !self.store.damage().is_repairing {
-                break;
+            let damage = self.store.damage();
+            if !damage.is_repairing || damage.needs_replay {
+                return Ok(());
             }
             if self.store.wants_checkpoint() {
                 let done = self.checkpoint()?.run()?;
@@ -84,7 +97,7 @@ impl<F: Fs + Clone> State<F> {
             }
             while self.store.sweep() {}
             let Some(mut rewrite) = self.store.next_rewrite() else {
-                break;
+                return Ok(());
             };
             while let Some(needs) = unless_damaged(rewrite.step())? {
                 match needs {
@@ -92,10 +105,6 @@ impl<F: Fs + Clone> State<F> {
                     RewriteNeeds::ApplyRewrite => self.store.apply_rewrite(&mut rewrite)?,
                 }
             }
-        }
-        match self.store.damage().lost_values {
-            0 => Ok(()),
-            _ => Ok(self.store.check()?),
         }
     }
 }

@@ -22,15 +22,16 @@ use crate::error::StartError;
 const FORCED_LINEAGE_FILE: &str = "forced-lineage";
 
 /// Begins a new lineage with this member alone if the node was started with `--force-new-cluster` and
-/// hasn't done so yet. `membership` is that of the last applied entry.
+/// hasn't done so yet. `membership` is that of the last applied entry. `scrub` verifies the store first.
 ///
 /// # Errors
-/// If the files can't be written, or if this member was removed from its cluster.
+/// If the files can't be written, if the store has lost values, or if this member was removed from its cluster.
 pub(crate) fn begin_lineage_if_forced(
     config: &NodeConfig,
     wal: Wal<RealFs>,
     recovered: RecoveredState,
     membership: Membership,
+    scrub: impl FnOnce() -> Result<(), StateError>,
 ) -> Result<(Wal<RealFs>, RecoveredState), StartError> {
     let path = config.data_dir.join(FORCED_LINEAGE_FILE);
     if !config.force_new_cluster {
@@ -56,6 +57,8 @@ pub(crate) fn begin_lineage_if_forced(
             return Err(StartError::BumpTooLate);
         }
     }
+    // The other members' copies are given up for this one.
+    scrub()?;
     let lineage = random_id()?;
     let alone = continue_alone(recovered, lineage, membership)?;
     let ending = ending_commands(config, present, bump);

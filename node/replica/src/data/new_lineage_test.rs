@@ -148,8 +148,14 @@ fn config(data_dir: &Path, force_new_cluster: bool) -> NodeConfig {
 fn start(data_dir: &Path, force_new_cluster: bool) -> u64 {
     let config = config(data_dir, force_new_cluster);
     let (wal, recovered) = open_wal(&config).unwrap().unwrap();
+    let (before, mut is_scrubbed) = (recovered.identity.lineage, false);
+    let scrub = || {
+        is_scrubbed = true;
+        Ok(())
+    };
     let (wal, recovered) =
-        begin_lineage_if_forced(&config, wal, recovered, Membership::default()).unwrap();
+        begin_lineage_if_forced(&config, wal, recovered, Membership::default(), scrub).unwrap();
+    assert_eq!(is_scrubbed, recovered.identity.lineage != before);
     assert_eq!(wal.identity(), recovered.identity);
     recovered.identity.lineage
 }

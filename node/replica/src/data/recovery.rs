@@ -78,7 +78,7 @@ pub(crate) fn record_request(config: &NodeConfig, lineage: u64, bump: u64) -> io
 /// Does what a recorded request asks for, or completes it. The log must contain the last applied entry.
 ///
 /// # Errors
-/// If the files can't be written. The request stays for the next start.
+/// If the files can't be written. The request stays for the next start, unless the store has lost values.
 pub(crate) fn recover_if_requested(
     config: &NodeConfig,
     (mut wal, mut log): (Wal<RealFs>, RecoveredState),
@@ -94,6 +94,16 @@ pub(crate) fn recover_if_requested(
     // The second log and the applied entries need room. The member takes the reserve back when it runs.
     release_reserve(&RealFs, &config.data_dir)?;
     if let Some(bump) = recorded.strip_prefix(&*request(config, log.identity.lineage)) {
+        // The other members' copies are given up for this one.
+        if let Err(error) = state.scrub() {
+            if error.is_damage() {
+                // Otherwise no start would succeed again, even after the other members have returned.
+                RealFs
+                    .remove_file(&path)
+                    .map_err(path_error("remove", &path))?;
+            }
+            return Err(error.into());
+        }
         let mut commands = address_commands(config, log.identity.member_id);
         // The original of a copy goes on, so only a request with a bump ends the lineage.
         if let Ok(bump) = bump.try_into().map(u64::from_le_bytes) {
@@ -126,7 +136,7 @@ pub(crate) fn recover_if_requested(
     Ok((wal, log))
 }
 
-pub(crate) fn request_path(config: &NodeConfig) -> PathBuf {
+fn request_path(config: &NodeConfig) -> PathBuf {
     config.data_dir.join(REQUEST_FILE)
 }
 

@@ -33,6 +33,12 @@ use crate::transport::failure_reason;
 const CHECK_PERIOD: Duration = Duration::from_secs(1);
 
 impl Handle {
+    /// Returns the number of values that are still needed, but that this member can't read.
+    #[must_use]
+    pub fn lost_values(&self) -> u64 {
+        (self.running()).map_or(0, |it| it.shared.store.damage().lost_values as u64)
+    }
+
     /// Acts on lost values in this member's store, until the member stops.
     pub async fn respond_to_damage(self) {
         let Ok(running) = self.running() else {
@@ -62,7 +68,10 @@ impl Handle {
             let found_at = *found_at.get_or_insert_with(Instant::now);
             match self.try_to_leave(running, found_at).await {
                 Ok(why) => {
-                    let Err(damage) = running.read_state().await.store.check() else {
+                    let state = running.read_state().await;
+                    // A compaction may have removed the lost values meanwhile.
+                    let is_lost = state.store.damage().lost_values > 0;
+                    let Some(damage) = state.store.check().err().filter(|_| is_lost) else {
                         continue;
                     };
                     error!("exiting because of damage in the store: {why}");

@@ -1,9 +1,10 @@
 //! What the store's maintenance and the apply task know about damage.
 
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use raftery_raft::LogIndex;
 use raftery_state::StoreCondition;
 use raftery_store::DamageStatus;
 
@@ -16,13 +17,16 @@ pub(crate) struct StoreHealth {
     scrub_began_at: Mutex<Option<Instant>>,
     /// Whether the next entry needs a damaged value.
     is_stalled: AtomicBool,
+    /// A start finds only the entries after this one in the Raft log.
+    log_cut: AtomicU64,
 }
 
 impl StoreHealth {
     pub(crate) fn condition(&self) -> StoreCondition {
         if self.is_stalled() {
             StoreCondition::Stalled
-        } else if self.damage().lost_values > 0 {
+        } else if self.damage().segments > 0 {
+            // After a start, the lost values are unknown until these segments are examined.
             StoreCondition::Damaged
         } else {
             StoreCondition::Intact
@@ -35,6 +39,14 @@ impl StoreHealth {
 
     pub(crate) fn set_damage(&self, damage: DamageStatus) {
         *self.damage.lock().expect(NOT_POISONED) = damage;
+    }
+
+    pub(crate) fn log_cut(&self) -> LogIndex {
+        LogIndex(self.log_cut.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn on_log_cut(&self, index: LogIndex) {
+        self.log_cut.fetch_max(index.0, Ordering::Relaxed);
     }
 
     pub(crate) fn is_stalled(&self) -> bool {

@@ -90,7 +90,7 @@ impl ApplyTask {
             match next {
                 Ok(Some(ApplyWork::Entries(batch))) => {
                     work.waiting = batch.into();
-                    apply.apply_entries(&mut work).await?;
+                    apply.apply_entries(&mut work, &mut committed).await?;
                     if !work.waiting.is_empty() {
                         // The driver has ended. No later batch may overtake these entries.
                         return Ok(());
@@ -101,10 +101,7 @@ impl ApplyTask {
                     }
                 }
                 Ok(Some(ApplyWork::Install(received))) => {
-                    let installed = |apply: &Self, work: &mut ApplyProgress| {
-                        apply.install(*received, &mut work.reported)
-                    };
-                    apply.run_blocking(&mut work, installed).await?;
+                    apply.replace_state(&mut work, received).await?;
                 }
                 Ok(None) => return Ok(()),
                 // No new work has arrived: check whether the disk has space for what is buffered.
@@ -113,7 +110,21 @@ impl ApplyTask {
         }
     }
 
-    async fn apply_entries(self: &Arc<Self>, work: &mut ApplyProgress) -> Result<(), StateError> {
+    async fn replace_state(
+        self: &Arc<Self>,
+        work: &mut ApplyProgress,
+        received: Box<ReceivedState>,
+    ) -> Result<(), StateError> {
+        let install =
+            |apply: &Self, work: &mut ApplyProgress| apply.install(*received, &mut work.reported);
+        self.run_blocking(work, install).await
+    }
+
+    async fn apply_entries(
+        self: &Arc<Self>,
+        work: &mut ApplyProgress,
+        later: &mut mpsc::UnboundedReceiver<ApplyWork>,
+    ) -> Result<(), StateError> {
         while !work.waiting.is_empty() {
             let before = work.waiting.len();
             let AppliedChunk {
@@ -124,6 +135,20 @@ impl ApplyTask {
                     // The driver has ended. The remaining entries are in the log and are applied after
                     // the next start.
                     return Ok(());
+                }
+                // A snapshot contains the waiting entries, and the value that they need.
+                while self.shared.store.is_stalled()
+                    && let Ok(next) = later.try_recv()
+                {
+                    match next {
+                        ApplyWork::Entries(batch) => work.waiting.extend(batch),
+                        ApplyWork::Install(received) => {
+                            work.waiting.clear();
+                            self.replace_state(work, received).await?;
+                            self.shared.store.set_stalled(false);
+                            return Ok(());
+                        }
+                    }
                 }
                 tokio::time::sleep(SPACE_RETRY_AFTER).await;
                 continue;

@@ -20,11 +20,10 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use raftery_fs::{Fs, RealFs};
-use raftery_raft::{LogId, Status};
+use raftery_raft::LogId;
 use raftery_state::{SpaceWork, StateError, log_id, unless_damaged};
 use raftery_store::{Rewrite, RewriteNeeds, StoreOptions};
-use tokio::sync::watch;
-use tracing::debug;
+use tracing::{debug, warn};
 
 use super::scans::Scans;
 use crate::data::reserve::release_last_reserve;
@@ -83,7 +82,6 @@ impl StoreMaintenance {
         log_dir: PathBuf,
         driver: EventSender<MaintenanceEvent>,
         shared: Arc<SharedStatus>,
-        raft: watch::Receiver<Status>,
         metrics: &Metrics,
     ) -> std::io::Result<Self> {
         let sync_seconds = metrics.disk_seconds(
@@ -92,6 +90,7 @@ impl StoreMaintenance {
         );
         let mut scans = Scans::new(metrics);
         let damage_metrics = DamageMetrics::new(metrics);
+        publish_damage(&state, &shared, &damage_metrics);
         let (stop, stopped) = mpsc::channel();
         let thread = thread::Builder::new()
             .name("store-maint".to_owned())
@@ -102,11 +101,14 @@ impl StoreMaintenance {
                         std::mem::replace(&mut written, state.read().store.written_bytes());
                     wait = sync_period(written.saturating_sub(before), since.elapsed());
                     since = Instant::now();
-                    let log_base = raft.borrow().base;
-                    let done = sync(&state, &log_dir, log_base, &driver, &shared, &sync_seconds);
+                    let done = sync(&state, &log_dir, &driver, &shared, &sync_seconds);
                     let done = done.and_then(|()| free_space(&state, &shared, wait));
                     let done = done.and_then(|is_done| {
                         scans.take_turn(&state, &shared)?;
+                        // A finding must be durable before anybody acts on it.
+                        if state.read().store.check().is_err() {
+                            state.write().store.record_damage()?;
+                        }
                         Ok(is_done)
                     });
                     publish_damage(&state, &shared, &damage_metrics);
@@ -125,6 +127,7 @@ impl StoreMaintenance {
                         }
                     }
                 }
+                finish_repairs(&state, &shared);
             })?;
         Ok(Self {
             stop: Some(stop),
@@ -140,6 +143,17 @@ impl Drop for StoreMaintenance {
             // A panic of the thread has been printed already.
             let _ = thread.join();
         }
+    }
+}
+
+/// A start refuses a damaged segment whose repair is unfinished, unless it has an outline or the log can restore it.
+fn finish_repairs(state: &StateLock, shared: &SharedStatus) {
+    let mut state = state.write();
+    state.store.set_log_base(shared.store.log_cut().0);
+    if state.store.check().is_err()
+        && let Err(error) = state.finish_repairs()
+    {
+        warn!(%error, "cannot finish the repair of the store before stopping");
     }
 }
 
@@ -187,14 +201,13 @@ fn sync_period(bytes: u64, within: Duration) -> Duration {
 fn sync(
     state: &StateLock,
     log_dir: &Path,
-    log_base: LogId,
     driver: &EventSender<MaintenanceEvent>,
     shared: &SharedStatus,
     sync_seconds: &Histogram,
 ) -> Result<(), StateError> {
     let sync_point = {
         let mut state = state.write();
-        state.store.set_log_base(log_base.index.0);
+        state.store.set_log_base(shared.store.log_cut().0);
         state.next_sync()?
     };
     if let Some(sync_point) = sync_point {

@@ -107,7 +107,14 @@ impl SnapshotSender {
             let mut state = state.write();
             state.snapshot()
         });
-        let (meta, snapshot) = taken.await??;
+        let (meta, snapshot) = match taken.await? {
+            Ok(taken) => taken,
+            Err(error) => {
+                // Damage in the store lasts, and Raft asks again with the next heartbeat.
+                tokio::time::sleep(RETRY_AFTER).await;
+                return Err(error.into());
+            }
+        };
         let snapshot = Arc::new(snapshot);
         info!(peer = %to, last = %meta.last, bytes = snapshot.size(), "sending a snapshot");
         let hello = self.hello(to, term, &meta, &snapshot);

@@ -281,7 +281,7 @@ fn damaged_values_are_never_served_and_dead_rot_costs_nothing() {
         }
         run.overwrite_everything();
         assert!(!run.check_repair());
-        assert_eq!(files(&run.fs, "damaged"), [Path::new(""); 0]);
+        assert_eq!(files(&run.fs, "damaged"), Vec::<&Path>::new());
         for path in files(&run.fs, "outline") {
             run.fs.remove_file(&path).unwrap();
         }

@@ -27,7 +27,10 @@ impl DriverTask {
         let outputs = &mut self.outputs;
         match effect {
             Effect::Persist(batch) => outputs.wal.append(batch),
-            Effect::CutLog(LogCut { evicted, base }) => outputs.wal.compact(evicted, base),
+            Effect::CutLog(LogCut { evicted, base }) => {
+                outputs.shared.store.on_log_cut(evicted);
+                outputs.wal.compact(evicted, base);
+            }
             Effect::ReleaseReserve => outputs.reserve.release(),
             Effect::Send(to, outgoing) => self.send(to, outgoing),
             // An error means that the apply task has failed. The process exits then.
@@ -37,6 +40,7 @@ impl DriverTask {
                 let received =
                     received.expect("Raft only installs a snapshot that was just received");
                 assert_eq!(received.state.at(), applied_id(meta.last));
+                outputs.shared.store.on_log_cut(meta.last.index);
                 let _ = outputs.apply.send(ApplyWork::Install(received));
             }
             Effect::ReadOldEntries(to, entries) => outputs.old_entries.read(to, entries),
