@@ -13,6 +13,8 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const TTL_S: i64 = 600;
 /// How much of its time the lease has used when the outage begins.
 const USED: Duration = Duration::from_secs(3);
+/// A restarted majority waits this long for the missing member. A lease must have used more to show the difference.
+const WAIT_FOR_PEERS: Duration = Duration::from_secs(5);
 /// More than three election timeouts.
 const OUTAGE: Duration = Duration::from_millis(3_500);
 
@@ -40,7 +42,7 @@ async fn after_an_outage_each_lease_has_its_whole_time() -> Outcome {
 
 async fn survive(size: usize, outage: Outage, lasts: Duration) -> Result<()> {
     let (mut cluster, lease) = start_with_lease(Cluster::new(size)?).await?;
-    tokio::time::sleep(USED).await;
+    tokio::time::sleep(USED + WAIT_FOR_PEERS).await;
     let (leader, _) = cluster.leader(TIMEOUT).await?;
     let mut victims: Vec<&mut Node> = cluster.nodes.iter_mut().collect();
     if matches!(outage, Outage::FollowersKilled | Outage::FollowersFrozen) {

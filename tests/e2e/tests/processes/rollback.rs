@@ -14,8 +14,8 @@ use raftery_proto::admin::{Role, StatusResponse};
 use rustix::process::Signal;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
-/// Observation time in which no leader may be elected: two election timeouts.
-const ELECTIONS: Duration = Duration::from_secs(2);
+/// Observation time in which no leader may be elected: the wait of a restarted member, and two election timeouts.
+const ELECTIONS: Duration = Duration::from_secs(7);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_whose_volume_was_put_back_is_told_so_and_votes_no_more_while_the_rest_goes_on()

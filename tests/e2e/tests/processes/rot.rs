@@ -36,10 +36,11 @@ async fn start_marked(mut cluster: Cluster) -> Result<Cluster> {
     for number in 0..3 {
         client.put(key(number), value(number), None).await?;
     }
+    let mut count = 0;
     wait::until("the first segment has an outline", TIMEOUT, async || {
-        let mut client = client.clone();
-        let filler = format!("filler{}", fastrand::u64(..));
-        client.put(filler, unpackable(200_000), None).await?;
+        count += 1;
+        let filler = unpackable(if count <= 7 { 200_000 } else { 1 });
+        client.put(format!("filler{count}"), filler, None).await?;
         for node in &cluster.nodes {
             let (file, _) = find(&node.data.join("store"), "log", value(0).as_bytes())?;
             ensure!(file.with_extension("outline").metadata()?.len() > 0);

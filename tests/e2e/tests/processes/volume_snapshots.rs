@@ -11,6 +11,7 @@ use raftery_e2e::outcome::Outcome;
 use raftery_e2e::{etcd, http, wait};
 use tokio::time::{sleep, timeout};
 
+use super::files::find;
 use super::rollback::{copy_all, wait_until_rolled_back};
 
 const TIMEOUT: Duration = Duration::from_secs(40);
@@ -200,15 +201,26 @@ async fn all_restored_volumes_resume_from_the_newest_snapshot() -> Outcome {
     let (mut cluster, _) = started().await?;
     for (at, owner) in ["alice", "bob", "carol"].into_iter().enumerate() {
         set_owner(&cluster.nodes[at], owner, 5).await?;
-        wait_until_applied(&cluster, &[at]).await?;
+        // A member can apply an entry before its own log has it.
+        let (node, key) = (&cluster.nodes[at], format!("stored-{at}"));
+        node.client().await?.put(&*key, "", None).await?;
+        let stored = async || find(&node.data, "wal", key.as_bytes());
+        wait::until("the log has the puts", TIMEOUT, stored).await?;
         take_snapshot(&mut cluster.nodes[at]).await?;
     }
     set_owner(&cluster.nodes[0], "too late", 5).await?;
     cluster.nodes.iter_mut().try_for_each(kill_and_restore)?;
+    // The third member arrives late, however long a start takes.
+    cluster.nodes[2].start()?;
+    cluster.nodes[2].wait_for_status(TIMEOUT).await?;
+    cluster.nodes[2].freeze()?;
     cluster.nodes[..2].iter_mut().try_for_each(Node::start)?;
+    for node in &cluster.nodes[..2] {
+        node.wait_for_status(TIMEOUT).await?;
+    }
     // Two members that didn't wait for the third would have a leader by then.
     sleep(Duration::from_secs(1)).await;
-    cluster.nodes[2].start()?;
+    cluster.nodes[2].thaw()?;
     for node in &cluster.nodes {
         check_owner(node, "carol").await?;
         check_no_alarm(node).await?;
