@@ -23,6 +23,10 @@ pub struct Options {
     pub has_users: bool,
     /// Whether batches and read rounds overlap, and questions confirm a leader. Members before 0.10.0 do neither.
     pub takes_shortcuts: bool,
+    /// Whether members often crash while they sync the entries that repair their logs.
+    pub interrupts_repairs: bool,
+    /// Runs that differ only in this number have the same cloud and settings, but other random events.
+    pub variation: u64,
 }
 
 impl Options {
@@ -35,6 +39,8 @@ impl Options {
             reads: Reads::Correct,
             has_users: seed % 3 == 1,
             takes_shortcuts: true,
+            interrupts_repairs: false,
+            variation: 0,
         }
     }
 

@@ -103,6 +103,7 @@ impl<'a> World<'a> {
                 Settings::random(&mut rng, options.reads),
             ),
         };
+        rng.seed(rng.get_seed() ^ options.variation);
         let size = match (&cloud, options.seed % 8) {
             (Some(cloud), _) => cloud.weather.size(),
             (None, 0 | 2 | 4 | 6) => 3,

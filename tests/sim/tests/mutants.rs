@@ -22,6 +22,7 @@ const THREADS: usize = 2;
 const SEEDS_MAX: usize = 15_000;
 /// A run in a cloud takes much longer.
 const CLOUD_SEEDS_MAX: usize = 1_000;
+const CLOUD_WITH_BURSTS: u64 = 1_000_300_000_001_253;
 
 /// The result of the search for one defect.
 struct Search {
@@ -43,12 +44,12 @@ fn first_seed(defect: Defect) -> u64 {
         Defect::CutBeyondDurable => 79,
         Defect::CutOnOldAppend => 900,
         Defect::DropTombstone => 1_416,
-        Defect::EndRepairEarly => 429_385_545_486,
+        Defect::EndRepairEarly => 1,
         Defect::LeaseAtOldTime => 281,
         Defect::NoWaitAfterStart => 137,
         Defect::QuestionOfMinority => 61,
         Defect::TakeOldTerms => 188,
-        Defect::BurstsAreWorseLinks => 1_000_300_000_001_253,
+        Defect::BurstsAreWorseLinks => 1,
         Defect::MixUpRate => 1_000_300_000_000_444,
         Defect::RateOfStandstill => 1_000_018_831_388_912,
         Defect::RenewBehindWrites => 1_000_200_000_000_326,
@@ -78,7 +79,14 @@ fn search(defect: Defect) -> Search {
         && let Some(seed) = candidates.next()
     {
         last_seed = seed;
+        // Few clouds can show this defect, so its search stays in one of them, and counts variations in place of seeds.
+        let (seed, variation) = match defect {
+            Defect::BurstsAreWorseLinks => (CLOUD_WITH_BURSTS, seed),
+            _ => (seed, 0),
+        };
         let options = Options {
+            variation,
+            interrupts_repairs: defect == Defect::EndRepairEarly,
             // Refused writes would only make the other defects rarer.
             has_users: matches!(defect, Defect::ApplyWithoutRight | Defect::ForgetUsers),
             // These are rare, and their first seeds above show them only without the shortcuts.

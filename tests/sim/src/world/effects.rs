@@ -5,6 +5,7 @@ use raftery_driver::{Committed, Effect, Facts, Observed, Outgoing, Stamp};
 use raftery_raft::{MemberId, MessageBody, PeerMessage, PersistBatch, RoleKind, Status};
 use raftery_state::{ApplyOptions, LogCut};
 
+use super::crash::Crash;
 use super::{BrokenProperty, World};
 use crate::faults::{FaultRates, happens, micros};
 use crate::invariants::{Observation, Promise};
@@ -233,6 +234,19 @@ impl World<'_> {
                 return Ok(false);
             }
         };
+        if begins
+            && self.options.interrupts_repairs
+            && member.disk.is_repairing
+            && self.rng.u8(0..3) > 0
+        {
+            let how = Crash {
+                loses_all: true,
+                damages_sector: false,
+                away: 20_000..50_000,
+            };
+            self.crash_with(id, how);
+            return Ok(false);
+        }
         if begins {
             let takes = if let Some(cloud) = &self.cloud {
                 cloud.sync_time(&mut self.rng, member.disk.syncing_bytes)
