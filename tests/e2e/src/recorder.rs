@@ -126,6 +126,14 @@ impl Recorder {
         Ok(took)
     }
 
+    /// Returns the number of operations that have an answer so far.
+    #[must_use]
+    pub fn answered(&self) -> usize {
+        let operations = self.shared.operations();
+        let answers = operations.iter().map(|(_, operation)| &operation.answer);
+        answers.filter(|it| **it != Answer::Unknown).count()
+    }
+
     /// Stops the clients after their last answers. Returns the recorded history.
     pub async fn stop(mut self) -> History {
         self.stop.cancel();

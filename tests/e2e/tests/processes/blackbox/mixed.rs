@@ -10,7 +10,7 @@ use raftery_e2e::slowfs::Fault;
 use raftery_e2e::wait;
 
 use super::disks::EXIT_SYNC_FAILED;
-use super::{MEMBERS, TIMEOUT, Trial};
+use super::{ANSWERS_MIN, MEMBERS, TIMEOUT, Trial};
 
 const READS: usize = 10;
 /// How often members that have exited are looked for while no write is acknowledged.
@@ -22,7 +22,7 @@ const SHORTCUT_TIMEOUT: Duration = Duration::from_secs(180);
 async fn histories_are_linearizable_while_anything_happens_to_anyone() -> Outcome {
     let mut trial = Trial::with_disks().await?;
     let lasts = Duration::from_secs(if is_soak() { 600 } else { 20 });
-    while trial.progress.elapsed() < lasts {
+    while trial.progress.elapsed() < lasts || trial.is_too_short() {
         // Inject up to three faults at a time. The quorum may be lost until they are healed.
         for _ in 0..trial.rng.usize(1..=3) {
             trial.inject_random_fault().await?;
@@ -49,7 +49,7 @@ async fn history_is_linearizable_across_zones() -> Outcome {
         "raftery_early_commits_total",
         "raftery_follower_reads_without_round_total",
     ];
-    while trial.progress.elapsed() < lasts || !unseen.is_empty() {
+    while trial.progress.elapsed() < lasts || trial.is_too_short() || !unseen.is_empty() {
         trial.wait(1_000..4_000).await;
         trial.remove_counted(&mut unseen).await;
         let is_in_time = unseen.is_empty() || trial.progress.elapsed() < SHORTCUT_TIMEOUT;
@@ -66,6 +66,11 @@ async fn history_is_linearizable_across_zones() -> Outcome {
 }
 
 impl Trial {
+    /// The faults continue until enough operations are answered, which takes longer on a busy machine.
+    fn is_too_short(&self) -> bool {
+        self.recorder.answered() < ANSWERS_MIN
+    }
+
     /// Removes the counters that are above zero at some member. A member that is restarting doesn't answer.
     async fn remove_counted(&self, counters: &mut Vec<&str>) {
         for node in &self.cluster.nodes {
