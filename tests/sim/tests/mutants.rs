@@ -92,7 +92,10 @@ fn search(defect: Defect) -> Search {
             // These are rare, and their first seeds above show them only without the shortcuts.
             takes_shortcuts: !matches!(
                 defect,
-                Defect::MixUpRate | Defect::RateOfStandstill | Defect::OverlookFullLinks
+                Defect::BurstsAreWorseLinks
+                    | Defect::MixUpRate
+                    | Defect::RateOfStandstill
+                    | Defect::OverlookFullLinks
             ),
             ..Options::new(seed, EVENTS)
         };
