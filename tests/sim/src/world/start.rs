@@ -31,7 +31,7 @@ const ELECTION_TIMEOUT: Duration = Duration::from_millis(300);
 /// The settings of the members in one run.
 #[derive(Debug)]
 pub(super) struct Settings {
-    timers: DriverConfig,
+    pub(super) timers: DriverConfig,
     /// Whether the cluster is opened, so that its leaders judge the members. Otherwise it is never calm.
     pub(super) is_scored: bool,
     /// Whether the run spends its first half at cluster version 1.

@@ -80,15 +80,18 @@ impl RottenWitness {
             away: 2_000..10_000,
         };
         world.crash_with(self.witness, rotten);
+        // The restarted witness waits for the leader for five election timeouts before it votes.
+        let wait = world.settings.timers.election_timeout * 5;
+        let wait_micros = wait.as_micros() as u64;
         let down = Crash {
             loses_all: world.rng.bool(),
             damages_sector: false,
-            away: 1_000_000..1_600_000,
+            away: wait_micros + 1_000_000..wait_micros + 1_600_000,
         };
         world.crash_with(self.leader, down);
         world.conditions.clients = Clients::Usual;
         world.conditions.slow_machine = None;
         world.report.faults.rotten_witnesses += world.report.faults.rotten - before;
-        Next::Triggered(Duration::from_millis(1200))
+        Next::Triggered(wait + Duration::from_millis(1200))
     }
 }
