@@ -90,8 +90,8 @@ pub enum Input<C: Clients> {
     DataArriving,
     /// A large message of the peer is arriving.
     Receiving(MemberId),
-    /// A peer has proven that an earlier process of this member had this [`held_index`](crate::Driver::held_index).
-    Witnessed(LogIndex),
+    /// The peer has proven that an earlier process of this member had this [`held_index`](crate::Driver::held_index).
+    Witnessed(MemberId, LogIndex),
     /// The peer claims that this member's disk was rolled back. The host has checked the proof of a later start.
     RollbackClaimed(MemberId, DiskRollback),
     /// The peer claims that this member was removed. May return [`Response::Removed`].

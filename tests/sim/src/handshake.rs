@@ -27,7 +27,6 @@ pub(crate) struct Hello {
     from: MemberId,
     stream: u64,
     last_index: LogIndex,
-    witnessed: Option<Held>,
 }
 
 /// The answer to a [`Hello`].
@@ -59,12 +58,11 @@ impl Handshakes {
         }
     }
 
-    pub(crate) fn hello(&self, driver: &Driver<impl Clients>, to: MemberId, stream: u64) -> Hello {
+    pub(crate) fn hello(&self, driver: &Driver<impl Clients>, stream: u64) -> Hello {
         Hello {
             from: self.me,
             stream,
             last_index: driver.raft().last_index(),
-            witnessed: self.recall(driver, to),
         }
     }
 
@@ -75,9 +73,6 @@ impl Handshakes {
         now: Instant,
         hello: Hello,
     ) -> Welcome {
-        if let Some(input) = self.verify(hello.witnessed) {
-            counts.pass(driver, now, input);
-        }
         let Response::Accepted {
             leader_log_end,
             committed,
@@ -104,8 +99,8 @@ impl Handshakes {
     pub(crate) fn on_welcome<C: Clients>(&self, welcome: &Welcome) -> Vec<Input<C>> {
         let peer = welcome.from;
         let inputs = [
-            self.verify(welcome.witnessed),
             (welcome.committed).map(|stamp| Input::PeerCommitted(peer, stamp)),
+            self.verify(peer, welcome.witnessed),
             Some(Input::Connected(
                 peer,
                 welcome.process,
@@ -139,8 +134,8 @@ impl Handshakes {
     }
 
     /// Only the statements of earlier processes are evidence.
-    fn verify<C: Clients>(&self, held: Option<Held>) -> Option<Input<C>> {
+    fn verify<C: Clients>(&self, by: MemberId, held: Option<Held>) -> Option<Input<C>> {
         let earlier = held.filter(|held| held.process != self.process);
-        earlier.map(|held| Input::Witnessed(held.index))
+        earlier.map(|held| Input::Witnessed(by, held.index))
     }
 }

@@ -1,5 +1,7 @@
 //! Inputs that compare this member's log with those of its peers. Modules `divergence` and `inquiry` have the rules.
 
+use std::collections::BTreeSet;
+
 use raftery_raft::{
     DiskRollback, Instant, LogId, LogIndex, MemberId, MessageBody, Payload, PeerMessage, StepError,
     Term,
@@ -21,6 +23,8 @@ pub(super) struct Trust {
     mark: bytes::Bytes,
     /// The end of the log at the start. `None` if it was cut because of damage.
     started_with: Option<LogIndex>,
+    /// The peers whose committed entries contradicted this member's when they last answered a handshake.
+    strangers: BTreeSet<MemberId>,
     /// The last term whose leader was reported to contradict this member's committed entries.
     contradicted_in: Term,
     pub(super) inquiry: Option<Inquiry>,
@@ -34,10 +38,17 @@ impl Trust {
         Self {
             mark: mark.expect("a number always encodes"),
             started_with,
+            strangers: BTreeSet::new(),
             contradicted_in: Term::default(),
             inquiry: None,
             divergence: None,
         }
+    }
+
+    /// Returns false if the peer belongs to another history. If this member gave up its vote for that peer's sake, the
+    /// cluster could lose its leader, and only a leader's messages show which member must be quarantined.
+    pub(super) fn heeds(&self, peer: MemberId) -> bool {
+        !self.strangers.contains(&peer)
     }
 }
 
@@ -82,7 +93,10 @@ impl<C: Clients> Driver<C> {
     }
 
     /// Called when a peer has proven that an earlier process of this member had this [`Driver::held_index`].
-    pub(super) fn on_witnessed(&mut self, now: Instant, held: LogIndex) {
+    pub(super) fn on_witnessed(&mut self, now: Instant, by: MemberId, held: LogIndex) {
+        if !self.trust.heeds(by) {
+            return;
+        }
         match (self.trust.started_with, &mut self.trust.inquiry) {
             (Some(last), _) if last < held => {
                 let evidence = DiskRollback::LostCommitted { held, last };
@@ -101,12 +115,15 @@ impl<C: Clients> Driver<C> {
         (is_voter && self.trust.divergence.is_none()).then(|| self.work.marks.committed())
     }
 
-    /// Called before [`Driver::on_connected`], with the peer's result of [`Driver::committed_stamp`].
+    /// Called before all other inputs that a peer's answer to a handshake causes, with the peer's result of [`Driver::committed_stamp`].
     pub(super) fn on_peer_committed(&mut self, peer: MemberId, stamp: Stamp) {
         self.work.marks.update(&self.raft);
-        if let Some(inquiry) = &mut self.trust.inquiry
-            && !self.work.marks.contradicts(&self.raft, &stamp)
-        {
+        if self.work.marks.contradicts(&self.raft, &stamp) {
+            self.trust.strangers.insert(peer);
+            return;
+        }
+        self.trust.strangers.remove(&peer);
+        if let Some(inquiry) = &mut self.trust.inquiry {
             inquiry.on_commit_told(peer, stamp.at);
         }
     }

@@ -159,6 +159,7 @@ impl<C: Clients> Driver<C> {
             DiskRollback::LogEndsEarly { term, .. } => {
                 self.claims.on_rolled_back(by, term, evidence);
             }
+            _ if !self.trust.heeds(by) => {}
             DiskRollback::BootCounterWentBack
             | DiskRollback::LostCommitted { .. }
             | DiskRollback::KnownBeforeStart => {

@@ -66,7 +66,7 @@ impl<C: Clients> Driver<C> {
             Input::PeerSpace(peer, is_full) => self.on_peer_space(peer, is_full),
             Input::DataArriving => self.on_data_arriving(now),
             Input::Receiving(from) => self.on_receiving(from),
-            Input::Witnessed(held) => self.on_witnessed(now, held),
+            Input::Witnessed(by, held) => self.on_witnessed(now, by, held),
             Input::RollbackClaimed(by, evidence) => self.on_rollback_claimed(now, by, evidence),
             Input::RemovalClaimed(by) => {
                 if self.on_removal_claimed(now, by) {

@@ -17,8 +17,8 @@ pub enum PeerEvent {
     Stamped(PeerMessage, Stamp),
     /// This peer has answered a handshake with its last committed entry.
     Committed(MemberId, Stamp),
-    /// A peer has proven that an earlier process of this member held this committed entry.
-    Witnessed(LogIndex),
+    /// This peer has proven that an earlier process of this member held this committed entry.
+    Witnessed(MemberId, LogIndex),
     /// A member has sent messages, but this member may have no record of it.
     UnknownSender {
         /// The member that has sent messages.

@@ -117,17 +117,12 @@ impl PeerStreams {
         let Boot { number: boot, id } = self.me.boot;
         let answer = match lane {
             Lane::Data => {
-                if let Some(held) = hello.witnessed.and_then(|it| witness::verify(&self.me, it)) {
-                    // An error means that the driver has ended.
-                    let _ = self.events.send(PeerEvent::Witnessed(held)).await;
-                }
                 let (log_end, committed) = self.supersede_streams(from, stream.number).await?;
                 proto::PeerNotice {
                     start: Some(proto::Start { boot, id }),
                     leader_log_end: log_end.map(codec::encode_log_id),
                     committed: committed.map(codec::encode_stamp),
-                    witnessed: (self.witness.recall(from))
-                        .filter(|_| self.shared.divergence().is_none()),
+                    witnessed: self.witness.recall(from).filter(|_| self.may_testify()),
                     ..self.check_disk(&hello)
                 }
             }
@@ -207,6 +202,11 @@ impl PeerStreams {
         (answer.await).map_err(|_| Status::unavailable("this member is stopping"))
     }
 
+    /// What a quarantined member knows belongs to a history that the others have left.
+    fn may_testify(&self) -> bool {
+        self.shared.divergence().is_none()
+    }
+
     /// Returns the answer to a handshake. It contains the evidence if the peer's disk was rolled back.
     fn check_disk(&self, hello: &proto::Handshake) -> proto::PeerNotice {
         let from = MemberId(hello.from);
@@ -216,6 +216,7 @@ impl PeerStreams {
         };
         if let Some(latest) = self.boots.latest(from)
             && latest.shows_rollback(now)
+            && self.may_testify()
         {
             let Boot { number: boot, id } = latest;
             return proto::PeerNotice {

@@ -156,14 +156,14 @@ impl PeerTask {
                 // Don't wait for the disk here: heartbeats must not be delayed.
                 drop(tokio::task::spawn_blocking(move || boots.save()));
             }
+            if let Some(stamp) = answer.committed.and_then(codec::decode_stamp) {
+                self.report(PeerEvent::Committed(self.id, stamp)).await;
+            }
             if let Some(held) = answer
                 .witnessed
                 .and_then(|it| witness::verify(&self.me, it))
             {
-                self.report(PeerEvent::Witnessed(held)).await;
-            }
-            if let Some(stamp) = answer.committed.and_then(codec::decode_stamp) {
-                self.report(PeerEvent::Committed(self.id, stamp)).await;
+                self.report(PeerEvent::Witnessed(self.id, held)).await;
             }
             let (handled, is_handled) = oneshot::channel();
             self.report(PeerEvent::Connected {
@@ -389,9 +389,6 @@ impl PeerTask {
             last_index: self.shared.last_index().0,
             cluster_version_max: self.me.cluster_version_max.0,
             start: self.me.boot.id,
-            // What a quarantined member knows belongs to a history that the others have left.
-            witnessed: (self.witness.recall(self.id))
-                .filter(|_| self.shared.divergence().is_none()),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Lets peers prove that this member has lost committed entries.
 //!
 //! Each answer to a ping names the last committed entry that the member has stored, and is signed with a key in its
-//! data directory. Peers keep the highest one in memory, and return it in their handshakes. Nothing is written to a
+//! data directory. Peers keep the highest one in memory, and return it in their answers to handshakes. Nothing is written to a
 //! disk for this, and a peer can't forge a claim.
 
 use std::collections::BTreeMap;

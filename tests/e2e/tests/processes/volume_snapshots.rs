@@ -12,7 +12,7 @@ use raftery_e2e::{etcd, http, wait};
 use tokio::time::{sleep, timeout};
 
 use super::files::find;
-use super::rollback::{copy_all, wait_until_rolled_back};
+use super::rollback::{copy_all, wait_until_restart_is_saved, wait_until_rolled_back};
 
 const TIMEOUT: Duration = Duration::from_secs(40);
 const QUARANTINED: &str = "this member is quarantined";
@@ -237,11 +237,18 @@ enum Fork {
     SameTerm,
     /// It lacks entries that the leader has dropped, so it receives a snapshot.
     BehindSnapshot,
+    /// It remembers a start that the restored member has forgotten.
+    AfterRestart,
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_with_another_history_is_quarantined_and_keeps_its_data() -> Outcome {
-    let forks = [Fork::Shorter, Fork::SameTerm, Fork::BehindSnapshot];
+    let forks = [
+        Fork::Shorter,
+        Fork::SameTerm,
+        Fork::BehindSnapshot,
+        Fork::AfterRestart,
+    ];
     let fork = async |fork| diverge(fork).await.with_context(|| format!("{fork:?}"));
     try_join_all(forks.map(fork)).await?;
     Ok(())
@@ -254,9 +261,14 @@ async fn diverge(fork: Fork) -> Result<()> {
     let (restored, holder) = ((lagging + 1) % 3, (lagging + 2) % 3);
     take_snapshot(&mut cluster.nodes[restored]).await?;
     cluster.nodes[lagging].kill()?;
+    if fork == Fork::AfterRestart {
+        cluster.nodes[restored].kill()?;
+        cluster.nodes[restored].start()?;
+        wait_until_restart_is_saved(&cluster.nodes[restored], &cluster.nodes[holder]).await?;
+    }
     let (lost, later) = match fork {
         Fork::Shorter => (100, 0),
-        Fork::SameTerm | Fork::BehindSnapshot => (5, 100),
+        Fork::SameTerm | Fork::BehindSnapshot | Fork::AfterRestart => (5, 100),
     };
     set_owner(&cluster.nodes[holder], "alice", lost).await?;
     cluster.nodes[holder].kill()?;

@@ -46,6 +46,8 @@ pub(super) struct Answer {
     process: u64,
     leader_log_end: Option<LogId>,
     committed: Option<Stamp>,
+    /// What the peer has really committed.
+    history: History,
     /// What the peer remembers of the caller, unless it is quarantined.
     memory: Option<Link>,
     claim: Option<DiskRollback>,
@@ -147,8 +149,7 @@ impl Cluster<'_> {
             }
             return Ok(());
         }
-        let (stream, memory) = (self.next_number(), self.memory(from, to));
-        self.remind(to, memory)?;
+        let stream = self.next_number();
         let Response::Accepted {
             leader_log_end,
             committed,
@@ -166,6 +167,7 @@ impl Cluster<'_> {
             process: peer.number,
             leader_log_end,
             committed,
+            history: self.members[to].volume.committed,
             memory: self.memory(to, from),
             claim: claim.map(|acknowledged| DiskRollback::LogEndsEarly { term, acknowledged }),
         });
@@ -175,10 +177,10 @@ impl Cluster<'_> {
     }
 
     fn on_answer(&mut self, at: usize, peer: usize, answer: &Answer) -> Checked {
-        self.remind(at, answer.memory)?;
         if let Some(stamp) = answer.committed {
             self.input(at, Input::PeerCommitted(id(peer), stamp))?;
         }
+        self.remind(at, peer, answer)?;
         self.link(at, peer).connected_at = Some(self.now);
         let connected = Input::Connected(id(peer), answer.process, answer.leader_log_end);
         self.input(at, connected)?;
@@ -194,18 +196,20 @@ impl Cluster<'_> {
     }
 
     /// Tells a member what a peer remembers of its earlier processes.
-    fn remind(&mut self, at: usize, memory: Option<Link>) -> Checked {
-        let (Some(memory), process) = (memory, self.members[at].process()) else {
+    fn remind(&mut self, at: usize, peer: usize, answer: &Answer) -> Checked {
+        // Between two histories, the quarantine takes the place of this rule.
+        let differ = (self.histories).differ(self.members[at].volume.committed, answer.history);
+        let (Some(memory), process) = (answer.memory, self.members[at].process()) else {
             return Ok(());
         };
         let Some((held, _)) = memory.claimed.filter(|(_, by)| *by != process.number) else {
             return Ok(());
         };
-        if memory.seen > process.started_with {
+        if memory.seen > process.started_with && !differ {
             self.tally.count(Occurrence::RollbackWitnessed);
             self.schedule(at, (300_000, 300_001), ProcessEvent::CheckRollbackNoticed);
         }
-        self.input(at, Input::Witnessed(held)).map(drop)
+        self.input(at, Input::Witnessed(id(peer), held)).map(drop)
     }
 
     fn ping(&mut self, at: usize) {

@@ -250,7 +250,7 @@ impl World<'_> {
         stream: u64,
     ) -> Option<Box<Welcome>> {
         let sender = self.members[&from].running.as_ref()?;
-        let hello = sender.handshakes.hello(&sender.driver, to, stream);
+        let hello = sender.handshakes.hello(&sender.driver, stream);
         let now = self.local_time(to);
         let receiver = self.members.get_mut(&to)?.running.as_mut()?;
         let counts = &mut self.report.inputs;

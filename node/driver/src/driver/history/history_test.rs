@@ -115,6 +115,28 @@ fn a_leader_that_fails_early_lets_no_old_candidate_win() {
 }
 
 #[test]
+fn only_a_peer_with_the_same_history_takes_the_vote_away() {
+    let (peer, mark) = (MemberId(2), None);
+    // This member has committed index 2 in term 2.
+    for (term, loses_vote) in [(2, true), (1, false)] {
+        for claim in [
+            Input::Witnessed(peer, LogIndex(9)),
+            Input::RollbackClaimed(peer, DiskRollback::BootCounterWentBack),
+        ] {
+            let (mut driver, term) = (start(1), Term(term));
+            let at = LogId { term, ..at(9) };
+            grants(
+                &mut driver,
+                0,
+                Input::PeerCommitted(peer, Stamp { at, mark }),
+            );
+            grants(&mut driver, 0, claim);
+            assert_eq!(driver.raft().status().rolled_back.is_some(), loses_vote);
+        }
+    }
+}
+
+#[test]
 fn only_a_voter_demands_its_entries_of_candidates() {
     assert_eq!(start(1).committed_stamp().map(|it| it.at), Some(at(2)));
     assert_eq!(start(4).committed_stamp(), None);

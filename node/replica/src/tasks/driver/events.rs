@@ -154,7 +154,7 @@ impl DriverTask {
             PeerEvent::Message(message) => DriverInput::Message(message),
             PeerEvent::Stamped(message, stamp) => DriverInput::Stamped(message, stamp),
             PeerEvent::Committed(peer, stamp) => DriverInput::PeerCommitted(peer, stamp),
-            PeerEvent::Witnessed(held) => DriverInput::Witnessed(held),
+            PeerEvent::Witnessed(by, held) => DriverInput::Witnessed(by, held),
             PeerEvent::PingAnswered { id, took } => DriverInput::PingAnswered(id, took),
             PeerEvent::ConnectionRefused(id) => DriverInput::ConnectionRefused(id),
             PeerEvent::Note(from, note) => DriverInput::Note(from, note),
