@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
+use std::time::Duration;
 
 use raftery_fs::{Fs, RealFs, small};
 use raftery_raft::MemberId;
@@ -14,6 +15,9 @@ use tracing::{error, warn};
 /// The file in the data directory that each start of a member writes.
 pub const BOOT_COUNT_FILE: &str = "boots";
 const PEER_BOOTS_FILE: &str = "peer-boots";
+/// If all volumes are restored from snapshots that are less than this time apart, none may know a start that another
+/// one has forgotten.
+const RESTART_SAVED_AFTER: Duration = Duration::from_secs(30);
 
 /// One start of a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -25,6 +29,14 @@ pub(crate) struct Boot {
 }
 
 impl Boot {
+    /// Returns how long a peer keeps this start only in memory. No snapshot of a member precedes its first start.
+    pub(crate) fn saved_after(self) -> Duration {
+        match self.number {
+            1 => Duration::ZERO,
+            _ => RESTART_SAVED_AFTER,
+        }
+    }
+
     /// Returns true if this remembered start proves that the disk was rolled back before the start
     /// `now`. Either this start has a higher number, or it has the same number and another ID: then the
     /// disk was copied before this start and the copy was restored later.
@@ -40,9 +52,8 @@ impl Boot {
 pub(crate) struct PeerBoots<F = RealFs> {
     fs: F,
     path: PathBuf,
-    /// Locked while the file with the starts of peers is written. Only [`PeerBoots::save`] waits for the
-    /// disk.
-    writing: Mutex<()>,
+    /// The contents of the file. Locked while it is written, so only [`PeerBoots::save`] waits for the disk.
+    saved: Mutex<BTreeMap<MemberId, Boot>>,
     known: Mutex<BTreeMap<MemberId, Boot>>,
 }
 
@@ -62,13 +73,13 @@ impl<F: Fs> PeerBoots<F> {
         Ok(Self {
             fs,
             path,
-            writing: Mutex::default(),
+            saved: Mutex::new(known.clone().unwrap_or_default()),
             known: Mutex::new(known.unwrap_or_default()),
         })
     }
 
     /// Remembers a start of `peer` if its number is higher than the known one. Returns true if so; the
-    /// caller must call [`PeerBoots::save`] then. Never waits for the disk.
+    /// caller must call [`PeerBoots::save`] after [`Boot::saved_after`]. Never waits for the disk.
     #[must_use]
     pub(crate) fn remember(&self, peer: MemberId, boot: Boot) -> bool {
         let mut boots = self.known.lock().expect("no holder of the lock panics");
@@ -80,15 +91,16 @@ impl<F: Fs> PeerBoots<F> {
         is_new
     }
 
-    /// Writes the known starts to the disk and waits for the sync.
-    pub(crate) fn save(&self) {
-        let _writing = self.writing.lock().expect("no holder of the lock panics");
-        let text = {
-            let boots = self.known.lock().expect("no holder of the lock panics");
-            let line =
-                |(peer, boot): (&MemberId, &Boot)| format!("{peer} {} {}\n", boot.number, boot.id);
-            boots.iter().map(line).collect::<String>()
-        };
+    /// Adds a start to the file, unless that has a later one, and waits for the sync.
+    pub(crate) fn save(&self, peer: MemberId, boot: Boot) {
+        let mut saved = self.saved.lock().expect("no holder of the lock panics");
+        let known = saved.entry(peer).or_insert(boot);
+        if boot.number > known.number {
+            *known = boot;
+        }
+        let line =
+            |(peer, boot): (&MemberId, &Boot)| format!("{peer} {} {}\n", boot.number, boot.id);
+        let text = saved.iter().map(line).collect::<String>();
         if let Err(error) = small::replace(&self.fs, &self.path, text.as_bytes()) {
             warn!(%error, "cannot save the start numbers of peers");
         }
@@ -159,7 +171,9 @@ mod tests {
         assert!(!boots.remember(peer, boot(2, 33)));
         assert!(!boots.remember(peer, boot(1, 11)));
         assert_eq!(boots.latest(peer), Some(boot(2, 22)));
-        boots.save();
+        boots.save(peer, boot(2, 22));
+        boots.save(peer, boot(1, 11));
+        assert!(boots.remember(peer, boot(3, 33)));
         let boots = PeerBoots::open(fs, dir).unwrap();
         assert_eq!(boots.latest(peer), Some(boot(2, 22)), "after a restart");
     }
@@ -170,7 +184,7 @@ mod tests {
         fs.create_dir_all(dir).unwrap();
         let boots = PeerBoots::open(fs, dir).unwrap();
         // `save` holds this lock during its sync.
-        let _writing = boots.writing.lock().unwrap();
+        let _writing = boots.saved.lock().unwrap();
         let boot = Boot { number: 1, id: 11 };
         assert!(boots.remember(MemberId(1), boot));
         assert_eq!(boots.latest(MemberId(1)), Some(boot));

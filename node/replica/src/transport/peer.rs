@@ -152,9 +152,11 @@ impl PeerTask {
         if let Some(proto::Start { boot, id }) = answer.start {
             let boot = Boot { number: boot, id };
             if self.boots.remember(self.id, boot) {
-                let boots = Arc::clone(&self.boots);
-                // Don't wait for the disk here: heartbeats must not be delayed.
-                drop(tokio::task::spawn_blocking(move || boots.save()));
+                let (boots, peer) = (Arc::clone(&self.boots), self.id);
+                tokio::spawn(async move {
+                    tokio::time::sleep(boot.saved_after()).await;
+                    drop(tokio::task::spawn_blocking(move || boots.save(peer, boot)));
+                });
             }
             if let Some(stamp) = answer.committed.and_then(codec::decode_stamp) {
                 self.report(PeerEvent::Committed(self.id, stamp)).await;

@@ -123,12 +123,12 @@ async fn a_member_whose_volume_was_put_back_votes_no_more_however_often_it_and_i
 }
 
 /// Waits until `witness` has the second start of `node` on its disk. It learns of the start only
-/// when it has connected again, and saves it in the background.
+/// when it has connected again, and saves it 30 s later.
 pub(crate) async fn wait_until_restart_is_saved(node: &Node, witness: &Node) -> Result<()> {
     node.wait_for_status(TIMEOUT).await?;
     let id = node.admin()?.status().await?.member_id;
     let start = format!("{id:x} 2 ");
-    wait::until("the peer has saved the start", TIMEOUT, async || {
+    wait::until("the peer has saved the start", 3 * TIMEOUT, async || {
         let saved = std::fs::read(witness.data.join("peer-boots"))?;
         let saved = String::from_utf8_lossy(&saved);
         ensure!(saved.contains(&start), "{start:?} isn't in its file");

@@ -207,6 +207,12 @@ async fn all_restored_volumes_resume_from_the_newest_snapshot() -> Outcome {
         let stored = async || find(&node.data, "wal", key.as_bytes());
         wait::until("the log has the puts", TIMEOUT, stored).await?;
         take_snapshot(&mut cluster.nodes[at]).await?;
+        if at == 0 {
+            // The later snapshots must not hold this start against the first one.
+            cluster.nodes[at].kill()?;
+            cluster.nodes[at].start()?;
+            cluster.nodes[at].serves(TIMEOUT).await?;
+        }
     }
     set_owner(&cluster.nodes[0], "too late", 5).await?;
     cluster.nodes.iter_mut().try_for_each(kill_and_restore)?;
