@@ -26,6 +26,10 @@ use crate::shared_status::SharedStatus;
 
 /// How often the leader checks whether there is background work.
 const LEADER_WORK_PERIOD: Duration = Duration::from_millis(500);
+/// A new cluster must not take writes at the first cluster version for long, because that can't detect a divergence.
+/// So its members check more often after their start, for at most this many times.
+const FIRST_RAISE_PERIOD: Duration = Duration::from_millis(10);
+const FIRST_RAISE_CHECKS: usize = 1_000;
 /// How often a member checks whether it has space.
 const SPACE_CHECK_PERIOD: Duration = Duration::from_millis(250);
 /// How often the free space of the volume is measured for the status.
@@ -140,6 +144,9 @@ pub(crate) async fn observe_leader(
 
 /// Does the leader's background work until the driver has ended.
 pub(crate) async fn run_leader_work(running: Arc<RunningMember>) {
+    if running.me.boot.number == 1 {
+        tokio::spawn(raise_first_version(Arc::clone(&running)));
+    }
     let mut ticks = tokio::time::interval(LEADER_WORK_PERIOD);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
@@ -152,10 +159,23 @@ pub(crate) async fn run_leader_work(running: Arc<RunningMember>) {
     }
 }
 
-/// Raises the cluster version if this member leads and every member supports a higher one.
-fn raise_cluster_version(running: &RunningMember) {
+/// Raises the version of a new cluster as soon as it has a leader.
+async fn raise_first_version(running: Arc<RunningMember>) {
+    for _ in 0..FIRST_RAISE_CHECKS {
+        if running.driver.inputs.is_closed()
+            || running.shared.cluster_version() >= running.me.cluster_version_max
+            || raise_cluster_version(&running)
+        {
+            return;
+        }
+        tokio::time::sleep(FIRST_RAISE_PERIOD).await;
+    }
+}
+
+/// Raises the cluster version if this member leads and every member supports a higher one. Returns true if so.
+fn raise_cluster_version(running: &RunningMember) -> bool {
     if !running.is_leader() {
-        return;
+        return false;
     }
     let membership = running.driver.status.borrow().membership.clone();
     let me = &running.me;
@@ -168,11 +188,13 @@ fn raise_cluster_version(running: &RunningMember) {
         &records,
         of_peer,
     );
-    if let Some(to) = supported.filter(|to| *to > running.shared.cluster_version()) {
+    let higher = supported.filter(|to| *to > running.shared.cluster_version());
+    if let Some(to) = higher {
         let input = DriverInput::RaiseClusterVersion(to, membership.index);
         // Ignore an error: the driver has ended.
         let _ = running.driver.inputs.send(input.into());
     }
+    higher.is_some()
 }
 
 /// Publishes this member's name and client URLs, unless the state contains them already. Returns true if
