@@ -6,7 +6,7 @@ use raftery_proto::insight::{MemberResponse, Peer};
 use tonic::{Code, Status};
 
 use super::histories::ROLLBACK_RUNBOOK;
-use super::symptoms::DISK_FULL;
+use super::symptoms::{DAMAGED_STORE, DISK_FULL};
 use super::{Contact, MemberRow, Sightings, conduct, shedding};
 use crate::advice::Step;
 use crate::cluster::{Finding, Level};
@@ -44,8 +44,11 @@ impl Sightings {
         let symptom = self.first_symptom(own);
         if self.is_corrupt(peer.id) {
             Finding::new(Level::Bad, "Corrupt", "").with_runbook("RafteryDataCorrupt")
-        } else if let Some(full) = symptom.clone().filter(|it| it.title == DISK_FULL) {
-            full
+        } else if let Some(cause) = symptom
+            .clone()
+            .filter(|it| [DISK_FULL, DAMAGED_STORE].contains(&&*it.title))
+        {
+            cause
         } else if is_heard == Some(false) {
             let text = format!(
                 "It responds to this command, but the leader cannot reach it{}.",

@@ -59,13 +59,13 @@ const SYMPTOMS: [Symptom; 13] = [
         step: Step::ShowUsage,
     },
     Symptom {
-        title: "Damaged store",
+        title: DAMAGED_STORE,
         level: Level::Bad,
         runbook: "RafteryStoreDamaged",
         evidence: |view, _| {
             (view.lost_values > 0).then(|| format!("unreadable values: {}", view.lost_values))
         },
-        advice: "Reads of these values fail there. A damaged member exits once it can be replaced, and logs why it keeps running until then. Remove no member while all are damaged. Follow the progress with {}.",
+        advice: "Reads of these values fail there. If a write needs one, the member refuses all requests. A damaged member exits once it can be replaced, and logs why it keeps running until then. Remove no member while all are damaged. Follow the progress with {}.",
         step: Step::Watch,
     },
     Symptom {
@@ -160,6 +160,7 @@ const SYMPTOMS: [Symptom; 13] = [
     },
 ];
 pub(super) const DISK_FULL: &str = "Disk full";
+pub(super) const DAMAGED_STORE: &str = "Damaged store";
 
 impl Sightings {
     /// Returns one finding for each symptom, with the evidence of all members that have it.

@@ -369,6 +369,7 @@ impl ClientPort {
             return Err(RequestError::InvalidClientVersion);
         }
         if requires_leader(request.headers()) && !self.handle.has_leader() {
+            self.handle.check_not_quarantined()?;
             return Err(RequestError::NoLeader);
         }
         Ok(())

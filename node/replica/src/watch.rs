@@ -355,7 +355,8 @@ impl WatchTask {
         let needs_prev_kv = self.watchers.counts().with_prev_kv > 0;
         // If the last revision isn't complete, it is read again.
         events.retain(|event| event.revision() < next);
-        let read = move |event: &LocatedEvent<_>| event.read(needs_prev_kv).map(Arc::new);
+        let read =
+            move |event: &LocatedEvent<_>| history::read_event(event, needs_prev_kv).map(Arc::new);
         let is_in_memory = move |event: &LocatedEvent<_>| event.is_in_memory(needs_prev_kv);
         let ahead = move |rest: &[_]| LocatedEvent::read_ahead(rest, needs_prev_kv);
         let events = self.pace.read_all(events, is_in_memory, ahead, read);

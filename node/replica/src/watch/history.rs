@@ -153,7 +153,7 @@ impl HistoryReader {
             Ok((located, newest)) if located.next.revision() > newest => located,
             Ok(_) | Err(_) => return Ok(None),
         };
-        let read = |event: &LocatedEvent<_>| event.read(catch_up.needs_prev_kv());
+        let read = |event: &LocatedEvent<_>| read_event(event, catch_up.needs_prev_kv());
         let is_in_memory = |event: &LocatedEvent<_>| event.is_in_memory(catch_up.needs_prev_kv());
         let events = self
             .pace
@@ -203,7 +203,7 @@ impl HistoryReader {
                 LocatedEvent::read_ahead(&located.events, with_previous);
             }
             for event in located.events.iter().take_while(|it| it.revision() <= last) {
-                part.push(event.read(with_previous)?);
+                part.push(read_event(event, with_previous)?);
             }
             part.next = located.next;
             if !part.try_reserve(&self.memory, room) {
@@ -325,5 +325,17 @@ impl Part {
         };
         let memory = self.memory.map(|(_, held)| held.shrink_to(bytes));
         ReadPart { part, memory }
+    }
+}
+
+/// Reads an event. If its previous value is damaged, the event has none, as if that were compacted. An error would end
+/// the streams of all watchers that need this event, each time that they resume.
+pub(super) fn read_event(
+    event: &LocatedEvent<RealFs>,
+    with_previous: bool,
+) -> Result<Event, StoreIoError> {
+    match event.read(with_previous) {
+        Err(error) if with_previous && error.is_damage() => event.read(false),
+        read => read,
     }
 }

@@ -7,7 +7,7 @@ use std::process::{Command, Output};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use etcd_client::{Compare, CompareOp, DeleteOptions, PutOptions, Txn, TxnOp};
+use etcd_client::{Compare, CompareOp, DeleteOptions, PutOptions, Txn, TxnOp, WatchOptions};
 use raftery_e2e::bare::{Cluster, Node};
 use raftery_e2e::etcd::{read_locally, unpackable};
 use raftery_e2e::outcome::Outcome;
@@ -280,6 +280,25 @@ async fn a_damaged_member_stays_while_it_is_needed_or_not_all_are_upgraded() -> 
     cluster.nodes[0].start()?;
     wait_for_line(&cluster.nodes[0], "the cluster needs this member's vote").await?;
     Ok(takes_writes(&cluster.nodes[1]).await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_continues_without_a_previous_value_that_is_lost() -> Outcome {
+    let cluster = start_marked(Cluster::new(1)?).await?;
+    let mut client = cluster.nodes[0].client().await?;
+    lose(&cluster.nodes[0], 0).await?;
+    let options = WatchOptions::new().with_prefix().with_prev_key();
+    let mut watch = client.watch("marked", Some(options)).await?;
+    let created = watch.message().await?.context("the stream ended")?;
+    assert!(created.created());
+    for (number, expected) in [(0, None), (1, Some(value(1).into_bytes()))] {
+        client.delete(key(number), None).await?;
+        let response = tokio::time::timeout(TIMEOUT, watch.message()).await??;
+        let response = response.context("the stream ended")?;
+        let previous = response.events()[0].prev_kv();
+        assert_eq!(previous.map(|it| it.value().to_vec()), expected);
+    }
+    Ok(())
 }
 
 fn salvage(data: &Path, output: &Path) -> Result<Output> {
