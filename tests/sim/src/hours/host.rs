@@ -426,7 +426,7 @@ impl Cluster {
         let (Some(driver), Some(peer)) = (&mut sender.driver, &mut receiver.driver) else {
             return;
         };
-        let hello = sender.handshakes.hello(driver, id(to), self.number);
+        let hello = sender.handshakes.hello(driver, self.number);
         let welcome =
             (receiver.handshakes).accept(peer, &mut InputCounts::default(), self.now, hello);
         sender.links[to].0 = self.number;
