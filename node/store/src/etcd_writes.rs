@@ -24,10 +24,6 @@ use crate::record::{Namespace, Put, Record, Revision};
 use crate::segment::{DATA_START, Segment};
 use crate::store::Store;
 
-/// The number of keys that are visited while the store is locked for reading. This takes a few
-/// milliseconds at most.
-pub(crate) const KEYS_PER_VISIT_MAX: usize = 4_096;
-
 /// The writes to read, as a visit of the index has found them.
 #[derive(Debug)]
 pub(crate) struct ChosenWrites {

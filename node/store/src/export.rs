@@ -2,7 +2,8 @@
 
 use raftery_fs::Fs;
 
-use crate::etcd_writes::{ChosenWrites, EtcdWrites, KEYS_PER_VISIT_MAX};
+use crate::etcd_writes::{ChosenWrites, EtcdWrites};
+use crate::index::KEYS_PER_VISIT_MAX;
 use crate::key::Key;
 use crate::store::Store;
 

@@ -16,8 +16,9 @@ use crc32c::crc32c_append;
 use raftery_fs::Fs;
 
 use crate::error::{StoreError, StoreIoError};
-use crate::etcd_writes::{ChosenWrites, EtcdWrites, KEYS_PER_VISIT_MAX};
+use crate::etcd_writes::{ChosenWrites, EtcdWrites};
 use crate::history::RecordRef;
+use crate::index::KEYS_PER_VISIT_MAX;
 use crate::key::Key;
 use crate::record::Revision;
 use crate::store::Store;

@@ -1,7 +1,7 @@
 use bytes::Bytes;
 use raftery_fs::MemFs;
 
-use crate::etcd_writes::KEYS_PER_VISIT_MAX;
+use crate::index::KEYS_PER_VISIT_MAX;
 use crate::testing::{TestStore, at};
 use crate::*;
 

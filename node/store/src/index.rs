@@ -15,6 +15,9 @@ pub(crate) const FIRST_REVISION: i64 = 1;
 /// The compact revision before the first compaction. As in etcd, it is −1, so that compacting at
 /// revision 0 works once.
 pub(crate) const NEVER_COMPACTED: i64 = -1;
+/// The number of keys that are visited while the store is locked for reading. This takes a few
+/// milliseconds at most.
+pub(crate) const KEYS_PER_VISIT_MAX: usize = 4_096;
 
 /// All keys with the locations of their writes.
 ///

@@ -16,11 +16,10 @@ use raftery_fs::{Fs, FsFile};
 
 use crate::blobs::{self, BlobIndex};
 use crate::error::StoreIoError;
-use crate::etcd_writes::KEYS_PER_VISIT_MAX;
 use crate::finding::{Cut, LiveWrite};
 use crate::frame::FrameDecoder;
 use crate::history::{Attributes, RecordRef, Slot};
-use crate::index::Index;
+use crate::index::{Index, KEYS_PER_VISIT_MAX};
 use crate::key::Key;
 use crate::record::{Namespace, Record};
 use crate::segment::{DATA_START, FRAME_WINDOW_BYTES, Segment};

@@ -37,6 +37,7 @@ use self::member::{Call, Member};
 use self::properties::Promises;
 pub use self::tally::{Occurrence, Tally};
 use crate::clients::WriteId;
+use crate::disk::DiskError;
 use crate::faults::{around, micros};
 use crate::key::Key;
 use crate::member::Patient;
@@ -51,6 +52,13 @@ const REQUEST_EVERY: Duration = Duration::from_millis(30);
 
 /// The violated property, and a description of the violation.
 type Checked<T = ()> = Result<T, (&'static str, String)>;
+
+/// Only bit rot may make the log or the state fail.
+const STORAGE_WORKS: &str = "the log and the state work";
+
+fn disk_violation(error: impl Into<DiskError>) -> (&'static str, String) {
+    (STORAGE_WORKS, error.into().to_string())
+}
 
 /// Runs one seed, and passes a description of each event to `listener`.
 ///

@@ -5,8 +5,8 @@ use raftery_driver::{Committed, Effect, Facts, Input, Response};
 use raftery_raft::PersistBatch;
 use raftery_state::{ApplyOptions, Leadership, LogCut, log_id};
 
-use super::member::{Call, Process, disk_violation};
-use super::{Checked, Cluster, Occurrence, ProcessEvent, id, number};
+use super::member::{Call, Process};
+use super::{Checked, Cluster, Occurrence, ProcessEvent, disk_violation, id, number};
 use crate::faults::micros;
 use crate::member::Patient;
 use crate::store_maintenance::MaintenanceStep;

@@ -9,8 +9,7 @@ use raftery_raft::{
 use raftery_store::Snapshot;
 
 use super::history::History;
-use super::member::disk_violation;
-use super::{Checked, Cluster, Occurrence, ProcessEvent, id};
+use super::{Checked, Cluster, Occurrence, ProcessEvent, disk_violation, id};
 use crate::faults::micros;
 use crate::trace::Line;
 

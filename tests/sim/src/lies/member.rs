@@ -16,9 +16,11 @@ use raftery_store::ReceivedSnapshot;
 
 use super::history::History;
 use super::links::Link;
-use super::properties::Response;
-use super::{Checked, Cluster, ELECTION_TIMEOUT, HEARTBEAT_INTERVAL, Occurrence, ProcessEvent, id};
-use crate::disk::{Disk, DiskError, Started};
+use super::{
+    Checked, Cluster, ELECTION_TIMEOUT, HEARTBEAT_INTERVAL, Occurrence, ProcessEvent,
+    disk_violation, id,
+};
+use crate::disk::{Disk, Started};
 use crate::key::Key;
 use crate::member::Patient;
 use crate::store_maintenance::StoreMaintenance;
@@ -30,6 +32,14 @@ pub(super) struct Call {
     pub(super) began: Instant,
     /// The history that the response must reflect, if the cluster has promised to keep one.
     pub(super) must_see: Option<History>,
+}
+
+/// A member's response to a write or to a linearizable read.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Response {
+    pub(super) began: Instant,
+    pub(super) ended: Instant,
+    pub(super) history: History,
 }
 
 impl Clients for Call {
@@ -101,13 +111,6 @@ impl Member {
     pub(super) fn process(&mut self) -> &mut Process {
         self.process.as_mut().expect("it runs")
     }
-}
-
-/// Only bit rot may make the log or the state fail.
-pub(super) const STORAGE_WORKS: &str = "the log and the state work";
-
-pub(super) fn disk_violation(error: impl Into<DiskError>) -> (&'static str, String) {
-    (STORAGE_WORKS, error.into().to_string())
 }
 
 impl Cluster<'_> {

@@ -7,7 +7,7 @@ use raftery_state::Leadership;
 use raftery_store::{KeyRange, RangeOp};
 
 use super::history::{Continuation, History, value_of};
-use super::member::Call;
+use super::member::{Call, Response};
 use super::{Checked, Cluster, Occurrence, id};
 
 const ONE_HISTORY_SERVED: &str = "members in contact serve one history";
@@ -61,14 +61,6 @@ impl Promises {
         self.restored_term
             .is_none_or(|term| self.unmarked_term <= term)
     }
-}
-
-/// A member's response to a write or to a linearizable read.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Response {
-    began: Instant,
-    ended: Instant,
-    history: History,
 }
 
 fn require(holds: bool, property: &'static str, what: impl FnOnce() -> String) -> Checked {

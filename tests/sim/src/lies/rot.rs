@@ -5,8 +5,7 @@
 //! others while it is down.
 
 use super::history::{LITERAL_BYTES, value_of};
-use super::member::STORAGE_WORKS;
-use super::{Checked, Cluster, Occurrence, id};
+use super::{Checked, Cluster, Occurrence, STORAGE_WORKS, id};
 use crate::key::Key;
 
 impl Cluster<'_> {
