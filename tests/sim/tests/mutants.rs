@@ -18,7 +18,7 @@ use raftery_sim::{
 
 const EVENTS: u64 = 10_000;
 const THREADS: usize = 2;
-/// Most defects take fewer than 200 seeds, the rarest one about 7,000.
+/// Most defects take fewer than 200 seeds, the rarest ones about 1,500.
 const SEEDS_MAX: usize = 15_000;
 /// A run in a cloud takes much longer.
 const CLOUD_SEEDS_MAX: usize = 1_000;
@@ -39,17 +39,21 @@ struct Search {
 /// these in its column "seed".
 fn first_seed(defect: Defect) -> u64 {
     match defect {
-        Defect::AppendInLaterTerm => 63,
-        Defect::CommitAnnouncedUnsynced => 368,
-        Defect::CutBeyondDurable => 79,
-        Defect::CutOnOldAppend => 900,
-        Defect::DropTombstone => 1_416,
-        Defect::EndRepairEarly => 1,
-        Defect::LeaseAtOldTime => 281,
-        Defect::NoWaitAfterStart => 137,
-        Defect::QuestionOfMinority => 61,
-        Defect::TakeOldTerms => 188,
-        Defect::BurstsAreWorseLinks => 1,
+        Defect::AppendInLaterTerm => 65,
+        Defect::ApplyUncommitted => 370,
+        Defect::CommitAnnouncedUnsynced | Defect::EndRepairEarly => 972,
+        Defect::CommitEarlierTerm | Defect::CutBeyondDurable => 88,
+        Defect::CommitWithNewHalf => 122,
+        Defect::CommitWithOldHalf => 59,
+        Defect::CountPreVotes => 63,
+        Defect::CutOnOldAppend => 1_004,
+        Defect::DropTombstone => 1_521,
+        Defect::ElectWithOldHalf => 62,
+        Defect::LeaseAtOldTime => 304,
+        Defect::NoWaitAfterStart => 169,
+        Defect::QuestionOfMinority => 77,
+        Defect::TakeOldTerms => 261,
+        Defect::BurstsAreWorseLinks => 40,
         Defect::MixUpRate => 1_000_300_000_000_444,
         Defect::RateOfStandstill => 1_000_018_831_388_912,
         Defect::RenewBehindWrites => 1_000_200_000_000_326,
