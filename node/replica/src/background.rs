@@ -144,9 +144,10 @@ pub(crate) async fn observe_leader(
 
 /// Does the leader's background work until the driver has ended.
 pub(crate) async fn run_leader_work(running: Arc<RunningMember>) {
-    if running.me.boot.number == 1 {
-        tokio::spawn(raise_first_version(Arc::clone(&running)));
-    }
+    tokio::join!(raise_first_version(&running), repeat_leader_work(&running));
+}
+
+async fn repeat_leader_work(running: &RunningMember) {
     let mut ticks = tokio::time::interval(LEADER_WORK_PERIOD);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
@@ -154,17 +155,18 @@ pub(crate) async fn run_leader_work(running: Arc<RunningMember>) {
         if running.driver.inputs.is_closed() {
             return;
         }
-        promote_learners(&running).await;
-        raise_cluster_version(&running);
+        promote_learners(running).await;
+        raise_cluster_version(running);
     }
 }
 
 /// Raises the version of a new cluster as soon as it has a leader.
-async fn raise_first_version(running: Arc<RunningMember>) {
+async fn raise_first_version(running: &RunningMember) {
     for _ in 0..FIRST_RAISE_CHECKS {
-        if running.driver.inputs.is_closed()
+        if running.me.boot.number > 1
+            || running.driver.inputs.is_closed()
             || running.shared.cluster_version() >= running.me.cluster_version_max
-            || raise_cluster_version(&running)
+            || raise_cluster_version(running)
         {
             return;
         }

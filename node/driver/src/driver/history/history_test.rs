@@ -124,14 +124,15 @@ fn only_a_peer_with_the_same_history_takes_the_vote_away() {
             Input::RollbackClaimed(peer, DiskRollback::BootCounterWentBack),
         ] {
             let (mut driver, term) = (start(1), Term(term));
-            let at = LogId { term, ..at(9) };
+            let theirs = LogId { term, ..at(9) };
             grants(
                 &mut driver,
                 0,
-                Input::PeerCommitted(peer, Stamp { at, mark }),
+                Input::PeerCommitted(peer, Stamp { at: theirs, mark }),
             );
             grants(&mut driver, 0, claim);
-            assert_eq!(driver.raft().status().rolled_back.is_some(), loses_vote);
+            let asks = message(3, 4, MessageBody::PreVote { last: at(9) });
+            assert_eq!(grants(&mut driver, 3, asks), !loses_vote);
         }
     }
 }
