@@ -266,7 +266,8 @@ impl Cluster<'_> {
 
     /// Returns true if the members need no person to elect a leader: one of them has all committed entries of a
     /// majority of voters, and no member without a vote has more. A voter doesn't count if its uncommitted entries
-    /// look newer than the candidate's committed ones, and contradict them. All members must be running.
+    /// look newer than the candidate's committed ones, and contradict them. Nor does one that is
+    /// also behind a voter with another, later history: it supports only the newest copy. All members must be running.
     pub(super) fn can_recover(&self) -> bool {
         let members = self.members.iter().filter_map(|member| {
             let process = member.process.as_deref().expect("it runs");
@@ -280,8 +281,22 @@ impl Cluster<'_> {
             );
             let supporters = voters.iter().filter(|(other, voter)| {
                 let log = voter.driver.raft();
-                let agrees = other == history || log.term_at(end.index) == Some(end.term);
-                self.histories.contains(*history, *other) && (agrees || log.last_id() <= last)
+                // Equal terms prove nothing if the term has had two leaders.
+                let is_rival = |mark: &Leadership| {
+                    let mut own = candidate.state.cluster.leaderships.iter();
+                    own.any(|it| it.at().term == mark.at().term && it != mark)
+                };
+                let agrees = other == history
+                    || (log.term_at(end.index) == Some(end.term)
+                        && !voter.marks.iter().any(is_rival));
+                let is_drawn_away = voters.iter().any(|(rival, _)| {
+                    self.histories.differ(*rival, *history)
+                        && self.histories.contains(*rival, *other)
+                        && self.histories.end(*rival) > last
+                });
+                self.histories.contains(*history, *other)
+                    && (agrees || log.last_id() <= last)
+                    && !is_drawn_away
             });
             supporters.count() > self.members.len() / 2
                 && (others.iter()).all(|(other, _)| self.histories.contains(*history, *other))
