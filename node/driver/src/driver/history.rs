@@ -1,6 +1,6 @@
 //! Inputs that compare this member's log with those of its peers. Modules `divergence` and `inquiry` have the rules.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raftery_raft::{
     DiskRollback, Instant, LogId, LogIndex, MemberId, MessageBody, Payload, PeerMessage, StepError,
@@ -25,8 +25,8 @@ pub(super) struct Trust {
     started_with: Option<LogIndex>,
     /// The peers whose committed entries contradicted this member's when they last answered a handshake.
     strangers: BTreeSet<MemberId>,
-    /// The last term whose leader was reported to contradict this member's committed entries.
-    contradicted_in: Term,
+    /// The leaders whose uncommitted entries have contradicted this member's committed ones, with their last such term.
+    contradicted_by: BTreeMap<MemberId, Term>,
     pub(super) inquiry: Option<Inquiry>,
     pub(super) divergence: Option<Divergence>,
 }
@@ -39,7 +39,7 @@ impl Trust {
             mark: mark.expect("a number always encodes"),
             started_with,
             strangers: BTreeSet::new(),
-            contradicted_in: Term::default(),
+            contradicted_by: BTreeMap::new(),
             inquiry: None,
             divergence: None,
         }
@@ -230,6 +230,16 @@ impl<C: Clients> Driver<C> {
         self.raft.step(now, message)
     }
 
+    /// Returns true if `peer` has led with entries that this member can't accept, and neither has committed anything
+    /// since. Its heartbeats and its long log would keep the members that agree from electing one of their own.
+    fn shuns(&self, peer: MemberId, proof: Proof<'_>) -> bool {
+        let (Some(term), Proof::Stamp(stamp)) = (self.trust.contradicted_by.get(&peer), proof)
+        else {
+            return false;
+        };
+        stamp.at.term.max(self.raft.commit_id().term) < *term
+    }
+
     /// Acts on a difference between the logs. Returns true if Raft may see the message.
     fn fits_history(
         &mut self,
@@ -241,7 +251,7 @@ impl<C: Clients> Driver<C> {
         self.work.marks.update(&self.raft);
         let comparison = self.work.marks.compare(&self.raft, &message.body, proof);
         if comparison == Comparison::Consistent {
-            return true;
+            return !self.shuns(message.from, proof);
         }
         let (from, term) = (message.from, self.raft.term());
         let is_from_own_leader = !is_candidate
@@ -269,11 +279,11 @@ impl<C: Clients> Driver<C> {
                 self.quarantine(now, divergence);
                 self.work.effects.push(Effect::Quarantine(divergence));
             }
-            // If this leader needs this member for its quorum, it never commits, and nothing else says why.
             Comparison::Contradicts
-                if is_from_own_leader && message.term > self.trust.contradicted_in =>
+                if is_from_own_leader
+                    && self.trust.contradicted_by.get(&from) < Some(&message.term) =>
             {
-                self.trust.contradicted_in = message.term;
+                self.trust.contradicted_by.insert(from, message.term);
                 warn!(
                     leader = %from,
                     "the leader's new entries contradict this member's committed entries, so this member ignores \

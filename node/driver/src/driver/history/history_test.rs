@@ -138,6 +138,49 @@ fn only_a_peer_with_the_same_history_takes_the_vote_away() {
 }
 
 #[test]
+fn a_leader_whose_entries_contradict_committed_ones_is_not_elected_again() {
+    let stamped = |from, term, body, stamp| {
+        let (from, to, term) = (MemberId(from), MemberId(1), Term(term));
+        Input::Stamped(
+            PeerMessage {
+                from,
+                to,
+                term,
+                body,
+            },
+            stamp,
+        )
+    };
+    let mut driver = start(1);
+    grants(
+        &mut driver,
+        0,
+        Input::Leaderships(vec![Leadership::new(at(2), 7)]),
+    );
+    let first = LogId {
+        term: Term(1),
+        index: LogIndex(1),
+    };
+    let append = MessageBody::Append {
+        prev: at(9),
+        entries: Vec::new(),
+        commit: first.index,
+    };
+    let rival = Stamp {
+        at: at(9),
+        mark: Some(Leadership::new(at(2), 8)),
+    };
+    grants(&mut driver, 0, stamped(2, 3, append, rival));
+    let committed = Stamp {
+        at: first,
+        mark: None,
+    };
+    let asks = |from| stamped(from, 4, MessageBody::PreVote { last: at(9) }, committed);
+    assert!(!grants(&mut driver, 3, asks(2)));
+    assert!(grants(&mut driver, 3, asks(3)));
+}
+
+#[test]
 fn only_a_voter_demands_its_entries_of_candidates() {
     assert_eq!(start(1).committed_stamp().map(|it| it.at), Some(at(2)));
     assert_eq!(start(4).committed_stamp(), None);
