@@ -13,7 +13,7 @@ use crate::cluster_state::ClusterState;
 use crate::cluster_version::ClusterVersion;
 use crate::command::Command;
 
-/// What a member knows about its store. A greater value is worse.
+/// The condition of a member's store. A greater value is worse.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum StoreCondition {
     /// No damage is known.

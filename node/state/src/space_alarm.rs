@@ -8,7 +8,7 @@ use crate::alarms::Alarms;
 use crate::command::Command;
 use crate::quota::Quota;
 
-/// What a member knows about its space at one moment.
+/// A member's space usage at one moment.
 #[derive(Clone, Copy, Debug)]
 pub struct SpaceUsage<'a> {
     /// The size of the store.

@@ -25,7 +25,7 @@ use crate::record::{Namespace, Record};
 use crate::segment::{DATA_START, FRAME_WINDOW_BYTES, Segment};
 use crate::sync::SyncPoint;
 
-/// What a pass over a damaged segment achieves; see the module's documentation.
+/// The purpose of a pass over a damaged segment; see the module's documentation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Purpose {
     Examine,

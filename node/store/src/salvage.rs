@@ -27,7 +27,7 @@ use crate::store::Opened;
 /// An unreadable sector costs this many bytes.
 const PAGE_BYTES: usize = 4096;
 
-/// What can be saved of a store.
+/// The readable contents of a damaged store.
 pub struct Salvage<F: Fs> {
     /// The last entry that was found, and the caller's state.
     pub opened: Opened,

@@ -1,4 +1,4 @@
-//! What members tell each other in handshakes and in the answers to pings, as the server's transport does.
+//! Simulates the contents of handshakes and ping responses, as the server's transport sends them.
 
 use std::collections::BTreeMap;
 
@@ -127,7 +127,7 @@ impl Handshakes {
         Input::PeerSpace(peer, pong.is_full)
     }
 
-    /// What a quarantined member knows belongs to a history that the others have left.
+    /// A quarantined member reports no rollbacks, because its evidence is from an abandoned history.
     fn recall(&self, driver: &Driver<impl Clients>, peer: MemberId) -> Option<Held> {
         let held = self.witnessed.get(&peer).copied();
         held.filter(|_| driver.divergence().is_none())

@@ -16,7 +16,7 @@ use raftery_wal::{LogContents, WalError};
 use crate::data::state_lock::State;
 use crate::user_table;
 
-/// What a snapshot contains, and what it lacks.
+/// The contents of a salvaged snapshot, and the data that is missing from it.
 #[derive(Debug)]
 pub struct Salvaged {
     /// The number of keys in the snapshot.

@@ -1,4 +1,4 @@
-//! What a member does while its store has lost values, and how the other members answer it.
+//! Handles lost values in this member's store, and the exit requests of damaged peers.
 //!
 //! ```text
 //! the Raft log still has the values ──> restart, which applies those entries again

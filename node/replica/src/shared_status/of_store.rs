@@ -1,4 +1,4 @@
-//! What the store's maintenance and the apply task know about damage.
+//! The damage status that the store's maintenance and the apply task publish.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -202,7 +202,7 @@ impl PeerStreams {
         (answer.await).map_err(|_| Status::unavailable("this member is stopping"))
     }
 
-    /// What a quarantined member knows belongs to a history that the others have left.
+    /// A quarantined member reports no rollbacks, because its evidence is from an abandoned history.
     fn may_testify(&self) -> bool {
         self.shared.divergence().is_none()
     }
