@@ -12,6 +12,7 @@ use std::io::{self, Read};
 use prost::Message;
 use raftery_etcd_file::Lease;
 use raftery_proto::imports::Users;
+use raftery_proto::insight::LogPosition;
 
 pub(crate) use self::continuity::Continuity;
 pub(crate) use self::fields::field_bytes;
@@ -21,7 +22,7 @@ pub(crate) use self::revision::{OpenRevision, Piece, PieceReader, Revision};
 use crate::fault::Fault;
 use crate::name::{Kind, Name, stamp_of};
 
-/// Formats 2 and 3 only add labels and fields that a reader of format 1 can ignore, so objects keep this number.
+/// Formats 2 to 4 only add labels and fields that a reader of format 1 can ignore, so objects keep this number.
 pub(crate) const FORMAT: u32 = 1;
 
 #[derive(Clone, PartialEq, Message)]
@@ -55,6 +56,9 @@ pub(crate) struct Header {
     /// Since format 3, in `changes`, `point` and `users`: the fingerprint of the newest stored revision.
     #[prost(message, optional, tag = "10")]
     pub(crate) fingerprint: Option<Fingerprint>,
+    /// Since format 4, in `users`: a place in the cluster's log at which it had these users or later ones.
+    #[prost(message, optional, tag = "11")]
+    pub(crate) position: Option<LogPosition>,
 }
 
 /// Like [`read_object`], but also returns the digest of each revision.

@@ -4,17 +4,19 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use raftery_proto::imports::Users;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
-use super::identity::users_digest;
+use super::identity::{has_users_of_copy, log_position, users_digest};
 use super::recording::{Recording, random};
-use crate::catalog::{Intent, Label, Link, Subject};
+use crate::catalog::{History, Intent, Label, Link, Subject};
 use crate::client::Reads;
 use crate::format::public_digest;
 use crate::name::stamp_of;
 
 /// While a process waits for an announced revision, it checks this often that the cluster still has it.
 const ARRIVAL_CHECK_PERIOD: Duration = Duration::from_secs(1);
+/// A process looks this many times for the users that another one has announced.
+const USERS_CHECKS_MAX: usize = 5;
 /// No changes are uploaded while a new history waits for the cluster's hash.
 const SEED_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -127,18 +129,39 @@ async fn has_keys(recording: &Recording<'_>, intent: Intent) -> Result<bool> {
     Ok(fingerprint.is_some_and(|it| public_digest(&it) == intent.digest))
 }
 
-/// A cluster keeps no earlier states of its users, so one that has changed them more often passes.
+/// Returns false if the cluster has not had the announced users, or if the process cannot find out.
 async fn has_users(recording: &Recording<'_>, intent: Intent) -> Result<bool> {
     let job = recording.job;
     if recording.is_broken.get() {
         return Ok(false);
     }
-    let position = job.cluster.auth_stamp().await?.map(|it| it.position());
-    if position != Some(intent.position) {
-        return Ok(position > Some(intent.position));
+    let mut position = job.cluster.auth_stamp().await?.map(|it| it.position());
+    if position == Some(intent.position) {
+        let snapshot = job.cluster.separate().snapshot(job.place, false).await?;
+        let users = snapshot.file.users()?;
+        position = Some(stamp_of(&users).position());
+        if position == Some(intent.position) {
+            return Ok(users_digest(&users, &recording.cluster) == intent.digest);
+        }
     }
-    let snapshot = job.cluster.separate().snapshot(job.place, false).await?;
-    let users = snapshot.file.users()?;
-    Ok(stamp_of(&users).position() > intent.position
-        || users_digest(&users, &recording.cluster) == intent.digest)
+    Ok(position > Some(intent.position) && had_users(recording, intent).await?)
+}
+
+/// The cluster has changed its users since. Only their stored object shows where the announced ones come from, and
+/// only to a cluster that can identify its log.
+async fn had_users(recording: &Recording<'_>, intent: Intent) -> Result<bool> {
+    let job = recording.job;
+    if log_position(job.cluster, 0).await?.is_none() {
+        return Ok(true);
+    }
+    let is_stored =
+        |it: &&History| (it.newest_stamp()).is_some_and(|it| it.position() >= intent.position);
+    for _ in 0..USERS_CHECKS_MAX {
+        let catalog = job.bucket.catalog().await?;
+        if let Some(history) = catalog.directory(recording.id).filter(is_stored) {
+            return Ok(!has_users_of_copy(job, history).await?);
+        }
+        sleep(ARRIVAL_CHECK_PERIOD).await;
+    }
+    Ok(false)
 }

@@ -3,12 +3,14 @@
 use anyhow::Result;
 use raftery_proto::imports::import_client::ImportClient;
 use raftery_proto::imports::{MoveRequest, Users};
-use raftery_proto::insight::MemberRequest;
 use raftery_proto::insight::insight_client::InsightClient;
+use raftery_proto::insight::{LogPosition, MemberRequest, PositionRequest};
 use tonic::{Code, Response, Status};
 
-use crate::catalog::{Cluster, Owner, Raise};
+use super::recording::Job;
+use crate::catalog::{Cluster, History, Owner, Raise};
 use crate::client::{Reads, Session};
+use crate::fault::Fault;
 use crate::format::public_digest;
 
 pub(super) async fn describe(cluster: &Session, owner: Option<&Owner>) -> Result<Cluster> {
@@ -51,6 +53,34 @@ pub(super) async fn lineage(cluster: &Session) -> Result<Option<u64>> {
         .read("read the cluster's lineage", ask)
         .await?
         .map(|it| it.lineage))
+}
+
+/// Identifies the cluster's log up to `index`, or up to its end for 0. Returns `None` for etcd, and before cluster
+/// version 8.
+pub(super) async fn log_position(cluster: &Session, index: u64) -> Result<Option<LogPosition>> {
+    let request = PositionRequest { index };
+    let ask = async |channel| if_implemented(InsightClient::new(channel).position(request).await);
+    let position = cluster.read("read the position of the log", ask).await?;
+    Ok(position.filter(|it| it.leadership.is_some()))
+}
+
+/// Returns true if the newest users of a history provably come from a copy of the cluster.
+///
+/// A cluster keeps no earlier states of its users, but it knows whether its log has led through their position.
+pub(super) async fn has_users_of_copy(job: &Job<'_>, history: &History) -> Result<bool> {
+    let Some(name) = history.users().last() else {
+        return Ok(false);
+    };
+    let stored = match job.bucket.header(job.place, name).await {
+        Ok(header) => header.position,
+        Err(error) if error.is::<Fault>() => None,
+        Err(error) => return Err(error),
+    };
+    let Some(stored) = stored else {
+        return Ok(false);
+    };
+    let own = log_position(job.cluster, stored.index).await?;
+    Ok(own.is_some_and(|it| it != stored))
 }
 
 /// Returns a digest of users and roles that is the same on all members of a cluster.

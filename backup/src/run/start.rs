@@ -179,11 +179,8 @@ async fn kinship(
     // The members of an etcd that was upgraded from 3.4 can disagree on the auth revision.
     if cluster.lineage.is_some()
         && let Some(stored) = history.newest_stamp()
-        && job
-            .cluster
-            .auth_stamp()
-            .await?
-            .is_some_and(|it| it < stored)
+        && let Some(own) = job.cluster.auth_stamp().await?
+        && (own < stored || (own > stored && identity::has_users_of_copy(job, history).await?))
     {
         return Ok(Kinship::Differs);
     }

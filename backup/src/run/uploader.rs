@@ -198,6 +198,7 @@ impl<'a> Uploader<'a> {
         }
         let header = Header {
             users: Some(users),
+            position: identity::log_position(job.cluster, 0).await?,
             fingerprint: recording.trail.borrow().at(recording.stored().revision),
             ..Header::default()
         };

@@ -81,7 +81,7 @@ pub(crate) enum Right {
 
 /// The most frequent methods come first.
 #[rustfmt::skip]
-pub(crate) static METHODS: [Method; 64] = [
+pub(crate) static METHODS: [Method; 65] = [
     row(Kv,          "/etcdserverpb.KV/Range",                    Unary,        AnyMember, Content,    &["kv/range"]),
     row(Kv,          "/etcdserverpb.KV/RangeStream",              AnswerStream, Voter,     Content,    &[]),
     row(Kv,          "/etcdserverpb.KV/Put",                      Unary,        Voter,     Content,    &["kv/put"]),
@@ -137,6 +137,7 @@ pub(crate) static METHODS: [Method; 64] = [
     row(Insight,     "/raftery.insight.v1.Insight/Windows",       Unary,        AnyMember, AnyName,    &[]),
     row(Insight,     "/raftery.insight.v1.Insight/Batch",         Unary,        AnyMember, AnyName,    &[]),
     row(Insight,     "/raftery.insight.v1.Insight/Served",        Unary,        AnyMember, AnyName,    &[]),
+    row(Insight,     "/raftery.insight.v1.Insight/Position",      Unary,        AnyMember, AnyName,    &[]),
     row(Insight,     "/raftery.insight.v1.Insight/Usage",         Unary,        AnyMember, Content,    &[]),
     row(Insight,     "/raftery.insight.v1.Insight/Versions",      Unary,        AnyMember, Content,    &[]),
     row(Insight,     "/raftery.insight.v1.Insight/Locks",         Unary,        AnyMember, Content,    &[]),

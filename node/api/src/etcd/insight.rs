@@ -93,6 +93,16 @@ impl Insight for InsightService {
         respond(&self.0, None, move || served).await
     }
 
+    async fn position(
+        &self,
+        request: Request<pb::PositionRequest>,
+    ) -> Result<Response<pb::LogPosition>, Status> {
+        let (client, request) = open(request)?;
+        let wanted = Some(request.index).filter(|it| *it > 0);
+        let (index, leadership) = client.log_position(wanted).await?;
+        Ok(Response::new(pb::LogPosition { index, leadership }))
+    }
+
     async fn usage(
         &self,
         request: Request<pb::UsageRequest>,

@@ -73,6 +73,7 @@ pub(super) fn all(peer_url: &str) -> Vec<Case> {
         case("Insight/Windows",     Name,       ()),
         case("Insight/Batch",       Name,       ()),
         case("Insight/Served",      Name,       ()),
+        case("Insight/Position",    Name,       ()),
         case("Lease/LeaseGrant",    User,       pb::LeaseGrantRequest { id: 0, ttl: 600 }),
 
         case("KV/Range",            Read, range(KEY, "")),

@@ -117,6 +117,23 @@ impl Client {
         Ok(self.handle().running()?.watch.laggards(limit).await)
     }
 
+    /// Returns `index`, or else that of the last applied entry, with the random number of the leader whose term
+    /// includes it, if that is known. This call needs a quorum.
+    ///
+    /// # Errors
+    /// As for a linearizable read.
+    pub async fn log_position(
+        &self,
+        index: Option<u64>,
+    ) -> Result<(u64, Option<u64>), RequestError> {
+        self.handle().linearizable_barrier().await?;
+        let state = self.handle().running()?.read_state().await;
+        let index = index.unwrap_or(state.applied().index.0);
+        let mut marks = state.cluster.leaderships.iter();
+        let mark = marks.rfind(|it| it.at().index.0 <= index);
+        Ok((index, mark.map(|it| it.id())))
+    }
+
     async fn readable_below(&self, prefix: &[u8]) -> Result<Vec<KeyRange>, RequestError> {
         let readable = |auth: &Auth| auth.readable_below(&self.login, prefix);
         if let Ok(ranges) = self.handle().with_auth(readable) {

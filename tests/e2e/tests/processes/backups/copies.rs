@@ -138,6 +138,52 @@ async fn the_users_of_a_copy_stay_in_its_history() -> Outcome {
     Ok(assert_kept_apart(&backup, &clusters).await?)
 }
 
+/// The stamp of the original's users is then ahead, as if it had gone on from those of the copy.
+#[tokio::test(flavor = "multi_thread")]
+async fn users_of_a_copy_are_noticed_after_more_changes_of_users() -> Outcome {
+    for is_running in [false, true] {
+        let (clusters, backup) = (copies().await?, Backup::in_directory()?);
+        let add_users = async |at: usize, names: &[&str]| -> Result<()> {
+            let mut client = clusters[at].nodes[0].client().await?;
+            for name in names {
+                client.user_add(*name, "password", None).await?;
+            }
+            Ok(())
+        };
+        let mut runner = Some(backup.follow(&clusters[0], &[SLOW]).await?);
+        if let Some(runner) = runner.take_if(|_| !is_running) {
+            runner.stop().await?;
+        }
+        add_users(1, &["tester"]).await?;
+        back_up(&backup, &clusters[1], 0..0).await?;
+        put(&clusters[0], 20..21).await?;
+        add_users(0, &["alice", "bob"]).await?;
+        put(&clusters[0], 21..22).await?;
+        let runner = match runner {
+            Some(runner) => runner,
+            None => backup.follow(&clusters[0], &[QUICK]).await?,
+        };
+        runner.stop().await?;
+        assert_kept_apart(&backup, &clusters).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn users_that_change_during_an_outage_and_a_restart_begin_no_history() -> Outcome {
+    let (mut cluster, backup) = (single().await?, Backup::in_directory()?);
+    for round in 0..3 {
+        let mut client = cluster.nodes[0].client().await?;
+        (client.user_add(format!("user{round}"), "password", None)).await?;
+        cluster.nodes[0].kill()?;
+        cluster.nodes[0].start()?;
+        cluster.wait_until_all_ready(TIMEOUT).await?;
+        back_up(&backup, &cluster, round..round + 1).await?;
+    }
+    assert_eq!(backup.list().await?.len(), 1);
+    Ok(())
+}
+
 /// Each copy continues its own copy of the backup, and somebody merges the two directories.
 #[tokio::test(flavor = "multi_thread")]
 async fn verify_and_restore_refuse_a_mixed_chain() -> Outcome {
