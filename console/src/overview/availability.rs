@@ -140,6 +140,20 @@ impl Sightings {
         let finding = |title, text: String| {
             Some(Finding::new(Level::Bad, title, text).with_runbook("RafteryNoLeader"))
         };
+        let damaged = survivors
+            .iter()
+            .filter(|it| may_vote(it) && it.lost_values > 0);
+        let damaged = Vec::from_iter(damaged.map(|it| own_name(it)));
+        if responding > all / 2 && responding - damaged.len() <= all / 2 {
+            return finding(
+                "The quorum depends on a damaged member",
+                format!(
+                    "{responding} of {all} voters are running, but the store of {} is damaged. A member that cannot apply a write \
+                     acknowledges only 64 MiB of further writes. Start the other voters, and follow the progress with {watch}.",
+                    damaged.join(" and ")
+                ),
+            );
+        }
         if responding > all / 2 {
             return finding(
                 "No leader is elected",

@@ -181,6 +181,7 @@ fn table() -> Vec<(Fault, &'static str, [&'static str; 3])> {
         (Down(&[1, 2, 3]), "RafteryMemberDown", ["m1: unreachable", "connection refused", "`raftery ledger why m1 --endpoint m1`"]),
         // The alerts about members.
         (Members(|it| it.has_quorum = false), "RafteryNoLeader", ["No leader is elected", "3 of 3 voters", WATCH]),
+        (Members(|it| (it.has_quorum, it.lost_values) = (false, 1)), "RafteryNoLeader", ["depends on a damaged member", "64 MiB", WATCH]),
         (Members(|it| on_m2(it, |it| it.is_serving = false)), "RafteryMemberBehind", ["m2: catching up", "caught up", WHY]),
         (Members(|it| on_m2(it, quarantine)),
             "RafteryMemberQuarantined", ["m2: quarantined", "a proof", "`raftery snapshot save 00000000-77.db --endpoint m2`"]),
