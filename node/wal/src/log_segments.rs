@@ -49,6 +49,12 @@ impl LogSegments {
         Some((self.0[0].number, next.last_before))
     }
 
+    /// Returns the index after which the log starts, at the latest, once it is cut at `up_to`.
+    pub(crate) fn base_after_cut(&self, up_to: LogIndex) -> LogIndex {
+        let bases = self.0.iter().map(|start| start.last_before);
+        bases.filter(|it| *it <= up_to).max().unwrap_or_default()
+    }
+
     pub(crate) fn pop(&mut self) {
         self.0.pop_front();
     }

@@ -1,6 +1,8 @@
 //! The thread that writes the write-ahead log.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
@@ -55,6 +57,7 @@ pub struct WalWriter {
     /// `None` after shutdown.
     queue: Option<Sender<WalCommand>>,
     thread: Option<JoinHandle<()>>,
+    base: Arc<AtomicU64>,
 }
 
 #[derive(Debug)]
@@ -93,13 +96,16 @@ impl WalWriter {
         F::File: Send,
     {
         let (queue, commands) = mpsc::channel();
+        let base = Arc::new(AtomicU64::new(0));
+        let published = Arc::clone(&base);
         let thread = thread::Builder::new()
             .name("wal".to_owned())
-            .spawn(move || run(wal, &commands, &delay, on_event))
+            .spawn(move || run(wal, &commands, &delay, &published, on_event))
             .expect("the operating system can't create a thread");
         Self {
             queue: Some(queue),
             thread: Some(thread),
+            base,
         }
     }
 
@@ -115,6 +121,13 @@ impl WalWriter {
     /// `keep_after` remain readable ([`crate::LogReader`]) unless the disk is full.
     pub fn compact(&self, up_to: LogIndex, keep_after: LogIndex) {
         self.send(WalCommand::Compact { up_to, keep_after });
+    }
+
+    /// Returns the last entry that the cuts so far have taken from a recovery. Only whole segments are
+    /// released, so it can be far before the last cut.
+    #[must_use]
+    pub fn base(&self) -> LogIndex {
+        LogIndex(self.base.load(Ordering::Relaxed))
     }
 
     fn send(&self, command: WalCommand) {
@@ -145,12 +158,14 @@ fn run<F: Fs>(
     wal: Wal<F>,
     queue: &Receiver<WalCommand>,
     delay: &dyn Fn() -> Duration,
+    base: &AtomicU64,
     on_event: impl FnMut(WalEvent),
 ) {
     let mut writer = WriterLoop {
         wal,
         queue,
         delay,
+        base,
         waiting: VecDeque::new(),
         write_at: None,
         listener: EventListener(on_event),
@@ -183,6 +198,8 @@ struct WriterLoop<'a, F: Fs, E: FnMut(WalEvent)> {
     wal: Wal<F>,
     queue: &'a Receiver<WalCommand>,
     delay: &'a dyn Fn() -> Duration,
+    /// See [`WalWriter::base`].
+    base: &'a AtomicU64,
     /// Batches that are not written yet. Raft limits the number of batches in flight.
     waiting: VecDeque<PersistBatch>,
     /// When to try again to write the waiting batches, if the disk was too full.
@@ -214,6 +231,7 @@ impl<F: Fs, E: FnMut(WalEvent)> WriterLoop<'_, F, E> {
                 self.wal.seal()?;
                 self.seal_at = None;
             }
+            (self.base).fetch_max(self.wal.planned_base().0, Ordering::Relaxed);
             // After every burst as well as when idle: a busy node fills its segments sooner.
             self.housekeep()?;
         }

@@ -57,6 +57,11 @@ impl<F: Fs> Wal<F> {
         self.released.keep_after(keep_after);
     }
 
+    /// Returns the last entry that the planned cuts take from a recovery.
+    pub(crate) fn planned_base(&self) -> LogIndex {
+        self.segments.base_after_cut(self.compacted_to)
+    }
+
     /// Returns true if a segment has to be released or removed, or if the next segment isn't ready.
     pub fn wants_housekeeping(&self) -> bool {
         let is_ready = matches!(self.spare, SpareSegment::Ready(_));

@@ -150,6 +150,10 @@ async fn a_damaged_value_in_the_newest_segment_is_restored_from_the_log() -> Out
     let (leader, _) = cluster.leader(TIMEOUT).await?;
     let mut client = cluster.nodes[leader].client().await?;
     client.put("marked", MARK, None).await?;
+    // The entry leaves the member's memory, but not the log's files.
+    for _ in 0..12 {
+        client.put("filler", unpackable(1_000_000), None).await?;
+    }
     cluster.wait_until_caught_up(TIMEOUT).await?;
     let node = &mut cluster.nodes[(leader + 1) % 3];
     let store = node.data.join("store");

@@ -12,6 +12,7 @@ use crate::tasks::apply::ApplyWork;
 impl DriverTask {
     pub(super) fn execute_effects(&mut self) {
         self.outputs.shared.set_driver_values(&self.driver);
+        (self.outputs.shared.store).on_log_cut(self.outputs.wal.base());
         let mut effects = std::mem::take(&mut self.effects);
         self.driver.take_effects(&mut effects);
         while !effects.is_empty() {
@@ -27,10 +28,7 @@ impl DriverTask {
         let outputs = &mut self.outputs;
         match effect {
             Effect::Persist(batch) => outputs.wal.append(batch),
-            Effect::CutLog(LogCut { evicted, base }) => {
-                outputs.shared.store.on_log_cut(evicted);
-                outputs.wal.compact(evicted, base);
-            }
+            Effect::CutLog(LogCut { evicted, base }) => outputs.wal.compact(evicted, base),
             Effect::ReleaseReserve => outputs.reserve.release(),
             Effect::Send(to, outgoing) => self.send(to, outgoing),
             // An error means that the apply task has failed. The process exits then.
