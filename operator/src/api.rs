@@ -67,7 +67,7 @@ pub(crate) use metadata::{Annotations, Labels};
 pub(crate) use monitoring::MonitoringDefaults;
 pub(crate) use notes::{Contender, OperatorNotes, Release};
 pub(crate) use options::OptionsSpec;
-pub(crate) use pod_template::PodTemplate;
+pub(crate) use pod_template::{PodSettings, PodTemplate};
 pub(crate) use recovery::{RecoveryStatus, SurvivorStatus};
 pub(crate) use restore::{RestorePhase, RestoreStatus, RestoreTarget, RestoreUndo};
 pub(crate) use rollout::{RolloutPhase, RolloutStatus};

@@ -155,6 +155,7 @@ pub(crate) fn of_status(previous: &RaftClusterStatus, next: &RaftClusterStatus) 
     }
     events.extend(of_growth(previous, next));
     events.extend(of_shedding(previous, next));
+    events.extend(of_spread(previous, next));
     events
 }
 
@@ -175,6 +176,17 @@ fn of_growth(previous: &RaftClusterStatus, next: &RaftClusterStatus) -> Vec<Even
         events.push(normal("RaiseQuota", &note));
     }
     events
+}
+
+/// An additional voter often shares a node for a moment, so only a ready cluster gets a warning.
+fn of_spread(previous: &RaftClusterStatus, next: &RaftClusterStatus) -> Option<Event> {
+    fn shared(status: &RaftClusterStatus) -> Option<&Condition> {
+        status.condition("Ready").filter(|it| it.status == "True")?;
+        (status.conditions.iter()).find(|it| matches!(&*it.reason, "SharedNode" | "SharedZone"))
+    }
+    let now = shared(next)?;
+    let is_new = shared(previous).is_none_or(|known| known.reason != now.reason);
+    is_new.then(|| warning(&now.reason, &now.message))
 }
 
 /// A member that is only behind gets no event, because that is normal after a restart.

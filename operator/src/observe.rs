@@ -17,6 +17,7 @@ mod live_bytes;
 mod machine;
 mod mongodb;
 mod node_client;
+mod node_watch;
 mod old_cluster;
 mod passwords;
 mod platform;
@@ -26,6 +27,7 @@ mod scrape;
 mod secrets;
 mod server_cas;
 mod snapshot;
+mod topology;
 
 #[cfg(test)]
 pub(crate) use backup::BackupPod;

@@ -18,6 +18,7 @@ pub(crate) mod restore;
 mod secret_metadata;
 mod services;
 pub(crate) mod statefulset;
+pub(crate) mod steering;
 
 #[cfg(test)]
 mod options_test;
@@ -46,10 +47,11 @@ pub(crate) use names::{
     COMPONENT_BACKUP, COMPONENT_MONGODB, COMPONENT_NODE, DEFAULTS_ANNOTATION, LABEL_CLUSTER,
     LABEL_HAS_DATA, LABEL_REPLACES_LINEAGE, MEMBER_ID_ANNOTATION, METRICS_PORT,
     MONGODB_IMAGE_ANNOTATION, OLD_RELEASE, PEER_CA_KEY, PRIVATE_KEY_KEY, PROBES_PORT,
-    TAKEN_OVER_ANNOTATION, TEMPLATE_HASH_ANNOTATION, VERSION_ANNOTATION, admin_secret_name,
-    backup_name, ca_secret_name, client_secret_name, client_service_name, client_url,
-    config_map_name, managed_mongodb_name, mongodb_tls_secret_name, old_selector_labels,
-    owner_reference, peer_url, peers_service_name, selector_labels, selector_text,
+    TAKEN_OVER_ANNOTATION, TEMPLATE_HASH_ANNOTATION, VERSION_ANNOTATION, ZONE_LABEL,
+    admin_secret_name, backup_name, ca_secret_name, client_secret_name, client_service_name,
+    client_url, config_map_name, managed_mongodb_name, mongodb_tls_secret_name,
+    old_selector_labels, owner_reference, peer_url, peers_service_name, selector_labels,
+    selector_text,
 };
 pub(crate) use network_policy::{
     backup_network_policy, mongodb_network_policy, needs_network_policy, network_policy,

@@ -239,7 +239,10 @@ fn condition_values(
         ("Stalled", stalled),
         ("QuorumHealthy", quorum_healthy::condition(inputs)),
         ("StorageFits", storage::condition(inputs)),
-        ("MembersSpread", members_spread::condition(voters)),
+        (
+            "MembersSpread",
+            members_spread::condition(voters, &inputs.desired.goal),
+        ),
         ("CertificatesReady", certificates_ready::condition(inputs)),
         ("PeersIdentified", peers_identified::condition(inputs)),
         (
@@ -247,6 +250,7 @@ fn condition_values(
             clients_authenticated::condition(inputs, is_auth_enabled),
         ),
     ];
+    values.extend(members_spread::zones(inputs).map(|value| ("ZonesSpread", value)));
     values.extend(users_ready::condition(inputs).map(|value| ("UsersReady", value)));
     values.extend(ledger_exported::condition(inputs).map(|value| ("LedgerExported", value)));
     values.extend(backup_current::condition(inputs).map(|value| (BACKUP_CURRENT, value)));

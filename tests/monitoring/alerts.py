@@ -180,6 +180,8 @@ FAULTS = [
     ("RafteryBackupNotCurrent", 16, conditions(("Writable", "Stopped", 0), ("BackupCurrent", "Incomplete", 0))),
     ("RafteryBackupNotCurrent", 16, conditions(("Writable", "Stopped", 0), ("BackupCurrent", "Unconfirmed", 0))),
     ("RafteryLedgerNotExported", 31, conditions(("LedgerExported", "MongodbFailing", 0))),
+    ("RafteryPoorSpread", 31, conditions(("MembersSpread", "SharedNode", 0))),
+    ("RafteryPoorSpread", 31, conditions(("ZonesSpread", "SharedZone", 0))),
     ("RafteryNotMonitored", 16, conditions(("MonitoringReady", "CertificateMissing", 0))),
 ]
 

@@ -8,10 +8,11 @@ metadata:
   name: {{ .Release.Namespace }}-{{ $name }}
   {{- include "raftery.metadata" (dict "root" .) | nindent 2 }}
 rules:
-# Before it replaces a member, the operator checks whether the Kubernetes node with its volume is lost.
+# Before it replaces a member, the operator checks whether the Kubernetes node with its volume is lost. It also follows
+# the zones and taints of all nodes, to keep the voters apart and to notice drains.
 - apiGroups: [""]
   resources: [nodes]
-  verbs: [get, list]
+  verbs: [get, list, watch]
 - apiGroups: [""]
   resources: [persistentvolumes]
   verbs: [get]

@@ -106,7 +106,11 @@ fn why_unneeded(view: &ClusterView<'_>, ordinal: u32) -> Option<String> {
     }
     let age = view.time_since(view.pod(ordinal)?.created);
     // The wait slows the retries down if the storage keeps choosing that machine.
-    if view.is_stranded(ordinal) && age >= CACHE_DELAY {
+    // The scheduler itself may keep choosing a Kubernetes node that is being deleted.
+    let runs_there = view.node(ordinal).is_some()
+        && view.must_leave_machine(ordinal)
+        && age >= view.time_without_progress() / 2;
+    if (view.is_stranded(ordinal) || runs_there) && age >= CACHE_DELAY {
         return Some("it is empty, and bound to a cordoned Kubernetes node".to_owned());
     }
     let silent = if view.is_silent(ordinal, false) {

@@ -9,8 +9,9 @@ pub(crate) fn plan(view: &ClusterView<'_>) -> Option<Decision> {
     if let Some(learner) = view.learner() {
         return advance_learner(view, learner);
     }
-    let vacant =
-        (0..size::wanted_ordinals(view)).filter(|ordinal| view.member_at(*ordinal).is_none());
+    let vacant = (0..size::wanted_ordinals(view)).filter(|ordinal| {
+        view.member_at(*ordinal).is_none() && view.why_vacant(*ordinal).is_none()
+    });
     Decision::choose(
         vacant.map(|ordinal| add_learner(view, ordinal).unwrap_or_else(|| wait(view, ordinal))),
     )
@@ -22,6 +23,12 @@ fn add_learner(view: &ClusterView<'_>, ordinal: u32) -> Option<Decision> {
         .filter(|node| node.identity.is_none())?
         .incarnation;
     if view.claim(ordinal)?.terminating || view.pod(ordinal)?.terminating {
+        return None;
+    }
+    if view.is_misplaced(ordinal)
+        || view.displaced_voter(ordinal).is_some()
+        || view.must_leave_machine(ordinal)
+    {
         return None;
     }
     let config_index = view.config_index();

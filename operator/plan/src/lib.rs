@@ -12,6 +12,7 @@ pub mod certificates;
 mod clients;
 mod decision;
 mod disks;
+mod domains;
 mod explain;
 mod fail_slow;
 mod fence;
@@ -25,6 +26,7 @@ mod leadership;
 mod moved;
 mod notes;
 mod observed;
+mod placement;
 mod plan;
 mod quarantine;
 mod recovery;
@@ -36,6 +38,7 @@ mod rollout;
 mod size;
 mod slot;
 mod spec;
+mod spread;
 mod step;
 mod stop;
 mod survivors;
@@ -48,12 +51,13 @@ mod volumes;
 
 pub use clients::{Refusal, format_bytes};
 pub use decision::Obstacle;
+pub use domains::{Domain, Place};
 pub use fence::{Fence, PendingRecovery};
 pub use growth::{SEGMENTS_PER_VOLUME, largest_quota};
 pub use ids::{ClusterId, Incarnation, Lineage, MemberId, ParseIdError};
 pub use notes::{
     Audition, FailedRollout, Grown, HandledRequests, MemberNote, Notes, Quarantine, RolloutSlot,
-    Slowness,
+    Slowness, Spread, Steering,
 };
 pub use observed::{
     Alarm, AuthReport, Blocker, Claim, ClaimSize, ClaimTemplate, Comparison, Container, Disk, Exit,

@@ -5,16 +5,20 @@
 
 mod grown;
 mod slowness;
+mod spread;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::domains::Place;
 use crate::fence::Fence;
 use crate::ids::{ClusterId, Lineage, MemberId};
 use crate::restore_state::Note;
 pub use grown::Grown;
 pub use slowness::Slowness;
 pub(crate) use slowness::has_recovered;
+pub(crate) use spread::Rebalance;
+pub use spread::{Spread, Steering};
 
 /// The operator's notes about one cluster. The serialised form is part of `status.operator`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +37,9 @@ pub struct Notes {
     pub size: Option<u32>,
     /// Start times of the replacements that count against the hourly limit.
     pub replacements: Vec<Timestamp>,
+    /// The placement of the voters.
+    #[serde(skip_serializing_if = "Spread::is_empty")]
+    pub spread: Spread,
     /// Hash of the last pod template that worked. Its ConfigMap must be kept.
     pub proven_template: Option<String>,
     /// The template of the spec, if it was tried and taken back.
@@ -119,6 +126,9 @@ pub struct MemberNote {
     /// The member does not vote yet.
     #[serde(default)]
     pub is_learner: bool,
+    /// Where its pod last ran.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub place: Option<Place>,
     /// Since when the leader has not heard from the member, for whatever reason.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unreachable_since: Option<Timestamp>,

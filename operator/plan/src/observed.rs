@@ -9,6 +9,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use raftery_behaviour::{Score, Scoring};
 
+use crate::domains::Place;
 use crate::fence::Fence;
 use crate::ids::{ClusterId, Incarnation, Lineage, MemberId};
 use crate::restore_state::Seen;
@@ -22,6 +23,8 @@ pub struct Observed {
     pub has_bad_secret: bool,
     /// The StatefulSet that runs the nodes.
     pub statefulset: Option<StatefulSet>,
+    /// Some Kubernetes nodes of each zone whose labels and taints admit a new pod. They may be full.
+    pub schedulable: Vec<Place>,
     /// The fence that the client Service has.
     pub fence: Option<Fence>,
     /// Hashes of the pod templates that the operator can write again, because their ConfigMaps
@@ -80,6 +83,8 @@ pub enum ClaimTemplate {
 pub struct Ordinal {
     /// Only a pod that belongs to the cluster's StatefulSet.
     pub pod: Option<Pod>,
+    /// Where the pod is scheduled.
+    pub place: Option<Place>,
     /// The claim of the data volume.
     pub claim: Option<Claim>,
     /// The Kubernetes node of the pod. For a pod that is not scheduled, the Kubernetes node to

@@ -12,15 +12,15 @@ use crate::spec::Spec;
 use crate::step::Step;
 use crate::view::ClusterView;
 use crate::{
-    audition, disks, fail_slow, founding, join, leadership, moved, quarantine, recovery, replace,
-    restore, rollout, size, slot, stop, takeover, volumes,
+    audition, disks, fail_slow, founding, join, leadership, moved, placement, quarantine, recovery,
+    replace, restore, rollout, size, slot, stop, takeover, volumes,
 };
 
 type Part = fn(&ClusterView<'_>) -> Option<Decision>;
 
 /// The parts that plan for a cluster with a leader, the most urgent first. The first step wins. If
 /// no part has a step, the plan reports the first wait.
-const WITH_LEADER: [Part; 21] = [
+const WITH_LEADER: [Part; 22] = [
     quarantine::report,
     takeover::mark_old_claims,
     replace::plan,
@@ -29,6 +29,7 @@ const WITH_LEADER: [Part; 21] = [
     rollout::report_failing_pod,
     join::plan,
     disks::clean_up,
+    placement::release_blank_pod,
     disks::recreate_pod_without_claim,
     rollout::renew_broken_pod,
     disks::mark_voters,
@@ -202,6 +203,7 @@ fn decide(view: &ClusterView<'_>) -> (PlanState, Decision) {
             Some(disks::recreate_pod_without_claim(view).unwrap_or(next))
         };
         let next = renewal.or_else(copies).or_else(found);
+        let next = next.or_else(|| placement::release_blank_pod(view));
         let prepare = volumes::plan(view).filter(|prepare| prepare.step.is_some());
         let chosen = Decision::choose([next, Some(wait.clone()), prepare].into_iter().flatten());
         return (state, chosen.unwrap_or(wait));
@@ -222,8 +224,14 @@ fn decide(view: &ClusterView<'_>) -> (PlanState, Decision) {
         Some(decision) if decision.step.is_some() => (PlanState::Working, decision),
         Some(decision) => (PlanState::Waiting, decision),
         None => {
-            let slow = replace::describe_slow_members(view).join("; ");
-            let summary = if slow.is_empty() { "up to date" } else { &slow };
+            let mut remarks = replace::describe_slow_members(view);
+            remarks.extend(view.describe_temporary_member());
+            let remarks = remarks.join("; ");
+            let summary = if remarks.is_empty() {
+                "up to date"
+            } else {
+                &remarks
+            };
             let wait = founding::wait_for_import(view);
             (PlanState::Steady, wait.unwrap_or(Decision::wait(summary)))
         }

@@ -44,6 +44,7 @@ impl<'a> ClusterView<'a> {
             self.notes.handled.replace = self.spec.replace;
         }
         self.refresh_templates();
+        self.refresh_placement();
     }
 
     /// Restarts the deadlines if the spec, the voters or the number of updated voters changed. A
@@ -170,6 +171,7 @@ impl<'a> ClusterView<'a> {
             id: placed.member.id,
             ordinal: placed.ordinal,
             is_learner: placed.member.is_learner,
+            place: (self.place(placed.ordinal).cloned()).or_else(|| known?.place.clone()),
             unreachable_since: (!is_heard).then(|| unreachable_since.unwrap_or(self.now)),
             silent_since: is_silent.then(|| silent_since.unwrap_or(self.now)),
             replacing_since: known.and_then(|note| note.replacing_since),

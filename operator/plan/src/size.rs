@@ -8,9 +8,11 @@ use crate::view::ClusterView;
 use crate::{leadership, replace};
 
 /// Returns the number of ordinals that should have a member: one more than in the spec while a
-/// voter waits for its replacement.
+/// voter waits for its replacement, or while the operator looks for a better Kubernetes node.
 pub(crate) fn wanted_ordinals(view: &ClusterView<'_>) -> u32 {
-    view.spec.replicas + u32::from(replace::outgoing(view).is_some())
+    let rebalances =
+        view.notes.spread.running_attempt().is_some() && view.first_vacancy() == view.spec.replicas;
+    view.spec.replicas + u32::from(rebalances || replace::outgoing(view).is_some())
 }
 
 /// Returns the size of the StatefulSet. Unless the cluster is stopped, it covers every ordinal that
@@ -69,14 +71,20 @@ pub(crate) fn min_available(view: &ClusterView<'_>) -> u32 {
     u32::try_from((members.len() - leaving) / 2 + 1 + leaving + stray.count()).unwrap_or(u32::MAX)
 }
 
-/// Removes a voter beyond the desired size: a dead one first, otherwise the highest ordinal.
+/// Removes a voter beyond the desired size: a dead one first, otherwise the highest ordinal that the
+/// spread can do without.
 pub(crate) fn shrink(view: &ClusterView<'_>) -> Option<Decision> {
     if view.voter_count() <= view.spec.replicas {
         return None;
     }
-    let surplus = view
-        .voters()
-        .filter(|voter| voter.ordinal >= view.spec.replicas && !view.is_quarantined(*voter));
+    let kept = view.voters_to_keep();
+    let surplus = view.voters().filter(|voter| {
+        let is_spare = !kept.contains(&voter.ordinal);
+        if voter.ordinal < view.spec.replicas {
+            return is_spare && view.is_well(*voter) && view.difference(*voter).is_none();
+        }
+        (is_spare || view.is_dead(*voter)) && !view.is_quarantined(*voter)
+    });
     let voter = surplus.max_by_key(|voter| (view.is_dead(*voter), voter.ordinal))?;
     // An additional voter stays until the one that it stands in for has left.
     let is_needed = view.voter_count() <= view.spec.replicas + replace::started_count(view);
@@ -86,7 +94,12 @@ pub(crate) fn shrink(view: &ClusterView<'_>) -> Option<Decision> {
     if (is_needed || is_witness) && !view.is_dead(voter) {
         return None;
     }
-    let removal = replace::remove(view, voter, "fewer members are desired");
+    let why = if voter.ordinal < view.spec.replicas {
+        "too many voters share its Kubernetes node or zone"
+    } else {
+        "fewer members are desired"
+    };
+    let removal = replace::remove(view, voter, why);
     Some(leadership::prepare_removal(view, voter, removal))
 }
 

@@ -300,9 +300,12 @@ impl<'a> ClusterView<'a> {
 
     /// Returns whether the pod at such an ordinal is evicted already, and cannot return.
     pub(crate) fn is_stranded(&self, ordinal: u32) -> bool {
-        let is_pending =
-            |pod: &Pod| matches!(pod.container, Container::Waiting(WaitingFor::Machine, _));
-        self.must_leave_machine(ordinal) && self.pod(ordinal).is_some_and(is_pending)
+        self.must_leave_machine(ordinal) && self.is_unschedulable(ordinal)
+    }
+
+    pub(crate) fn is_unschedulable(&self, ordinal: u32) -> bool {
+        (self.pod(ordinal))
+            .is_some_and(|it| matches!(it.container, Container::Waiting(WaitingFor::Machine, _)))
     }
 
     pub(crate) fn presence(&self, placed: PlacedMember<'_>) -> Presence<'a> {

@@ -14,7 +14,7 @@ use crate::kubernetes::version_of;
 use crate::observe::template_of;
 use crate::resources::{
     LABEL_HAS_DATA, LABEL_REPLACES_LINEAGE, VERSION_ANNOTATION, client_service,
-    needs_network_policy, network_policy, peers_service, restore,
+    needs_network_policy, network_policy, peers_service, restore, steering,
 };
 
 impl Writer<'_> {
@@ -43,7 +43,8 @@ impl Writer<'_> {
         let mut results = Vec::new();
         let fence = plan.notes.fence.as_ref();
         for (ordinal, pod) in &children.pods {
-            let mut labels = Vec::new();
+            let set = children.statefulset.as_deref();
+            let mut labels = Vec::from_iter(set.and_then(|set| steering::revision_label(set, pod)));
             let has_data = includes_unready && view.has_readable_data(*ordinal);
             // The Service must select ready pods again before they lose the label.
             if includes_unready || !children.selects_by_data() {

@@ -6,7 +6,7 @@ use raftery_plan::Workload;
 use super::apply::apply;
 use super::writer::Writer;
 use crate::error::Error;
-use crate::resources::{config_map, pdb, restore, statefulset};
+use crate::resources::{config_map, pdb, restore, statefulset, steering};
 use crate::template::Template;
 
 impl Writer<'_> {
@@ -65,6 +65,7 @@ impl Writer<'_> {
         let mut set = statefulset(self.desired, template, workload.replicas, live);
         let claim = self.snapshot.children.claim_template(self.desired);
         set.spec.volume_claim_templates = Some(vec![claim]);
+        steering::steer_pods(self.desired, template, &mut set);
         restore::fence_pods(self.desired, template, &mut set);
         set
     }

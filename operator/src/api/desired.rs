@@ -41,6 +41,8 @@ pub(crate) struct DesiredCluster {
     pub(crate) is_taken_over: bool,
     /// The note of a restore in place: the stored one at first, then that of the plan.
     pub(crate) restore: Option<raftery_plan::restore::Note>,
+    /// Where the plan wants the next new pod. It is `None` at first.
+    pub(crate) steering: Option<raftery_plan::Steering>,
     /// The annotation `raftery.dev/skip-queue` names the generation of this spec.
     pub(crate) skips_queue: bool,
     /// Describes each annotation that is ignored.
@@ -139,6 +141,7 @@ impl DesiredCluster {
             warnings: levers.warnings,
             deprecation,
             is_taken_over: false,
+            steering: None,
             limit_ranges: Vec::new(),
             default_pull_secrets: Vec::new(),
             monitoring_defaults: MonitoringDefaults::default(),

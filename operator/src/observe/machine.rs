@@ -10,6 +10,7 @@ use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt};
 use raftery_plan::{Machine, MachineState};
 
+use super::topology::NodeTraits;
 use crate::error::Error;
 
 /// With this taint an administrator confirms that a machine is off.
@@ -75,9 +76,7 @@ async fn next_page(client: &Client, params: &mut ListParams) -> Result<Vec<Node>
 }
 
 fn is_cordoned(node: &Node) -> bool {
-    node.spec
-        .as_ref()
-        .is_some_and(|spec| spec.unschedulable == Some(true))
+    NodeTraits::of(node).is_draining()
 }
 
 async fn read_node(client: &Client, name: &str) -> Result<Option<Node>, Error> {

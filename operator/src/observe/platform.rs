@@ -1,31 +1,29 @@
-//! Reads what is the same for all clusters: which Kubernetes nodes are cordoned, and which storage
-//! classes let volumes grow. Only clusters that use these features ask.
+//! Reads what is the same for all clusters: the Kubernetes nodes, and which storage
+//! classes let volumes grow.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 
-use k8s_openapi::api::core::v1::{Node, Toleration};
 use k8s_openapi::api::storage::v1::StorageClass;
-use kube::api::ListParams;
-use kube::{Api, Client, ResourceExt};
-use tokio::sync::Mutex;
+use kube::{Api, Client};
+use tokio::sync::{Mutex, OnceCell, watch};
 use tracing::warn;
 
 use super::claims::volume_of;
 use super::machine::is_bound_to_cordoned;
+use super::node_watch::watch_nodes;
 use super::pod::node_name;
 use super::snapshot::Snapshot;
+use super::topology::{self, Nodes};
 use crate::api::DesiredCluster;
 use crate::error::{Error, format_error_chain};
 
-const CORDONS_AGE_MAX: Duration = Duration::from_secs(3);
 const CLASS_AGE_MAX: Duration = Duration::from_secs(30);
-const CORDON_TAINT: &str = "node.kubernetes.io/unschedulable";
 
 /// The last answers, each with its time.
 #[derive(Default)]
 pub(crate) struct Platform {
-    cordoned: Mutex<Option<(Instant, BTreeSet<String>)>>,
+    nodes: OnceCell<watch::Receiver<Nodes>>,
     fixed_classes: Mutex<HashMap<String, (Instant, bool)>>,
 }
 
@@ -36,34 +34,33 @@ impl Platform {
         client: &Client,
         desired: &DesiredCluster,
     ) -> BTreeSet<String> {
-        // A successor that tolerates the cordon could land on the same node, again and again.
-        let tolerations = &desired.spec.pod_template.spec.tolerations;
-        if !desired.goal.leaves_cordoned_nodes || tolerations.iter().flatten().any(tolerates_cordon)
-        {
+        if !desired.goal.leaves_cordoned_nodes {
             return BTreeSet::new();
         }
-        let mut known = self.cordoned.lock().await;
-        let last = match &*known {
-            Some((at, names)) if at.elapsed() < CORDONS_AGE_MAX => return names.clone(),
-            last => last.clone().map(|(_, names)| names).unwrap_or_default(),
-        };
-        let params = ListParams::default()
-            .fields("spec.unschedulable=true")
-            .match_any();
-        let names = match Api::<Node>::all(client.clone())
-            .list_metadata(&params)
-            .await
-        {
-            Ok(nodes) => nodes.iter().map(ResourceExt::name_any).collect(),
-            Err(error) => {
-                warn!(
-                    error = format_error_chain(&error),
-                    "cannot list the cordoned Nodes"
-                );
-                last
-            }
-        };
-        known.insert((Instant::now(), names)).1.clone()
+        let nodes = self.nodes(client).await.borrow();
+        topology::nodes_to_leave(&nodes, &desired.spec.pod_template.spec)
+    }
+
+    /// Adds where the pods run, and where another one could.
+    pub(crate) async fn find_places(
+        &self,
+        client: &Client,
+        desired: &DesiredCluster,
+        snapshot: &mut Snapshot,
+    ) {
+        let (nodes, pod) = (
+            self.nodes(client).await.borrow(),
+            &desired.spec.pod_template.spec,
+        );
+        snapshot.observed.schedulable = topology::schedulable(&nodes, pod);
+        for (ordinal, seen) in &mut snapshot.observed.ordinals {
+            let name = (snapshot.children.pods.get(ordinal)).and_then(|it| node_name(it));
+            seen.place = name.and_then(|name| topology::place_of(&nodes, name, pod));
+        }
+    }
+
+    async fn nodes(&self, client: &Client) -> &watch::Receiver<Nodes> {
+        self.nodes.get_or_init(|| watch_nodes(client)).await
     }
 
     /// Marks the claims whose storage class is known to forbid expansion.
@@ -125,10 +122,4 @@ impl Snapshot {
         }
         Ok(())
     }
-}
-
-fn tolerates_cordon(toleration: &Toleration) -> bool {
-    let [key, effect] =
-        [&toleration.key, &toleration.effect].map(|it| it.as_deref().unwrap_or_default());
-    matches!(key, "" | CORDON_TAINT) && matches!(effect, "" | "NoSchedule")
 }

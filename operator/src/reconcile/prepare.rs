@@ -58,6 +58,8 @@ impl Pass<'_> {
         let mut snapshot =
             Snapshot::read(self.objects, self.cache, credentials, &desired, &known).await?;
         Box::pin(self.observe_volumes(&desired, &mut snapshot)).await?;
+        let platform = &self.context.fleet.platform;
+        Box::pin(platform.find_places(&self.context.client, &desired, &mut snapshot)).await;
         let now = Timestamp::now();
         let running = running_template(&snapshot, known.proven_template.as_deref()).cloned();
         let mut notes = latch(&self.status, &desired, &snapshot, running.as_ref());
@@ -107,6 +109,7 @@ impl Pass<'_> {
         desired.goal.may_start_rollout = admission.is_ok();
         let (plan, taken) = self.plan(&desired, &mut snapshot, now).await?;
         desired.restore.clone_from(&plan.notes.restore);
+        desired.steering.clone_from(&plan.notes.spread.steering);
         debug!(%plan, "planned");
         let is_template_refused = refusal.is_some();
         if plan.notes.founded && plan.is_rolled_out && !is_template_refused {

@@ -20,6 +20,9 @@ pub(super) const LABEL_NAME: &str = "app.kubernetes.io/name";
 const LABEL_COMPONENT: &str = "app.kubernetes.io/component";
 const LABEL_PART_OF: &str = "app.kubernetes.io/part-of";
 const LABEL_MANAGED_BY: &str = "app.kubernetes.io/managed-by";
+/// The labels of Kubernetes nodes that name their failure domains.
+pub(super) const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
+pub(crate) const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 
 /// Value of the component label for the nodes.
 pub(crate) const COMPONENT_NODE: &str = "node";

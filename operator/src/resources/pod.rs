@@ -12,8 +12,8 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use super::container::{container_security, mount, pod_security, with_default_requests};
 use super::etc_volume::{ETC_MOUNT_PATH, ETC_VOLUME, NODE_YAML, etc_volume};
 use super::names::{
-    ADMIN_PORT, CLIENT_PORT, COMPONENT_NODE, METRICS_PORT, PEER_PORT, PROBES_PORT,
-    monitoring_port_names, object_labels, pod_host_in, pod_selector,
+    ADMIN_PORT, CLIENT_PORT, COMPONENT_NODE, HOSTNAME_LABEL, METRICS_PORT, PEER_PORT, PROBES_PORT,
+    ZONE_LABEL, monitoring_port_names, object_labels, pod_host_in, pod_selector,
 };
 use crate::api::DesiredCluster;
 use crate::template::{Inputs, Template};
@@ -158,7 +158,7 @@ pub(super) fn node_security(custom: Option<SecurityContext>) -> SecurityContext 
 fn default_topology_spread(desired: &DesiredCluster) -> Vec<TopologySpreadConstraint> {
     vec![TopologySpreadConstraint {
         max_skew: 1,
-        topology_key: "topology.kubernetes.io/zone".to_owned(),
+        topology_key: ZONE_LABEL.to_owned(),
         when_unsatisfiable: "ScheduleAnyway".to_owned(),
         label_selector: Some(pod_selector(desired.name(), COMPONENT_NODE)),
         ..TopologySpreadConstraint::default()
@@ -170,7 +170,7 @@ fn default_anti_affinity(desired: &DesiredCluster) -> PodAntiAffinity {
     let term = WeightedPodAffinityTerm {
         weight: 100,
         pod_affinity_term: PodAffinityTerm {
-            topology_key: "kubernetes.io/hostname".to_owned(),
+            topology_key: HOSTNAME_LABEL.to_owned(),
             label_selector: Some(pod_selector(desired.name(), COMPONENT_NODE)),
             ..PodAffinityTerm::default()
         },

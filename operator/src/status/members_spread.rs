@@ -1,9 +1,12 @@
-//! `MembersSpread`: the quorum survives the loss of any one Kubernetes node.
+//! `MembersSpread` and `ZonesSpread`: the quorum survives the loss of any one Kubernetes node, or zone.
+
+use raftery_plan::{Domain, Spec};
 
 use super::conditions::ConditionValue;
+use super::inputs::StatusInputs;
 use crate::api::MemberStatus;
 
-pub(super) fn condition(voters: &[&MemberStatus]) -> ConditionValue {
+pub(super) fn condition(voters: &[&MemberStatus], goal: &Spec) -> ConditionValue {
     let size = voters.len();
     if size < 3 {
         return ConditionValue::unknown(
@@ -12,13 +15,13 @@ pub(super) fn condition(voters: &[&MemberStatus]) -> ConditionValue {
         );
     }
     let nodes = || voters.iter().filter_map(|voter| voter.node_name.as_ref());
-    for node in nodes() {
+    for (voter, node) in (voters.iter().rev()).filter_map(|it| Some((it, it.node_name.as_ref()?))) {
         let count = nodes().filter(|other| *other == node).count();
         if size - count <= size / 2 {
             let message = format!(
                 "Kubernetes node {node} runs {count} of {size} voters, so its failure would \
-                 cause a loss of quorum. Add Kubernetes nodes, and set \
-                 spec.podTemplate.spec.affinity"
+                 cause a loss of quorum. {}",
+                advise(goal, size, "Kubernetes node", &voter.name)
             );
             return ConditionValue::no("SharedNode", message);
         }
@@ -44,5 +47,50 @@ pub(super) fn condition(voters: &[&MemberStatus]) -> ConditionValue {
     ConditionValue::yes(
         "Spread",
         "the quorum survives the loss of any one Kubernetes node",
+    )
+}
+
+/// Returns `None` unless the cluster has, or could have, enough zones to survive the loss of one.
+pub(super) fn zones(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
+    let (notes, goal) = (&inputs.plan.notes, &inputs.desired.goal);
+    let voters = || notes.members.iter().filter(|it| !it.is_learner);
+    let (size, places) = (voters().count(), || voters().flat_map(|it| &it.place));
+    let available = Domain::Zone.count(places().chain(&inputs.snapshot.observed.schedulable));
+    if goal.replicas < 3 || (available.len() < 3 && !notes.spread.survived.contains(&Domain::Zone))
+    {
+        return None;
+    }
+    let counts = Domain::Zone.count(places());
+    if size < 3 || counts.values().sum::<usize>() < size {
+        return Some(ConditionValue::unknown(
+            "NotScheduled",
+            "not all voters have a zone",
+        ));
+    }
+    let crowded = voters().rev().find_map(|voter| {
+        let zone = Domain::Zone.of(voter.place.as_ref()?)?;
+        (counts[zone] > Domain::voters_max(size)).then_some((voter.ordinal, zone))
+    });
+    let Some((ordinal, zone)) = crowded else {
+        return Some(ConditionValue::yes(
+            "Spread",
+            "the quorum survives the loss of any one zone",
+        ));
+    };
+    let message = format!(
+        "zone {zone} has {} of {size} voters, so its failure would cause a loss of quorum. {}",
+        counts[zone],
+        advise(goal, size, "zone", &goal.pod_name(ordinal))
+    );
+    Some(ConditionValue::no("SharedZone", message))
+}
+
+fn advise(goal: &Spec, voters: usize, domain: &str, pod: &str) -> String {
+    if voters != goal.replicas as usize {
+        return "The membership is still changing".to_owned();
+    }
+    format!(
+        "Once another {domain} has room, move a member there with `kubectl raftery replace {pod} -n {}`",
+        goal.namespace
     )
 }

@@ -41,6 +41,19 @@ groups:
         The cluster has no leader, no space, members with different data, or a restore that cannot continue.
         Run `kubectl raftery status {{ $labels.raftcluster }} -n {{ $labels.raftcluster_namespace }}`.
       runbook_url: docs/guides/runbooks.md#rafterynotwritable
+  - alert: RafteryPoorSpread
+    expr: >-
+      max by (raftcluster_namespace, raftcluster) (
+        raftery_operator_cluster_condition{condition=~"MembersSpread|ZonesSpread", reason=~"SharedNode|SharedZone"} == 0
+      )
+    for: 30m
+    labels: {severity: warning, namespace: "{{ $labels.raftcluster_namespace }}"}
+    annotations:
+      summary: The failure of one Kubernetes node or zone would cause a loss of quorum.
+      description: >-
+        Too many voters share a Kubernetes node or a zone. The status names the member to move.
+        Run `kubectl raftery status {{ $labels.raftcluster }} -n {{ $labels.raftcluster_namespace }}`.
+      runbook_url: docs/guides/runbooks.md#rafterypoorspread
   - alert: RafteryStorageCannotGrow
     expr: >-
       max by (raftcluster_namespace, raftcluster) (

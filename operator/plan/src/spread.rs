@@ -1,0 +1,153 @@
+//! Chooses the voters that a cluster keeps, so that it survives the failures that it survived before.
+//!
+//! One ranking decides both who leaves a cluster with too many voters, and who may join one that
+//! has enough. Each such change improves the rank, so the changes come to an end.
+
+use std::time::Duration;
+
+use crate::domains::{Domain, Place};
+use crate::notes::MemberNote;
+use crate::view::ClusterView;
+
+/// A pod that is unschedulable for this long is not merely waiting for its volume or predecessor.
+const NO_ROOM_AFTER: Duration = Duration::from_secs(30);
+
+/// Ranks a set of voters. Less is better.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    /// For nodes and for zones.
+    excess: [usize; 2],
+    /// The voters with an ordinal beyond `spec.replicas`.
+    temporary: usize,
+}
+
+impl<'a> ClusterView<'a> {
+    pub(crate) fn refresh_survived_domains(&mut self) {
+        let size = self.voter_notes().count();
+        for domain in Domain::ALL {
+            let counts = domain.count(self.voter_notes().flat_map(|it| &it.place));
+            if size >= 3
+                && counts.values().sum::<usize>() == size
+                && counts.values().all(|it| *it <= Domain::voters_max(size))
+            {
+                self.notes.spread.survived.insert(domain);
+            }
+        }
+    }
+
+    /// Returns the ordinals of the best `spec.replicas` voters.
+    pub(crate) fn voters_to_keep(&self) -> Vec<u32> {
+        self.best_voters(None).map(|it| it.1).unwrap_or_default()
+    }
+
+    /// Returns whether another voter at this ordinal and place would be among those to keep.
+    pub(crate) fn is_improved_by(&self, ordinal: u32, place: Option<&Place>) -> bool {
+        let rank = |newcomer| self.best_voters(newcomer).map(|it| it.0);
+        rank(None).is_none_or(|now| rank(Some((ordinal, place))) < Some(now))
+    }
+
+    /// Returns whether no new member could improve the cluster, wherever it ran.
+    pub(crate) fn is_placed_ideally(&self) -> bool {
+        (self.best_voters(None)).is_some_and(|(it, _)| it.excess == [0; 2] && it.temporary == 0)
+    }
+
+    /// Returns whether the cluster has all its voters, and replaces none. A new member is then optional.
+    pub(crate) fn has_all_voters(&self) -> bool {
+        self.notes.founded
+            && self.voter_notes().count() >= self.spec.replicas as usize
+            && self.voter_notes().all(|it| it.replacing_since.is_none())
+    }
+
+    /// Returns whether a blank node runs where a vote would only do harm.
+    pub(crate) fn is_misplaced(&self, ordinal: u32) -> bool {
+        self.is_optional(ordinal) && !self.is_improved_by(ordinal, self.place(ordinal))
+    }
+
+    /// Returns the voter that cannot be scheduled since this blank node has taken its Kubernetes node.
+    pub(crate) fn displaced_voter(&self, ordinal: u32) -> Option<u32> {
+        let place = self.place(ordinal).filter(|_| self.is_optional(ordinal))?;
+        let neighbours = (self.voter_notes()).filter(|it| it.place.as_ref() == Some(place));
+        neighbours
+            .map(|it| it.ordinal)
+            .find(|it| self.is_unschedulable(*it) && !self.is_machine_away(*it))
+    }
+
+    /// Returns why a temporary member keeps voting in place of this vacant ordinal.
+    pub(crate) fn why_vacant(&self, ordinal: u32) -> Option<String> {
+        if !self.has_all_voters()
+            || ordinal >= self.spec.replicas
+            || (self.claim(ordinal)).is_some_and(|it| it.terminating)
+        {
+            return None;
+        }
+        if self.is_misplaced(ordinal) {
+            let (name, node) = (self.spec.pod_name(ordinal), &self.place(ordinal)?.node);
+            return Some(format!(
+                "{name} was scheduled on Kubernetes node {node}, where its vote would weaken the spread"
+            ));
+        }
+        let has_no_room = match self.pod(ordinal) {
+            Some(pod) => {
+                self.is_unschedulable(ordinal) && self.time_since(pod.created) >= NO_ROOM_AFTER
+            }
+            None => self.observed.statefulset.as_ref()?.create_error.is_some(),
+        };
+        has_no_room.then(|| self.wait_for(ordinal).summary)
+    }
+
+    /// Describes the temporary member that stays for lack of room.
+    pub(crate) fn describe_temporary_member(&self) -> Option<String> {
+        let (vacant, temporary) = (self.first_vacancy(), self.voters().next_back()?);
+        Some(format!(
+            "{} stays a voter until there is room for {}: {}",
+            temporary.member.name,
+            self.spec.pod_name(vacant),
+            self.why_vacant(vacant)?
+        ))
+    }
+
+    /// Returns the lowest ordinal without a voter.
+    pub(crate) fn first_vacancy(&self) -> u32 {
+        let is_vacant = |at: &u32| self.voter_notes().all(|it| it.ordinal != *at);
+        (0..self.spec.replicas)
+            .find(is_vacant)
+            .unwrap_or(self.spec.replicas)
+    }
+
+    pub(crate) fn voter_notes(&self) -> impl Iterator<Item = &MemberNote> + Clone {
+        self.notes.members.iter().filter(|note| !note.is_learner)
+    }
+
+    pub(crate) fn place(&self, ordinal: u32) -> Option<&'a Place> {
+        self.seen(ordinal)?.place.as_ref()
+    }
+
+    fn is_optional(&self, ordinal: u32) -> bool {
+        self.has_all_voters()
+            && self.notes.members.iter().all(|it| it.ordinal != ordinal)
+            && self.node(ordinal).is_some_and(|it| it.identity.is_none())
+    }
+
+    /// Tries every choice, which is cheap with at most ten voters. Lower ordinals win a tie. Returns
+    /// `None` if there are too few voters.
+    fn best_voters(&self, newcomer: Option<(u32, Option<&Place>)>) -> Option<(Rank, Vec<u32>)> {
+        let size = self.spec.replicas;
+        let voters = self.voter_notes().map(|it| (it.ordinal, it.place.as_ref()));
+        let all = Vec::from_iter(voters.chain(newcomer));
+        let chosen = |bits: u32| {
+            let numbered = all.iter().enumerate();
+            numbered.filter_map(move |(at, it)| (bits >> at & 1 == 1).then_some(*it))
+        };
+        let rank = |bits| Rank {
+            excess: Domain::ALL.map(|domain| {
+                let counts = self.notes.spread.survived.contains(&domain);
+                let places = chosen(bits).filter_map(|it| it.1.filter(|_| counts));
+                domain.excess(places, size as usize)
+            }),
+            temporary: chosen(bits).filter(|it| it.0 >= size).count(),
+        };
+        let choices = (0..1_u32 << all.len()).filter(|bits| bits.count_ones() == size);
+        let (rank, bits) = choices.map(|bits| (rank(bits), bits)).min()?;
+        Some((rank, chosen(bits).map(|it| it.0).collect()))
+    }
+}

@@ -1,0 +1,193 @@
+//! Tells which Kubernetes nodes are being drained, and which could take the pod of a member.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use k8s_openapi::api::core::v1::{Node, NodeSelectorRequirement, NodeSelectorTerm, Taint};
+use kube::ResourceExt;
+use raftery_plan::Place;
+
+use crate::api::PodSettings;
+use crate::resources::ZONE_LABEL;
+
+const CORDON_TAINT: &str = "node.kubernetes.io/unschedulable";
+/// A cordon, Karpenter since and before 1.0, and the Cluster Autoscaler. Its taint for mere
+/// candidates is `DeletionCandidateOfClusterAutoscaler`.
+const DRAIN_TAINTS: [&str; 4] = [
+    CORDON_TAINT,
+    "karpenter.sh/disrupted",
+    "karpenter.sh/disruption",
+    "ToBeDeletedByClusterAutoscaler",
+];
+/// More than a cluster has voters, so that a zone with a free node always offers one.
+const PLACES_PER_ZONE_MAX: usize = 10;
+
+/// By name.
+pub(super) type Nodes = BTreeMap<String, NodeTraits>;
+
+/// The parts of a Node that decide which pods it takes.
+pub(super) struct NodeTraits {
+    labels: BTreeMap<String, String>,
+    /// Those that keep pods away. Kubernetes also taints nodes that are not ready.
+    taints: Vec<Taint>,
+    is_deleted: bool,
+}
+
+impl NodeTraits {
+    pub(super) fn of(node: &Node) -> Self {
+        let spec = node.spec.clone().unwrap_or_default();
+        let mut taints = spec.taints.unwrap_or_default();
+        taints.retain(|it| it.effect != "PreferNoSchedule");
+        taints.extend((spec.unschedulable == Some(true)).then(|| Taint {
+            key: CORDON_TAINT.to_owned(),
+            effect: "NoSchedule".to_owned(),
+            ..Taint::default()
+        }));
+        Self {
+            labels: node.labels().clone(),
+            taints,
+            is_deleted: node.metadata.deletion_timestamp.is_some(),
+        }
+    }
+
+    pub(super) fn is_draining(&self) -> bool {
+        self.is_deleted || self.drain_taints().next().is_some()
+    }
+
+    fn drain_taints(&self) -> impl Iterator<Item = &Taint> {
+        (self.taints.iter()).filter(|it| DRAIN_TAINTS.contains(&&*it.key))
+    }
+
+    /// Ignores resources, volumes and other pods. Only the scheduler can judge those.
+    fn admits(&self, name: &str, pod: &PodSettings) -> bool {
+        let affinity = pod
+            .affinity
+            .as_ref()
+            .and_then(|it| it.node_affinity.as_ref());
+        let required = affinity.and_then(|it| {
+            it.required_during_scheduling_ignored_during_execution
+                .as_ref()
+        });
+        let matches = |term: &NodeSelectorTerm| {
+            let label = |key: &str| self.labels.get(key).map(String::as_str);
+            (term.match_expressions.iter().flatten()).all(|it| holds(it, label(&it.key)))
+                && (term.match_fields.iter().flatten()).all(|it| holds(it, Some(name)))
+        };
+        !self.is_draining()
+            && self.taints.iter().all(|it| tolerates(pod, it))
+            && (pod.node_selector.iter().flatten())
+                .all(|(key, it)| self.labels.get(key) == Some(it))
+            && required.is_none_or(|it| it.node_selector_terms.iter().any(matches))
+    }
+}
+
+/// Returns the draining nodes that these pods should leave. A successor that tolerates the drain
+/// could land on the same node again and again.
+pub(super) fn nodes_to_leave(nodes: &Nodes, pod: &PodSettings) -> BTreeSet<String> {
+    let draining = nodes.iter().filter(|(_, node)| {
+        node.is_deleted || node.drain_taints().any(|taint| !tolerates(pod, taint))
+    });
+    draining.map(|(name, _)| name.clone()).collect()
+}
+
+pub(super) fn place_of(nodes: &Nodes, name: &str, pod: &PodSettings) -> Option<Place> {
+    let zone = nodes.get(name)?.labels.get(ZONE_LABEL);
+    Some(Place {
+        node: name.to_owned(),
+        zone: zone.filter(|_| spans_zones(pod)).cloned(),
+    })
+}
+
+/// Returns some nodes of each zone that admit these pods.
+pub(super) fn schedulable(nodes: &Nodes, pod: &PodSettings) -> Vec<Place> {
+    let (mut counts, mut places) = (BTreeMap::new(), Vec::new());
+    for (name, node) in nodes {
+        let count = counts.entry(node.labels.get(ZONE_LABEL)).or_insert(0);
+        if *count < PLACES_PER_ZONE_MAX && node.admits(name, pod) {
+            *count += 1;
+            places.extend(place_of(nodes, name, pod));
+        }
+    }
+    places
+}
+
+/// An empty list turns the default spread over zones off.
+fn spans_zones(pod: &PodSettings) -> bool {
+    !(pod.topology_spread_constraints.as_ref()).is_some_and(Vec::is_empty)
+}
+
+fn tolerates(pod: &PodSettings, taint: &Taint) -> bool {
+    pod.tolerations.iter().flatten().any(|it| {
+        let [key, effect, operator, value, tainted] =
+            [&it.key, &it.effect, &it.operator, &it.value, &taint.value]
+                .map(|it| it.as_deref().unwrap_or_default());
+        (key.is_empty() || key == taint.key)
+            && (effect.is_empty() || effect == taint.effect)
+            && (operator == "Exists" || value == tainted)
+    })
+}
+
+fn holds(rule: &NodeSelectorRequirement, value: Option<&str>) -> bool {
+    let values = rule.values.as_deref().unwrap_or_default();
+    let is_listed = values.iter().any(|it| Some(&**it) == value);
+    let numbers = || {
+        Some((
+            value?.parse::<i64>().ok()?,
+            values.first()?.parse::<i64>().ok()?,
+        ))
+    };
+    match &*rule.operator {
+        "In" => is_listed,
+        "NotIn" => !is_listed,
+        "Exists" => value.is_some(),
+        "DoesNotExist" => value.is_none(),
+        "Gt" => numbers().is_some_and(|(own, bound)| own > bound),
+        "Lt" => numbers().is_some_and(|(own, bound)| own < bound),
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, from_value, json};
+
+    use super::*;
+
+    fn tainted(key: &str, effect: &str) -> Value {
+        json!({"spec": {"taints": [{"key": key, "effect": effect, "value": "17"}]}})
+    }
+
+    #[test]
+    fn nodes_are_left_or_offered_by_their_taints_and_labels() {
+        let (plain, tolerant) = (json!({}), json!({"tolerations": [{"operator": "Exists"}]}));
+        let labelled = json!({"metadata": {"labels": {"disks": "2"}}});
+        let requires = |operator: &str| {
+            let term = json!({"matchExpressions": [{"key": "disks", "operator": operator, "values": ["1"]}]});
+            json!({"affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}}})
+        };
+        #[rustfmt::skip]
+        let table = [
+            (json!({"spec": {"unschedulable": true}}), &plain, (1, 0)),
+            (tainted("karpenter.sh/disrupted", "NoSchedule"), &plain, (1, 0)),
+            (tainted("karpenter.sh/disrupted", "NoSchedule"), &tolerant, (0, 0)),
+            (tainted("ToBeDeletedByClusterAutoscaler", "NoSchedule"), &plain, (1, 0)),
+            (tainted("DeletionCandidateOfClusterAutoscaler", "PreferNoSchedule"), &plain, (0, 1)),
+            (json!({"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"}}), &plain, (1, 0)),
+            (tainted("gpu", "NoSchedule"), &plain, (0, 0)),
+            (tainted("gpu", "NoSchedule"), &json!({"tolerations": [{"key": "gpu", "value": "17"}]}), (0, 1)),
+            (labelled.clone(), &json!({"nodeSelector": {"disks": "1"}}), (0, 0)),
+            (labelled.clone(), &requires("In"), (0, 0)),
+            (labelled, &requires("Gt"), (0, 1)),
+        ];
+        for (node, pod, expected) in table {
+            let traits = NodeTraits::of(&from_value(node.clone()).unwrap());
+            let nodes = Nodes::from([("a".to_owned(), traits)]);
+            let settings = from_value(pod.clone()).unwrap();
+            let left = nodes_to_leave(&nodes, &settings).len();
+            assert_eq!(
+                (left, schedulable(&nodes, &settings).len()),
+                expected,
+                "{node} {pod}"
+            );
+        }
+    }
+}
