@@ -30,6 +30,20 @@ pub fn largest_quota(volume_bytes: u64) -> u64 {
     (volume_bytes - volume_bytes / 16).saturating_sub(SEGMENTS_BESIDE_DATA * segment_bytes) / 2
 }
 
+/// Returns the smallest volume that holds this much data, in whole MiB.
+pub fn volume_for(data_bytes: u64) -> u64 {
+    let (mut low, mut high) = (2 * SEGMENTS_PER_VOLUME, u64::MAX / MIB);
+    while low < high {
+        let middle = low.midpoint(high);
+        if largest_quota(middle * MIB) < data_bytes {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    low * MIB
+}
+
 impl ClusterView<'_> {
     /// Returns whether the plan depends on [`crate::Observed::live_bytes`].
     pub fn wants_live_bytes(&self) -> bool {

@@ -33,11 +33,13 @@ mod replace;
 pub mod restore;
 mod restore_state;
 mod rollout;
+mod shortage;
 mod size;
 mod slot;
 mod spec;
 mod step;
 mod stop;
+mod supply;
 mod survivors;
 pub mod takeover;
 mod template;
@@ -49,7 +51,7 @@ mod volumes;
 pub use clients::{Refusal, format_bytes};
 pub use decision::Obstacle;
 pub use fence::{Fence, PendingRecovery};
-pub use growth::{SEGMENTS_PER_VOLUME, largest_quota};
+pub use growth::{SEGMENTS_PER_VOLUME, largest_quota, volume_for};
 pub use ids::{ClusterId, Incarnation, Lineage, MemberId, ParseIdError};
 pub use notes::{
     Audition, FailedRollout, Grown, HandledRequests, MemberNote, Notes, Quarantine, RolloutSlot,
@@ -61,8 +63,10 @@ pub use observed::{
     ObjectVersion, Observed, Ordinal, Pod, Role, Shedding, Space, StatefulSet, WaitingFor,
 };
 pub use plan::{Plan, PlanState, Workload, plan};
+pub use shortage::Shortage;
 pub use spec::{FailSlow, Growth, RecoverRequest, Spec, TransferRequest};
 pub use step::{Grace, Step};
+pub use supply::{Expansion, Pool, QuotaLimit, QuotaResource, Supply};
 pub use survivors::LostQuorum;
 pub use veto::FailSlowVeto;
 pub use view::{ClusterView, Leader, PlacedMember};

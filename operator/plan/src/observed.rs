@@ -12,6 +12,7 @@ use raftery_behaviour::{Score, Scoring};
 use crate::fence::Fence;
 use crate::ids::{ClusterId, Incarnation, Lineage, MemberId};
 use crate::restore_state::Seen;
+use crate::supply::Supply;
 
 /// The Kubernetes objects of a cluster, and what its nodes report.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -32,6 +33,8 @@ pub struct Observed {
     /// The leader's data without its history, if the members compact at the quota. Without it, the
     /// history also makes volumes grow.
     pub live_bytes: Option<u64>,
+    /// The limits on new and larger volumes.
+    pub supply: Supply,
     /// The traces and conditions of a restore in place.
     pub restore: Seen,
     /// Every ordinal that has a pod or a volume claim.

@@ -9,6 +9,6 @@ mod model;
 mod takeover;
 mod walk;
 
-pub use model::{BROKEN_RULE, Claim, Flaw, GIB, Model, Power};
+pub use model::{BROKEN_RULE, Claim, Flaw, GIB, Model, Power, Scarcity};
 pub use takeover::walk_takeover;
 pub use walk::{Counts, walk};

@@ -9,6 +9,7 @@ mod quarantines;
 mod raft;
 mod restores;
 mod rules;
+mod scarcity;
 mod slots;
 mod storage;
 mod writes;
@@ -29,6 +30,7 @@ pub(crate) use kubernetes::{BAD_TEMPLATES, MISSING_CLASS};
 use raft::Raft;
 use restores::Restores;
 pub use rules::BROKEN_RULE;
+pub use scarcity::Scarcity;
 pub use storage::GIB;
 use storage::Storage;
 
@@ -52,6 +54,7 @@ pub struct Model {
     pub raft: Raft,
     pub restores: Restores,
     pub storage: Storage,
+    pub scarcity: Scarcity,
     /// How long a new pod takes until its container runs.
     pub pull_time: Duration,
     /// How long a node reads its disk before it responds.
@@ -214,6 +217,7 @@ impl Model {
             raft: Raft::default(),
             restores: Restores::default(),
             storage: Storage::default(),
+            scarcity: Scarcity::default(),
             pull_time: Duration::from_secs(1),
             start_time: Duration::from_secs(1),
             refuses_operator: false,

@@ -129,7 +129,7 @@ impl Model {
         let Some(set) = self
             .statefulset
             .as_ref()
-            .filter(|_| !self.pods.contains_key(&ordinal))
+            .filter(|_| !self.pods.contains_key(&ordinal) && self.admits_claim(ordinal))
         else {
             return;
         };
@@ -161,7 +161,7 @@ impl Model {
             copy: None,
             resized: self.now,
         });
-        if set.seen_template == "forbidden" {
+        if set.seen_template == "forbidden" || !self.admits_pod() {
             return;
         }
         self.pods.entry(ordinal).or_insert_with(|| Pod {
@@ -206,6 +206,7 @@ impl Model {
             is_free && machine.power == Power::Up && !machine.cordoned
         };
         let machine = (0..self.machines.len()).find(fits);
+        let machine = machine.filter(|_| self.provide_volume(ordinal));
         if let (Some(_), Some(pod), Some(claim)) = (
             machine,
             self.pods.get_mut(&ordinal),

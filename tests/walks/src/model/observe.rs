@@ -22,8 +22,9 @@ impl Model {
                 replicas: set.replicas,
                 template: set.template.clone(),
                 is_settled: set.seen_template == set.template && set.seen_fenced == set.is_fenced,
-                create_error: (set.seen_template == "forbidden")
-                    .then(|| "exceeded quota".to_owned()),
+                create_error: (set.seen_template == "forbidden"
+                    || self.exceeds_quota(set.replicas))
+                .then(|| "exceeded quota".to_owned()),
                 claims: if set.class == self.spec.storage_class
                     && set.claim_bytes == self.new_claim_bytes()
                 {
@@ -39,6 +40,7 @@ impl Model {
             images: self.images(),
             restore: self.observe_restore(),
             live_bytes: Some(self.storage.live_bytes),
+            supply: self.observe_supply(),
             ordinals: (0..10)
                 .filter(exists)
                 .map(|ordinal| (ordinal, self.observe_ordinal(ordinal, &members)))

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use raftery_plan::{ClusterView, Disk, Growth, Plan, Space, largest_quota};
+use raftery_plan::{ClusterView, Disk, Growth, Plan, QuotaResource, Space, largest_quota};
 
 use super::{BAD_TEMPLATES, Model, NEW_IMAGES};
 
@@ -73,10 +73,17 @@ impl Model {
     /// Only a bound claim can be resized, and only to more than it has.
     pub(super) fn resize_claims(&mut self, plan: &Plan) {
         let bytes = plan.notes.grown.requested_bytes.unwrap_or(SIZE_BYTES);
-        for claim in self.claims.values_mut() {
-            let size = &mut claim.object.size;
-            let is_smaller = size.capacity_bytes.is_some_and(|it| it < bytes);
-            if is_smaller && size.requested_bytes != bytes && !size.is_fixed {
+        for ordinal in 0..10 {
+            let is_due = self.claims.get(&ordinal).is_some_and(|claim| {
+                let (size, class) = (claim.object.size, claim.object.class.as_deref());
+                let more = bytes.saturating_sub(size.requested_bytes);
+                size.capacity_bytes.is_some_and(|it| it < bytes)
+                    && size.requested_bytes != bytes
+                    && !size.is_fixed
+                    && self.admits(QuotaResource::Storage, class, more)
+            });
+            if is_due && let Some(claim) = self.claims.get_mut(&ordinal) {
+                let size = &mut claim.object.size;
                 (size.requested_bytes, claim.resized) = (bytes, self.now);
                 claim.object.version.resource_version = self.rng.u32(..).to_string();
             }
@@ -87,7 +94,10 @@ impl Model {
         let storage = &mut self.storage;
         for claim in self.claims.values_mut().filter(|it| it.machine.is_some()) {
             let size = &mut claim.object.size;
-            size.is_fixed = storage.is_fixed;
+            let retired = &self.scarcity.retired_classes;
+            size.is_fixed = storage.is_fixed
+                || self.scarcity.pool.is_some()
+                || claim.object.class.iter().any(|it| retired.contains(it));
             if size.capacity_bytes.is_none() || claim.resized + storage.expansion_time <= self.now {
                 size.capacity_bytes = Some(size.requested_bytes);
             }
