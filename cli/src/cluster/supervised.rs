@@ -195,6 +195,7 @@ fn runbook(condition: &Condition) -> Option<&'static str> {
         "Stalled" => Some("RafteryStalled"),
         "Writable" => Some("RafteryNotWritable"),
         "StorageFits" => Some("RafteryStorageCannotGrow"),
+        _ if matches!(&*condition.reason, "SharedNode" | "SharedZone") => Some("RafteryPoorSpread"),
         "LedgerExported" => Some("RafteryLedgerNotExported"),
         _ => None,
     }

@@ -27,6 +27,35 @@ fn value<T: Serialize>(object: &T) -> Value {
 }
 
 #[test]
+fn steering_keeps_required_rules_and_leaves_no_trace() {
+    let required = "requiredDuringSchedulingIgnoredDuringExecution";
+    let apart = json!({"podAntiAffinity": {required: [{"topologyKey": "rack"}]}});
+    let template = template(json!({"podTemplate": {"spec": {"affinity": apart}}}));
+    let plain = statefulset(&desired(), &template, 3, None);
+    let (mut steered, mut set) = (desired(), plain.clone());
+    steered.steering = Some(raftery_plan::Steering {
+        staying: vec![0, 2],
+        on_full_nodes: vec![2],
+        full_zones: vec!["a".to_owned()],
+    });
+    for _ in 0..2 {
+        super::steering::steer_pods(&steered, &template, &mut set);
+        let rules = &value(&set.spec.template)["spec"]["affinity"];
+        assert_eq!(
+            rules["podAntiAffinity"][required],
+            apart["podAntiAffinity"][required]
+        );
+        let count = |text| rules.to_string().matches(text).count();
+        assert_eq!(
+            [required, "demo-0", "demo-2", "NotIn"].map(count),
+            [1, 2, 3, 1]
+        );
+    }
+    super::steering::steer_pods(&desired(), &template, &mut set);
+    assert_eq!(set, plain);
+}
+
+#[test]
 fn the_statefulset_leaves_pods_and_data_to_the_operator() {
     let set = set_with(json!({}));
     let spec = &set["spec"];

@@ -237,11 +237,37 @@ fn members_are_spread_if_any_node_may_fail() {
         }
         let voters: Vec<_> = members.iter().take(nodes.len()).collect();
         assert_eq!(
-            members_spread::condition(&voters).is_true,
+            members_spread::condition(&voters, &Model::new(3).spec).is_true,
             expected,
             "{nodes}"
         );
     }
+}
+
+#[test]
+fn a_shared_zone_is_reported_once_a_third_zone_exists() {
+    let mut model = Model::new(3);
+    model.machines.truncate(2);
+    model.topology.get_or_insert_default().zones = 3;
+    model.run(200);
+    let before = status_of(&model);
+    assert!(before.condition("ZonesSpread").is_none());
+    model.add_machines(1);
+    let shared = status_of(&model);
+    let [event] = &events::of_status(&before, &shared)[..] else {
+        panic!("not one event");
+    };
+    assert_eq!(event.reason, "SharedZone");
+    assert!(
+        event
+            .note
+            .as_ref()
+            .unwrap()
+            .contains("`kubectl raftery replace demo-2 -n default`")
+    );
+    model.spec.replace = model.member_at(2);
+    model.run(200);
+    assert_eq!(reason(&status_of(&model), "ZonesSpread").0, "True");
 }
 
 #[test]
@@ -253,7 +279,7 @@ fn a_member_that_is_down_ends_the_spread_of_three_but_not_of_five() {
     members[0].ready = false;
     let is_spread = |size| {
         let voters: Vec<_> = members.iter().take(size).collect();
-        members_spread::condition(&voters).is_true
+        members_spread::condition(&voters, &Model::new(3).spec).is_true
     };
     assert_eq!([is_spread(3), is_spread(5)], [Some(false), Some(true)]);
 }

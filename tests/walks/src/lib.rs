@@ -9,6 +9,6 @@ mod model;
 mod takeover;
 mod walk;
 
-pub use model::{BROKEN_RULE, Claim, Flaw, GIB, Model, Power, Scarcity};
+pub use model::{BROKEN_RULE, Claim, Flaw, GIB, Model, Power, Scarcity, Topology};
 pub use takeover::walk_takeover;
-pub use walk::{Counts, walk};
+pub use walk::{Counts, ZONED_SEEDS, walk};

@@ -10,6 +10,7 @@ mod raft;
 mod restores;
 mod rules;
 mod scarcity;
+mod scheduler;
 mod slots;
 mod storage;
 mod writes;
@@ -21,7 +22,7 @@ use jiff::Timestamp;
 use raftery_behaviour::Scoring;
 use raftery_plan::{
     Blocker, ClusterId, Comparison, FailSlow, FailSlowVeto, Fence, Import, Incarnation, Lineage,
-    MemberId, Notes, Plan, PlanState, Spec,
+    MemberId, Notes, Plan, PlanState, Spec, Steering,
 };
 
 use copies::Copy;
@@ -31,6 +32,7 @@ use raft::Raft;
 use restores::Restores;
 pub use rules::BROKEN_RULE;
 pub use scarcity::Scarcity;
+pub use scheduler::Topology;
 pub use storage::GIB;
 use storage::Storage;
 
@@ -43,7 +45,7 @@ pub struct Model {
     pub spec: Spec,
     pub notes: Notes,
     pub blocker: Option<Blocker>,
-    /// Each machine has room for one pod of the cluster.
+    pub topology: Option<Topology>,
     pub machines: Vec<Machine>,
     pub statefulset: Option<StatefulSet>,
     pub min_available: u32,
@@ -106,6 +108,9 @@ pub struct StatefulSet {
     /// Whether its pods keep clients out, and what its controller has seen of that.
     is_fenced: bool,
     seen_fenced: bool,
+    /// Its scheduling preferences, and those that its controller has seen.
+    steering: Option<Steering>,
+    seen_steering: Option<Steering>,
     /// The storage class in its claim template, which never changes.
     class: Option<String>,
     /// The size in its claim template.
@@ -119,6 +124,7 @@ pub struct Pod {
     /// What the API server has. It is not updated while the machine is down.
     pub object: raftery_plan::Pod,
     pub machine: Option<usize>,
+    steering: Option<Steering>,
     /// The process hangs until it is restarted.
     pub frozen: bool,
     /// The members with which the process compares its data, and its result.
@@ -208,6 +214,7 @@ impl Model {
             spec,
             notes: Notes::default(),
             blocker: None,
+            topology: None,
             machines: Vec::new(),
             statefulset: None,
             min_available: 0,
@@ -386,8 +393,10 @@ impl Model {
 
     fn is_cordoned(&self, ordinal: u32) -> bool {
         let index = self.claims.get(&ordinal).and_then(|claim| claim.machine);
-        let machine = index.map(|index| &self.machines[index]);
-        machine.is_some_and(|it| it.cordoned && it.power != Power::Deleted)
+        let mut machines = self.machines.iter().enumerate().filter(|(at, it)| {
+            index.is_some_and(|home| self.can_attach(home, *at)) && it.power != Power::Deleted
+        });
+        machines.clone().next().is_some() && machines.all(|(_, it)| it.cordoned)
     }
 
     fn flaw(&self, ordinal: u32) -> Option<Flaw> {

@@ -9,6 +9,7 @@ mod faults;
 mod fleet;
 mod people;
 mod restorer;
+mod spread;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -20,6 +21,7 @@ use divergence::Divergence;
 use fleet::Fleet;
 use people::Person;
 use restorer::Restorer;
+pub use spread::ZONED_SEEDS;
 
 const STEPS_WITH_FAULTS: u32 = 500;
 /// The cluster must come to rest within this many steps.
@@ -61,6 +63,12 @@ pub fn walk(seed: u64, trace: bool, counts: &mut Counts) {
         lost_machines: Vec::new(),
         backup: None,
     };
+    if seed >= ZONED_SEEDS {
+        walk.draw_topology();
+        if seed.is_multiple_of(2) {
+            return walk.maintain_machines();
+        }
+    }
     for _ in 0..STEPS_WITH_FAULTS {
         if walk.rng.u8(..rarity) == 0 {
             walk.disturb();
@@ -224,6 +232,7 @@ impl Walk<'_> {
             {
                 observed.restore.fenced_pods.insert(ordinal);
             }
+            seen.place = pods.and_then(|cached| cached.place.clone());
             (seen.pod, seen.claim) = (pod, claims.and_then(|cached| cached.claim.clone()));
             if seen.pod.is_some() || seen.claim.is_some() {
                 observed.ordinals.insert(ordinal, seen);
@@ -240,8 +249,11 @@ impl Walk<'_> {
             let plan = self.model.turn();
             self.record(&plan);
             if plan.state == PlanState::Steady && !self.model.is_restoring() {
+                let lacks_room = plan.summary.contains("stays a voter until there is room");
+                let mut ordinals = 0..self.model.spec.replicas;
                 self.model.require(
-                    matches_spec,
+                    matches_spec
+                        && (lacks_room || ordinals.all(|it| self.model.member_at(it).is_some())),
                     "a cluster is only reported as up to date if it is",
                 );
                 return self.count(rule);
@@ -261,12 +273,17 @@ impl Walk<'_> {
     fn matches_spec(&self) -> bool {
         let model = &self.model;
         model.raft.members.len() == model.spec.replicas as usize
-            && (0..model.spec.replicas).all(|ordinal| {
-                model.member_at(ordinal).is_some_and(|id| model.is_live(id))
-                    && model.pods[&ordinal].object.template == model.spec.template
-                    && (model.spec.storage_class.is_none()
-                        || model.claims[&ordinal].object.class == model.spec.storage_class)
-            })
+            && model
+                .raft
+                .members
+                .values()
+                .map(|it| it.ordinal)
+                .all(|ordinal| {
+                    model.member_at(ordinal).is_some_and(|id| model.is_live(id))
+                        && model.pods[&ordinal].object.template == model.spec.template
+                        && (model.spec.storage_class.is_none()
+                            || model.claims[&ordinal].object.class == model.spec.storage_class)
+                })
     }
 
     fn record(&mut self, plan: &Plan) {

@@ -3,7 +3,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use raftery_walks::{Counts, walk};
+use raftery_walks::{Counts, ZONED_SEEDS, walk};
 
 /// Walks that never get to one of these would prove little.
 const EXPECTED: &str = "StartReplacement CancelReplacement Swap Remove Transfer DeclineTransfer Configure \
@@ -23,26 +23,41 @@ fn variable(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
-#[test]
-fn random_walks_break_no_rule() {
-    let mut counts = Counts::new();
-    if let Some(seed) = variable("SEED") {
-        return walk(seed, true, &mut counts);
-    }
-    let steps = variable("RAFTERY_WALK_STEPS").unwrap_or(1_000_000);
-    let (mut walks, mut failed) = (0, Vec::new());
+/// Runs the seeds after `first`. Returns what happened, and the number of walks.
+fn run_walks(first: u64, steps: u64, expected: &str) -> (Counts, u64) {
+    let steps = variable("RAFTERY_WALK_STEPS").unwrap_or(steps);
+    let (mut counts, mut seed, mut failed) = (Counts::new(), first, Vec::new());
     while counts.get("steps") < Some(&steps) && failed.len() < 20 {
-        walks += 1;
-        if catch_unwind(AssertUnwindSafe(|| walk(walks, false, &mut counts))).is_err() {
-            println!("SEED={walks} failed");
-            failed.push(walks);
+        seed += 1;
+        if catch_unwind(AssertUnwindSafe(|| walk(seed, false, &mut counts))).is_err() {
+            println!("SEED={seed} failed");
+            failed.push(seed);
         }
     }
     assert!(failed.is_empty(), "these seeds failed: {failed:?}");
     println!("{counts:#?}");
-    for what in EXPECTED.split_whitespace() {
+    for what in expected.split_whitespace() {
         assert!(counts.get(what) > Some(&20), "{what} is too rare");
     }
+    (counts, seed - first)
+}
+
+#[test]
+fn walks_in_zones_keep_the_spread() {
+    let expected = "Maintained Rebalanced TemporaryMemberStays LeavesCordon";
+    let (counts, walks) = run_walks(ZONED_SEEDS, 250_000, expected);
+    println!(
+        "figure: planner in zones: {} steps in {walks} walks",
+        counts["steps"]
+    );
+}
+
+#[test]
+fn random_walks_break_no_rule() {
+    if let Some(seed) = variable("SEED") {
+        return walk(seed, true, &mut Counts::new());
+    }
+    let (counts, walks) = run_walks(0, 1_000_000, EXPECTED);
     let healed = counts["the spec is reached"];
     assert!(
         healed > walks * 3 / 4,

@@ -1,15 +1,55 @@
-//! `spec.healing.leaveCordonedNodes`: all machines are drained, although each volume is bound to one.
+//! All machines are drained or replaced, although each volume is bound to one.
 
 use std::time::Instant;
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use raftery_e2e::kube::RaftCluster;
 use raftery_e2e::machines;
 use raftery_e2e::outcome::Outcome;
+use raftery_e2e::undo::Undo;
 use serde_json::json;
 
 use crate::REPLACED_LIMIT;
 use crate::clusters::{self, wait_for_count};
 use crate::watched::Watched;
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "replaces each Kubernetes node: CASE=drains make soak"]
+async fn each_machine_is_replaced_and_then_one_fails() -> Outcome {
+    let sandbox = crate::sandbox("e2e-renew").await?;
+    let spec = json!({ "healing": { "unresponsiveAfter": "20s", "nodeLostAfter": "60s", "maxReplacementsPerHour": 10 } });
+    let demo = clusters::create(&sandbox.kube, "demo", &spec).await?;
+    let watched = Watched::start(&demo).await?;
+    for ordinal in 0..3 {
+        let old = demo.member_id(ordinal).await?;
+        let loss = machines::destroy(&demo.machine(ordinal).await?)?;
+        // One of the new machines comes only after the healing.
+        if ordinal == 1 {
+            clusters::wait_for_replacement(&demo, ordinal, &old).await?;
+        }
+        loss.undo()?;
+        clusters::wait_for_replacement(&demo, ordinal, &old).await?;
+        wait_for_one_voter_per_machine(&demo).await?;
+    }
+    let outage = machines::power_off(&demo.machine(demo.leader(REPLACED_LIMIT).await?).await?)?;
+    watched.wait_for_put().await?;
+    outage.undo()?;
+    demo.settled(REPLACED_LIMIT).await?;
+    let seen = watched.finish_within(3 + 3..=3 + 4 * 2).await?;
+    println!(
+        "figure: three new machines took {} member IDs",
+        seen.history.members().len() - 3
+    );
+    Ok(())
+}
+
+async fn wait_for_one_voter_per_machine(demo: &RaftCluster) -> anyhow::Result<()> {
+    demo.wait_until("the voters are spread", REPLACED_LIMIT, |status| {
+        status.is_settled(3) && status.has("MembersSpread", "True")
+    })
+    .await?;
+    demo.settled(REPLACED_LIMIT).await.map(drop)
+}
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "moves each member at least once: CASE=drains make soak"]
@@ -40,6 +80,8 @@ async fn each_machine_is_drained_without_a_person() -> Outcome {
     let seen = watched.finish_within(3 + 3..=3 + 3 * 3 * 2).await?;
     assert_eq!(seen.history.voters_min(), 3);
     wait_for_count::<PersistentVolumeClaim>(&sandbox.kube, 3).await?;
+    away.map(Undo::undo).transpose()?;
+    wait_for_one_voter_per_machine(&demo).await?;
     println!(
         "figure: three drains took {times:.0?} and {} member IDs; the writer's longest pause was {:.2?}",
         seen.history.members().len() - 3,

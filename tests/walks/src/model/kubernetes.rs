@@ -105,6 +105,7 @@ impl Model {
         }
         if let Some(set) = self.statefulset.as_mut().filter(|_| self.rng.bool()) {
             set.seen_template.clone_from(&set.template);
+            set.seen_steering.clone_from(&set.steering);
             set.seen_fenced = set.is_fenced;
         }
     }
@@ -176,6 +177,7 @@ impl Model {
                 last_exit: None,
             },
             machine: None,
+            steering: set.seen_steering.clone(),
             frozen: false,
             comparison: None,
             label: None,
@@ -205,7 +207,10 @@ impl Model {
             };
             is_free && machine.power == Power::Up && !machine.cordoned
         };
-        let machine = (0..self.machines.len()).find(fits);
+        let machine = match self.topology {
+            Some(_) => self.choose_machine(ordinal),
+            None => (0..self.machines.len()).find(fits),
+        };
         let machine = machine.filter(|_| self.provide_volume(ordinal));
         if let (Some(_), Some(pod), Some(claim)) = (
             machine,

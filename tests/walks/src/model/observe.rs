@@ -17,11 +17,17 @@ impl Model {
         Observed {
             blocker: self.blocker.clone(),
             has_bad_secret: false,
+            schedulable: (0..self.machines.len())
+                .filter(|it| self.topology.is_some() && self.is_schedulable(*it))
+                .map(|it| self.place(it))
+                .collect(),
             fence: self.fence.clone(),
             statefulset: self.statefulset.as_ref().map(|set| StatefulSet {
                 replicas: set.replicas,
                 template: set.template.clone(),
-                is_settled: set.seen_template == set.template && set.seen_fenced == set.is_fenced,
+                is_settled: (self.topology.is_none() || set.seen_steering == set.steering)
+                    && set.seen_template == set.template
+                    && set.seen_fenced == set.is_fenced,
                 create_error: (set.seen_template == "forbidden"
                     || self.exceeds_quota(set.replicas))
                 .then(|| "exceeded quota".to_owned()),
@@ -75,6 +81,9 @@ impl Model {
         });
         Ordinal {
             pod: pod.map(|pod| pod.object.clone()),
+            place: (pod.and_then(|pod| pod.machine))
+                .filter(|it| self.topology.is_some() && self.machines[*it].power != Power::Deleted)
+                .map(|it| self.place(it)),
             claim: claim.map(|claim| claim.object.clone()),
             machine,
             is_cordoned: self.is_cordoned(ordinal),

@@ -21,10 +21,17 @@ impl Model {
             is_fenced: false,
             seen_fenced: plan.notes.restore.as_ref().is_some_and(Note::is_fenced),
             class: self.spec.storage_class.clone(),
+            steering: None,
+            seen_steering: None,
             claim_bytes,
             created: self.now,
             uid: self.rng.u64(..),
         });
+        set.steering.clone_from(&plan.notes.spread.steering);
+        // The controller sees a new size together with the preferences of the same write.
+        if set.replicas != workload.replicas {
+            set.seen_steering.clone_from(&set.steering);
+        }
         if (set.replicas, &set.template, self.min_available)
             != (
                 workload.replicas,

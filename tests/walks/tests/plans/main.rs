@@ -21,6 +21,7 @@ mod rollout;
 mod scaling;
 mod slots;
 mod slow;
+mod spread;
 mod takeover;
 mod users;
 mod volumes;
