@@ -24,7 +24,8 @@ pub enum Domain {
 }
 
 impl Domain {
-    pub(crate) const ALL: [Self; 2] = [Self::Node, Self::Zone];
+    /// Both kinds, the smaller one first.
+    pub const ALL: [Self; 2] = [Self::Node, Self::Zone];
 
     /// Returns the name of the domain that contains a place.
     pub fn of(self, place: &Place) -> Option<&str> {
