@@ -9,6 +9,6 @@ mod model;
 mod takeover;
 mod walk;
 
-pub use model::{BROKEN_RULE, Claim, Flaw, GIB, Model, Power, Scarcity};
+pub use model::{BROKEN_RULE, Claim, Driver, Flaw, GIB, Model, Power, Scarcity};
 pub use takeover::walk_takeover;
-pub use walk::{Counts, walk};
+pub use walk::{Counts, FIRST_SCARCE_SEED, walk};

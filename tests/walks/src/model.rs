@@ -1,6 +1,7 @@
 //! The state of the model, and the faults that tests can cause.
 
 mod copies;
+mod expansions;
 mod images;
 mod kubernetes;
 mod lineages;
@@ -25,6 +26,7 @@ use raftery_plan::{
 };
 
 use copies::Copy;
+pub use expansions::Driver;
 pub(crate) use images::NEW_IMAGES;
 pub(crate) use kubernetes::{BAD_TEMPLATES, MISSING_CLASS};
 use raft::Raft;

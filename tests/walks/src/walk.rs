@@ -9,6 +9,7 @@ mod faults;
 mod fleet;
 mod people;
 mod restorer;
+mod scarce;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -20,6 +21,7 @@ use divergence::Divergence;
 use fleet::Fleet;
 use people::Person;
 use restorer::Restorer;
+pub use scarce::FIRST_SCARCE_SEED;
 
 const STEPS_WITH_FAULTS: u32 = 500;
 /// The cluster must come to rest within this many steps.
@@ -61,6 +63,9 @@ pub fn walk(seed: u64, trace: bool, counts: &mut Counts) {
         lost_machines: Vec::new(),
         backup: None,
     };
+    if seed >= FIRST_SCARCE_SEED {
+        return walk.run_with_scarce_storage();
+    }
     for _ in 0..STEPS_WITH_FAULTS {
         if walk.rng.u8(..rarity) == 0 {
             walk.disturb();

@@ -3,7 +3,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use raftery_walks::{Counts, walk};
+use raftery_walks::{Counts, FIRST_SCARCE_SEED, walk};
 
 /// Walks that never get to one of these would prove little.
 const EXPECTED: &str = "StartReplacement CancelReplacement Swap Remove Transfer DeclineTransfer Configure \
@@ -52,6 +52,28 @@ fn random_walks_break_no_rule() {
         "figure: planner: {} steps in {walks} walks, of which {healed} can and do reach the spec",
         counts["steps"]
     );
+}
+
+#[test]
+fn walks_with_scarce_storage_break_no_rule() {
+    let mut counts = Counts::new();
+    let steps = variable("RAFTERY_WALK_STEPS").unwrap_or(100_000);
+    let mut seed = FIRST_SCARCE_SEED;
+    while counts.get("steps") < Some(&steps) {
+        let result = catch_unwind(AssertUnwindSafe(|| walk(seed, false, &mut counts)));
+        assert!(result.is_ok(), "SEED={seed} failed");
+        seed += 1;
+    }
+    println!("{counts:#?}");
+    for what in [
+        "VolumesGrown",
+        "ResourceQuotaReached",
+        "GrowthStuck",
+        "a refused claim falls back to a size that fits",
+        "a shortage is reported",
+    ] {
+        assert!(counts.get(what) > Some(&10), "{what} is too rare");
+    }
 }
 
 #[test]

@@ -70,6 +70,7 @@ impl Model {
 
     pub(crate) fn lose_status(&mut self) {
         (self.notes, self.restores.lineage) = (raftery_plan::Notes::default(), None);
+        self.storage.restarts.clear();
         self.known_quarantines.clear();
     }
 

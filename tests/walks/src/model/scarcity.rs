@@ -95,11 +95,25 @@ impl Model {
             limits: resources.iter().filter_map(|it| self.limit(*it)).collect(),
             is_contended: false,
             refusals: (refused.map(|(at, _)| (*at, "ResourceExhausted".to_owned()))).collect(),
-            expansions: BTreeMap::new(),
+            expansions: self.observe_expansions(),
         }
     }
 
-    pub(super) fn new_class(&self) -> &str {
+    /// Checks the expansion of a claim to this size.
+    pub(super) fn check_spare_volume(&self, bytes: u64) {
+        let Scarcity {
+            storage_bytes,
+            neighbour_bytes,
+            ..
+        } = self.scarcity;
+        let members = u64::from(self.spec.replicas) * bytes + neighbour_bytes;
+        self.require(
+            storage_bytes.is_none_or(|hard| members + bytes.max(neighbour_bytes) <= hard),
+            "growth never blocks a replacement",
+        );
+    }
+
+    fn new_class(&self) -> &str {
         self.spec.storage_class.as_deref().unwrap_or("standard")
     }
 

@@ -24,7 +24,9 @@ impl Model {
             self.require(plan.notes.holds_slot(), "a rollout takes its slot first");
         }
         self.require(
-            plan.notes.holds_slot() || !matches!(plan.step, Some(Step::EvictPod { .. })),
+            plan.notes.holds_slot()
+                || !matches!(plan.step, Some(Step::EvictPod { .. }))
+                || self.restart_for_expansion(plan).is_some(),
             "no voter is restarted without a slot",
         );
         let is_bad = BAD_TEMPLATES.contains(&&**wanted) && plan.notes.failed_rollout.is_some();

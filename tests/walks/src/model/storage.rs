@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use raftery_plan::{ClusterView, Disk, Growth, Plan, QuotaResource, Space, largest_quota};
 
-use super::{BAD_TEMPLATES, Model, NEW_IMAGES};
+use super::{BAD_TEMPLATES, Driver, Model, NEW_IMAGES};
 
 pub const GIB: u64 = 1 << 30;
 /// `spec.storage.size`, which is applied again and again.
@@ -19,6 +19,9 @@ pub struct Storage {
     /// The storage classes allow no expansion.
     pub is_fixed: bool,
     pub expansion_time: Duration,
+    pub driver: Driver,
+    /// The pod that was evicted for an expansion, by claim and size, since the status was last lost.
+    pub(super) restarts: BTreeMap<(String, u64), String>,
     /// The quota for the template of the spec.
     pub quota_bytes: u64,
     quotas: BTreeMap<String, u64>,
@@ -31,6 +34,8 @@ impl Default for Storage {
             has_history: false,
             is_fixed: false,
             expansion_time: Duration::from_secs(30),
+            driver: Driver::Online,
+            restarts: BTreeMap::new(),
             quota_bytes: 2 * GIB,
             quotas: BTreeMap::new(),
         }
@@ -82,6 +87,9 @@ impl Model {
                     && !size.is_fixed
                     && self.admits(QuotaResource::Storage, class, more)
             });
+            if is_due && bytes > SIZE_BYTES {
+                self.check_spare_volume(bytes);
+            }
             if is_due && let Some(claim) = self.claims.get_mut(&ordinal) {
                 let size = &mut claim.object.size;
                 (size.requested_bytes, claim.resized) = (bytes, self.now);
@@ -92,13 +100,26 @@ impl Model {
 
     pub(super) fn run_storage(&mut self) {
         let storage = &mut self.storage;
-        for claim in self.claims.values_mut().filter(|it| it.machine.is_some()) {
+        for (ordinal, claim) in self
+            .claims
+            .iter_mut()
+            .filter(|(_, it)| it.machine.is_some())
+        {
             let size = &mut claim.object.size;
             let retired = &self.scarcity.retired_classes;
             size.is_fixed = storage.is_fixed
                 || self.scarcity.pool.is_some()
                 || claim.object.class.iter().any(|it| retired.contains(it));
-            if size.capacity_bytes.is_none() || claim.resized + storage.expansion_time <= self.now {
+            let due = claim.resized + storage.expansion_time;
+            let is_done = match storage.driver {
+                Driver::Online => due <= self.now,
+                Driver::AtStart => self
+                    .pods
+                    .get(ordinal)
+                    .is_some_and(|it| it.object.created > due),
+                Driver::NeverFinishes => false,
+            };
+            if size.capacity_bytes.is_none() || is_done {
                 size.capacity_bytes = Some(size.requested_bytes);
             }
         }
@@ -177,9 +198,11 @@ impl Model {
             "the size in the spec shrinks nothing",
         );
         let before = known.requested_bytes.unwrap_or(SIZE_BYTES);
+        let is_limited = self.scarcity.storage_bytes.is_some();
+        let step = if is_limited { before / 4 } else { before };
         self.require(
             (next.requested_bytes)
-                .is_none_or(|it| it == before || it >= growth.max_bytes.min(2 * before)),
+                .is_none_or(|it| it == before || it >= growth.max_bytes.min(before + step)),
             "volumes grow in large steps",
         );
     }

@@ -61,6 +61,9 @@ impl Model {
         if self.accepts(plan, step) {
             self.check_write(plan, step);
             self.write(step);
+            if let Some(ordinal) = self.restart_for_expansion(plan) {
+                self.count_restart(ordinal);
+            }
             self.run_raft();
         }
     }

@@ -86,7 +86,7 @@ impl Walk<'_> {
         }
     }
 
-    fn run_until(&mut self, rule: &str, holds: impl Fn(&Model) -> bool) {
+    pub(super) fn run_until(&mut self, rule: &str, holds: impl Fn(&Model) -> bool) {
         self.log(format_args!("until {rule}"));
         for _ in 0..super::STEPS_TO_SETTLE {
             if holds(&self.model) {
