@@ -169,6 +169,14 @@ fn of_growth(previous: &RaftClusterStatus, next: &RaftClusterStatus) -> Vec<Even
             &format!("grow the volumes to {}", format_bytes(bytes)),
         ));
     }
+    if let Some(bytes) = new
+        .fallback_bytes
+        .filter(|it| Some(*it) != old.fallback_bytes)
+    {
+        let size = format_bytes(bytes);
+        let note = format!("request {size} for new PVCs, because the usual size is not available");
+        events.push(normal("RequestSmallerVolume", &note));
+    }
     if let Some(bytes) = new.quota_bytes.filter(|it| Some(*it) > old.quota_bytes) {
         let quota = format_bytes(bytes);
         let note = format!("raise the quota to {quota}, which restarts the pods one at a time");

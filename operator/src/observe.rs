@@ -22,10 +22,13 @@ mod passwords;
 mod platform;
 mod pod;
 mod report;
+mod resource_quotas;
 mod scrape;
 mod secrets;
 mod server_cas;
 mod snapshot;
+mod supply;
+mod volume_pools;
 
 #[cfg(test)]
 pub(crate) use backup::BackupPod;
@@ -46,3 +49,4 @@ pub(crate) use pod::{node_name, template_of};
 pub(crate) use scrape::find_scrape;
 pub(crate) use secrets::{Secrets, data_of};
 pub(crate) use snapshot::Snapshot;
+pub(crate) use supply::SupplyReader;

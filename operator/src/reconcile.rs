@@ -41,6 +41,8 @@ mod restore_test;
 #[cfg(test)]
 mod steps_test;
 #[cfg(test)]
+mod supply_test;
+#[cfg(test)]
 mod takeover_test;
 #[cfg(test)]
 mod templates_test;

@@ -174,6 +174,7 @@ FAULTS = [
     ("RafteryNotWritable", 3, conditions(("Writable", "NoLeader", 0))),
     ("RafteryNotWritable", 3, conditions(("Writable", "Restoring", 0), ("Stalled", "RestoreHeld", 1))),
     ("RafteryStorageCannotGrow", 16, conditions(("StorageFits", "CannotGrow", 0))),
+    ("RafteryStorageCannotGrow", 16, conditions(("StorageFits", "ResourceQuotaReached", 0))),
     ("RafteryStorageCannotGrow", 16, conditions(("StorageFits", "MaxSizeReached", 0))),
     ("RafteryBackupNotCurrent", 16, conditions(("BackupCurrent", "SecretMissing", 0))),
     ("RafteryBackupNotCurrent", 16, conditions(("BackupCurrent", "NoContact", -1))),

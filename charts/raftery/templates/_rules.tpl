@@ -52,6 +52,10 @@
   # Default requests give way to a LimitRange of the namespace.
   resources: [limitranges]
   verbs: [list]
+- apiGroups: [""]
+  # Volumes only grow as far as leaves room for a replacement.
+  resources: [resourcequotas]
+  verbs: [list]
 - apiGroups: [events.k8s.io]
   resources: [events]
   verbs: [create, patch]

@@ -12,13 +12,14 @@ rules:
 - apiGroups: [""]
   resources: [nodes]
   verbs: [get, list]
+# A storage class without a provisioner can only provide the volumes that exist.
 - apiGroups: [""]
   resources: [persistentvolumes]
-  verbs: [get]
-# A cluster with storage.maxSize reports early if its volumes can't grow.
+  verbs: [get, list]
+# A cluster with storage.maxSize reports early if its volumes can't grow. The list shows the default class.
 - apiGroups: [storage.k8s.io]
   resources: [storageclasses]
-  verbs: [get]
+  verbs: [get, list]
 # The Lease of another installation shows whether that installation still runs.
 - apiGroups: [coordination.k8s.io]
   resources: [leases]

@@ -178,8 +178,9 @@ impl ClusterView<'_> {
                 .because(Obstacle::PodFailing),
             None => Decision::wait(format!("pod {name} does not exist yet")),
         };
+        let shortage = self.advise_shortage(ordinal).unwrap_or_default();
         wait.advise(format!(
-            "Read the events of the StatefulSet with {describe}. If a quota, a LimitRange or a \
+            "{shortage}Read the events of the StatefulSet with {describe}. If a quota, a LimitRange or a \
              policy refuses the pod, adapt spec.resources, spec.podTemplate or \
              spec.inheritedMetadata with {}.",
             self.edit_command()
@@ -204,8 +205,9 @@ impl ClusterView<'_> {
                  yet: {why}"
             );
             let wait = Decision::wait(summary).because(Obstacle::PodUnschedulable);
+            let shortage = self.advise_shortage(ordinal).unwrap_or_default();
             return wait.advise(format!(
-                "Check the class with `kubectl get storageclasses`. Add a Kubernetes node that \
+                "{shortage}Check the class with `kubectl get storageclasses`. Add a Kubernetes node that \
                  fits, or change spec.storage.storageClassName, spec.replicas, spec.resources or \
                  spec.podTemplate with {edit}. If the spec names no class, {delete} gives the PVC \
                  the default class."

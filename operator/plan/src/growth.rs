@@ -3,6 +3,8 @@
 //! Sizes double, because clouds allow only a few expansions of a volume a day. The quota follows
 //! the volumes that members really have, so a volume that fails to grow never fills up. A node reads
 //! its quota when it starts, so the quota only rises when the data needs it.
+//!
+//! Volumes never shrink, so they only take as much of a ResourceQuota as leaves room for a replacement.
 
 use std::time::Duration;
 
@@ -10,6 +12,7 @@ use crate::clients::format_bytes;
 use crate::notes::Grown;
 use crate::observed::{ClaimSize, Space};
 use crate::spec::Growth;
+use crate::supply::Expansion;
 use crate::view::ClusterView;
 
 const MIB: u64 = 1 << 20;
@@ -44,7 +47,21 @@ pub fn volume_for(data_bytes: u64) -> u64 {
     low * MIB
 }
 
+/// Rounds a size that a limit dictates. Cloud block storage comes in whole GiB.
+pub(crate) fn round_down(bytes: u64) -> u64 {
+    let unit = if bytes >= 4096 * MIB { 1024 * MIB } else { MIB };
+    bytes / unit * unit
+}
+
 impl ClusterView<'_> {
+    /// Returns whether the plan would expand a volume under the limits that were observed.
+    pub fn expands_volumes(&self) -> bool {
+        self.spec.growth.is_some_and(|growth| {
+            let size = self.granted_size(growth);
+            self.has_request_below(size) && size <= self.allowed_size()
+        })
+    }
+
     /// Returns whether the plan depends on [`crate::Observed::live_bytes`].
     pub fn wants_live_bytes(&self) -> bool {
         let room = self.smallest_volume().map_or(u64::MAX, largest_quota);
@@ -55,7 +72,10 @@ impl ClusterView<'_> {
     /// Returns why the cluster may run out of space in spite of `spec.storage.maxSize`: a reason for
     /// the condition `StorageFits`, and a message with the command.
     pub fn growth_warning(&self) -> Option<(&'static str, String)> {
-        let (growth, grown, edit) = (self.spec.growth?, self.notes.grown, self.edit_command());
+        let Some(growth) = self.spec.growth else {
+            return self.report_stuck_expansion();
+        };
+        let (grown, edit) = (self.notes.grown, self.edit_command());
         if let Some(ordinal) = self.fixed_volume(growth) {
             let message = format!(
                 "the storage class of PVC {} does not allow volume expansion, so \
@@ -65,18 +85,11 @@ impl ClusterView<'_> {
             );
             return Some(("CannotGrow", message));
         }
-        let waited = grown.expanding_since.map(|since| self.time_since(since));
-        if let Some(ordinal) = self
-            .expanding_volume()
-            .filter(|_| waited >= Some(EXPANSION_TIME))
+        if let Some(warning) = self
+            .report_resource_quota(growth)
+            .or_else(|| self.report_stuck_expansion())
         {
-            let claim = self.spec.claim_name(ordinal);
-            let message = format!(
-                "PVC {claim} has not been expanded to {}. Read its events with {}.",
-                format_bytes(grown.requested_bytes?),
-                self.spec.kubectl(&format!("describe pvc {claim}"))
-            );
-            return Some(("GrowthStuck", message));
+            return Some(warning);
         }
         let is_held_up = self.notes.failed_rollout.is_some() || self.lacks_slot();
         if growth.raises_quota && is_held_up && grown.quota_bytes > Some(self.space()?.quota_bytes)
@@ -99,31 +112,117 @@ impl ClusterView<'_> {
         })
     }
 
+    fn report_resource_quota(&self, growth: Growth) -> Option<(&'static str, String)> {
+        let (affordable, limit) = self.affordable_size()?;
+        let wanted = self
+            .next_size(growth, self.asked_size(growth))
+            .min(growth.max_bytes);
+        (wanted > affordable && self.has_request_below(wanted)).then(|| {
+            let message = format!(
+                "the volumes are not expanded to {}, because ResourceQuota {} only has room for \
+                 all members and one replacement at {} each. {}",
+                format_bytes(wanted),
+                limit.quota,
+                format_bytes(affordable),
+                self.advise_quota(limit)
+            );
+            ("ResourceQuotaReached", message)
+        })
+    }
+
+    fn report_stuck_expansion(&self) -> Option<(&'static str, String)> {
+        let waited = self.time_since(self.notes.grown.expanding_since?);
+        let (ordinal, bytes) = self
+            .expanding_volume()
+            .filter(|_| waited >= EXPANSION_TIME)?;
+        let cause = match self.observed.supply.expansions.get(&ordinal) {
+            Some(Expansion {
+                error: Some(error), ..
+            }) => format!(": {}", error.trim_end_matches('.')),
+            Some(Expansion {
+                pending_since: Some(_),
+                ..
+            }) => {
+                ": it has the condition FileSystemResizePending, so its pod must restart".to_owned()
+            }
+            Some(_) | None => String::new(),
+        };
+        let claim = self.spec.claim_name(ordinal);
+        let message = format!(
+            "PVC {claim} has not been expanded to {}{cause}. Read its events with {}.",
+            format_bytes(bytes),
+            self.spec.kubectl(&format!("describe pvc {claim}"))
+        );
+        Some(("GrowthStuck", message))
+    }
+
     pub(crate) fn refresh_growth(&mut self) {
         let known = self.notes.grown;
-        let Some(growth) = self.spec.growth else {
-            self.notes.grown = Grown {
-                quota_bytes: known.quota_bytes,
-                ..Grown::default()
-            };
-            return;
-        };
-        // The claims tell what lost notes had. The storage may give more than a claim asks for.
-        let sizes = || self.volumes().map(|(_, size)| size);
-        let reached = sizes().filter_map(|it| Some(it.capacity_bytes?.min(it.requested_bytes)));
-        let asked = sizes()
-            .map(|size| size.requested_bytes)
-            .chain(known.requested_bytes);
-        let requested = self.next_size(growth, asked.fold(growth.size_bytes, u64::max));
-        let is_grown = |bytes: &u64| *bytes > growth.size_bytes;
-        self.notes.grown = Grown {
-            requested_bytes: Some(requested.min(growth.max_bytes)).filter(is_grown),
-            reached_bytes: reached.chain(known.reached_bytes).max().filter(is_grown),
-            quota_bytes: self.next_quota(growth).or(known.quota_bytes),
-            expanding_since: None,
+        self.notes.grown = match self.spec.growth {
+            Some(growth) => self.next_notes(growth),
+            None => Grown {
+                requested_bytes: None,
+                reached_bytes: None,
+                is_held: false,
+                ..known
+            },
         };
         self.notes.grown.expanding_since =
             (self.expanding_volume()).map(|_| known.expanding_since.unwrap_or(self.now));
+    }
+
+    fn next_notes(&self, growth: Growth) -> Grown {
+        let (known, requested) = (self.notes.grown, self.granted_size(growth));
+        // The claims tell what lost notes had. The storage may give more than a claim asks for.
+        let reached = self
+            .volumes()
+            .filter_map(|(_, it)| Some(it.capacity_bytes?.min(it.requested_bytes)));
+        let is_grown = |bytes: &u64| *bytes > growth.size_bytes;
+        Grown {
+            requested_bytes: Some(requested).filter(is_grown),
+            reached_bytes: reached.chain(known.reached_bytes).max().filter(is_grown),
+            quota_bytes: self.next_quota(growth).or(known.quota_bytes),
+            is_held: requested > self.allowed_size() && self.has_request_below(requested),
+            ..known
+        }
+    }
+
+    /// Returns the next size, or the part of it that is allowed if that is worth an expansion.
+    fn granted_size(&self, growth: Growth) -> u64 {
+        let asked = self.asked_size(growth);
+        let wanted = self.next_size(growth, asked).min(growth.max_bytes);
+        match self.allowed_size() {
+            allowed if allowed >= wanted => wanted,
+            allowed if round_down(allowed) >= asked.saturating_add(asked / 4) => {
+                round_down(allowed)
+            }
+            _ => asked.min(wanted),
+        }
+    }
+
+    fn allowed_size(&self) -> u64 {
+        if self.observed.supply.is_contended {
+            return 0;
+        }
+        self.affordable_size().map_or(u64::MAX, |(bytes, _)| bytes)
+    }
+
+    fn asked_size(&self, growth: Growth) -> u64 {
+        let requests = self.volumes().map(|(_, size)| size.requested_bytes);
+        requests
+            .chain(self.notes.grown.requested_bytes)
+            .fold(growth.size_bytes, u64::max)
+    }
+
+    /// Claims without a member count too, because they are expanded like the others.
+    fn has_request_below(&self, bytes: u64) -> bool {
+        let claims = self.observed.ordinals.values().flat_map(|it| &it.claim);
+        claims.map(|it| it.size).any(|size| {
+            !size.is_fixed
+                && size
+                    .capacity_bytes
+                    .is_some_and(|it| it.max(size.requested_bytes) < bytes)
+        })
     }
 
     /// The data is compared with the size that was `asked` for, so a slow expansion causes no second one.
@@ -182,7 +281,7 @@ impl ClusterView<'_> {
         Duration::from_secs(self.space().map_or(0, |it| it.data_bytes / (10 << 20)))
     }
 
-    fn space(&self) -> Option<Space> {
+    pub(crate) fn space(&self) -> Option<Space> {
         self.leader?.identity.space
     }
 
@@ -201,11 +300,16 @@ impl ClusterView<'_> {
         small.find_map(|(ordinal, size)| size.is_fixed.then_some(ordinal))
     }
 
-    fn expanding_volume(&self) -> Option<u32> {
-        let (ordinal, _) = self
-            .volumes_below(self.notes.grown.requested_bytes?)
-            .next()?;
-        Some(ordinal)
+    /// Returns a volume that is smaller than it should be, and the size that it should have.
+    fn expanding_volume(&self) -> Option<(u32, u64)> {
+        self.volumes().find_map(|(ordinal, size)| {
+            let bytes = self
+                .notes
+                .grown
+                .expansion_bytes()
+                .unwrap_or(size.requested_bytes);
+            (size.capacity_bytes? < bytes).then_some((ordinal, bytes))
+        })
     }
 
     fn volumes_below(&self, bytes: u64) -> impl Iterator<Item = (u32, ClaimSize)> {

@@ -12,15 +12,15 @@ use crate::spec::Spec;
 use crate::step::Step;
 use crate::view::ClusterView;
 use crate::{
-    audition, disks, fail_slow, founding, join, leadership, moved, quarantine, recovery, replace,
-    restore, rollout, size, slot, stop, takeover, volumes,
+    audition, disks, expansion, fail_slow, founding, join, leadership, moved, quarantine, recovery,
+    replace, restore, rollout, size, slot, stop, takeover, volumes,
 };
 
 type Part = fn(&ClusterView<'_>) -> Option<Decision>;
 
 /// The parts that plan for a cluster with a leader, the most urgent first. The first step wins. If
 /// no part has a step, the plan reports the first wait.
-const WITH_LEADER: [Part; 21] = [
+const WITH_LEADER: [Part; 22] = [
     quarantine::report,
     takeover::mark_old_claims,
     replace::plan,
@@ -40,6 +40,7 @@ const WITH_LEADER: [Part; 21] = [
     rollout::restart_voter,
     rollout::update_settings,
     volumes::plan,
+    expansion::restart_voter,
     wait_for_voters,
     volumes::report_other_class,
 ];

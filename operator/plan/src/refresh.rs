@@ -21,6 +21,8 @@ impl<'a> ClusterView<'a> {
         self.refresh_old_claims();
         self.refresh_class();
         self.refresh_growth();
+        self.refresh_fallback();
+        self.refresh_expansion();
         let is_cordoned = self
             .pods()
             .any(|(ordinal, _)| self.machine_state(ordinal) == Some(MachineState::Cordoned));

@@ -191,7 +191,7 @@ fn awaits_new_certificate(view: &ClusterView<'_>, ordinal: u32) -> bool {
     view.has_expired_certificate(ordinal) && view.pod(ordinal).is_some_and(is_stuck)
 }
 
-fn wait_before_restart<'a>(
+pub(crate) fn wait_before_restart<'a>(
     view: &ClusterView<'a>,
     voter: PlacedMember<'a>,
     pod: &Pod,

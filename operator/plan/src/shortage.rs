@@ -1,6 +1,7 @@
 //! Tells whether new volumes can be had, before anything depends on them.
 
 use crate::clients::format_bytes;
+use crate::restore_state::Phase;
 use crate::supply::{Pool, QuotaLimit, QuotaResource};
 use crate::view::ClusterView;
 
@@ -42,6 +43,20 @@ impl ClusterView<'_> {
         Ok(bytes)
     }
 
+    /// Returns whether a restore in place may soon depend on new volumes.
+    pub fn may_replace_volumes(&self) -> bool {
+        let (request, Some(note)) = (self.spec.restore.as_ref(), &self.notes.restore) else {
+            return self.spec.restore.is_some() || self.observed.restore.copy.is_some();
+        };
+        let is_new =
+            request.is_some_and(|it| it.key != note.request.key && !note.earlier.contains(&it.key));
+        let is_confirmed = note.phase == Phase::Proven
+            && !(note.request.is_dry_run && request.is_none_or(|it| it.is_dry_run));
+        is_new
+            || is_confirmed
+            || matches!(note.phase, Phase::Proving | Phase::Fencing | Phase::Storing)
+    }
+
     /// Checks that `count` pods can be created once those at the ordinals `deleted` are gone.
     ///
     /// # Errors
@@ -50,6 +65,34 @@ impl ClusterView<'_> {
         (self.observed.supply.limits.iter())
             .filter(|limit| limit.resource == QuotaResource::Pods && count > 0)
             .try_for_each(|limit| self.share_of(limit, deleted, count, 0).map(drop))
+    }
+
+    /// Returns the largest size that the tightest ResourceQuota allows for all members and a spare
+    /// volume. The clusters of a namespace share the spare, since a replacement gives it back.
+    pub(crate) fn affordable_size(&self) -> Option<(u64, &QuotaLimit)> {
+        let supply = &self.observed.supply;
+        let storage = supply
+            .limits
+            .iter()
+            .filter(|it| it.resource == QuotaResource::Storage);
+        let sizes = storage.filter_map(|limit| {
+            // The quota may have stopped counting any other claim that the cache still shows.
+            let own: Vec<u64> = (self.marked_claims())
+                .filter(|(_, id)| self.notes.member(*id).is_some() && !self.is_removed(*id))
+                .filter_map(|(ordinal, _)| self.claim(ordinal))
+                .filter(|it| !it.terminating && limit.covers(it.class.as_deref()))
+                .map(|it| it.size.requested_bytes)
+                .collect();
+            let others = own.iter().copied().fold(limit.used, u64::saturating_sub);
+            let budget = limit.hard.saturating_sub(others);
+            let slots = (u64::from(self.notes.size.unwrap_or(self.spec.replicas)) + 1)
+                .max(own.len() as u64)
+                .max(2);
+            let beside_neighbour = budget.saturating_sub(limit.neighbour_bytes) / (slots - 1);
+            let bytes = (budget / slots).min(beside_neighbour);
+            (!own.is_empty() || limit.covers(supply.class.as_deref())).then_some((bytes, limit))
+        });
+        sizes.min_by_key(|(bytes, _)| *bytes)
     }
 
     pub(crate) fn advise_quota(&self, limit: &QuotaLimit) -> String {

@@ -15,7 +15,7 @@ pub struct Supply {
     pub pool: Option<Pool>,
     /// The entries of the namespace's ResourceQuotas.
     pub limits: Vec<QuotaLimit>,
-    /// Another cluster is expanding its volumes, and `limits` may not show that yet.
+    /// `limits` may be incomplete: another cluster is expanding its volumes, or a request has failed.
     pub is_contended: bool,
     /// Why the storage has no capacity for a new PVC, by ordinal.
     pub refusals: BTreeMap<u32, String>,
@@ -47,7 +47,7 @@ pub struct QuotaLimit {
     pub hard: u64,
     /// It exceeds `hard` if the quota was lowered.
     pub used: u64,
-    /// The largest PVC that it counts among those of other clusters and of managed MongoDBs.
+    /// The largest PVC that it counts among the members of other clusters.
     pub neighbour_bytes: u64,
 }
 

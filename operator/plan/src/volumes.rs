@@ -94,17 +94,22 @@ fn delete_unused_claim(view: &ClusterView<'_>) -> Option<Decision> {
     if view.notes.founded && view.leader.is_none() {
         return None;
     }
+    let fallback = view.notes.grown.fallback_bytes.unwrap_or(u64::MAX);
     let (ordinal, claim) = claims(view).find(|(_, claim)| {
         claim.is_unused
             && claim.member.is_none()
             && !claim.terminating
-            && has_other_class(view, claim)
+            && (has_other_class(view, claim) || claim.size.requested_bytes > fallback)
             && !is_newer_than_template(view, claim)
     })?;
-    let summary = format!(
-        "delete PVC {}: it has {}, and never had a volume",
-        view.spec.claim_name(ordinal),
+    let flaw = if has_other_class(view, claim) {
         describe_class(claim)
+    } else {
+        "a size that the storage cannot provide".to_owned()
+    };
+    let summary = format!(
+        "delete PVC {}: it has {flaw}, and never had a volume",
+        view.spec.claim_name(ordinal)
     );
     let version = claim.version.clone();
     let step = Step::DeleteClaim { ordinal, version };

@@ -88,7 +88,7 @@ impl Writer<'_> {
                 .ordinals
                 .get(ordinal)
                 .and_then(|it| it.claim.as_ref());
-            let grown = (plan.notes.grown.requested_bytes)
+            let grown = (plan.notes.grown.expansion_bytes())
                 .filter(|_| seen.is_some_and(|it| !it.size.is_fixed));
             let size = grown.map_or_else(
                 || desired.spec.storage.size.text(),

@@ -45,6 +45,8 @@ pub(crate) struct Children {
     pub(crate) claims: BTreeMap<u32, Arc<PersistentVolumeClaim>>,
     /// The size to which the operator has grown a volume, which may be gone by now.
     pub(crate) reached_bytes: Option<i64>,
+    /// The size of new claims while the usual one cannot be had.
+    pub(crate) fallback_bytes: Option<i64>,
     /// Some pods have no owner: the StatefulSet was deleted, and its successor will adopt them.
     pub(crate) has_orphans: bool,
     /// The first object of somebody else that has a name which the cluster needs.
@@ -61,6 +63,7 @@ impl Children {
         let (name, owner) = (desired.name(), Owner::new(desired, COMPONENT_NODE));
         let mut own = Self {
             reached_bytes: notes.grown.reached_bytes.map(u64::cast_signed),
+            fallback_bytes: notes.grown.fallback_bytes.map(u64::cast_signed),
             ..Self::default()
         };
         own.statefulset = own.admit(&owner, objects.find(&cache.statefulsets, name).await?);
@@ -153,8 +156,23 @@ impl Children {
         Ok(None)
     }
 
-    /// Returns the template for new claims. They are as large as the largest volume of a member.
+    /// Returns the template for new claims.
     pub(crate) fn claim_template(&self, desired: &DesiredCluster) -> PersistentVolumeClaim {
+        claim_template(
+            desired,
+            self.fallback_bytes.or(self.grown_claim_bytes(desired)),
+        )
+    }
+
+    pub(super) fn usual_claim_bytes(&self, desired: &DesiredCluster) -> u64 {
+        let bytes = self
+            .grown_claim_bytes(desired)
+            .or(desired.spec.storage.size.bytes());
+        bytes.map_or(0, i64::unsigned_abs)
+    }
+
+    /// New claims are as large as the largest volume of a member.
+    fn grown_claim_bytes(&self, desired: &DesiredCluster) -> Option<i64> {
         let marked = self
             .claims
             .values()
@@ -162,10 +180,7 @@ impl Children {
         let grown = marked.filter_map(|claim| grown_bytes(desired, claim)).max();
         let kept = desired.kept_room().and_then(|room| room.grown_bytes);
         let grown = grown.max(self.reached_bytes).max(kept);
-        claim_template(
-            desired,
-            grown.filter(|it| Some(*it) > desired.spec.storage.size.bytes()),
-        )
+        grown.filter(|it| Some(*it) > desired.spec.storage.size.bytes())
     }
 
     /// Returns whether the client Service only leads to pods with the label for data.

@@ -4,8 +4,9 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
-use raftery_plan::{Claim, ClaimSize, ClaimTemplate, MemberId};
+use raftery_plan::{Claim, ClaimSize, ClaimTemplate, Expansion, MemberId};
 
+use super::pod::describe;
 use crate::api::{DesiredCluster, parse_bytes};
 use crate::kubernetes::version_of;
 use crate::resources::MEMBER_ID_ANNOTATION;
@@ -30,6 +31,28 @@ pub(super) fn observed_claim(claim: &PersistentVolumeClaim) -> Claim {
         class: class_of(claim).cloned(),
         is_unused: volume_of(claim).is_none() && claim.spec.iter().find(has_source).is_none(),
     }
+}
+
+/// Returns `None` unless the claim requests more than its volume has.
+pub(super) fn observed_expansion(claim: &PersistentVolumeClaim) -> Option<Expansion> {
+    if parse_bytes(claim_capacity(claim)?)? >= requested_bytes(claim)? {
+        return None;
+    }
+    let status = claim.status.as_ref()?;
+    let find = |type_: &str| {
+        let mut conditions = status.conditions.iter().flatten();
+        conditions.find(|it| it.type_ == type_ && it.status == "True")
+    };
+    // The driver has given up on such a size.
+    let mut states = status.allocated_resource_statuses.iter().flatten();
+    let verdict = states.find_map(|(_, it)| it.ends_with("Infeasible").then_some(it));
+    let error = find("ControllerResizeError").or_else(|| find("NodeResizeError"));
+    let error = error.map(|it| describe(verdict.unwrap_or(&it.type_), it.message.as_deref()));
+    let pending = find("FileSystemResizePending").filter(|_| verdict.is_none());
+    Some(Expansion {
+        pending_since: pending.and_then(|it| Some(it.last_transition_time.as_ref()?.0)),
+        error: error.or_else(|| verdict.cloned()),
+    })
 }
 
 pub(super) fn observed_template(

@@ -1,7 +1,7 @@
 //! Finds the problems that Kubernetes only reports in events.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{Event, Pod};
+use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim, Pod};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt};
@@ -35,6 +35,18 @@ pub(super) async fn why_not_started(
     Some(Container::Waiting(lacks, describe(&reason, Some(&message))))
 }
 
+/// Returns the last event of a PVC that has this reason. Each retry adds events with other reasons.
+pub(super) async fn last_message(
+    objects: Objects<'_>,
+    claim: &PersistentVolumeClaim,
+    reason: &str,
+) -> Option<String> {
+    let mut events = list_events(objects, &claim.uid()?).await?;
+    events.retain(|it| it.reason.as_deref() == Some(reason));
+    let event = events.into_iter().max_by_key(last_seen)?;
+    Some(describe(reason, event.message.as_deref()))
+}
+
 /// Another disk would not help a pod that cannot mount a Secret or a ConfigMap.
 fn classify(reason: &str, message: &str, volume: Option<&str>) -> Option<WaitingFor> {
     let unmounted = message
@@ -49,15 +61,22 @@ fn classify(reason: &str, message: &str, volume: Option<&str>) -> Option<Waiting
     }
 }
 
-/// Events are not reliable anyway, so a failure to list them does not stop healing.
 async fn last_event(objects: Objects<'_>, uid: &str) -> Option<Event> {
+    list_events(objects, uid)
+        .await?
+        .into_iter()
+        .max_by_key(last_seen)
+}
+
+/// Events are not reliable anyway, so a failure to list them does not stop healing.
+async fn list_events(objects: Objects<'_>, uid: &str) -> Option<Vec<Event>> {
     let api: Api<Event> = Api::namespaced(objects.client.clone(), objects.namespace);
     let events = api
         .list(&ListParams::default().fields(&format!("involvedObject.uid={uid}")))
         .await;
     let events =
         events.inspect_err(|error| warn!(error = format_error_chain(error), "cannot list events"));
-    events.ok()?.into_iter().max_by_key(last_seen)
+    Some(events.ok()?.items)
 }
 
 fn last_seen(event: &Event) -> Option<Timestamp> {

@@ -61,18 +61,19 @@ impl Snapshot {
         Ok(snapshot)
     }
 
-    /// Finds the ready pods without this template that could not be scheduled again.
+    /// Finds the ready pods that are due for a restart, but could not be scheduled again.
     pub(crate) async fn find_cordoned(
         &mut self,
         objects: Objects<'_>,
         template: &str,
     ) -> Result<(), Error> {
         for (ordinal, seen) in &mut self.observed.ordinals {
+            let is_expanding = self.observed.supply.expansions.contains_key(ordinal);
             if seen.machine.is_none()
                 && seen
                     .pod
                     .as_ref()
-                    .is_some_and(|pod| pod.ready && pod.template != template)
+                    .is_some_and(|pod| pod.ready && (pod.template != template || is_expanding))
                 && let Some(node) = self
                     .children
                     .pods

@@ -4,13 +4,14 @@ use kube::runtime::reflector::Store;
 
 use super::slots::Slots;
 use crate::kubernetes::{Pace, WatchedCluster};
-use crate::observe::Platform;
+use crate::observe::{Platform, SupplyReader};
 
 /// Each term as the leader begins with a new one, because another replica may have given out slots.
 #[derive(Default)]
 pub(crate) struct Fleet {
     pub(super) slots: Slots,
     pub(super) platform: Platform,
+    pub(super) supply: SupplyReader,
     clusters: Vec<Store<WatchedCluster>>,
 }
 
@@ -23,6 +24,7 @@ impl Fleet {
         Self {
             slots: Slots::new(namespaces),
             platform: Platform::default(),
+            supply: SupplyReader::default(),
             clusters,
         }
     }

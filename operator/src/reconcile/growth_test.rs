@@ -13,7 +13,7 @@ fn spec() -> Value {
     json!({"storage": {"storageClassName": "fast", "maxSize": "64Gi"}})
 }
 
-async fn growing(can_expand: bool) -> World {
+pub(super) async fn growing(can_expand: bool) -> World {
     let mut world = World::with_demo(&spec()).await;
     let class = json!({"provisioner": "p", "allowVolumeExpansion": can_expand});
     world
@@ -25,7 +25,7 @@ async fn growing(can_expand: bool) -> World {
     world
 }
 
-async fn prepare(world: &mut World) -> Prepared {
+pub(super) async fn prepare(world: &mut World) -> Prepared {
     world.sync().await;
     let (context, cache) = (&world.operator.context, &world.operator.cache);
     let cluster = cache.clusters.state().remove(0);

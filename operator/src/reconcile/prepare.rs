@@ -204,6 +204,9 @@ impl Pass<'_> {
             Some(_) => memory.live_bytes = LiveBytes::default(),
             None => {}
         }
+        let (clients, notes) = ((self.objects, &context.client), self.status.notes());
+        let supply = &context.fleet.supply;
+        Box::pin(supply.read(clients, self.cache, desired, &notes, snapshot)).await;
         Ok(())
     }
 

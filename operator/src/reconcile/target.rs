@@ -84,9 +84,15 @@ pub(super) fn latch(
     notes.fits_quota.get_or_insert_with(|| match running {
         _ if status.founded => false,
         Some(inputs) => inputs.quota_bytes.is_some() && desired.spec.storage.quota.is_none(),
-        None => !has_members(snapshot),
+        None => !has_members(snapshot) || has_grown(desired, snapshot),
     });
     notes
+}
+
+/// The data of volumes that `maxSize` has expanded is no larger than they allow.
+fn has_grown(desired: &DesiredCluster, snapshot: &Snapshot) -> bool {
+    let mut claims = snapshot.children.claims.values();
+    desired.goal.growth.is_some() && claims.any(|it| grown_bytes(desired, it).is_some())
 }
 
 pub(super) fn has_members(snapshot: &Snapshot) -> bool {

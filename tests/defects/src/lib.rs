@@ -15,6 +15,7 @@ macro_rules! defects {
         node { $($(#[$node_doc:meta])* $node:ident,)* }
         cloud { $($(#[$cloud_doc:meta])* $cloud:ident,)* }
         lies { $($(#[$lies_doc:meta])* $lies:ident,)* }
+        scarce { $($(#[$scarce_doc:meta])* $scarce:ident,)* }
         planner { $($(#[$planner_doc:meta])* $planner:ident,)* }
         backup { $($(#[$backup_doc:meta])* $backup:ident,)* }
     ) => {
@@ -24,6 +25,7 @@ macro_rules! defects {
             $($(#[$node_doc])* $node,)*
             $($(#[$cloud_doc])* $cloud,)*
             $($(#[$lies_doc])* $lies,)*
+            $($(#[$scarce_doc])* $scarce,)*
             $($(#[$planner_doc])* $planner,)*
             $($(#[$backup_doc])* $backup,)*
         }
@@ -35,6 +37,8 @@ macro_rules! defects {
             pub const CLOUD: &[Self] = &[$(Self::$cloud),*];
             /// The defects that the simulator must detect when disks go back to volume snapshots, or rot.
             pub const LIES: &[Self] = &[$(Self::$lies),*];
+            /// The defects that the planner's walks with scarce storage must detect.
+            pub const SCARCE: &[Self] = &[$(Self::$scarce),*];
             /// The defects that the planner's random walks must detect.
             pub const PLANNER: &[Self] = &[$(Self::$planner),*];
             /// The defects that the walks of a backup must detect.
@@ -224,6 +228,19 @@ defects! { node {
     HoldUnsynced,
     /// The store reads a record without verifying its checksum.
     TrustRottenRecord,
+} scarce {
+    /// Volumes take all of a ResourceQuota.
+    GrowWithoutSpare,
+    /// The spare volume is too small for another cluster of the namespace.
+    IgnoreNeighbours,
+    /// A refused claim keeps its size.
+    NoSmallerClaim,
+    /// A refused claim takes whatever is left.
+    ClaimBelowData,
+    /// No pod is restarted for an expansion.
+    NoRestartForExpansion,
+    /// A pod is restarted whenever the CSI driver asks for it.
+    RestartForEachRequest,
 } planner {
     /// A disk is wiped if the leader does not list its member.
     WipeUnlisted,
@@ -352,6 +369,7 @@ pub fn selected(defects: &[Defect]) -> Vec<Defect> {
             .iter()
             .chain(Defect::CLOUD)
             .chain(Defect::LIES)
+            .chain(Defect::SCARCE)
             .chain(Defect::PLANNER)
             .chain(Defect::BACKUP)
             .copied();

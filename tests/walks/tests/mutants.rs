@@ -4,10 +4,11 @@
 use std::panic;
 
 use raftery_defects::{Defect, selected, with};
-use raftery_walks::{BROKEN_RULE, Counts, walk};
+use raftery_walks::{BROKEN_RULE, Counts, FIRST_SCARCE_SEED, walk};
 
 /// The test `walks` shows that these seeds break no rule without a defect.
 const SEEDS: u64 = 2000;
+const SCARCE_SEEDS: u64 = 200;
 
 /// Returns the rule that this walk breaks. Other panics do not count.
 fn broken_rule(defect: Defect, seed: u64) -> Option<String> {
@@ -26,8 +27,14 @@ fn broken_rule(defect: Defect, seed: u64) -> Option<String> {
 fn each_defect_of_the_planner_is_found() {
     panic::set_hook(Box::new(|_| {}));
     let mut missed = Vec::new();
-    for defect in selected(Defect::PLANNER) {
-        match (1..=SEEDS).find_map(|seed| Some((seed, broken_rule(defect, seed)?))) {
+    let usual = selected(Defect::PLANNER)
+        .into_iter()
+        .map(|it| (it, 1, SEEDS));
+    let scarce = selected(Defect::SCARCE)
+        .into_iter()
+        .map(|it| (it, FIRST_SCARCE_SEED, SCARCE_SEEDS));
+    for (defect, first, count) in usual.chain(scarce) {
+        match (first..first + count).find_map(|seed| Some((seed, broken_rule(defect, seed)?))) {
             Some((seed, rule)) => println!("{defect:?}: walk {seed} breaks \"{rule}\""),
             None => missed.push(defect),
         }

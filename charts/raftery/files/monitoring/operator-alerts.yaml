@@ -44,14 +44,14 @@ groups:
   - alert: RafteryStorageCannotGrow
     expr: >-
       max by (raftcluster_namespace, raftcluster) (
-        raftery_operator_cluster_condition{condition="StorageFits", reason=~"CannotGrow|GrowthStuck|QuotaPending|MaxSizeReached"} == 0
+        raftery_operator_cluster_condition{condition="StorageFits", reason=~"CannotGrow|GrowthStuck|ResourceQuotaReached|QuotaPending|MaxSizeReached"} == 0
       )
     for: 15m
     labels: {severity: warning, namespace: "{{ $labels.raftcluster_namespace }}"}
     annotations:
       summary: The volumes or the quota of a cluster cannot grow.
       description: >-
-        The volumes have reached storage.maxSize, their storage does not expand them, or a larger quota is not rolled out.
+        The volumes have reached storage.maxSize or a ResourceQuota, their storage does not expand them, or a larger quota is not rolled out.
         Run `kubectl raftery status {{ $labels.raftcluster }} -n {{ $labels.raftcluster_namespace }}`.
       runbook_url: docs/guides/runbooks.md#rafterystoragecannotgrow
   - alert: RafteryBackupNotCurrent

@@ -19,9 +19,23 @@ pub struct Grown {
     /// Since when a member's volume has been smaller than requested.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) expanding_since: Option<Timestamp>,
+    /// A ResourceQuota leaves no room for `requested_bytes` and a replacement.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_held: bool,
+    /// The size of new claims while the usual one cannot be had.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fallback_bytes: Option<u64>,
+    /// Since when a pod has waited for a new volume.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) lacking_since: Option<Timestamp>,
 }
 
 impl Grown {
+    /// Returns the size to which existing claims are expanded now.
+    pub fn expansion_bytes(&self) -> Option<u64> {
+        self.requested_bytes.filter(|_| !self.is_held)
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         *self == Self::default()
     }

@@ -22,6 +22,10 @@ impl Model {
         self.claims.values().any(is_expanding)
     }
 
+    pub(super) fn awaits_restart(&self, ordinal: u32) -> bool {
+        self.storage.driver != Driver::Online && self.claims.get(&ordinal).is_some_and(is_expanding)
+    }
+
     pub(super) fn observe_expansions(&self) -> BTreeMap<u32, Expansion> {
         let expanding = self.claims.iter().filter(|(_, it)| is_expanding(it));
         let fails = self.storage.driver == Driver::NeverFinishes;
@@ -30,7 +34,7 @@ impl Model {
             let again = pod.map(|pod| pod.object.created + Duration::from_secs(1));
             let since = again.max(Some(claim.resized + self.storage.expansion_time));
             let expansion = Expansion {
-                pending_since: since.filter(|it| *it <= self.now),
+                pending_since: since.filter(|it| *it <= self.now && self.awaits_restart(*ordinal)),
                 error: fails.then(|| "resize2fs failed".to_owned()),
             };
             (*ordinal, expansion)
@@ -43,10 +47,9 @@ impl Model {
         let Some(Step::EvictPod { ordinal, .. }) = plan.step else {
             return None;
         };
-        (self.storage.driver != Driver::Online
-            && self.pods.get(&ordinal)?.object.template == self.spec.template
-            && is_expanding(self.claims.get(&ordinal)?))
-        .then_some(ordinal)
+        (self.awaits_restart(ordinal)
+            && self.pods.get(&ordinal)?.object.template == self.spec.template)
+            .then_some(ordinal)
     }
 
     /// Checks an eviction that has reached the API server.

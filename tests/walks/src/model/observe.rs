@@ -60,6 +60,7 @@ impl Model {
                         && pod.is_some_and(|pod| {
                             pod.machine.is_none()
                                 || (pod.object.ready && pod.object.template != self.spec.template)
+                                || (pod.object.ready && self.awaits_restart(ordinal))
                         }) =>
                 {
                     MachineState::Cordoned

@@ -89,7 +89,7 @@ impl Model {
             it.object.is_unused && !scarcity.has_capacity(it.object.size.requested_bytes)
         });
         Supply {
-            claim_bytes: self.new_claim_bytes(),
+            claim_bytes: self.usual_claim_bytes(),
             class: Some(class.to_owned()),
             pool,
             limits: resources.iter().filter_map(|it| self.limit(*it)).collect(),

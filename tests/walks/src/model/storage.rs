@@ -72,12 +72,19 @@ impl Model {
 
     /// Returns the size that the claim template should have.
     pub(super) fn new_claim_bytes(&self) -> u64 {
+        self.notes
+            .grown
+            .fallback_bytes
+            .unwrap_or(self.usual_claim_bytes())
+    }
+
+    pub(super) fn usual_claim_bytes(&self) -> u64 {
         self.notes.grown.reached_bytes.unwrap_or(SIZE_BYTES)
     }
 
     /// Only a bound claim can be resized, and only to more than it has.
     pub(super) fn resize_claims(&mut self, plan: &Plan) {
-        let bytes = plan.notes.grown.requested_bytes.unwrap_or(SIZE_BYTES);
+        let bytes = plan.notes.grown.expansion_bytes().unwrap_or(SIZE_BYTES);
         for ordinal in 0..10 {
             let is_due = self.claims.get(&ordinal).is_some_and(|claim| {
                 let (size, class) = (claim.object.size, claim.object.class.as_deref());

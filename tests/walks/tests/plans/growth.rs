@@ -6,14 +6,14 @@ use raftery_walks::{GIB, Model};
 
 use crate::{assert_steady, identity, plan_with, steps};
 
-fn growing(max_gib: u64) -> Model {
+pub(crate) fn growing(max_gib: u64) -> Model {
     let mut model = Model::founded(3);
     model.set_max_size(max_gib * GIB);
     model
 }
 
 /// A cluster whose volumes have grown from 8Gi to 16Gi.
-fn grown() -> Model {
+pub(crate) fn grown() -> Model {
     let mut model = growing(100);
     fill(&mut model, 3);
     model.run(300);
@@ -23,7 +23,7 @@ fn grown() -> Model {
 
 /// Writes 4 MiB a second. Returns the sizes that the volumes had meanwhile.
 #[track_caller]
-fn fill(model: &mut Model, gib: u64) -> Vec<u64> {
+pub(crate) fn fill(model: &mut Model, gib: u64) -> Vec<u64> {
     let mut seen = BTreeSet::new();
     while model.storage.live_bytes < gib * GIB {
         assert!(model.put(4 << 20), "{:?}", model.storage);
@@ -33,14 +33,14 @@ fn fill(model: &mut Model, gib: u64) -> Vec<u64> {
     seen.into_iter().collect()
 }
 
-fn sizes(model: &Model) -> Vec<u64> {
+pub(crate) fn sizes(model: &Model) -> Vec<u64> {
     let claims = model.claims.values();
     claims
         .map(|it| it.object.size.capacity_bytes.unwrap() / GIB)
         .collect()
 }
 
-fn warning(model: &Model) -> Option<&'static str> {
+pub(crate) fn warning(model: &Model) -> Option<&'static str> {
     let (reason, message) = model.growth_warning()?;
     assert!(message.contains("`kubectl "), "{message}");
     Some(reason)

@@ -19,6 +19,7 @@ mod recovery;
 mod restore;
 mod rollout;
 mod scaling;
+mod scarcity;
 mod slots;
 mod slow;
 mod takeover;
