@@ -12,7 +12,7 @@ use crate::spec::Spec;
 use crate::step::Step;
 use crate::view::ClusterView;
 use crate::{
-    audition, disks, fail_slow, founding, join, leadership, moved, placement, quarantine, recovery,
+    audition, disks, expansion, fail_slow, founding, join, leadership, moved, placement, quarantine, recovery,
     replace, restore, rollout, size, slot, stop, takeover, volumes,
 };
 
@@ -20,7 +20,7 @@ type Part = fn(&ClusterView<'_>) -> Option<Decision>;
 
 /// The parts that plan for a cluster with a leader, the most urgent first. The first step wins. If
 /// no part has a step, the plan reports the first wait.
-const WITH_LEADER: [Part; 22] = [
+const WITH_LEADER: [Part; 23] = [
     quarantine::report,
     takeover::mark_old_claims,
     replace::plan,
@@ -41,6 +41,7 @@ const WITH_LEADER: [Part; 22] = [
     rollout::restart_voter,
     rollout::update_settings,
     volumes::plan,
+    expansion::restart_voter,
     wait_for_voters,
     volumes::report_other_class,
 ];

@@ -10,6 +10,7 @@ mod fleet;
 mod people;
 mod restorer;
 mod spread;
+mod scarce;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -22,6 +23,7 @@ use fleet::Fleet;
 use people::Person;
 use restorer::Restorer;
 pub use spread::ZONED_SEEDS;
+pub use scarce::FIRST_SCARCE_SEED;
 
 const STEPS_WITH_FAULTS: u32 = 500;
 /// The cluster must come to rest within this many steps.
@@ -68,6 +70,8 @@ pub fn walk(seed: u64, trace: bool, counts: &mut Counts) {
         if seed.is_multiple_of(2) {
             return walk.maintain_machines();
         }
+    } else if seed >= FIRST_SCARCE_SEED {
+        return walk.run_with_scarce_storage();
     }
     for _ in 0..STEPS_WITH_FAULTS {
         if walk.rng.u8(..rarity) == 0 {
