@@ -10,7 +10,7 @@ use std::path::Path;
 use raftery_fs::{Fs, path_error, small};
 use raftery_replica::identity::random_id;
 
-const INCARNATION_FILE: &str = "incarnation";
+pub(crate) const INCARNATION_FILE: &str = "incarnation";
 /// The second line of the incarnation file, once the node has an identity.
 const USED_MARK: &str = "used";
 
@@ -60,6 +60,11 @@ pub(crate) fn load_or_create<F: Fs>(
 /// Records durably that the node has a log. The member must not start before.
 pub(crate) fn mark_incarnation_used<F: Fs>(fs: &F, data_dir: &Path, id: u64) -> io::Result<()> {
     write_incarnation(fs, data_dir, &Incarnation { id, is_used: true })
+}
+
+/// Returns the incarnation of the disk, if its file is readable.
+pub(crate) fn read<F: Fs>(fs: &F, data_dir: &Path) -> Option<u64> {
+    Some(load_incarnation(fs, data_dir).ok()??.id)
 }
 
 fn load_incarnation<F: Fs>(fs: &F, data_dir: &Path) -> io::Result<Option<Incarnation>> {

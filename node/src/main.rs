@@ -12,6 +12,7 @@ mod import;
 mod incarnation;
 mod log;
 mod open_files;
+mod reset;
 mod run;
 mod salvage;
 mod same_program;
@@ -28,6 +29,7 @@ use rustix::process::{Signal, set_parent_process_death_signal};
 use tokio::runtime::Builder;
 
 use crate::error::{EXIT_USAGE, RunError};
+use crate::reset::ResetOrder;
 use crate::run::AfterStop;
 use crate::same_program::same_program;
 
@@ -44,7 +46,9 @@ fn main() -> ExitCode {
         return salvage::run(arguments);
     }
     let fitted = allocator::fit_to_container();
-    let parsed = raftery_config::parse(std::env::args_os(), std::env::vars_os());
+    let mut arguments = Vec::from_iter(std::env::args_os());
+    let reset = ResetOrder::take(&mut arguments);
+    let parsed = raftery_config::parse(arguments, std::env::vars_os());
     let (config, ignored) = match parsed {
         Ok(Invocation::Run { config, ignored }) => (*config, ignored),
         Ok(Invocation::Print(text)) => {
@@ -52,6 +56,10 @@ fn main() -> ExitCode {
             let _ = io::stdout().write_all(text.as_bytes());
             return ExitCode::SUCCESS;
         }
+        Err(error) => return refuse_settings(&error),
+    };
+    let reset = match reset.map(|it| ResetOrder::parse(&it, &config)).transpose() {
+        Ok(order) => order,
         Err(error) => return refuse_settings(&error),
     };
     if let Err(error) = log::start(&config.log) {
@@ -79,7 +87,7 @@ fn main() -> ExitCode {
     }
     use_small_pages();
     open_files::raise_limit();
-    match run(config) {
+    match run(config, reset.as_ref()) {
         Ok(code) => code,
         Err(error) => {
             tracing::error!("{error:#}");
@@ -103,7 +111,7 @@ fn use_small_pages() {
 }
 
 /// Runs the node until SIGTERM or SIGINT arrives, or until the node fails.
-fn run(config: NodeConfig) -> anyhow::Result<ExitCode> {
+fn run(config: NodeConfig, reset: Option<&ResetOrder>) -> anyhow::Result<ExitCode> {
     let threads = config.runtime_threads;
     let threads = threads.map_or_else(default_threads, |threads| threads.get().into());
     let mut builder = if threads == 1 {
@@ -119,7 +127,10 @@ fn run(config: NodeConfig) -> anyhow::Result<ExitCode> {
         .context("cannot start the async runtime")?;
     let ended = runtime.block_on(async {
         let stop = signals::listen()?;
-        anyhow::Ok(run::run(config, stop).await)
+        anyhow::Ok(match reset::run(&config, reset) {
+            Ok(()) => run::run(config, stop).await,
+            Err(error) => Err(error),
+        })
     })?;
     // Tasks that are still blocked must not delay the exit.
     runtime.shutdown_background();

@@ -124,7 +124,7 @@ pub(crate) fn plan(
             return BackupPlan::Wait("the backup begins once the import is finished".to_owned());
         }
         (Stage::Founding, ..) => {
-            return BackupPlan::Wait("waiting until all members have joined".to_owned());
+            return BackupPlan::Wait("waiting until the members have joined".to_owned());
         }
     };
     let (name, namespace) = (desired.name(), desired.namespace());

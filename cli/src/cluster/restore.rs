@@ -200,11 +200,16 @@ impl Session<'_> {
         self.say(&format!("{cluster}: {}. {undo}", done.message))?;
         self.note("Waiting until the cluster is ready and its backup is current.");
         let settled = self.poll(SETTLE_TIMEOUT, async |cluster| {
-            Ok(["Ready", "BackupCurrent"]
-                .iter()
-                .all(|it| cluster.condition(it, "True").is_some()))
+            let holds = |name| cluster.condition(name, "True").is_some();
+            let serves = holds("Ready") || (holds("Writable") && lacks_member(cluster));
+            Ok(serves && holds("BackupCurrent"))
         });
         match settled.await? {
+            Some(cluster) if lacks_member(&cluster) => self.note(&format!(
+                "Warning: it serves clients and its backup is current, but not all members have \
+                 joined; see {}.",
+                cluster.kubectl("raftery status", &[])
+            )),
             Some(_) => self.note("It is ready, and its backup is current."),
             None => self.note(&format!(
                 "Warning: this is taking longer than usual; see {}.",
@@ -360,6 +365,11 @@ impl Order {
             Self::Cancel => ",cancel",
         }
     }
+}
+
+/// A restored cluster opens with a majority of its members.
+fn lacks_member(cluster: &RaftCluster) -> bool {
+    (cluster.condition("Ready", "False")).is_some_and(|it| it.reason == "WrongSize")
 }
 
 fn ways_on(cluster: &RaftCluster) -> String {

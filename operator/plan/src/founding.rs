@@ -3,10 +3,14 @@
 use std::time::Duration;
 
 use crate::decision::{Decision, Obstacle};
-use crate::observed::Identity;
+use crate::observed::{ClaimTemplate, Identity};
+use crate::restore_state::Note;
 use crate::step::Step;
 use crate::view::{ClusterView, Presence};
 use crate::{disks, size};
+
+/// A restored cluster waits this long for its other members once a majority runs.
+const STRAGGLER_TIME: Duration = Duration::from_secs(20);
 
 /// Plans while there is no leader and the cluster has never accepted clients. Once there is a
 /// leader, the other members join as in any cluster.
@@ -17,7 +21,8 @@ pub(crate) fn plan(view: &ClusterView<'_>) -> Option<Decision> {
     let mut ordinals = 0..size::statefulset_replicas(view);
     // A node that does not respond may have the data of an open cluster.
     if let Some(silent) = ordinals.find(|ordinal| view.node(*ordinal).is_none()) {
-        return Some(view.wait_for(silent).in_context("waiting for all nodes"));
+        let wait = || Some(view.wait_for(silent).in_context("waiting for all nodes"));
+        return create_with_majority(view).or_else(wait);
     }
     // With a noted ID, the operator knows that the cluster on these volumes was never opened.
     let is_known = view.notes.cluster_id.is_some();
@@ -36,7 +41,7 @@ pub(crate) fn plan(view: &ClusterView<'_>) -> Option<Decision> {
     None
 }
 
-/// Records that all members have joined. Once that is stored, lets the cluster accept clients, or
+/// Records that the members have joined. Once that is stored, lets the cluster accept clients, or
 /// wait for an import. The users come first, so that no anonymous client is ever served.
 pub(crate) fn open(view: &ClusterView<'_>) -> Option<Decision> {
     if view.leader?.identity.is_founded() {
@@ -57,9 +62,14 @@ pub(crate) fn open(view: &ClusterView<'_>) -> Option<Decision> {
     if view.notes.founded {
         return Some(Decision::step(Step::Open, "let the cluster accept clients"));
     }
-    let is_complete =
-        view.voter_count() >= view.spec.replicas && disks::mark_voters(view).is_none();
-    is_complete.then(|| Decision::step(Step::MarkFounded, "record that all members have joined"))
+    let summary = if view.voter_count() >= view.spec.replicas {
+        "record that all members have joined"
+    } else if is_enough_to_restore(view, view.voters().map(|voter| voter.ordinal)) {
+        "record that a majority of the members has joined"
+    } else {
+        return None;
+    };
+    (disks::mark_voters(view).is_none()).then(|| Decision::step(Step::MarkFounded, summary))
 }
 
 /// Tells how to import, until the import is finished. This wait has no deadline.
@@ -94,12 +104,49 @@ pub(crate) fn find_conflict(view: &ClusterView<'_>) -> Option<Decision> {
     )
 }
 
+/// Clients wait for a restored cluster, so it does without members that cannot run. They join later.
+fn is_enough_to_restore(view: &ClusterView<'_>, ordinals: impl Iterator<Item = u32>) -> bool {
+    let pods = ordinals.filter_map(|ordinal| view.node(ordinal).and(view.pod(ordinal)));
+    let running = pods.filter(|pod| view.uptime(pod) >= STRAGGLER_TIME);
+    view.spec.restores_backup && running.count() > view.spec.replicas as usize / 2
+}
+
+fn create_with_majority(view: &ClusterView<'_>) -> Option<Decision> {
+    let is_blank = view.identities().next().is_none()
+        && view.marked_claims().next().is_none()
+        && (view.observed.ordinals.keys())
+            .all(|at| view.node(*at).is_some() || is_empty(view, *at));
+    // A founder that no longer responds may have created the cluster.
+    let has_no_rival = view.notes.cluster_id.is_none() || noted_founder(view).is_some();
+    create_cluster(view)
+        .filter(|_| is_blank && has_no_rival && is_enough_to_restore(view, 0..view.spec.replicas))
+}
+
+/// Returns whether an unmarked volume has no data that counts. A person may have restored one without its mark.
+fn is_empty(view: &ClusterView<'_>, ordinal: u32) -> bool {
+    let template = view.observed.statefulset.as_ref().map(|set| &set.claims);
+    view.claim(ordinal).is_none_or(|claim| {
+        claim.is_unused
+            || view.notes.restore.iter().any(Note::refounds)
+            || matches!(template, Some(ClaimTemplate::Current(since)) if claim.created >= *since)
+    })
+}
+
+/// An earlier request to create the cluster may still arrive, so the choice must not change.
+fn noted_founder(view: &ClusterView<'_>) -> Option<u32> {
+    let noted = view.notes.cluster_id?;
+    let mut ordinals = view.observed.ordinals.keys().copied();
+    ordinals.find(|at| (view.node(*at)).is_some_and(|it| it.incarnation.cluster_ids().0 == noted))
+}
+
 fn create_cluster(view: &ClusterView<'_>) -> Option<Decision> {
-    let incarnation = view.node(0)?.incarnation;
+    let first = || (0..view.spec.replicas).find(|ordinal| view.node(*ordinal).is_some());
+    let ordinal = noted_founder(view).or_else(first)?;
+    let incarnation = view.node(ordinal)?.incarnation;
     let (cluster_id, lineage) = incarnation.cluster_ids();
     let step = Step::AssignIdentity {
         id: incarnation.member_id(0),
-        ordinal: 0,
+        ordinal,
         incarnation,
         cluster_id,
         lineage,
@@ -107,7 +154,10 @@ fn create_cluster(view: &ClusterView<'_>) -> Option<Decision> {
     };
     Some(Decision::step(
         step,
-        format!("create cluster {cluster_id} on {}", view.spec.pod_name(0)),
+        format!(
+            "create cluster {cluster_id} on {}",
+            view.spec.pod_name(ordinal)
+        ),
     ))
 }
 

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::fence::Fence;
 use crate::ids::{ClusterId, Lineage, MemberId};
-use crate::restore_state::Note;
+use crate::restore_state::{Note, Reset};
 pub use grown::Grown;
 pub use slowness::Slowness;
 pub(crate) use slowness::has_recovered;
@@ -60,6 +60,9 @@ pub struct Notes {
     /// The last restore in place.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restore: Option<Note>,
+    /// Set while a volume may have data from before a restore in place.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reset: Option<Reset>,
     /// The ordinals whose old member was lately told to end, and when.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) told_to_end: Vec<Since<u32>>,

@@ -90,10 +90,12 @@ pub struct Ordinal {
     /// It may also be `None` while the Raftery node responds and its pod is ready.
     pub machine: Option<Machine>,
     /// The volume is bound to Kubernetes nodes that are all cordoned, whatever their state and that
-    /// of the pod. Only needed with [`crate::Spec::leaves_cordoned_nodes`].
+    /// of the pod. Only needed with [`crate::Spec::leaves_cordoned_nodes`], and for a restore.
     pub is_cordoned: bool,
     /// The status that the node reported; `None` if it did not respond.
     pub node: Option<NodeReport>,
+    /// The node responds, and its version can erase its own data for a restore in place.
+    pub can_reset: bool,
     /// The node runs, but TLS with the operator fails, whichever side refuses the other.
     pub refuses_operator: bool,
     /// When the certificate that the node presents to clients expires.

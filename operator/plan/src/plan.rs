@@ -115,7 +115,8 @@ pub struct Workload {
 }
 
 /// Plans the next step. `notes` are those of the last plan that was stored.
-pub fn plan(spec: &Spec, observed: &Observed, notes: Notes, now: Timestamp) -> Plan {
+pub fn plan(spec: &Spec, observed: &Observed, mut notes: Notes, now: Timestamp) -> Plan {
+    let observed = &*restore::hide_old_data(observed, &mut notes);
     let notes = restore::refresh(spec, observed, notes, now);
     let spec = &*restore::spec_for(spec, &notes);
     let hold = || stop::hold(&ClusterView::new(spec, observed, notes.clone(), now));
@@ -309,6 +310,9 @@ fn report_stop(view: &ClusterView<'_>) -> Decision {
         .map(|note| view.spec.claim_name(note.ordinal));
     let summary = match (view.pods().next(), &*Vec::from_iter(deleted).join(", ")) {
         (Some(_), "") => "stopping all pods; their volumes stay".to_owned(),
+        (None, "") if view.notes.restore.iter().any(restore::Note::refounds) => {
+            "stopped during a restore in place; only the backup has the data".to_owned()
+        }
         (None, "") => "stopped; the volumes keep the data".to_owned(),
         (Some(_), claims) => format!("stopping all pods; deleted with their data: {claims}"),
         (None, claims) => format!("stopped; deleted with their data: {claims}"),

@@ -8,7 +8,9 @@
 //! `phases` advances the note. This file chooses the steps, and leaves `Restoring` to the founding.
 
 mod phases;
+mod reset;
 mod texts;
+mod volumes;
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -21,8 +23,9 @@ use crate::step::{Grace, Step};
 use crate::view::ClusterView;
 
 pub use crate::restore_state::request::{Point, Request};
-pub use crate::restore_state::{LastWrite, Note, Order, Phase, Proof, Report, Room, Seen};
+pub use crate::restore_state::{LastWrite, Note, Order, Phase, Proof, Report, Reset, Room, Seen};
 pub(crate) use phases::refresh;
+pub(crate) use reset::hide_old_data;
 
 /// Returns the spec to follow. The new cluster is founded like one with `spec.bootstrap.backup`.
 pub(crate) fn spec_for<'a>(spec: &'a Spec, notes: &Notes) -> Cow<'a, Spec> {
@@ -37,6 +40,11 @@ pub(crate) fn spec_for<'a>(spec: &'a Spec, notes: &Notes) -> Cow<'a, Spec> {
 }
 
 impl Notes {
+    /// Returns the order that new pods must have. It takes effect only after the client Service has the decision.
+    pub fn reset_for_pods(&self) -> Option<&Reset> {
+        self.reset.as_ref().filter(|_| !self.replaces_members())
+    }
+
     /// Returns whether a restore deletes the old members. The StatefulSet must have no pods then.
     pub(crate) fn replaces_members(&self) -> bool {
         (self.restore.as_ref()).is_some_and(|note| note.phase == Phase::Replacing)
@@ -106,6 +114,7 @@ fn delete_old_volumes(view: &ClusterView<'_>, note: &Note) -> Decision {
     };
     let old = view.ordinals_to_replace(note);
     Decision::choose(old.filter_map(|ordinal| disks::wipe(view, ordinal, &why)))
+        .or_else(|| Some(view.wait_for(view.old_pod_on_kept_volume()?)))
         .unwrap_or_else(|| Decision::wait("waiting for the old members to exit"))
 }
 

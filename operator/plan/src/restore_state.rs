@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use self::request::{Point, Request};
-use crate::ids::Lineage;
+use crate::ids::{ClusterId, Incarnation, Lineage};
 
 /// The last restore that was requested. While it is under way, the client Service has a copy.
 ///
@@ -43,6 +43,19 @@ pub struct Note {
     pub(crate) earlier: Vec<String>,
 }
 
+/// Orders the members to erase the old data on the volumes that a restore keeps. The order outlasts the restore
+/// while a member is absent. The client Service has a copy.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Reset {
+    /// The clusters whose data is erased.
+    pub cluster_ids: BTreeSet<ClusterId>,
+    /// Their disks, for a node that cannot read its log.
+    pub incarnations: BTreeSet<Incarnation>,
+    /// The UIDs of the claims that no member of the restored cluster has taken yet.
+    pub claims: BTreeSet<String>,
+}
+
 /// The phases of a restore, in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
@@ -54,9 +67,10 @@ pub enum Phase {
     Fencing,
     /// The pod stores the last write, verifies it, and repeats the proof.
     Storing,
-    /// The old volumes are deleted. From here on, the restore cannot be cancelled.
+    /// The old members stop, and volumes that cannot be kept are deleted. From here on, the restore
+    /// cannot be cancelled.
     Replacing,
-    /// A new cluster is founded, and imports the backup.
+    /// The members erase their data, form a new cluster, and import the backup.
     Restoring,
 
     /// The cluster has the restored data.
@@ -144,6 +158,8 @@ pub struct Room {
 pub struct Seen {
     /// The note that the client Service has.
     pub copy: Option<Note>,
+    /// The order that the client Service has.
+    pub reset: Option<Reset>,
     /// The StatefulSet creates fenced pods.
     pub is_set_fenced: bool,
     /// The ordinals of the pods that do not listen on the client port.

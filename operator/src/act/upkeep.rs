@@ -76,7 +76,10 @@ impl Writer<'_> {
                 .await,
             self.apply(
                 children.client_service.as_deref(),
-                restore::with_note(desired, client_service(desired, includes_unready, fence)),
+                restore::with_notes(
+                    &plan.notes,
+                    client_service(desired, includes_unready, fence),
+                ),
             )
             .await,
         ]);

@@ -41,6 +41,8 @@ pub(crate) struct DesiredCluster {
     pub(crate) is_taken_over: bool,
     /// The note of a restore in place: the stored one at first, then that of the plan.
     pub(crate) restore: Option<raftery_plan::restore::Note>,
+    /// The order of the plan for new pods to erase the data from before a restore.
+    pub(crate) reset: Option<raftery_plan::restore::Reset>,
     /// The annotation `raftery.dev/skip-queue` names the generation of this spec.
     pub(crate) skips_queue: bool,
     /// Describes each annotation that is ignored.
@@ -130,6 +132,7 @@ impl DesiredCluster {
             recorded_defaults,
             applied_defaults,
             restore: status.and_then(|it| it.operator.planner.restore.clone()),
+            reset: None,
             skips_queue: cluster.annotations().get(SKIP_QUEUE_ANNOTATION)
                 == Some(&goal.generation.to_string()),
             goal,
@@ -183,6 +186,11 @@ impl DesiredCluster {
     /// Returns whether the operator works on a restore in place.
     pub(crate) fn is_restoring(&self) -> bool {
         self.restore.as_ref().is_some_and(|it| it.is_busy())
+    }
+
+    /// A restore in place restarts all pods, so it must also know which of them could not return.
+    pub(crate) fn heeds_cordons(&self) -> bool {
+        self.goal.leaves_cordoned_nodes || self.restore.iter().any(|it| it.order.is_some())
     }
 
     /// Returns whether a restore in place keeps the members off the client port.

@@ -38,8 +38,7 @@ impl Platform {
     ) -> BTreeSet<String> {
         // A successor that tolerates the cordon could land on the same node, again and again.
         let tolerations = &desired.spec.pod_template.spec.tolerations;
-        if !desired.goal.leaves_cordoned_nodes || tolerations.iter().flatten().any(tolerates_cordon)
-        {
+        if !desired.heeds_cordons() || tolerations.iter().flatten().any(tolerates_cordon) {
             return BTreeSet::new();
         }
         let mut known = self.cordoned.lock().await;

@@ -211,6 +211,7 @@ impl Snapshot {
         match self.credentials.node_client.status(object).await {
             Ok(mut answer) => {
                 tls = answer.tls.take();
+                seen.can_reset = answer.can_reset;
                 seen.certificate_expires = tls.as_ref().and_then(server_certificate_expiry);
                 seen.node =
                     report::from_wire(answer, desired.goal.scoring, &peer_url(desired, ordinal));

@@ -107,6 +107,7 @@ impl Pass<'_> {
         desired.goal.may_start_rollout = admission.is_ok();
         let (plan, taken) = self.plan(&desired, &mut snapshot, now).await?;
         desired.restore.clone_from(&plan.notes.restore);
+        desired.reset = plan.notes.reset_for_pods().cloned();
         debug!(%plan, "planned");
         let is_template_refused = refusal.is_some();
         if plan.notes.founded && plan.is_rolled_out && !is_template_refused {

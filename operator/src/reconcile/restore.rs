@@ -7,7 +7,7 @@ use super::pass::Pass;
 use crate::api::{DesiredCluster, QUOTA_BYTES_DEFAULT, Release, V0_10, is_at_least};
 use crate::backup::{BackupPlan, Stage};
 use crate::observe::{Snapshot, requested_bytes};
-use crate::resources::restore::{is_fenced, note_of};
+use crate::resources::restore::{is_fenced, note_of, reset_of};
 use crate::status::{BACKUP_CURRENT, BackupInputs, with_fields};
 use crate::template::Template;
 
@@ -29,6 +29,7 @@ impl Pass<'_> {
             .filter(|(_, pod)| is_fenced(pod.spec.as_ref()));
         let seen = Seen {
             copy: children.client_service.as_deref().and_then(note_of),
+            reset: children.client_service.as_deref().and_then(reset_of),
             is_set_fenced: set.is_some_and(|set| is_fenced(set.spec.template.spec.as_ref())),
             fenced_pods: fenced.map(|(ordinal, _)| *ordinal).collect(),
             ..Seen::default()

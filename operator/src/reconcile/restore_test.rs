@@ -110,3 +110,26 @@ async fn new_members_get_the_room_of_the_old_ones() {
         "{settings}"
     );
 }
+
+#[tokio::test]
+async fn the_order_to_erase_lasts_as_long_as_its_volume() {
+    let mut world = founded(&backed_up()).await;
+    let (before, hash) = (world.object(SET)["spec"].take(), world.hash());
+    let uid = world.object(CLAIM)["metadata"]["uid"].take();
+    let reset = json!({"clusterIds": ["c1"], "incarnations": ["a", "b"], "claims": [uid]});
+    for patch in [
+        json!({"status": {"operator": {"reset": reset}}}),
+        json!({"status": null}),
+    ] {
+        world.edit(DEMO, patch).await;
+        let set = world.object(SET).to_string();
+        assert_eq!(set.matches(r#""--reset-data-of=c1/a,b""#).count(), 1);
+        assert_eq!(world.hash(), hash);
+    }
+    let mut done = in_phase("Done");
+    done["status"]["operator"]["reset"] = json!({"claims": ["deleted"]});
+    world.edit(DEMO, done).await;
+    assert_eq!(world.object(SET)["spec"], before);
+    let service = world.object(&format!("{CORE}/services/demo-client"));
+    assert!(!service.to_string().contains("raftery.dev/resetting"));
+}

@@ -297,6 +297,12 @@ defects! { node {
     DiscardUnasked,
     /// The last write is stored while clients can still write.
     StoreBeforeFence,
+    /// A restore deletes all volumes without checking that new members can run.
+    EraseUnchecked,
+    /// The order to erase the old data ends with the restore, although a member has missed it.
+    ForgetAbsentMember,
+    /// Pods get the order to erase their data as soon as they are fenced.
+    ResetBeforeLastWrite,
     /// A request for a restore also counts for a later lineage.
     RestoreAnyLineage,
     /// A quarantine is forgotten while its member does not respond.

@@ -7,6 +7,7 @@ mod lineages;
 mod observe;
 mod quarantines;
 mod raft;
+mod resets;
 mod restores;
 mod rules;
 mod scarcity;
@@ -19,6 +20,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use raftery_behaviour::Scoring;
+use raftery_plan::restore::Reset;
 use raftery_plan::{
     Blocker, ClusterId, Comparison, FailSlow, FailSlowVeto, Fence, Import, Incarnation, Lineage,
     MemberId, Notes, Plan, PlanState, Spec,
@@ -106,6 +108,9 @@ pub struct StatefulSet {
     /// Whether its pods keep clients out, and what its controller has seen of that.
     is_fenced: bool,
     seen_fenced: bool,
+    /// The order in its template to erase old data, and what its controller has seen of that.
+    reset: Option<Reset>,
+    seen_reset: Option<Reset>,
     /// The storage class in its claim template, which never changes.
     class: Option<String>,
     /// The size in its claim template.
@@ -127,6 +132,7 @@ pub struct Pod {
     label: Option<Lineage>,
     /// Only the backup can connect to it.
     is_fenced: bool,
+    reset: Option<Reset>,
     /// When the container was, or will be, started.
     run_at: Timestamp,
     /// When the pod will have terminated.
@@ -282,6 +288,7 @@ impl Model {
         self.run_controllers();
         self.run_storage();
         self.run_kubelets();
+        self.reset_disks();
         self.run_raft();
         self.run_restores();
         self.judge_absences(seconds.cast_signed());

@@ -80,6 +80,7 @@ pub fn walk(seed: u64, trace: bool, counts: &mut Counts) {
                 .as_ref()
                 .is_some_and(|advice| advice.contains("kubectl"))
     });
+    walk.end_scarcity_of_restore();
     walk.repair();
     walk.settle("the spec is reached", |walk, plan| match plan.stalled {
         Some(Obstacle::ClusterConflict) if !walk.model.raft.open => true,

@@ -11,6 +11,7 @@ const EXPECTED: &str = "StartReplacement CancelReplacement Swap Remove Transfer 
     PodFailing PodUnschedulable VolumeUnavailable NodeLost Recover RecreateStatefulSet Stopped DiskFull \
     AwaitImport StartRecovery DeclineRecovery EndLineage StepBeforeStop Compare Outvoted \
     VolumesGrown QuotaGrown AwaitsSlot LeavesCordon RestoreProven RestoreReplacing RestoreDiscards \
+    RestoreWithoutMember RestoreLacksVolumes \
     RestoreDone RestoreRefused RestoreCancelled RestoreHeld Quarantined RecoverFromQuarantine";
 
 /// Walks beyond the first million steps that have found a fault. A change of the model may blunt them.

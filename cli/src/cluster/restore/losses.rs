@@ -44,11 +44,11 @@ pub(super) fn explain(
     );
     let undo = match (discards, &cluster.status.leader) {
         (true, _) => {
-            "The old volumes are deleted even if their last write cannot be stored (--discard). \
+            "The old data is erased even if its last write cannot be stored (--discard). \
              Writes that the backup lacks are then lost permanently."
         }
         (false, Some(_)) => {
-            "The old volumes are deleted only after the backup has their last write, so a second \
+            "The old data is erased only after the backup has its last write, so a second \
              restore can undo this one."
         }
         (false, None) => {

@@ -17,6 +17,7 @@ pub(super) async fn status_response(handle: &Handle) -> pb::StatusResponse {
     let mut response = pb::StatusResponse {
         incarnation: handle.incarnation(),
         blank: true,
+        can_reset: true,
         name: handle.name().to_owned(),
         version: VERSION.to_owned(),
         ..Default::default()

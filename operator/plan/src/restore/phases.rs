@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use super::{reset, volumes};
 use crate::clients::format_bytes;
 use crate::notes::Notes;
 use crate::observed::{MachineState, Observed};
@@ -20,6 +21,8 @@ const WORK_TIME: Duration = Duration::from_secs(3600);
 const RESTART_TIME: Duration = Duration::from_secs(90);
 /// Elections take less time.
 const LEADER_LOST_AFTER: Duration = Duration::from_secs(30);
+/// The cache shows a new pod within this time.
+const CACHE_DELAY: Duration = Duration::from_secs(20);
 const EARLIER_KEYS_MAX: usize = 16;
 const READ_ONLY: &str = "the cluster is paused or blocked";
 const UNPROVEN: &str = "no pod has run successfully with the last change of the spec yet. Wait \
@@ -58,7 +61,12 @@ pub(crate) fn refresh(spec: &Spec, observed: &Observed, mut notes: Notes, now: T
     {
         note.end(Phase::Refused, Some(cause), now);
     }
+    let is_decided = before != Some(note.phase) && note.phase == Phase::Replacing;
+    let reset = is_decided.then(|| reset::order(&view, &note));
     let mut notes = view.notes;
+    if let Some(reset) = reset {
+        notes.reset = reset;
+    }
     if [before, Some(note.phase)].contains(&Some(Phase::Replacing)) {
         forget_members(&mut notes);
     }
@@ -205,7 +213,7 @@ fn await_proof(view: &ClusterView<'_>, note: &mut Note) -> Result<Option<Phase>,
     }
     (note.proof, note.revision_before) = (Some(proof.clone()), highest_revision(view));
     if note.request.is_dry_run {
-        return Ok(Some(Phase::Proven));
+        return volumes::check(view, note).map(|()| Some(Phase::Proven));
     }
     start_fencing(view, note)
 }
@@ -242,13 +250,13 @@ fn start_fencing(view: &ClusterView<'_>, note: &mut Note) -> Result<Option<Phase
             "PVC {claim} is being deleted. Wait until its member has moved"
         ));
     }
-    Ok(Some(Phase::Fencing))
+    volumes::check(view, note).map(|()| Some(Phase::Fencing))
 }
 
 fn await_last_write(view: &ClusterView<'_>, note: &mut Note) -> Result<Option<Phase>, String> {
     check_cluster(view, note)?;
     let is_proven = checked_proof(view, note)?.is_some();
-    let gap = find_gap_in_fence(view);
+    let gap = find_gap_in_fence(view, note);
     match (note.phase, &gap) {
         (Phase::Fencing, None) => {
             note.cause.take_if(|cause| cause != NO_LEADER);
@@ -280,7 +288,20 @@ fn await_last_write(view: &ClusterView<'_>, note: &mut Note) -> Result<Option<Ph
     if !is_proven || (stored.is_none() && !is_given_up) {
         return Ok(None);
     }
-    let claims = view.observed.ordinals.values().flat_map(|seen| &seen.claim);
+    if stored.is_some() && view.is_on_trial() {
+        return Err(UNPROVEN.to_owned());
+    }
+    let kept = match volumes::choose(view, note, stored.is_none() && !view.may_have_quorum()) {
+        Ok(kept) => kept,
+        Err(_) if view.time_since(note.since) < restart_time(view) => return Ok(None),
+        Err(cause) => return Err(cause),
+    };
+    let others = view
+        .observed
+        .ordinals
+        .keys()
+        .filter(|at| !kept.contains(at));
+    let claims = others.filter_map(|ordinal| view.claim(*ordinal));
     note.old_claims = claims.map(|claim| claim.version.uid.clone()).collect();
     (note.undo, note.cause, note.room) = (stored, None, view.observed.restore.room);
 
@@ -288,12 +309,15 @@ fn await_last_write(view: &ClusterView<'_>, note: &mut Note) -> Result<Option<Ph
 }
 
 /// Returns why clients may still reach a member.
-fn find_gap_in_fence(view: &ClusterView<'_>) -> Option<String> {
+fn find_gap_in_fence(view: &ClusterView<'_>, note: &Note) -> Option<String> {
     if !view.creates_pods(true) {
         return Some("the StatefulSet has not taken the fenced port".to_owned());
     }
     // The cache may not show a pod yet.
-    let missing = || (0..view.pods_requested()).find(|ordinal| view.pod(*ordinal).is_none());
+    let has_waited = note.phase == Phase::Storing || view.time_since(note.since) >= CACHE_DELAY;
+    let is_awaited =
+        |at: &u32| view.pod(*at).is_none() && !(has_waited && view.is_pod_refused(*at));
+    let missing = || (0..view.pods_requested()).find(is_awaited);
     let ordinal = view.pod_with_other_port(true).or_else(missing)?;
     Some(format!(
         "pod {} has not restarted",
@@ -316,8 +340,12 @@ fn overdue(view: &ClusterView<'_>, note: &mut Note, trouble: Option<String>) -> 
             limit.as_secs() / 60
         )
     };
-    (trouble.filter(|_| lasted >= Some(view.spec.patience().max(RESTART_TIME))))
+    (trouble.filter(|_| lasted >= Some(restart_time(view))))
         .or_else(|| (view.time_since(note.since) >= limit).then(slow))
+}
+
+fn restart_time(view: &ClusterView<'_>) -> Duration {
+    view.spec.patience().max(RESTART_TIME)
 }
 
 fn check_cluster(view: &ClusterView<'_>, note: &Note) -> Result<(), String> {
@@ -431,6 +459,18 @@ impl ClusterView<'_> {
         let note = (self.notes.restore.as_ref()).filter(|it| it.phase == Phase::Replacing);
         note.is_some_and(|it| self.ordinals_to_replace(it).next().is_none())
             && self.all_identities().next().is_none()
+            && self.old_pod_on_kept_volume().is_none()
+            && (self.notes.reset.is_none()
+                || (self.pods_requested() == 0 && self.creates_pods(true)))
+    }
+
+    /// Only a new pod gets the order to erase its data. One on a lost machine ends when that returns.
+    pub(super) fn old_pod_on_kept_volume(&self) -> Option<u32> {
+        let reset = self.notes.reset.as_ref()?;
+        self.pods().find_map(|(ordinal, pod)| {
+            let is_dead = pod.terminating && self.is_machine_away(ordinal);
+            (reset.covers(self.claim(ordinal)?) && !is_dead).then_some(ordinal)
+        })
     }
 
     pub(super) fn is_fenced(&self, ordinal: u32) -> bool {

@@ -24,7 +24,9 @@ impl Note {
             }
             Phase::Fencing => "the members are restarting to lock clients out".to_owned(),
             Phase::Storing => "the backup is storing and verifying the last write".to_owned(),
-            Phase::Replacing => "the old volumes are being deleted".to_owned(),
+            Phase::Replacing => {
+                "the old members are stopping, and their data will be erased".to_owned()
+            }
             Phase::Restoring => format!("new members are importing {data}"),
 
             Phase::Done => format!("restored {data}"),

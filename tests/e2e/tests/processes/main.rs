@@ -50,6 +50,7 @@ mod power_loss;
 mod quota;
 mod range_stream;
 mod releases;
+mod reset;
 mod rollback;
 mod rot;
 mod settings;

@@ -106,6 +106,7 @@ impl Model {
         if let Some(set) = self.statefulset.as_mut().filter(|_| self.rng.bool()) {
             set.seen_template.clone_from(&set.template);
             set.seen_fenced = set.is_fenced;
+            set.seen_reset.clone_from(&set.reset);
         }
     }
 
@@ -180,6 +181,7 @@ impl Model {
             comparison: None,
             label: None,
             is_fenced: set.seen_fenced,
+            reset: set.seen_reset.clone(),
             run_at: self.now,
             ends_at: None,
         });

@@ -86,6 +86,7 @@ impl Model {
                         .identity
                         .map(|identity| self.report(ordinal, identity, members)),
                 }),
+            can_reset: responds && !self.refuses_operator && !self.restores.has_old_members,
             refuses_operator: responds && self.refuses_operator,
             certificate_expires: pod
                 .filter(|pod| responds && self.expired_templates.contains(&pod.object.template))

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use raftery_plan::restore::{LastWrite, Note, Phase, Proof, Report, Room, Seen};
-use raftery_plan::{Lineage, Plan, Step};
+use raftery_plan::restore::{LastWrite, Note, Phase, Proof, Report, Reset, Room, Seen};
+use raftery_plan::{ClusterId, Lineage, Plan, Step};
 
 use super::Model;
 use super::raft::Raft;
@@ -16,12 +16,17 @@ pub struct Restores {
     pub is_damaged: bool,
     /// The backup can be read, but takes no writes.
     pub is_read_only: bool,
+    /// The nodes cannot erase their own data.
+    pub has_old_members: bool,
     /// The number of writes that clients were told to be durable.
     pub acknowledged: i64,
     /// The keys of the requests that have replaced the data.
     pub replaced: Vec<String>,
     /// The note of the client Service.
     copy: Option<Note>,
+    reset: Option<Reset>,
+    /// The clusters whose data restores have given up.
+    pub(super) old_clusters: Vec<ClusterId>,
     report: Option<Report>,
     /// The last write that the backup has verified.
     verified: Option<LastWrite>,
@@ -81,6 +86,7 @@ impl Model {
             .filter(|(_, pod)| pod.is_fenced && !self.has_orphans);
         Seen {
             copy: restores.copy.clone(),
+            reset: restores.reset.clone(),
             is_set_fenced: self.statefulset.as_ref().is_some_and(|set| set.is_fenced),
             fenced_pods: fenced.map(|(ordinal, _)| *ordinal).collect(),
             lineage: restores.lineage.filter(|_| self.notes.founded),
@@ -99,12 +105,16 @@ impl Model {
         let note = plan.notes.restore.clone().filter(Note::is_under_way);
         if let Some(set) = &mut self.statefulset {
             set.is_fenced = note.as_ref().is_some_and(Note::is_fenced);
+            set.reset = plan.notes.reset_for_pods().cloned();
         }
-        if note == self.restores.copy {
+        if note == self.restores.copy && plan.notes.reset == self.restores.reset {
             return;
         }
         let was_replacing = self.is_replacing();
-        self.restores.copy = note;
+        if note.as_ref().is_some_and(|it| it.phase == Phase::Restoring) && was_replacing {
+            self.check_old_data();
+        }
+        (self.restores.copy, self.restores.reset) = (note, plan.notes.reset.clone());
         self.workload_version += 1;
         if let Some(note) = self
             .restores
@@ -123,10 +133,7 @@ impl Model {
             );
             self.restores.replaced.push(key);
         } else if was_replacing && !self.is_replacing() {
-            self.require(
-                self.claims.values().all(|claim| claim.identity.is_none()),
-                "the old disks are gone before the new cluster is founded",
-            );
+            self.restores.old_clusters.extend(self.raft.cluster_id);
             self.raft = Raft {
                 config_index: self.raft.config_index + 1,
                 ..Raft::default()
@@ -208,10 +215,14 @@ impl Model {
 
     /// Checks a step that gives up old members, at the moment at which it takes effect.
     pub(super) fn check_replacing(&self, step: &Step) {
+        if matches!(step, Step::DeleteClaim { .. }) {
+            self.check_old_data();
+        }
+    }
+
+    fn check_old_data(&self) {
         let restores = &self.restores;
-        let (Step::DeleteClaim { .. }, Some(note)) = (step, &restores.copy) else {
-            return;
-        };
+        let Some(note) = &restores.copy else { return };
         let key = &note.request.key;
         self.require(
             restores.confirmed.contains(key),

@@ -30,6 +30,7 @@ impl Model {
         );
         let restore = plan.notes.restore.as_ref();
         if restore.is_some_and(|note| note.phase == Phase::Replacing) {
+            self.check_majority(plan);
             return self.require(
                 plan.step.is_none() || self.is_replacing(),
                 "the Service has the decision before old volumes go",

@@ -18,6 +18,8 @@ impl Model {
             replicas: 0,
             template: String::new(),
             seen_template: workload.template.clone(),
+            reset: None,
+            seen_reset: plan.notes.reset_for_pods().cloned(),
             is_fenced: false,
             seen_fenced: plan.notes.restore.as_ref().is_some_and(Note::is_fenced),
             class: self.spec.storage_class.clone(),

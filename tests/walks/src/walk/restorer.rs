@@ -4,11 +4,13 @@ use raftery_plan::restore::Phase;
 use raftery_plan::{Obstacle, Plan};
 
 use super::Walk;
+use crate::model::{Model, Power, Scarcity};
 
 /// Has its own random numbers, so that it does not change the other walks.
 pub(super) struct Restorer {
     rng: fastrand::Rng,
     is_active: bool,
+    has_old_members: bool,
     /// Each value that the annotation has had. Git may have any of them.
     values: Vec<String>,
 }
@@ -18,6 +20,7 @@ impl Restorer {
         Self {
             rng: fastrand::Rng::with_seed(seed.rotate_left(16)),
             is_active: [0, 4, 6, 8].contains(&(seed % 11)),
+            has_old_members: seed % 11 == 4,
             values: Vec::new(),
         }
     }
@@ -28,12 +31,17 @@ impl Walk<'_> {
         let Restorer {
             rng,
             is_active: true,
+            has_old_members,
             values,
         } = &mut self.restorer
         else {
             return;
         };
         let model = &mut self.model;
+        model.restores.has_old_members = *has_old_members;
+        if !model.is_restoring() {
+            model.scarcity = Scarcity::default();
+        }
         let (chance, choice) = (rng.u8(..200), rng.usize(..5));
         let key = model
             .notes
@@ -63,12 +71,24 @@ impl Walk<'_> {
                 (0..=model.spec.replicas / 2).for_each(|ordinal| model.freeze(ordinal));
             }
             (43..46, _) if model.observe().restore.copy.is_some() => model.lose_status(),
+            (50..80, _) if model.restore_phase() == Some(Phase::Proving) => {
+                make_scarce(model, choice, rng.u32(..=model.spec.replicas));
+            }
+            (50..55, _) if model.is_restoring() => {
+                make_scarce(model, choice, rng.u32(..=model.spec.replicas));
+            }
             _ => return,
         }
         self.log(format_args!(
             "restorer {chance}.{choice}: {:?}",
             self.model.spec.restore
         ));
+    }
+
+    pub(super) fn end_scarcity_of_restore(&mut self) {
+        if self.restorer.is_active {
+            self.model.scarcity = Scarcity::default();
+        }
     }
 
     /// Follows one of the two pieces of advice for a restore that is held.
@@ -94,8 +114,28 @@ impl Walk<'_> {
             Some(note) if note.phase == Phase::Replacing && note.undo.is_none() => {
                 self.count("RestoreDiscards");
             }
+            Some(note) if note.phase == Phase::Done && plan.notes.reset.is_some() => {
+                self.count("RestoreWithoutMember");
+            }
+            Some(note) if note.summary().contains("could not be created") => {
+                self.count("RestoreLacksVolumes");
+            }
             Some(note) => self.count(&format!("Restore{:?}", note.phase)),
             None => {}
         }
+    }
+}
+
+/// Takes away something that the members once got.
+fn make_scarce(model: &mut Model, choice: usize, ordinal: u32) {
+    let machine = model.claims.get(&ordinal).and_then(|claim| claim.machine);
+    match (choice, machine) {
+        (0, _) => model.scarcity.claims = Some(ordinal.into()),
+        (1, _) => model.scarcity.retired_classes = ["standard", "fast"].map(String::from).into(),
+        (2, Some(machine)) => model.machines[machine].cordoned = true,
+        (_, Some(machine)) if model.machines[machine].power == Power::Up => {
+            model.set_power(machine, Power::Down);
+        }
+        _ => {}
     }
 }

@@ -1,8 +1,8 @@
 use raftery_plan::restore::Phase;
 use raftery_plan::{Notes, Obstacle};
-use raftery_walks::{GIB, Model, Power};
+use raftery_walks::{Flaw, GIB, Model, Power};
 
-use crate::{assert_stalled, assert_steady, disks, steps};
+use crate::{assert_stalled, assert_steady, disks, run_until, steps};
 
 #[track_caller]
 fn run_to(model: &mut Model, phase: Phase) {
@@ -147,4 +147,167 @@ fn restored_members_get_the_grown_size() {
     model.ask_for_restore("id=1");
     assert_serves(&mut model, 1);
     assert!(model.put(5 * GIB));
+}
+
+fn claims(model: &Model) -> Vec<String> {
+    disks(model).into_iter().map(|(_, uid)| uid).collect()
+}
+
+fn retire_class(model: &mut Model) {
+    model.scarcity.retired_classes.insert("standard".to_owned());
+}
+
+#[track_caller]
+fn assert_refused_at_once(mut model: Model, cause: &str) {
+    for options in ["id=1,dry-run", "id=2", "id=3,discard"] {
+        model.ask_for_restore(options);
+        assert_eq!(steps(&mut model, 10), "");
+        let note = model.notes.restore.as_ref().unwrap();
+        assert_eq!(note.phase, Phase::Refused);
+        assert!(note.summary().contains(cause), "{}", note.summary());
+    }
+}
+
+#[test]
+fn only_old_members_need_new_volumes() {
+    let fill_quota: fn(&mut Model) = |model| model.scarcity.claims = Some(1);
+    for (shortage, cause) in [
+        (fill_quota, "ResourceQuota team"),
+        (retire_class, "class standard does not exist"),
+        (|it| it.scarcity.pool = Some(Vec::new()), "no provisioner"),
+    ] {
+        let mut model = Model::founded(3);
+        shortage(&mut model);
+        let (before, mut old) = (claims(&model), model.clone());
+        model.ask_for_restore("id=1");
+        assert_serves(&mut model, 1);
+        assert_eq!((claims(&model), model.notes.reset), (before, None));
+        old.restores.has_old_members = true;
+        assert_refused_at_once(old, cause);
+    }
+}
+
+#[test]
+fn pods_that_could_not_return_refuse_a_restore() {
+    let mut model = Model::founded(3);
+    model.scarcity.pods = Some(1);
+    assert_refused_at_once(model, "room for 1 of 2 new pods");
+    let mut model = Model::founded(3);
+    (model.machines[0].cordoned, model.machines[2].cordoned) = (true, true);
+    assert_refused_at_once(model, "demo-2 cannot restart");
+}
+
+#[test]
+fn a_shortage_behind_the_fence_admits_clients_again() {
+    let mut model = Model::founded(3);
+    model.restores.has_old_members = true;
+    model.ask_for_restore("id=1");
+    run_to(&mut model, Phase::Storing);
+    retire_class(&mut model);
+    run_to(&mut model, Phase::Refused);
+    assert_serves(&mut model, 0);
+}
+
+#[test]
+fn an_absent_member_joins_the_restored_cluster_later() {
+    for (absent, has_old_members) in [(0, false), (2, false), (0, true)] {
+        let mut model = Model::founded(3);
+        model.machines.truncate(3);
+        model.restores.has_old_members = has_old_members;
+        model.set_power(absent, Power::Down);
+        let before = claims(&model);
+        for options in ["id=1", "id=2"] {
+            model.ask_for_restore(options);
+            run_to(&mut model, Phase::Done);
+            model.run(20);
+            assert_eq!(model.endpoints().len(), 2);
+        }
+        assert_eq!((0..3).any(|at| model.has_old_data(at)), !has_old_members);
+        model.notes = Notes::default();
+        model.run(5);
+        model.set_power(absent, Power::Up);
+        assert_serves(&mut model, 2);
+        assert_eq!(claims(&model) == before, !has_old_members);
+    }
+}
+
+#[test]
+fn a_pod_that_a_quota_refuses_holds_no_restore() {
+    let mut model = Model::founded(2);
+    model.scarcity.claims = Some(2);
+    model.edit(|spec| spec.replicas = 3);
+    model.ask_for_restore("id=1");
+    run_to(&mut model, Phase::Done);
+}
+
+#[test]
+fn damaged_and_quarantined_members_are_restored() {
+    for flaw in [Flaw::Damaged, Flaw::Diverged, Flaw::Unmountable] {
+        for count in 1..=3 {
+            let mut model = Model::founded(3);
+            (0..count).for_each(|ordinal| model.set_flaw(ordinal, Some(flaw)));
+            model.ask_for_restore("discard");
+            run_to(&mut model, Phase::Done);
+            assert_serves(&mut model, 1);
+        }
+    }
+}
+
+/// Its notes are those of a restore of old members: they have no order, and list all claims.
+#[test]
+fn a_restore_of_an_older_operator_finishes() {
+    for phase in [Phase::Storing, Phase::Replacing, Phase::Restoring] {
+        let mut model = Model::founded(3);
+        model.restores.has_old_members = true;
+        model.ask_for_restore("id=1");
+        run_to(&mut model, phase);
+        model.restores.has_old_members = false;
+        assert_serves(&mut model, 1);
+    }
+}
+
+#[test]
+fn a_stop_during_the_import_promises_no_data() {
+    let mut model = Model::founded(3);
+    model.ask_for_restore("id=1");
+    run_until(&mut model, "MarkFounded");
+    model.edit(|spec| spec.replicas = 0);
+    model.run(30);
+    assert!(
+        model
+            .plan()
+            .summary
+            .contains("only the backup has the data")
+    );
+    model.edit(|spec| spec.replicas = 3);
+    assert_serves(&mut model, 1);
+}
+
+#[test]
+fn only_a_restored_cluster_opens_with_a_majority() {
+    for (restores, machines, opens) in [(true, 2, true), (true, 1, false), (false, 2, false)] {
+        let mut model = Model::new(3);
+        model.machines.truncate(machines);
+        (model.spec.awaits_import, model.spec.restores_backup) = (true, restores);
+        assert_eq!(model.run(100).contains(&"AwaitImport"), opens);
+        model.add_machines(2);
+        model.run(100);
+        assert_steady(&model);
+    }
+}
+
+#[test]
+fn a_volume_with_data_precedes_the_backup() {
+    let mut model = Model::founded(3);
+    model.set_power(0, Power::Down);
+    for ordinal in 1..3 {
+        model.delete_claim(ordinal);
+        model.delete_pod(ordinal);
+    }
+    model.pass(5);
+    (model.notes, model.statefulset) = (Notes::default(), None);
+    (model.spec.awaits_import, model.spec.restores_backup) = (true, true);
+    assert_eq!(steps(&mut model, 200), "");
+    model.claims.get_mut(&0).unwrap().object.member = None;
+    assert_eq!(steps(&mut model, 200), "");
 }

@@ -13,6 +13,7 @@ use raftery_e2e::operator::Installation;
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::pods::{self, Disk};
 use raftery_e2e::wait;
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -27,9 +28,9 @@ const SYNC_INTERVAL: Duration = Duration::from_secs(5);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_in_place_is_proven_and_undone() -> Outcome {
-    let (_sandbox, demo, manifest) = create("e2e-in-place", 1).await?;
+    let (_sandbox, demo, manifest) = create_with_retired_class("e2e-in-place").await?;
     let story = async {
-        let history = restore_and_undo(&demo).await?;
+        let history = restore_without_a_member_or_new_volumes(&demo).await?;
         bad_backups_touch_nothing(&demo, &history).await
     };
     tokio::select! {
@@ -45,7 +46,7 @@ async fn a_restore_outlasts_a_kill_at_each_step() -> Outcome {
     let (_sandbox, demo, manifest) = create("e2e-in-place-kills", 3).await?;
     let mut steps = BTreeSet::new();
     tokio::select! {
-        ended = restore_and_undo(&demo) => ended?,
+        ended = restore_and_undo(&demo, "Ready") => ended?,
         failed = sync(&demo, &manifest) => match failed? {},
         failed = kill_operators(&demo, &mut steps) => match failed? {},
     };
@@ -83,7 +84,7 @@ async fn without_a_quorum_a_person_gives_up_the_data() -> Outcome {
     let claim = demo.claim(0).await?.metadata;
     assert_eq!((claim.uid, claim.deletion_timestamp), (survivor, None));
 
-    let status = restore(&demo, &["--discard"]).await?;
+    let status = restore(&demo, &["--discard"], "Ready").await?;
     assert!(status.restore["undo"].is_null(), "{}", status.restore);
     assert_eq!(keys(&mut demo.client(0).await?).await?, ["key/stored"]);
     Ok(())
@@ -91,7 +92,35 @@ async fn without_a_quorum_a_person_gives_up_the_data() -> Outcome {
 
 /// Returns a cluster whose backup is current, and its manifest, in which an old request was left.
 async fn create(namespace: &str, replicas: u32) -> Result<(Sandbox, RaftCluster, String)> {
-    let sandbox = crate::sandbox(namespace).await?;
+    create_in(crate::sandbox(namespace).await?, replicas, None).await
+}
+
+/// The cluster has three members. Its storage class has the name of the namespace.
+async fn create_with_retired_class(name: &str) -> Result<(Sandbox, RaftCluster, String)> {
+    let sandbox = crate::sandbox(name).await?;
+    let kube = &sandbox.kube;
+    let query = ["get", "storageclass/standard", "-o=jsonpath={.provisioner}"];
+    let class = json!({
+        "apiVersion": "storage.k8s.io/v1",
+        "kind": "StorageClass",
+        "metadata": { "name": name },
+        "provisioner": kube.kubectl(&query).await?.trim(),
+        "volumeBindingMode": "WaitForFirstConsumer",
+    });
+    let object = format!("storageclass/{name}");
+    let _class = kube
+        .apply_temporarily(&class.to_string(), &[&object])
+        .await?;
+    let (sandbox, demo, manifest) = create_in(sandbox, 3, Some(name)).await?;
+    demo.kube.kubectl(&["delete", &object]).await?;
+    Ok((sandbox, demo, manifest))
+}
+
+async fn create_in(
+    sandbox: Sandbox,
+    replicas: u32,
+    class: Option<&str>,
+) -> Result<(Sandbox, RaftCluster, String)> {
     let demo = sandbox.kube.cluster("demo");
     create_volume(&demo.kube).await?;
     change_key(&demo).await?;
@@ -99,6 +128,9 @@ async fn create(namespace: &str, replicas: u32) -> Result<(Sandbox, RaftCluster,
     spec["replicas"] = json!(replicas);
     spec["backup"]["keySecretRef"] = json!({ "name": "key" });
     spec["auth"] = json!({});
+    if let Some(class) = class {
+        spec["storage"] = json!({ "storageClassName": class });
+    }
     let manifest = json!({
         "apiVersion": "raftery.dev/v1alpha1",
         "kind": "RaftCluster",
@@ -111,7 +143,42 @@ async fn create(namespace: &str, replicas: u32) -> Result<(Sandbox, RaftCluster,
 }
 
 /// Returns the first history.
-async fn restore_and_undo(demo: &RaftCluster) -> Result<String> {
+async fn restore_without_a_member_or_new_volumes(demo: &RaftCluster) -> Result<String> {
+    let kube = &demo.kube;
+    let quota = ["create", "quota", "full", "--hard=persistentvolumeclaims=1"];
+    kube.kubectl(&quota).await?;
+    let claims = ["get", "pvc", "-o=jsonpath={.items[*].metadata.uid}"];
+    let before = kube.kubectl(&claims).await?;
+    // The node exits at each start while a file is in the place of its data directory.
+    let volume = BoundClaim::wait_for(kube, "data-demo-2")
+        .await?
+        .directory()?;
+    let (data, aside) = (volume.join("data"), volume.join("aside"));
+    fs::rename(&data, &aside)?;
+    fs::write(&data, "")?;
+    kube.kubectl(&["delete", "pod", "demo-2"]).await?;
+
+    let history = restore_and_undo(demo, "Writable").await?;
+    let status = demo.status().await?;
+    ensure!(
+        status.reports("Ready", "WrongSize", &["2 voting"]),
+        "{status}"
+    );
+
+    // The member returns with the data from before both restores.
+    renameat_with(CWD, &aside, CWD, &data, RenameFlags::EXCHANGE)?;
+    kube.kubectl(&["delete", "pod", "demo-2"]).await?;
+    demo.settled(READY_LIMIT).await?;
+    assert_eq!(
+        read(&mut demo.client(2).await?).await?,
+        read(&mut demo.client(0).await?).await?
+    );
+    assert_eq!(kube.kubectl(&claims).await?, before);
+    Ok(history)
+}
+
+/// Returns the first history. The `condition` must be true after each restore.
+async fn restore_and_undo(demo: &RaftCluster, condition: &str) -> Result<String> {
     let (first_certificate, mut client) = (clusters::etcdctl(demo).await?, demo.client(0).await?);
     let early = put(&mut client, "key/early").await?;
     wait_until_stored(demo, early).await?;
@@ -120,7 +187,7 @@ async fn restore_and_undo(demo: &RaftCluster) -> Result<String> {
     // This client bypasses the Service, and writes until it is locked out.
     let writer = tokio::spawn(put_until_failure(client));
 
-    let undo = restore(demo, &["--time", &time]).await?.restore["undo"].take();
+    let undo = restore(demo, &["--time", &time], condition).await?.restore["undo"].take();
     let (mut client, puts) = (demo.client(0).await?, writer.await?);
     assert_eq!(
         read(&mut client).await?,
@@ -134,7 +201,12 @@ async fn restore_and_undo(demo: &RaftCluster) -> Result<String> {
 
     let history = undo["history"].as_str().context("there is no way back")?;
     let revision = undo["revision"].to_string();
-    restore(demo, &["--history", history, "--revision", &revision]).await?;
+    restore(
+        demo,
+        &["--history", history, "--revision", &revision],
+        condition,
+    )
+    .await?;
     let mut client = demo.client(0).await?;
     let mut found = read(&mut client).await?;
     // The last put may have been stored although it failed.
@@ -181,18 +253,18 @@ async fn bad_backups_touch_nothing(demo: &RaftCluster, history: &str) -> Result<
     Ok(())
 }
 
-async fn restore(demo: &RaftCluster, options: &[&str]) -> Result<Status> {
+async fn restore(demo: &RaftCluster, options: &[&str], condition: &str) -> Result<Status> {
     plugin(demo, &[&["restore", "demo", "--yes"], options].concat()).await?;
     let status = demo.status().await?;
     ensure!(
-        status.has("Ready", "True") && status.has("BackupCurrent", "True"),
+        status.has(condition, "True") && status.has("BackupCurrent", "True"),
         "{status}"
     );
     Ok(status)
 }
 
 async fn fails(demo: &RaftCluster, options: &[&str], cause: &str) -> Result<()> {
-    let error = restore(demo, options)
+    let error = restore(demo, options, "Ready")
         .await
         .err()
         .context("it has restored")?;
