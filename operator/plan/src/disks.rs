@@ -116,7 +116,7 @@ fn why_unneeded(view: &ClusterView<'_>, ordinal: u32) -> Option<String> {
     };
     let fault = view
         .fault_at(ordinal, age, silent)
-        .filter(|_| age >= view.spec.patience())?;
+        .filter(|_| age >= view.spec.patience() && !view.is_irreplaceable(ordinal))?;
     Some(format!("the node has no data, and {fault}"))
 }
 

@@ -40,6 +40,8 @@ impl SupplyReader {
         snapshot.observe_expansions(objects).await;
         let view = snapshot.view(desired, notes);
         let (restores, lacks_volume) = (view.may_replace_volumes(), view.lacks_volume());
+        // A member that has missed a restore may need a new volume.
+        let lacks_volume = lacks_volume || notes.reset.is_some();
         let mut expansions = snapshot.observed.supply.expansions.values();
         let may_restart = expansions.any(|it| it.pending_since.is_some());
         if !(restores || lacks_volume || may_restart || view.expands_volumes()) {

@@ -128,6 +128,14 @@ fn describe(view: &ClusterView<'_>, ordinal: u32) -> String {
 }
 
 impl ClusterView<'_> {
+    /// Returns whether a restore has kept this volume for an absent member that could get no other one.
+    pub(crate) fn is_irreplaceable(&self, ordinal: u32) -> bool {
+        (self.notes.reset.as_ref().zip(self.claim(ordinal))).is_some_and(|(reset, claim)| {
+            let bytes = (claim.size.requested_bytes).min(self.observed.supply.claim_bytes);
+            reset.covers(claim) && self.room_for_claims(&[ordinal], 1, bytes).is_err()
+        })
+    }
+
     pub(super) fn is_pod_refused(&self, ordinal: u32) -> bool {
         let set = self.observed.statefulset.as_ref();
         self.pod(ordinal).is_none() && set.is_some_and(|set| set.create_error.is_some())

@@ -232,6 +232,17 @@ fn an_absent_member_joins_the_restored_cluster_later() {
 }
 
 #[test]
+fn an_absent_member_keeps_a_volume_that_has_no_successor() {
+    let mut model = Model::founded(3);
+    retire_class(&mut model);
+    model.set_power(2, Power::Down);
+    model.ask_for_restore("id=1");
+    assert!(!model.run(900).contains(&"DeleteClaim"));
+    model.scarcity.retired_classes.clear();
+    assert_serves(&mut model, 1);
+}
+
+#[test]
 fn a_pod_that_a_quota_refuses_holds_no_restore() {
     let mut model = Model::founded(2);
     model.scarcity.claims = Some(2);
@@ -245,6 +256,7 @@ fn damaged_and_quarantined_members_are_restored() {
     for flaw in [Flaw::Damaged, Flaw::Diverged, Flaw::Unmountable] {
         for count in 1..=3 {
             let mut model = Model::founded(3);
+            model.spec.node_lost_after = model.spec.unresponsive_after;
             (0..count).for_each(|ordinal| model.set_flaw(ordinal, Some(flaw)));
             model.ask_for_restore("discard");
             run_to(&mut model, Phase::Done);
