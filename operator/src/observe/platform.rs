@@ -34,7 +34,7 @@ impl Platform {
         client: &Client,
         desired: &DesiredCluster,
     ) -> BTreeSet<String> {
-        if !desired.goal.leaves_cordoned_nodes {
+        if !desired.heeds_cordons() {
             return BTreeSet::new();
         }
         let nodes = self.nodes(client).await.borrow();

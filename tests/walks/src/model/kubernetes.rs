@@ -107,6 +107,7 @@ impl Model {
             set.seen_template.clone_from(&set.template);
             set.seen_steering.clone_from(&set.steering);
             set.seen_fenced = set.is_fenced;
+            set.seen_reset.clone_from(&set.reset);
         }
     }
 
@@ -182,6 +183,7 @@ impl Model {
             comparison: None,
             label: None,
             is_fenced: set.seen_fenced,
+            reset: set.seen_reset.clone(),
             run_at: self.now,
             ends_at: None,
         });
