@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use mongodb::bson::{Bson, DateTime, Document, doc};
 use mongodb::error::{Error as DriverError, ErrorKind};
-use mongodb::options::{Acknowledgment, ClientOptions, ReadConcern, WriteConcern};
+use mongodb::options::{Acknowledgment, ClientOptions, ReadConcern, ReadPreference, WriteConcern};
 use mongodb::{Client, Collection, Cursor, Database};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -112,6 +112,8 @@ impl Archive {
         options.server_selection_timeout = Some(SERVER_SELECTION_TIMEOUT);
         options.connect_timeout = Some(CONNECT_TIMEOUT);
         options.max_pool_size = Some(CONNECTIONS_MAX);
+        // Documents that a lagging secondary lacks would look lost.
+        options.selection_criteria = Some(ReadPreference::Primary.into());
         let hosts: Vec<String> = options.hosts.iter().map(ToString::to_string).collect();
         let servers = hosts.join(", ");
         let database = options.default_database.clone();

@@ -14,6 +14,7 @@ mod journal;
 mod losses;
 mod retention;
 mod schema_2;
+mod secondaries;
 mod tls;
 mod volume;
 
