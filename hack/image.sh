@@ -6,6 +6,7 @@
 #   product   localhost/raftery-node:dev, localhost/raftery-operator:dev
 #   mongodb   localhost/raftery-mongodb:dev
 #   mongodb-any-kernel  localhost/raftery-mongodb:any-kernel, only if it is named
+#   mongodb-older       localhost/raftery-mongodb:older, only if it is named
 #   variants  localhost/raftery-node:{next,crash,old}, localhost/raftery-operator:next
 #
 # hack/devcluster/README.md describes them.
@@ -92,6 +93,11 @@ variants() {
 
 mongodb() { mongodb_image mongodb dev 0; }
 mongodb-any-kernel() { mongodb_image mongodb-any-kernel any-kernel 1; }
+mongodb-older() {
+  local bin
+  bin=$("$ROOT/hack/tools/conda.sh" older-mongodb)
+  RAFTERY_MONGOD=$bin/mongod mongodb_image mongodb-older older 0
+}
 
 mongodb_image() { # name tag rseq
   local source=$ROOT/hack/devcluster/mongodb root=$work/$1/root library tool inputs
@@ -126,8 +132,8 @@ if [ "$1" = push ]; then
 fi
 for what in "$@"; do
   case $what in
-    pause | product | mongodb | mongodb-any-kernel | variants) "$what" ;;
-    *) die "unknown image $what; expected pause, product, mongodb, mongodb-any-kernel or variants" ;;
+    pause | product | mongodb | mongodb-any-kernel | mongodb-older | variants) "$what" ;;
+    *) die "unknown image $what; expected pause, product, mongodb, mongodb-any-kernel, mongodb-older or variants" ;;
   esac
 done
 say "$IMAGES_DIR"

@@ -220,6 +220,11 @@ disaster() {
 # Restores in place. One of the tests kills the operator, so each runs alone.
 restore-in-place() { NEXTEST_TEST_THREADS=1 some_kubernetes_tests; }
 
+managed-mongodb() {
+  step "building the images of two MongoDB versions" hack/image.sh mongodb mongodb-older
+  some_kubernetes_tests "$IMAGES_DIR"/mongodb{,-older}.tar
+}
+
 mongodb-volume() {
   RAFTERY_SOAK=1 step "MongoDB's volume is fed three times its size" "${cargo_tests[@]}" --test mongodb -- --ignored --show-output volume::
   grep '^figure: ' "$STEP_LOG" || die "mongodb-volume: the test didn't run"

@@ -20,6 +20,7 @@ case ${1:-} in
   minio) packages=(minio-server=2025.01.20.14.49.07) ;;
   mongodb) packages=("mongodb=$MONGODB_VERSION") home=$MONGODB_HOME ;;
   nextest) packages=(cargo-nextest=0.9.132) ;;
+  older-mongodb) packages=(mongodb=7.0.34) ;;
   openssl) packages=(openssl=3.5.9) ;;
   postgresql) packages=(postgresql=17.10 python=3.12 pip) ;;
   procps) packages=(procps-ng=4.0.4) ;;

@@ -22,7 +22,7 @@ pub(crate) struct Images {
     #[arg(long, value_name = "REPOSITORY", env = "RAFTERY_NODE_REPOSITORY")]
     pub(crate) node_repository: Option<String>,
 
-    /// Image for new MongoDBs that the operator runs.
+    /// Image for managed MongoDBs. An existing one takes it when its cluster is restarted.
     #[arg(
         long,
         value_name = "IMAGE",
@@ -101,21 +101,12 @@ impl Images {
         }
     }
 
-    /// Returns what a managed MongoDB should run. `latched` is the last image that became ready.
-    pub(crate) fn mongodb<'a>(
-        &'a self,
-        desired: &'a DesiredCluster,
-        latched: Option<&'a str>,
-    ) -> &'a str {
-        let managed = desired
-            .spec
-            .ledger
-            .managed()
-            .filter(|_| self.allow_custom_images);
-        managed
-            .and_then(|managed| managed.image.as_deref())
-            .or(latched)
-            .unwrap_or(&self.mongodb_image)
+    /// Returns the images that a restart asks for: this installation's, or if that skips a major
+    /// version, the `proven` version from this installation's repository.
+    pub(crate) fn mongodb_after_restart(&self, proven: Option<&str>) -> Vec<String> {
+        let mut images = vec![self.mongodb_image.clone()];
+        images.extend(proven.map(|image| self.moved_mongodb(image)));
+        images
     }
 
     /// Returns the newest of the versions that are noted on claims. The right to edit a claim must
@@ -163,7 +154,7 @@ impl Images {
 
     /// Returns MongoDB's image in this installation's repository. The tag stays, because another
     /// version may not open the files. An image with another name is another product, and stays.
-    pub(crate) fn moved_mongodb(&self, image: &str) -> String {
+    fn moved_mongodb(&self, image: &str) -> String {
         let repository = repository_of(&self.mongodb_image);
         if repository_of(image).rsplit('/').next() == repository.rsplit('/').next() {
             with_repository(image, repository)

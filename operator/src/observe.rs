@@ -46,6 +46,7 @@ pub(crate) use old_cluster::{OldCluster, Origin, has_old_selector};
 pub(crate) use passwords::Passwords;
 pub(crate) use platform::Platform;
 pub(crate) use pod::{node_name, template_of};
+pub(crate) use resource_quotas::read_limits;
 pub(crate) use scrape::find_scrape;
 pub(crate) use secrets::{Secrets, data_of};
 pub(crate) use snapshot::Snapshot;

@@ -6,6 +6,7 @@ mod execute;
 mod fleet;
 mod installation;
 mod memory;
+mod mongodb;
 mod monitoring;
 mod pass;
 mod prepare;
@@ -30,6 +31,8 @@ mod failures_test;
 mod fleet_test;
 #[cfg(test)]
 mod growth_test;
+#[cfg(test)]
+mod mongodb_test;
 #[cfg(test)]
 mod monitoring_test;
 #[cfg(test)]

@@ -134,6 +134,7 @@ impl Upkeep {
         let has_room = match space.course(self.drops_oldest) {
             Course::Export => true,
             Course::Warn => {
+                // The operator reads the size in this text, and in that of `NearlyFull`.
                 return Ok(Some(format!(
                     "MongoDB's volume of {total_mib} MiB has room for less than {} MiB of \
                      documents, after which the export pauses. {remedy}",

@@ -24,6 +24,7 @@ mod health;
 mod ids;
 mod join;
 mod leadership;
+pub mod mongodb;
 mod moved;
 mod notes;
 mod observed;

@@ -4,10 +4,11 @@ use std::time::SystemTime;
 
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
 use kube::ResourceExt;
+use raftery_plan::mongodb::{Plan, growth};
 use serde_json::json;
 
 use super::writer::{Writer, random_hex, worst};
-use crate::api::ManagedMongodb;
+use crate::api::{ManagedMongodb, parse_bytes, with_unit};
 use crate::error::Error;
 use crate::kubernetes::version_of;
 use crate::observe::ObservedMongodb;
@@ -24,7 +25,7 @@ impl Writer<'_> {
     pub(crate) async fn apply_mongodb(
         &mut self,
         seen: &ObservedMongodb,
-        image: &str,
+        plan: &Plan,
     ) -> Result<(), Error> {
         let managed = self.desired.spec.ledger.managed();
         let mut claim_result = Ok(());
@@ -36,7 +37,7 @@ impl Writer<'_> {
                 // The class of a claim is immutable. The next reconciliation creates a new one.
                 return self.remove(Some(claim)).await;
             }
-            let size = managed.map(|managed| managed.storage.size.text());
+            let size = managed.map(|managed| wanted_size(managed, plan));
             let ready_image = seen.ready_image();
             let note = (MONGODB_IMAGE_ANNOTATION, ready_image.as_deref());
             claim_result = self.update_claim(claim, size.as_deref(), note).await;
@@ -44,7 +45,7 @@ impl Writer<'_> {
         // A resize may be refused forever, and must not hold up the rest.
         let result = match managed {
             Some(_) if seen.blocking.is_some() => Ok(()),
-            Some(managed) => self.run_mongodb(seen, managed, image).await,
+            Some(managed) => self.run_mongodb(seen, managed, plan).await,
             None => worst([
                 self.remove(seen.service.as_deref()).await,
                 self.remove(seen.statefulset.as_deref()).await,
@@ -58,7 +59,7 @@ impl Writer<'_> {
         &mut self,
         seen: &ObservedMongodb,
         managed: &ManagedMongodb,
-        image: &str,
+        plan: &Plan,
     ) -> Result<(), Error> {
         let desired = self.desired;
         let claim = match seen.claim.as_deref() {
@@ -79,18 +80,20 @@ impl Writer<'_> {
         let (service, set) = (seen.service.as_deref(), seen.statefulset.as_deref());
         let policy = seen.network_policy.as_deref();
         let working = set.filter(|_| seen.has_ready_pod() && !self.is_export_denied());
-        let wanted = mongodb_statefulset(desired, managed, image, &tls, working);
+        let wanted = mongodb_statefulset(desired, managed, plan, &tls, working);
         let policy = if needs_network_policy(desired) {
             self.apply(policy, mongodb_network_policy(desired)).await
         } else {
             self.remove(policy).await
         };
+        let restarts = plan.volume == Some(growth::Step::RestartPod);
+        let restarted = seen.pod.as_deref().filter(|_| restarts);
         worst([
             policy,
             self.apply(service, mongodb_service(desired)).await,
             self.apply(set, wanted).await,
             // Some versions of Kubernetes never replace a pod that is not ready.
-            self.remove(seen.stuck_pod()).await,
+            self.remove(seen.stuck_pod().or(restarted)).await,
         ])
     }
 
@@ -133,5 +136,16 @@ impl Writer<'_> {
         }
         self.replace_if_changed(live, &secret).await?;
         Ok(secret)
+    }
+}
+
+/// Returns the size to request, unless the volume is larger already.
+fn wanted_size(managed: &ManagedMongodb, plan: &Plan) -> String {
+    let size = managed.storage.size.text();
+    match plan.volume {
+        Some(growth::Step::Expand(bytes)) if Some(bytes.cast_signed()) > parse_bytes(&size) => {
+            with_unit(bytes.cast_signed())
+        }
+        _ => size,
     }
 }

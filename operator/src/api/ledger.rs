@@ -9,11 +9,15 @@ use serde::{Deserialize, Serialize};
 
 use super::duration::DurationText;
 use super::invalid::{InvalidSpec, require};
-use super::size::Size;
+use super::size::{Size, cel_quantity};
 
 /// Where the ledger is exported.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[x_kube(validation = DurationText::rule("spec.ledger.retention", "1h", "87600h"))]
+#[x_kube(
+    validation = DurationText::rule("spec.ledger.retention", "1h", "87600h"),
+    validation = Rule::new("!has(self.whenFull) || self.whenFull != 'DropOldest' || !self.?mongodb.?managed.?storage.?maxSize.hasValue()")
+        .message("spec.ledger.whenFull: DropOldest excludes spec.ledger.mongodb.managed.storage.maxSize, because it deletes documents before the volume would grow")
+)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct LedgerSpec {
     /// MongoDB to which the ledger is exported. Without it, only the members themselves store the
@@ -86,24 +90,34 @@ pub(crate) struct ManagedMongodb {
     /// The volume of MongoDB. spec.storage.whenDeleted also applies to this volume.
     #[serde(default)]
     pub(crate) storage: MongodbStorage,
-    /// CPU and memory of MongoDB. Default: requests of 50m and 256Mi, and no limits.
+    /// CPU and memory of MongoDB. Default: requests of 50m and 256Mi, and no limits. MongoDB's
+    /// cache is fitted to the memory limit, or else to the request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) resources: Option<ResourceRequirements>,
     /// Container image of MongoDB. Default: the last image that became ready, or the operator's
-    /// default for a new database.
+    /// default for a new database and after a restart of the cluster. A change must not skip a
+    /// major version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024), regex(pattern = r"^\S+$"))]
     pub(crate) image: Option<String>,
 }
 
 /// The volume of a managed MongoDB.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[x_kube(
+    validation = Rule::new(format!("!has(self.maxSize) || !{}.isLessThan({})", cel_quantity("self.maxSize"), cel_quantity("self.size")))
+        .message("spec.ledger.mongodb.managed.storage.maxSize must be at least its size")
+)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct MongodbStorage {
     /// Size of the volume, for example 8Gi. It can grow if its storage class allows it. A volume
     /// that is larger already stays as it is.
     #[serde(default = "default_volume_size")]
     pub(crate) size: Size,
+    /// If set, the operator expands the volume up to this size before it is full. Its storage class
+    /// must allow expansion. Needs version 0.3 or later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) max_size: Option<Size>,
     /// Storage class of the volume. Default: the default storage class of the Kubernetes cluster. A
     /// change only takes effect while the PVC has no volume yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -183,6 +197,7 @@ impl Default for MongodbStorage {
     fn default() -> Self {
         Self {
             size: default_volume_size(),
+            max_size: None,
             storage_class_name: None,
         }
     }

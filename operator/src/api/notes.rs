@@ -1,7 +1,7 @@
 //! `status.operator`: the operator's private notes.
 
 use k8s_openapi::jiff::Timestamp;
-use raftery_plan::{Notes, backup_stop, takeover};
+use raftery_plan::{Notes, backup_stop, mongodb, takeover};
 use schemars::{Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -20,9 +20,11 @@ pub(crate) struct OperatorNotes {
     /// What the nodes run if the spec names no version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) release: Option<Release>,
-    /// What a managed MongoDB runs if the spec names no image.
+    /// The last image with which a managed MongoDB was ready.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) mongodb_image: Option<String>,
+    #[serde(default, skip_serializing_if = "mongodb::image::Notes::is_empty")]
+    pub(crate) mongodb: mongodb::image::Notes,
     /// The last value of the annotation `raftery.dev/restart`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) restart: Option<String>,

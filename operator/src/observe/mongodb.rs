@@ -1,20 +1,28 @@
 //! Reads the state of the MongoDB to which the ledger is exported.
 
 mod failure;
+mod placement;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret, Service};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
+use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
+use raftery_plan::Claim;
+use raftery_plan::mongodb::image::{PodFailure, PodImages};
+use raftery_plan::mongodb::stranded::Placement;
 
 use super::blocking_object::{BlockingObject, Owner};
+use super::claims::{observed_claim, volume_of};
 use super::pod::has_condition;
 use super::secrets::{Secrets, text_of};
 use crate::api::DesiredCluster;
 use crate::error::Error;
 use crate::kubernetes::{Cache, Objects};
+use crate::resources::mongodb::PREPARE_CONTAINER;
 use crate::resources::{
     COMPONENT_MONGODB, MONGODB_IMAGE_ANNOTATION, claim_owner_reference, managed_mongodb_name,
     mongodb_ca_secret, mongodb_tls_secret_name, mongodb_uri_secret,
@@ -30,6 +38,8 @@ pub(crate) struct ObservedMongodb {
     pub(crate) statefulset: Option<Arc<StatefulSet>>,
     /// The pod of that StatefulSet.
     pub(crate) pod: Option<Arc<Pod>>,
+    /// Only read while that pod is not ready.
+    pub(crate) placement: Option<Placement>,
     pub(crate) network_policy: Option<Arc<NetworkPolicy>>,
     /// The Secret with the passwords.
     pub(crate) secret: Option<Arc<Secret>>,
@@ -99,6 +109,11 @@ impl ObservedMongodb {
             let mut owners = pod.owner_references().iter();
             owners.any(|owner| Some(&owner.uid) == set_uid.as_ref())
         });
+        if let Some(pod) = seen.pod.as_ref().filter(|pod| !has_condition(pod, "Ready"))
+            && let Some(volume) = seen.claim.as_deref().and_then(volume_of)
+        {
+            seen.placement = Box::pin(placement::read(objects, pod, volume)).await;
+        }
         Ok(seen)
     }
 
@@ -139,11 +154,52 @@ impl ObservedMongodb {
 
     /// Returns the pod if it is not ready and its StatefulSet has a newer template.
     pub(crate) fn stuck_pod(&self) -> Option<&Pod> {
-        let (set, pod) = (self.statefulset.as_ref()?, self.pod.as_deref()?);
-        let status = set.status.as_ref()?;
-        let is_outdated = status.observed_generation == set.metadata.generation
-            && pod.labels().get("controller-revision-hash")? != status.update_revision.as_ref()?;
-        (is_outdated && !has_condition(pod, "Ready")).then_some(pod)
+        let pod = self.pod.as_deref()?;
+        (!self.is_pod_current()? && !has_condition(pod, "Ready")).then_some(pod)
+    }
+
+    /// Returns `None` until Kubernetes has noticed the StatefulSet's template.
+    fn is_pod_current(&self) -> Option<bool> {
+        let (set, pod) = (self.statefulset.as_ref()?, self.pod.as_ref()?);
+        let status = set.status.as_ref();
+        let status = status.filter(|it| it.observed_generation == set.metadata.generation)?;
+        Some(pod.labels().get("controller-revision-hash")? == status.update_revision.as_ref()?)
+    }
+
+    /// Returns the images in the StatefulSet, unless it is scaled to zero.
+    pub(crate) fn applied_images(&self) -> Option<PodImages> {
+        let set = (self.statefulset.as_ref()).filter(|set| set.spec.replicas != Some(0))?;
+        let pod = set.spec.template.spec.as_ref()?;
+        let mut init = pod.init_containers.iter().flatten();
+        let preparer = init.find(|container| container.name == PREPARE_CONTAINER);
+        Some(PodImages {
+            server: pod.containers.first()?.image.clone()?,
+            preparer: preparer.and_then(|container| container.image.clone()),
+        })
+    }
+
+    /// Returns why a container of the current template fails. Those of a deleted pod are killed.
+    pub(crate) fn container_failure(&self) -> Option<PodFailure> {
+        let pod = self.pod.as_ref()?;
+        let is_starting = pod.metadata.deletion_timestamp.is_none() && !has_condition(pod, "Ready");
+        let counts = is_starting && self.is_pod_current()?;
+        failure::first_container_failure(pod.status.as_ref().filter(|_| counts)?)
+    }
+
+    pub(crate) fn observed_claim(&self) -> Option<Claim> {
+        self.claim.as_deref().map(observed_claim)
+    }
+
+    /// Returns how long the file system has waited for its expansion, if the pod is older than that.
+    pub(crate) fn awaits_restart_for(&self, now: Timestamp) -> Option<Duration> {
+        let conditions = self.claim.as_ref()?.status.as_ref()?.conditions.as_ref()?;
+        let pending = (conditions.iter())
+            .find(|it| it.type_ == "FileSystemResizePending" && it.status == "True")?;
+        let since = pending.last_transition_time.as_ref()?.0;
+        let is_older = self.pod.as_ref()?.creation_timestamp()?.0 < since;
+        Duration::try_from(now.duration_since(since))
+            .ok()
+            .filter(|_| is_older)
     }
 
     /// Returns why the pod does not run, unless it is ready or merely starting.

@@ -78,7 +78,7 @@ impl Platform {
         }
     }
 
-    async fn is_fixed(&self, client: &Client, name: &str) -> bool {
+    pub(crate) async fn is_fixed(&self, client: &Client, name: &str) -> bool {
         let mut known = self.fixed_classes.lock().await;
         known.retain(|_, (at, _)| at.elapsed() < CLASS_AGE_MAX);
         if let Some((_, is_fixed)) = known.get(name) {

@@ -42,7 +42,7 @@ impl Turns {
 }
 
 /// Returns `None` after a failure that may pass, and no limits without the permission.
-pub(super) async fn read_limits(
+pub(crate) async fn read_limits(
     client: &Client,
     cache: &Cache,
     desired: &DesiredCluster,

@@ -27,6 +27,11 @@ pub(crate) struct SupplyReader {
 }
 
 impl SupplyReader {
+    /// Returns whether the PVC of this name may use up room in the namespace's ResourceQuotas now.
+    pub(crate) fn take_turn(&self, namespace: &str, claim: &str) -> bool {
+        self.turns.take(namespace, claim, Instant::now())
+    }
+
     /// `objects` may reuse earlier responses, so whatever cannot be undone relies on `direct`.
     pub(crate) async fn read(
         &self,

@@ -110,6 +110,7 @@ impl Pass<'_> {
             &prepared.snapshot,
             &prepared.users.passwords,
         ));
+        warnings.extend(prepared.mongodb_plan.warnings());
         warnings.extend(self.memory.live_bytes.warning());
         self.warn_once(warnings);
         Ok(())
@@ -144,6 +145,7 @@ impl Pass<'_> {
                 .chain(restore)
                 .collect(),
             mongodb: prepared.mongodb.as_ref(),
+            mongodb_plan: &prepared.mongodb_plan,
             mongodb_problem: self.memory.mongodb_failure.as_ref().map(problem),
             backup,
             backup_problem: self.memory.backup_failure.as_ref().map(problem),
@@ -241,11 +243,8 @@ impl Pass<'_> {
         if let Some(seen) = &prepared.mongodb
             && is_due(self.memory.mongodb_failure.as_ref())
         {
-            let image = self
-                .context
-                .images
-                .mongodb(&prepared.desired, prepared.notes.mongodb_image.as_deref());
-            let result = self.writer(prepared).apply_mongodb(seen, image).await;
+            let plan = &prepared.mongodb_plan;
+            let result = self.writer(prepared).apply_mongodb(seen, plan).await;
             record(&mut self.memory.mongodb_failure, result);
         }
     }

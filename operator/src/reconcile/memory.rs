@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use k8s_openapi::api::core::v1::LimitRangeItem;
 use kube::api::ObjectMeta;
-use raftery_plan::{Plan, Step, certificates};
+use raftery_plan::{Plan, Step, certificates, mongodb};
 use tracing::warn;
 
 use crate::act::Applied;
@@ -88,6 +88,7 @@ pub(super) struct Memory {
     pub(super) upkeep_failure: Option<Failure>,
     pub(super) users_failure: Option<Failure>,
     pub(super) mongodb_failure: Option<Failure>,
+    mongodb_plan: mongodb::Plan,
     pub(super) backup_failure: Option<Failure>,
     pub(super) backup_silence: BackupSilence,
     pub(super) monitor_check: Option<MonitorCheck>,
@@ -187,6 +188,14 @@ impl Memory {
     /// Notes that this plan needs no more writes.
     pub(super) fn settle(&mut self, plan: &Plan) {
         self.settled = Some((plan.clone(), self.secrets.reads));
+    }
+
+    /// A timeout or a report of the leader changes this plan, although no object has changed.
+    pub(super) fn note_mongodb_plan(&mut self, plan: &mongodb::Plan) {
+        if self.mongodb_plan != *plan {
+            self.mongodb_plan.clone_from(plan);
+            self.settled = None;
+        }
     }
 
     /// Returns whether nothing has changed since this plan needed no more writes.

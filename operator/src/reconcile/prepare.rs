@@ -28,6 +28,7 @@ pub(super) struct Prepared {
     pub(super) snapshot: Snapshot,
     /// `None` if it could not be read.
     pub(super) mongodb: Option<ObservedMongodb>,
+    pub(super) mongodb_plan: raftery_plan::mongodb::Plan,
     /// The template of the spec, or the one that runs if the spec cannot be applied.
     pub(super) template: Template,
     pub(super) is_template_refused: bool,
@@ -75,6 +76,8 @@ impl Pass<'_> {
         let view = snapshot.view(&desired, &known);
         let wanted = self.hold_back_access(&view, wanted, running.as_ref());
         notes.users = self.noted_users(&view, &snapshot);
+        let mongodb_plan =
+            Box::pin(self.plan_mongodb(&desired, &view, mongodb.as_ref(), &mut notes)).await;
         snapshot
             .children
             .find_config_map(self.objects, &desired, &wanted.hash)
@@ -139,6 +142,7 @@ impl Pass<'_> {
             desired,
             snapshot,
             mongodb,
+            mongodb_plan,
             template,
             is_template_refused,
             notes,

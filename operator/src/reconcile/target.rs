@@ -103,7 +103,8 @@ pub(super) fn has_members(snapshot: &Snapshot) -> bool {
 }
 
 /// Latches the image with which MongoDB is ready. A new RaftCluster takes over what has run on its
-/// retained claims. A request for a restart moves both images to the operator's repositories.
+/// retained claims. A request for a restart moves the members to the operator's repository, and
+/// asks for the operator's image of MongoDB.
 pub(super) fn latch_images(
     notes: &mut OperatorNotes,
     images: &Images,
@@ -115,19 +116,17 @@ pub(super) fn latch_images(
         notes.release = images
             .noted_release(claims.filter_map(|claim| claim.annotations().get(VERSION_ANNOTATION)));
     }
-    // MongoDB may still be ready with the image from before a move.
     let noted = notes.mongodb_image.take();
     notes.mongodb_image = mongodb
         .and_then(ObservedMongodb::ready_image)
-        .filter(|ready| Some(images.moved_mongodb(ready)) != noted)
         .or(noted)
         .or_else(|| images.noted_mongodb(mongodb?.noted_image()?));
     if is_restart_new(notes, snapshot) {
         notes.release = notes.release.as_ref().map(|old| images.moved_release(old));
-        notes.mongodb_image = notes
-            .mongodb_image
-            .as_ref()
-            .map(|old| images.moved_mongodb(old));
+        if notes.mongodb_image.is_some() && notes.mongodb.restart != notes.restart {
+            notes.mongodb.restart.clone_from(&notes.restart);
+            notes.mongodb.requested = images.mongodb_after_restart(notes.mongodb_image.as_deref());
+        }
     }
 }
 

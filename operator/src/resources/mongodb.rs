@@ -4,6 +4,7 @@
 //! The claim owns the Secret, because the Secret contains the password of the database on that
 //! volume. Kubernetes therefore deletes both together.
 
+mod cache;
 mod workload;
 
 use k8s_openapi::ByteString;
@@ -20,7 +21,7 @@ use super::services::port;
 use super::statefulset::claim_spec;
 use crate::api::{CaSecretRef, DesiredCluster, ManagedMongodb, SecretKeyRef};
 
-pub(crate) use workload::mongodb_statefulset;
+pub(crate) use workload::{PREPARE_CONTAINER, REFUSED_EXIT_CODE, mongodb_statefulset};
 
 const MONGODB_USERNAME: &str = "raftery";
 const MONGODB_DATABASE: &str = "raftery";

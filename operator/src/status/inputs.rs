@@ -21,6 +21,7 @@ pub(crate) struct StatusInputs<'a> {
     pub(crate) problems: Vec<Problem>,
     /// `None` if it could not be read.
     pub(crate) mongodb: Option<&'a ObservedMongodb>,
+    pub(crate) mongodb_plan: &'a raftery_plan::mongodb::Plan,
     pub(crate) mongodb_problem: Option<Problem>,
     pub(crate) backup: &'a BackupInputs,
     pub(crate) backup_problem: Option<Problem>,

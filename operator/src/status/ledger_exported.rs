@@ -14,6 +14,17 @@ use crate::resources::mongodb::has_other_class;
 const NOTHING_EXPORTED: &str = "MongoDB has not taken any documents yet";
 
 pub(super) fn condition(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
+    let mut value = without_warnings(inputs)?;
+    for (_, warning) in inputs.mongodb_plan.warnings() {
+        value.message = format!("{}; {warning}", value.message);
+        if value.is_true == Some(true) {
+            "NeedsAttention".clone_into(&mut value.reason);
+        }
+    }
+    Some(value)
+}
+
+fn without_warnings(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
     let view = inputs.view;
     let (desired, ledger) = (inputs.desired, &inputs.desired.spec.ledger);
     if let Some(problem) = &inputs.mongodb_problem {
@@ -54,8 +65,9 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
             "the Secret with the connection string of MongoDB, or its key, does not exist";
         return Some(ConditionValue::no("SecretMissing", message));
     }
-    if let Some(failure) = mongodb.pod_failure() {
-        let name = managed_mongodb_name(desired.name());
+    let name = managed_mongodb_name(desired.name());
+    let advice = (mongodb.placement.as_ref()).and_then(|it| it.advice(&name, desired.namespace()));
+    if let Some(failure) = advice.or_else(|| mongodb.pod_failure()) {
         let message = format!("pod {name}-0 does not run: {failure}");
         return Some(ConditionValue::no("MongodbFailing", message));
     }

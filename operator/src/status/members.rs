@@ -231,6 +231,7 @@ mod tests {
             is_template_refused: false,
             problems: Vec::new(),
             mongodb: None,
+            mongodb_plan: &Default::default(),
             mongodb_problem: None,
             backup: &crate::status::inputs::BackupInputs::default(),
             backup_problem: None,

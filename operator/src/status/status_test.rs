@@ -64,6 +64,7 @@ fn status_for(
         is_template_refused: false,
         problems: Vec::new(),
         mongodb: Some(&mongodb),
+        mongodb_plan: &Default::default(),
         mongodb_problem: None,
         backup: &BackupInputs::default(),
         backup_problem: None,

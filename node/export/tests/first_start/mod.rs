@@ -1,4 +1,4 @@
-//! The operator's setup script for a managed MongoDB, with the real mongod and the programs that
+//! The operator's scripts for a managed MongoDB, with the real mongod and the programs that
 //! stand in for the official image. These tests need Go, so they only run when asked for.
 
 use std::fs;
@@ -187,4 +187,47 @@ async fn an_existing_database_keeps_its_documents_and_gets_its_users() {
 
     assert!(image.set_up(&database, &["bin"]).success());
     image.assert_export_works(&database, 5).await;
+}
+
+#[tokio::test]
+#[ignore = "needs Go"]
+async fn only_the_next_series_raises_the_compatibility_version() {
+    let (image, data) = (Image::build(), tempfile::tempdir().unwrap());
+    let directory = data.path().to_owned();
+    let prepare = |next: &str| {
+        let file = image.home.path().join("next-version");
+        fs::write(&file, format!("db version v{next}\nBuild Info: {{}}\n")).unwrap();
+        let mut script = image.command("sh", &["bin"]);
+        script.arg(checkout("operator/src/resources/mongodb/prepare.sh"));
+        script.arg(&directory).arg(image.port.to_string()).arg(file);
+        script.status().unwrap().code().unwrap()
+    };
+    assert_eq!(prepare("10.0.0"), 0, "an empty volume");
+    let mut server = MongodbServer::start_in(data, &[]).unwrap();
+    let lower = doc! { "setFeatureCompatibilityVersion": "7.0", "confirm": true };
+    super::run(&server, "admin", lower).await;
+
+    let others = [
+        ("8.0.99", 0),
+        ("7.0.1", 0),
+        ("10.0.0", 65),
+        ("9.1.0", 65),
+        ("6.0.1", 65),
+    ];
+    for (changes, expected) in [(&others[..], "7.0"), (&[("9.0.1", 0)], "8.0")] {
+        super::run(&server, "admin", doc! { "fsync": 1 }).await;
+        server.kill().unwrap();
+        for (next, code) in changes {
+            assert_eq!(prepare(next), *code, "{next}");
+        }
+        server.restart_with(&[]).unwrap();
+        let admin = Client::with_uri_str(server.uri())
+            .await
+            .unwrap()
+            .database("admin");
+        let get = doc! { "getParameter": 1, "featureCompatibilityVersion": 1 };
+        let found = admin.run_command(get).await.unwrap();
+        let found = found.get_document("featureCompatibilityVersion").unwrap();
+        assert_eq!(*found, doc! { "version": expected });
+    }
 }

@@ -177,6 +177,12 @@ async fn the_export_warns_pauses_and_resumes_when_there_is_room() {
         was_warned |= export.warning().contains("after which the export pauses");
     };
     assert!(was_warned);
+    // The operator reads the size after these words.
+    for text in [&error, &export.warning()] {
+        let (_, rest) = text.split_once("MongoDB's volume of ").unwrap();
+        let mebibytes: u64 = rest.split_once(" MiB").unwrap().0.parse().unwrap();
+        assert!((768..=1_024).contains(&mebibytes), "{text}");
+    }
     assert!(error.contains("whenFull: DropOldest"), "{error}");
     // What is left suffices to recover from a crash.
     setup.server.restart_with(&[]).unwrap();

@@ -1,15 +1,19 @@
 //! Finds out why the pod of a managed MongoDB does not run.
 
 use k8s_openapi::api::core::v1::{ContainerStatus, PodStatus};
+use raftery_plan::mongodb::image::PodFailure;
 use serde_json::Value;
 
 use crate::observe::pod::describe;
+use crate::resources::mongodb::{PREPARE_CONTAINER, REFUSED_EXIT_CODE};
+
+/// The exit code after SIGILL.
+const ILLEGAL_INSTRUCTION: i32 = 132;
 
 /// Returns `None` if nothing has failed so far.
 pub(super) fn describe_failure(status: &PodStatus) -> Option<String> {
-    let containers = [&status.init_container_statuses, &status.container_statuses];
-    let mut containers = containers.into_iter().flatten().flatten();
-    containers.find_map(container_failure).or_else(|| {
+    let failure = first_container_failure(status).map(|failure| failure.message);
+    failure.or_else(|| {
         let mut conditions = status.conditions.iter().flatten();
         let refusal =
             conditions.find(|known| known.type_ == "PodScheduled" && known.status == "False")?;
@@ -18,21 +22,43 @@ pub(super) fn describe_failure(status: &PodStatus) -> Option<String> {
     })
 }
 
-fn container_failure(container: &ContainerStatus) -> Option<String> {
+pub(super) fn first_container_failure(status: &PodStatus) -> Option<PodFailure> {
+    let containers = [&status.init_container_statuses, &status.container_statuses];
+    containers
+        .into_iter()
+        .flatten()
+        .flatten()
+        .find_map(container_failure)
+}
+
+fn container_failure(container: &ContainerStatus) -> Option<PodFailure> {
+    let is_preparer = container.name == PREPARE_CONTAINER;
     let state = container.state.as_ref()?;
     if let Some(waiting) = &state.waiting
         && let Some(reason) = waiting.reason.as_deref()
         && !["ContainerCreating", "PodInitializing", "CrashLoopBackOff"].contains(&reason)
     {
-        return Some(describe(reason, waiting.message.as_deref()));
+        return Some(PodFailure {
+            message: describe(reason, waiting.message.as_deref()),
+            has_exited: false,
+            is_of_preparer: is_preparer,
+        });
     }
     let mut states = [state].into_iter().chain(&container.last_state);
     let ended = states.find_map(|state| state.terminated.as_ref());
     let ended = ended.filter(|ended| ended.exit_code != 0)?;
     let reason = ended.reason.as_deref().unwrap_or("Error");
     let exit = format!("exit code {} ({reason})", ended.exit_code);
-    let error = ended.message.as_deref().and_then(error_in_log);
-    Some(describe(&exit, error.as_deref()))
+    let error = if ended.exit_code == ILLEGAL_INSTRUCTION {
+        Some("MongoDB needs a CPU with AVX or ARMv8.2-A".to_owned())
+    } else {
+        ended.message.as_deref().and_then(error_in_log)
+    };
+    Some(PodFailure {
+        message: describe(&exit, error.as_deref()),
+        has_exited: true,
+        is_of_preparer: is_preparer && ended.exit_code != REFUSED_EXIT_CODE,
+    })
 }
 
 /// MongoDB logs JSON, and the first error is the cause of the others. Scripts log plain lines.
@@ -73,6 +99,11 @@ mod tests {
         for (state, last, expected) in [
             (&waiting("PodInitializing"), &none, None),
             (&waiting("ErrImagePull"), &none, Some("ErrImagePull")),
+            (
+                &ended(132, "Error", ""),
+                &none,
+                Some("exit code 132 (Error): MongoDB needs a CPU with AVX or ARMv8.2-A"),
+            ),
             (&ended(0, "Completed", ""), &ended(1, "Error", ""), None),
             (
                 &crashing,

@@ -7,8 +7,11 @@ use k8s_openapi::api::core::v1::{
     SecretVolumeSource, TCPSocketAction, Volume,
 };
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kube::ResourceExt;
+use raftery_plan::mongodb::Plan;
 use serde_json::json;
 
+use super::cache::cache_flag;
 use super::{CREATE_USER_KEY, ROOT_PASSWORD_KEY};
 use crate::api::{ClientAccess, DesiredCluster, ManagedMongodb};
 use crate::resources::container::{container_security, mount, pod_security, with_default_requests};
@@ -27,22 +30,32 @@ const DATA_PATH: &str = "/data/db";
 const SCRIPTS_PATH: &str = "/docker-entrypoint-initdb.d";
 const TLS_MOUNT_PATH: &str = "/etc/mongodb-tls";
 const SETUP_SCRIPT: &str = include_str!("setup.sh");
+const PREPARE_SCRIPT: &str = include_str!("prepare.sh");
+const NEXT_VERSION_PATH: &str = "/tmp/next-version";
+/// The init container in which the proven image prepares the files for a new one.
+pub(crate) const PREPARE_CONTAINER: &str = "prepare";
+/// That container exits with this code if the new image skips a major version.
+pub(crate) const REFUSED_EXIT_CODE: i32 = 65;
+/// The value that `raftery.dev/restart` had when the template was last brought up to date.
+const RESTARTED_ANNOTATION: &str = "raftery.dev/restarted-for";
 
 /// A StatefulSet guarantees that no two pods use the volume at the same time.
 ///
 /// `working` is the live StatefulSet if its pod works. Only then does its template stay although
-/// this operator would render the same inputs differently.
+/// this operator would render the same inputs differently, until a restart is requested.
 pub(crate) fn mongodb_statefulset(
     desired: &DesiredCluster,
     managed: &ManagedMongodb,
-    image: &str,
+    plan: &Plan,
     tls_secret: &Secret,
     working: Option<&StatefulSet>,
 ) -> StatefulSet {
     let name = managed_mongodb_name(desired.name());
     let pod = &desired.spec.pod_template.spec;
+    let (image, preparer) = (&plan.image.images.server, &plan.image.images.preparer);
     let inputs = canonical_json(json!({
         "image": image,
+        "preparer": preparer,
         // MongoDB does not reload its certificate by itself.
         "certificate": certificate(tls_secret, MONGODB_SERVER_KEY).map(|server| server.serial),
         "resources": managed.resources,
@@ -63,7 +76,7 @@ pub(crate) fn mongodb_statefulset(
     let template = PodTemplateSpec {
         metadata: Some(pod_metadata),
         spec: Some(PodSpec {
-            init_containers: Some(vec![setup_container(&server)]),
+            init_containers: Some(init_containers(&server, preparer.as_deref())),
             containers: vec![server],
             service_account_name: pod.service_account_name.clone(),
             volumes: Some(volumes(&name, &mongodb_tls_secret_name(desired.name()))),
@@ -76,7 +89,7 @@ pub(crate) fn mongodb_statefulset(
             ..PodSpec::default()
         }),
     };
-    let set = StatefulSet {
+    let mut set = StatefulSet {
         metadata: metadata(desired, name.clone(), COMPONENT_MONGODB),
         spec: StatefulSetSpec {
             replicas: Some(i32::from(desired.spec.replicas != 0)),
@@ -88,6 +101,14 @@ pub(crate) fn mongodb_statefulset(
         },
         ..StatefulSet::default()
     };
+    if let Some(time) = &plan.restart {
+        set.annotations_mut()
+            .insert(RESTARTED_ANNOTATION.to_owned(), time.clone());
+    }
+    let working = working.filter(|live| {
+        plan.restart.is_none()
+            || live.annotations().get(RESTARTED_ANNOTATION) == plan.restart.as_ref()
+    });
     with_template_hash(set, &short_hash(&inputs), working)
 }
 
@@ -163,6 +184,8 @@ fn environment(secret: &str) -> Vec<EnvVar> {
 
 fn mongodb_container(desired: &DesiredCluster, managed: &ManagedMongodb, image: &str) -> Container {
     let port = MONGODB_PORT.to_string();
+    let resources =
+        with_default_requests(managed.resources.clone(), "256Mi", &desired.limit_ranges);
     let args = [
         "mongod",
         "--bind_ip_all",
@@ -171,6 +194,7 @@ fn mongodb_container(desired: &DesiredCluster, managed: &ManagedMongodb, image: 
         &port,
         "--dbpath",
         DATA_PATH,
+        &cache_flag(&resources, &desired.limit_ranges),
         // The default would take a fifth of a volume of 1Gi.
         "--setParameter=diagnosticDataCollectionDirectorySizeMB=30",
         if accepts_plaintext(desired) {
@@ -188,11 +212,7 @@ fn mongodb_container(desired: &DesiredCluster, managed: &ManagedMongodb, image: 
         image_pull_policy: Some("IfNotPresent".to_owned()),
         args: Some(args.map(str::to_owned).into()),
         env: Some(environment(&managed_mongodb_name(desired.name()))),
-        resources: Some(with_default_requests(
-            managed.resources.clone(),
-            "256Mi",
-            &desired.limit_ranges,
-        )),
+        resources: Some(resources),
         ports: Some(vec![ContainerPort {
             name: Some("mongodb".to_owned()),
             container_port: i32::from(MONGODB_PORT),
@@ -220,26 +240,42 @@ fn mongodb_container(desired: &DesiredCluster, managed: &ManagedMongodb, image: 
     }
 }
 
-fn setup_container(server: &Container) -> Container {
-    let command = [
-        "sh",
-        "-c",
-        SETUP_SCRIPT,
-        "setup.sh",
-        DATA_PATH,
-        &MONGODB_PORT.to_string(),
-        &format!("{SCRIPTS_PATH}/{CREATE_USER_KEY}"),
-    ];
-    let mut setup = Container {
-        name: "setup".to_owned(),
-        command: Some(command.map(str::to_owned).into()),
+fn init_containers(server: &Container, preparer: Option<&str>) -> Vec<Container> {
+    let port = MONGODB_PORT.to_string();
+    let mut containers = Vec::new();
+    if let Some(image) = preparer {
+        let version = format!("mongod --version > {NEXT_VERSION_PATH}");
+        containers.push(shell_container(server, "version", &[&version]));
+        let prepare = [
+            PREPARE_SCRIPT,
+            "prepare.sh",
+            DATA_PATH,
+            &port,
+            NEXT_VERSION_PATH,
+        ];
+        containers.push(Container {
+            image: Some(image.to_owned()),
+            ..shell_container(server, PREPARE_CONTAINER, &prepare)
+        });
+    }
+    let create_user = format!("{SCRIPTS_PATH}/{CREATE_USER_KEY}");
+    let setup = [SETUP_SCRIPT, "setup.sh", DATA_PATH, &port, &create_user];
+    containers.push(shell_container(server, "setup", &setup));
+    containers
+}
+
+fn shell_container(server: &Container, name: &str, script_and_arguments: &[&str]) -> Container {
+    let command = ["sh", "-c"].iter().chain(script_and_arguments);
+    let mut container = Container {
+        name: name.to_owned(),
+        command: Some(command.copied().map(str::to_owned).collect()),
         args: None,
         ports: None,
         readiness_probe: None,
         ..server.clone()
     };
-    // The image's home is the volume, but the script keeps a password in a file there.
+    // The image's home is the volume, but the setup keeps a password in a file there.
     let home = variable("HOME", "/tmp");
-    setup.env.get_or_insert_default().push(home);
-    setup
+    container.env.get_or_insert_default().push(home);
+    container
 }

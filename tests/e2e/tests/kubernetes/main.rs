@@ -18,6 +18,7 @@ mod installations;
 mod ledger;
 mod levers;
 mod lifecycle;
+mod managed_mongodb;
 mod moved;
 mod neighbours;
 mod networks;
