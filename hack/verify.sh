@@ -31,7 +31,7 @@ go_vet() {
   local unformatted
   CGO_ENABLED=0 hack/idle.sh go -C bench/load vet -trimpath . || return
   CGO_ENABLED=0 go -C bench/load test -trimpath . || return
-  unformatted=$(gofmt -l hack/tools hack/devcluster hack/neighbours hack/cycles bench/load)
+  unformatted=$(gofmt -l hack/tools hack/devcluster hack/neighbours hack/cycles bench/load tests/health)
   [ -z "$unformatted" ] || { say "not formatted: $unformatted"; return 1; }
 }
 

@@ -56,6 +56,9 @@ deletionGuard:
 # A new RaftCluster takes these for the parts of its spec that it leaves out.
 clusterDefaults:
   backup: {}
+  # With `backup: {ifMissing: StartEmpty}`, a cluster that is created again after a disaster restores its backup.
+  bootstrap: {}
+  ledger: {}
   storage: {}
   resources: {}
   monitoring: {}

@@ -4,6 +4,7 @@
 mod advice;
 mod api;
 mod backup;
+pub(crate) mod backup_pod;
 mod consent;
 mod credentials;
 mod diagnosis;

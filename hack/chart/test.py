@@ -391,6 +391,14 @@ clusterDefaults:
         assert added == {"RAFTERY_INSTALLATION_NAME": "20261225", "RAFTERY_MAX_CONCURRENT_ROLLOUTS": "3"}
 
 
+def test_the_example_values_restore_backups_and_share_a_mongodb():
+    values = (HERE / "../../examples/chart/many-clusters.yaml").read_text()
+    for chart in CHART, LAST_REUSED:
+        defaults = json.loads(variables(render(values, chart=chart))["RAFTERY_CLUSTER_DEFAULTS"])
+        assert defaults["bootstrap"] == {"backup": {"ifMissing": "StartEmpty"}}
+        assert defaults["ledger"] == {"mongodb": {"uriSecretRef": {"name": "ledger-mongodb"}}, "retention": "30d"}
+
+
 def test_numeric_tags_keep_their_digits():
     objects = render("image: {tag: 20261225}\nmongodb: {image: {tag: 8}}", "--set=nodeImage.tag=20261226")
     assert [image.split(":")[1] for image in images(objects)] == ["20261225", "20261226", "8"]
@@ -446,6 +454,9 @@ def test_mistakes_are_refused_by_name():
         ("clusterDefaults: {backup: {url: 'file:///backup/{namespace}/{name}'}}", "volumeClaimName must be set"),
         ("clusterDefaults: {backup: {keySecretRef: {name: a, namespace: b}}}", "keySecretRef"),
         ("clusterDefaults: {storage: {size: 1Gi}}", "size"),
+        ("clusterDefaults: {bootstrap: {backup: {}}}", "ifMissing"),
+        ("clusterDefaults: {ledger: {retention: 30d}}", "needs mongodb.uriSecretRef.name"),
+        ("clusterDefaults: {ledger: {mongodb: {managed: {}}}}", "managed"),
         ("clusterDefaults: {resources: {limits: {memory: 1GB}}}", "memory"),
         ("maxConcurrentRollouts: -1", "maxConcurrentRollouts"),
         ("image: ''", "image"),

@@ -17,6 +17,7 @@ mod defaults_flags;
 mod defaults_merge;
 mod deprecated;
 mod desired;
+mod disaster;
 mod duration;
 mod fold;
 #[cfg(test)]
@@ -49,13 +50,16 @@ pub(crate) use auth::{AuthStatus, PasswordSecretRef, UserSpec};
 pub(crate) use backup::{BackupFork, BackupStatus};
 pub(crate) use backup_job::{BACKUP_ROOT, BackupJob, BackupTask};
 pub(crate) use bootstrap::{ImportPhase, ImportStatus};
-pub(crate) use clients::ClientAccess;
+pub(crate) use clients::{AdvertisedUrl, ClientAccess};
 pub(crate) use cluster::RaftCluster;
 pub(crate) use compaction::AutoCompaction;
+#[cfg(test)]
+pub(crate) use crd::crd;
 pub use crd::crd_yaml;
 pub(crate) use defaults::ClusterDefaults;
 pub(crate) use defaults_flags::DefaultsFlags;
 pub(crate) use desired::{DesiredCluster, SKIP_QUEUE_ANNOTATION};
+pub(crate) use disaster::AfterDisaster;
 pub(crate) use duration::DurationText;
 pub(crate) use invalid::InvalidSpec;
 pub(crate) use ledger::{CaSecretRef, ManagedMongodb, SecretKeyRef};
@@ -63,7 +67,7 @@ pub(crate) use levers::TAKE_OVER_ANNOTATION;
 pub(crate) use member::{
     MemberPhase, MemberRole, MemberStatus, SheddingReason, SheddingStatus, SlowStatus, SwapStatus,
 };
-pub(crate) use metadata::{Annotations, Labels};
+pub(crate) use metadata::{Annotations, Labels, Metadata};
 pub(crate) use monitoring::MonitoringDefaults;
 pub(crate) use notes::{Contender, OperatorNotes, Release};
 pub(crate) use options::OptionsSpec;

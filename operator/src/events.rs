@@ -68,6 +68,7 @@ pub(crate) fn of_status(previous: &RaftClusterStatus, next: &RaftClusterStatus) 
         ("QuorumHealthy", "False"),
         ("LedgerExported", "False"),
         ("BackupCurrent", "False"),
+        ("DisasterRecoveryReady", "False"),
         ("CertificatesReady", "False"),
         ("PeersIdentified", "False"),
         ("ClientsAuthenticated", "False"),

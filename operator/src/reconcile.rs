@@ -19,6 +19,8 @@ mod users;
 #[cfg(test)]
 mod access_test;
 #[cfg(test)]
+mod advertised_test;
+#[cfg(test)]
 mod backup_test;
 #[cfg(test)]
 mod certificates_test;

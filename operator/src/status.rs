@@ -8,6 +8,7 @@ mod backup_stopped;
 mod certificates_ready;
 mod clients_authenticated;
 mod conditions;
+mod disaster_recovery;
 mod import;
 mod inputs;
 mod ledger_exported;
@@ -20,6 +21,7 @@ mod ready;
 mod reconciling;
 mod recovery;
 mod restore;
+mod restore_succeeded;
 mod rollout;
 mod stalled;
 mod storage;
@@ -27,6 +29,8 @@ mod takeover;
 mod users_ready;
 mod writable;
 
+#[cfg(test)]
+mod health_test;
 #[cfg(test)]
 mod status_test;
 
@@ -39,7 +43,9 @@ use crate::api::{Handled, MemberRole, MemberStatus, OperatorNotes, RaftClusterSt
 use crate::resources::{COMPONENT_NODE, selector_text};
 use conditions::merge_conditions;
 
-pub(crate) use backup_current::{BACKUP_CURRENT, backup_status, restore_problem, with_fields};
+pub(crate) use backup_current::{
+    BACKUP_CURRENT, backup_status, may_be_reconnecting, restore_problem, with_fields,
+};
 pub(crate) use conditions::ConditionValue;
 pub(crate) use inputs::{BackupInputs, StatusInputs, UsersInputs};
 pub(crate) use problem::{Failure, Problem};
@@ -110,7 +116,7 @@ pub(crate) fn compute_status(
             .or(previous.ledger_windows_lost),
         plan: certificates_ready::summary(inputs)
             .or_else(|| rollout::summary(inputs).filter(|_| plan.only_awaits_slot()))
-            .or_else(|| Some(plan.summary.clone())),
+            .or_else(|| Some(stalled::plan_summary(inputs))),
         client_access: clients_authenticated::access(inputs),
         storage: storage::storage(view, previous.storage.as_ref()),
         alarms: storage::alarms(view, &previous.alarms),
@@ -126,6 +132,7 @@ pub(crate) fn compute_status(
             recover: plan.notes.handled.recover.clone(),
             replace: plan.notes.handled.replace.map(|id| id.to_string()),
             restart: restart.clone(),
+            restore: inputs.desired.restore_annotation.clone(),
             rotate_ca: authorities
                 .and_then(|own| own.rotation.request.clone())
                 .or_else(|| previous.handled.rotate_ca.clone()),
@@ -250,6 +257,9 @@ fn condition_values(
     values.extend(users_ready::condition(inputs).map(|value| ("UsersReady", value)));
     values.extend(ledger_exported::condition(inputs).map(|value| ("LedgerExported", value)));
     values.extend(backup_current::condition(inputs).map(|value| (BACKUP_CURRENT, value)));
+    let after_disaster = disaster_recovery::condition(inputs.desired);
+    values.extend(after_disaster.map(|value| ("DisasterRecoveryReady", value)));
+    values.extend(restore_succeeded::condition(inputs).map(|value| ("RestoreSucceeded", value)));
     values.extend((inputs.monitoring.clone()).map(|value| (MONITORING_READY, value)));
     values.extend(members::node_lost(inputs).map(|value| ("NodeLost", value)));
     values

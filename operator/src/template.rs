@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use crate::api::{
-    CaSecretRef, ClientAccess, DurationText, InvalidSpec, OptionsSpec, PodTemplate, SecretKeyRef,
-    V0_2, V0_3, V0_4, V0_10, is_at_least,
+    AdvertisedUrl, CaSecretRef, ClientAccess, DurationText, InvalidSpec, OptionsSpec, PodTemplate,
+    SecretKeyRef, V0_2, V0_3, V0_4, V0_10, is_at_least,
 };
 
 /// Length of a hash: long enough to distinguish templates, short enough to read.
@@ -31,6 +31,7 @@ pub(crate) struct Inputs {
     pub(crate) pod_template: PodTemplate,
     /// `None` stands for mutual TLS.
     pub(crate) client_access: Option<ClientAccess>,
+    pub(crate) advertised_urls: Option<Vec<AdvertisedUrl>>,
     pub(crate) plain_metrics: Option<bool>,
     pub(crate) peer_secret: Option<String>,
     pub(crate) server_secret: Option<String>,
@@ -66,6 +67,7 @@ impl Inputs {
             resources: _,
             pod_template: _,
             client_access: _,
+            advertised_urls: _,
             peer_secret: _,
             server_secret: _,
             client_ca_secret: _,

@@ -10,6 +10,9 @@ clusterDefaults as JSON, or nothing if none is set. A mistake that gets past the
 {{- include "raftery.checkDefaultBackup" $ -}}
 {{- range .env }}{{ $_ := set . "value" (include "raftery.text" .value) }}{{ end -}}
 {{- end -}}
+{{- if and $defaults.ledger (not (dig "ledger" "mongodb" "uriSecretRef" "name" "" $defaults)) -}}
+{{- fail "clusterDefaults.ledger needs mongodb.uriSecretRef.name: the Secret with the connection string, in the namespace of each cluster" -}}
+{{- end -}}
 {{- $backup := $defaults.backup | default dict -}}
 {{- range $parent := list $defaults.resources $defaults.monitoring $backup.resources $backup.podMetadata | compact -}}
 {{- range $key, $map := pick $parent "requests" "limits" "labels" "annotations" -}}

@@ -9,9 +9,10 @@ use raftery_backup::catalog::Owner;
 use raftery_backup::name::HistoryId;
 
 use super::amounts::{duration, size};
+use super::kube::KubeArgs;
 use super::time::past_time;
 use super::transfer::TargetArgs;
-use super::values::{JsonArgs, Output, revision};
+use super::values::{JsonArgs, Output, cluster_name, revision};
 
 const URL_HELP: &str = "The location of the backup: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, \
     file:///DIRECTORY or ./DIRECTORY";
@@ -69,10 +70,12 @@ Examples:
     /// Shows the recovery window of a backup, and any gaps in it.
     ///
     /// The command reads only the names of the objects, so it needs no encryption key. Use `verify`
-    /// to check their contents.
+    /// to check their contents. For a RaftCluster, it runs in the backup pod, which requires access
+    /// to pods/exec.
     #[command(after_help = "\
 Examples:
   raftery backup list s3://backups/demo
+  raftery backup list demo -n shop
   raftery backup list ./backup -o json")]
     List(ListArgs),
     /// Reads all objects of a backup, and performs a test restore of each base backup.
@@ -176,8 +179,10 @@ pub(crate) struct ChooseArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct ListArgs {
-    #[arg(help = URL_HELP)]
+    #[arg(help = format!("{URL_HELP}. Or a RaftCluster, as NAME or raftcluster/NAME"), value_parser = cluster_name)]
     pub(crate) url: String,
+    #[command(flatten)]
+    pub(crate) kube: KubeArgs,
     /// The output format.
     #[arg(short, long, visible_short_alias = 'w', visible_aliases = ["format", "write-out"], value_enum, default_value = "table")]
     pub(crate) output: Output,

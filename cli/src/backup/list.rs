@@ -1,6 +1,6 @@
 //! `raftery backup list`.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use jiff::Timestamp;
 use raftery_backup::catalog::{Catalog, History, Link, Owner, Span};
 use raftery_backup::name::HistoryId;
@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use super::shared;
 use crate::args::ListArgs;
+use crate::cluster::backup_pod;
 use crate::output::{self, count, escape_key, format_bytes, format_table};
 
 /// The table names so many objects that belong to no backup. JSON and YAML have all.
@@ -46,6 +47,14 @@ struct Gap {
 }
 
 pub(super) async fn run(args: &ListArgs) -> Result<()> {
+    let is_name = (args.url.chars()).all(|it| it.is_ascii_alphanumeric() || it == '-');
+    if is_name && !args.url.is_empty() {
+        return backup_pod::list(&args.url, &args.kube, args.output).await;
+    }
+    ensure!(
+        !args.kube.is_set(),
+        "--namespace, --context and --kubeconfig need the name of a RaftCluster instead of a URL"
+    );
     let catalog = shared::catalog(&shared::open_for_names(&args.url)?).await?;
     output::print(args.output, &Listing::of(&catalog), |listing| {
         listing.describe(Timestamp::now())

@@ -14,6 +14,11 @@ pub(super) fn next_action(cluster: &RaftCluster, freshness: &Freshness<'_>) -> S
         (action, Some(worst)) if action == NOTHING_TO_DO => {
             format!("Resolve the problem \"{}\".", worst.title)
         }
+        (action, None) if action == NOTHING_TO_DO => {
+            let mut conditions = cluster.status.conditions.iter();
+            let warning = conditions.find(|it| it.is_disaster_warning());
+            warning.map_or(action, |it| it.message.clone())
+        }
         (action, _) => action,
     }
 }
@@ -52,8 +57,8 @@ fn operators_next_action(cluster: &RaftCluster, freshness: &Freshness<'_>) -> St
 }
 
 /// Prefers a known problem, then one that names its own command, then the one about writes.
-fn worst_condition(cluster: &RaftCluster) -> Option<&Condition> {
-    let conditions = cluster.status.conditions.iter();
+pub(super) fn worst_condition(cluster: &RaftCluster) -> Option<&Condition> {
+    let conditions = (cluster.status.conditions.iter()).filter(|c| !c.is_disaster_warning());
     // One or two members are the user's choice.
     let failing =
         conditions.filter(|c| !c.is_normal() && !c.is_open_access() && c.reason != "TooFewMembers");

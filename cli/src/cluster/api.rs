@@ -185,11 +185,31 @@ impl ClusterApi {
         port: u16,
         protocol: &str,
     ) -> Result<Upgraded> {
+        let remedy = "run `kubectl port-forward`, and use --endpoint in place of the name";
+        self.open_socket(
+            pod,
+            "portforward",
+            &format!("ports={port}"),
+            protocol,
+            remedy,
+        )
+        .await
+    }
+
+    /// Opens a WebSocket to a subresource of a pod. `remedy` is for a proxy that allows none.
+    pub(super) async fn open_socket(
+        &self,
+        pod: &str,
+        subresource: &str,
+        query: &str,
+        protocol: &str,
+        remedy: &str,
+    ) -> Result<Upgraded> {
         let mut key = vec![0; 16];
         getrandom::fill(&mut key).map_err(|error| anyhow!("cannot get random bytes: {error}"))?;
         let base64_key: String = serde_json::from_value(json!(ByteString(key)))?;
         let path = format!(
-            "/api/v1/namespaces/{}/pods/{pod}/portforward?ports={port}",
+            "/api/v1/namespaces/{}/pods/{pod}/{subresource}?{query}",
             self.namespace
         );
         let request = hyper::Request::get(path)
@@ -200,15 +220,14 @@ impl ClusterApi {
             .header("sec-websocket-protocol", protocol)
             .body(Body::empty())?;
         // From version 1.35 on, Kubernetes asks for both verbs.
-        let rights = "the permissions get and create on pods/portforward";
+        let rights = format!("the permissions get and create on pods/{subresource}");
         let response = self.in_time(self.send(request)).await?;
-        let response = response.map_err(|error| self.explain_needing(error, rights))?;
+        let response = response.map_err(|error| self.explain_needing(error, &rights))?;
         let agreed = response.headers().get("sec-websocket-protocol");
         ensure!(
             response.status() == StatusCode::SWITCHING_PROTOCOLS
                 && agreed.is_some_and(|name| name == protocol),
-            "{} did not open a WebSocket; run `kubectl port-forward`, and use --endpoint in \
-             place of the name",
+            "{} did not open a WebSocket; {remedy}",
             self.server
         );
         Ok(self.in_time(hyper::upgrade::on(response)).await??)

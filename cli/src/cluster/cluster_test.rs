@@ -135,15 +135,23 @@ fn a_failing_condition_is_shown_with_its_message() {
     demo["status"]["conditions"][1] = json!({"type": "LedgerExported", "status": "False", "reason": "Refused", "message": "quota"});
     assert_says("status", &[&demo], "False Refused: quota");
     assert_says("status", &[&demo], "Read the condition LedgerExported");
+    assert_says("status -A", &[&demo], "current - Refused");
+    assert_says(
+        "status -A",
+        &[&demo],
+        "LedgerExported is False, Refused: quota",
+    );
 }
 
 #[test]
 fn a_missing_or_outdated_status_is_reported() {
     let new = json!({"metadata": {"name": "demo"}});
+    let defaulted = json!({"metadata": {"name": "demo"}, "status": {"observedGeneration": -1}});
     let mut edited = demo();
     edited["metadata"]["generation"] = json!(3);
     for line in ["status", "plan", "members", "restart"] {
         assert_says(line, &[&new], "no status yet");
+        assert_says(line, &[&defaulted], "no status yet");
         assert_says(line, &[&edited], "older than the spec");
     }
 }

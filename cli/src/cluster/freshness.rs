@@ -190,7 +190,7 @@ impl<'a> Freshness<'a> {
     fn check_generation(&mut self) {
         let current = self.cluster.metadata.generation;
         let seen = self.cluster.status.observed_generation;
-        if let Some(seen) = seen.filter(|seen| *seen < current) {
+        if let Some(seen) = seen.filter(|seen| (0..current).contains(seen)) {
             let what = format!(
                 "The status is older than the spec: it describes generation {seen}, not {current}"
             );

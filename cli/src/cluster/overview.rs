@@ -1,12 +1,12 @@
 //! `raftery status -A`: one line for each RaftCluster, and the next step for those that need one.
 
-use super::advice::{NOTHING_TO_DO, next_action};
+use super::advice::{NOTHING_TO_DO, next_action, worst_condition};
 use super::freshness::Freshness;
 use super::resource::RaftCluster;
 use super::screen::Screen;
 use crate::output::format_bytes;
 
-const HEADINGS: [&str; 9] = [
+const HEADINGS: [&str; 10] = [
     "NAMESPACE",
     "NAME",
     "READY",
@@ -16,6 +16,7 @@ const HEADINGS: [&str; 9] = [
     "VERSION",
     "STATUS",
     "BACKUP",
+    "LEDGER",
 ];
 
 pub(super) fn show(clusters: &[(&RaftCluster, Freshness<'_>)], screen: &mut Screen) {
@@ -30,6 +31,16 @@ pub(super) fn show(clusters: &[(&RaftCluster, Freshness<'_>)], screen: &mut Scre
             screen.paragraph("", &format!("{cluster}:"));
             for finding in &freshness.findings {
                 screen.paragraph("Stale:   ", &finding.message);
+            }
+            if let Some(worst) = worst_condition(cluster)
+                && !freshness.is_stale()
+                && !cluster.is_stopped()
+                && !worst.message.contains(&next)
+            {
+                screen.paragraph(
+                    "Cause:   ",
+                    &format!("{} is {}, {worst}", worst.kind, worst.status),
+                );
             }
             screen.paragraph("Next:    ", &next);
         }
@@ -67,13 +78,14 @@ fn row(cluster: &RaftCluster, freshness: &Freshness<'_>) -> Vec<String> {
         data.unwrap_or_default(),
         status.version.clone().unwrap_or_default(),
         freshness.label(),
-        backup(cluster, freshness).to_owned(),
+        reason("BackupCurrent", cluster, freshness).to_owned(),
+        reason("LedgerExported", cluster, freshness).to_owned(),
     ]
 }
 
-fn backup<'a>(cluster: &'a RaftCluster, freshness: &Freshness<'_>) -> &'a str {
+fn reason<'a>(kind: &str, cluster: &'a RaftCluster, freshness: &Freshness<'_>) -> &'a str {
     let mut conditions = cluster.status.conditions.iter();
-    match conditions.find(|it| it.kind == "BackupCurrent") {
+    match conditions.find(|it| it.kind == kind) {
         Some(_) if freshness.is_stale() => "Unknown",
         Some(condition) => &condition.reason,
         None => "",

@@ -225,7 +225,7 @@ fn describe_import(cluster: &RaftCluster, import: &Import) -> String {
     let source = format!("a snapshot at revision {}", import.revision);
     match import.phase.as_str() {
         "Waiting" if cluster.is_restoring() => "waiting for the restore in place".to_owned(),
-        "Waiting" if cluster.spec.bootstrap.backup.is_some() => {
+        "Waiting" if cluster.restores_backup() => {
             "waiting for the restore of spec.bootstrap.backup".to_owned()
         }
         "Waiting" => format!(

@@ -262,6 +262,11 @@ impl RaftCluster {
         }
     }
 
+    /// Returns whether the cluster restores a backup when it is new.
+    pub(super) fn restores_backup(&self) -> bool {
+        self.spec.bootstrap.backup.is_some() || self.default_of("bootstrap", "backup").is_some()
+    }
+
     /// Returns the size up to which the volumes grow.
     pub(super) fn max_size(&self) -> Option<String> {
         let own = self.spec.storage.max_size.as_ref();
@@ -341,9 +346,9 @@ impl RaftCluster {
         self.spec.client_access.as_deref().unwrap_or(default)
     }
 
-    /// Returns whether an operator has ever written the status.
+    /// Returns whether an operator has ever written the status. The CRD's default has generation -1.
     pub(super) fn has_status(&self) -> bool {
-        self.status.observed_generation.is_some() || self.status.operator.installation.is_some()
+        self.status.observed_generation >= Some(0) || self.status.operator.installation.is_some()
     }
 
     /// Returns namespace and name of the Lease of the operator that manages the cluster. They become
@@ -417,6 +422,11 @@ impl Condition {
     /// Returns whether the condition says that clients need no certificate, which the spec chooses.
     pub(super) fn is_open_access(&self) -> bool {
         self.kind == "ClientsAuthenticated" && self.status == "False"
+    }
+
+    /// Returns whether the condition warns of a future disaster, and not of a present problem.
+    pub(super) fn is_disaster_warning(&self) -> bool {
+        self.kind == "DisasterRecoveryReady" && self.status == "False"
     }
 
     pub(super) fn names_command(&self) -> bool {

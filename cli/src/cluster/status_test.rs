@@ -40,6 +40,21 @@ fn a_member_that_sheds_clients_is_shown_with_evidence() {
 }
 
 #[test]
+fn the_warning_of_a_disaster_is_advice_but_no_failure() {
+    let mut demo = with_condition(
+        "DisasterRecoveryReady",
+        "False",
+        "WouldStartEmpty",
+        "Add it.",
+    );
+    assert_says("status -A", &[&demo], "Next: Add it.");
+    let warning = serde_json::from_value(demo["status"]["conditions"][1].clone()).unwrap();
+    assert!(super::supervised::level(&warning) < raftery_console::Level::Warning);
+    demo["status"]["members"][1]["shedding"] = json!({});
+    assert_says("status", &[&demo], "Next: Check the CPU");
+}
+
+#[test]
 fn a_full_cluster_shows_alarm_sizes_and_command() {
     let message = "the quota is reached. Run `kubectl edit raftcluster demo`.";
     let mut full = with_condition("Writable", "False", "QuotaExceeded", message);

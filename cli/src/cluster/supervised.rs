@@ -184,7 +184,9 @@ impl SupervisedCluster {
 pub(super) fn level(condition: &Condition) -> Level {
     match (&*condition.kind, &*condition.status) {
         ("Stalled", "True") | ("Writable", "False") => Level::Bad,
-        ("Reconciling", _) => Level::Plain,
+        ("Reconciling" | "DisasterRecoveryReady", _) | ("RestoreSucceeded", "Unknown") => {
+            Level::Plain
+        }
         _ if condition.is_open_access() || condition.reason == "TooFewMembers" => Level::Plain,
         _ => Level::Warning,
     }

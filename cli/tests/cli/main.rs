@@ -2,6 +2,7 @@
 
 mod api_server;
 mod backup;
+mod backup_pod;
 mod client_access;
 mod diagnosis;
 mod first_release;

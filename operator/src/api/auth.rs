@@ -5,6 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::invalid::{InvalidSpec, require};
+use super::metadata::Metadata;
 use super::patterns::{KEY_PREFIX, OBJECT_NAME, SECRET_KEY, USER_NAME};
 
 /// The operator reads up to two Secrets for each user, and the leader hashes each password.
@@ -44,6 +45,10 @@ pub(crate) struct UserSpec {
     /// ignored. Default: the user can only log in with a certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) password_secret_ref: Option<PasswordSecretRef>,
+    /// Labels and annotations of the Secret `<name>-user-<user>`, for example for a tool that
+    /// copies it to the namespace of the application.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) secret: Option<Metadata>,
 }
 
 /// A password in a Secret in the namespace of the RaftCluster.

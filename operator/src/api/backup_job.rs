@@ -108,7 +108,7 @@ impl BackupJob {
         Some(path.strip_prefix(BACKUP_ROOT)?.trim_matches('/'))
     }
 
-    fn place(&self) -> (&str, Option<&str>) {
+    pub(super) fn place(&self) -> (&str, Option<&str>) {
         (
             self.url.trim_end_matches('/'),
             self.settings.volume_claim_name.as_deref(),

@@ -25,7 +25,7 @@ pub(crate) struct BootstrapSpec {
 }
 
 /// The backup that a new cluster restores.
-#[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[x_kube(
     validation = Rule::new("!has(self.time) || !has(self.revision)")
         .message("spec.bootstrap.backup must not have both time and revision")

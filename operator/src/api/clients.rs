@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::metadata::Labels;
-use super::patterns::{CIDR, QUALIFIED_NAME};
+use super::patterns::{CIDR, CLIENT_URL, QUALIFIED_NAME};
 
 // The strictest way comes first.
 /// What clients need to connect.
@@ -50,10 +50,20 @@ impl ClientAccess {
 )]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct ClientService {
-    /// Type of the Service. For clients outside Kubernetes, also set spec.tls.extraNames and
+    /// Type of the Service. For clients outside Kubernetes, also set advertisedURLs and
     /// spec.network.clients.
     #[serde(default, rename = "type")]
     pub(crate) type_: ServiceType,
+    /// The client URLs in the member list, such as that of a load balancer. `{pod}` stands for the
+    /// name of the member's pod. The operator adds the hosts to the certificates that it issues.
+    /// Default: the pod's DNS name. A change restarts the pods one at a time.
+    #[serde(
+        default,
+        rename = "advertisedURLs",
+        skip_serializing_if = "Vec::is_empty"
+    )]
+    #[schemars(with = "Vec<String>", length(max = 8), inner(length(max = 200), regex(pattern = CLIENT_URL)))]
+    pub(crate) advertised_urls: Vec<AdvertisedUrl>,
     /// Additional labels for the Service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) labels: Option<Labels>,
@@ -82,6 +92,24 @@ pub(crate) struct ClientService {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("enum" = ["SingleStack", "PreferDualStack", "RequireDualStack"]))]
     pub(crate) ip_family_policy: Option<String>,
+}
+
+/// A text that matches [`CLIENT_URL`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct AdvertisedUrl(String);
+
+impl AdvertisedUrl {
+    pub(crate) fn of_pod(&self, pod: &str) -> String {
+        let url = self.0.trim_end_matches('/').to_ascii_lowercase();
+        url.replace("{pod}", pod)
+    }
+
+    pub(crate) fn host_of_pod(&self, pod: &str) -> Option<String> {
+        let url = self.of_pod(pod);
+        let (host, _port) = url.split_once("://")?.1.rsplit_once(':')?;
+        Some(host.trim_matches(['[', ']']).to_owned())
+    }
 }
 
 /// Type of a Service.

@@ -151,13 +151,14 @@ pub(crate) struct RaftClusterSpec {
     /// doesn't protect the PVCs, or against the deletion of the CRD.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) deletion_protection: Option<bool>,
-    /// The sections of the chart's clusterDefaults that don't apply to this cluster: backup, storage,
-    /// resources or monitoring. status.defaults shows those that do.
+    /// The sections of the chart's clusterDefaults that don't apply to this cluster: backup,
+    /// bootstrap, ledger, storage, resources or monitoring. status.defaults shows those that do.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 4), extend("x-kubernetes-list-type" = "set"))]
+    #[schemars(length(max = 6), extend("x-kubernetes-list-type" = "set"))]
     pub(crate) ignore_defaults: Option<Vec<DefaultSection>>,
     /// Where the data of a new cluster comes from. It is read once, when all members have joined for
-    /// the first time; later changes have no effect. Default: the cluster starts empty.
+    /// the first time; later changes have no effect. Default: the chart's clusterDefaults.bootstrap,
+    /// or else the cluster starts empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) bootstrap: Option<Box<BootstrapSpec>>,
     /// If set, the Deployment `<name>-backup` continuously backs up the cluster to object storage
@@ -254,6 +255,11 @@ pub(crate) enum EvictionPolicy {
 }
 
 impl RaftClusterSpec {
+    /// Returns whether `spec.bootstrap` keeps clients from a new cluster until it has its data.
+    pub(super) fn awaits_import(&self) -> bool {
+        (self.bootstrap.as_ref()).is_some_and(|it| it.manual.is_some() || it.backup.is_some())
+    }
+
     /// Returns `spec.bootstrap.backup`.
     pub(crate) fn restore(&self) -> Option<&RestoreSpec> {
         self.bootstrap.as_ref()?.backup.as_ref()

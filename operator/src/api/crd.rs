@@ -12,7 +12,8 @@ use super::patterns::{in_words, with_words};
 /// The pattern of a Kubernetes quantity.
 const QUANTITY_PATTERN: &str = r"^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$";
 
-/// Returns the CRD: the one that `kube` derives, with three changes.
+/// Returns the CRD: the one that `kube` derives, with four changes.
+/// - The status has a default. Helm and Flux consider an object without a status healthy.
 /// - Quantities get a pattern. Otherwise the API server would accept any text, and creating the
 ///   StatefulSet would fail later. They also take fractions such as `cpu: 0.5`, as in a pod.
 /// - The patterns of texts become validation rules, whose messages are in words.
@@ -27,6 +28,13 @@ pub(crate) fn crd() -> CustomResourceDefinition {
             .and_then(|s| s.open_api_v3_schema.as_mut());
         if let Some(schema) = schema {
             adjust(schema);
+            if let Some(status) = schema
+                .properties
+                .as_mut()
+                .and_then(|it| it.get_mut("status"))
+            {
+                status.default = Some(JSON(serde_json::json!({"observedGeneration": -1})));
+            }
         }
     }
     crd

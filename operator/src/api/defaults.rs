@@ -5,6 +5,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::backup::BackupSpec;
+use super::bootstrap::IfMissing;
+use super::ledger::LedgerSpec;
 use super::monitoring::MonitoringSpec;
 use super::patterns::OBJECT_NAME;
 use super::size::Size;
@@ -20,11 +22,27 @@ pub(crate) struct ClusterDefaults {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) backup: Option<Box<BackupSpec>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) bootstrap: Option<BootstrapDefaults>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) ledger: Option<Box<LedgerSpec>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) storage: Option<StorageDefaults>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) resources: Option<ResourceRequirements>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) monitoring: Option<MonitoringSpec>,
+}
+
+/// It names no location and no point in time, so each cluster restores its own newest data.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub(super) struct BootstrapDefaults {
+    pub(super) backup: RestoreDefaults,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct RestoreDefaults {
+    pub(super) if_missing: IfMissing,
 }
 
 /// It lacks `size` and `whenDeleted`. The API server fills those in, so they always look chosen.
@@ -43,6 +61,8 @@ pub(super) struct StorageDefaults {
 #[serde(rename_all = "camelCase")]
 pub(crate) enum DefaultSection {
     Backup,
+    Bootstrap,
+    Ledger,
     Storage,
     Resources,
     Monitoring,

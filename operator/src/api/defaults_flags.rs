@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use regex::Regex;
 use schemars::generate::SchemaSettings;
@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use super::backup::BackupSpec;
 use super::defaults::{ClusterDefaults, NAME, NAMESPACE};
+use super::ledger::LedgerSpec;
 use super::metadata::Labels;
 use super::patterns::{LABEL_VALUE, QUALIFIED_NAME, in_words};
 use super::size::{parse_millis, with_unit};
@@ -24,8 +25,8 @@ const DEFAULTS_BYTES_MAX: usize = 16 * 1024;
 
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct DefaultsFlags {
-    /// Defaults for new RaftClusters: backup, storage, resources and monitoring, as in their spec.
-    /// backup.url must contain {namespace} and {name}, and may contain {installation}.
+    /// Defaults for new RaftClusters: backup, bootstrap, ledger, storage, resources and monitoring,
+    /// as in their spec. backup.url must contain {namespace} and {name}, and may contain {installation}.
     #[arg(long, value_name = "JSON", env = "RAFTERY_CLUSTER_DEFAULTS")]
     cluster_defaults: Option<String>,
 
@@ -47,6 +48,13 @@ impl DefaultsFlags {
         );
         let mut value: Value =
             serde_json::from_str(text).context("clusterDefaults must be JSON")?;
+        // In a spec, `bootstrap.backup: {}` asks for a restore, so it must not count as unset.
+        let restore = &value["bootstrap"]["backup"];
+        ensure!(
+            restore.is_null()
+                || matches!(restore["ifMissing"].as_str(), Some("StartEmpty" | "Fail")),
+            "clusterDefaults.bootstrap.backup.ifMissing must be StartEmpty or Fail"
+        );
         remove_unset(&mut value, 2);
         let mut example = value.clone();
         if let Some(Value::String(url)) = value.pointer_mut("/backup/url") {
@@ -61,6 +69,9 @@ impl DefaultsFlags {
         let defaults: ClusterDefaults = serde_json::from_value(value)?;
         if let Some(backup) = &defaults.backup {
             check_backup(backup)?;
+        }
+        if let Some(ledger) = &defaults.ledger {
+            check_ledger(ledger)?;
         }
         if let Some(max) = defaults
             .storage
@@ -204,6 +215,20 @@ fn check_backup(backup: &BackupSpec) -> Result<()> {
     check_resources(&format!("{path}.resources"), settings.resources.as_ref())
 }
 
+fn check_ledger(ledger: &LedgerSpec) -> Result<()> {
+    let path = "clusterDefaults.ledger";
+    let mongodb = (ledger.mongodb.as_ref())
+        .filter(|it| it.uri_secret_ref.is_some() && it.managed.is_none() && it.retention.is_none())
+        .with_context(|| {
+            format!("{path}.mongodb must have uriSecretRef, and neither managed nor retention")
+        })?;
+    ensure!(
+        mongodb.require_tls != Some(false) || mongodb.ca_secret_ref.is_none(),
+        "{path}.mongodb.requireTLS can only be false without caSecretRef"
+    );
+    (ledger.validate()).map_err(|error| anyhow!(error.to_string().replace("spec.ledger", path)))
+}
+
 fn check_labels(path: &str, labels: &Option<Labels>) -> Result<()> {
     let labels = Labels::of(labels);
     for name in ["name", "instance", "component", "part-of", "managed-by"] {
@@ -275,12 +300,19 @@ mod tests {
                 "keySecretRef": {"name": "key"}, "env": [{"name": "A", "value": ""}],
             },
             "storage": {"maxSize": 1 << 30},
+            "bootstrap": {"backup": {"ifMissing": "StartEmpty"}},
+            "ledger": {
+                "mongodb": {"uriSecretRef": {"name": "a", "key": "b"}, "requireTLS": false},
+                "retention": "30d", "whenFull": "DropOldest",
+            },
             "resources": {"requests": {"cpu": 0.5}, "limits": {"cpu": 1, "memory": "1Gi"}},
             "monitoring": {"enabled": false, "labels": {"example.com/team": "a"}},
         });
         let read = json!(read(&defaults, "eu-1").unwrap());
         assert_eq!(read["backup"]["url"], "s3://b/eu-1/{namespace}/{name}");
-        assert_eq!(read["monitoring"], defaults["monitoring"]);
+        for section in ["bootstrap", "ledger", "monitoring"] {
+            assert_eq!(read[section], defaults[section]);
+        }
     }
 
     #[test]
@@ -314,6 +346,19 @@ mod tests {
                 "the key \"a b\"",
             ),
             (json!({"backup": {"interval": "5s"}}), "url is required"),
+            (json!({"bootstrap": {"backup": {}}}), "StartEmpty or Fail"),
+            (
+                json!({"bootstrap": {"backup": {"ifMissing": "Fail", "url": URL}}}),
+                "bootstrap.backup.url is not one of",
+            ),
+            (
+                json!({"ledger": {"mongodb": {"managed": {}}}}),
+                "must have uriSecretRef",
+            ),
+            (
+                json!({"ledger": {"mongodb": {"uriSecretRef": {"name": "a"}}, "retention": "1m"}}),
+                "clusterDefaults.ledger.retention",
+            ),
             (url("s3://b/{namespace}-{name}"), "a place of its own"),
             (
                 url("s3://b/{team}/{namespace}/{name}"),

@@ -1,6 +1,7 @@
 //! Combines the defaults of an installation with a spec.
 
 use super::backup::BackupSpec;
+use super::bootstrap::RestoreSpec;
 use super::cluster::RaftClusterSpec;
 use super::defaults::{ClusterDefaults, DefaultSection, NAME, NAMESPACE, StorageDefaults};
 use super::invalid::{InvalidSpec, require};
@@ -17,6 +18,8 @@ impl ClusterDefaults {
         for section in spec.ignore_defaults.iter().flatten() {
             match section {
                 DefaultSection::Backup => self.backup = None,
+                DefaultSection::Bootstrap => self.bootstrap = None,
+                DefaultSection::Ledger => self.ledger = None,
                 DefaultSection::Storage => self.storage = None,
                 DefaultSection::Resources => self.resources = None,
                 DefaultSection::Monitoring => self.monitoring = None,
@@ -28,6 +31,21 @@ impl ClusterDefaults {
         // Credentials must not meet another URL, nor requests another limit.
         fill(&mut spec.backup, &mut self.backup);
         fill(&mut spec.resources, &mut self.resources);
+        self.bootstrap
+            .take_if(|_| spec.backup.is_none() || spec.awaits_import());
+        if let Some(default) = self.bootstrap {
+            spec.bootstrap.get_or_insert_default().backup = Some(RestoreSpec {
+                if_missing: default.backup.if_missing,
+                ..RestoreSpec::default()
+            });
+        }
+        // The retention of the shared MongoDB must not delete documents in a cluster's own.
+        self.ledger.take_if(|_| spec.ledger.mongodb.is_some());
+        if let Some(default) = &mut self.ledger {
+            fill(&mut spec.ledger.mongodb, &mut default.mongodb);
+            fill(&mut spec.ledger.retention, &mut default.retention);
+            fill(&mut spec.ledger.when_full, &mut default.when_full);
+        }
         if let Some(default) = &mut self.storage {
             let own = &mut spec.storage;
             default
@@ -51,11 +69,25 @@ impl ClusterDefaults {
             "must contain backup, or spec.backup must be set: the default backup names the Secret \
              <name>-ca, and the operator keeps its CA keys there",
         )?;
+        require(
+            !self.exports_with_secret(&format!("{name}-ca")),
+            "spec.ignoreDefaults",
+            "must contain ledger, or spec.ledger.mongodb must be set: the default MongoDB names the \
+             Secret <name>-ca, and the operator keeps its CA keys there",
+        )?;
         Ok(self)
     }
 
     fn url_mut(&mut self) -> Option<&mut String> {
         self.backup.as_mut()?.settings.url.as_mut()
+    }
+
+    fn exports_with_secret(&self, name: &str) -> bool {
+        let mongodb = self.ledger.as_ref().and_then(|it| it.mongodb.as_ref());
+        mongodb.is_some_and(|mongodb| {
+            mongodb.uri_secret_ref.iter().any(|it| it.name == name)
+                || mongodb.ca_secret_ref.iter().any(|it| it.name == name)
+        })
     }
 
     fn mounts_secret(&self, name: &str) -> bool {

@@ -8,9 +8,10 @@ use super::auth::UserSpec;
 use super::clients::ClientAccess;
 use super::cluster::{RaftCluster, RaftClusterSpec};
 use super::defaults::ClusterDefaults;
+use super::disaster::AfterDisaster;
 use super::fold::fold;
 use super::invalid::{InvalidSpec, check_range};
-use super::levers::Levers;
+use super::levers::{Levers, RESTORE_ANNOTATION};
 use super::monitoring::MonitoringDefaults;
 use super::tls::DesiredTls;
 
@@ -30,6 +31,10 @@ pub(crate) struct DesiredCluster {
     pub(crate) recorded_defaults: ClusterDefaults,
     /// Those of them that are in `spec`.
     pub(crate) applied_defaults: ClusterDefaults,
+    /// It is `None` at first, and without a backup.
+    pub(crate) after_disaster: Option<AfterDisaster>,
+    /// The annotation `raftery.dev/restore`, even if it is malformed.
+    pub(crate) restore_annotation: Option<String>,
     /// What the planner needs. Its template is empty at first, because it depends on what runs.
     pub(crate) goal: Spec,
     pub(crate) tls: DesiredTls,
@@ -94,8 +99,7 @@ impl DesiredCluster {
             replicas: check_range("spec.replicas", spec.replicas, 0..=9)?.unsigned_abs(),
             storage_class: spec.storage.storage_class_name.clone(),
             paused: spec.paused,
-            awaits_import: (spec.bootstrap.as_ref())
-                .is_some_and(|it| it.manual.is_some() || it.backup.is_some()),
+            awaits_import: spec.awaits_import(),
             restores_backup: spec.restore().is_some(),
             has_backup: spec.backup.is_some(),
             stop_awaits_backup: false,
@@ -129,6 +133,8 @@ impl DesiredCluster {
             },
             recorded_defaults,
             applied_defaults,
+            after_disaster: None,
+            restore_annotation: cluster.annotations().get(RESTORE_ANNOTATION).cloned(),
             restore: status.and_then(|it| it.operator.planner.restore.clone()),
             skips_queue: cluster.annotations().get(SKIP_QUEUE_ANNOTATION)
                 == Some(&goal.generation.to_string()),

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::jiff::Timestamp;
 use raftery_plan::{MemberId, RecoverRequest, TransferRequest, restore};
 
+pub(super) const RESTORE_ANNOTATION: &str = "raftery.dev/restore";
 /// Starts the takeover of a cluster of e2a9e84. Its value is the UID of the RaftCluster, so that a
 /// copied manifest does not stop another cluster.
 pub(crate) const TAKE_OVER_ANNOTATION: &str = "raftery.dev/take-over";
@@ -78,7 +79,7 @@ impl Reader<'_> {
     }
 
     fn read_restore(&mut self) -> Option<restore::Request> {
-        let key = "raftery.dev/restore";
+        let key = RESTORE_ANNOTATION;
         let request = self.annotations.get(key)?.parse();
         let warn = |why| {
             self.warnings

@@ -8,6 +8,7 @@ pub(super) const OBJECT_NAME: &str = "^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$";
 pub(super) const VERSION: &str = r"^v?(0|[1-9][0-9]*)(\.(0|[1-9][0-9]*)){2}(-[0-9A-Za-z.-]+)?$";
 pub(super) const IMAGE: &str = r"^\S+$";
 pub(super) const HOST: &str = r"^((\*\.)?[a-zA-Z0-9]([-a-zA-Z0-9]*[a-zA-Z0-9])?(\.[a-zA-Z0-9]([-a-zA-Z0-9]*[a-zA-Z0-9])?)*|([0-9a-fA-F]{0,4}:){2,7}[0-9a-fA-F]{0,4})$";
+pub(super) const CLIENT_URL: &str = r"^https?://(([a-zA-Z0-9]|\{pod\})((-*|\.)([a-zA-Z0-9]|\{pod\}))*|\[([0-9a-fA-F]{0,4}:){2,7}[0-9a-fA-F]{0,4}\]):([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5])/?$";
 pub(super) const CIDR: &str = r"^(((25[0-5]|2[0-4][0-9]|1[0-9]{2}|[1-9]?[0-9])\.){3}(25[0-5]|2[0-4][0-9]|1[0-9]{2}|[1-9]?[0-9])/(3[0-2]|[12]?[0-9])|([0-9a-fA-F]{0,4}:){2,7}[0-9a-fA-F]{0,4}/[0-9]{1,3})$";
 pub(super) const LABEL_VALUE: &str = "^([A-Za-z0-9]([-_.A-Za-z0-9]*[A-Za-z0-9])?)?$";
 /// The key of a label or an annotation, or the class of a load balancer.
@@ -36,6 +37,10 @@ pub(super) fn in_words(pattern: &str) -> Option<&'static str> {
         VERSION => "a version with three numbers, such as 0.3.0 or v0.3.0",
         IMAGE => "the name of an image, without spaces",
         HOST => "a DNS name or an IP address, without a scheme, a port or a final dot",
+        CLIENT_URL => {
+            "a URL with a port and without a path, such as https://kv.example.com:2379 or \
+             https://{pod}.kv.example.com:2379"
+        }
         CIDR => "a range of addresses, such as 192.0.2.0/24 or 2001:db8::/32",
         LABEL_VALUE => {
             "a label value of letters, digits, '-', '_' and '.' that begins and ends with a letter \

@@ -21,7 +21,7 @@ use super::rollout::RolloutStatus;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct RaftClusterStatus {
-    /// Generation of the spec that this status refers to.
+    /// Generation of the spec that this status refers to; -1 until the operator has seen the spec.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) observed_generation: Option<i64>,
     /// True once all members have joined for the first time. It is set before the cluster accepts
@@ -137,7 +137,8 @@ pub(crate) struct RaftClusterStatus {
     /// Conditions: Ready, Writable, Reconciling, Stalled, QuorumHealthy, StorageFits,
     /// MembersSpread, CertificatesReady, PeersIdentified and ClientsAuthenticated; LedgerExported
     /// if a MongoDB is configured; UsersReady with spec.auth; BackupCurrent with spec.backup, and
-    /// during a restore; MonitoringReady with monitoring; NodeLost while a pod cannot terminate
+    /// during a restore; DisasterRecoveryReady with a backup; RestoreSucceeded with the annotation
+    /// raftery.dev/restore; MonitoringReady with monitoring; NodeLost while a pod cannot terminate
     /// because its Kubernetes node is not ready.
     #[serde(default, deserialize_with = "lenient::items")]
     #[schemars(extend(
@@ -186,6 +187,9 @@ pub(crate) struct Handled {
     /// raftery.dev/restart, once all members have restarted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) restart: Option<String>,
+    /// raftery.dev/restore, as soon as the conditions take it into account.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) restore: Option<String>,
     /// raftery.dev/rotate-ca, once the rotation has started.
     #[serde(default, rename = "rotateCA", skip_serializing_if = "Option::is_none")]
     pub(crate) rotate_ca: Option<String>,

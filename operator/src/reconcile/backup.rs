@@ -1,5 +1,6 @@
 //! Observes and plans the backup of a cluster. A failure here never ends the reconciliation.
 
+use k8s_openapi::jiff::Timestamp;
 use raftery_plan::ClusterId;
 use raftery_plan::backup_stop::{Backup, Outcome, Stop};
 use raftery_plan::certificates::Holder;
@@ -9,7 +10,7 @@ use super::pass::Pass;
 use crate::api::{BackupJob, BackupStatus, BackupTask, DesiredCluster, ImportPhase, Release};
 use crate::backup::{self, Members, Stage};
 use crate::observe::{ObservedBackup, Snapshot};
-use crate::status::{BACKUP_CURRENT, BackupInputs, backup_status};
+use crate::status::{BACKUP_CURRENT, BackupInputs, backup_status, may_be_reconnecting};
 use crate::template::Inputs;
 
 impl Pass<'_> {
@@ -79,6 +80,7 @@ impl Pass<'_> {
             stage,
             status,
             stop,
+            may_be_reconnecting: may_be_reconnecting(snapshot, &self.status, Timestamp::now()),
             planned: seen.map(|seen| (backup::plan(desired, &seen, &members, image), seen)),
         }
     }

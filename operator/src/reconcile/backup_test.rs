@@ -169,6 +169,29 @@ async fn one_deployment_restores_and_then_backs_up() {
 }
 
 #[tokio::test]
+async fn the_defaults_restore_the_backup_of_the_same_cluster() {
+    for (spec, url) in [
+        (json!({}), "s3://all/default/demo"),
+        (json!({"backup": {"url": URL}}), URL),
+    ] {
+        let mut world = World::new();
+        let defaults = json!({
+            "backup": {"url": "s3://all/{namespace}/{name}"},
+            "bootstrap": {"backup": {"ifMissing": "StartEmpty"}},
+        });
+        world.operator.context.defaults = from_value(defaults).unwrap();
+        world.create("demo", "u1", &spec);
+        world.reconcile("demo").await;
+        run(&mut world, &importing(), None).await;
+        assert_eq!(
+            command(&world),
+            format!("backup restore {url} --start-empty")
+        );
+        assert_eq!(variable(&world, "RAFTERY_BACKUP_OWNER"), "default/demo");
+    }
+}
+
+#[tokio::test]
 async fn a_restore_in_place_overrules_the_bootstrap() {
     let restore = json!({"url": "s3://old/demo", "ifMissing": "StartEmpty"});
     let spec = json!({"backup": {"url": URL}, "bootstrap": {"backup": restore}});
@@ -252,6 +275,33 @@ async fn the_condition_follows_the_pod_and_the_figures_outlast_it() {
         .edit(DEMO, json!({"spec": {"backup": {"url": "s3://b/other"}}}))
         .await;
     assert_eq!(world.object(DEMO)["status"]["backup"], Value::Null);
+}
+
+#[tokio::test]
+async fn a_restart_of_a_member_excuses_only_a_short_failure() {
+    let mut world = World::with_demo(&json!({"backup": {"url": URL}})).await;
+    let model = Model::founded(3);
+    world.create_pods();
+    for (pod_age, errors, reason, warnings) in [
+        (900, &[][..], "Current", 0),
+        (5, &["no leader"], "MembersRestarting", 0),
+        (9, &[], "Current", 0),
+        (5, &["denied"], "MembersRestarting", 0),
+        (61, &["denied"], "BackupFailing", 1),
+        (5, &["denied"], "BackupFailing", 1),
+    ] {
+        let created = Timestamp::now() - SignedDuration::from_secs(pod_age);
+        let mut conditions = world.object(DEMO)["status"]["conditions"].take();
+        for condition in conditions.as_array_mut().unwrap() {
+            condition["lastTransitionTime"] = json!(created);
+        }
+        let api = &world.api;
+        api.patch(DEMO, &json!({"status": {"conditions": conditions}}));
+        api.patch(POD, &json!({"metadata": {"creationTimestamp": created}}));
+        run(&mut world, &model, Some(stored(7, errors))).await;
+        assert_eq!(world.condition("demo", "BackupCurrent").0, reason);
+        assert_eq!(world.api.count_events("BackupFailing"), warnings);
+    }
 }
 
 #[tokio::test]

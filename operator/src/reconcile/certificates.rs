@@ -174,6 +174,7 @@ fn with_tls_only(cluster: &RaftCluster) -> Option<DesiredCluster> {
         "ignoreDefaults": cluster.spec.ignore_defaults,
         "tls": cluster.spec.tls,
         "clientAccess": cluster.spec.client_access,
+        "clientService": cluster.spec.client_service,
         "clientSecret": cluster.spec.client_secret,
         "inheritedMetadata": cluster.spec.inherited_metadata,
     });

@@ -10,6 +10,8 @@ fn offer(world: &mut World, word: &str) {
         "storage": {"storageClassName": word, "maxSize": "16Gi"},
         "resources": {"requests": {"cpu": word.len()}},
         "monitoring": {"enabled": true},
+        "bootstrap": {"backup": {"ifMissing": "StartEmpty"}},
+        "ledger": {"mongodb": {"uriSecretRef": {"name": word}}, "retention": "30d"},
     });
     world.operator.context.defaults = serde_json::from_value(defaults).unwrap();
 }
@@ -39,6 +41,9 @@ async fn a_new_cluster_takes_the_defaults() {
         set["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"],
         "5"
     );
+    let volumes = set["template"]["spec"]["volumes"].to_string();
+    assert!(volumes.contains(r#""name":"first""#), "{volumes}");
+    assert_eq!(applied(&world)["ledger"]["retention"], "30d");
     assert_eq!(world.api.count_events("DefaultsTaken"), 1);
 }
 
@@ -57,6 +62,11 @@ async fn later_defaults_reach_no_cluster_that_has_volumes() {
         assert_eq!(state(&world), before);
         world.edit(DEMO, json!({"status": null})).await;
         assert_eq!(state(&world), before, "lost status");
+        world.api.patch(DEMO, &json!({"status": null}));
+        world
+            .edit(DEMO, json!({"status": {"observedGeneration": -1}}))
+            .await;
+        assert_eq!(state(&world), before, "the CRD's default status");
         world.recreate(&json!({})).await;
         assert_eq!(state(&world), before, "retained volumes");
     }
@@ -76,8 +86,10 @@ async fn a_manifest_overrides_or_declines_each_default() {
     let own = json!({
         "backup": {"url": "s3://own/x"}, "storage": {"size": "32Gi", "storageClassName": "own"},
         "pod": {"resources": {}}, "monitoring": {"enabled": false},
+        "bootstrap": {"manual": {}}, "ledger": {"mongodb": {"managed": {}}},
     });
-    let declined = json!({"ignoreDefaults": ["backup", "storage", "resources", "monitoring"]});
+    let declined =
+        json!({"ignoreDefaults": ["backup", "ledger", "storage", "resources", "monitoring"]});
     for spec in [own, declined] {
         let mut world = created(&spec).await;
         assert_eq!(applied(&world), Value::Null);
@@ -108,10 +120,57 @@ async fn a_restore_without_a_url_needs_a_default_backup() {
 
 #[tokio::test]
 async fn no_default_gives_a_pod_the_keys_of_the_cas() {
-    let mut world = World::new();
     let backup = json!({"url": "s3://b/{namespace}/{name}", "caSecretRef": {"name": "demo-ca"}});
-    world.operator.context.defaults = serde_json::from_value(json!({"backup": backup})).unwrap();
-    world.create("demo", "u1", &json!({}));
-    world.reconcile("demo").await;
-    assert_eq!(world.stalled("demo").0, "InvalidSpec");
+    let ledger = json!({"mongodb": {"uriSecretRef": {"name": "demo-ca"}}});
+    for defaults in [json!({"backup": backup}), json!({"ledger": ledger})] {
+        let mut world = World::new();
+        world.operator.context.defaults = serde_json::from_value(defaults).unwrap();
+        world.create("demo", "u1", &json!({}));
+        world.reconcile("demo").await;
+        assert_eq!(world.stalled("demo").0, "InvalidSpec");
+    }
+}
+
+#[tokio::test]
+async fn the_warning_of_a_disaster_follows_the_present_defaults() {
+    let none = json!({});
+    let plain = json!({"backup": {"url": "s3://a/{namespace}/{name}"}});
+    let mut restoring = plain.clone();
+    restoring["bootstrap"] = json!({"backup": {"ifMissing": "StartEmpty"}});
+    let mut moved = restoring.clone();
+    moved["backup"]["url"] = json!("s3://b/{namespace}/{name}");
+    let own = json!({"backup": {"url": "s3://own/x"}});
+    let declined = json!({"ignoreDefaults": ["bootstrap"]});
+    let manual = json!({"bootstrap": {"manual": {}}});
+    let [newest, old, seeded] = [
+        json!({}),
+        json!({"revision": 5}),
+        json!({"url": "s3://c/d"}),
+    ]
+    .map(|restore| json!({"bootstrap": {"backup": restore}}));
+    for (spec, at_creation, present, reason) in [
+        (&none, &plain, &plain, "WouldStartEmpty"),
+        (&own, &none, &none, "WouldStartEmpty"),
+        (&none, &restoring, &plain, "WouldStartEmpty"),
+        (&declined, &restoring, &restoring, "WouldStartEmpty"),
+        (&none, &restoring, &moved, "WouldMissBackup"),
+        (&newest, &plain, &none, "WouldMissBackup"),
+        (&old, &restoring, &restoring, "WouldRestoreOldData"),
+        (&none, &plain, &restoring, "RestoresBackup"),
+        (&own, &none, &moved, "RestoresBackup"),
+        (&newest, &plain, &plain, "RestoresBackup"),
+        (&seeded, &plain, &plain, "RestoresBackup"),
+        (&manual, &restoring, &restoring, "WaitsForImport"),
+    ] {
+        let mut world = World::new();
+        world.create("demo", "u1", spec);
+        for defaults in [at_creation, present] {
+            world.operator.context.defaults = serde_json::from_value(defaults.clone()).unwrap();
+            world.reconcile("demo").await;
+        }
+        let found = world.condition("demo", "DisasterRecoveryReady").0;
+        assert_eq!(found, reason, "{spec} {at_creation} {present}");
+        let warnings = usize::from(reason.starts_with("Would"));
+        assert_eq!(world.api.count_events(reason), warnings, "{reason}");
+    }
 }

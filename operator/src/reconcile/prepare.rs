@@ -11,7 +11,8 @@ use super::pass::Pass;
 use super::target::{has_members, latch, latch_images, running_template, wanted_template};
 use crate::act::apply;
 use crate::api::{
-    BackupJob, DesiredCluster, OperatorNotes, RolloutStatus, V0_5, V0_6, V0_7, is_at_least,
+    AfterDisaster, BackupJob, DesiredCluster, OperatorNotes, RolloutStatus, V0_5, V0_6, V0_7,
+    is_at_least,
 };
 use crate::error::Error;
 use crate::observe::{LiveBytes, ObservedMongodb, Passwords, Snapshot, read_limit_ranges};
@@ -159,6 +160,13 @@ impl Pass<'_> {
         let pull_secrets = &self.context.images.image_pull_secrets;
         desired.default_pull_secrets.clone_from(pull_secrets);
         (desired.monitoring_defaults).clone_from(&self.context.monitoring);
+        desired.after_disaster = AfterDisaster::predict(
+            &desired.spec,
+            &desired.applied_defaults,
+            &self.context.defaults,
+            desired.namespace(),
+            desired.name(),
+        );
     }
 
     async fn read_cordoned(&mut self, desired: &DesiredCluster) {

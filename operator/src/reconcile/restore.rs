@@ -38,10 +38,10 @@ impl Pass<'_> {
         }
         let report = report(desired, backup);
         // A pod that answers may take long to catch up, and a fork hinders no restore.
-        let trouble = self
-            .status
-            .condition(BACKUP_CURRENT)
-            .filter(|it| it.reason == "BackupFailing" || (report.is_none() && it.status != "True"));
+        let trouble = self.status.condition(BACKUP_CURRENT).filter(|it| {
+            matches!(&*it.reason, "BackupFailing" | "MembersRestarting")
+                || (report.is_none() && it.status != "True")
+        });
         Seen {
             lineage: self.status.lineage.as_ref().and_then(|it| it.parse().ok()),
             room: room(desired, snapshot, template),

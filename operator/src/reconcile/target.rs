@@ -169,6 +169,8 @@ pub(super) fn wanted_template(
         client_access: spec
             .client_access
             .filter(|access| *access != ClientAccess::MutualTls),
+        advertised_urls: Some(spec.client_service.advertised_urls.clone())
+            .filter(|urls| !urls.is_empty()),
         plain_metrics: desired.has_plain_metrics().then_some(true),
         peer_secret: desired.tls.peer_secret.clone(),
         server_secret: desired.tls.server_secret.clone(),

@@ -235,3 +235,23 @@ async fn old_members_are_reported_and_found_no_cluster() {
     assert_eq!(world.condition("demo", "UsersReady").0, "OldMembers");
     assert_eq!(world.stalled("demo").0, "OldMembers");
 }
+
+#[tokio::test]
+async fn the_metadata_of_a_user_reaches_only_its_secret() {
+    let spec = |secret: Value| json!({"auth": {"users": [{"name": "a", "secret": secret}, {"name": "b"}]}});
+    let mirrored = |to| json!({"labels": {"mirror": to}, "annotations": {"mirror": to}});
+    let mut world = World::with_demo(&spec(mirrored("shop"))).await;
+    for (secret, expected) in [
+        (mirrored("shop"), json!("shop")),
+        (mirrored("mall"), json!("mall")),
+        (json!({}), Value::Null),
+    ] {
+        world.api.patch(DEMO, &json!({"spec": spec(secret)}));
+        declare(&mut world).await;
+        for map in ["labels", "annotations"] {
+            let found = ["demo-user-a", "demo-user-b", "demo-client"]
+                .map(|name| world.object(&path(name))["metadata"][map]["mirror"].take());
+            assert_eq!(json!(found), json!([expected, null, null]));
+        }
+    }
+}

@@ -121,7 +121,7 @@ pub(crate) fn node_profile(desired: &DesiredCluster, ordinal: u32, port: Port) -
     let host = pod_host(desired, &pod);
     let (hosts, usage) = match port {
         Port::Peer => (vec![host], Usage::Both),
-        Port::Client => (server_hosts(desired, host), Usage::Server),
+        Port::Client => (server_hosts(desired, &pod, host), Usage::Server),
         Port::Admin => return admin_profile(desired),
     };
     Profile {
@@ -174,7 +174,7 @@ pub(crate) fn operator_profile(ca: &Certificate) -> Profile {
     }
 }
 
-fn server_hosts(desired: &DesiredCluster, pod_host: String) -> Vec<String> {
+fn server_hosts(desired: &DesiredCluster, pod: &str, pod_host: String) -> Vec<String> {
     let (service, namespace) = (client_service_name(desired.name()), desired.namespace());
     let mut hosts = vec![
         format!("{pod_host}.{CLUSTER_DOMAIN}"),
@@ -187,9 +187,14 @@ fn server_hosts(desired: &DesiredCluster, pod_host: String) -> Vec<String> {
         "127.0.0.1".to_owned(),
     ];
     // An address must be spelled as nodes report it, or it would be issued again and again.
-    hosts.extend(desired.tls.extra_names.iter().map(|name| {
+    let canonical = |name: &String| {
         name.parse::<IpAddr>()
             .map_or_else(|_| name.clone(), |ip| ip.to_canonical().to_string())
-    }));
+    };
+    hosts.extend(desired.tls.extra_names.iter().map(canonical));
+    for url in &desired.spec.client_service.advertised_urls {
+        let host = url.host_of_pod(pod).as_ref().map(canonical);
+        hosts.extend(host.filter(|host| !hosts.contains(host)));
+    }
     hosts
 }

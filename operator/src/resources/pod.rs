@@ -77,6 +77,10 @@ fn node_container(desired: &DesiredCluster, inputs: &Inputs) -> Container {
     let name = "$(POD_NAME)";
     let host = pod_host_in(desired.name(), "$(POD_NAMESPACE)", name);
     let scheme = inputs.client_access.unwrap_or_default().scheme();
+    let client_urls = match &inputs.advertised_urls {
+        Some(urls) => Vec::from_iter(urls.iter().map(|url| url.of_pod(name))).join(","),
+        None => format!("{scheme}://{host}:{CLIENT_PORT}"),
+    };
     let pod = &inputs.pod_template.spec;
     let pull_policy = pod.image_pull_policy.as_deref().unwrap_or("IfNotPresent");
     let keeps_old_metrics = inputs.taken_over.and(inputs.plain_metrics).is_some();
@@ -88,7 +92,7 @@ fn node_container(desired: &DesiredCluster, inputs: &Inputs) -> Container {
         args: Some(vec![
             format!("--config-file={ETC_MOUNT_PATH}/{NODE_YAML}"),
             format!("--name={name}"),
-            format!("--advertise-client-urls={scheme}://{host}:{CLIENT_PORT}"),
+            format!("--advertise-client-urls={client_urls}"),
             format!("--initial-advertise-peer-urls=https://{host}:{PEER_PORT}"),
         ]),
         env: Some(vec![

@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
+use raftery_plan::certificates::Holder;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::names::client_secret_name;
-use crate::api::{Annotations, DesiredCluster, Labels};
+use crate::api::{Annotations, DesiredCluster, Labels, Metadata};
 
 const KEYS_ANNOTATION: &str = "raftery.dev/spec-metadata";
 
@@ -24,8 +25,7 @@ struct Keys {
 /// Returns the Secret with the labels and annotations of the spec, and without those that it had
 /// from an earlier spec.
 pub(crate) fn with_spec_metadata(desired: &DesiredCluster, mut secret: Secret) -> Secret {
-    let is_for_clients = secret.name_any() == client_secret_name(desired.name());
-    let own = desired.spec.client_secret.iter().filter(|_| is_for_clients);
+    let own = own_metadata(desired, &secret.name_any());
     let (mut labels, mut annotations) = (BTreeMap::new(), BTreeMap::new());
     for metadata in desired.spec.inherited_metadata.iter().chain(own) {
         labels.extend(Labels::of(&metadata.labels));
@@ -50,6 +50,15 @@ pub(crate) fn with_spec_metadata(desired: &DesiredCluster, mut secret: Secret) -
         annotations,
     );
     secret
+}
+
+fn own_metadata<'a>(desired: &'a DesiredCluster, secret: &str) -> Option<&'a Metadata> {
+    if secret == client_secret_name(desired.name()) {
+        return desired.spec.client_secret.as_ref();
+    }
+    let mut users = desired.users().iter();
+    let user = users.find(|it| Holder::User(it.name.clone()).secret_name(desired.name()) == secret);
+    user?.secret.as_ref()
 }
 
 fn replace(

@@ -13,11 +13,14 @@ use crate::api::{
     RaftClusterStatus,
 };
 use crate::backup::{BackupPlan, Stage};
-use crate::observe::{BackupPodState, BackupReport, ObservedBackup};
+use crate::observe::{BackupPodState, BackupReport, ObservedBackup, Snapshot};
 use crate::resources::{BACKUP_PORT, BackupWorkload, backup_name};
 
 pub(crate) const BACKUP_CURRENT: &str = "BackupCurrent";
+const MEMBERS_RESTARTING: &str = "MembersRestarting";
 
+/// The time for a new pod to serve, and for the backup to reconnect and make progress.
+const RECONNECT_TIME: SignedDuration = SignedDuration::from_secs(60);
 /// GitOps tools give up on a stalled object, so a short failure of a restore must not count.
 const RESTORE_STALLS_AFTER: SignedDuration = SignedDuration::from_secs(30);
 const ERRORS_MAX: usize = 3;
@@ -124,6 +127,25 @@ pub(crate) fn restore_problem(
     })
 }
 
+/// Returns whether a member's pod was just deleted or created, as in a rollout or a drain. That
+/// excuses no failure that began earlier. A container that crashes keeps its pod.
+pub(crate) fn may_be_reconnecting(
+    snapshot: &Snapshot,
+    previous: &RaftClusterStatus,
+    now: Timestamp,
+) -> bool {
+    let Some(known) = previous.condition(BACKUP_CURRENT) else {
+        return false;
+    };
+    let pods = snapshot.children.pods.values().map(|pod| &pod.metadata);
+    let changes = pods.flat_map(|it| it.creation_timestamp.iter().chain(&it.deletion_timestamp));
+    // A deleted pod may have no successor.
+    let began = (known.reason == MEMBERS_RESTARTING).then_some(&known.last_transition_time);
+    previous.backup.is_some()
+        && known.status != "False"
+        && (changes.chain(began)).any(|at| now.duration_since(at.0).abs() < RECONNECT_TIME)
+}
+
 /// Removes what changes all the time: the figures, and the numbers and request IDs in the pod's errors.
 pub(super) fn clear_numbers(status: &mut RaftClusterStatus) {
     if let Some(backup) = &mut status.backup {
@@ -213,6 +235,10 @@ fn of_report(inputs: &StatusInputs<'_>, job: &BackupJob, report: &BackupReport) 
             message = format!("{message} The pod has other errors too; see {logs}.");
         }
         return ConditionValue::no("Forked", message);
+    }
+    if !report.errors.is_empty() && !job.is_restore() && inputs.backup.may_be_reconnecting {
+        let message = format!("the backup is interrupted while members restart; see {logs}");
+        return ConditionValue::unknown(MEMBERS_RESTARTING, message);
     }
     if !report.errors.is_empty() {
         let errors = Vec::from_iter(

@@ -35,6 +35,8 @@ pub(crate) struct BackupInputs {
     pub(crate) stage: Stage,
     pub(crate) status: Option<BackupStatus>,
     pub(crate) stop: Option<backup_stop::Stop>,
+    /// The pod may have lost its connection only because a member has restarted.
+    pub(crate) may_be_reconnecting: bool,
     /// `None` if the cluster has no backup, or if its objects could not be read.
     pub(crate) planned: Option<(BackupPlan, ObservedBackup)>,
 }

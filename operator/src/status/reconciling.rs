@@ -5,6 +5,7 @@ use raftery_plan::PlanState;
 use super::conditions::ConditionValue;
 use super::inputs::StatusInputs;
 use super::problem::Problem;
+use super::restore_succeeded;
 
 pub(super) fn condition(inputs: &StatusInputs<'_>, is_stalled: bool) -> ConditionValue {
     if let Some(problem) = inputs.problems.first() {
@@ -17,7 +18,10 @@ pub(super) fn condition(inputs: &StatusInputs<'_>, is_stalled: bool) -> Conditio
         PlanState::Steady if inputs.view.is_closed_for_restore() && !is_stalled => {
             ConditionValue::yes("Waiting", summary)
         }
-        PlanState::Steady => ConditionValue::no("Steady", summary),
+        PlanState::Steady => match restore_succeeded::running(inputs) {
+            Some(note) if !is_stalled => ConditionValue::yes("Waiting", note.summary()),
+            Some(_) | None => ConditionValue::no("Steady", summary),
+        },
         PlanState::Working => ConditionValue::yes("Working", summary),
         _ if is_stalled => ConditionValue::no("Stalled", summary),
         PlanState::Founding => ConditionValue::yes("Bootstrapping", summary),

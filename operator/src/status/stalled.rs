@@ -30,6 +30,16 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
     }
 }
 
+/// Returns the summary of the plan. The planner only knows the members, so it may find nothing to do
+/// in a cluster that is stalled for another reason.
+pub(super) fn plan_summary(inputs: &StatusInputs<'_>) -> String {
+    let stalled = condition(inputs);
+    if stalled.is_true == Some(true) && inputs.plan.summary == "up to date" {
+        return format!("waiting for your intervention ({})", stalled.reason);
+    }
+    inputs.plan.summary.clone()
+}
+
 /// Returns the problem to report instead of the plan's obstacle, which it may have caused. Refused
 /// writes come first, because clients notice them.
 pub(super) fn main_problem(inputs: &StatusInputs<'_>) -> Option<Problem> {

@@ -24,7 +24,7 @@ fn status_after(
     status_for(desired, previous, model, observed)
 }
 
-fn status_for(
+pub(super) fn status_for(
     mut desired: DesiredCluster,
     previous: &RaftClusterStatus,
     model: &Model,
@@ -275,6 +275,7 @@ fn refused_writes_reach_conditions_events_and_advice() {
         assert_eq!(reason(&status, "Writable"), ("False", cause));
         assert_eq!(reason(&status, "Ready"), ("False", cause));
         assert_eq!(reason(&status, "Stalled"), ("True", cause));
+        assert_ne!(status.plan.as_deref(), Some("up to date"));
         assert!(status.advice.as_ref().unwrap().contains(command));
         assert!(is_worth_writing(&healthy, &status, Duration::ZERO));
         let event = &events::of_status(&healthy, &status)[0];

@@ -41,6 +41,9 @@ async fn older_volumes_are_reported_until_a_person_chooses() -> Outcome {
         status.backup["fork"]["history"] == history && status.backup["history"] != history
     });
     let status = status.await?;
+    let listing = clusters::plugin(&demo, &["backup", "list", "demo"]).await?;
+    let first = history.as_str().context("no history")?;
+    assert!(listing.contains(first), "{listing}");
     let message = &status
         .condition("BackupCurrent")
         .context("no condition")?
