@@ -38,7 +38,7 @@ pub(super) fn show(clusters: &[(&RaftCluster, Freshness<'_>)], screen: &mut Scre
                 && !worst.message.contains(&next)
             {
                 screen.paragraph(
-                    "Cause:   ",
+                    "Problem: ",
                     &format!("{} is {}, {worst}", worst.kind, worst.status),
                 );
             }
