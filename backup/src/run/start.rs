@@ -180,9 +180,14 @@ async fn kinship(
     if cluster.lineage.is_some()
         && let Some(stored) = history.newest_stamp()
         && let Some(own) = job.cluster.auth_stamp().await?
-        && (own < stored || (own > stored && identity::has_users_of_copy(job, history).await?))
     {
-        return Ok(Kinship::Differs);
+        // A restored or recovered cluster has another log, although it continues the history.
+        let has_same_log = history.lineage() == cluster.lineage;
+        if own < stored
+            || (own > stored && has_same_log && identity::has_users_of_copy(job, history).await?)
+        {
+            return Ok(Kinship::Differs);
+        }
     }
     let mut follower = Follower::new(job.cluster.separate(), history.id.cluster_id, *head);
     while !is_broken && head.digest.is_some() {
