@@ -124,7 +124,7 @@ impl WalWriter {
     }
 
     /// Returns the last entry that the cuts so far have taken from a recovery. Only whole segments are
-    /// released, so it can be far before the last cut.
+    /// released, so it can be far before the last cut. It lacks the cuts that are still queued.
     #[must_use]
     pub fn base(&self) -> LogIndex {
         LogIndex(self.base.load(Ordering::Relaxed))
@@ -142,15 +142,20 @@ impl WalWriter {
     pub fn shutdown(self) {
         drop(self);
     }
-}
 
-impl Drop for WalWriter {
-    fn drop(&mut self) {
+    /// Like [`WalWriter::shutdown`]. Afterwards, [`WalWriter::base`] includes all cuts.
+    pub fn close(&mut self) {
         self.queue = None;
         if let Some(thread) = self.thread.take() {
             // A panic of the thread was printed and reported as `Failed`.
             let _ = thread.join();
         }
+    }
+}
+
+impl Drop for WalWriter {
+    fn drop(&mut self) {
+        self.close();
     }
 }
 

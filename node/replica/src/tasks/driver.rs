@@ -125,7 +125,9 @@ impl DriverTask {
             client.send(Err(RequestError::Stopped));
         }
         self.outputs.transport.flush().await;
-        self.outputs.wal.shutdown();
+        self.outputs.wal.close();
+        // The store's last repair must not leave a value to entries that the last cut has taken.
+        (self.outputs.shared.store).on_log_cut(self.outputs.wal.base());
         // If the log failed while it was closed, report that instead.
         while let Ok(input) = self.inbox.inputs.try_recv() {
             if let Input::Wal(WalEvent::Failed(failure)) = input {
