@@ -81,6 +81,7 @@ mod event;
 mod export;
 mod files;
 mod finding;
+mod flipped_bit;
 mod foresight;
 mod frame;
 mod hash;

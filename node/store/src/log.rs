@@ -7,7 +7,7 @@ mod probe;
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -102,9 +102,15 @@ impl DamageReport {
             reason,
         }) = &read
         {
-            self.lock().entry(path.clone()).or_insert((*offset, reason));
+            self.report(path, *offset, reason);
         }
         read
+    }
+
+    pub(crate) fn report(&self, path: &Path, offset: u64, reason: &'static str) {
+        self.lock()
+            .entry(path.to_owned())
+            .or_insert((offset, reason));
     }
 
     /// Returns an error if any read has found damage.

@@ -185,7 +185,7 @@ impl Outline {
 }
 
 /// Deletes the outline of the segment that `error` reports as damaged. The next start then reads that segment,
-/// and refuses it.
+/// and finds the damage.
 pub fn distrust_segment<F: Fs>(fs: &F, error: &StoreIoError) {
     if let StoreIoError::Damaged { path, .. } = error {
         remove(fs, path);

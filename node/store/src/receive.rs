@@ -272,7 +272,13 @@ impl<F: Fs> SnapshotReceiver<F> {
         // Close the files, because opening them again requires their locks.
         drop(created);
         let root = &self.root;
-        let load = recovery::load(&self.fs, root, manifest, &self.options, 0);
+        let load = recovery::load(
+            &self.fs,
+            root,
+            manifest,
+            &self.options,
+            recovery::Source::Snapshot,
+        );
         let loaded = load.map_err(load_error)?;
         // The disk may be full when the snapshot is installed, so write the manifest now.
         let manifest = loaded.manifest.prepare(&*self.fs, &loaded.log.dir)?;

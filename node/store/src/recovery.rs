@@ -8,6 +8,7 @@
 //!
 //! - The frame was durable: it is in a sealed segment, its sequence number is below
 //!   `durable_before`, or the caller knows that its entry was. This is damage. Nothing is changed.
+//!   The store opens only if [a single bit has flipped](crate::flipped_bit), and then repairs the segment.
 //! - The frame may not have been durable: it belongs to writes after the last sync, of which the
 //!   disk may have kept any part. Every prefix of frames is a valid earlier state, so the log is
 //!   cut there. The rest is durably overwritten with zeros before anything new is written.
@@ -24,6 +25,7 @@ use crate::blobs::BlobIndex;
 use crate::error::StoreIoError;
 use crate::files::delete_other_segments;
 use crate::finding::{self, Finding};
+use crate::flipped_bit::{corrected_frame, decoder};
 use crate::frame::{Frame, FrameDecoder, FrameKind};
 use crate::history::{Location, Slot};
 use crate::index::{Index, IndexedWrite};
@@ -50,6 +52,15 @@ pub(crate) struct LoadedStore<F: Fs> {
     pub(crate) later: Vec<(AppliedId, Bytes)>,
 }
 
+/// Where the files come from.
+#[derive(Clone, Copy)]
+pub(crate) enum Source {
+    /// An earlier process, which has made the entries up to this index durable.
+    Start { durable_index: u64 },
+    /// Another member. Any damage is refused, so that the sender repairs it.
+    Snapshot,
+}
+
 /// Reads the log that `manifest` describes. Cuts off incomplete writes after a crash, and deletes
 /// files that aren't part of the log.
 pub(crate) fn load<F: Fs>(
@@ -57,15 +68,15 @@ pub(crate) fn load<F: Fs>(
     root: &Path,
     manifest: Manifest,
     options: &StoreOptions,
-    durable_index: u64,
+    source: Source,
 ) -> Result<LoadedStore<F>, StoreIoError> {
     let dir = epoch_dir(root, manifest.epoch);
-    let mut reader = LogLoader::new(&manifest);
+    let mut reader = LogLoader::new(&manifest, source);
     for sealed in &manifest.segments {
         reader.read_sealed(&**fs, &dir, sealed)?;
     }
     let tail = reader.read_tail(&**fs, &dir, manifest.next_number, manifest.next_sequence)?;
-    if tail.next_sequence < manifest.durable_before || reader.applied.index < durable_index {
+    if reader.was_durable(tail.next_sequence) {
         let missing = "the log ends before the last durable frame; files were lost or replaced by older copies";
         return Err(match &tail.torn {
             Some(torn) => StoreIoError::damaged(&torn.segment.path, torn.from, DAMAGED_FRAME),
@@ -119,6 +130,9 @@ struct ReadSegment {
 }
 
 struct LogLoader<F: Fs> {
+    source: Source,
+    durable_before: u64,
+    damage: DamageReport,
     index: Index,
     blobs: BlobIndex,
     table: SegmentTable<F>,
@@ -133,8 +147,11 @@ struct LogLoader<F: Fs> {
 }
 
 impl<F: Fs> LogLoader<F> {
-    fn new(manifest: &Manifest) -> Self {
+    fn new(manifest: &Manifest, source: Source) -> Self {
         Self {
+            source,
+            durable_before: manifest.durable_before,
+            damage: DamageReport::default(),
             index: Index::loading(manifest.revision, manifest.compact_revision),
             blobs: BlobIndex::default(),
             table: SegmentTable::new(),
@@ -163,6 +180,7 @@ impl<F: Fs> LogLoader<F> {
             applied,
             later,
             data,
+            damage,
             ..
         } = self;
         // Sorting the keys can use this memory.
@@ -188,7 +206,7 @@ impl<F: Fs> LogLoader<F> {
             flushed_applied: applied,
             flushed_sequence: tail.next_sequence,
             durable: applied,
-            damage: DamageReport::default(),
+            damage,
             syncing: Arc::new(()),
             synced_before: tail.next_number,
             synced_bytes,
@@ -204,6 +222,12 @@ impl<F: Fs> LogLoader<F> {
             manifest,
             later,
         }
+    }
+
+    /// Returns true if the log must not end before its next frame, which has this sequence number.
+    fn was_durable(&self, sequence: u64) -> bool {
+        sequence < self.durable_before
+            || matches!(self.source, Source::Start { durable_index } if self.applied.index < durable_index)
     }
 
     fn add_segment(&mut self, segment: Segment<F>) -> Slot {
@@ -237,7 +261,7 @@ impl<F: Fs> LogLoader<F> {
             return self.read_outline(segment, sealed, &outline);
         }
         let sequence = segment.sequence;
-        let read = self.read_segment(segment, sealed.bytes, sequence)?;
+        let read = self.read_segment(segment, sealed.bytes, sequence, true)?;
         if read.end != sealed.bytes {
             return Err(StoreIoError::damaged(&read.path, read.end, DAMAGED_FRAME));
         }
@@ -267,6 +291,7 @@ impl<F: Fs> LogLoader<F> {
         segment: Segment<F>,
         bytes: u64,
         mut sequence: u64,
+        is_sealed: bool,
     ) -> Result<ReadSegment, StoreIoError> {
         let slot = self.add_segment(segment);
         let segment = Arc::clone(&self.table.get(slot).segment);
@@ -280,7 +305,23 @@ impl<F: Fs> LogLoader<F> {
             salt: segment.salt,
         };
         let mut end = DATA_START;
-        while let Some(frame) = frames.decode_at(end, sequence)? {
+        loop {
+            let corrected;
+            let mut frame = frames.decode_at(end, sequence)?;
+            // A frame that can be cut off is restored from the Raft log instead, with its values.
+            if frame.is_none()
+                && matches!(self.source, Source::Start { .. })
+                && (is_sealed || self.was_durable(sequence))
+                && let Some(bytes) =
+                    corrected_frame(&frames, end, sequence, self.manifest_applied.index)
+            {
+                corrected = bytes;
+                frame = decoder(&frames, &corrected, end).decode_at(end, sequence)?;
+                self.damage.report(&segment.path, end, "a bit has flipped");
+            }
+            let Some(frame) = frame else {
+                break;
+            };
             self.add_frame(slot, &frame)
                 .map_err(|reason| StoreIoError::damaged(&segment.path, end, reason))?;
             end = frame.next;
@@ -382,7 +423,7 @@ impl<F: Fs> LogLoader<F> {
                 .sync_and_drop_cache()
                 .map_err(StoreIoError::sync(&segment.path))?;
             let size = segment.size()?;
-            let read = self.read_segment(segment, size, sequence)?;
+            let read = self.read_segment(segment, size, sequence, false)?;
             number += 1;
             sequence = read.next_sequence;
             newest = Some((read, size));

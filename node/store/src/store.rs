@@ -92,6 +92,7 @@ impl<F: Fs> Store<F> {
     /// # Errors
     /// [`StoreIoError::Damaged`] if durable data is missing or damaged; no file is changed then.
     /// Damage within a segment that has an outline is left to reads and to [`Store::next_scrub`].
+    /// One flipped bit in a frame is no error either, and shows in [`Store::damage`].
     /// [`StoreIoError::Unsupported`] if a newer version wrote the files. The file system's errors.
     pub fn open(
         fs: F,
@@ -121,7 +122,8 @@ impl<F: Fs> Store<F> {
         let Some(manifest) = Manifest::read(&*fs, dir)? else {
             return Ok(None);
         };
-        let loaded = recovery::load(&fs, dir, manifest, &options, durable_index)?;
+        let source = recovery::Source::Start { durable_index };
+        let loaded = recovery::load(&fs, dir, manifest, &options, source)?;
         let LoadedStore {
             index,
             blobs,
@@ -136,7 +138,7 @@ impl<F: Fs> Store<F> {
             later,
         };
         let manifest = Arc::new(ManifestFile::new(fs, dir.to_path_buf(), manifest));
-        let store = Self {
+        let mut store = Self {
             options,
             index,
             operations: OperationCounts::default(),
@@ -148,6 +150,7 @@ impl<F: Fs> Store<F> {
             repaired_segments: 0,
             packs_values: false,
         };
+        store.take_damage_reports();
         Ok(Some((store, opened)))
     }
 

@@ -146,7 +146,7 @@ impl Drop for StoreMaintenance {
     }
 }
 
-/// A start refuses a damaged segment whose repair is unfinished, unless it has an outline or the log can restore it.
+/// A start may refuse a damaged segment whose repair is unfinished, unless it has an outline or the log can restore it.
 fn finish_repairs(state: &StateLock, shared: &SharedStatus) {
     let mut state = state.write();
     state.store.set_log_base(shared.store.log_cut().0);

@@ -108,7 +108,7 @@ fn damage_that_a_read_meets_is_reported_until_a_snapshot_replaces_it() {
 }
 
 #[test]
-fn a_flipped_bit_in_what_the_manifest_vouches_for_is_damage_and_nothing_is_changed() {
+fn two_flipped_bits_in_what_the_manifest_vouches_for_are_damage_and_nothing_is_changed() {
     let fs = MemFs::new(1);
     let (node, state) = checkpointed(&fs);
     drop(node);
@@ -121,6 +121,15 @@ fn a_flipped_bit_in_what_the_manifest_vouches_for_is_damage_and_nothing_is_chang
         for offset in (0..52).chain((4_096..len).step_by(3)) {
             let fs = fs.fork();
             fs.flip_bit(&path, offset, (offset % 8) as u8);
+            if offset >= 4_096 {
+                // With one bit, the store opens whole and reports the damage.
+                let store = reopen(&fs).store;
+                assert_eq!(
+                    (store.applied(), store.damage().segments),
+                    (state.applied, 1)
+                );
+                fs.flip_bit(&path, offset, ((offset + 1) % 8) as u8);
+            }
             let what = format!("segment {number}, offset {offset}");
             match refused_or_same(&fs, &state, &what) {
                 Some(error) => assert!(error.is_damage(), "{what}: {error}"),

@@ -161,6 +161,7 @@ fn rot_in_a_value_is_never_served_and_the_scrub_finds_it() {
         assert!(error.is_damage(), "{error}");
         assert_eq!(node.store.hash().is_ok(), is_dead);
         drop(node);
+        fs.flip_bit(&outlines(&fs)[0].with_extension("log"), 6_000, 1);
         distrust_segment(&fs, &error);
         assert!(open(&fs).err().unwrap().is_damage());
     }
@@ -179,11 +180,14 @@ fn rot_in_the_open_segment_is_found_and_not_cut_off() {
     fs.flip_bit(&path, 6_000, 0);
     assert!(scrub(&node).unwrap_err().is_damage());
     drop(node);
-    let opened = Store::open_reaching(fs.clone(), dir(), OPTIONS, state.applied.index);
+    let start = || Store::open_reaching(fs.clone(), dir(), OPTIONS, state.applied.index);
+    assert_eq!(start().unwrap().unwrap().0.damage().segments, 1);
+    fs.flip_bit(&path, 6_000, 1);
     assert!(matches!(
-        opened,
+        start(),
         Err(StoreIoError::Damaged { offset: 4096, .. })
     ));
+    fs.flip_bit(&path, 6_000, 1);
     fs.flip_bit(&path, 6_000, 0);
     assert_eq!(reopen(&fs).state(), state);
 }

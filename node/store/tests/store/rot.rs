@@ -349,8 +349,39 @@ fn a_live_value_that_rots_below_the_page_cache_is_copied_from_there() {
 }
 
 #[test]
+fn a_start_survives_a_flipped_bit_in_any_frame() {
+    let mut outcomes = [0, 0];
+    for seed in 0..100 {
+        println!("seed {seed}");
+        let mut run = Run::new(seed);
+        for _ in 0..3 {
+            run.write();
+        }
+        run.node.checkpoint().unwrap();
+        run.fs.crash_losing_all();
+        for path in files(&run.fs, "outline") {
+            run.fs.remove_file(&path).unwrap();
+        }
+        let mut segments = files(&run.fs, "log");
+        segments.retain(|path| run.fs.contents(path).len() > 4_096);
+        let rng = &mut run.draw.rng;
+        let path = rng.choice(segments).unwrap();
+        let at = rng.u64(4_096..run.fs.contents(&path).len() as u64);
+        run.fs.flip_bit(&path, at, rng.u8(..8));
+        run.node = reopen(&run.fs);
+        assert_eq!(run.node.store.damage().segments, 1);
+        compare_reads(&run.node, &run.model);
+        outcomes[usize::from(run.check_repair())] += 1;
+        run.restart();
+    }
+    assert!(!outcomes.contains(&0), "{outcomes:?}");
+}
+
+#[test]
 fn without_an_index_a_start_cannot_tell_that_damage_is_dead() {
     let (fs, _) = with_orphan(false);
+    rot(&fs, 0xd0);
+    // A second bit, which no checksum can locate.
     rot(&fs, 0xd0);
     assert!(open(&fs).err().unwrap().is_damage());
     let (found, _) = salvage(&fs);
@@ -361,17 +392,22 @@ fn without_an_index_a_start_cannot_tell_that_damage_is_dead() {
 #[test]
 fn a_crash_at_any_step_of_a_repair_loses_nothing() {
     let (_, model) = with_orphan(false);
-    for (byte, has_outlines) in [(0xd0, true), (0x11, true), (0xd0, false), (0x11, false)] {
+    let cases = [0xd0, 0x11].map(|byte| [(byte, 2, true), (byte, 2, false), (byte, 1, false)]);
+    for (byte, bits, has_outlines) in cases.concat() {
         for step in 0.. {
             let (fs, mut node) = with_orphan(has_outlines);
-            rot(&fs, byte);
+            for _ in 0..bits {
+                rot(&fs, byte);
+            }
             scrub(&node);
             fs.stop_at(Some(fs.operations() + step));
             let is_done = maintain(&mut node).is_ok();
             drop(node);
             for (how, fs) in fs.crashes(6) {
                 let mut node = match open(&fs) {
-                    Err(error) if error.is_damage() && !has_outlines && !is_done => continue,
+                    Err(error) if error.is_damage() && bits > 1 && !has_outlines && !is_done => {
+                        continue;
+                    }
                     opened => opened.expect(&how).unwrap(),
                 };
                 scrub(&node);

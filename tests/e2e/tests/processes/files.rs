@@ -213,7 +213,8 @@ async fn a_start_does_not_cut_off_rot_that_the_log_cannot_repair() -> Outcome {
 
     let (file, offset) = find(&node.data.join("store"), "log", MARK.as_bytes())?;
     let mut bytes = fs::read(&file)?;
-    bytes[offset] ^= 1;
+    // A start would locate a single bit.
+    bytes[offset] ^= 0b11;
     fs::write(&file, &bytes)?;
     node.start()?;
     node.process()?.ended(TIMEOUT).await?;

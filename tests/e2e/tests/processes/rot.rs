@@ -116,6 +116,14 @@ fn exited(cluster: &mut Cluster) -> Result<Vec<usize>> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rot_in_compacted_values_of_all_members_is_rewritten_away() -> Outcome {
+    for has_outlines in [true, false] {
+        restart_with_dead_rot(has_outlines).await?;
+    }
+    Ok(())
+}
+
+/// Segments of small values have no outlines.
+async fn restart_with_dead_rot(has_outlines: bool) -> Result<()> {
     let mut cluster = start_marked(Cluster::new(3)?).await?;
     let mut client = cluster.nodes[0].client().await?;
     let prefix = DeleteOptions::new().with_prefix();
@@ -124,15 +132,19 @@ async fn rot_in_compacted_values_of_all_members_is_rewritten_away() -> Outcome {
     let revision = put.header().context("no header")?.revision();
     client.compact(revision, None).await?;
     cluster.wait_until_caught_up(TIMEOUT).await?;
-    for (number, node) in cluster.nodes.iter().enumerate() {
+    for (number, node) in cluster.nodes.iter_mut().enumerate() {
+        node.kill()?;
+        if !has_outlines {
+            let (file, _) = find(&node.data.join("store"), "log", value(number).as_bytes())?;
+            fs::remove_file(file.with_extension("outline"))?;
+        }
         rot(node, number)?;
     }
     for node in &mut cluster.nodes {
-        node.kill()?;
         node.start()?;
-        node.serves(TIMEOUT).await?;
     }
     for node in &cluster.nodes {
+        node.serves(TIMEOUT).await?;
         wait_for_metric(node, REPAIRED, 1).await?;
         wait_for_metric(node, "raftery_store_damaged_segments", 0).await?;
         assert!(read_locally(&node.client_url(), "marked").await?.is_empty());
