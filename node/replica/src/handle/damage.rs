@@ -181,6 +181,12 @@ async fn decide_exit(
     let health = &running.shared.store;
     let is_leader_scrubbed = health.is_scrubbed_within(Duration::from_millis(exit.found_ms_ago));
     let mut others = conditions_of_peers(running).await;
+    // A stalled member whose backlog is full still answers, but acknowledges no entries.
+    others.retain(|id, condition| {
+        let status = running.raft_status();
+        *condition != StoreCondition::Stalled
+            || (status.progress.get(id)).is_some_and(|peer| peer.matched >= status.commit)
+    });
     others.insert(running.me.id, health.condition());
     let request = ExitRequest {
         member,
