@@ -12,6 +12,7 @@ mod step;
 mod storage;
 mod windows;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use raftery_behaviour::{Felt, MaxTimers};
@@ -89,6 +90,8 @@ pub struct Driver<C: Clients> {
     settings: Settings,
     stall: StallGuard,
     space: DiskSpace,
+    /// Peers whose stores have lost values. They would pass leadership on at once.
+    damaged_peers: BTreeSet<MemberId>,
     claims: PeerClaims,
     trust: Trust,
     /// When this leader last tried to transfer leadership because its disk is full.
@@ -144,6 +147,7 @@ impl<C: Clients> Driver<C> {
             settings: Settings::default(),
             stall: StallGuard::default(),
             space: DiskSpace::default(),
+            damaged_peers: BTreeSet::new(),
             claims: PeerClaims::default(),
             trust: Trust::new(
                 first_renewal,

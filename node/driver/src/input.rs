@@ -86,6 +86,8 @@ pub enum Input<C: Clients> {
     PingAnswered(MemberId, Duration),
     /// Whether the peer's disk is full.
     PeerSpace(MemberId, bool),
+    /// Whether the peer's store has lost values.
+    PeerDamage(MemberId, bool),
     /// A peer is still receiving data of this member.
     DataArriving,
     /// A large message of the peer is arriving.
@@ -198,7 +200,7 @@ input_kinds! {
     Propose Read Renew ChangeMembers RaiseClusterVersion TransferLeader ChooseLeader ClientLoad
     Message Stamped Snapshot Forwarded LateRenewals Refused RenewedBy Report Note
     StreamOpened PeerCommitted Connected Disconnected ConnectionRefused PingAnswered PeerSpace DataArriving Receiving
-    Witnessed RollbackClaimed RemovalClaimed
+    PeerDamage Witnessed RollbackClaimed RemovalClaimed
     Durable Stored OldEntries SnapshotSent SpaceChanged FreeSpace
     Applied Renewed ApplyProgress Installed MembersChanged SettingsChanged ScoresChanged
 }

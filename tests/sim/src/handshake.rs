@@ -19,6 +19,7 @@ struct Held {
 pub(crate) struct Pong {
     held: Held,
     is_full: bool,
+    pub(crate) is_damaged: bool,
 }
 
 /// The handshake with which a member opens a data stream.
@@ -116,15 +117,19 @@ impl Handshakes {
         Pong {
             held: Held { process, index },
             is_full: !driver.has_space(),
+            is_damaged: false,
         }
     }
 
-    pub(crate) fn on_pong<C: Clients>(&mut self, peer: MemberId, pong: Pong) -> Input<C> {
+    pub(crate) fn on_pong<C: Clients>(&mut self, peer: MemberId, pong: Pong) -> [Input<C>; 2] {
         let known = self.witnessed.entry(peer).or_insert(pong.held);
         if pong.held.index >= known.index {
             *known = pong.held;
         }
-        Input::PeerSpace(peer, pong.is_full)
+        [
+            Input::PeerSpace(peer, pong.is_full),
+            Input::PeerDamage(peer, pong.is_damaged),
+        ]
     }
 
     /// A quarantined member reports no rollbacks, because its evidence is from an abandoned history.

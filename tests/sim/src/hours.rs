@@ -34,6 +34,8 @@ pub struct Cluster {
     pub value_bytes: usize,
     /// Whether the members that start from now on place the leader.
     pub places_leader: bool,
+    /// The members that report a damaged store.
+    pub damaged: Vec<usize>,
     /// The events since this value was last taken.
     pub seen: Seen,
     now: Instant,
@@ -84,6 +86,7 @@ impl Cluster {
             call_every: Some(Duration::from_millis(25)),
             value_bytes: 100,
             places_leader: true,
+            damaged: Vec::new(),
             seen: Seen::default(),
             now: Instant::default(),
             rng: Rng::with_seed(seed),

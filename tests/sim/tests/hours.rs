@@ -105,6 +105,19 @@ fn a_leader_whose_disk_alone_is_slow_transfers_leadership_once() {
 }
 
 #[test]
+fn a_slow_leader_transfers_leadership_to_no_damaged_member() {
+    for repaired in [1, 2] {
+        let (mut cluster, members) = settled(5, 3, USUAL);
+        cluster.damaged = members[1..].to_vec();
+        cluster.machines[members[0]].sync = ms(50);
+        assert_eq!(cluster.watch(60).hand_overs, 0);
+        cluster.damaged.retain(|it| *it != members[repaired]);
+        assert_eq!(cluster.watch(15).hand_overs, 1);
+        assert_eq!(cluster.leader(), members[repaired]);
+    }
+}
+
+#[test]
 fn a_follower_whose_disk_is_slow_loses_points_but_no_clients() {
     let (mut cluster, members) = settled(6, 3, USUAL);
     cluster.machines[members[1]].sync = ms(80);

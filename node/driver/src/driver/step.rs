@@ -64,6 +64,8 @@ impl<C: Clients> Driver<C> {
             Input::ConnectionRefused(peer) => self.on_connection_refused(now, peer),
             Input::PingAnswered(peer, took) => self.on_ping_answered(peer, took),
             Input::PeerSpace(peer, is_full) => self.on_peer_space(peer, is_full),
+            Input::PeerDamage(peer, true) => _ = self.damaged_peers.insert(peer),
+            Input::PeerDamage(peer, false) => _ = self.damaged_peers.remove(&peer),
             Input::DataArriving => self.on_data_arriving(now),
             Input::Receiving(from) => self.on_receiving(from),
             Input::Witnessed(by, held) => self.on_witnessed(now, by, held),

@@ -41,7 +41,9 @@ impl<C: Clients> Driver<C> {
     /// Returns the other voters if this member leads, the best successor first.
     #[must_use]
     pub fn successors(&self) -> Vec<MemberId> {
-        successors(&self.raft.status(), self.work.behaviour.preferred())
+        let mut preferred = self.work.behaviour.preferred().to_vec();
+        preferred.sort_by_key(|id| self.damaged_peers.contains(id));
+        successors(&self.raft.status(), &preferred)
     }
 
     /// Makes this member keep leadership despite slow links or a lack of CPU time.
@@ -126,14 +128,14 @@ impl<C: Clients> Driver<C> {
         scores: &BTreeMap<behaviour::MemberId, Score>,
     ) {
         let full = &self.space.full_peers;
-        let has_space = |id| !full.contains(&id);
+        let can_lead = |id| !full.contains(&id) && !self.damaged_peers.contains(&id);
         let behaviour = &mut self.work.behaviour;
         let Some(to) = behaviour.act_on_scores(
             now,
             &mut self.raft,
             scores,
             &self.settings.scoring,
-            has_space,
+            can_lead,
         ) else {
             return;
         };

@@ -67,6 +67,8 @@ pub enum PeerEvent {
         /// Whether the peer's disk is full.
         is_full: bool,
     },
+    /// A peer has reported whether its store has lost values.
+    StoreDamage(MemberId, bool),
     /// A follower has reported its measurements.
     Report {
         /// The follower that sent the report.

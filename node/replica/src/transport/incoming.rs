@@ -437,6 +437,7 @@ impl IncomingStream {
             let answer = proto::PeerNotice {
                 ping: frame.ping,
                 is_full: self.streams.shared.is_full(),
+                is_damaged: self.streams.shared.store.damage().lost_values > 0,
                 held: Some(witness::sign(
                     &self.streams.me,
                     self.streams.shared.held_index(),

@@ -270,7 +270,7 @@ impl PeerTask {
         stream: &mut PeerStream,
         queue: &mut Queue,
     ) -> StreamEnd {
-        let (id, mut is_full) = (self.id, None);
+        let (id, mut is_full, mut is_damaged) = (self.id, None, None);
         loop {
             let (notice, round_trip) = match stream.next_notice(queue, &self.link).await {
                 Ok(next) => next,
@@ -286,8 +286,12 @@ impl PeerTask {
                         let is_full = notice.is_full;
                         self.report(PeerEvent::DiskSpace { id, is_full }).await;
                     }
+                    if is_damaged.replace(notice.is_damaged) != Some(notice.is_damaged) {
+                        self.report(PeerEvent::StoreDamage(id, notice.is_damaged))
+                            .await;
+                    }
                 }
-                Some(_) => is_full = None,
+                Some(_) => (is_full, is_damaged) = (None, None),
                 None => {}
             }
             if let Some(held) = notice.held {

@@ -211,11 +211,15 @@ impl Cluster {
                 }
             }
             Event::Ping(to, sent) => {
-                let pong = Event::Pong(at, sent, node.handshakes.pong(driver));
+                let mut pong = node.handshakes.pong(driver);
+                pong.is_damaged = self.damaged.contains(&at);
+                let pong = Event::Pong(at, sent, pong);
                 self.transmit(at, to, Lane::Control, 0, pong);
             }
             Event::Pong(from, sent, pong) => {
-                driver.step(now, node.handshakes.on_pong(id(from), pong));
+                for input in node.handshakes.on_pong(id(from), pong) {
+                    driver.step(now, input);
+                }
                 driver.step(now, Input::PingAnswered(id(from), now.since(sent)));
             }
             Event::Message(from, stream, message) => self.receive(at, from, stream, *message),

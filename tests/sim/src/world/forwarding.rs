@@ -195,8 +195,9 @@ impl World<'_> {
                 continue;
             }
             let pong = peer.handshakes.pong(&peer.driver);
-            let input = self.running(id).handshakes.on_pong(to, pong);
-            self.step(id, input);
+            for input in self.running(id).handshakes.on_pong(to, pong) {
+                self.step(id, input);
+            }
         }
     }
 

@@ -161,6 +161,7 @@ impl DriverTask {
             PeerEvent::DataArriving => DriverInput::DataArriving,
             PeerEvent::Receiving(from) => DriverInput::Receiving(from),
             PeerEvent::DiskSpace { id, is_full } => DriverInput::PeerSpace(id, is_full),
+            PeerEvent::StoreDamage(id, is_damaged) => DriverInput::PeerDamage(id, is_damaged),
             PeerEvent::Report { id, report } => DriverInput::Report(id, report),
             PeerEvent::LateRenewals(data) => DriverInput::LateRenewals(data),
             PeerEvent::Renewed { by, request, ttls } => DriverInput::RenewedBy(by, request, ttls),

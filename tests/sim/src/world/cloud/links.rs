@@ -199,8 +199,9 @@ impl World<'_> {
         };
         connection.liveness.on_sign_of_life();
         if let Some((_, pong)) = pong {
-            let input = self.running(from).handshakes.on_pong(to, pong);
-            self.step(from, input);
+            for input in self.running(from).handshakes.on_pong(to, pong) {
+                self.step(from, input);
+            }
         }
         match pong {
             Some(_) if address.lane == Lane::Data && has_control => None,
