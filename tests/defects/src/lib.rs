@@ -224,6 +224,24 @@ defects! { node {
     HoldUnsynced,
     /// The store reads a record without verifying its checksum.
     TrustRottenRecord,
+    /// A comparison with a lost value fails, and the member goes on applying entries.
+    ApplyWithoutLostValue,
+    /// A start refuses a frame in which one bit has flipped.
+    RefuseFlippedBit,
+    /// A start forgets the damage that an earlier process has found.
+    ForgetDamage,
+    /// A damaged value still counts as lost after it was compacted.
+    KeepDeadDamage,
+    /// A damaged member may exit although the quorum needs its vote.
+    ExitWithoutQuorum,
+    /// A damaged member may exit while another one holds the permission.
+    ExitBesideHolder,
+    /// Of two permissions to exit that are proposed at the same time, both take effect.
+    GrantBothExits,
+    /// A leader grants an exit although its own store is damaged.
+    GrantWhileDamaged,
+    /// A leader grants an exit before it has scrubbed its own store.
+    GrantBeforeScrub,
 } planner {
     /// A disk is wiped if the leader does not list its member.
     WipeUnlisted,

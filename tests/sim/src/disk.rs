@@ -146,7 +146,7 @@ impl Disk {
         first: &RecoveredState,
     ) -> Result<Self, DiskError> {
         let fs = MemFs::new(seed);
-        drop(open_state(&fs)?);
+        drop(open_state(&fs, 0)?);
         let identity = WalIdentity {
             cluster_id: 1,
             lineage: 1,
@@ -208,7 +208,7 @@ impl Disk {
         } else {
             self.expected.recover(contents, found.repair_until)
         };
-        let state = open_state(&self.fs)?;
+        let state = open_state(&self.fs, found.base.index.0)?;
         let applied = state.applied();
         if applied.index < self.expected.applied.index {
             let promised = self.expected.applied;
@@ -473,9 +473,15 @@ impl Disk {
 }
 
 /// Opens the member's state, or creates an empty one.
-fn open_state(fs: &MemFs) -> Result<State<MemFs>, StateError> {
+fn open_state(fs: &MemFs, log_base: u64) -> Result<State<MemFs>, StateError> {
     let data_dir = Path::new(DATA_DIR);
-    State::open(fs.clone(), data_dir, STORE_OPTIONS, ClusterVersion::HIGHEST)
+    State::open_reaching(
+        fs.clone(),
+        data_dir,
+        STORE_OPTIONS,
+        ClusterVersion::HIGHEST,
+        log_base,
+    )
 }
 
 /// Converts the contents of a log to the form in which [`ExpectedDisk`] stores them.

@@ -7,11 +7,12 @@
 //!
 //! A run begins with ordinary faults, during which volumes are copied. Up to three restores follow (`restores`).
 //! After each one, all faults end, and every member must either follow the leader or be quarantined. Some runs end
-//! with bit rot in the stores (`rot`).
+//! with bit rot in the stores (`rot`), and others with members that lose values and ask to exit (`exits`).
 //!
 //! `sim --lies --seed 17` repeats a run and prints each event.
 
 mod effects;
+mod exits;
 mod history;
 mod links;
 mod member;
@@ -31,7 +32,8 @@ use raftery_state::LogRetentionOptions;
 use raftery_state::command::{self, ClientRequestId, Command};
 use raftery_store::{PutOp, WriteOp};
 
-use self::history::{Histories, value_of};
+use self::exits::Exits;
+use self::history::{Histories, put_if_present, value_of};
 use self::links::LinkEvent;
 use self::member::{Call, Member};
 use self::properties::Promises;
@@ -122,6 +124,9 @@ struct Cluster<'a> {
     number: u64,
     /// Whether members may crash by themselves, at the moment at which it does the most harm.
     has_ambushes: bool,
+    /// Whether members may fail because of bit rot.
+    may_fail: bool,
+    exits: Exits,
     histories: Histories,
     promises: Promises,
     tally: Tally,
@@ -159,6 +164,8 @@ impl<'a> Cluster<'a> {
             retention,
             number: 0,
             has_ambushes: false,
+            may_fail: false,
+            exits: Exits::default(),
             histories: Histories::default(),
             promises: Promises::default(),
             tally: Tally::default(),
@@ -216,23 +223,30 @@ impl<'a> Cluster<'a> {
     }
 
     fn write(&mut self, at: usize) -> Checked {
-        let (call, origin, request) = (self.new_call(), id(at), self.next_number());
+        let (call, request) = (self.new_call(), self.next_number());
+        let put = PutOp {
+            key: call.key.name(),
+            value: value_of(WriteId(request)),
+            ..PutOp::default()
+        };
         let op = match self.rng.u8(0..30) {
+            0..10 if self.exits.needs_values => put_if_present(put),
             0 => WriteOp::Compact {
                 revision: self.members[at].process().state.store.revision(),
             },
-            _ => WriteOp::Put(PutOp {
-                key: call.key.name(),
-                value: value_of(WriteId(request)),
-                ..PutOp::default()
-            }),
+            _ => WriteOp::Put(put),
         };
         let write = Command::Write {
             op,
             answer_bytes_max: None,
         };
+        self.propose(at, request, &write, call)
+    }
+
+    fn propose(&mut self, at: usize, request: u64, command: &Command, call: Call) -> Checked {
+        let origin = id(at);
         let proposal = Proposal {
-            data: command::encode(ClientRequestId { origin, request }, &write)
+            data: command::encode(ClientRequestId { origin, request }, command)
                 .expect("it is valid"),
             request,
             may_forward: true,

@@ -103,6 +103,10 @@ fn begin(state: &mut State<MemFs>, is_full: bool) -> Result<StoreMaintenance, St
         while unless_damaged(scan.step())?.is_some() {}
     }
     let sync_point = state.next_sync()?;
+    // A repair needs a checkpoint even if the member applies nothing.
+    if sync_point.is_none() && state.store.damage().is_repairing && state.store.wants_checkpoint() {
+        return Ok(StoreMaintenance::Checkpoint(state.checkpoint()?));
+    }
     Ok(sync_point.map_or_else(|| rewrite(state, is_full), StoreMaintenance::Sync))
 }
 

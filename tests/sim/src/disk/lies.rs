@@ -28,8 +28,13 @@ impl Disk {
         }
     }
 
-    /// Flips a bit of the store where it contains `bytes`, or anywhere if they are empty. Returns the file.
-    pub(crate) fn flip_bit_in_store(&self, rng: &mut Rng, bytes: &[u8]) -> Option<PathBuf> {
+    /// Flips so many bits of one byte, where the store contains `bytes`, or anywhere if they are empty. Returns the file.
+    pub(crate) fn flip_bits_in_store(
+        &self,
+        rng: &mut Rng,
+        bits: u8,
+        bytes: &[u8],
+    ) -> Option<PathBuf> {
         let mut files = self.files_in(Path::new(STORE_DIR));
         rng.shuffle(&mut files);
         for path in files {
@@ -40,7 +45,10 @@ impl Disk {
                     .map(|at| at + rng.usize(0..len)),
             };
             if let Some(place) = place {
-                self.fs.flip_bit(&path, place as u64, rng.u8(0..8));
+                let first = rng.u8(0..8);
+                for bit in first..first + bits {
+                    self.fs.flip_bit(&path, place as u64, bit % 8);
+                }
                 return Some(path);
             }
         }

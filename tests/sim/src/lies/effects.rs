@@ -195,9 +195,28 @@ impl Cluster<'_> {
                 is_awaited: client.is_some(),
                 may_take_long: true,
             };
-            let state = &mut self.members[at].process().state;
-            state.apply(&entry, options).map_err(disk_violation)?;
+            let has_rot = self.members[at].volume.has_rot;
+            let process = self.members[at].process();
+            match process.state.apply(&entry, options) {
+                Ok(_) => process.is_stalled = false,
+                Err(error) if error.is_damage() && has_rot => {
+                    process.to_apply.push_front(Committed {
+                        entry,
+                        client: None,
+                    });
+                    let was_stalled = std::mem::replace(&mut process.is_stalled, true);
+                    self.schedule(at, (50_000, 150_000), ProcessEvent::Apply);
+                    if was_stalled {
+                        return Ok(());
+                    }
+                    self.print(format_args!("{} stalls: {error}", id(at)));
+                    self.tally.count(Occurrence::Stall);
+                    break;
+                }
+                Err(error) => return Err(disk_violation(error)),
+            }
             if let Some(Patient(call)) = client {
+                self.answer_exit_request(at, &entry);
                 self.tally.count(Occurrence::Write);
                 self.check_response(at, call)?;
             }
@@ -212,6 +231,7 @@ impl Cluster<'_> {
         let process = self.members[at].process();
         let (snapshot, history) = process.received.take().expect("Raft has accepted it");
         process.to_apply.clear();
+        process.is_stalled = false;
         process.maintenance = Default::default();
         let replaced = process.state.install(snapshot).map_err(disk_violation)?;
         replaced.remove().map_err(disk_violation)?;

@@ -7,7 +7,9 @@ use bytes::Bytes;
 use fastrand::Rng;
 use raftery_raft::{Entry, LogId, LogIndex, Payload};
 use raftery_state::command::{self, Command};
-use raftery_store::WriteOp;
+use raftery_store::{
+    Compare, CompareResult, CompareTarget, KeyRange, PutOp, TxnOp, TxnRequestOp, WriteOp,
+};
 
 use crate::clients::{Value, WriteId};
 use crate::key::Key;
@@ -72,7 +74,7 @@ impl Histories {
             _ => Continuation::Fork,
         };
         let mut registers = self.nodes[parent.0].registers;
-        if let Some((key, write)) = put_in(entry) {
+        if let Some((key, write)) = put_in(entry, &registers) {
             registers[key.place()] = Some(write);
             if !self.writes.insert(write) {
                 continuation = Continuation::Mixture;
@@ -131,7 +133,20 @@ pub(super) fn value_of(write: WriteId) -> Bytes {
     value.into()
 }
 
-fn put_in(entry: &Entry) -> Option<(Key, WriteId)> {
+/// Returns a write that puts only if the key exists. It needs the key's value to find that out.
+pub(super) fn put_if_present(put: PutOp) -> WriteOp {
+    WriteOp::Txn(TxnOp {
+        compare: vec![Compare {
+            range: KeyRange::Key(put.key.clone()),
+            result: CompareResult::NotEqual,
+            target: CompareTarget::Value(Bytes::new()),
+        }],
+        success: vec![TxnRequestOp::Put(put)],
+        failure: Vec::new(),
+    })
+}
+
+fn put_in(entry: &Entry, registers: &[Value]) -> Option<(Key, WriteId)> {
     let Payload::Data(data) = &entry.payload else {
         return None;
     };
@@ -140,6 +155,16 @@ fn put_in(entry: &Entry) -> Option<(Key, WriteId)> {
             op: WriteOp::Put(put),
             ..
         } => Some((Key::of(&put.key)?, WriteId::of(&put.value))),
+        Command::Write {
+            op: WriteOp::Txn(txn),
+            ..
+        } => {
+            let [TxnRequestOp::Put(put)] = &txn.success[..] else {
+                return None;
+            };
+            let key = Key::of(&put.key)?;
+            registers[key.place()].map(|_| (key, WriteId::of(&put.value)))
+        }
         _ => None,
     }
 }

@@ -282,7 +282,9 @@ impl Cluster<'_> {
         let state = &mut self.members[from].process().state;
         let snapshot = match state.snapshot() {
             Ok(snapshot) => Box::new(snapshot),
-            Err(_) if self.members[from].volume.has_rot => return Ok(()),
+            Err(_) if self.members[from].volume.has_rot => {
+                return self.step(from, Input::SnapshotSent(id(to), None)).map(drop);
+            }
             Err(error) => return Err(disk_violation(error)),
         };
         let event = LinkEvent::Snapshot(to, term, snapshot);

@@ -100,6 +100,8 @@ pub(super) struct Process {
     /// Whether a turn has ended since the member was quarantined.
     pub(super) is_quarantined: bool,
     pub(super) has_lost_vote: bool,
+    /// Whether the next entry needs a lost value.
+    pub(super) is_stalled: bool,
     pub(super) last_response: Option<Response>,
 }
 
@@ -210,6 +212,7 @@ impl Cluster<'_> {
             started_with: last.index,
             is_quarantined: quarantine.is_some(),
             has_lost_vote: hard_state.is_rolled_back,
+            is_stalled: false,
             last_response: None,
         }));
         self.print(format_args!(

@@ -63,7 +63,11 @@ impl Promises {
     }
 }
 
-fn require(holds: bool, property: &'static str, what: impl FnOnce() -> String) -> Checked {
+pub(super) fn require(
+    holds: bool,
+    property: &'static str,
+    what: impl FnOnce() -> String,
+) -> Checked {
     if holds {
         Ok(())
     } else {

@@ -32,6 +32,7 @@ impl Cluster<'_> {
             self.tally.count(Occurrence::Upgrade);
         }
         self.raise_version(ClusterVersion::HIGHEST)?;
+        let mut agree = true;
         for round in 0..self.rng.u8(1..=3) {
             self.run_with_faults()?;
             // Later rounds may restore copies of an abandoned history, for which less is promised.
@@ -41,7 +42,8 @@ impl Cluster<'_> {
                 3 | 4 => self.restore_anyhow()?,
                 _ => self.repeat_a_term()?,
             }
-            if !self.recover()? {
+            agree = self.recover()?;
+            if !agree {
                 self.tally.count(Occurrence::LeftToPeople);
                 break;
             }
@@ -49,6 +51,8 @@ impl Cluster<'_> {
         }
         if self.rng.u8(0..3) == 0 {
             self.run_with_rot()?;
+        } else if agree {
+            self.run_with_exits()?;
         }
         Ok(())
     }

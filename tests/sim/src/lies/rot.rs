@@ -11,6 +11,7 @@ use crate::key::Key;
 impl Cluster<'_> {
     /// Ends a run. Nothing is promised about progress, because any number of members may fail.
     pub(super) fn run_with_rot(&mut self) -> Checked {
+        self.may_fail = true;
         for _ in 0..self.rng.u8(1..6) {
             // This member may need a snapshot afterwards.
             if self.rng.u8(0..3) == 0 {
@@ -23,7 +24,9 @@ impl Cluster<'_> {
             if self.rng.u8(0..3) == 0 {
                 self.crash(at);
             }
-            self.flip_bit(at, value);
+            // A start can locate a single bit.
+            let bits = self.rng.u8(1..=2);
+            self.flip_bits(at, bits, value);
             self.end_partitions();
             let started = self.start(at);
             self.tolerate_rot(at, started)?;
@@ -35,7 +38,7 @@ impl Cluster<'_> {
     /// Ends a member's process if `result` is an error of its damaged store.
     pub(super) fn tolerate_rot(&mut self, at: usize, result: Checked) -> Checked {
         match result {
-            Err((STORAGE_WORKS, why)) if self.members[at].volume.has_rot => {
+            Err((STORAGE_WORKS, why)) if self.may_fail && self.members[at].volume.has_rot => {
                 self.print(format_args!("{} fails: {why}", id(at)));
                 self.tally.count(Occurrence::FailureByRot);
                 self.crash(at);
@@ -70,10 +73,14 @@ impl Cluster<'_> {
         Some((value_of(write)[LITERAL_BYTES].to_vec(), kind))
     }
 
-    fn flip_bit(&mut self, at: usize, value: Option<(Vec<u8>, Occurrence)>) {
+    pub(super) fn flip_bits(&mut self, at: usize, bits: u8, value: Option<(Vec<u8>, Occurrence)>) {
         let member = &mut self.members[at];
         let (bytes, kind) = value.unwrap_or((Vec::new(), Occurrence::RotAnywhere));
-        let Some(path) = member.volume.disk.flip_bit_in_store(&mut self.rng, &bytes) else {
+        let Some(path) = member
+            .volume
+            .disk
+            .flip_bits_in_store(&mut self.rng, bits, &bytes)
+        else {
             return;
         };
         member.volume.has_rot = true;
@@ -82,7 +89,7 @@ impl Cluster<'_> {
             self.tally.count(Occurrence::RotWhileDown);
         }
         self.print(format_args!(
-            "a bit flips in {} of {}",
+            "{bits} bits flip in {} of {}",
             path.display(),
             id(at)
         ));

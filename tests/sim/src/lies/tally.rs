@@ -50,6 +50,12 @@ occurrences! {
     RotWhileDown: "flipped bits that became visible at a start",
     ReadRefusedByRot: "reads that failed because of a flipped bit",
     FailureByRot: "members that failed because of a flipped bit",
+    Stall: "members that could not apply an entry because of a lost value",
+    Exit: "exits that the cluster granted",
+    StayForLeader: "exits that a damaged leader refused",
+    StayForOther: "exits that were refused because another member had the permission",
+    StayForQuorum: "exits that were refused because the vote was needed",
+    Repair: "stores whose damage was rewritten away",
 }
 
 /// How often each kind of fault and outcome has occurred.
