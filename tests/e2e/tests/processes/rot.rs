@@ -143,7 +143,7 @@ async fn restart_with_dead_rot(has_outlines: bool) -> Result<()> {
     for node in &mut cluster.nodes {
         node.start()?;
     }
-    for node in &cluster.nodes {
+    for node in &mut cluster.nodes {
         node.serves(TIMEOUT).await?;
         wait_for_metric(node, REPAIRED, 1).await?;
         wait_for_metric(node, "raftery_store_damaged_segments", 0).await?;
