@@ -28,8 +28,8 @@ mod scrape;
 mod secrets;
 mod server_cas;
 mod snapshot;
-mod topology;
 mod supply;
+mod topology;
 mod volume_pools;
 
 #[cfg(test)]

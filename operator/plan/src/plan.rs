@@ -12,8 +12,8 @@ use crate::spec::Spec;
 use crate::step::Step;
 use crate::view::ClusterView;
 use crate::{
-    audition, disks, expansion, fail_slow, founding, join, leadership, moved, placement, quarantine, recovery,
-    replace, restore, rollout, size, slot, stop, takeover, volumes,
+    audition, disks, expansion, fail_slow, founding, join, leadership, moved, placement,
+    quarantine, recovery, replace, restore, rollout, size, slot, stop, takeover, volumes,
 };
 
 type Part = fn(&ClusterView<'_>) -> Option<Decision>;

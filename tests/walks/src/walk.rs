@@ -9,8 +9,8 @@ mod faults;
 mod fleet;
 mod people;
 mod restorer;
-mod spread;
 mod scarce;
+mod spread;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -22,8 +22,8 @@ use divergence::Divergence;
 use fleet::Fleet;
 use people::Person;
 use restorer::Restorer;
-pub use spread::ZONED_SEEDS;
 pub use scarce::FIRST_SCARCE_SEED;
+pub use spread::ZONED_SEEDS;
 
 const STEPS_WITH_FAULTS: u32 = 500;
 /// The cluster must come to rest within this many steps.
