@@ -25,10 +25,7 @@ const BACKOFFS_MAX: u32 = 4;
 pub(crate) fn release_blank_pod(view: &ClusterView<'_>) -> Option<Decision> {
     view.pods().find_map(|(ordinal, pod)| {
         let claim = view.claim(ordinal)?;
-        if let Some(voter) = view
-            .displaced_voter(ordinal)
-            .filter(|_| claim.member.is_none())
-        {
+        if let Some(voter) = view.displaced_voter(ordinal) {
             // The voter may be unschedulable for another reason, so each repetition waits twice as long.
             let waited = view.time_since(view.pod(voter)?.created);
             let why = format!(
@@ -144,13 +141,22 @@ impl ClusterView<'_> {
         });
         let is_on_full_node =
             |it: &&MemberNote| (it.place.iter()).any(|place| nodes.contains_key(&*place.node));
+        let places = self.observed.schedulable.iter();
+        let mut open =
+            Domain::Zone.count(places.clone().filter(|it| !nodes.contains_key(&*it.node)));
+        // Sharing a zone is better than sharing a node.
+        if open.keys().any(|zone| !zones.contains_key(zone)) {
+            open.retain(|zone, _| !zones.contains_key(zone));
+        }
+        let mut avoided = Domain::Zone.count(places);
+        avoided.retain(|zone, _| !open.contains_key(zone));
         let steering = Steering {
             staying: staying.clone().map(|it| it.ordinal).collect(),
             on_full_nodes: staying
                 .filter(is_on_full_node)
                 .map(|it| it.ordinal)
                 .collect(),
-            full_zones: zones.into_keys().map(str::to_owned).collect(),
+            avoided_zones: avoided.into_keys().map(str::to_owned).collect(),
         };
         Some(steering).filter(|it| !it.staying.is_empty())
     }

@@ -216,7 +216,13 @@ pub(crate) fn wait_before_restart<'a>(
         return Some(*wait);
     }
     let is_founded = view.leader.is_some_and(|it| it.identity.is_founded());
-    if !is_founded || view.learner().is_some() || view.voter_count() < view.spec.replicas.min(3) {
+    // Old members raise the disruption budget, and a refused eviction would hold up the steps that let others join.
+    let is_recovering = view.notes.fence.is_some() && view.voter_count() < view.spec.replicas;
+    if !is_founded
+        || is_recovering
+        || view.learner().is_some()
+        || view.voter_count() < view.spec.replicas.min(3)
+    {
         return Some(Decision::wait("other members must join first"));
     }
     // Another rollout would only spread the doubt. Going back is always possible.

@@ -60,12 +60,19 @@ impl<'a> ClusterView<'a> {
 
     /// Returns whether a blank node runs where a vote would only do harm.
     pub(crate) fn is_misplaced(&self, ordinal: u32) -> bool {
-        self.is_optional(ordinal) && !self.is_improved_by(ordinal, self.place(ordinal))
+        self.is_optional(ordinal)
+            && self.is_blank(ordinal)
+            && !self.is_improved_by(ordinal, self.place(ordinal))
     }
 
     /// Returns the voter that cannot be scheduled since this blank node has taken its Kubernetes node.
     pub(crate) fn displaced_voter(&self, ordinal: u32) -> Option<u32> {
         let place = self.place(ordinal).filter(|_| self.is_optional(ordinal))?;
+        // With a leader, the lack of a mark proves that a pod that is still starting has no data.
+        let is_starting = self.knows_members() && self.node(ordinal).is_none();
+        if self.claim(ordinal)?.member.is_some() || !(self.is_blank(ordinal) || is_starting) {
+            return None;
+        }
         let neighbours = (self.voter_notes()).filter(|it| it.place.as_ref() == Some(place));
         neighbours
             .map(|it| it.ordinal)
@@ -123,9 +130,11 @@ impl<'a> ClusterView<'a> {
     }
 
     fn is_optional(&self, ordinal: u32) -> bool {
-        self.has_all_voters()
-            && self.notes.members.iter().all(|it| it.ordinal != ordinal)
-            && self.node(ordinal).is_some_and(|it| it.identity.is_none())
+        self.has_all_voters() && self.notes.members.iter().all(|it| it.ordinal != ordinal)
+    }
+
+    fn is_blank(&self, ordinal: u32) -> bool {
+        self.node(ordinal).is_some_and(|it| it.identity.is_none())
     }
 
     /// Tries every choice, which is cheap with at most ten voters. Lower ordinals win a tie. Returns

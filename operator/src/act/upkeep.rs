@@ -44,7 +44,7 @@ impl Writer<'_> {
         let fence = plan.notes.fence.as_ref();
         for (ordinal, pod) in &children.pods {
             let set = children.statefulset.as_deref();
-            let mut labels = Vec::from_iter(set.and_then(|set| steering::revision_label(set, pod)));
+            let mut labels = steering::settled_labels(desired, set, pod);
             let has_data = includes_unready && view.has_readable_data(*ordinal);
             // The Service must select ready pods again before they lose the label.
             if includes_unready || !children.selects_by_data() {

@@ -36,7 +36,7 @@ fn steering_keeps_required_rules_and_leaves_no_trace() {
     steered.steering = Some(raftery_plan::Steering {
         staying: vec![0, 2],
         on_full_nodes: vec![2],
-        full_zones: vec!["a".to_owned()],
+        avoided_zones: vec!["a".to_owned()],
     });
     for _ in 0..2 {
         super::steering::steer_pods(&steered, &template, &mut set);

@@ -18,7 +18,9 @@ use super::statefulset::template_annotation;
 use crate::api::DesiredCluster;
 use crate::template::Template;
 
-const STEERED_ANNOTATION: &str = "raftery.dev/steered";
+/// A pod keeps its terms for life, and they also repel the pods that they name. So they exempt pods with this label,
+/// which a steered pod has until it is scheduled.
+const STEERED_LABEL: &str = "raftery.dev/steered";
 const POD_NAME_LABEL: &str = "statefulset.kubernetes.io/pod-name";
 const REVISION_LABEL: &str = "controller-revision-hash";
 const WEIGHT_MAX: i32 = 100;
@@ -26,33 +28,49 @@ const WEIGHT_MAX: i32 = 100;
 /// Adds the preferences, or removes them from a template that was taken from the live StatefulSet.
 pub(crate) fn steer_pods(desired: &DesiredCluster, template: &Template, set: &mut StatefulSet) {
     let pod = &mut set.spec.template;
-    let annotations = (pod.metadata.get_or_insert_default().annotations).get_or_insert_default();
+    let labels = (pod.metadata.get_or_insert_default().labels).get_or_insert_default();
     let affinity = &mut pod.spec.get_or_insert_default().affinity;
-    if annotations.remove(STEERED_ANNOTATION).is_some() {
+    if labels.remove(STEERED_LABEL).is_some() {
         *affinity = pod_template(desired, template)
             .spec
             .and_then(|it| it.affinity);
     }
     if let Some(steering) = &desired.steering {
-        annotations.insert(STEERED_ANNOTATION.to_owned(), "true".to_owned());
+        labels.insert(STEERED_LABEL.to_owned(), "true".to_owned());
         add_preferences(desired, steering, affinity.get_or_insert_default());
     }
 }
 
-/// Returns the label that makes the StatefulSet count a steered pod as updated. Without it, the usual
-/// alerts would report an unfinished rollout until the pod's next restart.
-pub(crate) fn revision_label(
-    set: &StatefulSet,
+/// Returns the labels that remove the traces of a temporary template from a scheduled pod.
+pub(crate) fn settled_labels(
+    desired: &DesiredCluster,
+    set: Option<&StatefulSet>,
     pod: &Pod,
-) -> Option<(&'static str, Option<String>)> {
-    let (status, own) = (set.status.as_ref()?, pod.annotations());
-    let revision = status.update_revision.clone()?;
+) -> Vec<(&'static str, Option<String>)> {
+    if pod.spec.iter().all(|it| it.node_name.is_none()) || pod.metadata.deletion_timestamp.is_some()
+    {
+        return Vec::new();
+    }
+    let is_plain = desired.steering.is_none() && !desired.is_restoring();
+    let revision = set
+        .filter(|_| is_plain)
+        .and_then(|set| revision_for(set, pod));
+    let mut labels = vec![(STEERED_LABEL, None)];
+    labels.extend(revision.map(|it| (REVISION_LABEL, Some(it))));
+    labels
+}
+
+/// Unless the StatefulSet counts the pod as updated, the usual alerts report an unfinished rollout.
+fn revision_for(set: &StatefulSet, pod: &Pod) -> Option<String> {
+    let (status, labels) = (
+        set.status.as_ref()?,
+        set.spec.template.metadata.as_ref()?.labels.as_ref()?,
+    );
     let is_current = status.observed_generation == set.metadata.generation
-        && own.contains_key(STEERED_ANNOTATION)
-        && template_annotation(set, STEERED_ANNOTATION).is_none()
+        && !labels.contains_key(STEERED_LABEL)
         && template_annotation(set, TEMPLATE_HASH_ANNOTATION)?
-            == own.get(TEMPLATE_HASH_ANNOTATION)?;
-    is_current.then_some((REVISION_LABEL, Some(revision)))
+            == pod.annotations().get(TEMPLATE_HASH_ANNOTATION)?;
+    status.update_revision.clone().filter(|_| is_current)
 }
 
 /// The terms name pods instead of Kubernetes nodes, because Karpenter ignores pods that select nodes by name.
@@ -61,12 +79,12 @@ fn add_preferences(desired: &DesiredCluster, steering: &Steering, affinity: &mut
         (HOSTNAME_LABEL, &steering.staying),
         (HOSTNAME_LABEL, &steering.on_full_nodes),
     ];
-    if !steering.full_zones.is_empty() {
+    if !steering.avoided_zones.is_empty() {
         avoided.push((ZONE_LABEL, &steering.staying));
         let other_zones = NodeSelectorRequirement {
             key: ZONE_LABEL.to_owned(),
             operator: "NotIn".to_owned(),
-            values: Some(steering.full_zones.clone()),
+            values: Some(steering.avoided_zones.clone()),
         };
         let nodes = affinity.node_affinity.get_or_insert_default();
         let terms = &mut nodes.preferred_during_scheduling_ignored_during_execution;
@@ -78,6 +96,11 @@ fn add_preferences(desired: &DesiredCluster, steering: &Steering, affinity: &mut
             },
         });
     }
+    let is_placed = LabelSelectorRequirement {
+        key: STEERED_LABEL.to_owned(),
+        operator: "DoesNotExist".to_owned(),
+        values: None,
+    };
     let apart = affinity.pod_anti_affinity.get_or_insert_default();
     let terms = &mut apart.preferred_during_scheduling_ignored_during_execution;
     for (key, ordinals) in avoided.into_iter().filter(|it| !it.1.is_empty()) {
@@ -96,7 +119,7 @@ fn add_preferences(desired: &DesiredCluster, steering: &Steering, affinity: &mut
             pod_affinity_term: PodAffinityTerm {
                 topology_key: key.to_owned(),
                 label_selector: Some(LabelSelector {
-                    match_expressions: Some(vec![names]),
+                    match_expressions: Some(vec![names, is_placed.clone()]),
                     match_labels: None,
                 }),
                 ..PodAffinityTerm::default()

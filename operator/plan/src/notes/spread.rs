@@ -28,8 +28,8 @@ pub struct Steering {
     pub staying: Vec<u32>,
     /// Those of them whose Kubernetes node must not get another voter.
     pub on_full_nodes: Vec<u32>,
-    /// The zones that must not get another voter.
-    pub full_zones: Vec<String>,
+    /// The zones that have enough voters, or no Kubernetes node for another one.
+    pub avoided_zones: Vec<String>,
 }
 
 /// The attempts to get a pod onto a better Kubernetes node.

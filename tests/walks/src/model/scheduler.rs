@@ -91,7 +91,8 @@ impl Model {
         let mildest = feasible.clone().map(harm).min()?;
         feasible.max_by_key(|&it| {
             let apart = most - self.repulsion(ordinal, &steering, it);
-            let is_full = (self.place(it).zone).is_some_and(|it| steering.full_zones.contains(&it));
+            let is_full =
+                (self.place(it).zone).is_some_and(|it| steering.avoided_zones.contains(&it));
             let points = PLUGIN_POINTS * apart / (most - least).max(1)
                 + PLUGIN_POINTS * (fullest - in_zone(it)) / fullest.max(1)
                 + PLUGIN_POINTS * usize::from(!is_full)
@@ -100,19 +101,23 @@ impl Model {
         })
     }
 
-    /// Counts the terms of preferred anti-affinity against a machine. Those of other pods count too.
+    /// Counts the terms of preferred anti-affinity against a machine. Those of other pods count too,
+    /// but their steering exempts a steered pod.
     fn repulsion(&self, ordinal: u32, steering: &Steering, machine: usize) -> usize {
         let terms = |domain, it: &Steering, pod: u32| match domain {
             Domain::Node => {
                 1 + usize::from(it.staying.contains(&pod))
                     + usize::from(it.on_full_nodes.contains(&pod))
             }
-            Domain::Zone => usize::from(!it.full_zones.is_empty() && it.staying.contains(&pod)),
+            Domain::Zone => usize::from(!it.avoided_zones.is_empty() && it.staying.contains(&pod)),
         };
         let mut sum = 0;
         for domain in Domain::ALL {
             for other in self.pods_near(machine, domain) {
-                let theirs = self.pods[&other].steering.clone().unwrap_or_default();
+                let theirs = self.pods[&other].steering.clone();
+                let theirs = theirs
+                    .filter(|_| self.pods[&ordinal].steering.is_none())
+                    .unwrap_or_default();
                 sum += terms(domain, steering, other) + terms(domain, &theirs, ordinal);
             }
         }
