@@ -1,6 +1,6 @@
 //! Restarts pods in turn if their CSI driver only expands a file system when a pod starts.
 //!
-//! Only a pod that is older than the round of restarts for the present size is restarted. So a
+//! Only a pod that is older than the first such request for its present size is restarted. So a
 //! driver that never finishes causes no loop.
 
 use std::time::Duration;
@@ -68,21 +68,34 @@ pub(crate) fn restart_voter(view: &ClusterView<'_>) -> Option<Decision> {
 
 impl ClusterView<'_> {
     pub(crate) fn refresh_expansion(&mut self) {
-        let expanding = || self.observed.supply.expansions.keys().copied();
-        let due = expanding().filter(|it| self.overdue_since(*it).is_some());
-        let size = due
-            .filter_map(|it| Some(self.claim(it)?.size.requested_bytes))
-            .max();
-        let known = self.notes.resize_pending.as_ref().map(|it| it.value);
-        let size = expanding().next().and(size.max(known));
-        Since::update(&mut self.notes.resize_pending, size, self.now);
+        let notes = self
+            .observed
+            .supply
+            .expansions
+            .keys()
+            .filter_map(|ordinal| {
+                let value = (*ordinal, self.claim(*ordinal)?.size.requested_bytes);
+                let known = self
+                    .notes
+                    .resize_pending
+                    .iter()
+                    .find(|it| it.value == value);
+                let new = self.overdue_since(*ordinal).map(|_| self.now);
+                let since = known.map(|it| it.since).or(new)?;
+                Some(Since { value, since })
+            });
+        self.notes.resize_pending = notes.collect();
     }
 
     fn awaits_restart(&self, ordinal: u32) -> bool {
-        let round = self.notes.resize_pending.as_ref().map(|it| it.since);
+        let note = self
+            .notes
+            .resize_pending
+            .iter()
+            .find(|it| it.value.0 == ordinal);
         let asked = self.overdue_since(ordinal);
         // The margin covers the difference between the clocks of operator and API server.
-        let before = asked.min(round.map(|since| since - ONLINE_TIME / 5));
+        let before = asked.min(note.map(|it| it.since - ONLINE_TIME / 5));
         self.pod(ordinal)
             .is_some_and(|pod| Some(pod.created) <= before)
     }

@@ -114,7 +114,10 @@ impl ClusterView<'_> {
 
     /// Tells healing from a scale-up, which can wait for volumes of the right size.
     fn has_lost_voter(&self) -> bool {
-        let live: u32 = self.voters().map(|it| u32::from(!self.is_dead(it))).sum();
+        // Recreating the StatefulSet hides the leader for a moment, which restarts the timers.
+        let has_begun = self.notes.grown.fallback_bytes.is_some();
+        let is_lost = |voter| self.is_dead(voter) || (has_begun && !self.is_heard(voter));
+        let live: u32 = self.voters().map(|it| u32::from(!is_lost(it))).sum();
         let has_removed = self
             .leader
             .is_some_and(|it| !it.identity.removed.is_empty());

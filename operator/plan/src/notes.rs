@@ -43,9 +43,9 @@ pub struct Notes {
     /// The sizes that `spec.storage.maxSize` has led to.
     #[serde(skip_serializing_if = "Grown::is_empty")]
     pub grown: Grown,
-    /// The size of an expansion for which pods are restarted, and when that began.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) resize_pending: Option<Since<u64>>,
+    /// Ordinal and size of each expansion for which a restart has become due.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) resize_pending: Vec<Since<(u32, u64)>>,
     /// How the last new image passed the comparison of the data.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub audition: Option<Audition>,

@@ -79,7 +79,13 @@ impl Model {
     }
 
     pub(super) fn usual_claim_bytes(&self) -> u64 {
-        self.notes.grown.reached_bytes.unwrap_or(SIZE_BYTES)
+        // Without a maximum, only the members' claims tell how far they have grown.
+        let claims = self.claims.values().map(|it| &it.object);
+        let marked = claims.filter(|it| it.member.is_some() && self.spec.growth.is_none());
+        let sizes = marked.filter_map(|it| it.size.capacity_bytes);
+        sizes
+            .chain(self.notes.grown.reached_bytes)
+            .fold(SIZE_BYTES, u64::max)
     }
 
     /// Only a bound claim can be resized, and only to more than it has.

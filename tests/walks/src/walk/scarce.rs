@@ -93,6 +93,11 @@ impl Walk<'_> {
             4 | 5 => scarcity.volume_bytes_max = Some(left),
             _ => scarcity.retired_classes = ["standard".to_owned()].into(),
         }
+        if rng.u8(..4) > 0 {
+            // Clients have deleted keys, so that a smaller volume is enough.
+            model.storage.live_bytes /= rng.u64(2..6);
+            model.storage.has_history = false;
+        }
         let quota = model.storage.quota_bytes;
         let ample = if model.storage.has_history {
             quota
