@@ -16,6 +16,7 @@ macro_rules! defects {
         cloud { $($(#[$cloud_doc:meta])* $cloud:ident,)* }
         lies { $($(#[$lies_doc:meta])* $lies:ident,)* }
         scarce { $($(#[$scarce_doc:meta])* $scarce:ident,)* }
+        zoned { $($(#[$zoned_doc:meta])* $zoned:ident,)* }
         planner { $($(#[$planner_doc:meta])* $planner:ident,)* }
         backup { $($(#[$backup_doc:meta])* $backup:ident,)* }
     ) => {
@@ -26,6 +27,7 @@ macro_rules! defects {
             $($(#[$cloud_doc])* $cloud,)*
             $($(#[$lies_doc])* $lies,)*
             $($(#[$scarce_doc])* $scarce,)*
+            $($(#[$zoned_doc])* $zoned,)*
             $($(#[$planner_doc])* $planner,)*
             $($(#[$backup_doc])* $backup,)*
         }
@@ -39,6 +41,8 @@ macro_rules! defects {
             pub const LIES: &[Self] = &[$(Self::$lies),*];
             /// The defects that the planner's walks with scarce storage must detect.
             pub const SCARCE: &[Self] = &[$(Self::$scarce),*];
+            /// The defects that the planner's walks in zones must detect.
+            pub const ZONED: &[Self] = &[$(Self::$zoned),*];
             /// The defects that the planner's random walks must detect.
             pub const PLANNER: &[Self] = &[$(Self::$planner),*];
             /// The defects that the walks of a backup must detect.
@@ -259,6 +263,19 @@ defects! { node {
     NoRestartForExpansion,
     /// A pod is restarted whenever the CSI driver asks for it.
     RestartForEachRequest,
+} zoned {
+    /// The planner knows neither Kubernetes nodes nor zones.
+    IgnoreFailureDomains,
+    /// A cluster with too many voters always removes the highest ordinal.
+    ShrinkByOrdinal,
+    /// New pods get no scheduling preferences.
+    NoSteering,
+    /// A lost spread is not restored when there is room again.
+    NeverRebalance,
+    /// A blank pod keeps the Kubernetes node that it took from a restarting voter.
+    KeepDisplacingPod,
+    /// A healthy cluster with a temporary member keeps waiting for its missing ordinal.
+    StallWithoutRoom,
 } planner {
     /// A disk is wiped if the leader does not list its member.
     WipeUnlisted,
@@ -394,6 +411,7 @@ pub fn selected(defects: &[Defect]) -> Vec<Defect> {
             .chain(Defect::CLOUD)
             .chain(Defect::LIES)
             .chain(Defect::SCARCE)
+            .chain(Defect::ZONED)
             .chain(Defect::PLANNER)
             .chain(Defect::BACKUP)
             .copied();

@@ -11,4 +11,4 @@ mod walk;
 
 pub use model::{BROKEN_RULE, Claim, Driver, Flaw, GIB, Model, Power, Scarcity, Topology};
 pub use takeover::walk_takeover;
-pub use walk::{Counts, FIRST_SCARCE_SEED, ZONED_SEEDS, walk};
+pub use walk::{Counts, FIRST_SCARCE_SEED, FIRST_ZONED_SEED, walk};

@@ -23,7 +23,7 @@ use fleet::Fleet;
 use people::Person;
 use restorer::Restorer;
 pub use scarce::FIRST_SCARCE_SEED;
-pub use spread::ZONED_SEEDS;
+pub use spread::FIRST_ZONED_SEED;
 
 const STEPS_WITH_FAULTS: u32 = 500;
 /// The cluster must come to rest within this many steps.
@@ -65,7 +65,7 @@ pub fn walk(seed: u64, trace: bool, counts: &mut Counts) {
         lost_machines: Vec::new(),
         backup: None,
     };
-    if seed >= ZONED_SEEDS {
+    if seed >= FIRST_ZONED_SEED {
         walk.draw_topology();
         if seed.is_multiple_of(2) {
             return walk.maintain_machines();

@@ -4,11 +4,12 @@
 use std::panic;
 
 use raftery_defects::{Defect, selected, with};
-use raftery_walks::{BROKEN_RULE, Counts, FIRST_SCARCE_SEED, walk};
+use raftery_walks::{BROKEN_RULE, Counts, FIRST_SCARCE_SEED, FIRST_ZONED_SEED, walk};
 
 /// The test `walks` shows that these seeds break no rule without a defect.
 const SEEDS: u64 = 2000;
 const SCARCE_SEEDS: u64 = 200;
+const SEEDS_IN_ZONES: u64 = 500;
 
 /// Returns the rule that this walk breaks. Other panics do not count.
 fn broken_rule(defect: Defect, seed: u64) -> Option<String> {
@@ -33,7 +34,10 @@ fn each_defect_of_the_planner_is_found() {
     let scarce = selected(Defect::SCARCE)
         .into_iter()
         .map(|it| (it, FIRST_SCARCE_SEED, SCARCE_SEEDS));
-    for (defect, first, count) in usual.chain(scarce) {
+    let zoned = selected(Defect::ZONED)
+        .into_iter()
+        .map(|it| (it, FIRST_ZONED_SEED + 1, SEEDS_IN_ZONES));
+    for (defect, first, count) in usual.chain(scarce).chain(zoned) {
         match (first..first + count).find_map(|seed| Some((seed, broken_rule(defect, seed)?))) {
             Some((seed, rule)) => println!("{defect:?}: walk {seed} breaks \"{rule}\""),
             None => missed.push(defect),

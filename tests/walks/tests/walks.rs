@@ -3,7 +3,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use raftery_walks::{Counts, FIRST_SCARCE_SEED, ZONED_SEEDS, walk};
+use raftery_walks::{Counts, FIRST_SCARCE_SEED, FIRST_ZONED_SEED, walk};
 
 /// Walks that never get to one of these would prove little.
 const EXPECTED: &str = "StartReplacement CancelReplacement Swap Remove Transfer DeclineTransfer Configure \
@@ -46,7 +46,7 @@ fn run_walks(first: u64, steps: u64, expected: &str) -> (Counts, u64) {
 #[test]
 fn walks_in_zones_keep_the_spread() {
     let expected = "Maintained Rebalanced TemporaryMemberStays LeavesCordon";
-    let (counts, walks) = run_walks(ZONED_SEEDS, 250_000, expected);
+    let (counts, walks) = run_walks(FIRST_ZONED_SEED, 250_000, expected);
     println!(
         "figure: planner in zones: {} steps in {walks} walks",
         counts["steps"]
@@ -72,15 +72,11 @@ fn random_walks_break_no_rule() {
 
 #[test]
 fn walks_with_scarce_storage_break_no_rule() {
-    let mut counts = Counts::new();
-    let steps = variable("RAFTERY_WALK_STEPS").unwrap_or(100_000);
-    let mut seed = FIRST_SCARCE_SEED;
-    while counts.get("steps") < Some(&steps) {
-        let result = catch_unwind(AssertUnwindSafe(|| walk(seed, false, &mut counts)));
-        assert!(result.is_ok(), "SEED={seed} failed");
-        seed += 1;
-    }
-    println!("{counts:#?}");
+    let (counts, walks) = run_walks(FIRST_SCARCE_SEED - 1, 100_000, "");
+    println!(
+        "figure: planner with scarce storage: {} steps in {walks} walks",
+        counts["steps"]
+    );
     for what in [
         "VolumesGrown",
         "ResourceQuotaReached",

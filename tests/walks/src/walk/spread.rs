@@ -9,7 +9,7 @@ use super::Walk;
 use crate::model::{Power, Topology};
 
 /// Seeds from here upward have zones and an unkind scheduler.
-pub const ZONED_SEEDS: u64 = 2_000_000_000;
+pub const FIRST_ZONED_SEED: u64 = 2_000_000_000;
 const MAINTENANCES: u32 = 6;
 const STEPS_OF_MAINTENANCE: u32 = 80;
 /// Longer than any pause between two attempts to move a member.
