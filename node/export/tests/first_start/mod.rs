@@ -214,7 +214,7 @@ async fn only_the_next_series_raises_the_compatibility_version() {
         ("9.1.0", 65),
         ("6.0.1", 65),
     ];
-    for (changes, expected) in [(&others[..], "7.0"), (&[("9.0.1", 0)], "8.0")] {
+    for (changes, expected) in [(&others[..], "7.0"), (&[("9.0.1", 0)][..], "8.0")] {
         super::run(&server, "admin", doc! { "fsync": 1 }).await;
         server.kill().unwrap();
         for (next, code) in changes {

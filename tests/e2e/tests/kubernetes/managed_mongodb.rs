@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::core::v1::Pod;
-use mongodb::bson::doc;
+use mongodb::bson::{Document, doc};
 use raftery_e2e::kube::{RaftCluster, is_ready};
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::{machines, mongo, wait};
@@ -97,7 +97,10 @@ async fn upgrade(demo: &RaftCluster) -> Result<()> {
     let database = mongodb::Client::with_uri_str(&uri)
         .await?
         .database("raftery");
-    database.collection("kept").insert_one(doc! {}).await?;
+    database
+        .collection::<Document>("kept")
+        .insert_one(doc! {})
+        .await?;
 
     set_managed(demo, json!({ "image": "localhost/raftery-node:dev" })).await?;
     wait_for_report(demo, "NeedsAttention", "rolled back").await?;
