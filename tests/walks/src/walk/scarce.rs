@@ -39,6 +39,11 @@ impl Walk<'_> {
             self.reconcile();
         }
         self.end_interruptions();
+        // A pod that freezes while the quota rises fails that rollout, and a person repeats it.
+        self.model.run(60);
+        if self.model.notes.failed_rollout.is_some() {
+            self.model.set_template("restarted");
+        }
         self.run_until("growth never blocks a replacement", is_steady);
         self.run_until("an expansion that needs a restart gets one", |it| {
             is_steady(it) && (it.storage.driver == Driver::NeverFinishes || !it.is_expanding())
