@@ -156,7 +156,7 @@ pub(crate) struct RaftClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 6), extend("x-kubernetes-list-type" = "set"))]
     pub(crate) ignore_defaults: Option<Vec<DefaultSection>>,
-    /// Where the data of a new cluster comes from. It is read once, when all members have joined for
+    /// Where the data of a new cluster comes from. It is read once, when the members have joined for
     /// the first time; later changes have no effect. Default: the chart's clusterDefaults.bootstrap,
     /// or else the cluster starts empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -24,7 +24,7 @@ pub(crate) struct RaftClusterStatus {
     /// Generation of the spec that this status refers to; -1 until the operator has seen the spec.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) observed_generation: Option<i64>,
-    /// True once all members have joined for the first time. It is set before the cluster accepts
+    /// True once the members have joined for the first time. It is set before the cluster accepts
     /// clients, and prevents the operator from ever bootstrapping this cluster again.
     #[serde(default)]
     pub(crate) founded: bool,

@@ -56,6 +56,9 @@ pub(super) fn choose(
     let all = Vec::from_iter(view.observed.ordinals.keys().copied());
     let deleted = Vec::from_iter(all.iter().copied().filter(|at| !kept.contains(at)));
     let bytes = volume_for(view.observed.restore.room.data_bytes_max.unsigned_abs());
+    // The StatefulSet creates the first PVCs at the usual size, before any falls back to a smaller one.
+    let usual = view.observed.supply.claim_bytes;
+    let bytes = if new > 1 { bytes.max(usual) } else { bytes };
     let pods = running.get(majority - 1).map_or(replicas, |last| last + 1);
     view.room_for_claims(&deleted, new, bytes)
         .and_then(|_| view.room_for_pods(&all, pods))
