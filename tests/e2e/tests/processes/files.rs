@@ -146,9 +146,14 @@ async fn a_damaged_store_ends_the_node_with_its_own_code_and_the_rest_goes_on() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_value_in_the_newest_segment_is_restored_from_the_log() -> Outcome {
-    let mut cluster = Cluster::started(3).await?;
+    let mut cluster = Cluster::with_default_segments(3)?;
+    cluster.start().await?;
     let (leader, _) = cluster.leader(TIMEOUT).await?;
     let mut client = cluster.nodes[leader].client().await?;
+    // The log's first segment has only 8 MiB.
+    for _ in 0..10 {
+        client.put("filler", unpackable(1_000_000), None).await?;
+    }
     client.put("marked", MARK, None).await?;
     // The entry leaves the member's memory, but not the log's files.
     for _ in 0..12 {
