@@ -119,6 +119,39 @@ spec:
                               rule: self.matches(r'(^|[^*])$')
                           maxItems: 32
                           type: array
+                        secret:
+                          description: |-
+                            Labels and annotations of the Secret `<name>-user-<user>`, for example for a tool that
+                            copies it to the namespace of the application.
+                          properties:
+                            annotations:
+                              additionalProperties:
+                                maxLength: 2048
+                                type: string
+                              description: Additional annotations.
+                              maxProperties: 64
+                              type: object
+                              x-kubernetes-validations:
+                              - message: 'keys must not begin with raftery.dev/: the operator sets these annotations'
+                                rule: self.all(k, !k.startsWith('raftery.dev/'))
+                              - message: keys must be names with an optional prefix, such as team or example.com/team
+                                rule: self.all(k, k.size() <= 253 && k.matches(r'^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-_.A-Za-z0-9]{0,61}[A-Za-z0-9])?$'))
+                            labels:
+                              additionalProperties:
+                                maxLength: 63
+                                type: string
+                                x-kubernetes-validations:
+                                - message: must be a label value of letters, digits, '-', '_' and '.' that begins and ends with a letter or digit
+                                  rule: self.matches(r'^([A-Za-z0-9]([-_.A-Za-z0-9]*[A-Za-z0-9])?)?$')
+                              description: Additional labels.
+                              maxProperties: 64
+                              type: object
+                              x-kubernetes-validations:
+                              - message: 'keys must not begin with raftery.dev/, or be app.kubernetes.io/name, instance, component, part-of or managed-by: the operator sets these labels'
+                                rule: self.all(k, !k.startsWith('raftery.dev/') && !k.matches('^app[.]kubernetes[.]io/(name|instance|component|part-of|managed-by)$'))
+                              - message: keys must be names with an optional prefix, such as team or example.com/team
+                                rule: self.all(k, k.size() <= 253 && k.matches(r'^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-_.A-Za-z0-9]{0,61}[A-Za-z0-9])?$'))
+                          type: object
                         write:
                           description: Prefixes of the keys that the user may write and delete. This does not include reading them.
                           items:
@@ -549,8 +582,9 @@ spec:
                   rule: '!has(self.recovery) || (((self.recovery.indexOf(''d'') < 0 ? 0 : 24 * duration(self.recovery.substring(0, self.recovery.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.recovery.substring(self.recovery.indexOf(''d'') + 1)).getMilliseconds()) >= 1000 && ((self.recovery.indexOf(''d'') < 0 ? 0 : 24 * duration(self.recovery.substring(0, self.recovery.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.recovery.substring(self.recovery.indexOf(''d'') + 1)).getMilliseconds()) <= 3600000)'
               bootstrap:
                 description: |-
-                  Where the data of a new cluster comes from. It is read once, when all members have joined for
-                  the first time; later changes have no effect. Default: the cluster starts empty.
+                  Where the data of a new cluster comes from. It is read once, when the members have joined for
+                  the first time; later changes have no effect. Default: the chart's clusterDefaults.bootstrap,
+                  or else the cluster starts empty.
                 properties:
                   backup:
                     description: |-
@@ -883,6 +917,19 @@ spec:
                   type: ClusterIP
                 description: The Service `<name>-client`.
                 properties:
+                  advertisedURLs:
+                    description: |-
+                      The client URLs in the member list, such as that of a load balancer. `{pod}` stands for the
+                      name of the member's pod. The operator adds the hosts to the certificates that it issues.
+                      Default: the pod's DNS name. A change restarts the pods one at a time.
+                    items:
+                      maxLength: 200
+                      type: string
+                      x-kubernetes-validations:
+                      - message: must be a URL with a port and without a path, such as https://kv.example.com:2379 or https://{pod}.kv.example.com:2379
+                        rule: self.matches(r'^https?://(([a-zA-Z0-9]|\{pod\})((-*|\.)([a-zA-Z0-9]|\{pod\}))*|\[([0-9a-fA-F]{0,4}:){2,7}[0-9a-fA-F]{0,4}\]):([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5])/?$')
+                    maxItems: 8
+                    type: array
                   annotations:
                     additionalProperties:
                       type: string
@@ -945,7 +992,7 @@ spec:
                   type:
                     default: ClusterIP
                     description: |-
-                      Type of the Service. For clients outside Kubernetes, also set spec.tls.extraNames and
+                      Type of the Service. For clients outside Kubernetes, also set advertisedURLs and
                       spec.network.clients.
                     enum:
                     - ClusterIP
@@ -1038,17 +1085,19 @@ spec:
                   rule: '!has(self.nodeLostAfter) || ((self.nodeLostAfter.indexOf(''d'') < 0 ? 0 : 24 * duration(self.nodeLostAfter.substring(0, self.nodeLostAfter.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.nodeLostAfter.substring(self.nodeLostAfter.indexOf(''d'') + 1)).getMilliseconds()) >= ((self.unresponsiveAfter.indexOf(''d'') < 0 ? 0 : 24 * duration(self.unresponsiveAfter.substring(0, self.unresponsiveAfter.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.unresponsiveAfter.substring(self.unresponsiveAfter.indexOf(''d'') + 1)).getMilliseconds())'
               ignoreDefaults:
                 description: |-
-                  The sections of the chart's clusterDefaults that don't apply to this cluster: backup, storage,
-                  resources or monitoring. status.defaults shows those that do.
+                  The sections of the chart's clusterDefaults that don't apply to this cluster: backup,
+                  bootstrap, ledger, storage, resources or monitoring. status.defaults shows those that do.
                 items:
                   description: A section of the defaults.
                   enum:
                   - backup
+                  - bootstrap
+                  - ledger
                   - storage
                   - resources
                   - monitoring
                   type: string
-                maxItems: 4
+                maxItems: 6
                 type: array
                 x-kubernetes-list-type: set
               image:
@@ -1139,7 +1188,8 @@ spec:
                           image:
                             description: |-
                               Container image of MongoDB. Default: the last image that became ready, or the operator's
-                              default for a new database.
+                              default for a new database and after a restart of the cluster. A change must not skip a
+                              major version.
                             maxLength: 1024
                             minLength: 1
                             type: string
@@ -1147,7 +1197,9 @@ spec:
                             - message: must be the name of an image, without spaces
                               rule: self.matches(r'^\S+$')
                           resources:
-                            description: 'CPU and memory of MongoDB. Default: requests of 50m and 256Mi, and no limits.'
+                            description: |-
+                              CPU and memory of MongoDB. Default: requests of 50m and 256Mi, and no limits. MongoDB's
+                              cache is fitted to the memory limit, or else to the request.
                             properties:
                               claims:
                                 description: |-
@@ -1207,6 +1259,16 @@ spec:
                               size: 8Gi
                             description: The volume of MongoDB. spec.storage.whenDeleted also applies to this volume.
                             properties:
+                              maxSize:
+                                description: |-
+                                  If set, the operator expands the volume up to this size before it is full. Its storage class
+                                  must allow expansion. Needs version 0.3 or later.
+                                maxLength: 32
+                                x-kubernetes-int-or-string: true
+                                x-kubernetes-validations:
+                                - message: must be a size from 1Mi to 1Ei, with a unit such as Ki, Mi, Gi, M or G. A number without a unit means bytes
+                                  optionalOldSelf: true
+                                  rule: (oldSelf.hasValue() && oldSelf.value() == self) || ((type(self) == int || self.matches(r'^[0-9]*\.?[0-9]+([KMGTPE]i|[kMGTPE]|[eE][0-9]{1,2})?$')) && !quantity(string(self)).isLessThan(quantity('1Mi')) && !quantity(string(self)).isGreaterThan(quantity('1Ei')))
                               size:
                                 default: 8Gi
                                 description: |-
@@ -1229,6 +1291,9 @@ spec:
                                 - message: must be a name of lower-case letters, digits, '-' and '.' that begins and ends with a letter or digit
                                   rule: self.matches(r'^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')
                             type: object
+                            x-kubernetes-validations:
+                            - message: spec.ledger.mongodb.managed.storage.maxSize must be at least its size
+                              rule: '!has(self.maxSize) || !quantity(string(self.maxSize)).isLessThan(quantity(string(self.size)))'
                         type: object
                       requireTLS:
                         description: |-
@@ -1295,6 +1360,8 @@ spec:
                 x-kubernetes-validations:
                 - message: spec.ledger.retention must be between 1h and 87600h
                   rule: '!has(self.retention) || (((self.retention.indexOf(''d'') < 0 ? 0 : 24 * duration(self.retention.substring(0, self.retention.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.retention.substring(self.retention.indexOf(''d'') + 1)).getMilliseconds()) >= 3600000 && ((self.retention.indexOf(''d'') < 0 ? 0 : 24 * duration(self.retention.substring(0, self.retention.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.retention.substring(self.retention.indexOf(''d'') + 1)).getMilliseconds()) <= 315360000000)'
+                - message: 'spec.ledger.whenFull: DropOldest excludes spec.ledger.mongodb.managed.storage.maxSize, because it deletes documents before the volume would grow'
+                  rule: '!has(self.whenFull) || self.whenFull != ''DropOldest'' || !self.?mongodb.?managed.?storage.?maxSize.hasValue()'
               monitoring:
                 description: The PodMonitor for the Prometheus Operator. A change restarts no pod.
                 properties:
@@ -3732,6 +3799,8 @@ spec:
             - message: spec.bootstrap.backup.volumeClaimName must be set for a file:// URL
               rule: '!has(self.bootstrap) || !has(self.bootstrap.backup) || !has(self.bootstrap.backup.url) || !self.bootstrap.backup.url.startsWith(''file:'') || has(self.bootstrap.backup.volumeClaimName) || (has(self.backup) && has(self.backup.volumeClaimName))'
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of the cluster, and what the operator does next.
             properties:
               advice:
@@ -3845,7 +3914,9 @@ spec:
                   Conditions: Ready, Writable, Reconciling, Stalled, QuorumHealthy, StorageFits,
                   MembersSpread, CertificatesReady, PeersIdentified and ClientsAuthenticated; LedgerExported
                   if a MongoDB is configured; UsersReady with spec.auth; BackupCurrent with spec.backup, and
-                  during a restore; MonitoringReady with monitoring; NodeLost while a pod cannot terminate
+                  during a restore; DisasterRecoveryReady with a backup; RestoreSucceeded with the annotation
+                  raftery.dev/restore; ZonesSpread with three or more zones;
+                  MonitoringReady with monitoring; NodeLost while a pod cannot terminate
                   because its Kubernetes node is not ready.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
@@ -3890,7 +3961,7 @@ spec:
               founded:
                 default: false
                 description: |-
-                  True once all members have joined for the first time. It is set before the cluster accepts
+                  True once the members have joined for the first time. It is set before the cluster accepts
                   clients, and prevents the operator from ever bootstrapping this cluster again.
                 type: boolean
               handled:
@@ -3905,6 +3976,9 @@ spec:
                     type: string
                   restart:
                     description: raftery.dev/restart, once all members have restarted.
+                    type: string
+                  restore:
+                    description: raftery.dev/restore, as soon as the conditions take it into account.
                     type: string
                   rotateCA:
                     description: raftery.dev/rotate-ca, once the rotation has started.
@@ -4093,7 +4167,7 @@ spec:
                   type: object
                 type: array
               observedGeneration:
-                description: Generation of the spec that this status refers to.
+                description: Generation of the spec that this status refers to; -1 until the operator has seen the spec.
                 format: int64
                 type: integer
               operator:
