@@ -234,7 +234,10 @@ fn decide(view: &ClusterView<'_>) -> (PlanState, Decision) {
             } else {
                 &remarks
             };
-            let wait = founding::wait_for_import(view);
+            let mut wait = founding::wait_for_import(view);
+            if let Some(wait) = wait.as_mut().filter(|_| !remarks.is_empty()) {
+                wait.summary = format!("{}; {remarks}", wait.summary);
+            }
             (PlanState::Steady, wait.unwrap_or(Decision::wait(summary)))
         }
     }

@@ -60,14 +60,17 @@ impl<'a> ClusterView<'a> {
 
     /// Returns whether a blank node runs where a vote would only do harm.
     pub(crate) fn is_misplaced(&self, ordinal: u32) -> bool {
-        self.is_optional(ordinal)
+        self.has_all_voters()
+            && self.is_vacant(ordinal)
             && self.is_blank(ordinal)
             && !self.is_improved_by(ordinal, self.place(ordinal))
     }
 
     /// Returns the voter that cannot be scheduled since this blank node has taken its Kubernetes node.
     pub(crate) fn displaced_voter(&self, ordinal: u32) -> Option<u32> {
-        let place = self.place(ordinal).filter(|_| self.is_optional(ordinal))?;
+        let place = self
+            .place(ordinal)
+            .filter(|_| self.notes.founded && self.is_vacant(ordinal))?;
         // With a leader, the lack of a mark proves that a pod that is still starting has no data.
         let is_starting = self.knows_members() && self.node(ordinal).is_none();
         if self.claim(ordinal)?.member.is_some() || !(self.is_blank(ordinal) || is_starting) {
@@ -75,6 +78,11 @@ impl<'a> ClusterView<'a> {
         }
         let neighbours = (self.voter_notes()).filter(|it| it.place.as_ref() == Some(place));
         neighbours
+            .filter(|it| it.replacing_since.is_none() || self.leader.is_none())
+            .filter(|it| {
+                self.claim(it.ordinal)
+                    .is_some_and(|claim| claim.member == Some(it.id))
+            })
             .map(|it| it.ordinal)
             .find(|it| self.is_unschedulable(*it) && !self.is_machine_away(*it))
     }
@@ -129,8 +137,8 @@ impl<'a> ClusterView<'a> {
         self.seen(ordinal)?.place.as_ref()
     }
 
-    fn is_optional(&self, ordinal: u32) -> bool {
-        self.has_all_voters() && self.notes.members.iter().all(|it| it.ordinal != ordinal)
+    fn is_vacant(&self, ordinal: u32) -> bool {
+        self.notes.members.iter().all(|it| it.ordinal != ordinal)
     }
 
     fn is_blank(&self, ordinal: u32) -> bool {
