@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::decision::Decision;
 use crate::domains::Domain;
 use crate::health::START_TIMEOUT;
-use crate::notes::{MemberNote, Rebalance, Steering};
+use crate::notes::{Rebalance, Steering};
 use crate::restore_state::Note;
 use crate::view::ClusterView;
 use crate::{disks, replace, size};
@@ -139,8 +139,10 @@ impl ClusterView<'_> {
             counts.retain(|_, count| *count >= Domain::voters_max(self.spec.replicas as usize));
             counts
         });
-        let is_on_full_node =
-            |it: &&MemberNote| (it.place.iter()).any(|place| nodes.contains_key(&*place.node));
+        let first_on = |node: &&str| {
+            let mut voters = staying.clone();
+            voters.find_map(|it| (it.place.as_ref()?.node == *node).then_some(it.ordinal))
+        };
         let places = self.observed.schedulable.iter();
         let mut open =
             Domain::Zone.count(places.clone().filter(|it| !nodes.contains_key(&*it.node)));
@@ -152,10 +154,7 @@ impl ClusterView<'_> {
         avoided.retain(|zone, _| !open.contains_key(zone));
         let steering = Steering {
             staying: staying.clone().map(|it| it.ordinal).collect(),
-            on_full_nodes: staying
-                .filter(is_on_full_node)
-                .map(|it| it.ordinal)
-                .collect(),
+            on_full_nodes: nodes.keys().filter_map(first_on).collect(),
             avoided_zones: avoided.into_keys().map(str::to_owned).collect(),
         };
         Some(steering).filter(|it| !it.staying.is_empty())

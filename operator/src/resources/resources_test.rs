@@ -48,7 +48,7 @@ fn steering_keeps_required_rules_and_leaves_no_trace() {
         let count = |text| rules.to_string().matches(text).count();
         assert_eq!(
             [required, "demo-0", "demo-2", "NotIn"].map(count),
-            [1, 2, 3, 1]
+            [1, 2, 4, 1]
         );
     }
     super::steering::steer_pods(&desired(), &template, &mut set);

@@ -77,6 +77,8 @@ fn revision_for(set: &StatefulSet, pod: &Pod) -> Option<String> {
 fn add_preferences(desired: &DesiredCluster, steering: &Steering, affinity: &mut Affinity) {
     let mut avoided = vec![
         (HOSTNAME_LABEL, &steering.staying),
+        // One term cannot have enough weight against the load of the nodes.
+        (HOSTNAME_LABEL, &steering.on_full_nodes),
         (HOSTNAME_LABEL, &steering.on_full_nodes),
     ];
     if !steering.avoided_zones.is_empty() {

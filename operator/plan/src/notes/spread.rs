@@ -26,7 +26,7 @@ pub struct Spread {
 pub struct Steering {
     /// The ordinals of these voters.
     pub staying: Vec<u32>,
-    /// Those of them whose Kubernetes node must not get another voter.
+    /// One of them for each Kubernetes node that must not get another voter.
     pub on_full_nodes: Vec<u32>,
     /// The zones that have enough voters, or no Kubernetes node for another one.
     pub avoided_zones: Vec<String>,

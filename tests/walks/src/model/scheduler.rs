@@ -107,7 +107,7 @@ impl Model {
         let terms = |domain, it: &Steering, pod: u32| match domain {
             Domain::Node => {
                 1 + usize::from(it.staying.contains(&pod))
-                    + usize::from(it.on_full_nodes.contains(&pod))
+                    + 2 * usize::from(it.on_full_nodes.contains(&pod))
             }
             Domain::Zone => usize::from(!it.avoided_zones.is_empty() && it.staying.contains(&pod)),
         };
