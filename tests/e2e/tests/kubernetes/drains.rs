@@ -20,11 +20,15 @@ async fn each_machine_is_replaced_and_then_one_fails() -> Outcome {
     let spec = json!({ "healing": { "unresponsiveAfter": "20s", "nodeLostAfter": "60s", "maxReplacementsPerHour": 10 } });
     let demo = clusters::create(&sandbox.kube, "demo", &spec).await?;
     let watched = Watched::start(&demo).await?;
-    for ordinal in 0..3 {
+    for machine in ["n1", "n2", "n3"] {
+        let mut ordinal = 0;
+        while demo.machine(ordinal).await? != machine {
+            ordinal += 1;
+        }
         let old = demo.member_id(ordinal).await?;
-        let loss = machines::destroy(&demo.machine(ordinal).await?)?;
+        let loss = machines::destroy(machine)?;
         // One of the new machines comes only after the healing.
-        if ordinal == 1 {
+        if machine == "n2" {
             clusters::wait_for_replacement(&demo, ordinal, &old).await?;
         }
         loss.undo()?;
@@ -32,6 +36,10 @@ async fn each_machine_is_replaced_and_then_one_fails() -> Outcome {
         wait_for_one_voter_per_machine(&demo).await?;
     }
     let outage = machines::power_off(&demo.machine(demo.leader(REPLACED_LIMIT).await?).await?)?;
+    demo.wait_until("a member is down", REPLACED_LIMIT, |it| {
+        it.ready_replicas == 2
+    })
+    .await?;
     watched.wait_for_put().await?;
     outage.undo()?;
     demo.settled(REPLACED_LIMIT).await?;
