@@ -33,7 +33,11 @@ async fn list(name: &str, phase: &str, messages: &'static [&'static str]) -> Res
             return failure(StatusCode::FORBIDDEN).into_response();
         }
         assert_eq!(
-            request.uri().query().unwrap().replace("&command=", " "),
+            request
+                .uri()
+                .query()
+                .unwrap_or_default()
+                .replace("&command=", " "),
             "container=backup&stdout=true&stderr=true /raftery backup list -o json -- s3://b/%24a%26b"
         );
         tokio::spawn(kubelet(request, messages));

@@ -13,6 +13,8 @@ use crate::{moved, size};
 
 /// The operator may see a new pod this much earlier than its claim.
 const CACHE_DELAY: Duration = Duration::from_secs(10);
+/// Kubernetes records creation times in whole seconds.
+const TIMESTAMP_PRECISION: Duration = Duration::from_secs(1);
 
 /// Marks the claims of voters that lack their mark: the founder's, or one that was restored.
 pub(crate) fn mark_voters(view: &ClusterView<'_>) -> Option<Decision> {
@@ -45,9 +47,29 @@ pub(crate) fn clean_up(view: &ClusterView<'_>) -> Option<Decision> {
     let ordinals = view.observed.ordinals.keys().copied();
     let vacant = ordinals
         .filter(|ordinal| view.member_at(*ordinal).is_none() && !moved::keeps_copy(view, *ordinal));
-    Decision::choose(
-        vacant.filter_map(|ordinal| wipe(view, ordinal, &why_unneeded(view, ordinal)?)),
-    )
+    Decision::choose(vacant.filter_map(|ordinal| {
+        let why = why_unneeded(view, ordinal)?;
+        renew_waiting_pod(view, ordinal).or_else(|| wipe(view, ordinal, &why))
+    }))
+}
+
+/// A pod that is not scheduled outlives its PVC, and gets the next one. If it is from before the
+/// removal of its member, it lacks the scheduling preferences for a new member.
+fn renew_waiting_pod(view: &ClusterView<'_>, ordinal: u32) -> Option<Decision> {
+    let (pod, claim) = (view.pod(ordinal)?, view.claim(ordinal)?);
+    let is_due = view.notes.spread.steering.is_some()
+        && !view.observed.schedulable.is_empty()
+        && view.is_unschedulable(ordinal)
+        && claim.member.is_some()
+        && !(pod.terminating || claim.terminating)
+        && view.time_since(pod.created) > view.time_without_progress() + TIMESTAMP_PRECISION;
+    let step = Step::DeletePod {
+        ordinal,
+        version: pod.version.clone(),
+        grace: Grace::Short,
+    };
+    let name = view.spec.pod_name(ordinal);
+    is_due.then(|| Decision::step(step, format!("recreate pod {name} for a new member")))
 }
 
 /// Deletes a pod that waits for a claim that no longer exists. A pod that is not scheduled does not

@@ -105,7 +105,12 @@ impl<'a> ClusterView<'a> {
             Some(pod) => {
                 self.is_unschedulable(ordinal) && self.time_since(pod.created) >= NO_ROOM_AFTER
             }
-            None => self.observed.statefulset.as_ref()?.create_error.is_some(),
+            // The StatefulSet also reports an error while the previous PVC is being deleted.
+            None => {
+                let age = self.claim(ordinal).map(|it| self.time_since(it.created));
+                self.observed.statefulset.as_ref()?.create_error.is_some()
+                    && (self.lacks_volume() || age >= Some(NO_ROOM_AFTER))
+            }
         };
         has_no_room.then(|| self.wait_for(ordinal).summary)
     }

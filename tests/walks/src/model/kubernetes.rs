@@ -128,10 +128,14 @@ impl Model {
     }
 
     fn create_claim_and_pod(&mut self, ordinal: u32) {
+        // Since Kubernetes 1.27, a Pending pod gets its missing claim. The walks without zones keep the older behaviour.
+        let needs_claim = (self.pods.get(&ordinal)).is_none_or(|pod| {
+            self.topology.is_some() && pod.machine.is_none() && !pod.object.terminating
+        });
         let Some(set) = self
             .statefulset
             .as_ref()
-            .filter(|_| !self.pods.contains_key(&ordinal) && self.admits_claim(ordinal))
+            .filter(|_| needs_claim && self.admits_claim(ordinal))
         else {
             return;
         };

@@ -71,7 +71,7 @@ impl Walk<'_> {
             82 => model.delete_pod(ordinal),
             83 => model.lose_status(),
             84 => {
-                model.scarcity.storage_bytes = model.scarcity.storage_bytes.map(|it| it + 20 * GIB)
+                model.scarcity.storage_bytes = model.scarcity.storage_bytes.map(|it| it + 20 * GIB);
             }
             85..100 => self.end_interruptions(),
             _ => {}

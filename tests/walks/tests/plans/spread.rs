@@ -1,7 +1,7 @@
 use raftery_plan::{Domain, Notes, PlanState};
 use raftery_walks::{Model, Power, Topology};
 
-use crate::{assert_steady, disks, steps};
+use crate::{assert_steady, disks, plan_with, run_until, steps};
 
 fn cluster(replicas: u32, machines: usize, topology: Topology) -> Model {
     let mut model = Model::new(replicas);
@@ -60,6 +60,28 @@ fn each_machine_is_replaced_with_two_copies_of_the_data() {
             assert_eq!(model.notes.spread.steering, None);
         }
     }
+}
+
+#[test]
+fn a_pod_that_waited_for_its_lost_machine_is_steered() {
+    let mut model = cluster(3, 3, Topology::default());
+    model.spec.unresponsive_after *= 4;
+    replace_machine(&mut model, 1);
+    assert_eq!(steps(&mut model, 400).matches("DeleteClaim").count(), 2);
+    assert_steady(&model);
+    assert!(model.survives(Domain::Node));
+}
+
+#[test]
+fn a_passing_error_of_the_statefulset_is_no_lack_of_room() {
+    let mut model = cluster(3, 3, Topology::default());
+    model.spec.replace = model.member_at(1);
+    run_until(&mut model, "DeletePod");
+    let plan = plan_with(&model, |observed| {
+        observed.ordinals.remove(&1);
+        observed.statefulset.as_mut().unwrap().create_error = Some("pvc is being deleted".into());
+    });
+    assert_eq!(plan.state, PlanState::Waiting, "{plan}");
 }
 
 #[test]
