@@ -88,6 +88,8 @@ pub struct Ordinal {
     pub pod: Option<Pod>,
     /// Where the pod is scheduled.
     pub place: Option<Place>,
+    /// That node would not take the pod again, because of its labels or a taint other than a drain's.
+    pub is_barred: bool,
     /// The claim of the data volume.
     pub claim: Option<Claim>,
     /// The Kubernetes node of the pod. For a pod that is not scheduled, the Kubernetes node to

@@ -87,6 +87,15 @@ impl<'a> ClusterView<'a> {
             .find(|it| self.is_unschedulable(*it) && !self.is_machine_away(*it))
     }
 
+    /// Returns whether a pod cannot be scheduled because its volume is on the Kubernetes node of a voter.
+    pub(crate) fn is_crowded_out(&self, ordinal: u32) -> bool {
+        let needed = self.seen(ordinal).and_then(|it| it.machine.as_ref());
+        let mut taken = self.voters().filter_map(|it| self.place(it.ordinal));
+        self.is_unschedulable(ordinal)
+            && !self.is_machine_away(ordinal)
+            && needed.is_some_and(|needed| taken.any(|it| it.node == needed.name))
+    }
+
     /// Returns why a temporary member keeps voting in place of this vacant ordinal.
     pub(crate) fn why_vacant(&self, ordinal: u32) -> Option<String> {
         if !self.has_all_voters()

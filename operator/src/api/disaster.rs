@@ -38,6 +38,7 @@ impl AfterDisaster {
             Some(_) if finds_backup => Self::RestoresBackup,
             Some(_) => Self::ReadsOtherLocation,
             None if new.awaits_import() => Self::WaitsForImport,
+            None if new.backup.is_none() => Self::ReadsOtherLocation,
             None => Self::StartsEmpty,
         })
     }

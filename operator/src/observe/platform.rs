@@ -55,6 +55,8 @@ impl Platform {
         snapshot.observed.schedulable = topology::schedulable(&nodes, pod);
         for (ordinal, seen) in &mut snapshot.observed.ordinals {
             let name = (snapshot.children.pods.get(ordinal)).and_then(|it| node_name(it));
+            seen.is_barred =
+                name.is_some_and(|name| nodes.get(name).is_some_and(|it| !it.admits(name, pod)));
             seen.place = name.and_then(|name| topology::place_of(&nodes, name, pod));
         }
     }

@@ -57,8 +57,8 @@ impl NodeTraits {
         (self.taints.iter()).filter(|it| DRAIN_TAINTS.contains(&&*it.key))
     }
 
-    /// Ignores resources, volumes and other pods. Only the scheduler can judge those.
-    fn admits(&self, name: &str, pod: &PodSettings) -> bool {
+    /// Ignores drains, and what only the scheduler can judge: resources, volumes and other pods.
+    pub(super) fn admits(&self, name: &str, pod: &PodSettings) -> bool {
         let affinity = pod
             .affinity
             .as_ref()
@@ -72,8 +72,7 @@ impl NodeTraits {
             (term.match_expressions.iter().flatten()).all(|it| holds(it, label(&it.key)))
                 && (term.match_fields.iter().flatten()).all(|it| holds(it, Some(name)))
         };
-        !self.is_draining()
-            && self.taints.iter().all(|it| tolerates(pod, it))
+        (self.taints.iter()).all(|it| DRAIN_TAINTS.contains(&&*it.key) || tolerates(pod, it))
             && (pod.node_selector.iter().flatten())
                 .all(|(key, it)| self.labels.get(key) == Some(it))
             && required.is_none_or(|it| it.node_selector_terms.iter().any(matches))
@@ -102,7 +101,7 @@ pub(super) fn schedulable(nodes: &Nodes, pod: &PodSettings) -> Vec<Place> {
     let (mut counts, mut places) = (BTreeMap::new(), Vec::new());
     for (name, node) in nodes {
         let count = counts.entry(node.labels.get(ZONE_LABEL)).or_insert(0);
-        if *count < PLACES_PER_ZONE_MAX && node.admits(name, pod) {
+        if *count < PLACES_PER_ZONE_MAX && !node.is_draining() && node.admits(name, pod) {
             *count += 1;
             places.extend(place_of(nodes, name, pod));
         }

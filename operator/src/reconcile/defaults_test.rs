@@ -154,6 +154,7 @@ async fn the_warning_of_a_disaster_follows_the_present_defaults() {
         (&none, &restoring, &plain, "WouldStartEmpty"),
         (&declined, &restoring, &restoring, "WouldStartEmpty"),
         (&none, &restoring, &moved, "WouldMissBackup"),
+        (&none, &plain, &none, "WouldMissBackup"),
         (&newest, &plain, &none, "WouldMissBackup"),
         (&old, &restoring, &restoring, "WouldRestoreOldData"),
         (&none, &plain, &restoring, "RestoresBackup"),

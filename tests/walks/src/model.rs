@@ -93,6 +93,8 @@ pub struct Machine {
     pub power: Power,
     since: Timestamp,
     pub cordoned: bool,
+    /// It keeps its pods, but takes no new ones. Only the scheduler of a [`Topology`] knows this.
+    pub is_tainted: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -339,6 +341,7 @@ impl Model {
             power: Power::Up,
             since: self.now,
             cordoned: false,
+            is_tainted: false,
         };
         self.machines.extend(vec![machine; count]);
     }

@@ -198,6 +198,7 @@ fn advance(view: &ClusterView<'_>, note: &mut Note) -> Result<(), String> {
 
 fn await_proof(view: &ClusterView<'_>, note: &mut Note) -> Result<Option<Phase>, String> {
     check_cluster(view, note)?;
+    volumes::check_backup_pod(view, note)?;
     let Some(proof) = checked_proof(view, note)? else {
         // A pod that has the order works on it, whatever else it complains about.
         let trouble = view

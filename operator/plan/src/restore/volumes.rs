@@ -7,6 +7,7 @@ use crate::growth::{largest_quota, volume_for};
 use crate::observed::{Container, WaitingFor};
 use crate::restore_state::Note;
 use crate::shortage::Shortage;
+use crate::supply::QuotaResource;
 use crate::view::ClusterView;
 
 /// Whether a restored member could run at an ordinal.
@@ -20,6 +21,21 @@ enum Prospect {
 /// Returns why a restore must not lock clients out.
 pub(super) fn check(view: &ClusterView<'_>, note: &Note) -> Result<(), String> {
     choose(view, note, !view.may_have_quorum()).map(drop)
+}
+
+/// The test restore recreates the backup pod, which an exceeded ResourceQuota would not admit again.
+pub(super) fn check_backup_pod(view: &ClusterView<'_>, note: &Note) -> Result<(), String> {
+    let mut limits = view.observed.supply.limits.iter();
+    let Some(limit) = limits.find(|it| it.resource == QuotaResource::Pods && it.used > it.hard)
+    else {
+        return Ok(());
+    };
+    check(view, note)?;
+    Err(format!(
+        "the backup pod could not be recreated, because the pods exceed ResourceQuota {}. {}",
+        limit.quota,
+        view.advise_quota(limit)
+    ))
 }
 
 /// Returns the ordinals whose volumes stay, or why the old data must not be erased.
@@ -78,7 +94,8 @@ fn can_reset(view: &ClusterView<'_>) -> bool {
 }
 
 fn prospect(view: &ClusterView<'_>, note: &Note, ordinal: u32, is_down: bool) -> Prospect {
-    let is_placed = !view.is_machine_away(ordinal) && !is_cordoned(view, ordinal);
+    let is_placed =
+        !view.is_machine_away(ordinal) && !is_cordoned(view, ordinal) && !is_barred(view, ordinal);
     if is_placed && view.node(ordinal).is_some() {
         let bytes = note.proof.as_ref().map_or(0, |it| it.bytes.unsigned_abs());
         let capacity = view.claim(ordinal).and_then(|it| it.size.capacity_bytes);
@@ -122,11 +139,20 @@ fn is_cordoned(view: &ClusterView<'_>, ordinal: u32) -> bool {
     view.seen(ordinal).is_some_and(|seen| seen.is_cordoned)
 }
 
+fn is_barred(view: &ClusterView<'_>, ordinal: u32) -> bool {
+    !view.is_machine_away(ordinal) && view.seen(ordinal).is_some_and(|seen| seen.is_barred)
+}
+
 fn describe(view: &ClusterView<'_>, ordinal: u32) -> String {
+    let name = view.spec.pod_name(ordinal);
+    if is_barred(view, ordinal) {
+        return format!(
+            "{name} cannot restart on its Kubernetes node, whose labels or taints no longer match spec.podTemplate"
+        );
+    }
     if !is_cordoned(view, ordinal) {
         return view.wait_for(ordinal).summary;
     }
-    let name = view.spec.pod_name(ordinal);
     format!("{name} cannot restart until the Kubernetes node of its volume is uncordoned")
 }
 

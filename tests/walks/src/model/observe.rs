@@ -85,6 +85,8 @@ impl Model {
             place: (pod.and_then(|pod| pod.machine))
                 .filter(|it| self.topology.is_some() && self.machines[*it].power != Power::Deleted)
                 .map(|it| self.place(it)),
+            is_barred: (pod.and_then(|pod| pod.machine))
+                .is_some_and(|it| self.machines[it].is_tainted),
             claim: claim.map(|claim| claim.object.clone()),
             machine,
             is_cordoned: self.is_cordoned(ordinal),

@@ -14,6 +14,8 @@ impl Model {
     pub(crate) fn store_notes(&mut self, plan: &Plan, observed: &Observed) {
         self.notes = plan.notes.clone();
         self.known_quarantines.extend(reported(observed));
+        // A person's decision still holds after the annotation names another member.
+        (self.known_quarantines).retain(|id| plan.notes.handled.replace != Some(*id));
     }
 
     /// Checks a plan at the moment at which it is made. The operator cannot protect a member that it has never seen

@@ -61,7 +61,8 @@ impl Model {
     }
 
     pub(super) fn is_schedulable(&self, machine: usize) -> bool {
-        self.machines[machine].power == Power::Up && !self.machines[machine].cordoned
+        let it = &self.machines[machine];
+        it.power == Power::Up && !it.cordoned && !it.is_tainted
     }
 
     /// Returns whether a volume that was last used on `home` can be attached to `machine`.

@@ -195,6 +195,19 @@ fn pods_that_could_not_return_refuse_a_restore() {
     let mut model = Model::founded(3);
     (model.machines[0].cordoned, model.machines[2].cordoned) = (true, true);
     assert_refused_at_once(model, "demo-2 cannot restart");
+    let mut model = Model::founded(3);
+    model.topology.get_or_insert_default();
+    (model.machines[0].is_tainted, model.machines[2].is_tainted) = (true, true);
+    assert_refused_at_once(model, "labels or taints");
+}
+
+#[test]
+fn an_exceeded_pod_quota_does_not_cost_the_backup_pod() {
+    let mut model = Model::founded(3);
+    model.scarcity.pods = Some(2);
+    model.ask_for_restore("id=1");
+    model.turn();
+    assert_eq!(model.restore_phase(), Some(Phase::Refused));
 }
 
 #[test]

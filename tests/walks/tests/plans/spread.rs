@@ -117,6 +117,27 @@ fn without_room_the_temporary_member_stays_through_restarts() {
 }
 
 #[test]
+fn a_restore_beside_a_temporary_member_ends_with_all_voters() {
+    for ordinal in 0..3 {
+        let mut model = cluster(
+            3,
+            3,
+            Topology {
+                keeps_apart: true,
+                ..Topology::default()
+            },
+        );
+        replace_machine(&mut model, ordinal);
+        model.run(400);
+        assert_temporary_member_stays(&model);
+        model.ask_for_restore("id=1");
+        model.run(400);
+        assert_steady(&model);
+        assert_eq!(model.restores.replaced.len(), 1);
+    }
+}
+
+#[test]
 fn the_voters_spread_again_after_a_drain() {
     let mut model = crowded();
     assert_eq!(steps(&mut model, 900), "");
