@@ -215,6 +215,7 @@ impl Cluster<'_> {
                 }
                 Err(error) => return Err(disk_violation(error)),
             }
+            self.check_revision(at)?;
             if let Some(Patient(call)) = client {
                 self.answer_exit_request(at, &entry);
                 self.tally.count(Occurrence::Write);

@@ -21,6 +21,7 @@ use crate::store_maintenance::StoreMaintenance;
 const QUORUM_KEPT: &str = "exits never cost the quorum";
 const ONE_EXIT: &str = "one member exits at a time";
 const REPLACEABLE: &str = "only an intact leader grants an exit";
+const SAME_RESULT: &str = "a lost value changes no entry's result";
 const DAMAGE_REMEMBERED: &str = "known damage survives a restart";
 const DEAD_DAMAGE_REPAIRED: &str = "damage in dead data is rewritten away";
 
@@ -36,6 +37,8 @@ pub(super) struct Exits {
     /// The members whose permission is on its way to them.
     granted: BTreeSet<usize>,
     exited: Option<usize>,
+    /// The revision after each entry, on the first member that applied it.
+    revisions: BTreeMap<u64, i64>,
 }
 
 impl Process {
@@ -86,6 +89,22 @@ impl Cluster<'_> {
         self.exits.needs_values = false;
         self.run_for(500, 2_000)?;
         self.check_dead_damage_is_repaired()
+    }
+
+    /// A member that guessed the outcome of a comparison would arrive at another revision.
+    pub(super) fn check_revision(&mut self, at: usize) -> Checked {
+        if !self.exits.needs_values {
+            return Ok(());
+        }
+        let store = &self.members[at].process().state.store;
+        let (index, own) = (store.applied().index, store.revision());
+        let first = *self.exits.revisions.entry(index).or_insert(own);
+        require(own == first, SAME_RESULT, || {
+            format!(
+                "{} has revision {own} after entry {index}, not {first}",
+                id(at)
+            )
+        })
     }
 
     /// Called when a member has applied an entry that it has proposed.
