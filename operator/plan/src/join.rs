@@ -104,6 +104,10 @@ fn why_drop<'a>(view: &ClusterView<'a>, learner: PlacedMember<'a>) -> Option<Str
             "it has lost its data",
         ),
         (
+            view.keeps_voter_out(ordinal),
+            "a voter needs its Kubernetes node",
+        ),
+        (
             view.is_stranded(ordinal),
             "its volume is bound to a cordoned Kubernetes node",
         ),

@@ -76,6 +76,19 @@ impl<'a> ClusterView<'a> {
         if self.claim(ordinal)?.member.is_some() || !(self.is_blank(ordinal) || is_starting) {
             return None;
         }
+        self.voter_waiting_for(place)
+    }
+
+    /// Returns whether this learner joined on the Kubernetes node of a voter that had no pod, and keeps it out.
+    pub(crate) fn keeps_voter_out(&self, learner: u32) -> bool {
+        let voter = self
+            .place(learner)
+            .and_then(|it| self.voter_waiting_for(it));
+        (voter.and_then(|it| self.pod(it)))
+            .is_some_and(|it| self.time_since(it.created) >= NO_ROOM_AFTER)
+    }
+
+    fn voter_waiting_for(&self, place: &Place) -> Option<u32> {
         let neighbours = (self.voter_notes()).filter(|it| it.place.as_ref() == Some(place));
         neighbours
             .filter(|it| it.replacing_since.is_none() || self.leader.is_none())

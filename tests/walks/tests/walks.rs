@@ -16,8 +16,31 @@ const EXPECTED: &str = "StartReplacement CancelReplacement Swap Remove Transfer 
 
 /// Walks beyond the first million steps that have found a fault. A change of the model may blunt them.
 const PAST_SEEDS: &[u64] = &[
-    2349, 2605, 3205, 4765, 5749, 6296, 6548, 6801, 7190, 8533, 8881, 9103, 11257, 12109, 14053,
-    14346, 14765, 15725, 18825, 19049, 19161, 19742,
+    2349,
+    2605,
+    3205,
+    4765,
+    5749,
+    6296,
+    6548,
+    6801,
+    7190,
+    8533,
+    8881,
+    9103,
+    11257,
+    12109,
+    14053,
+    14346,
+    14765,
+    15725,
+    18825,
+    19049,
+    19161,
+    19742,
+    2_000_000_594,
+    2_000_001_117,
+    2_000_001_599,
 ];
 
 fn variable(name: &str) -> Option<u64> {

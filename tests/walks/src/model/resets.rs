@@ -61,7 +61,8 @@ impl Model {
         let free = (0..self.machines.len()).filter(|it| is_usable(*it) && !taken.contains(it));
         // The new members of a cluster that is down may wait for machines, like its old members.
         let is_given_up = plan.notes.restore.iter().any(|it| it.undo.is_none());
-        let has_places = free.count() >= lacking as usize || is_given_up;
+        let has_large = (0..self.machines.len()).any(|it| is_usable(it) && !self.takes_one_pod(it));
+        let has_places = has_large || free.count() >= lacking as usize || is_given_up;
         self.require(
             lacking == 0 || (has_places && self.could_provide(&deleted, lacking, volume_for(1000))),
             "no data is erased unless a majority could run at that time",

@@ -125,11 +125,13 @@ impl Model {
         sum
     }
 
+    pub(super) fn takes_one_pod(&self, machine: usize) -> bool {
+        (self.topology.iter()).all(|it| it.keeps_apart || it.small.contains(&machine))
+    }
+
     fn has_room(&self, machine: usize) -> bool {
-        let takes_one =
-            (self.topology.iter()).all(|it| it.keeps_apart || it.small.contains(&machine));
-        self.is_schedulable(machine)
-            && !(takes_one && self.pods_near(machine, Domain::Node).next().is_some())
+        let is_used = || self.pods_near(machine, Domain::Node).next().is_some();
+        self.is_schedulable(machine) && !(self.takes_one_pod(machine) && is_used())
     }
 
     fn pods_near(&self, machine: usize, domain: Domain) -> impl Iterator<Item = u32> {
