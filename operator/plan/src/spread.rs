@@ -11,6 +11,8 @@ use crate::view::ClusterView;
 
 /// A pod that is unschedulable for this long is not merely waiting for its volume or predecessor.
 const NO_ROOM_AFTER: Duration = Duration::from_secs(30);
+/// Well below the time after which a rollout blames its template for an unschedulable pod.
+const KEPT_OUT_AFTER: Duration = Duration::from_secs(10);
 
 /// Ranks a set of voters. Less is better.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -85,7 +87,7 @@ impl<'a> ClusterView<'a> {
             .place(learner)
             .and_then(|it| self.voter_waiting_for(it));
         (voter.and_then(|it| self.pod(it)))
-            .is_some_and(|it| self.time_since(it.created) >= NO_ROOM_AFTER)
+            .is_some_and(|it| self.time_since(it.created) >= KEPT_OUT_AFTER)
     }
 
     fn voter_waiting_for(&self, place: &Place) -> Option<u32> {

@@ -147,7 +147,7 @@ fn describe(view: &ClusterView<'_>, ordinal: u32) -> String {
     let name = view.spec.pod_name(ordinal);
     if is_barred(view, ordinal) {
         return format!(
-            "{name} cannot restart on its Kubernetes node, whose labels or taints no longer match spec.podTemplate"
+            "{name} cannot restart until the labels or taints of its Kubernetes node match spec.podTemplate again"
         );
     }
     if !is_cordoned(view, ordinal) {
