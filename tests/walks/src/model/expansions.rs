@@ -54,6 +54,10 @@ impl Model {
 
     /// Checks an eviction that has reached the API server.
     pub(super) fn count_restart(&mut self, ordinal: u32) {
+        // Such an eviction was planned for the previous size.
+        if self.time_since(self.claims[&ordinal].resized).as_secs() < 60 {
+            return;
+        }
         let claim = &self.claims[&ordinal].object;
         let key = (claim.version.uid.clone(), claim.size.requested_bytes);
         let pod = self.pods[&ordinal].object.version.uid.clone();

@@ -2,6 +2,7 @@
 
 use raftery_plan::{MemberId, Observed, Plan, Step};
 
+use super::raft::is_majority;
 use super::{Flaw, Model};
 
 impl Model {
@@ -57,9 +58,15 @@ impl Model {
                 }
                 _ => None,
             };
+            let keeps_quorum = |id| match plan.step {
+                // A removal also lowers the quorum.
+                Some(Step::Remove { .. }) => {
+                    is_majority(&self.voters().filter(|it| *it != id), |it| self.is_live(it))
+                }
+                _ => self.is_quorum(|other| other != id && self.is_live(other)),
+            };
             self.require(
-                disturbed
-                    .is_none_or(|id| self.is_quorum(|other| other != id && self.is_live(other))),
+                disturbed.is_none_or(keeps_quorum),
                 "the other members keep serving beside a quarantined one",
             );
         }
