@@ -214,6 +214,13 @@ impl ClusterView<'_> {
             ));
         }
         match lacks {
+            WaitingFor::Machine if self.is_crowded_out(ordinal) => {
+                wait.because(Obstacle::PodUnschedulable).advise(format!(
+                    "Its volume is on the Kubernetes node of another voter. Make room there, or \
+                     change spec.resources or spec.podTemplate with {edit}.{}",
+                    self.advise_replacement(ordinal, None)
+                ))
+            }
             WaitingFor::Machine => wait.because(Obstacle::PodUnschedulable).advise(format!(
                 "Add a Kubernetes node or a volume that fits, or change spec.replicas, \
                  spec.resources or spec.podTemplate with {edit}."

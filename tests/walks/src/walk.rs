@@ -270,6 +270,7 @@ impl Walk<'_> {
             self.retry_rollout();
             self.resolve_difference(&plan);
             self.resolve_hold(&plan);
+            self.resolve_shared_node(&plan);
             self.resolve_quarantine(&plan);
         }
         self.model.require(false, rule);

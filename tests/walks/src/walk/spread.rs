@@ -27,6 +27,17 @@ impl Walk<'_> {
         });
     }
 
+    /// A person follows the advice for two voters whose volumes are on a machine with room for one pod.
+    pub(super) fn resolve_shared_node(&mut self, plan: &Plan) {
+        let advice = plan.stalled.and(plan.advice.as_deref()).unwrap_or_default();
+        let is_named = |at: &u32| advice.contains(&format!("raftery replace demo-{at}"));
+        if advice.contains("node of another voter")
+            && let Some(ordinal) = (0..10).find(is_named)
+        {
+            self.model.spec.replace = self.model.member_at(ordinal);
+        }
+    }
+
     pub(super) fn maintain_machines(&mut self) {
         let (model, rng) = (&mut self.model, &mut self.rng);
         (model.spec.awaits_import, model.spec.leaves_cordoned_nodes) = (false, rng.bool());
