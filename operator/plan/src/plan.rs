@@ -188,7 +188,9 @@ fn decide(view: &ClusterView<'_>) -> (PlanState, Decision) {
             Some(_) => PlanState::Working,
             None => PlanState::QuorumLost,
         };
-        return (state, decision);
+        let release = placement::release_blank_pod(view)
+            .filter(|it| it.step.is_some() && decision.step.is_none());
+        return (state, release.unwrap_or(decision));
     }
     if view.leader.is_none() {
         let wait = view.advise_recovery(view.wait_for_quorum());

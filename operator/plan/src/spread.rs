@@ -91,6 +91,15 @@ impl<'a> ClusterView<'a> {
     }
 
     fn voter_waiting_for(&self, place: &Place) -> Option<u32> {
+        // If the notes are lost and there is no leader, only the volumes tell where the members belong.
+        if self.notes.members.is_empty() {
+            return self.marked_claims().map(|it| it.0).find(|at| {
+                let needed = self.seen(*at).and_then(|it| it.machine.as_ref());
+                self.is_unschedulable(*at)
+                    && !self.is_machine_away(*at)
+                    && needed.is_some_and(|it| it.name == place.node)
+            });
+        }
         let neighbours = (self.voter_notes()).filter(|it| it.place.as_ref() == Some(place));
         neighbours
             .filter(|it| it.replacing_since.is_none() || self.leader.is_none())
