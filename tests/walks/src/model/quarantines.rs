@@ -16,7 +16,13 @@ impl Model {
         self.notes = plan.notes.clone();
         self.known_quarantines.extend(reported(observed));
         // A person's decision still holds after the annotation names another member.
-        (self.known_quarantines).retain(|id| plan.notes.handled.replace != Some(*id));
+        let is_removed =
+            |it: &MemberId| matches!(plan.step, Some(Step::Remove { id, .. }) if id == *it);
+        let decided = [
+            plan.notes.handled.replace,
+            self.spec.replace.filter(is_removed),
+        ];
+        (self.known_quarantines).retain(|id| !decided.contains(&Some(*id)));
     }
 
     /// Checks a plan at the moment at which it is made. The operator cannot protect a member that it has never seen
