@@ -11,7 +11,7 @@ mod version;
 /// All decisions of one reconciliation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// What the pod runs.
+    /// The images of the pod.
     pub image: image::Plan,
     /// `None` if the volume needs nothing.
     pub volume: Option<growth::Step>,

@@ -1,4 +1,4 @@
-//! What the namespace and the storage can still provide. These types draw no conclusions.
+//! The remaining capacity of the namespace and the storage. These types draw no conclusions.
 
 use std::collections::BTreeMap;
 

@@ -22,13 +22,13 @@ pub struct Inputs {
     pub max_bytes: u64,
     /// The result of [`full_file_system_bytes`].
     pub full_bytes: Option<u64>,
-    /// What the ResourceQuotas have left after a member's replacement. `None` means no limit.
+    /// The room in the ResourceQuotas after a member's replacement. `None` means no limit.
     pub spare_bytes: Option<u64>,
     /// How long the PVC has had the condition `FileSystemResizePending`, if the pod is older.
     pub awaits_restart_for: Option<Duration>,
 }
 
-/// What to do about the volume.
+/// The next action for the volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Request this many bytes.

@@ -13,7 +13,7 @@ use super::version::Change;
 const PULL_TIMEOUT: SignedDuration = SignedDuration::from_secs(90);
 const START_TIMEOUT: SignedDuration = SignedDuration::from_secs(600);
 
-/// What the operator remembers about changes of the image.
+/// The stored state of changes of the image.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Notes {
@@ -63,7 +63,7 @@ pub struct PodFailure {
     pub is_of_preparer: bool,
 }
 
-/// What the choice of the image depends on.
+/// The inputs for choosing the image.
 #[derive(Clone, Debug, Default)]
 pub struct Inputs<'a> {
     /// `spec.ledger.mongodb.managed.image`, if the installation allows it.
@@ -76,13 +76,13 @@ pub struct Inputs<'a> {
     pub settings: &'a str,
     /// The PVC may hold a database.
     pub has_data: bool,
-    /// What the StatefulSet asks for, unless it is scaled to zero.
+    /// The images in the StatefulSet, unless it is scaled to zero.
     pub applied: Option<PodImages>,
     /// The failure of a pod with the StatefulSet's current template.
     pub failure: Option<PodFailure>,
 }
 
-/// What the pod should run.
+/// The chosen images.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
     /// The images for the StatefulSet.

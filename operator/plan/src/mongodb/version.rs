@@ -1,4 +1,4 @@
-//! What the tags of two MongoDB images tell about a change from one to the other.
+//! Classifies a change of the MongoDB image by the two tags.
 
 use std::ops::RangeInclusive;
 

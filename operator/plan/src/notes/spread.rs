@@ -1,4 +1,4 @@
-//! What the operator remembers about the placement of the voters.
+//! The stored notes about the placement of the voters.
 
 use std::collections::BTreeSet;
 
