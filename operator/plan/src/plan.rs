@@ -207,9 +207,13 @@ fn decide(view: &ClusterView<'_>) -> (PlanState, Decision) {
             Some(disks::recreate_pod_without_claim(view).unwrap_or(next))
         };
         let next = renewal.or_else(copies).or_else(found);
-        let next = next.or_else(|| placement::release_blank_pod(view));
+        let release = placement::release_blank_pod(view).filter(|_| next.is_none() || !founded);
         let prepare = volumes::plan(view).filter(|prepare| prepare.step.is_some());
-        let chosen = Decision::choose([next, Some(wait.clone()), prepare].into_iter().flatten());
+        let chosen = Decision::choose(
+            [next, release, Some(wait.clone()), prepare]
+                .into_iter()
+                .flatten(),
+        );
         return (state, chosen.unwrap_or(wait));
     }
     if !view.knows_members() {

@@ -68,11 +68,13 @@ impl<'a> ClusterView<'a> {
             && !self.is_improved_by(ordinal, self.place(ordinal))
     }
 
-    /// Returns the voter that cannot be scheduled since this blank node has taken its Kubernetes node.
+    /// Returns the voter that cannot be scheduled since this blank node has taken its Kubernetes node. A new
+    /// cluster needs all of its pods, so each counts as a voter.
     pub(crate) fn displaced_voter(&self, ordinal: u32) -> Option<u32> {
         let place = self
             .place(ordinal)
-            .filter(|_| self.notes.founded && self.is_vacant(ordinal))?;
+            .filter(|_| self.is_vacant(ordinal))
+            .filter(|_| self.notes.founded || !self.is_irreplaceable(ordinal))?;
         // With a leader, the lack of a mark proves that a pod that is still starting has no data.
         let is_starting = self.knows_members() && self.node(ordinal).is_none();
         if self.claim(ordinal)?.member.is_some() || !(self.is_blank(ordinal) || is_starting) {
@@ -91,16 +93,23 @@ impl<'a> ClusterView<'a> {
     }
 
     fn voter_waiting_for(&self, place: &Place) -> Option<u32> {
-        // If the notes are lost and there is no leader, only the volumes tell where the members belong.
+        // If the notes are lost, only the volumes tell where the members belong.
+        let has_volume_there = |at: u32| {
+            let needed = self.seen(at).and_then(|it| it.machine.as_ref());
+            needed.is_some_and(|it| it.name == place.node)
+        };
         if self.notes.members.is_empty() {
-            return self.marked_claims().map(|it| it.0).find(|at| {
-                let needed = self.seen(*at).and_then(|it| it.machine.as_ref());
-                self.is_unschedulable(*at)
-                    && !self.is_machine_away(*at)
-                    && needed.is_some_and(|it| it.name == place.node)
+            return self.pods().map(|it| it.0).find(|&at| {
+                (!self.notes.founded || self.marked_claims().any(|it| it.0 == at))
+                    && self.is_unschedulable(at)
+                    && !self.is_machine_away(at)
+                    && has_volume_there(at)
             });
         }
-        let neighbours = (self.voter_notes()).filter(|it| it.place.as_ref() == Some(place));
+        let neighbours = self.voter_notes().filter(|it| match &it.place {
+            Some(known) => known == place,
+            None => has_volume_there(it.ordinal),
+        });
         neighbours
             .filter(|it| it.replacing_since.is_none() || self.leader.is_none())
             .filter(|it| {

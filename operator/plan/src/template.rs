@@ -95,8 +95,8 @@ impl<'a> ClusterView<'a> {
             && !self.awaits_audition(voter)
     }
 
-    /// Returns the template to fall back to. A template loses this place when no member runs with
-    /// it any more, while members still run with an older one.
+    /// Returns the template to fall back to. A template loses this place when no voter runs with
+    /// it any more, while voters still run with an older one.
     pub(crate) fn find_proven_template(&self) -> Option<String> {
         let wanted = &self.spec.template;
         if !self.notes.founded {
@@ -119,8 +119,10 @@ impl<'a> ClusterView<'a> {
             return Some(wanted.clone());
         }
         let running = || {
+            // A learner that never reaches the leader is no evidence for its template.
+            let votes = |at: u32| self.leader.is_none() || self.voters().any(|it| it.ordinal == at);
             self.identities()
-                .filter_map(|(ordinal, _)| self.pod(ordinal))
+                .filter_map(move |(ordinal, _)| self.pod(ordinal).filter(|_| votes(ordinal)))
         };
         let is_running = |template: &&String| running().any(|pod| pod.template == **template);
         let (noted, previous) = (
