@@ -10,7 +10,6 @@ use raftery_login::JwtKeys;
 use raftery_replica::error::StartError;
 use raftery_replica::handle::{ComparedData, Handle};
 use raftery_replica::identity::{AssignError, Assignment};
-use raftery_replica::memory::MemoryPlan;
 use raftery_replica::metrics::Metrics;
 use raftery_replica::moved::MovedMember;
 use raftery_replica::start::{self, MemberTasks, OpenedData};
@@ -207,8 +206,8 @@ fn serve(
     let clients = raftery_api::client_service_router(handle.clone(), tls.clone(), jwt);
     let http = clients.for_http_port();
     let http_urls = &config.listen_client_http_urls;
-    let connections_max = open_files::connections_per_port(config);
-    let connections_max = connections_max.min(MemoryPlan::new(config).connections_max());
+    let limits = open_files::connection_limits(config);
+    let connections_max = limits.others;
     let port = |purpose, urls, tls, services| Port {
         purpose,
         urls,
@@ -237,6 +236,10 @@ fn serve(
         port("client-http", http_urls, &tls.client, http),
         port("client", &config.listen_client_urls, &tls.client, clients),
     ] {
+        let port = Port {
+            connections_max: limits.clients,
+            ..port
+        };
         client_port.add(&port, handle.metrics())?;
     }
     Ok(())
@@ -249,10 +252,19 @@ fn start_member(
     peers: &PeerConnector,
     handle: &Handle,
 ) -> Result<(Arc<RunningMember>, MemberTasks), RunError> {
-    let (running, mut tasks) = start::start(config, data, handle.metrics(), peers)?;
+    let (running, mut tasks) = start::start_within(
+        config,
+        data,
+        handle.metrics(),
+        peers,
+        handle.client_memory(),
+    )?;
     // This can't fail: a process starts its member only once.
     let _ = handle.running_cell().set(Arc::clone(&running));
     handle.recall_last_recovery();
+    tasks
+        .others
+        .push(tokio::spawn(raftery_api::monitor_memory(handle.clone())));
     let report_load = handle.clone().report_client_load();
     tasks.others.push(tokio::spawn(report_load));
     (tasks.others).push(tokio::spawn(handle.clone().respond_to_damage()));

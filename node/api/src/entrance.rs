@@ -31,7 +31,7 @@ use raftery_replica::client::{Client, Clients};
 use raftery_replica::error::RequestError;
 use raftery_replica::grpc_status::for_resuming;
 use raftery_replica::handle::Handle;
-use raftery_replica::memory::{MemoryPlan, STREAM_BYTES};
+use raftery_replica::memory::{ConnectionMemory, MemoryPlan, MemoryUse};
 use raftery_replica::pool::{Held, Pool};
 use raftery_state::auth::{Login, Need};
 use raftery_state::command::COMMAND_BYTES_MAX;
@@ -58,14 +58,13 @@ use crate::server::tls::NodeTls;
 use crate::server::{bootstrap, deadline, gzip};
 use crate::trace;
 
-/// The number of streams if memory doesn't limit it: more than all connections together may have.
-const STREAMS_UNLIMITED: u64 = 1 << 48;
-
 /// The entrance, as one connection uses it.
 #[derive(Clone)]
 pub(crate) struct Entrance {
     port: Arc<ClientPort>,
     caller: Caller,
+    /// Only with a limit on memory.
+    pub(crate) memory: Option<Arc<ConnectionMemory>>,
     places: StreamPlaces,
     /// Cancelled when the connection has got GOAWAY because the member sheds clients.
     sent_away: CancellationToken,
@@ -90,20 +89,20 @@ struct ClientPort {
     hashes: Arc<Pool>,
 }
 
-/// The row of a call, its deadline, and the account of its client.
+/// The row of a call, its deadline, and its client.
 #[derive(Clone, Copy)]
 struct Terms<'a> {
     method: &'static Method,
     deadline: Option<Instant>,
+    caller: Caller,
     account: &'a Arc<Account>,
 }
 
 impl Entrance {
     /// Creates the entrance of a node. `http` answers all paths without a row.
     pub(crate) fn new(handle: Handle, tls: NodeTls, jwt: Option<JwtKeys>, http: Router) -> Self {
-        let (plan, metrics) = (MemoryPlan::new(handle.config()), handle.metrics());
-        plan.log(handle.config());
-        let streams = (plan.streams).map_or(STREAMS_UNLIMITED, |bytes| bytes / STREAM_BYTES);
+        MemoryPlan::new(handle.config()).log(handle.config());
+        let (memory, metrics) = (handle.client_memory(), handle.metrics());
         let clients = Clients::new(handle.clone());
         let logins = Arc::new(Logins::new(handle.clone(), jwt));
         let meters = Arc::new(Meters::new(&handle));
@@ -114,9 +113,9 @@ impl Entrance {
             logins,
             http,
             meters,
-            reception: Reception::new(plan.requests, metrics),
-            streams: Arc::new(Pool::shared("streams", streams, metrics)),
-            calls: (plan.calls_max()).map(|calls| Arc::new(Pool::shared("calls", calls, metrics))),
+            reception: Reception::new(memory.pool(MemoryUse::Requests), metrics),
+            streams: memory.pool(MemoryUse::Streams),
+            calls: memory.is_limited().then(|| memory.pool(MemoryUse::Calls)),
             hashes: Arc::new(Pool::in_turns("hashes", 1, metrics)),
             handle,
         };
@@ -125,6 +124,7 @@ impl Entrance {
             meters: Arc::new(ConnectionMeters::new(&port.meters, "")),
             port: Arc::new(port),
             caller: Caller::default(),
+            memory: None,
             sent_away: CancellationToken::new(),
             certificate: Login::Anonymous,
         }
@@ -133,11 +133,14 @@ impl Entrance {
     /// Returns the entrance for a new connection from `address`, with this verified certificate.
     pub(crate) fn for_connection(self, client: Option<&Remote>, address: &str) -> Self {
         let name = client.map_or("", |client| &client.certificate().common_name);
+        let certificate = Login::of_certificate(name);
+        let caller = Caller::unique().with_login(&certificate);
         Self {
-            caller: Caller::unique(),
+            caller,
+            memory: ConnectionMemory::new(self.handle().client_memory(), caller).map(Arc::new),
             sent_away: CancellationToken::new(),
             places: StreamPlaces::new(self.port.handle.config()),
-            certificate: Login::of_certificate(name),
+            certificate,
             meters: Arc::new(ConnectionMeters::new(&self.port.meters, address)),
             port: self.port,
         }
@@ -178,9 +181,13 @@ impl Entrance {
         let login = login::establish_now(logins, &self.certificate, method, headers);
         let meter = (self.meters).start(method, login.as_ref().unwrap_or(&self.certificate));
         let deadline = deadline::of(headers);
+        let caller = login
+            .as_ref()
+            .map_or(self.caller, |it| self.caller.with_login(it));
         let terms = Terms {
             method,
             deadline,
+            caller,
             account: meter.account(),
         };
         let call = self.hold_place(request, terms, login);
@@ -194,7 +201,7 @@ impl Entrance {
             ),
         };
         let call = call.map(|Ok(answer)| Ok(meter.follow(answer)));
-        self.caller.scope(trace::scope(call))
+        caller.scope(trace::scope(call))
     }
 
     /// With a limit on memory, a call holds a place until it is answered.
@@ -209,7 +216,7 @@ impl Entrance {
         };
         let place = match self.places.take_free_call() {
             Some(free) => Either::Left(free),
-            None => Either::Right(self.take_from(calls, terms.method)?),
+            None => Either::Right(take_from(calls, terms)?),
         };
         let call = self.admit(request, terms, login)?;
         Ok(Box::pin(call.map_ok(|answer| holding(Some(place), answer))))
@@ -235,6 +242,7 @@ impl Entrance {
             let terms = Terms {
                 method,
                 deadline,
+                caller: Caller::current(),
                 account: &account,
             };
             match entrance.wait_and_route(request, terms).await {
@@ -261,7 +269,9 @@ impl Entrance {
         }
         let (logins, headers) = (&self.port.logins, request.headers());
         let login = login::establish(logins, &self.certificate, terms.method, headers).await?;
-        self.route(request, terms, login)
+        let caller = self.caller.with_login(&login);
+        let call = self.route(request, Terms { caller, ..terms }, login)?;
+        Ok(Box::pin(caller.scope(call)))
     }
 
     /// All futures are boxed. Otherwise each small call would need as much memory as the largest one.
@@ -276,9 +286,19 @@ impl Entrance {
             Terms {
                 method,
                 deadline,
+                caller,
                 account,
             },
         ) = (&self.port, terms);
+        if let Some(memory) = &self.memory {
+            memory.retry(caller);
+            // A guest's connection is about to close. After this code, clients open their stream at another member.
+            if method.is_long() && memory.is_guest() {
+                return Err(Status::unavailable(
+                    "etcdserver: not enough memory for another connection to this member; try again",
+                ));
+            }
+        }
         if method.is_etcds() {
             port.check_metadata(&request)?;
         }
@@ -293,7 +313,7 @@ impl Entrance {
         let is_gzip = gzip::take_encoding(request.headers_mut())?;
         let place = method
             .is_long()
-            .then(|| self.take_place(method, &mut request));
+            .then(|| self.take_place(terms, &mut request));
         let place = place.transpose()?;
         let bytes_max = port.bytes_max(method);
         if method.is_long() {
@@ -310,8 +330,7 @@ impl Entrance {
         }
         let request = request.map(|body| {
             let body = counting(Arc::clone(account), body);
-            port.reception
-                .messages(self.caller, body, bytes_max, is_gzip)
+            port.reception.messages(caller, body, bytes_max, is_gzip)
         });
         let answer = Arc::clone(port)
             .serve(method, client, request)
@@ -326,24 +345,24 @@ impl Entrance {
     }
 
     /// Takes a place for a long stream among those of its connection, and among those of the member.
-    fn take_place(&self, method: &Method, request: &mut Request<Body>) -> Result<Held, Status> {
+    fn take_place(&self, terms: Terms<'_>, request: &mut Request<Body>) -> Result<Held, Status> {
         self.places.take(request).map_err(|refusal| {
             self.port.streams.count_refusal();
-            match method.resumes_streams() {
+            match terms.method.resumes_streams() {
                 true => Status::unavailable(refusal.message()),
                 false => refusal,
             }
         })?;
-        self.take_from(&self.port.streams, method)
+        take_from(&self.port.streams, terms)
     }
+}
 
-    fn take_from(&self, places: &Arc<Pool>, method: &Method) -> Result<Held, Status> {
-        let place = places.take_now(self.caller, 1);
-        place.map_err(|refusal| match method.resumes_streams() {
-            true => for_resuming(refusal.into()),
-            false => refusal.into(),
-        })
-    }
+fn take_from(places: &Arc<Pool>, terms: Terms<'_>) -> Result<Held, Status> {
+    let place = places.take_now(terms.caller, 1);
+    place.map_err(|refusal| match terms.method.resumes_streams() {
+        true => for_resuming(refusal.into()),
+        false => refusal.into(),
+    })
 }
 
 impl ClientPort {

@@ -43,7 +43,7 @@ use raftery_proto::insight::insight_server::InsightServer;
 use raftery_proto::v3electionpb::election_server::ElectionServer;
 use raftery_proto::v3lockpb::lock_server::LockServer;
 use raftery_replica::client::Client;
-use raftery_replica::memory::MemoryPlan;
+use raftery_replica::memory::MemoryUse;
 use raftery_state::command::COMMAND_BYTES_MAX;
 use tonic::Status;
 use tonic::service::Routes;
@@ -69,8 +69,7 @@ impl EtcdServices {
     /// `member` deletes the keys of locks whose calls have failed.
     pub(crate) fn new(member: &Client, logins: Arc<Logins>, sources: insight::Sources) -> Self {
         let handle = member.handle();
-        let plan = MemoryPlan::new(handle.config());
-        let unread = UnreadAnswers::new("unread_answers", plan.unread_answers, handle.metrics());
+        let unread = UnreadAnswers(handle.client_memory().pool(MemoryUse::UnreadAnswers));
         let message_bytes_max = message_bytes_max(handle.config());
         let kv = Arc::new(KvService::new(handle, unread.clone()));
         let kv_server = KvServer::from_arc(Arc::clone(&kv))

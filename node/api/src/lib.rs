@@ -15,6 +15,7 @@ mod etcd;
 mod http;
 mod journal;
 mod json;
+mod memory_monitor;
 mod methods;
 mod peers;
 mod process;
@@ -38,7 +39,7 @@ use raftery_login::JwtKeys;
 use raftery_proto::admin::admin_server::AdminServer;
 use raftery_proto::peer::peer_server::PeerServer;
 use raftery_replica::handle::Handle;
-use raftery_replica::memory::MemoryPlan;
+use raftery_replica::memory::MemoryUse;
 use raftery_replica::transport::FRAME_BYTES_MAX;
 use tonic::Status;
 use tonic::service::Routes;
@@ -46,6 +47,7 @@ use tonic::service::Routes;
 use self::entrance::Entrance;
 pub use self::etcd::import::{import_source, import_step};
 pub use self::http::{metrics_router, probe_router};
+pub use self::memory_monitor::monitor_memory;
 pub use self::peers::BootstrapInfo;
 use self::peers::PeerService;
 pub use self::router::ServiceRouter;
@@ -70,8 +72,7 @@ fn client_http_router(handle: Handle, tls: NodeTls) -> Router {
 /// Builds the peer port.
 pub fn peer_router(handle: Handle, bootstrap: BootstrapInfo) -> Router {
     let http = http::peer::routes(handle.clone());
-    let bytes = MemoryPlan::new(handle.config()).peer_requests;
-    let memory = RequestMemory::new("peer_requests", bytes, handle.metrics());
+    let memory = RequestMemory(handle.client_memory().pool(MemoryUse::PeerRequests));
     let service = PeerServer::new(PeerService::new(handle, bootstrap))
         .max_decoding_message_size(FRAME_BYTES_MAX)
         .max_encoding_message_size(FRAME_BYTES_MAX);
@@ -84,8 +85,7 @@ pub fn peer_router(handle: Handle, bootstrap: BootstrapInfo) -> Router {
 
 /// Builds the admin port. Its TLS handshake decides who may call.
 pub fn admin_router(handle: Handle, tls: NodeTls) -> Router {
-    let bytes = MemoryPlan::new(handle.config()).admin_requests;
-    let memory = RequestMemory::new("admin_requests", bytes, handle.metrics());
+    let memory = RequestMemory(handle.client_memory().pool(MemoryUse::AdminRequests));
     Routes::new(AdminServer::new(admin::AdminService::new(handle, tls)))
         .into_axum_router()
         .fallback(unknown_path)

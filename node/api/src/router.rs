@@ -9,6 +9,7 @@ use axum::http::{Request, Response};
 use futures::FutureExt;
 use futures::future::Either;
 use raftery_replica::handle::Handle;
+use raftery_replica::memory::ConnectionMemory;
 use raftery_tls::Remote;
 use tower::Service;
 
@@ -97,6 +98,13 @@ impl Services for ServiceRouter {
     fn sends_away(&self, path: &str) -> bool {
         self.client_handle().is_some_and(Handle::is_move_taken_back)
             && Method::find(path).is_some_and(Method::waits_for_move)
+    }
+
+    fn connection_memory(&self) -> Option<&Arc<ConnectionMemory>> {
+        match &self.0 {
+            Target::Clients(clients) => clients.entrance.memory.as_ref(),
+            Target::Other(..) => None,
+        }
     }
 
     fn move_streams(&self) {

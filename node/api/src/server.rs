@@ -8,6 +8,7 @@ pub(crate) mod deadline;
 mod frame_head;
 pub(crate) mod framing;
 mod gathered;
+mod guest;
 pub(crate) mod gzip;
 mod handshakes;
 mod head_timer;
@@ -32,10 +33,12 @@ mod unread_frames;
 mod gzip_test;
 
 use std::convert::Infallible;
+use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::{Request, Response};
 use raftery_replica::handle::Handle;
+use raftery_replica::memory::ConnectionMemory;
 use raftery_tls::Remote;
 
 /// Answers the requests of a port.
@@ -49,6 +52,11 @@ pub trait Services: Clone + Send + Sync + 'static {
 
     /// Returns true if the client of a request should connect again, since its address may lead elsewhere by now.
     fn sends_away(&self, path: &str) -> bool;
+
+    /// Returns the memory of this connection, if it counts towards a limit.
+    fn connection_memory(&self) -> Option<&Arc<ConnectionMemory>> {
+        None
+    }
 
     /// Ends those streams of this connection that its client resumes on its next one.
     fn move_streams(&self) {}

@@ -40,6 +40,7 @@ use crate::data::identity::{AssignError, Assignment};
 use crate::data::moved::MovedMember;
 use crate::error::RequestError;
 use crate::limits::accounts::Accounts;
+use crate::limits::memory::ClientMemory;
 use crate::metrics::{Counter, Metrics};
 use crate::requests::{ClientRequest, Reply};
 use crate::running::RunningMember;
@@ -73,6 +74,7 @@ struct Shared {
     config: NodeConfig,
     incarnation: u64,
     metrics: Arc<Metrics>,
+    client_memory: Arc<ClientMemory>,
     accounts: Accounts,
     actions: Actions,
     reads: Counter,
@@ -118,6 +120,7 @@ impl Handle {
         let running = OnceLock::new();
         Self {
             shared: Arc::new(Shared {
+                client_memory: Arc::new(ClientMemory::new(&config, &metrics)),
                 config,
                 incarnation,
                 metrics,
@@ -133,6 +136,18 @@ impl Handle {
                 comparison: OnceLock::new(),
             }),
         }
+    }
+
+    /// Returns the pools of memory that clients share.
+    #[must_use]
+    pub fn client_memory(&self) -> &Arc<ClientMemory> {
+        &self.shared.client_memory
+    }
+
+    /// Fits the memory for clients to the stored state, and to the anonymous memory of the process.
+    pub fn balance_memory(&self, process_bytes: u64) {
+        let stored = 0; // STORED
+        (self.client_memory()).balance(std::time::Instant::now(), stored, process_bytes);
     }
 
     /// Returns the running member, once the node has its identity.

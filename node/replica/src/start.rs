@@ -36,6 +36,7 @@ pub use crate::data::volume::wal_dir;
 use crate::error::StartError;
 use crate::events::EventSender;
 use crate::limits::answers::AnswerBudget;
+use crate::limits::memory::ClientMemory;
 use crate::limits::quota::quota_of;
 use crate::metrics::Metrics;
 use crate::metrics::steps::Step;
@@ -173,6 +174,21 @@ pub fn start(
     data: OpenedData,
     metrics: &Arc<Metrics>,
     connector: &PeerConnector,
+) -> Result<(Arc<RunningMember>, MemberTasks), StartError> {
+    let memory = Arc::new(ClientMemory::new(config, metrics));
+    start_within(config, data, metrics, connector, &memory)
+}
+
+/// Like [`start`], for a member that shares `memory` with the node's ports.
+///
+/// # Errors
+/// As for [`start`].
+pub fn start_within(
+    config: &NodeConfig,
+    data: OpenedData,
+    metrics: &Arc<Metrics>,
+    connector: &PeerConnector,
+    memory: &Arc<ClientMemory>,
 ) -> Result<(Arc<RunningMember>, MemberTasks), StartError> {
     let OpenedMember {
         me,
@@ -316,7 +332,7 @@ pub fn start(
         applied_in.clone(),
     );
     let (export, export_task) = export.unzip();
-    let answers = Arc::new(AnswerBudget::new(config, metrics));
+    let answers = Arc::new(AnswerBudget::within(config, Arc::clone(memory), metrics));
     let (watch, watch_task) = WatchTask::new(
         Arc::clone(&state),
         Arc::clone(&shared),

@@ -38,6 +38,7 @@ use crate::data::state_lock::{self, StateLock};
 use crate::limits::accounts::Account;
 use crate::limits::answers::AnswerBudget;
 use crate::limits::caller::Caller;
+use crate::limits::memory::MemoryUse;
 use crate::limits::pool::Pool;
 use crate::metrics::Metrics;
 use crate::shared_status::SharedStatus;
@@ -140,7 +141,7 @@ impl WatchTask {
     ) -> (WatchOpener, Self) {
         let (inputs_out, inputs) = mpsc::unbounded_channel();
         let pace = Arc::new(DiskPace::default());
-        let watcher_memory = Arc::new(Pool::shared("watchers", answers.plan.watchers, metrics));
+        let watcher_memory = answers.clients.pool(MemoryUse::Watchers);
         let history = HistoryReader::new(Arc::clone(&state), answers, Arc::clone(&pace), metrics);
         let opener = WatchOpener {
             inputs: inputs_out.clone(),
@@ -308,8 +309,7 @@ impl WatchTask {
     fn try_count_watchers(&mut self, stream: StreamId) -> bool {
         let bytes = self.watchers.bytes_of(stream) as u64;
         let queue = self.queues.get_mut(&stream);
-        bytes <= self.watcher_memory.counted_max()
-            && queue.is_some_and(|queue| queue.try_hold_watchers(&self.watcher_memory, bytes))
+        queue.is_some_and(|queue| queue.try_hold_watchers(&self.watcher_memory, bytes))
     }
 
     /// Closes a stream. Its client sees an error, and can continue at another member.

@@ -16,6 +16,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use raftery_config::NodeConfig;
 use raftery_replica::handle::Handle;
+use raftery_replica::pool::Held;
 use raftery_tls::{Remote, TlsStream};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio_util::either::Either;
@@ -27,6 +28,7 @@ use crate::server::authority::{AuthorityRepair, Next};
 use crate::server::bootstrap;
 use crate::server::frame_head::PREFACE as HTTP2_PREFACE;
 use crate::server::gathered::Gathered;
+use crate::server::guest::close_without_memory;
 use crate::server::handshakes::Handshakes;
 use crate::server::head_timer::{HeadTimer, IDLE_TIME_MAX};
 use crate::server::http1::Http1Link;
@@ -114,21 +116,34 @@ impl<S: Services> Server<S> {
         stop: CancellationToken,
     ) {
         let place = Arc::new(place);
-        let opening = async {
+        // The box is freed once the connection is open.
+        let opening = Box::pin(async {
             let opened = tokio::time::timeout(OPENING_TIME_MAX, self.open(stream, &place)).await;
             let (mut connection, client) = opened.ok()??;
             self.hold_handshake(&mut connection).await?;
-            Some((connection, client))
-        };
+            let address = place.address.to_string();
+            let services = self
+                .services
+                .clone()
+                .for_connection(client.clone(), &address);
+            let mut turn = None;
+            if let Some(memory) = services.connection_memory() {
+                // Probes and scrapes use HTTP/1, and must not queue behind the gRPC clients of their address.
+                let origin = format!("{address} {}", connection.first == HTTP2_PREFACE[..]);
+                let opened = memory.open(self.handshakes.is_some(), &origin);
+                turn = tokio::time::timeout(OPENING_TIME_MAX, opened).await.ok()?;
+            }
+            Some((connection, client, services, turn))
+        });
         let opened = tokio::select! {
             opened = opening => opened,
             () = place.displaced.cancelled() => None,
             () = stop.cancelled() => None,
         };
-        let Some((connection, client)) = opened else {
+        let Some(opened) = opened else {
             return;
         };
-        let served = pin!(self.serve_requests(connection, client, &place, &stop));
+        let served = pin!(self.serve_requests(opened, &place, &stop));
         if self.keeps_connections {
             place.finish_opening();
             served.await;
@@ -182,19 +197,22 @@ impl<S: Services> Server<S> {
 
     async fn serve_requests(
         &self,
-        mut connection: Connection,
-        client: Option<Remote>,
+        (mut connection, client, services, turn): (Connection, Option<Remote>, S, Option<Held>),
         place: &Arc<Place>,
         stop: &CancellationToken,
     ) {
         let (address, close) = (place.address, stop.child_token());
-        let verified = self.handshakes.as_ref().zip(client.clone());
+        let verified = self.handshakes.as_ref().zip(client);
         let _watching =
             verified.map(|(tls, client)| tls.watch_trust(client, address, close.clone()));
-        let services = self
-            .services
-            .clone()
-            .for_connection(client, &address.to_string());
+        let memory = services.connection_memory().cloned();
+        let _limiting = memory.clone().map(|memory| {
+            AbortOnDropHandle::new(tokio::spawn(close_without_memory(
+                memory,
+                turn,
+                close.clone(),
+            )))
+        });
         let link = (connection.first != HTTP2_PREFACE[..])
             .then(|| Http1Link::new(self.handshakes.is_some(), close.clone()));
         connection.http1.clone_from(&link);
@@ -240,6 +258,9 @@ impl<S: Services> Server<S> {
                     return;
                 }
             }
+        }
+        if memory.is_some_and(|it| it.evicted().is_cancelled()) {
+            return;
         }
         let grace_period = if stop.is_cancelled() {
             // A new leader commits its first entry, and then the forwarded requests.

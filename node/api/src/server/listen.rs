@@ -74,10 +74,12 @@ impl<S: Services> Port<'_, S> {
     ) -> Result<Vec<SocketFile>, ListenError> {
         let purpose = self.purpose;
         let has_tls = self.urls.iter().any(ListenUrl::is_https);
+        let is_limited =
+            (self.services.client_handle()).is_some_and(|it| it.client_memory().is_limited());
         let places = Places::new(
             PortMetrics::new(purpose, metrics),
             self.connections_max,
-            has_tls,
+            has_tls || is_limited,
         );
         let (mut standby, mut files) = (None, Vec::new());
         for url in self.urls {
@@ -223,7 +225,7 @@ impl<S: Services> Acceptor<S> {
             }
             if let Some(address) = places.make_room(client) {
                 report(&format!(
-                    "{address} has too many unfinished connections; its oldest ones are closed first"
+                    "the port is near its limit, or {address} has too many unfinished connections; its oldest ones are closed first"
                 ));
                 // Lets the displaced connection close.
                 tokio::task::yield_now().await;

@@ -35,9 +35,9 @@ pub(crate) struct Reception {
 }
 
 impl Reception {
-    pub(crate) fn new(bytes: u64, metrics: &Metrics) -> Self {
+    pub(crate) fn new(memory: Arc<Pool>, metrics: &Metrics) -> Self {
         Self {
-            memory: Arc::new(Pool::shared("requests", bytes, metrics)),
+            memory,
             unpacker: Unpacker::new(metrics),
         }
     }

@@ -17,9 +17,11 @@ use crate::server::port_metrics::PortMetrics;
 /// Limit on opening connections for each free place. Places must be left for new connections, since a
 /// displaced one takes a moment to close.
 const OPENING_PER_FREE_PLACE_MAX: u64 = 4;
-/// Limit on the opening connections of a port with TLS. Each one holds buffers, and in a longer queue all
-/// handshakes could run out of time.
-const TLS_OPENING_MAX: u64 = 1_024;
+/// Limit on the opening connections of a port with TLS or with limited memory. Each one holds buffers, and in a
+/// longer queue all handshakes could run out of time.
+const OPENING_MAX: u64 = 1_024;
+/// One address leaves a quarter of the places to others, up to this many.
+const OTHER_ADDRESSES_MAX: u64 = 256;
 /// Idle connections give way once no more than this fraction (1/8) of the places is free.
 const NEARLY_FULL_FRACTION: u64 = 8;
 
@@ -43,7 +45,7 @@ pub(crate) enum NoPlace {
 pub(crate) struct Places {
     port: PortMetrics,
     connections_max: u64,
-    has_tls: bool,
+    bounds_opening: bool,
     taken: Mutex<Taken>,
 }
 
@@ -68,12 +70,12 @@ struct Client {
 }
 
 impl Places {
-    pub(crate) fn new(port: PortMetrics, connections_max: u64, has_tls: bool) -> Arc<Self> {
+    pub(crate) fn new(port: PortMetrics, connections_max: u64, bounds_opening: bool) -> Arc<Self> {
         (port.connections_max).set(connections_max.try_into().unwrap_or(i64::MAX));
         Arc::new(Self {
             port,
             connections_max,
-            has_tls,
+            bounds_opening,
             taken: Mutex::default(),
         })
     }
@@ -113,7 +115,7 @@ impl Places {
         let mut taken = self.taken();
         if !taken.by_address.get(&address).is_some_and(is_at_own_limit) {
             let free = self.connections_max.saturating_sub(self.connections());
-            let is_queue_full = self.has_tls && taken.opening >= TLS_OPENING_MAX;
+            let is_queue_full = self.bounds_opening && taken.opening >= OPENING_MAX;
             if !is_queue_full && !is_crowded(taken.opening, free) {
                 return None;
             }
@@ -166,10 +168,10 @@ impl Places {
         self.port.connections.get().cast_unsigned()
     }
 
-    /// One address gets at most three quarters of all places: many clients may share it, for example that
+    /// One address gets most of the places: many clients may share it, for example that
     /// of a proxy, and the rest is enough for probes and other clients.
     fn connections_per_address_max(&self) -> u64 {
-        self.connections_max - self.connections_max / 4
+        self.connections_max - (self.connections_max / 4).min(OTHER_ADDRESSES_MAX)
     }
 
     fn refuse(&self, reason: NoPlace) -> NoPlace {
@@ -341,8 +343,12 @@ mod tests {
 
     #[test]
     fn handshakes_are_limited_although_places_are_free() {
-        for (has_tls, opening) in [(true, TLS_OPENING_MAX), (false, 2_000)] {
-            let places = Places::new(PortMetrics::new("client", &Metrics::new()), 10_000, has_tls);
+        for (bounds_opening, opening) in [(true, OPENING_MAX), (false, 2_000)] {
+            let places = Places::new(
+                PortMetrics::new("client", &Metrics::new()),
+                10_000,
+                bounds_opening,
+            );
             let address = CallerAddress::User(1_000);
             let mut flood = Vec::new();
             for _ in 0..2_000 {
@@ -350,7 +356,7 @@ mod tests {
                 flood.push(places.take(address).expect("free"));
             }
             assert_eq!(places.taken().opening, opening);
-            assert_eq!(flood[0].displaced.is_cancelled(), has_tls);
+            assert_eq!(flood[0].displaced.is_cancelled(), bounds_opening);
         }
     }
 }

@@ -14,7 +14,6 @@ use futures::stream;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use raftery_replica::caller::Caller;
-use raftery_replica::metrics::Metrics;
 use raftery_replica::pool::{Held, Pool};
 use raftery_replica::transport::Arrival;
 use tokio::time::Instant;
@@ -38,19 +37,13 @@ pub(crate) const REQUEST_HEAD_BYTES_MAX: u32 = 16 << 10;
 /// Memory that each request takes besides its body.
 const REQUEST_OVERHEAD_BYTES: u64 = 2 << 10;
 
-/// The memory for requests to one port that haven't arrived completely. Each port has its own, so that
+/// The memory for requests to one port that haven't arrived completely. Each port has a reserve, so that
 /// clients can't keep members from talking to each other.
 ///
 /// A request that finds no memory is refused. It can't wait, since requests that have a part of the
 /// memory already would wait for each other.
 #[derive(Clone)]
-pub(crate) struct RequestMemory(Arc<Pool>);
-
-impl RequestMemory {
-    pub(crate) fn new(name: &'static str, bytes: u64, metrics: &Metrics) -> Self {
-        Self(Arc::new(Pool::shared(name, bytes, metrics)))
-    }
-}
+pub(crate) struct RequestMemory(pub(crate) Arc<Pool>);
 
 pub(crate) fn late() -> Status {
     Status::deadline_exceeded("the request did not arrive in time")
@@ -122,11 +115,14 @@ impl ArrivingBody {
 
 #[cfg(test)]
 mod tests {
+    use raftery_replica::metrics::Metrics;
+
     use super::*;
 
     #[tokio::test]
     async fn requests_without_memory_are_refused_until_others_have_arrived() {
-        let memory = RequestMemory::new("test", 4 * REQUEST_OVERHEAD_BYTES, &Metrics::new());
+        let memory =
+            RequestMemory(Pool::shared("test", 4 * REQUEST_OVERHEAD_BYTES, &Metrics::new()).into());
         let request = |bytes: usize| with_limits(Body::from(vec![0_u8; bytes]), memory.clone());
         let arriving = request(10);
         let refused = request(0).collect().await.expect_err("no memory is left");

@@ -19,7 +19,8 @@ use hyper::body::Frame;
 use raftery_replica::answers::ReservedMemory;
 use raftery_replica::caller::Caller;
 use raftery_replica::handle::Handle;
-use raftery_replica::memory::MemoryPlan;
+use raftery_replica::memory::MemoryUse;
+#[cfg(test)]
 use raftery_replica::metrics::Metrics;
 use raftery_replica::pool::{InTransit, Pool, Transfer};
 
@@ -39,17 +40,17 @@ pub(crate) fn next_piece_bytes(bytes: usize) -> usize {
 
 /// The pool for answers that exist before memory was reserved for them.
 #[derive(Clone)]
-pub(crate) struct UnreadAnswers(Arc<Pool>);
+pub(crate) struct UnreadAnswers(pub(crate) Arc<Pool>);
 
 impl UnreadAnswers {
+    #[cfg(test)]
     pub(crate) fn new(name: &'static str, bytes: u64, metrics: &Metrics) -> Self {
         Self(Arc::new(Pool::in_turns(name, bytes, metrics).impatient()))
     }
 
-    /// Creates the pool for the pages of the ledger on one port.
+    /// Returns the pool for the pages of the ledger.
     pub(crate) fn for_ledger(handle: &Handle) -> Self {
-        let bytes = MemoryPlan::new(handle.config()).ledger_pages;
-        Self::new("ledger_pages", bytes, handle.metrics())
+        Self(handle.client_memory().pool(MemoryUse::LedgerPages))
     }
 
     /// An HTTP body that sends the parts of `answer` piece by piece, as fast as the current caller reads.

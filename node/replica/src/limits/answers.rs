@@ -12,7 +12,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::error::RequestError;
 use crate::limits::caller::Caller;
-use crate::limits::memory::MemoryPlan;
+use crate::limits::memory::{ClientMemory, MemoryPlan, MemoryUse};
 use crate::limits::pool::{Held, Pool};
 use crate::metrics::Metrics;
 
@@ -23,8 +23,8 @@ pub const SMALL_ANSWER_BYTES_MAX: u64 = 1 << 20;
 /// How many threads may prepare large answers. Further requests wait. Applying entries needs threads, too.
 const THREADS_MAX: u64 = 64;
 /// The allocator keeps memory for each thread that has read large values. So with a limit on memory, there is
-/// one thread for so many bytes of answers, but no fewer than `THREADS_MIN`.
-const ANSWER_BYTES_PER_THREAD: u64 = 8 << 20;
+/// one thread for so many bytes of the budget, but no fewer than `THREADS_MIN`.
+const BUDGET_BYTES_PER_THREAD: u64 = 48 << 20;
 const THREADS_MIN: u64 = 8;
 /// How many of these threads run at the same time. They share the processors with the threads that send
 /// heartbeats and apply entries.
@@ -37,7 +37,7 @@ const TURN_TIME: Duration = Duration::from_millis(20);
 pub struct AnswerBudget {
     /// The value of `--max-response-bytes`.
     response_bytes_max: u64,
-    pub(crate) plan: MemoryPlan,
+    pub(crate) clients: Arc<ClientMemory>,
     /// The pool `answers`.
     pub memory: Arc<Pool>,
     pub(crate) threads: Arc<Pool>,
@@ -66,20 +66,27 @@ impl AnswerBudget {
     /// Creates the budget of a member.
     #[must_use]
     pub fn new(config: &NodeConfig, metrics: &Metrics) -> Self {
-        let plan = MemoryPlan::new(config);
-        let mut memory = Pool::shared("answers", plan.answers, metrics).impatient();
-        let mut threads = THREADS_MAX;
-        if plan.is_limited {
-            threads = (plan.answers / ANSWER_BYTES_PER_THREAD).clamp(THREADS_MIN, THREADS_MAX);
-        } else {
-            // Two clients can have answers of any size at the same time.
-            let half = memory.counted_max() / 2;
-            memory = memory.counting_at_most(half);
-        }
+        Self::within(
+            config,
+            Arc::new(ClientMemory::new(config, metrics)),
+            metrics,
+        )
+    }
+
+    pub(crate) fn within(
+        config: &NodeConfig,
+        clients: Arc<ClientMemory>,
+        metrics: &Metrics,
+    ) -> Self {
+        let threads = match clients.is_limited() {
+            true => (MemoryPlan::new(config).answers / BUDGET_BYTES_PER_THREAD)
+                .clamp(THREADS_MIN, THREADS_MAX),
+            false => THREADS_MAX,
+        };
         Self {
             response_bytes_max: config.max_response_bytes,
-            plan,
-            memory: Arc::new(memory),
+            memory: clients.pool(MemoryUse::Answers),
+            clients,
             threads: Arc::new(Pool::shared("read_threads", threads, metrics)),
             turns: Semaphore::new(RUNNING_THREADS_MAX),
         }
@@ -93,7 +100,7 @@ impl AnswerBudget {
 
     /// Returns the most memory that one answer may take.
     fn memory_bytes_max(&self) -> u64 {
-        match self.plan.is_limited {
+        match self.clients.is_limited() {
             true => self.memory.counted_max(),
             false => u64::MAX,
         }
@@ -109,7 +116,7 @@ impl AnswerBudget {
         bytes: u64,
         timeout: Duration,
     ) -> Result<ReservedMemory, RequestError> {
-        let copies = if self.plan.is_limited { 2 } else { 1 };
+        let copies = if self.clients.is_limited() { 2 } else { 1 };
         self.check_copies(bytes, copies)?;
         let caller = Caller::current();
         (self.memory.take_within(caller, bytes * copies, timeout)).await
@@ -152,6 +159,9 @@ impl AnswerBudget {
     }
 
     fn check_copies(&self, bytes: u64, copies: u64) -> Result<(), RequestError> {
+        if bytes <= UNRESERVED_BYTES_MAX {
+            return Ok(());
+        }
         self.check_response_size(bytes)?;
         let bytes_max = self.memory_bytes_max() / copies;
         if bytes > bytes_max {
@@ -185,7 +195,7 @@ mod tests {
             pool_memory_bytes: 256 << 20,
             ..NodeConfig::default()
         };
-        let refused = refusal(&config, 31 << 20).await;
+        let refused = refusal(&config, 64 << 20).await;
         assert!(refused.contains("--pool-memory-bytes"), "{refused}");
     }
 }

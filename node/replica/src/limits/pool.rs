@@ -1,21 +1,25 @@
 //! A limited resource that the clients of a member share: bytes of memory, threads, or turns.
 //!
-//! [`shares`] decides who gets how much and when. This module adds the waiting, the metrics, and the rule
+//! [`lanes`] decides who gets how much, and [`shares`] when. This module adds the waiting, the metrics, and the rule
 //! that a client loses what it holds without progress.
 
+mod lanes;
 mod metrics;
 mod shares;
 mod transfer;
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use tokio::sync::oneshot;
 use tracing::warn;
 
+pub(super) use self::lanes::{Ceiling, Sizes};
+use self::lanes::{Grant, Holder};
 use self::metrics::PoolMetrics;
-use self::shares::{Grant, Shares, Ticket};
+use self::shares::{Shares, Ticket};
 pub use self::transfer::{InTransit, Transfer};
 use crate::error::RequestError;
 use crate::limits::caller::Caller;
@@ -30,25 +34,40 @@ pub const STALL_MAX: Duration = Duration::from_secs(30);
 /// Interval at which stalled transfers are looked for.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A resource that clients share.
+/// A resource that clients share, or one use of it.
 #[derive(Debug)]
 pub struct Pool {
     name: &'static str,
+    resource: Arc<Resource>,
+    /// The position in [`Sizes::uses`].
+    usage: usize,
+    /// How much of the resource an amount of one takes.
+    unit: u64,
     /// A larger amount counts as this much.
     counted_max: u64,
     /// Whether a transfer ends after [`STALL_MAX`] although nobody waits.
     is_impatient: bool,
     metrics: PoolMetrics,
     logged: LogLimit,
-    checking: Once,
-    state: Mutex<State>,
 }
 
-#[derive(Debug)]
+/// The state of one pool, or of several that borrow from each other.
+pub(super) struct Resource {
+    state: Mutex<State>,
+    checking: Once,
+}
+
 struct State {
-    shares: Shares<oneshot::Sender<Held>>,
+    shares: Shares<(Arc<Pool>, oneshot::Sender<Held>)>,
     /// The amounts whose release depends on a client, by the numbers of their grants.
-    transfers: BTreeMap<(Caller, u64), (u64, Arc<Transfer>)>,
+    transfers: BTreeMap<(Holder, u64), Dependent>,
+}
+
+#[derive(Clone)]
+struct Dependent {
+    pool: Arc<Pool>,
+    amount: u64,
+    transfer: Arc<Transfer>,
 }
 
 /// A part of a pool. Dropping it gives it back.
@@ -62,29 +81,49 @@ impl Pool {
     /// Creates a pool of something that clients can keep for long. Each leaves room for others.
     #[must_use]
     pub fn shared(name: &'static str, size: u64, metrics: &Metrics) -> Self {
-        Self::new(name, Shares::divided(size), metrics)
+        Self::alone(name, size, size / 4, metrics)
     }
 
     /// Creates a pool of something that the member gives back soon. One client may take all of it, and
     /// waiting clients take turns.
     #[must_use]
     pub fn in_turns(name: &'static str, size: u64, metrics: &Metrics) -> Self {
-        Self::new(name, Shares::undivided(size), metrics)
+        Self::alone(name, size, 0, metrics)
     }
 
-    fn new(name: &'static str, shares: Shares<oneshot::Sender<Held>>, metrics: &Metrics) -> Self {
-        Self {
+    fn alone(name: &'static str, size: u64, reserve: u64, metrics: &Metrics) -> Self {
+        let sizes = Sizes {
+            common: size - reserve,
+            uses: vec![(Ceiling::Sixteenths(16), reserve)],
+            ..Sizes::default()
+        };
+        Self::part_of(&Resource::new(sizes), 0, name, 1, metrics)
+    }
+
+    pub(super) fn part_of(
+        resource: &Arc<Resource>,
+        usage: usize,
+        name: &'static str,
+        unit: u64,
+        metrics: &Metrics,
+    ) -> Self {
+        let pool = Self {
             name,
-            counted_max: shares.amount_max(),
+            resource: Arc::clone(resource),
+            usage,
+            unit,
+            counted_max: u64::MAX / unit,
             is_impatient: false,
-            metrics: PoolMetrics::new(name, shares.size(), metrics),
+            metrics: PoolMetrics::new(name, metrics),
             logged: LogLimit::default(),
-            checking: Once::new(),
-            state: Mutex::new(State {
-                shares,
-                transfers: BTreeMap::new(),
-            }),
-        }
+        };
+        pool.report_size();
+        pool
+    }
+
+    pub(super) fn report_size(&self) {
+        let size = self.resource.lock().shares.lanes.size(self.usage) / self.unit;
+        self.metrics.size.set(size.try_into().unwrap_or(i64::MAX));
     }
 
     /// Counts larger amounts as `amount`.
@@ -101,17 +140,17 @@ impl Pool {
         self
     }
 
-    /// Returns the most that one amount counts for.
+    /// Returns the most that one amount counts for now.
     #[must_use]
     pub fn counted_max(&self) -> u64 {
-        self.counted_max
+        (self.resource.lock().shares.lanes.amount_max(self.usage) / self.unit).min(self.counted_max)
     }
 
     /// Takes `amount` if `caller` may have it now.
     #[must_use]
     pub fn try_take(self: &Arc<Self>, caller: Caller, amount: u64) -> Option<Held> {
-        let amount = amount.min(self.counted_max);
-        let grant = self.lock().shares.try_take(caller, amount)?;
+        let (holder, amount) = self.claim(caller, amount);
+        let grant = self.resource.lock().shares.try_take(holder, amount)?;
         Some(self.hold(grant))
     }
 
@@ -121,8 +160,7 @@ impl Pool {
     /// [`RequestError::PoolFull`].
     pub fn take_now(self: &Arc<Self>, caller: Caller, amount: u64) -> Result<Held, RequestError> {
         let retry = || {
-            let wanted = (caller, amount.min(self.counted_max));
-            self.drop_stalled(Instant::now(), Some(wanted));
+            self.drop_stalled(Instant::now(), Some((caller, amount)));
             self.try_take(caller, amount)
         };
         let held = self.try_take(caller, amount).or_else(retry);
@@ -135,8 +173,10 @@ impl Pool {
             return held;
         }
         let (sender, granted) = oneshot::channel();
-        let amount = amount.min(self.counted_max);
-        let ticket = self.change(|state| state.shares.enqueue(caller, amount, sender));
+        let ((holder, amount), waiter) = (self.claim(caller, amount), (Arc::clone(self), sender));
+        let ticket = self
+            .resource
+            .change(|state| state.shares.enqueue(holder, amount, waiter));
         self.metrics.waiting.inc();
         self.metrics.shortages.inc();
         let _waiting = Waiting { pool: self, ticket };
@@ -163,7 +203,13 @@ impl Pool {
     /// transfers that have stalled longest.
     #[must_use]
     pub fn take_anyway(self: &Arc<Self>, caller: Caller, amount: u64) -> Held {
-        let grant = self.lock().shares.overdraw(caller, amount);
+        let (holder, _) = self.claim(caller, amount);
+        let grant = self
+            .resource
+            .lock()
+            .shares
+            .lanes
+            .overdraw(holder, amount * self.unit);
         let held = self.hold(grant);
         while let Some(transfer) = self.next_to_overflow() {
             self.drop_transfer(&transfer);
@@ -172,61 +218,49 @@ impl Pool {
     }
 
     fn next_to_overflow(&self) -> Option<Arc<Transfer>> {
-        let mut state = self.lock();
-        let caller = state.shares.largest_holder_if_overdrawn()?;
+        let mut state = self.resource.lock();
+        let holder = state.shares.lanes.largest_holder_if_overdrawn(self.usage)?;
         let now = Instant::now();
-        let transfers = state.transfers.range((caller, 0)..=(caller, u64::MAX));
-        let (&key, _) = transfers.max_by_key(|(_, (_, transfer))| transfer.stalled_for(now))?;
-        state.transfers.remove(&key).map(|(_, transfer)| transfer)
+        let transfers = state.transfers.range((holder, 0)..=(holder, u64::MAX));
+        let (&key, _) = transfers.max_by_key(|(_, it)| it.transfer.stalled_for(now))?;
+        state.transfers.remove(&key).map(|it| it.transfer)
     }
 
     /// Counts and logs a refusal, and returns its error.
     pub fn refuse(&self) -> RequestError {
         self.metrics.shortages.inc();
-        self.count_refusal();
+        self.log_refusal(self.metrics.is_memory);
         RequestError::PoolFull(self.name)
     }
 
     /// Counts and logs a refusal that is no new shortage of this pool.
     pub fn count_refusal(&self) {
+        self.log_refusal(false);
+    }
+
+    fn log_refusal(&self, lacks_memory: bool) {
         self.metrics.refused.inc();
-        if self.logged.allows("refused") {
+        if lacks_memory && self.logged.allows("memory") {
             warn!(
                 pool = self.name,
-                "a request was refused because a resource pool is exhausted; --pool-memory-bytes sets the size of \
-                 the memory pools"
+                "not enough memory: a client was refused; raise the memory limit or --pool-memory-bytes"
+            );
+        } else if !lacks_memory && self.logged.allows("refused") {
+            warn!(
+                pool = self.name,
+                "a request was refused because a resource pool is exhausted"
             );
         }
     }
 
     /// Ends the transfers that have stalled for too long. `wanted` is a request that isn't queued.
     pub(crate) fn drop_stalled(&self, now: Instant, wanted: Option<(Caller, u64)>) {
-        for transfer in self.choose_stalled(now, wanted) {
-            self.drop_transfer(&transfer);
-        }
+        let wanted = wanted.map(|(caller, amount)| self.claim(caller, amount));
+        self.resource.drop_stalled(now, wanted);
     }
 
-    fn choose_stalled(&self, now: Instant, wanted: Option<(Caller, u64)>) -> Vec<Arc<Transfer>> {
-        let State { shares, transfers } = &*self.lock();
-        let lacking = shares.lacking_room(wanted);
-        let mut missing: u64 = lacking.iter().map(|(_, amount)| amount).sum();
-        let mut stalled: Vec<_> = (transfers.iter())
-            .map(|((caller, _), (amount, transfer))| {
-                (transfer.stalled_for(now), *caller, *amount, transfer)
-            })
-            .filter(|(time, ..)| *time >= STALL_BESIDE_OTHERS_MAX)
-            .collect();
-        stalled.sort_by_key(|(time, ..)| std::cmp::Reverse(*time));
-        let mut chosen = Vec::new();
-        for (time, caller, amount, transfer) in stalled {
-            let hinders_others = missing > 0 && lacking.iter().any(|(other, _)| *other != caller);
-            let is_overdue = time >= STALL_MAX && (self.is_impatient || shares.is_waiting(caller));
-            if hinders_others || is_overdue {
-                missing = missing.saturating_sub(amount);
-                chosen.push(Arc::clone(transfer));
-            }
-        }
-        chosen
+    pub(super) fn count_drop(&self) {
+        self.metrics.dropped.inc();
     }
 
     /// The pool must not be locked, since the transfer gives back what it holds.
@@ -234,7 +268,7 @@ impl Pool {
         if !transfer.end() {
             return;
         }
-        self.metrics.dropped.inc();
+        self.count_drop();
         if self.logged.allows("dropped") {
             warn!(
                 pool = self.name,
@@ -244,22 +278,89 @@ impl Pool {
     }
 
     fn hold(self: &Arc<Self>, grant: Grant) -> Held {
-        self.metrics.used.inc_by(grant.amount.cast_signed());
+        self.metrics
+            .used
+            .inc_by((grant.amount / self.unit).cast_signed());
         Held {
             pool: Arc::clone(self),
             grant,
         }
     }
 
+    fn claim(&self, caller: Caller, amount: u64) -> (Holder, u64) {
+        let usage = self.usage;
+        (
+            Holder { usage, caller },
+            amount.min(self.counted_max) * self.unit,
+        )
+    }
+}
+
+impl Resource {
+    pub(super) fn new(sizes: Sizes) -> Arc<Self> {
+        Arc::new(Self {
+            state: Mutex::new(State {
+                shares: Shares::new(sizes),
+                transfers: BTreeMap::new(),
+            }),
+            checking: Once::new(),
+        })
+    }
+
+    pub(super) fn resize(&self, sizes: Sizes) {
+        self.change(|state| state.shares.lanes.sizes = sizes);
+    }
+
+    pub(super) fn held(&self) -> u64 {
+        self.lock().shares.lanes.held()
+    }
+
+    pub(super) fn connections_beyond(&self, amount: u64) -> Vec<Caller> {
+        self.lock().shares.lanes.connections_beyond(amount)
+    }
+
+    fn drop_stalled(&self, now: Instant, wanted: Option<(Holder, u64)>) {
+        for Dependent { pool, transfer, .. } in self.choose_stalled(now, wanted) {
+            pool.drop_transfer(&transfer);
+        }
+    }
+
+    fn choose_stalled(&self, now: Instant, wanted: Option<(Holder, u64)>) -> Vec<Dependent> {
+        let State { shares, transfers } = &*self.lock();
+        let mut lacking = shares.lacking_room(wanted);
+        let mut stalled: Vec<_> = (transfers.iter())
+            .map(|((holder, _), it)| (it.transfer.stalled_for(now), *holder, it))
+            .filter(|(time, ..)| *time >= STALL_BESIDE_OTHERS_MAX)
+            .collect();
+        stalled.sort_by_key(|(time, ..)| std::cmp::Reverse(*time));
+        let mut chosen = Vec::new();
+        for (time, holder, dependent) in stalled {
+            let mut freed = dependent.amount;
+            for (other, missing, is_for_any_use) in &mut lacking {
+                if other.caller != holder.caller && (*is_for_any_use || other.usage == holder.usage)
+                {
+                    let part = freed.min(*missing);
+                    (freed, *missing) = (freed - part, *missing - part);
+                }
+            }
+            let is_overdue =
+                time >= STALL_MAX && (dependent.pool.is_impatient || shares.is_waiting(holder));
+            if freed < dependent.amount || is_overdue {
+                chosen.push(dependent.clone());
+            }
+        }
+        chosen
+    }
+
     /// Changes the state, and then serves the waiters whose turn has come.
-    fn change<T>(self: &Arc<Self>, change: impl FnOnce(&mut State) -> T) -> T {
+    fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let mut state = self.lock();
         let result = change(&mut state);
         let served = state.shares.serve();
         drop(state);
-        for (grant, waiter) in served {
+        for (grant, (pool, waiter)) in served {
             // A waiter that has just left gives its part back.
-            let _ = waiter.send(self.hold(grant));
+            let _ = waiter.send(pool.hold(grant));
         }
         result
     }
@@ -270,17 +371,25 @@ impl Pool {
     }
 }
 
+/// The state refers back to its pools.
+impl fmt::Debug for Resource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Resource").finish_non_exhaustive()
+    }
+}
+
 impl Held {
     /// Changes the amount if the caller may have that much now. A smaller amount is always granted.
     #[must_use]
     pub fn try_resize(&mut self, amount: u64) -> bool {
-        let (before, amount) = (self.grant.amount, amount.min(self.pool.counted_max));
-        let grant = &mut self.grant;
-        let is_granted = amount == before
-            || self
-                .pool
-                .change(|state| state.shares.try_resize(grant, amount));
-        let added = self.grant.amount.cast_signed() - before.cast_signed();
+        let before = self.amount();
+        let Self { pool, grant } = self;
+        let (_, amount) = pool.claim(grant.holder.caller, amount);
+        let is_granted = amount == grant.amount
+            || pool
+                .resource
+                .change(|state| state.shares.lanes.try_resize(grant, amount));
+        let added = self.amount().cast_signed() - before.cast_signed();
         self.pool.metrics.used.inc_by(added);
         is_granted
     }
@@ -288,13 +397,13 @@ impl Held {
     /// Returns the amount that is held.
     #[must_use]
     pub fn amount(&self) -> u64 {
-        self.grant.amount
+        self.grant.amount / self.pool.unit
     }
 
     /// Gives back all but `amount`.
     #[must_use]
     pub fn shrink_to(mut self, amount: u64) -> Self {
-        let _granted = self.try_resize(amount.min(self.grant.amount));
+        let _granted = self.try_resize(amount.min(self.amount()));
         self
     }
 
@@ -302,11 +411,15 @@ impl Held {
     /// one. Must be called in a Tokio runtime.
     pub fn depends_on(&self, transfer: &Arc<Transfer>) {
         let Self { pool, grant } = self;
-        let entry = (grant.amount, Arc::clone(transfer));
-        let key = (grant.caller, grant.number);
-        pool.lock().transfers.insert(key, entry);
-        pool.checking.call_once(|| {
-            tokio::spawn(check_regularly(Arc::downgrade(pool)));
+        let entry = Dependent {
+            pool: Arc::clone(pool),
+            amount: grant.amount,
+            transfer: Arc::clone(transfer),
+        };
+        let key = (grant.holder, grant.number);
+        pool.resource.lock().transfers.insert(key, entry);
+        pool.resource.checking.call_once(|| {
+            tokio::spawn(check_regularly(Arc::downgrade(&pool.resource)));
         });
     }
 }
@@ -314,10 +427,12 @@ impl Held {
 impl Drop for Held {
     fn drop(&mut self) {
         let Self { pool, grant } = self;
-        pool.metrics.used.dec_by(grant.amount.cast_signed());
-        pool.change(|state| {
-            state.transfers.remove(&(grant.caller, grant.number));
-            state.shares.release(grant);
+        pool.metrics
+            .used
+            .dec_by((grant.amount / pool.unit).cast_signed());
+        pool.resource.change(|state| {
+            state.transfers.remove(&(grant.holder, grant.number));
+            state.shares.lanes.release(grant);
         });
     }
 }
@@ -331,20 +446,23 @@ struct Waiting<'a> {
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
         self.pool.metrics.waiting.dec();
-        let unserved = self.pool.change(|state| state.shares.cancel(self.ticket));
+        let unserved = self
+            .pool
+            .resource
+            .change(|state| state.shares.cancel(self.ticket));
         if unserved.is_some() {
-            self.pool.count_refusal();
+            self.pool.log_refusal(self.pool.metrics.is_memory);
         }
     }
 }
 
-async fn check_regularly(pool: Weak<Pool>) {
+async fn check_regularly(resource: Weak<Resource>) {
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
-        let Some(pool) = pool.upgrade() else {
+        let Some(resource) = resource.upgrade() else {
             return;
         };
-        pool.drop_stalled(Instant::now(), None);
+        resource.drop_stalled(Instant::now(), None);
     }
 }
 

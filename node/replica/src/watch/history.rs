@@ -12,6 +12,7 @@ use super::disk_pace::DiskPace;
 use super::queue::{BLOCK_BYTES, EVENT_COPIES, Room};
 use crate::data::state_lock::{self, State, StateLock};
 use crate::limits::answers::AnswerBudget;
+use crate::limits::memory::MemoryUse;
 use crate::limits::pool::{Held, Pool};
 use crate::metrics::Metrics;
 use crate::request_threads;
@@ -27,8 +28,6 @@ const PART_BYTES: usize = 256 << 10;
 const WHOLE_BYTES_MAX: u64 = 16 << 20;
 /// How many parts are read at the same time on threads of their own.
 const THREADS_MAX: u64 = 8;
-/// Without a limit on memory, a part counts for at most this fraction of the pool, however large its revision.
-const LARGE_PARTS_MIN: u64 = 8;
 
 /// Reads the history of the store.
 #[derive(Debug)]
@@ -39,8 +38,6 @@ pub(super) struct HistoryReader {
     threads: Arc<Pool>,
     /// The memory for unread events.
     pub(super) memory: Arc<Pool>,
-    /// The most bytes of events that one revision may have, unless it is read in fragments.
-    revision_bytes_max: u64,
 }
 
 /// A part of the history that was read.
@@ -84,21 +81,21 @@ impl HistoryReader {
         pace: Arc<DiskPace>,
         metrics: &Metrics,
     ) -> Self {
-        let size = answers.plan.watch_events;
-        let mut memory = Pool::shared("watch_events", size, metrics);
-        let mut revision_bytes_max = answers.response_bytes_max();
-        if answers.plan.is_limited {
-            revision_bytes_max = revision_bytes_max.min(memory.counted_max() / EVENT_COPIES as u64);
-        } else {
-            memory = memory.counting_at_most(size / LARGE_PARTS_MIN);
-        }
         Self {
+            memory: answers.clients.pool(MemoryUse::WatchEvents),
             state,
             answers,
             pace,
             threads: Arc::new(Pool::in_turns("history_threads", THREADS_MAX, metrics)),
-            memory: Arc::new(memory),
-            revision_bytes_max,
+        }
+    }
+
+    /// Returns the most bytes of events that one revision may have now, unless it is read in fragments.
+    fn revision_bytes_max(&self) -> u64 {
+        let bytes_max = self.answers.response_bytes_max();
+        match self.answers.clients.is_limited() {
+            true => bytes_max.min(self.memory.counted_max() / EVENT_COPIES as u64),
+            false => bytes_max,
         }
     }
 
@@ -175,7 +172,7 @@ impl HistoryReader {
         let first = HistoryPosition::start_of(catch_up.from());
         let mut part = Part::new(catch_up.fragment_start().unwrap_or(first), memory);
         let whole_bytes_max =
-            (self.revision_bytes_max / 2).clamp(PART_BYTES as u64, WHOLE_BYTES_MAX);
+            (self.revision_bytes_max() / 2).clamp(PART_BYTES as u64, WHOLE_BYTES_MAX);
         let mut turn = self.answers.wait_for_turn();
         while !room.is_closed() {
             if turn.is_over() {
@@ -222,7 +219,7 @@ impl HistoryReader {
                         revision,
                     }));
                 }
-            } else if part.bytes as u64 > self.revision_bytes_max {
+            } else if part.bytes as u64 > self.revision_bytes_max() {
                 self.memory.refuse();
                 return Ok(Attempt::without_events(HistoryPart::TooLarge { revision }));
             }

@@ -171,10 +171,12 @@ impl StreamQueue {
 
     /// Holds `bytes` of `pool` for the stream's watchers. Returns false if the client can't have that much.
     pub(super) fn try_hold_watchers(&mut self, pool: &Arc<Pool>, bytes: u64) -> bool {
+        // The pool would count a larger amount as less.
+        let fits = bytes <= pool.counted_max();
         if let Some(held) = &mut self.watchers {
-            return held.try_resize(bytes);
+            return (fits || bytes <= held.amount()) && held.try_resize(bytes);
         }
-        self.watchers = pool.try_take(self.room.caller, bytes);
+        self.watchers = pool.try_take(self.room.caller, bytes).filter(|_| fits);
         self.watchers.is_some()
     }
 

@@ -276,7 +276,7 @@ async fn an_unread_large_revision_gives_way_to_another_client() {
     const KEYS: usize = 5_000;
     // The pool has room for one such revision.
     let member = Member::with_config(&NodeConfig {
-        pool_memory_bytes: 128 << 20,
+        pool_memory_bytes: 56 << 20,
         ..NodeConfig::default()
     });
     let revision = put_and_delete(&member, KEYS);

@@ -25,10 +25,10 @@ pub(crate) const KEYS: usize = 40_000;
 const KEYS_PER_TXN: usize = 125;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Starts a member with the pools of a memory limit of 512 MiB.
+/// Starts a member with little memory for clients.
 pub(crate) async fn limited_member() -> Result<Cluster> {
     let mut cluster = Cluster::new(1)?;
-    cluster.set("pool-memory-bytes", &(160 << 20).to_string());
+    cluster.set("pool-memory-bytes", &(64 << 20).to_string());
     cluster.start().await?;
     Ok(cluster)
 }

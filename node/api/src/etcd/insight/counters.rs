@@ -7,7 +7,6 @@ use std::time::{Duration, SystemTime};
 
 use raftery_proto::insight as pb;
 use raftery_replica::handle::Handle;
-use raftery_replica::memory::MemoryPlan;
 use raftery_replica::metrics::{Histogram, Metrics};
 use tokio::time::Instant;
 
@@ -72,21 +71,14 @@ impl Counters {
 
     pub(super) fn read(&self) -> Reading {
         let port = &self.client_port;
-        let refused = port.refused_connections.get() + port.displaced_connections.get();
-        // Either the memory or the limit on open files decides how many connections the port accepts.
-        let memory_allows = MemoryPlan::new(self.handle.config()).connections_max();
-        let (for_memory, connection_refusals) =
-            match port.connections_max.get().cast_unsigned() >= memory_allows {
-                true => (refused, 0),
-                false => (0, refused),
-            };
+        let connection_refusals = port.refused_connections.get() + port.displaced_connections.get();
         Reading {
             at: Instant::now(),
             requests: Durations::read(&self.pages[0]),
             syncs: Durations::read(&self.pages[1]),
             cpu: process::cpu_time(),
             throttled: process::throttled_time().unwrap_or_default(),
-            memory_refusals: self.handle.metrics().memory_shortages().get() + for_memory,
+            memory_refusals: self.handle.metrics().memory_shortages().get(),
             connection_refusals,
             timer_probes: self.timer_probes.load(Relaxed),
             timer_delay_micros: self.timer_delay_micros.load(Relaxed),

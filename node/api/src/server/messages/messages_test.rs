@@ -28,7 +28,8 @@ fn arriving(bytes: &[u8], size: usize, ends: bool) -> Messages {
         true => Body::from_stream(stream::iter(pieces)),
         false => Body::from_stream(stream::iter(pieces).chain(stream::pending())),
     };
-    Reception::new(1 << 20, &Metrics::new()).messages(Caller::unique(), body, BYTES_MAX, true)
+    let memory = Pool::shared("requests", 1 << 20, &Metrics::new());
+    Reception::new(memory.into(), &Metrics::new()).messages(Caller::unique(), body, BYTES_MAX, true)
 }
 
 #[tokio::test]

@@ -3,9 +3,10 @@
 use crate::metrics::{Counter, Gauge, Metrics};
 
 /// The pools of the client port whose size follows from the memory that the member may use.
-const MEMORY_POOLS: [&str; 7] = [
+const MEMORY_POOLS: [&str; 8] = [
     "answers",
     "calls",
+    "connections",
     "requests",
     "streams",
     "unread_answers",
@@ -15,6 +16,8 @@ const MEMORY_POOLS: [&str; 7] = [
 
 #[derive(Debug)]
 pub(super) struct PoolMetrics {
+    pub(super) size: Gauge,
+    pub(super) is_memory: bool,
     pub(super) used: Gauge,
     pub(super) waiting: Gauge,
     pub(super) refused: Counter,
@@ -24,18 +27,19 @@ pub(super) struct PoolMetrics {
 }
 
 impl PoolMetrics {
-    pub(super) fn new(pool: &'static str, size: u64, metrics: &Metrics) -> Self {
+    pub(super) fn new(pool: &'static str, metrics: &Metrics) -> Self {
         let labels = &[("pool", pool)];
-        let size_gauge: Gauge = metrics.labelled(
+        let size = metrics.labelled(
             "raftery_pool_size",
             "Size of a pool that clients share: bytes, or a number of streams, threads or turns",
             labels,
         );
-        size_gauge.set(i64::try_from(size).unwrap_or(i64::MAX));
         let shortages = MEMORY_POOLS
             .contains(&pool)
             .then(|| metrics.memory_shortages());
         Self {
+            size,
+            is_memory: shortages.is_some(),
             shortages: shortages.unwrap_or_default(),
             used: metrics.labelled("raftery_pool_used", "How much of a pool clients hold", labels),
             waiting: metrics.labelled("raftery_pool_waiting", "Number of requests that wait for a pool", labels),

@@ -5,6 +5,7 @@ use std::task::Poll;
 use futures::FutureExt;
 
 use super::*;
+use crate::limits::caller::User;
 
 fn shared() -> Arc<Pool> {
     Arc::new(Pool::shared("test", 800, &Metrics::new()))
@@ -151,4 +152,30 @@ async fn an_overflow_costs_the_caller_that_holds_most() {
     let flood = [(); 30].map(|()| in_transit(pool.take_anyway(greedy, 10)));
     assert!(is_alive(&oldest));
     assert_eq!(flood.iter().filter(|unread| is_alive(unread)).count(), 9);
+}
+
+#[test]
+fn fifty_connections_of_one_user_get_one_turn() {
+    let pool = Arc::new(Pool::in_turns("test", 1, &Metrics::new()));
+    let mut held = pool.try_take(Caller::unique(), 1);
+    let users = iter::repeat_n("greedy", 50).chain(["quiet"; 2]);
+    let wait = |user| Box::pin(pool.take(Caller::unique().of(User::named(user)), 1).fuse());
+    let mut waiting = Vec::from_iter(users.map(wait));
+    assert!(waiting.iter_mut().all(|it| it.now_or_never().is_none()));
+    for expected in [0, 50, 1, 51, 2, 3] {
+        drop(held);
+        held = (&mut waiting[expected]).now_or_never();
+        assert!(held.is_some(), "{expected}");
+    }
+}
+
+#[test]
+fn many_connections_of_one_user_leave_room_for_another() {
+    let pool = shared();
+    let take = |user, amount| pool.try_take(Caller::unique().of(User::named(user)), amount);
+    let alone = Vec::from_iter(iter::from_fn(|| take("greedy", 10))).len();
+    assert_eq!(alone, 79, "a single user is not restricted");
+    drop(take("quiet", 10));
+    let _all = Vec::from_iter(iter::from_fn(|| take("greedy", 10)));
+    assert!(take("quiet", 50).is_some());
 }

@@ -96,7 +96,7 @@ async fn a_watch_outlives_unfinished_requests_and_ends_with_the_member() -> Outc
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watcher_that_reads_nothing_gives_way_to_another() -> Outcome {
     let mut cluster = Cluster::new(1)?;
-    cluster.set("pool-memory-bytes", &(64 << 20).to_string());
+    cluster.set("pool-memory-bytes", &(32 << 20).to_string());
     cluster.start().await?;
     let (node, url) = (&cluster.nodes[0], &cluster.nodes[0].client_url());
     let answers = async |node: &Node, metric| {

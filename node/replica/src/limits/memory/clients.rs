@@ -1,0 +1,175 @@
+//! The memory of all clients: their pools, and the budget that sizes them.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
+
+use raftery_config::NodeConfig;
+use tokio_util::sync::CancellationToken;
+use tracing::warn;
+
+use super::budget::{Budget, Usage};
+use super::uses::MemoryUse;
+use super::{MemoryPlan, container_limit_bytes};
+use crate::limits::caller::Caller;
+use crate::limits::log_limit::LogLimit;
+use crate::limits::pool::{Pool, Resource};
+use crate::metrics::{Gauge, Metrics};
+
+/// More calls, streams or bytes of connections than the limits on connections permit.
+const UNLIMITED: u64 = 1 << 48;
+/// How many connections without memory of their own are served at a time. They live on the headroom.
+const GUESTS_MAX: u64 = 64;
+
+/// The memory of all clients of a node. With a limit, all pools borrow from one budget. Without one, each has a large
+/// fixed size.
+#[derive(Debug)]
+pub struct ClientMemory {
+    /// In the order of [`MemoryUse::ALL`].
+    pools: Vec<Arc<Pool>>,
+    pub(super) limited: Option<Limited>,
+}
+
+#[derive(Debug)]
+pub(super) struct Limited {
+    /// With the time of its last measurement.
+    budget: Mutex<(Budget, Instant)>,
+    resource: Arc<Resource>,
+    pub(super) guests: Arc<Pool>,
+    /// The signals that close the connections.
+    connections: Mutex<HashMap<Caller, CancellationToken>>,
+    used: Gauge,
+    size: Gauge,
+    logged: LogLimit,
+}
+
+impl ClientMemory {
+    /// Creates the pools for these settings and the memory limit of this process.
+    #[must_use]
+    pub fn new(config: &NodeConfig, metrics: &Metrics) -> Self {
+        Self::within(config, container_limit_bytes(), metrics)
+    }
+
+    pub(super) fn within(config: &NodeConfig, limit: Option<u64>, metrics: &Metrics) -> Self {
+        let limited =
+            Budget::new(limit, config.pool_memory_bytes).map(|it| Limited::new(it, metrics));
+        let pools = MemoryUse::ALL.map(|usage| {
+            let rules = usage.rules();
+            let pool = match &limited {
+                Some(it) => Pool::part_of(
+                    &it.resource,
+                    usage as usize,
+                    rules.name,
+                    rules.unit,
+                    metrics,
+                ),
+                None => fixed_pool(usage, config, metrics),
+            };
+            Arc::new(match usage {
+                MemoryUse::Answers | MemoryUse::UnreadAnswers | MemoryUse::LedgerPages => {
+                    pool.impatient()
+                }
+                _ => pool,
+            })
+        });
+        Self {
+            pools: pools.into(),
+            limited,
+        }
+    }
+
+    /// Returns true if the container or `--pool-memory-bytes` limits the memory.
+    #[must_use]
+    pub fn is_limited(&self) -> bool {
+        self.limited.is_some()
+    }
+
+    /// Returns the pool of a use.
+    #[must_use]
+    pub fn pool(&self, usage: MemoryUse) -> Arc<Pool> {
+        Arc::clone(&self.pools[usage as usize])
+    }
+
+    /// Resizes the pools to what the `stored` state and the rest of the `process` leave, and closes the connections that
+    /// no longer fit.
+    pub(crate) fn balance(&self, now: Instant, stored: u64, process: u64) {
+        let Some(limited) = &self.limited else {
+            return;
+        };
+        let clients = limited.resource.held();
+        let (budget, measured_at) = &mut *lock(&limited.budget);
+        let elapsed = now.duration_since(std::mem::replace(measured_at, now));
+        budget.observe(
+            Usage {
+                stored,
+                clients,
+                process,
+            },
+            elapsed,
+        );
+        limited.resource.resize(budget.sizes());
+        limited.used.set(clients.cast_signed());
+        limited.size.set(budget.for_clients().cast_signed());
+        self.pools.iter().for_each(|pool| pool.report_size());
+        for connection in limited.resource.connections_beyond(budget.kept_max()) {
+            let Some(close) = limited.connections().remove(&connection) else {
+                continue;
+            };
+            close.cancel();
+            self.pool(MemoryUse::Connections).count_drop();
+            if limited.logged.allows("closed") {
+                warn!(
+                    stored_mib = stored >> 20,
+                    process_mib = process >> 20,
+                    "not enough memory: closing client connections; raise the memory limit, or delete keys and compact"
+                );
+            }
+        }
+    }
+}
+
+impl Limited {
+    fn new(budget: Budget, metrics: &Metrics) -> Self {
+        Self {
+            resource: Resource::new(budget.sizes()),
+            budget: Mutex::new((budget, Instant::now())),
+            guests: Arc::new(Pool::in_turns("guests", GUESTS_MAX, metrics)),
+            connections: Mutex::default(),
+            used: metrics.get(
+                "raftery_memory_clients_bytes",
+                "Memory that clients hold in all pools",
+            ),
+            size: metrics.get(
+                "raftery_memory_clients_limit_bytes",
+                "Memory that the stored data and the member's own work leave for clients",
+            ),
+            logged: LogLimit::default(),
+        }
+    }
+
+    pub(super) fn connections(&self) -> MutexGuard<'_, HashMap<Caller, CancellationToken>> {
+        lock(&self.connections)
+    }
+}
+
+fn fixed_pool(usage: MemoryUse, config: &NodeConfig, metrics: &Metrics) -> Pool {
+    let (plan, name) = (MemoryPlan::unlimited(config), usage.rules().name);
+    let shared = |size| Pool::shared(name, size, metrics);
+    match usage {
+        // Two clients can have answers of any size at the same time.
+        MemoryUse::Answers => shared(plan.answers).counting_at_most(plan.answers / 8 * 3),
+        // However large a revision is, several fit.
+        MemoryUse::WatchEvents => shared(plan.watch_events).counting_at_most(plan.watch_events / 8),
+        MemoryUse::Watchers => shared(plan.watchers),
+        MemoryUse::Requests => shared(plan.requests),
+        MemoryUse::Calls | MemoryUse::Streams | MemoryUse::Connections => shared(UNLIMITED),
+        MemoryUse::PeerRequests => shared(plan.peer_requests),
+        MemoryUse::AdminRequests => shared(plan.admin_requests),
+        MemoryUse::UnreadAnswers => Pool::in_turns(name, plan.unread_answers, metrics),
+        MemoryUse::LedgerPages => Pool::in_turns(name, plan.ledger_pages, metrics),
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

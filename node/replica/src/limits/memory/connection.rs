@@ -1,0 +1,88 @@
+//! The memory of one client connection.
+//!
+//! A connection that finds no memory may belong to root or to a probe, which only its requests can show. It waits for a
+//! turn as a *guest*: it is served for a moment, and stays only if it gets memory meanwhile.
+
+use std::sync::{Arc, OnceLock};
+
+use tokio_util::sync::CancellationToken;
+
+use super::clients::ClientMemory;
+use super::uses::{CONNECTION_BYTES, MemoryUse, TLS_BYTES};
+use crate::limits::caller::{Caller, User};
+use crate::limits::pool::Held;
+
+/// The memory of one client connection. Dropping it gives the memory back.
+#[derive(Debug)]
+pub struct ConnectionMemory {
+    clients: Arc<ClientMemory>,
+    caller: Caller,
+    bytes: OnceLock<u64>,
+    held: OnceLock<Held>,
+    evicted: CancellationToken,
+}
+
+impl ConnectionMemory {
+    /// Returns `None` if the memory is not limited.
+    #[must_use]
+    pub fn new(clients: &Arc<ClientMemory>, caller: Caller) -> Option<Self> {
+        let evicted = CancellationToken::new();
+        (clients.limited.as_ref()?.connections()).insert(caller.of(User::NONE), evicted.clone());
+        Some(Self {
+            clients: Arc::clone(clients),
+            caller,
+            bytes: OnceLock::new(),
+            held: OnceLock::new(),
+            evicted,
+        })
+    }
+
+    /// Takes the memory, or else waits for a guest's turn and returns it. Guests of different `origin` take turns.
+    pub async fn open(&self, has_tls: bool, origin: &str) -> Option<Held> {
+        let bytes = *self
+            .bytes
+            .get_or_init(|| CONNECTION_BYTES + u64::from(has_tls) * TLS_BYTES);
+        if let Ok(held) = self
+            .clients
+            .pool(MemoryUse::Connections)
+            .take_now(self.caller, bytes)
+        {
+            self.held.get_or_init(|| held);
+            return None;
+        }
+        let guests = &self.clients.limited.as_ref()?.guests;
+        Some(guests.take(self.caller.of(User::named(origin)), 1).await)
+    }
+
+    /// Returns true if the connection is open and has no memory of its own.
+    #[must_use]
+    pub fn is_guest(&self) -> bool {
+        self.held.get().is_none() && self.bytes.get().is_some()
+    }
+
+    /// Lets a guest try again, as the user of one of its requests.
+    pub fn retry(&self, caller: Caller) {
+        if let (None, Some(&bytes)) = (self.held.get(), self.bytes.get())
+            && let Some(held) = self
+                .clients
+                .pool(MemoryUse::Connections)
+                .try_take(caller, bytes)
+        {
+            self.held.get_or_init(|| held);
+        }
+    }
+
+    /// Returns the signal that the connection must close at once, since the stored data needs its memory.
+    #[must_use]
+    pub fn evicted(&self) -> &CancellationToken {
+        &self.evicted
+    }
+}
+
+impl Drop for ConnectionMemory {
+    fn drop(&mut self) {
+        if let Some(limited) = &self.clients.limited {
+            limited.connections().remove(&self.caller.of(User::NONE));
+        }
+    }
+}

@@ -1,0 +1,204 @@
+use std::iter;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::FutureExt;
+
+use super::budget::Usage;
+use super::*;
+use crate::limits::caller::{Caller, User};
+use crate::limits::pool::{Held, InTransit, STALL_MAX};
+use crate::metrics::Metrics;
+
+fn limited(mib: u64) -> Arc<ClientMemory> {
+    Arc::new(ClientMemory::within(
+        &NodeConfig::default(),
+        Some(mib * MIB),
+        &Metrics::new(),
+    ))
+}
+
+fn caller(user: &str) -> Caller {
+    Caller::unique().of(User::named(user))
+}
+
+fn connect(memory: &Arc<ClientMemory>, user: &str) -> Option<ConnectionMemory> {
+    let connection = ConnectionMemory::new(memory, caller(user))?;
+    let guest = connection.open(false, "").now_or_never()?;
+    guest.is_none().then_some(connection)
+}
+
+fn connect_all(memory: &Arc<ClientMemory>, user: &str) -> Vec<ConnectionMemory> {
+    iter::from_fn(|| connect(memory, user)).collect()
+}
+
+/// Takes all that new connections of one user can get.
+fn exhaust(memory: &ClientMemory, usage: MemoryUse) -> Vec<Held> {
+    let (pool, amount) = (memory.pool(usage), (64 << 10) / usage.rules().unit);
+    iter::from_fn(|| pool.try_take(caller("greedy"), amount)).collect()
+}
+
+#[test]
+fn the_flag_caps_what_the_limit_leaves() {
+    for (flag_mib, limit_mib, total_mib) in [
+        (0, Some(512), 416),
+        (0, Some(256), 192),
+        (0, Some(20), 16),
+        (100, Some(512), 100),
+        (900, Some(512), 416),
+        (9_000, None, 9_000),
+    ] {
+        let budget = Budget::new(limit_mib.map(|mib| mib * MIB), flag_mib * MIB).unwrap();
+        assert_eq!(budget.total / MIB, total_mib);
+    }
+    assert!(Budget::new(None, 0).is_none());
+    assert_eq!(
+        MemoryPlan::unlimited(&NodeConfig::default()).connections_max(),
+        u64::MAX
+    );
+}
+
+#[test]
+fn random_clients_never_get_the_headroom_and_leak_nothing() {
+    for seed in 0..100 {
+        let mut rng = fastrand::Rng::with_seed(seed);
+        let limit_mib = rng.u64(256..4_096);
+        let (memory, limit) = (limited(limit_mib), limit_mib * MIB);
+        let stored = rng.u64(..limit / 2);
+        memory.balance(Instant::now(), stored, 0);
+        let maxima = || MemoryUse::ALL.map(|it| memory.pool(it).counted_max());
+        let (before, mut peak) = (maxima(), 0);
+        let callers = Vec::from_iter((0..30).map(|at| caller(["root", "a", "b"][at % 3])));
+        let mut held = Vec::<(u64, Held)>::new();
+        for _ in 0..600 {
+            let (usage, bits) = (rng.choice(MemoryUse::ALL).unwrap(), rng.u32(10..30));
+            let (unit, bytes) = (usage.rules().unit, rng.u64(..1 << bits));
+            match (rng.u8(..6), rng.choice(0..held.len())) {
+                (0, Some(at)) => drop(held.swap_remove(at)),
+                (1, Some(at)) => {
+                    let (unit, it) = &mut held[at];
+                    let shrinks = bytes / *unit <= it.amount();
+                    assert!(it.try_resize(bytes / *unit) || !shrinks, "seed {seed}");
+                }
+                _ => {
+                    let taken = memory
+                        .pool(usage)
+                        .try_take(*rng.choice(&callers).unwrap(), bytes / unit);
+                    held.extend(taken.map(|it| (unit, it)));
+                }
+            }
+            peak = peak.max(held.iter().map(|(unit, it)| unit * it.amount()).sum());
+        }
+        let free = limit - stored - 32 * MIB - limit / 8;
+        assert!(
+            peak <= free && peak > free * 2 / 3,
+            "seed {seed}: {peak} of {free}"
+        );
+        held.clear();
+        assert_eq!(maxima(), before, "seed {seed}");
+    }
+}
+
+#[test]
+fn each_use_keeps_its_reserve_whatever_the_others_take() {
+    for usage in MemoryUse::ALL {
+        let memory = limited(256);
+        let others = MemoryUse::ALL.into_iter().filter(|it| *it != usage);
+        let _held = Vec::from_iter(others.map(|it| exhaust(&memory, it)));
+        assert!(exhaust(&memory, usage).len() >= 4, "{usage:?}");
+    }
+}
+
+#[test]
+fn lists_and_events_leave_room_for_writes_and_connections() {
+    let memory = limited(256);
+    let _held = [MemoryUse::Answers, MemoryUse::WatchEvents].map(|it| exhaust(&memory, it));
+    let (requests, writer) = (memory.pool(MemoryUse::Requests), Caller::unique());
+    let _puts = [(); 8].map(|()| requests.try_take(writer, MIB).unwrap());
+    assert!(connect_all(&memory, "greedy").len() > 200);
+}
+
+#[test]
+fn root_connects_after_many_users_have_taken_everything() {
+    let memory = limited(256);
+    let users = Vec::from_iter((0..20).map(|user| connect_all(&memory, &user.to_string())));
+    assert!(users[0].len() > 3_000 && users[1].len() > 10 && users[19].is_empty());
+    let guest = ConnectionMemory::new(&memory, Caller::unique()).unwrap();
+    assert!(guest.open(false, "").now_or_never().unwrap().is_some());
+    guest.retry(caller("0"));
+    assert!(guest.is_guest());
+    guest.retry(caller("root"));
+    assert!(!guest.is_guest());
+    let root = connect_all(&memory, "root");
+    assert!((10..100).contains(&root.len()), "{}", root.len());
+    assert!(connect(&memory, raftery_state::auth::BACKUP_NAME).is_some());
+}
+
+#[test]
+fn a_growing_store_closes_the_newest_connections_of_the_largest_user() {
+    let memory = limited(256);
+    let old = connect(&memory, "greedy").unwrap();
+    let quiet = [(); 100].map(|()| connect(&memory, "quiet").unwrap());
+    let greedy = connect_all(&memory, "greedy");
+    let closed =
+        |all: &[ConnectionMemory]| all.iter().filter(|it| it.evicted().is_cancelled()).count();
+    memory.balance(Instant::now(), 40 * MIB, 0);
+    assert_eq!(closed(&greedy), 0, "they still fit");
+    memory.balance(Instant::now(), 140 * MIB, 0);
+    let kept = (greedy.len() - closed(&greedy)) as u64 * CONNECTION_BYTES;
+    assert!((60 * MIB..80 * MIB).contains(&kept), "{kept}");
+    assert_eq!(closed(&quiet) + closed(&[old]), 0);
+}
+
+#[test]
+fn uncounted_memory_lowers_ceilings_only_if_it_lasts() {
+    let mut budget = Budget::new(Some(512 * MIB), 0).unwrap();
+    let (calm, kept) = (budget.sizes(), budget.kept_max());
+    let usage = |mib| Usage {
+        stored: 0,
+        clients: 0,
+        process: mib * MIB,
+    };
+    budget.observe(usage(216), Duration::ZERO);
+    assert_eq!(
+        (budget.sizes().common, budget.sizes().withheld),
+        (calm.common, 200 * MIB)
+    );
+    assert_eq!(budget.kept_max(), 264 * MIB, "all that the limit can hold");
+    budget.observe(usage(216), Duration::from_secs(60));
+    assert_eq!(
+        (budget.sizes().withheld, budget.kept_max()),
+        (0, kept - 200 * MIB)
+    );
+    budget.observe(usage(10), Duration::ZERO);
+    assert_eq!(budget.sizes(), calm);
+}
+
+#[tokio::test]
+async fn a_stalled_response_gives_way_to_another_use() {
+    let memory = limited(256);
+    let [answers, events] = [MemoryUse::Answers, MemoryUse::WatchEvents].map(|it| memory.pool(it));
+    let (held, transfer) = (
+        answers.take(Caller::unique(), 50 * MIB).await,
+        Arc::default(),
+    );
+    held.depends_on(&transfer);
+    let _stalled = InTransit::new(transfer, held);
+    let _rest = [MemoryUse::Calls, MemoryUse::Requests].map(|it| exhaust(&memory, it));
+    let mut waiting = Box::pin(events.take(Caller::unique(), 20 * MIB));
+    assert!((&mut waiting).now_or_never().is_none());
+    events.drop_stalled(Instant::now() + STALL_MAX / 2, None);
+    assert!(waiting.now_or_never().is_some());
+}
+
+#[test]
+fn a_waiter_is_served_after_its_ceiling_has_fallen() {
+    let memory = limited(256);
+    let answers = memory.pool(MemoryUse::Answers);
+    let first = answers.try_take(Caller::unique(), 10 * MIB);
+    let mut waiting = Box::pin(answers.take(Caller::unique(), answers.counted_max()));
+    assert!((&mut waiting).now_or_never().is_none());
+    let _connection = connect(&memory, "late");
+    drop(first);
+    assert!(waiting.now_or_never().is_some());
+}
