@@ -215,7 +215,7 @@ async fn an_idle_http1_connection_outlasts_an_unfinished_head() -> Outcome {
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_http1_connections_give_way_to_new_ones() -> Outcome {
     let mut cluster = Cluster::new(1)?;
-    // The port has 64 places.
+    // The port has 96 places.
     cluster.nodes[0].open_files_max = Some(512);
     cluster.start().await?;
     let [(_, port), ..] = ports(&cluster.nodes[0])?;
