@@ -6,6 +6,8 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
+use crate::size_class::allocated_bytes;
+
 /// Number of elements in a full chunk. It isn't 1024, because allocators add some bytes and then
 /// round up: for a power of two they would waste a quarter of the memory.
 const CHUNK_LEN: usize = 1000;
@@ -32,6 +34,11 @@ impl<T> ChunkedQueue<T> {
             Some(last) => self.len_before_chunk(self.chunks.len() - 1) + last.len(),
             None => 0,
         }
+    }
+
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        self.chunks.len() as u64 * allocated_bytes(CHUNK_LEN * size_of::<T>())
+            + allocated_bytes(self.chunks.capacity() * size_of::<VecDeque<T>>())
     }
 
     pub(crate) fn get(&self, at: usize) -> Option<&T> {
@@ -68,6 +75,9 @@ impl<T> ChunkedQueue<T> {
         let element = first.pop_front();
         if first.is_empty() {
             self.chunks.pop_front();
+            if self.chunks.len() < self.chunks.capacity() / 4 {
+                self.chunks.shrink_to_fit();
+            }
         }
         element
     }

@@ -4,6 +4,7 @@ use std::num::NonZeroU32;
 
 use crate::packing::ValueSize;
 use crate::record::{Record, Revision, record_bytes};
+use crate::size_class::{allocated_bytes, reallocate};
 
 /// Logical size of a write in addition to its key and value, for revisions, version, lease and
 /// index entries. It is constant, so that the quota is reached at the same entry on every member.
@@ -139,6 +140,8 @@ impl VisibleWrite<'_> {
 #[derive(Debug)]
 pub(crate) enum KeyHistory {
     One(RecordRef, Attributes),
+    /// A write and a tombstone, so that deleting the keys of a full store needs little memory.
+    Deleted([RecordRef; 2]),
     Many(Vec<RecordRef>, Attributes),
 }
 
@@ -148,7 +151,21 @@ impl KeyHistory {
     pub(crate) fn writes(&self) -> &[RecordRef] {
         match self {
             Self::One(write, _) => std::slice::from_ref(write),
+            Self::Deleted(writes) => writes,
             Self::Many(writes, _) => writes,
+        }
+    }
+
+    /// Returns true if the newest write is a put.
+    pub(crate) fn is_live(&self) -> bool {
+        self.writes().last().is_some_and(|it| !it.is_tombstone())
+    }
+
+    /// Returns the size of the history's own allocation.
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        match self {
+            Self::One(..) | Self::Deleted(_) => 0,
+            Self::Many(writes, _) => allocated_bytes(writes.capacity() * size_of::<RecordRef>()),
         }
     }
 
@@ -156,19 +173,21 @@ impl KeyHistory {
     pub(crate) fn newest_attributes(&self) -> &Attributes {
         match self {
             Self::One(_, newest) | Self::Many(_, newest) => newest,
+            Self::Deleted(_) => &Attributes {
+                create_revision: 0,
+                version: 0,
+                lease: 0,
+            },
         }
     }
 
     /// Returns the write that is visible at `revision`, or `None` if the key doesn't exist there.
     pub(crate) fn at(&self, revision: i64) -> Option<VisibleWrite<'_>> {
-        let (newest, attributes) = match self {
-            Self::One(write, attributes) => (write, attributes),
-            Self::Many(writes, attributes) => (writes.last()?, attributes),
-        };
+        let newest = self.writes().last()?;
         let seen = if newest.main <= revision {
             VisibleWrite {
                 write: newest,
-                attributes: Some(attributes),
+                attributes: Some(self.newest_attributes()),
             }
         } else {
             VisibleWrite {
@@ -199,6 +218,7 @@ impl KeyHistory {
     pub(crate) fn find_mut(&mut self, revision: Revision) -> Option<&mut RecordRef> {
         let writes = match self {
             Self::One(write, _) => std::slice::from_mut(write),
+            Self::Deleted(writes) => writes,
             Self::Many(writes, _) => writes,
         };
         let found = writes
@@ -213,8 +233,15 @@ impl KeyHistory {
         match self {
             Self::One(first, newest) => {
                 let before = *newest;
-                *self = Self::Many(vec![*first, write], attributes);
+                *self = match write.is_tombstone() {
+                    true => Self::Deleted([*first, write]),
+                    false => Self::Many(vec![*first, write], attributes),
+                };
                 before
+            }
+            Self::Deleted([first, tombstone]) => {
+                *self = Self::Many(vec![*first, *tombstone, write], attributes);
+                Attributes::default()
             }
             Self::Many(writes, newest) => {
                 if writes.len() == writes.capacity() {
@@ -232,6 +259,10 @@ impl KeyHistory {
     pub(crate) fn pop(&mut self, before: Attributes) -> Option<RecordRef> {
         match self {
             Self::One(..) => None,
+            &mut Self::Deleted([first, tombstone]) => {
+                *self = Self::One(first, before);
+                Some(tombstone)
+            }
             Self::Many(writes, newest) => {
                 let popped = writes.pop();
                 *newest = before;
@@ -260,9 +291,15 @@ impl KeyHistory {
 
     /// Removes the oldest `count` writes, but always keeps the last one.
     pub(crate) fn drop_oldest(&mut self, count: usize) {
-        if let Self::Many(writes, _) = self {
-            writes.drain(..count.min(writes.len() - 1));
-            self.shrink();
+        match self {
+            Self::Deleted([_, tombstone]) if count > 0 => {
+                *self = Self::One(*tombstone, Attributes::default());
+            }
+            Self::One(..) | Self::Deleted(_) => {}
+            Self::Many(writes, _) => {
+                writes.drain(..count.min(writes.len() - 1));
+                self.shrink();
+            }
         }
     }
 
@@ -270,9 +307,10 @@ impl KeyHistory {
         if let Self::Many(writes, newest) = self {
             match writes[..] {
                 [only] => *self = Self::One(only, *newest),
-                // Free the memory of a key that used to have many more writes.
-                _ if writes.capacity() > 2 * writes.len() => {
-                    writes.shrink_to(writes.len() + writes.len() / SPARE_FRACTION);
+                [first, last] if last.is_tombstone() => *self = Self::Deleted([first, last]),
+                // Free the memory of a key that used to have more writes.
+                _ if writes.capacity() > writes.len() + writes.len() / SPARE_FRACTION + 1 => {
+                    reallocate(writes, writes.len());
                 }
                 _ => {}
             }
@@ -321,6 +359,7 @@ mod tests {
     fn room(history: &KeyHistory) -> usize {
         match history {
             KeyHistory::One(..) => 1,
+            KeyHistory::Deleted(_) => 2,
             KeyHistory::Many(writes, _) => writes.capacity(),
         }
     }

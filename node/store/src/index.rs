@@ -1,7 +1,10 @@
 //! The in-memory index: all keys, and where to find their writes.
 
+mod memory;
+
 use std::ops::Bound;
 
+pub use self::memory::IndexMemory;
 use crate::chunked_queue::ChunkedQueue;
 use crate::history::{Attributes, KeyHistory, Location, RecordRef, VisibleWrite, tombstone_bytes};
 use crate::key::Key;
@@ -34,6 +37,7 @@ pub(crate) const KEYS_PER_VISIT_MAX: usize = 4_096;
 /// - `live_bytes` is the total size of the newest writes of all keys that exist
 /// - `live_keys` is their number
 /// - `leases` contains every key whose newest write has a lease, and no others
+/// - `heap` is the sum over all keys
 #[derive(Debug)]
 pub(crate) struct Index {
     keys: KeyMap<KeyHistory>,
@@ -52,6 +56,29 @@ pub(crate) struct Index {
     pub(crate) live_bytes: u64,
     pub(crate) live_keys: u64,
     pub(crate) leases: LeaseKeys,
+    heap: HeapBytes,
+}
+
+/// The sizes of the allocations that belong to single keys.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct HeapBytes {
+    keys: u64,
+    live_keys: u64,
+    histories: u64,
+}
+
+impl HeapBytes {
+    fn add(&mut self, key: &Key, history: &KeyHistory) {
+        self.keys += key.memory_bytes();
+        self.live_keys += key.memory_bytes() * u64::from(history.is_live());
+        self.histories += history.memory_bytes();
+    }
+
+    fn subtract(&mut self, key: &Key, history: &KeyHistory) {
+        self.keys -= key.memory_bytes();
+        self.live_keys -= key.memory_bytes() * u64::from(history.is_live());
+        self.histories -= history.memory_bytes();
+    }
 }
 
 /// A write in the order of revisions. Each [`RecordRef`] since the last compaction has one, so it is
@@ -109,7 +136,7 @@ pub(crate) struct IndexedWrite {
     /// The index's own reference to the key.
     pub(crate) key: Key,
     /// The attributes of the key's previous write.
-    before: Attributes,
+    pub(crate) before: Attributes,
 }
 
 impl Index {
@@ -126,6 +153,7 @@ impl Index {
             live_bytes: 0,
             live_keys: 0,
             leases: LeaseKeys::default(),
+            heap: HeapBytes::default(),
         }
     }
 
@@ -227,12 +255,15 @@ impl Index {
                 if last.is_some_and(|last| last.revision() >= write.revision()) {
                     return None;
                 }
+                self.heap.subtract(key, history);
                 let before = history.push(write, attributes);
+                self.heap.add(key, history);
                 (key.clone(), last, before)
             }
             None => {
                 let key = Key::from(key);
                 let history = KeyHistory::One(write, attributes);
+                self.heap.add(&key, &history);
                 self.keys.insert(key.clone(), history);
                 (key, None, Attributes::default())
             }
@@ -259,10 +290,14 @@ impl Index {
         let key = &pushed.key;
         let (_, history) = self.keys.get_mut(key)?;
         let lease = history.newest_attributes().lease;
+        self.heap.subtract(key, history);
         let newest = history.pop(pushed.before);
         self.leases.move_key(key, lease, pushed.before.lease);
         let popped = match newest {
-            Some(popped) => popped,
+            Some(popped) => {
+                self.heap.add(key, history);
+                popped
+            }
             None => self.keys.remove(key)?.writes()[0],
         };
         self.logical_bytes -= popped.logical_bytes(key);
@@ -408,7 +443,7 @@ impl Index {
         key: &[u8],
         released: &mut impl FnMut(&[u8], &RecordRef, Option<&RecordRef>),
     ) {
-        let Some((_, history)) = self.keys.get_mut(key) else {
+        let Some((own_key, history)) = self.keys.get_mut(key) else {
             return;
         };
         let unreadable = history.unreadable_writes(self.compact_revision);
@@ -416,10 +451,12 @@ impl Index {
         for (at, write) in writes[..unreadable].iter().enumerate() {
             released(key, write, writes.get(at + 1));
         }
+        self.heap.subtract(own_key, history);
         if unreadable == history.writes().len() {
             self.keys.remove(key);
         } else {
             history.drop_oldest(unreadable);
+            self.heap.add(own_key, history);
         }
     }
 
@@ -437,7 +474,9 @@ impl Index {
         );
         let mut logical_bytes = 0;
         let mut readable = 0;
+        let mut heap = HeapBytes::default();
         for (key, history) in self.iter() {
+            heap.add(key, history);
             assert!(!history.writes().is_empty(), "key {key:?} has no writes");
             let unreadable = history.unreadable_writes(self.compact_revision);
             assert!(
@@ -474,6 +513,7 @@ impl Index {
                 last = Some(revision);
             }
         }
+        assert_eq!(heap, self.heap);
         assert_eq!(logical_bytes, self.logical_bytes, "logical_bytes is wrong");
         let live = |(key, all): (&Key, &KeyHistory)| live_bytes(key, all.writes().last());
         let live: u64 = self.iter().map(live).sum();

@@ -6,10 +6,19 @@ use std::ops::Deref;
 
 use triomphe::ThinArc;
 
+use crate::size_class::allocated_bytes;
+
 /// A reference-counted key. It takes one machine word, because its length is stored with its bytes.
 /// The index has one reference for almost every write that it keeps.
 #[derive(Clone)]
 pub(crate) struct Key(ThinArc<(), u8>);
+
+impl Key {
+    /// Returns the size of the allocation, which also holds the length and the reference count.
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        allocated_bytes(2 * size_of::<usize>() + self.len())
+    }
+}
 
 impl From<&[u8]> for Key {
     fn from(bytes: &[u8]) -> Self {

@@ -3,34 +3,40 @@
 //! A search in a B-tree follows the pointers of some thirty keys, and many of them miss the processor's
 //! cache. Nearly all requests name single keys, so the tree is only used for ranges and for new keys.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::ops::Bound;
 
 use hashbrown::HashTable;
-use slab::Slab;
 
 use crate::key::Key;
 use crate::key_sort::sort_by_key;
+use crate::size_class::allocated_bytes;
 
 /// A hash table copies all its items when it grows, while the store is locked. Each of these has only a
 /// small part of the keys.
 const TABLE_COUNT: usize = 64;
 /// The most entries of a chunk. Chunks are never copied once they are full, and are freed when they are empty.
 const CHUNK_LEN: usize = if cfg!(test) { 4 } else { 1024 };
+/// A table is halved when it has more buckets than this for each item.
+const BUCKETS_PER_ITEM_MAX: usize = 5;
+/// An item, its control byte, and what the allocator adds.
+const BUCKET_BYTES: usize = 10;
+const TREE_BYTES_PER_KEY: usize = 22;
 
 /// Nothing that a caller sees depends on the hashes, which differ from member to member.
 ///
 /// Invariants:
 /// - `tables` have one item for each entry of `chunks`, and no others. So has `ordered`, if `is_ordered`
-/// - `chunks_with_room` has the numbers of the chunks with fewer than [`CHUNK_LEN`] entries
+/// - no chunk is empty, and all but the last have [`CHUNK_LEN`] entries
+/// - `buckets` is the sum over `tables`
 #[derive(Debug)]
 pub(crate) struct KeyMap<V> {
-    chunks: Vec<Slab<(Key, V)>>,
-    chunks_with_room: BTreeSet<usize>,
+    chunks: Vec<Vec<(Key, V)>>,
     ordered: BTreeMap<Key, Position>,
     is_ordered: bool,
     tables: Vec<HashTable<(ShortHash, Position)>>,
+    buckets: usize,
     /// Has a random seed, because clients choose the keys.
     hasher: RandomState,
 }
@@ -62,15 +68,15 @@ impl ShortHash {
 }
 
 impl<V> KeyMap<V> {
-    /// Creates a map that has neither ranges nor a length until [`KeyMap::order`] is called. Sorting all keys at
+    /// Creates a map that has no ranges until [`KeyMap::order`] is called. Sorting all keys at
     /// once is several times as fast as adding each to the tree.
     pub(crate) fn unordered() -> Self {
         Self {
             chunks: Vec::new(),
-            chunks_with_room: BTreeSet::new(),
             ordered: BTreeMap::new(),
             is_ordered: false,
             tables: (0..TABLE_COUNT).map(|_| HashTable::new()).collect(),
+            buckets: TABLE_COUNT * HashTable::<()>::new().num_buckets(),
             hasher: RandomState::new(),
         }
     }
@@ -78,17 +84,28 @@ impl<V> KeyMap<V> {
     /// Builds the tree, which is kept current from now on.
     pub(crate) fn order(&mut self) {
         let entries = self.chunks.iter().enumerate().flat_map(|(chunk, entries)| {
-            let entries = entries.iter();
+            let entries = entries.iter().enumerate();
             entries.map(move |(at, (key, _))| (key.clone(), Position::new(chunk, at)))
         });
-        let count = self.chunks.iter().map(Slab::len).sum();
+        let count = self.chunks.iter().map(Vec::len).sum();
         self.ordered = sort_by_key(entries, count).collect();
         self.is_ordered = true;
     }
 
     pub(crate) fn len(&self) -> usize {
-        assert!(self.is_ordered);
-        self.ordered.len()
+        let last = self.chunks.last();
+        last.map_or(0, |last| (self.chunks.len() - 1) * CHUNK_LEN + last.len())
+    }
+
+    /// Returns the memory that the map takes once only `len` of its keys are left. The allocations of the keys and
+    /// values themselves don't count.
+    pub(crate) fn memory_bytes_with(&self, len: usize) -> u64 {
+        let mut buckets = self.buckets;
+        while buckets > len * BUCKETS_PER_ITEM_MAX {
+            buckets /= 2;
+        }
+        len.div_ceil(CHUNK_LEN) as u64 * allocated_bytes(CHUNK_LEN * size_of::<(Key, V)>())
+            + (buckets * BUCKET_BYTES + len * TREE_BYTES_PER_KEY) as u64
     }
 
     /// Returns the map's own reference to the key, and the value.
@@ -116,16 +133,15 @@ impl<V> KeyMap<V> {
     /// Adds a key that the map doesn't have.
     pub(crate) fn insert(&mut self, key: Key, value: V) {
         let (table, hash) = self.hash(&key);
-        let chunk = self.chunks_with_room.first().copied().unwrap_or_else(|| {
-            self.chunks_with_room.insert(self.chunks.len());
-            self.chunks.push(Slab::new());
-            self.chunks.len() - 1
-        });
-        let position = Position::new(chunk, self.chunks[chunk].insert((key.clone(), value)));
-        if self.chunks[chunk].len() == CHUNK_LEN {
-            self.chunks_with_room.remove(&chunk);
+        let (chunk, at) = (self.len() / CHUNK_LEN, self.len() % CHUNK_LEN);
+        if at == 0 {
+            self.chunks.push(Vec::new());
         }
-        self.tables[table].insert_unique(hash.widen(), (hash, position), |item| item.0.widen());
+        self.chunks[chunk].push((key.clone(), value));
+        let (table, position) = (&mut self.tables[table], Position::new(chunk, at));
+        self.buckets -= table.num_buckets();
+        table.insert_unique(hash.widen(), (hash, position), |item| item.0.widen());
+        self.buckets += table.num_buckets();
         if self.is_ordered {
             let replaced = self.ordered.insert(key, position);
             assert!(replaced.is_none(), "the key was in the map already");
@@ -142,29 +158,43 @@ impl<V> KeyMap<V> {
         let table = &mut self.tables[table];
         let item = table.find_entry(hash.widen(), |item| item.1 == position);
         item.expect("every key is in a table").remove();
-        if table.len() < table.capacity() / 4 {
+        if table.num_buckets() > table.len() * BUCKETS_PER_ITEM_MAX {
+            self.buckets -= table.num_buckets();
             table.shrink_to(2 * table.len(), |item| item.0.widen());
+            self.buckets += table.num_buckets();
+        }
+        Some(self.take_entry(position))
+    }
+
+    /// Moves the last entry into the gap, so that a few remaining keys don't keep all chunks allocated.
+    fn take_entry(&mut self, position: Position) -> V {
+        let last_chunk = self.chunks.len() - 1;
+        let (key, value) = self.chunks[last_chunk].pop().expect("no chunk is empty");
+        let last = Position::new(last_chunk, self.chunks[last_chunk].len());
+        self.chunks.pop_if(|chunk| chunk.is_empty());
+        if last == position {
+            return value;
+        }
+        let (table, hash) = self.hash(&key);
+        let item = self.tables[table].find_mut(hash.widen(), |item| item.1 == last);
+        item.expect("every key is in a table").1 = position;
+        if self.is_ordered {
+            self.ordered.insert(key.clone(), position);
         }
         let (chunk, at) = position.split();
-        let (_, value) = self.chunks[chunk].remove(at);
-        if self.chunks[chunk].is_empty() {
-            self.chunks[chunk] = Slab::new();
-        }
-        self.chunks_with_room.insert(chunk);
-        Some(value)
+        std::mem::replace(&mut self.chunks[chunk][at], (key, value)).1
     }
 
     /// Checks the invariants documented at [`KeyMap`].
     pub(crate) fn check_invariants(&self) {
-        let entries: usize = self.chunks.iter().map(Slab::len).sum();
+        let entries: usize = self.chunks.iter().map(Vec::len).sum();
         let hashed: usize = self.tables.iter().map(HashTable::len).sum();
         assert_eq!([entries, hashed], [self.len(); 2]);
         for (key, position) in &self.ordered {
             assert_eq!(self.find(key), Some(*position), "position of {key:?}");
         }
-        let has_room = |chunk: &usize| self.chunks[*chunk].len() < CHUNK_LEN;
-        let with_room = (0..self.chunks.len()).filter(has_room);
-        assert!(with_room.eq(self.chunks_with_room.iter().copied()));
+        let buckets = self.tables.iter().map(HashTable::num_buckets);
+        assert_eq!(buckets.sum::<usize>(), self.buckets);
     }
 
     fn find(&self, key: &[u8]) -> Option<Position> {
@@ -228,7 +258,7 @@ mod tests {
         keys.clone()
             .for_each(|key| map.insert(Key::from(&key[..]), ()));
         keys.for_each(|key| map.remove(&key).unwrap());
-        assert!(map.chunks.iter().all(|chunk| chunk.capacity() == 0));
+        assert!(map.chunks.is_empty());
         assert!(map.tables.iter().all(|table| table.capacity() < 8));
     }
 }

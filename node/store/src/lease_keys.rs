@@ -4,41 +4,58 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::key::Key;
 
+/// The memory of a lease in the map, whose nodes are a little more than half full.
+const LEASE_BYTES: u64 = 64;
+/// A set with up to so many keys has one node,
+const NODE_KEYS_MAX: usize = 11;
+/// which has this size.
+const NODE_BYTES: u64 = 112;
+/// The memory of each key in a larger set.
+const KEY_BYTES: u64 = 20;
+
 /// The leases that exist, with their keys. A key is attached to the lease of its newest write, so the
 /// index updates this with each write. Keys without a lease take no space and no time here.
 #[derive(Debug, Default)]
-pub(crate) struct LeaseKeys(BTreeMap<i64, BTreeSet<Key>>);
+pub(crate) struct LeaseKeys {
+    sets: BTreeMap<i64, BTreeSet<Key>>,
+    /// The sum of [`set_bytes`].
+    sets_bytes: u64,
+}
 
 impl LeaseKeys {
     pub(crate) fn exists(&self, lease: i64) -> bool {
-        self.0.contains_key(&lease)
+        self.sets.contains_key(&lease)
     }
 
     /// Returns all existing leases, in order.
     pub(crate) fn leases(&self) -> impl Iterator<Item = i64> {
-        self.0.keys().copied()
+        self.sets.keys().copied()
     }
 
     /// Returns the leases from `first` on, with their keys.
     pub(crate) fn starting_at(&self, first: i64) -> impl Iterator<Item = (&i64, &BTreeSet<Key>)> {
-        self.0.range(first..)
+        self.sets.range(first..)
     }
 
     /// Returns the keys of a lease, in order. There are none if the lease doesn't exist.
     pub(crate) fn keys(&self, lease: i64) -> impl DoubleEndedIterator<Item = &Key> {
-        self.0.get(&lease).into_iter().flatten()
+        self.sets.get(&lease).into_iter().flatten()
     }
 
     pub(crate) fn key_count(&self, lease: i64) -> usize {
-        self.0.get(&lease).map_or(0, BTreeSet::len)
+        self.sets.get(&lease).map_or(0, BTreeSet::len)
+    }
+
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        self.sets.len() as u64 * LEASE_BYTES + self.sets_bytes
     }
 
     pub(crate) fn add(&mut self, lease: i64) {
-        self.0.entry(lease).or_default();
+        self.sets.entry(lease).or_default();
     }
 
     pub(crate) fn remove(&mut self, lease: i64) {
-        self.0.remove(&lease);
+        self.sets_bytes -= self.sets.remove(&lease).as_ref().map_or(0, set_bytes);
     }
 
     /// Moves a key from one lease to another; 0 stands for no lease.
@@ -50,19 +67,38 @@ impl LeaseKeys {
     }
 
     fn move_between(&mut self, key: &Key, from: i64, to: i64) {
-        if let Some(keys) = self.0.get_mut(&from) {
+        if let Some(keys) = self.sets.get_mut(&from) {
+            self.sets_bytes -= set_bytes(keys);
             keys.remove(key);
+            self.sets_bytes += set_bytes(keys);
+            if keys.is_empty() {
+                // This frees the last node.
+                *keys = BTreeSet::new();
+            }
         }
         if to != 0 {
             // While the store is loaded, a lease isn't known before its first key.
-            self.0.entry(to).or_default().insert(key.clone());
+            let keys = self.sets.entry(to).or_default();
+            self.sets_bytes -= set_bytes(keys);
+            keys.insert(key.clone());
+            self.sets_bytes += set_bytes(keys);
         }
     }
 
     /// Keeps exactly these leases, with the keys that they have.
     pub(crate) fn set_existing(&mut self, leases: impl Iterator<Item = i64>) {
-        let mut known = std::mem::take(&mut self.0);
+        let mut known = std::mem::take(&mut self.sets);
         let with_keys = |lease| (lease, known.remove(&lease).unwrap_or_default());
-        self.0 = leases.map(with_keys).collect();
+        self.sets = leases.map(with_keys).collect();
+        self.sets_bytes = self.sets.values().map(set_bytes).sum();
+    }
+}
+
+/// Estimates the memory of a set's nodes.
+fn set_bytes(keys: &BTreeSet<Key>) -> u64 {
+    match keys.len() {
+        0 => 0,
+        1..=NODE_KEYS_MAX => NODE_BYTES,
+        len => NODE_BYTES + len as u64 * KEY_BYTES,
     }
 }

@@ -11,7 +11,7 @@ use crate::applied::AppliedId;
 use crate::blobs::{self, BlobHandle, BlobIndex};
 use crate::error::StoreIoError;
 use crate::files;
-use crate::index::Index;
+use crate::index::{Index, IndexMemory};
 use crate::log::Log;
 use crate::manifest::{Manifest, ManifestFile};
 use crate::operation_counts::OperationCounts;
@@ -206,6 +206,25 @@ impl<F: Fs> Store<F> {
     #[must_use]
     pub fn revision_that_frees(&self, bytes: u64) -> i64 {
         self.index.revision_that_frees(bytes)
+    }
+
+    /// Returns the memory of the index, in constant time.
+    #[must_use]
+    pub fn index_memory(&self) -> IndexMemory {
+        self.index.memory()
+    }
+
+    /// Returns true if a compaction has left memory for [`Store::sweep`] to free.
+    #[must_use]
+    pub fn is_sweep_pending(&self) -> bool {
+        self.index.is_sweep_pending()
+    }
+
+    /// Like [`Store::revision_that_frees`], for [`IndexMemory::bytes`]. What a pending sweep will free counts
+    /// toward `bytes`. This visits every write since the last compaction.
+    #[must_use]
+    pub fn revision_that_frees_memory(&self, bytes: u64) -> i64 {
+        self.index.revision_that_frees_memory(bytes)
     }
 
     /// Returns the size of all segments on disk, including dead records.

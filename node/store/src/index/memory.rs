@@ -1,0 +1,60 @@
+//! The memory of the index, and how much of it a compaction frees.
+
+use super::{Change, Index};
+
+/// The memory of the index: keys, histories, the list of changes, the keys of leases, hash tables and the tree.
+///
+/// It differs slightly between members, so applying an entry must not depend on it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct IndexMemory {
+    /// The memory in use, rounded up as the allocator does. It falls while a compaction is swept.
+    pub bytes: u64,
+    /// The part of it that existing keys and leases need. It falls as soon as keys are deleted.
+    ///
+    /// Compactions free the rest. A compaction keeps the changes of its own revision, so the memory of a large delete
+    /// is freed only by a compaction at a *later* revision, which needs another write.
+    pub live_bytes: u64,
+}
+
+impl Index {
+    pub(crate) fn memory(&self) -> IndexMemory {
+        let live_bytes = self.live_key_memory() + self.leases.memory_bytes();
+        let history = self.deleted_key_memory() + self.heap.histories + self.changed.memory_bytes();
+        IndexMemory {
+            bytes: live_bytes + history,
+            live_bytes,
+        }
+    }
+
+    /// Returns the oldest revision at which a compaction frees about `bytes`, or else the newest one.
+    ///
+    /// Looking up millions of keys would block writes for too long. So all tombstones get equal shares of the
+    /// memory of deleted keys, and all overwrites equal shares of the memory of histories.
+    pub(crate) fn revision_that_frees_memory(&self, bytes: u64) -> i64 {
+        let changes = || self.changed.range(0..self.changed.len());
+        let tombstones = changes().filter(|change| change.is_tombstone()).count();
+        let unswept = changes().skip(self.swept);
+        let overwrites = unswept.filter(|it| it.lets_compaction_free()).count();
+        let per_tombstone = self.deleted_key_memory() / tombstones.max(1) as u64;
+        let per_overwrite = self.heap.histories / overwrites.max(1) as u64;
+        let mut freed = 0;
+        for (at, change) in changes().enumerate() {
+            freed += size_of::<Change>() as u64
+                + per_tombstone * u64::from(change.is_tombstone())
+                + per_overwrite * u64::from(at >= self.swept && change.lets_compaction_free());
+            if freed >= bytes {
+                // A compaction keeps the changes of its own revision.
+                return (change.main.max(self.compact_revision) + 1).min(self.revision);
+            }
+        }
+        self.revision
+    }
+
+    fn live_key_memory(&self) -> u64 {
+        self.heap.live_keys + self.keys.memory_bytes_with(self.live_keys as usize)
+    }
+
+    fn deleted_key_memory(&self) -> u64 {
+        self.heap.keys + self.keys.memory_bytes_with(self.keys.len()) - self.live_key_memory()
+    }
+}
