@@ -3,7 +3,8 @@
 use raftery_fs::Fs;
 
 use crate::error::StoreError;
-use crate::history::{KeyHistory, VisibleWrite};
+use crate::history::VisibleWrite;
+use crate::index::Index;
 use crate::key_range::KeyRange;
 use crate::op::{Compare, PutOp, RangeOp, SortTarget, TxnOp, TxnRequestOp, WriteOp};
 use crate::result::KeyValue;
@@ -140,8 +141,8 @@ fn pairs_max(range: &KeyRange, returns_pairs: bool) -> usize {
 }
 
 impl<F: Fs> Store<F> {
-    /// Returns true if executing `op` visits more than `max` keys. Deleted keys count as well, until a
-    /// compaction has removed them. Large keys and values count for several.
+    /// Returns true if executing `op` visits more than `max` keys. Deleted keys count only for ranges that
+    /// name a revision. Large keys and values count for several.
     #[must_use]
     pub fn visits_more_than(&self, max: usize, op: &WriteOp) -> bool {
         match op {
@@ -175,8 +176,8 @@ impl<F: Fs> Store<F> {
     /// visits the keys that its comparisons look at and, if it also writes, those of its ranges. Returns
     /// `None` if it reads more than `max` keys.
     ///
-    /// Deleted keys have a separate, higher limit. Each of them may be skipped twice: etcd's lock recipe
-    /// does that, and must work however many keys its earlier holders have left.
+    /// A range that names a revision may also visit deleted keys. They have a separate, higher limit: each of
+    /// them may be skipped twice.
     #[must_use]
     pub fn visits_in_one_step(&self, max: usize, op: &TxnOp) -> Option<usize> {
         let skips_max = max * SKIPS_PER_VISIT + 2 * self.index.key_count();
@@ -195,8 +196,8 @@ impl<F: Fs> Store<F> {
         collect_scans_of_one_step(op, !op.is_read_only(), &mut scans);
         let (mut visits, mut skips) = (0, 0);
         for scan in scans.into_iter().filter(Scan::may_take_long) {
-            for (key, history) in self.index.histories(scan.range) {
-                match scan.visits(key, history) {
+            for of_key in scan.visits(&self.index) {
+                match of_key {
                     Some(more) => visits += more,
                     None => skips += 1,
                 }
@@ -261,8 +262,7 @@ impl<F: Fs> Store<F> {
 
     fn subtract_visits(&self, scan: Scan<'_>, left: &mut Option<usize>) {
         if scan.may_take_long() {
-            let histories = self.index.histories(scan.range);
-            let visits = histories.map(|(key, history)| scan.visits(key, history).unwrap_or(1));
+            let visits = scan.visits(&self.index).map(|visits| visits.unwrap_or(1));
             subtract(visits, left);
         }
     }
@@ -274,6 +274,8 @@ struct Scan<'a> {
     range: &'a KeyRange,
     revision: i64,
     reads_values: bool,
+    /// The keys after so many are only counted.
+    pairs_max: usize,
 }
 
 impl<'a> Scan<'a> {
@@ -282,6 +284,7 @@ impl<'a> Scan<'a> {
             range,
             revision: i64::MAX,
             reads_values,
+            pairs_max: usize::MAX,
         }
     }
 
@@ -299,6 +302,12 @@ impl<'a> Scan<'a> {
                 i64::MAX
             },
             reads_values: !op.count_only && (with_values || op.sort_target == SortTarget::Value),
+            // An earlier delete of the transaction could bring larger values within the limit.
+            pairs_max: if op.sort_target == SortTarget::Value {
+                usize::MAX
+            } else {
+                op.pairs_needed_max()
+            },
         }
     }
 
@@ -308,12 +317,19 @@ impl<'a> Scan<'a> {
         self.reads_values || self.revision != i64::MAX || !matches!(self.range, KeyRange::Key(_))
     }
 
-    /// Returns how many visits a key counts for; `None` if it doesn't exist at the revision.
-    fn visits(&self, key: &[u8], history: &KeyHistory) -> Option<usize> {
-        let seen = history.at(self.revision)?;
-        Some(visits_for(
-            key.len() + seen.value_bytes_read(self.reads_values),
-        ))
+    /// Returns how many visits each key counts for; `None` if it doesn't exist at the revision.
+    fn visits(self, index: &'a Index) -> impl Iterator<Item = Option<usize>> {
+        // At a fixed revision, any write before the execution can make the counts of the tree useless.
+        let keys = match self.revision {
+            i64::MAX => index.candidates(self.range, i64::MAX).take(self.pairs_max),
+            _ => index.candidates(self.range, i64::MIN).take(usize::MAX),
+        };
+        keys.map(move |(key, history)| {
+            let seen = history.at(self.revision)?;
+            Some(visits_for(
+                key.len() + seen.value_bytes_read(self.reads_values),
+            ))
+        })
     }
 }
 

@@ -55,7 +55,7 @@ impl<'a> RangeEstimate<'a> {
         };
         let range = self.rest.take().unwrap_or_else(|| op.range.clone());
         let mut last = None;
-        for (visits, (key, history)) in store.index.histories(&range).enumerate() {
+        for (visits, (key, history)) in store.index.candidates(&range, revision).enumerate() {
             if self.pairs_left == 0 {
                 break;
             }

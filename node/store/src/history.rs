@@ -4,7 +4,7 @@ use std::num::NonZeroU32;
 
 use crate::packing::ValueSize;
 use crate::record::{Record, Revision, record_bytes};
-use crate::size_class::{allocated_bytes, reallocate};
+use crate::size_class::allocated_bytes;
 
 /// Logical size of a write in addition to its key and value, for revisions, version, lease and
 /// index entries. It is constant, so that the quota is reached at the same entry on every member.
@@ -310,7 +310,8 @@ impl KeyHistory {
                 [first, last] if last.is_tombstone() => *self = Self::Deleted([first, last]),
                 // Free the memory of a key that used to have more writes.
                 _ if writes.capacity() > writes.len() + writes.len() / SPARE_FRACTION + 1 => {
-                    reallocate(writes, writes.len());
+                    // With mimalloc, `shrink_to` frees nothing unless the size is halved.
+                    *writes = writes.clone();
                 }
                 _ => {}
             }

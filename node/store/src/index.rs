@@ -11,6 +11,7 @@ use crate::key::Key;
 use crate::key_map::KeyMap;
 use crate::key_range::KeyRange;
 use crate::lease_keys::LeaseKeys;
+use crate::recent_counts::RecentCounts;
 use crate::record::{Record, Revision};
 
 /// The revision of an empty store. The first write gets the next one.
@@ -56,6 +57,7 @@ pub(crate) struct Index {
     pub(crate) live_bytes: u64,
     pub(crate) live_keys: u64,
     pub(crate) leases: LeaseKeys,
+    pub(crate) recent_counts: RecentCounts,
     heap: HeapBytes,
 }
 
@@ -153,12 +155,13 @@ impl Index {
             live_bytes: 0,
             live_keys: 0,
             leases: LeaseKeys::default(),
+            recent_counts: RecentCounts::default(),
             heap: HeapBytes::default(),
         }
     }
 
     pub(crate) fn finish_loading(&mut self) {
-        self.keys.order();
+        self.keys.order(self.revision, KeyHistory::is_live);
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&Key, &KeyHistory)> {
@@ -176,7 +179,7 @@ impl Index {
         after: Option<&Key>,
     ) -> impl Iterator<Item = (&Key, &KeyHistory)> + use<'_> {
         let start = after.map_or(Bound::Unbounded, |key| Bound::Excluded(&key[..]));
-        self.keys.range((start, Bound::Unbounded))
+        self.keys.range((start, Bound::Unbounded), i64::MIN)
     }
 
     /// Returns the write of `key` that is visible at `revision`.
@@ -218,10 +221,20 @@ impl Index {
         self.keys.get_mut(key)?.1.find_mut(revision)
     }
 
-    /// Returns the histories of all existing keys in `range`, in key order.
+    /// Returns the histories of all keys in `range`, also of deleted ones, in key order.
     pub(crate) fn histories<'a>(
         &'a self,
         range: &KeyRange,
+    ) -> impl Iterator<Item = (&'a Key, &'a KeyHistory)> + use<'a> {
+        self.candidates(range, i64::MIN)
+    }
+
+    /// Like [`Index::histories`], but skips most keys that don't exist at `revision`, without visiting them.
+    /// Members differ in which they skip.
+    pub(crate) fn candidates<'a>(
+        &'a self,
+        range: &KeyRange,
+        revision: i64,
     ) -> impl Iterator<Item = (&'a Key, &'a KeyHistory)> + use<'a> {
         // Looking up a single key is cheaper than finding the start and end of a range with one
         // key.
@@ -229,7 +242,7 @@ impl Index {
             KeyRange::Key(key) => (self.keys.get(key), None),
             KeyRange::From(_) | KeyRange::Span { .. } => (None, range.bounds()),
         };
-        let many = many.map(|bounds| self.keys.range(bounds));
+        let many = many.map(|bounds| self.keys.range(bounds, self.tree_revision(revision)));
         one.into_iter().chain(many.into_iter().flatten())
     }
 
@@ -239,8 +252,32 @@ impl Index {
         range: &KeyRange,
         revision: i64,
     ) -> impl Iterator<Item = (&'a Key, VisibleWrite<'a>)> + use<'a> {
-        self.histories(range)
+        self.candidates(range, revision)
             .filter_map(move |(key, history)| Some((key, history.at(revision)?)))
+    }
+
+    /// Counts the keys in `range` that exist at `revision`; see [`KeyMap::count`].
+    pub(crate) fn count(
+        &self,
+        range: &KeyRange,
+        revision: i64,
+        visits_left: &mut usize,
+    ) -> (i64, Option<&Key>) {
+        if let KeyRange::Key(key) = range {
+            return (self.at(key, revision).is_some().into(), None);
+        }
+        let exists = |history: &KeyHistory| history.at(revision).is_some();
+        range.bounds().map_or((0, None), |bounds| {
+            self.keys
+                .count(bounds, self.tree_revision(revision), visits_left, exists)
+        })
+    }
+
+    /// A write that is rolled back leaves its revision in the tree. That must not slow down reads of the newest state.
+    fn tree_revision(&self, revision: i64) -> i64 {
+        let is_newest =
+            revision >= self.revision && self.newest_change().is_none_or(|at| at.main <= revision);
+        if is_newest { i64::MAX } else { revision }
     }
 
     /// Appends the write that `record` describes to the history of its key. Returns `None` and
@@ -249,6 +286,7 @@ impl Index {
         let key = record.key;
         let write = RecordRef::new(record, location);
         let attributes = Attributes::new(record);
+        let (is_live, revision) = (!write.is_tombstone(), record.revision.main);
         let (key, previous, before) = match self.keys.get_mut(key) {
             Some((key, history)) => {
                 let last = history.writes().last().copied();
@@ -264,10 +302,13 @@ impl Index {
                 let key = Key::from(key);
                 let history = KeyHistory::One(write, attributes);
                 self.heap.add(&key, &history);
-                self.keys.insert(key.clone(), history);
+                self.keys.insert(&key, history, is_live, revision);
                 (key, None, Attributes::default())
             }
         };
+        if previous.is_some_and(|previous| previous.is_tombstone() != write.is_tombstone()) {
+            self.keys.set_live(&key, is_live, revision);
+        }
         self.leases.move_key(&key, before.lease, attributes.lease);
         self.logical_bytes += write.logical_bytes(&key);
         let superseded = previous.filter(|previous| !previous.is_tombstone());
@@ -296,6 +337,10 @@ impl Index {
         let popped = match newest {
             Some(popped) => {
                 self.heap.add(key, history);
+                let is_live = history.is_live();
+                if is_live == popped.is_tombstone() {
+                    self.keys.set_live(key, is_live, popped.revision().main);
+                }
                 popped
             }
             None => self.keys.remove(key)?.writes()[0],
@@ -462,7 +507,7 @@ impl Index {
 
     /// Checks the invariants documented at [`Index`].
     pub(crate) fn check_invariants(&self) {
-        self.keys.check_invariants();
+        self.keys.check_invariants(KeyHistory::is_live);
         assert!(
             self.compact_revision <= self.revision,
             "the compact revision is newer than the current revision"

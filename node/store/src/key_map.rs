@@ -1,16 +1,18 @@
 //! A map from keys to values that is ordered, and also finds a single key by its hash.
 //!
-//! A search in a B-tree follows the pointers of some thirty keys, and many of them miss the processor's
-//! cache. Nearly all requests name single keys, so the tree is only used for ranges and for new keys.
+//! A search in a B-tree follows the pointers of some twenty keys, and many of them miss the processor's
+//! cache. Nearly all requests name single keys, so the tree is only used for ranges, and when a key is created
+//! or deleted.
 
-use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::ops::Bound;
 
 use hashbrown::HashTable;
 
 use crate::key::Key;
+use crate::key_range::KeyBounds;
 use crate::key_sort::sort_by_key;
+use crate::key_tree::{Edit, Item, KeyTree, TREE_BYTES_PER_KEY, Walk};
 use crate::size_class::allocated_bytes;
 
 /// A hash table copies all its items when it grows, while the store is locked. Each of these has only a
@@ -22,19 +24,18 @@ const CHUNK_LEN: usize = if cfg!(test) { 4 } else { 1024 };
 const BUCKETS_PER_ITEM_MAX: usize = 5;
 /// An item, its control byte, and what the allocator adds.
 const BUCKET_BYTES: usize = 10;
-const TREE_BYTES_PER_KEY: usize = 22;
+const ALL: KeyBounds<'_> = (Bound::Unbounded, Bound::Unbounded);
 
 /// Nothing that a caller sees depends on the hashes, which differ from member to member.
 ///
 /// Invariants:
-/// - `tables` have one item for each entry of `chunks`, and no others. So has `ordered`, if `is_ordered`
+/// - `tables` have one item for each entry of `chunks`, and no others. So has `tree`, once it is built
 /// - no chunk is empty, and all but the last have [`CHUNK_LEN`] entries
 /// - `buckets` is the sum over `tables`
 #[derive(Debug)]
 pub(crate) struct KeyMap<V> {
     chunks: Vec<Vec<(Key, V)>>,
-    ordered: BTreeMap<Key, Position>,
-    is_ordered: bool,
+    tree: Option<KeyTree>,
     tables: Vec<HashTable<(ShortHash, Position)>>,
     buckets: usize,
     /// Has a random seed, because clients choose the keys.
@@ -73,23 +74,20 @@ impl<V> KeyMap<V> {
     pub(crate) fn unordered() -> Self {
         Self {
             chunks: Vec::new(),
-            ordered: BTreeMap::new(),
-            is_ordered: false,
+            tree: None,
             tables: (0..TABLE_COUNT).map(|_| HashTable::new()).collect(),
             buckets: TABLE_COUNT * HashTable::<()>::new().num_buckets(),
             hasher: RandomState::new(),
         }
     }
 
-    /// Builds the tree, which is kept current from now on.
-    pub(crate) fn order(&mut self) {
-        let entries = self.chunks.iter().enumerate().flat_map(|(chunk, entries)| {
-            let entries = entries.iter().enumerate();
-            entries.map(move |(at, (key, _))| (key.clone(), Position::new(chunk, at)))
-        });
-        let count = self.chunks.iter().map(Vec::len).sum();
-        self.ordered = sort_by_key(entries, count).collect();
-        self.is_ordered = true;
+    /// Builds the tree, which is kept current from now on. No key has changed after `revision`.
+    pub(crate) fn order(&mut self, revision: i64, is_live: impl Fn(&V) -> bool) {
+        let key_at = key_at(&self.chunks);
+        let item = |at| Item::new(at, is_live(self.entry(Position(at)).1));
+        let items = (0..self.len() as u32).map(item);
+        let sorted = sort_by_key(items, |item| &key_at(item.position())[..]);
+        self.tree = Some(KeyTree::from_sorted(sorted, revision, &key_at));
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -120,19 +118,48 @@ impl<V> KeyMap<V> {
         Some((key, value))
     }
 
-    /// Returns the entries between the bounds, in key order.
+    /// Returns the entries between the bounds that may exist at `revision`; see [`Walk`].
     pub(crate) fn range<'a>(
         &'a self,
-        bounds: (Bound<&[u8]>, Bound<&[u8]>),
+        bounds: KeyBounds<'_>,
+        revision: i64,
     ) -> impl Iterator<Item = (&'a Key, &'a V)> + use<'a, V> {
-        assert!(self.is_ordered);
-        let positions = self.ordered.range::<[u8], _>(bounds);
-        positions.map(|(key, position)| (key, self.entry(*position).1))
+        let items = self.walk(bounds, revision);
+        items.map(|item| self.entry(Position(item.position())))
+    }
+
+    /// Counts the keys that exist at `revision`. Where the tree doesn't know, it asks `exists`, which counts as a
+    /// visit. If the visits run out, also returns the last key that was counted.
+    pub(crate) fn count(
+        &self,
+        bounds: KeyBounds<'_>,
+        revision: i64,
+        visits_left: &mut usize,
+        exists: impl Fn(&V) -> bool,
+    ) -> (i64, Option<&Key>) {
+        let (mut walk, mut count) = (self.walk(bounds, revision), 0);
+        while let Some(item) = walk.count_to_changed(&mut count) {
+            let (key, value) = self.entry(Position(item.position()));
+            count += i64::from(exists(value));
+            *visits_left = visits_left.saturating_sub(1);
+            if *visits_left == 0 {
+                return (count, Some(key));
+            }
+        }
+        (count, None)
+    }
+
+    /// Records that a key of the map was deleted at `revision`, or created again.
+    pub(crate) fn set_live(&mut self, key: &[u8], is_live: bool, revision: i64) {
+        if self.tree.is_some() {
+            let position = self.find(key).expect("the key is in the map");
+            self.edit_tree(key, position, Edit::SetLive { is_live, revision });
+        }
     }
 
     /// Adds a key that the map doesn't have.
-    pub(crate) fn insert(&mut self, key: Key, value: V) {
-        let (table, hash) = self.hash(&key);
+    pub(crate) fn insert(&mut self, key: &Key, value: V, is_live: bool, revision: i64) {
+        let (table, hash) = self.hash(key);
         let (chunk, at) = (self.len() / CHUNK_LEN, self.len() % CHUNK_LEN);
         if at == 0 {
             self.chunks.push(Vec::new());
@@ -142,18 +169,13 @@ impl<V> KeyMap<V> {
         self.buckets -= table.num_buckets();
         table.insert_unique(hash.widen(), (hash, position), |item| item.0.widen());
         self.buckets += table.num_buckets();
-        if self.is_ordered {
-            let replaced = self.ordered.insert(key, position);
-            assert!(replaced.is_none(), "the key was in the map already");
-        }
+        self.edit_tree(key, position, Edit::Insert { is_live, revision });
     }
 
     /// Removes a key and returns its value.
     pub(crate) fn remove(&mut self, key: &[u8]) -> Option<V> {
-        let position = match self.is_ordered {
-            true => self.ordered.remove(key)?,
-            false => self.find(key)?,
-        };
+        let position = self.find(key)?;
+        self.edit_tree(key, position, Edit::Remove);
         let (table, hash) = self.hash(key);
         let table = &mut self.tables[table];
         let item = table.find_entry(hash.widen(), |item| item.1 == position);
@@ -178,23 +200,41 @@ impl<V> KeyMap<V> {
         let (table, hash) = self.hash(&key);
         let item = self.tables[table].find_mut(hash.widen(), |item| item.1 == last);
         item.expect("every key is in a table").1 = position;
-        if self.is_ordered {
-            self.ordered.insert(key.clone(), position);
-        }
         let (chunk, at) = position.split();
-        std::mem::replace(&mut self.chunks[chunk][at], (key, value)).1
+        let (_, taken) = std::mem::replace(&mut self.chunks[chunk][at], (key.clone(), value));
+        self.edit_tree(&key, last, Edit::Move { to: position.0 });
+        taken
     }
 
     /// Checks the invariants documented at [`KeyMap`].
-    pub(crate) fn check_invariants(&self) {
+    pub(crate) fn check_invariants(&self, is_live: impl Fn(&V) -> bool) {
         let entries: usize = self.chunks.iter().map(Vec::len).sum();
         let hashed: usize = self.tables.iter().map(HashTable::len).sum();
-        assert_eq!([entries, hashed], [self.len(); 2]);
-        for (key, position) in &self.ordered {
-            assert_eq!(self.find(key), Some(*position), "position of {key:?}");
+        let ordered = self.walk(ALL, i64::MIN).count();
+        assert_eq!([entries, hashed, ordered], [self.len(); 3]);
+        for item in self.walk(ALL, i64::MIN) {
+            let (key, value) = self.entry(Position(item.position()));
+            let expected = self.find(key).map(|at| Item::new(at.0, is_live(value)));
+            assert_eq!(Some(item), expected, "item of {key:?}");
         }
+        assert!(self.range(ALL, i64::MIN).is_sorted_by(|a, b| a.0 < b.0));
+        self.tree().check_invariants(&key_at(&self.chunks));
         let buckets = self.tables.iter().map(HashTable::num_buckets);
         assert_eq!(buckets.sum::<usize>(), self.buckets);
+    }
+
+    fn tree(&self) -> &KeyTree {
+        self.tree.as_ref().expect("the keys have been ordered")
+    }
+
+    fn walk(&self, bounds: KeyBounds<'_>, revision: i64) -> Walk<'_> {
+        self.tree().walk(bounds, revision, &key_at(&self.chunks))
+    }
+
+    fn edit_tree(&mut self, key: &[u8], position: Position, edit: Edit) {
+        if let Some(tree) = &mut self.tree {
+            tree.edit(key, position.0, edit, &key_at(&self.chunks));
+        }
     }
 
     fn find(&self, key: &[u8]) -> Option<Position> {
@@ -217,11 +257,18 @@ impl<V> KeyMap<V> {
     }
 }
 
+fn key_at<'a, V>(chunks: &'a [Vec<(Key, V)>]) -> impl Fn(u32) -> &'a Key {
+    move |position| {
+        let (chunk, at) = Position(position).split();
+        &chunks[chunk][at].0
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use std::collections::BTreeMap;
 
-    const ALL: (Bound<&[u8]>, Bound<&[u8]>) = (Bound::Unbounded, Bound::Unbounded);
+    use super::*;
 
     #[test]
     fn it_holds_what_a_plain_map_holds() {
@@ -236,16 +283,16 @@ mod tests {
             } else {
                 match map.get_mut(&key) {
                     Some((_, value)) => *value = step,
-                    None => map.insert(Key::from(&key[..]), step),
+                    None => map.insert(&Key::from(&key[..]), step, true, 1),
                 }
                 expected.insert(key, step);
             }
             if step == 7_000 {
-                map.order();
+                map.order(1, |_| true);
             }
             if step >= 7_000 && step % 500 == 0 {
-                map.check_invariants();
-                let found = map.range(ALL).map(|(key, value)| (key.to_vec(), *value));
+                map.check_invariants(|_| true);
+                let found = map.range(ALL, 1).map(|(key, value)| (key.to_vec(), *value));
                 assert!(found.eq(expected.clone()));
             }
         }
@@ -256,7 +303,7 @@ mod tests {
         let mut map = KeyMap::unordered();
         let keys = (0..10_000_u32).map(u32::to_be_bytes);
         keys.clone()
-            .for_each(|key| map.insert(Key::from(&key[..]), ()));
+            .for_each(|key| map.insert(&Key::from(&key[..]), (), true, 1));
         keys.for_each(|key| map.remove(&key).unwrap());
         assert!(map.chunks.is_empty());
         assert!(map.tables.iter().all(|table| table.capacity() < 8));

@@ -61,7 +61,7 @@ impl KeyPageScan {
     pub fn step<F: Fs>(&mut self, store: &Store<F>, visits_max: usize) -> Option<KeyPage> {
         let pause_at = self.visits.saturating_add(visits_max);
         while let Some(range) = self.ranges.pop_front() {
-            let mut histories = store.index.histories(&range).peekable();
+            let mut histories = store.index.candidates(&range, store.revision()).peekable();
             while let Some((key, history)) = histories.next() {
                 self.visits += 1 + key.len() / BYTES_PER_VISIT;
                 if history.at(store.revision()).is_some() && self.filter.find(key).is_some() {

@@ -3,41 +3,37 @@
 //! Comparing two keys follows two pointers that miss the processor's cache. So the keys are sorted by copies of
 //! their first bytes, those that are equal there by the next bytes, and so on.
 
-use crate::key::Key;
-
 /// The bytes of a key in one digit. Its last byte says how many of them the key has.
 const DIGIT_BYTES: usize = 7;
 /// So few keys stay in the cache while they are compared.
 const COMPARED_MAX: usize = 8;
 
 /// Returns the items in the order of their keys, which must differ.
-pub(crate) fn sort_by_key<T>(
-    items: impl Iterator<Item = (Key, T)>,
-    count: usize,
-) -> impl Iterator<Item = (Key, T)> {
-    let mut all = Vec::with_capacity(count);
-    all.extend(items.map(|(key, value)| (0, key, value)));
+pub(crate) fn sort_by_key<'a, T: Copy>(
+    items: impl Iterator<Item = T>,
+    key_of: impl Fn(T) -> &'a [u8],
+) -> impl ExactSizeIterator<Item = T> {
+    // As bytes, a digit needs no padding beside a small item.
+    let mut all: Vec<_> = items.map(|item| ([0; DIGIT_BYTES + 1], item)).collect();
     // Ranges of keys that agree in so many bytes.
     let mut unsorted = vec![(0..all.len(), 0)];
     while let Some((range, agreed)) = unsorted.pop() {
         let mut start = range.start;
         let part = &mut all[range];
-        if part.len() <= COMPARED_MAX {
-            part.sort_unstable_by(|a, b| a.1[agreed..].cmp(&b.1[agreed..]));
-            continue;
-        }
         for item in part.iter_mut() {
-            item.0 = digit(&item.1[agreed..]);
+            item.0 = digit(&key_of(item.1)[agreed..]).to_ne_bytes();
         }
-        part.sort_unstable_by_key(|item| item.0);
-        for equal in part.chunk_by(|a, b| a.0 == b.0) {
-            if equal.len() > 1 {
+        part.sort_unstable_by_key(|item| u64::from_ne_bytes(item.0));
+        for equal in part.chunk_by_mut(|a, b| a.0 == b.0) {
+            if equal.len() > COMPARED_MAX {
                 unsorted.push((start..start + equal.len(), agreed + DIGIT_BYTES));
+            } else {
+                equal.sort_unstable_by_key(|item| &key_of(item.1)[agreed..]);
             }
             start += equal.len();
         }
     }
-    all.into_iter().map(|(_, key, value)| (key, value))
+    all.into_iter().map(|(_, item)| item)
 }
 
 fn digit(rest: &[u8]) -> u64 {
@@ -63,13 +59,8 @@ mod tests {
             key.extend(rest.collect::<Vec<u8>>());
             expected.insert(key);
         }
-        let mut keys: Vec<_> = expected
-            .iter()
-            .map(|key| Key::from(&key[..]))
-            .zip(0..)
-            .collect();
+        let mut keys: Vec<_> = expected.iter().collect();
         random.shuffle(&mut keys);
-        let sorted = sort_by_key(keys.into_iter(), 0).map(|(key, at)| (key.to_vec(), at));
-        assert!(sorted.eq(expected.into_iter().zip(0..)));
+        assert!(sort_by_key(keys.into_iter(), |key| &key[..]).eq(&expected));
     }
 }

@@ -95,6 +95,7 @@ mod key_map;
 mod key_page;
 mod key_range;
 mod key_sort;
+mod key_tree;
 mod lease_keys;
 mod leases;
 mod locks;
@@ -107,6 +108,7 @@ mod outline;
 mod packing;
 mod range;
 mod receive;
+mod recent_counts;
 mod reclaim;
 mod record;
 mod recovery;
@@ -134,6 +136,8 @@ mod write_lock;
 mod event_test;
 #[cfg(test)]
 mod import_test;
+#[cfg(test)]
+mod index_test;
 #[cfg(test)]
 mod leases_test;
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 mod chunks;
 mod cold;
+mod count;
 
 use bytes::Bytes;
 use raftery_fs::Fs;
@@ -9,6 +10,7 @@ use raftery_fs::Fs;
 pub use self::chunks::{ChunkedRange, RangeChunk, RangeEnd};
 pub use self::cold::ColdPairs;
 pub(crate) use self::cold::ColdSearch;
+use self::count::RangeCount;
 use crate::answer::visits_for;
 use crate::error::{ReadError, StoreError, StoreIoError};
 use crate::history::{Attributes, RecordRef, VisibleWrite};
@@ -37,6 +39,8 @@ pub struct RangeRead {
     /// The part of the range that hasn't been visited.
     rest: Option<KeyRange>,
     count: i64,
+    /// Counts `rest` once the answer needs no more pairs.
+    counting: Option<Box<RangeCount>>,
     /// The number of pairs that passed the filters, as far as they are needed.
     found: usize,
     /// Whether the limit has cut off a pair.
@@ -63,6 +67,7 @@ impl RangeRead {
             sorter: (!op.is_in_key_order()).then(Box::default),
             op,
             count: 0,
+            counting: None,
             found: 0,
             more: false,
             is_complete: false,
@@ -100,7 +105,7 @@ impl RangeRead {
         store: &Store<F>,
         visits_max: usize,
     ) -> Result<ColdPairs<F>, ReadError> {
-        if self.rest.is_some() && !std::mem::take(&mut self.has_fetched) {
+        if self.rest.is_some() && self.needs_pairs() && !std::mem::take(&mut self.has_fetched) {
             let cold = self.look_ahead(store, visits_max);
             if !cold.is_empty() {
                 self.has_fetched = true;
@@ -137,21 +142,18 @@ impl RangeRead {
         store.check_not_compacted(self.revision)?;
         self.sort();
         let mut visits_left = visits_max;
-        if let Some(range) = self.rest.take() {
-            let mut last = None;
-            let mut wanted = Vec::new();
-            for (key, history) in store.index.histories(&range) {
-                if let Some(last) = last
-                    && (visits_left == 0 || self.sorter.as_ref().is_some_and(|s| s.is_full()))
-                {
-                    self.rest = Some(range.after_key(last));
-                    break;
+        if self.rest.is_some() {
+            let mut wanted = self.find_pairs(store, &mut visits_left)?;
+            if !self.needs_pairs()
+                && let Some(rest) = &self.rest
+            {
+                let begin =
+                    || RangeCount::new(&store.index, rest, self.revision, visits_max < usize::MAX);
+                let counting = self.counting.get_or_insert_with(begin);
+                if let Some(count) = counting.step(&store.index, &mut visits_left) {
+                    self.count += count;
+                    self.rest = None;
                 }
-                visits_left = visits_left.saturating_sub(visits_for(key.len()));
-                if let Some(seen) = history.at(self.revision) {
-                    self.visit(store, (key, seen), &mut wanted, &mut visits_left)?;
-                }
-                last = Some(key);
             }
             if self.sorter.is_none() {
                 self.is_complete = self.rest.is_none();
@@ -192,6 +194,40 @@ impl RangeRead {
         }
     }
 
+    /// Returns false once the remaining keys only have to be counted.
+    fn needs_pairs(&self) -> bool {
+        self.found < self.op.pairs_needed_max() && !(self.sorter.is_none() && self.more)
+    }
+
+    /// Visits keys while the answer needs pairs. Returns those that are still to be read.
+    fn find_pairs<'a, F: Fs>(
+        &mut self,
+        store: &'a Store<F>,
+        visits_left: &mut usize,
+    ) -> Result<Vec<(&'a Key, VisibleWrite<'a>)>, StoreIoError> {
+        let (mut wanted, mut last) = (Vec::new(), None);
+        if self.needs_pairs()
+            && let Some(range) = self.rest.take()
+        {
+            for (key, history) in store.index.candidates(&range, self.revision) {
+                if let Some(last) = last
+                    && (*visits_left == 0
+                        || !self.needs_pairs()
+                        || self.sorter.as_ref().is_some_and(|s| s.is_full()))
+                {
+                    self.rest = Some(range.after_key(last));
+                    break;
+                }
+                *visits_left = visits_left.saturating_sub(visits_for(key.len()));
+                if let Some(seen) = history.at(self.revision) {
+                    self.visit(store, (key, seen), &mut wanted, visits_left)?;
+                }
+                last = Some(key);
+            }
+        }
+        Ok(wanted)
+    }
+
     /// Counts a key. If the answer needs it, adds it to `wanted`.
     fn visit<'a, F: Fs>(
         &mut self,
@@ -202,10 +238,6 @@ impl RangeRead {
     ) -> Result<(), StoreIoError> {
         self.count += 1;
         let is_full = self.sorter.is_none() && self.found >= self.op.limit_or_max();
-        let is_needed = self.found < self.op.pairs_needed_max() && !(is_full && self.more);
-        if !is_needed {
-            return Ok(());
-        }
         let with_value = match &self.sorter {
             None => !self.op.keys_only,
             Some(sorter) => sorter.needs_value(&self.op),

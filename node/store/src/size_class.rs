@@ -14,13 +14,6 @@ pub(crate) fn allocated_bytes(bytes: usize) -> u64 {
     ((bytes + step - 1) & !(step - 1)) as u64
 }
 
-/// Moves the items to a new allocation. [`Vec::shrink_to`] frees nothing with mimalloc unless the size is halved.
-pub(crate) fn reallocate<T>(items: &mut Vec<T>, capacity: usize) {
-    let mut moved = Vec::with_capacity(capacity);
-    moved.append(items);
-    *items = moved;
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

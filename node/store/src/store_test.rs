@@ -725,16 +725,13 @@ fn overlapping_deletes_of_a_txn_delete_each_key_once() {
 }
 
 #[test]
-fn deleted_keys_count_as_visited_until_they_are_compacted() {
+fn a_delete_visits_only_the_keys_that_exist() {
     let mut store = store_abc();
-    delete(&mut store, all());
     let op = WriteOp::DeleteRange(delete_op(all()));
     assert!(store.visits_more_than(2, &op));
     assert!(!store.visits_more_than(3, &op));
-    put(&mut store, "d", "4");
-    compact(&mut store, 6).unwrap();
-    while store.store.sweep() {}
-    assert!(!store.visits_more_than(1, &op));
+    delete(&mut store, all());
+    assert!(!store.visits_more_than(0, &op));
 }
 
 /// Returns a transaction that writes a key and reads a range several times.
@@ -776,11 +773,18 @@ fn values_that_are_read_but_not_returned_count() {
 }
 
 #[test]
-fn a_txn_may_skip_all_deleted_keys_only_twice() {
+fn a_fixed_revision_may_skip_deleted_keys_only_twice() {
     let mut store = store_abc();
     delete(&mut store, all());
-    let visits = |times| store.visits_in_one_step(0, &writing_txn(RangeOp::new(all()), times));
-    assert!(visits(2).is_some() && visits(3).is_none());
+    let visits = |revision, times| {
+        let range = RangeOp {
+            revision,
+            ..RangeOp::new(all())
+        };
+        store.visits_in_one_step(0, &writing_txn(range, times))
+    };
+    assert!(visits(5, 2).is_some() && visits(5, 3).is_none());
+    assert_eq!(visits(0, 100), Some(0));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use raftery_fs::Fs;
 
 use super::cold::ColdPairs;
+use super::count::RangeCount;
 use crate::answer::{PAIR_OVERHEAD_BYTES, pair_bytes, visits_for};
 use crate::error::{ReadError, StoreError};
 use crate::history::VisibleWrite;
@@ -25,6 +26,8 @@ pub struct ChunkedRange {
     /// How many further pairs the limit permits.
     limit_left: usize,
     count: i64,
+    /// Counts `rest` once the answer needs no more pairs.
+    counting: Option<Box<RangeCount>>,
     /// Whether the limit has cut off a pair.
     more: bool,
     /// The pairs of the next chunk.
@@ -83,11 +86,13 @@ impl ChunkedRange {
         store.check_not_compacted(self.revision)?;
         let mut visits_left = visits_max;
         let mut wanted = Vec::new();
-        if let Some(range) = self.rest.take() {
+        if self.needs_pairs()
+            && let Some(range) = self.rest.take()
+        {
             let mut last = None;
-            for (key, history) in store.index.histories(&range) {
+            for (key, history) in store.index.candidates(&range, self.revision) {
                 if let Some(last) = last
-                    && (self.pairs_bytes >= chunk_bytes || visits_left == 0)
+                    && (self.pairs_bytes >= chunk_bytes || visits_left == 0 || !self.needs_pairs())
                 {
                     self.rest = Some(range.after_key(last));
                     break;
@@ -99,6 +104,16 @@ impl ChunkedRange {
                     wanted.push((key, seen));
                 }
                 last = Some(key);
+            }
+        }
+        if !self.needs_pairs()
+            && let Some(rest) = &self.rest
+        {
+            let begin = || RangeCount::new(&store.index, rest, self.revision, true);
+            let counting = self.counting.get_or_insert_with(begin);
+            if let Some(count) = counting.step(&store.index, &mut visits_left) {
+                self.count += count;
+                self.rest = None;
             }
         }
         Ok(store.read_pairs(&wanted, !self.keys_only, &mut self.pairs)?)
@@ -125,12 +140,14 @@ impl ChunkedRange {
         Ok(Some(self.take_chunk(Some(end))))
     }
 
+    /// Returns false once the remaining keys only have to be counted.
+    fn needs_pairs(&self) -> bool {
+        !self.count_only && !self.more
+    }
+
     /// Counts a key. Returns true if it belongs to the answer.
     fn visit(&mut self, key: &[u8], seen: VisibleWrite<'_>, visits_left: &mut usize) -> bool {
         self.count += 1;
-        if self.count_only {
-            return false;
-        }
         if self.limit_left == 0 {
             self.more = true;
             return false;
@@ -169,6 +186,7 @@ impl<F: Fs> Store<F> {
             rest: Some(op.range.clone()),
             limit_left: op.limit_or_max(),
             count: 0,
+            counting: None,
             more: false,
             pairs: Vec::new(),
             pairs_bytes: 0,

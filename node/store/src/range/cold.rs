@@ -112,7 +112,7 @@ impl<'a, F: Fs> ColdSearch<'a, F> {
         mut pairs: usize,
     ) {
         let log = &self.store.log;
-        for (key, history) in self.store.index.histories(range) {
+        for (key, history) in self.store.index.candidates(range, revision) {
             if self.visits_left == 0 || pairs == 0 {
                 return;
             }
