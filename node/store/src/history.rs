@@ -311,7 +311,7 @@ impl KeyHistory {
                 // Free the memory of a key that used to have more writes.
                 _ if writes.capacity() > writes.len() + writes.len() / SPARE_FRACTION + 1 => {
                     // With mimalloc, `shrink_to` frees nothing unless the size is halved.
-                    *writes = writes.clone();
+                    *self = Self::Many(writes.clone(), *newest);
                 }
                 _ => {}
             }

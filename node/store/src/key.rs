@@ -66,11 +66,36 @@ impl fmt::Debug for Key {
     }
 }
 
+/// Orders keys as slices do, but mostly without a call of `memcmp`, which is slow for short keys.
+#[inline]
+pub(crate) fn compare(left: &[u8], right: &[u8]) -> std::cmp::Ordering {
+    for (left, right) in left.as_chunks().0.iter().zip(right.as_chunks().0) {
+        if left != right {
+            return u64::from_be_bytes(*left).cmp(&u64::from_be_bytes(*right));
+        }
+    }
+    left.cmp(right)
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
+
+    #[test]
+    fn keys_compare_as_slices_do() {
+        let mut random = fastrand::Rng::with_seed(1);
+        for _ in 0..5_000 {
+            let [left, right] = [(); 2].map(|()| {
+                let mut key = vec![0; 30];
+                key[random.usize(..30)] = random.u8(..);
+                key.truncate(random.usize(..30));
+                key
+            });
+            assert_eq!(compare(&left, &right), left.cmp(&right));
+        }
+    }
 
     #[test]
     fn a_key_is_one_word_and_found_by_its_bytes() {

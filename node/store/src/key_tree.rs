@@ -6,7 +6,7 @@
 mod walk;
 
 pub(crate) use self::walk::Walk;
-use crate::key::Key;
+use crate::key::{Key, compare};
 
 /// A node is split when it reaches so many items or children.
 const CAPACITY: usize = if cfg!(test) { 4 } else { 64 };
@@ -209,7 +209,7 @@ fn edit_leaf<'a>(
     key_at: &impl Fn(u32) -> &'a Key,
 ) -> usize {
     let at = if matches!(edit, Edit::Insert { .. }) {
-        partition_point(items, |item| **key_at(item.position()) < *key)
+        partition_point(items, |item| compare(key_at(item.position()), key).is_lt())
     } else {
         let at = items.iter().position(|item| item.position() == position);
         at.expect("every key is in the tree")
@@ -227,14 +227,14 @@ fn edit_leaf<'a>(
 
 /// Returns the child that has `key`, or would get it.
 fn child_for(children: &[Node], key: &[u8]) -> usize {
-    partition_point(&children[1..], |child| *child.first <= *key)
+    partition_point(&children[1..], |child| compare(&child.first, key).is_le())
 }
 
 /// Like [`slice::partition_point`], in which each comparison waits for the cache misses of the previous one. Here
 /// they overlap.
 fn partition_point<T>(all: &[T], is_before: impl Fn(&T) -> bool) -> usize {
     let mut at = 0;
-    for step in [16, 4, 1] {
+    for step in [8, 1] {
         while all.get(at + step - 1).is_some_and(&is_before) {
             at += step;
         }
@@ -243,7 +243,10 @@ fn partition_point<T>(all: &[T], is_before: impl Fn(&T) -> bool) -> usize {
 }
 
 fn count_live(items: &[Item]) -> u32 {
-    items.iter().filter(|item| item.is_live()).count() as u32
+    // Without a check for overflow, the loop is vectorized.
+    items
+        .iter()
+        .fold(0, |sum: u32, item| sum.wrapping_add(item.is_live().into()))
 }
 
 /// Splits or merges a child if it has become too large or too small.

@@ -6,7 +6,9 @@ use std::path::Path;
 
 use bytes::Bytes;
 use raftery_fs::MemFs;
-use raftery_store::{AppliedId, DeleteRangeOp, KeyRange, PutOp, Store, StoreOptions, WriteOp};
+use raftery_store::{
+    AppliedId, DeleteRangeOp, KeyRange, PutOp, RangeOp, Store, StoreOptions, WriteOp,
+};
 
 const KEYS: u32 = 10_000;
 /// The store's buffers, and chunks of the index that are partly used.
@@ -177,4 +179,27 @@ fn a_delete_is_freed_by_compacting_a_later_revision() {
     fixture.put(0, 0);
     fixture.compact(fixture.store.revision_that_frees_memory(1));
     assert!(fixture.store.index_memory().bytes < full / 10);
+}
+
+/// The unit tests use tiny nodes.
+#[test]
+fn a_tree_with_full_size_nodes_counts_correctly() {
+    let mut fixture = Fixture::new(16).with_tombstones();
+    let halfway = fixture.store.revision() - i64::from(KEYS / 2 * 4 / 5);
+    fixture.compact(halfway);
+    fixture.store.check_invariants();
+    for (revision, deleted_below) in [(halfway, KEYS / 2), (0, KEYS)] {
+        let live = (0..KEYS).filter(|number| number % 5 == 0 || *number >= deleted_below);
+        let keys: Vec<_> = live.map(|number| fixture.key(number)).collect();
+        for number in 0..40 {
+            let (start, end) = (fixture.key(number), fixture.key(KEYS - number));
+            let op = RangeOp {
+                revision,
+                limit: 2,
+                ..RangeOp::new(KeyRange::Span { start, end })
+            };
+            let expected = keys.iter().filter(|key| op.range.contains(key)).count();
+            assert_eq!(fixture.store.range(&op).unwrap().count, expected as i64);
+        }
+    }
 }

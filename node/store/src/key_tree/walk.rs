@@ -45,6 +45,7 @@ impl<'a> Walk<'a> {
         self.advance(Some(count))
     }
 
+    #[inline]
     fn advance(&mut self, mut count: Option<&mut i64>) -> Option<Item> {
         let revision = self.revision;
         let mut passes_over = |live: u32, changed_at: i64| {
@@ -131,6 +132,7 @@ impl<'a> Walk<'a> {
 impl Iterator for Walk<'_> {
     type Item = Item;
 
+    #[inline]
     fn next(&mut self) -> Option<Item> {
         self.advance(None)
     }

@@ -355,18 +355,20 @@ async fn read(client: Client, number: usize) -> Result<bool> {
 
 /// Sends one of the most expensive transactions, while all but [`LIVE_KEYS`] keys are deleted.
 async fn transact(client: Client, number: usize) -> Result<bool> {
-    let deleted = |end| Compare::version(key(LIVE_KEYS), CompareOp::Equal, 0).with_range(key(end));
+    // Ranges visit deleted keys only at an older revision.
+    let early = GetOptions::new().with_revision(1).with_count_only();
+    let deleted = |end| TxnOp::get(key(LIVE_KEYS), Some(early.clone().with_range(key(end))));
     // 693,000 deleted keys, of 700,000 that a transaction may skip in this store.
     let deleted = [KEYS, KEYS, 150_000].map(deleted).to_vec();
     let live = Compare::value(key(0), CompareOp::NotEqual, "").with_range(key(LIVE_KEYS));
     let local = TxnOp::get("small", Some(GetOptions::new().with_serializable()));
     let put = TxnOp::put("other", "x", None);
-    let (compares, op) = match number % 3 {
-        0 => (deleted, local),
-        1 => (deleted, put),
-        _ => (vec![live], put),
+    let (compares, ops) = match number % 3 {
+        0 => (vec![live], vec![local]),
+        1 => (Vec::new(), [deleted, vec![put]].concat()),
+        _ => (vec![live], vec![put]),
     };
-    let txn = Txn::new().when(compares).and_then([op]);
+    let txn = Txn::new().when(compares).and_then(ops);
     match client.kv_client().txn(txn).await {
         Ok(answer) => Ok(answer.succeeded()),
         Err(error) if error.to_string().contains("too many requests") => Ok(false),

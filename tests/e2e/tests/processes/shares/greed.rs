@@ -219,7 +219,8 @@ pub(super) fn write_and_get() -> Bytes {
 
 fn long_txn() -> Bytes {
     write_and(pb::RangeRequest {
-        count_only: true,
+        // This filter visits every key, and returns none.
+        max_mod_revision: 1,
         ..range_request("small/")
     })
 }

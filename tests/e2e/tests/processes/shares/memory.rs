@@ -77,7 +77,8 @@ async fn exceed_each_limit(node: &Node) -> Result<()> {
         prev_kv: true,
     };
     let counted = pb::RangeRequest {
-        count_only: true,
+        // A filter visits every key.
+        max_mod_revision: 1,
         ..greed::range_request("many/")
     };
     for (path, message, limit) in [
