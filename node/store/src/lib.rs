@@ -95,6 +95,7 @@ mod key_map;
 mod key_page;
 mod key_range;
 mod key_sort;
+mod key_tree;
 mod lease_keys;
 mod leases;
 mod locks;
@@ -107,6 +108,7 @@ mod outline;
 mod packing;
 mod range;
 mod receive;
+mod recent_counts;
 mod reclaim;
 mod record;
 mod recovery;
@@ -118,6 +120,7 @@ mod rewriting;
 mod salvage;
 mod scan;
 mod segment;
+mod size_class;
 mod snapshot;
 mod sort;
 mod store;
@@ -133,6 +136,8 @@ mod write_lock;
 mod event_test;
 #[cfg(test)]
 mod import_test;
+#[cfg(test)]
+mod index_test;
 #[cfg(test)]
 mod leases_test;
 #[cfg(test)]
@@ -158,6 +163,7 @@ pub use export::{ExportScope, ExportVisit};
 pub use files::distrust_store;
 pub use hash_kv::{KvHash, KvHashScope, KvHasher};
 pub use import::{ImportedPut, ImportedWrite, WritePosition, logical_bytes_of};
+pub use index::IndexMemory;
 pub use key_page::{KeyPage, KeyPageScan};
 pub use key_range::KeyRange;
 pub use locks::{Claim, Contest, LockScan};
