@@ -176,6 +176,10 @@ impl<T> Admission<T> {
         self.window.age(now);
     }
 
+    pub(crate) fn limit_window(&mut self, bytes_max: usize) {
+        self.window.bytes_max = Some(bytes_max);
+    }
+
     /// Returns how many bytes of each class may be under way.
     pub(crate) fn window_bytes(&self) -> usize {
         self.window.bytes()

@@ -3,6 +3,7 @@
 mod disk_space;
 mod history;
 mod invariants;
+mod memory;
 mod pace;
 mod peers;
 mod proposals;
@@ -104,6 +105,8 @@ pub struct Driver<C: Clients> {
     new_reads: usize,
     /// The bytes of forwarded commands that wait for their turn.
     queued_for_peers: usize,
+    /// See [`Driver::limit_memory`].
+    window_bytes_max: Option<usize>,
     stragglers: Stragglers,
     last_turn: Instant,
     next_renewal: u64,
@@ -160,6 +163,7 @@ impl<C: Clients> Driver<C> {
             read_rush: Rush::default(),
             new_reads: 0,
             queued_for_peers: 0,
+            window_bytes_max: None,
             stragglers: Stragglers::default(),
             last_turn: Instant::default(),
             next_renewal: first_renewal,

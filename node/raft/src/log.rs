@@ -53,6 +53,9 @@ pub(crate) struct Log {
     applied: LogIndex,
     /// Bytes of the entries after `applied` up to `commit`.
     unapplied_bytes: usize,
+    /// See [`crate::Raft::limit_memory`].
+    pub(crate) unapplied_bytes_max: usize,
+    pub(crate) inflight_bytes_max: usize,
     /// The last entry that was passed to the state machine.
     applying: LogIndex,
     /// Bytes of the entries after `applied` up to `applying`.
@@ -99,6 +102,8 @@ impl Log {
         let unapplied = committed.skip_while(|entry| entry.id.index <= applied);
         Self {
             unapplied_bytes: unapplied.map(Entry::cost).sum(),
+            unapplied_bytes_max: UNAPPLIED_BYTES_MAX,
+            inflight_bytes_max: usize::MAX,
             evicted: EvictedTerms::new(base),
             entries: entries.into(),
             commit,
@@ -108,6 +113,16 @@ impl Log {
             durable: last,
             written_by: VecDeque::new(),
         }
+    }
+
+    /// See [`crate::Raft::restore_evicted`].
+    pub(crate) fn restore_evicted(&mut self, base: LogId, ids: impl Iterator<Item = LogId>) {
+        let mut evicted = EvictedTerms::new(base);
+        for id in ids {
+            evicted.push(id);
+        }
+        assert_eq!(evicted.last(), self.evicted(), "the log has a gap");
+        self.evicted = evicted;
     }
 
     /// Returns the last compacted entry. The log begins with the next one.
@@ -358,9 +373,13 @@ impl Log {
     }
 
     /// Returns true if the state machine is behind the commit index by more than
-    /// [`UNAPPLIED_BYTES_MAX`].
+    /// `unapplied_bytes_max`.
     pub(crate) fn is_apply_behind(&self) -> bool {
-        self.unapplied_bytes > UNAPPLIED_BYTES_MAX
+        self.unapplied_bytes > self.unapplied_bytes_max
+    }
+
+    pub(crate) fn unapplied_bytes(&self) -> usize {
+        self.unapplied_bytes
     }
 
     /// Advances the commit index. Returns the newly committed entries.

@@ -280,7 +280,29 @@ impl Raft {
     /// Further proposals would only make the log grow.
     #[must_use]
     pub fn is_apply_behind(&self) -> bool {
-        self.log.is_apply_behind()
+        self.unapplied_bytes() > crate::limits::UNAPPLIED_BYTES_MAX
+    }
+
+    /// Returns the size of the committed entries that are not applied yet.
+    #[must_use]
+    pub fn unapplied_bytes(&self) -> usize {
+        self.log.unapplied_bytes()
+    }
+
+    /// Lowers [`crate::INFLIGHT_BYTES_MAX`], and the [`crate::UNAPPLIED_BYTES_MAX`] beyond which a follower holds
+    /// its acknowledgements back.
+    pub fn limit_memory(&mut self, inflight_bytes: usize, unapplied_bytes: usize) {
+        self.log.inflight_bytes_max = inflight_bytes;
+        self.log.unapplied_bytes_max = self.log.unapplied_bytes_max.min(unapplied_bytes);
+    }
+
+    /// Tells a new member that its disk also has the entries after `base` that precede the recovered ones. `ids` are
+    /// ascending, and include the last of these entries in each term.
+    ///
+    /// # Panics
+    /// If they don't end at the base of the recovered log.
+    pub fn restore_evicted(&mut self, base: LogId, ids: impl Iterator<Item = LogId>) {
+        self.log.restore_evicted(base, ids);
     }
 
     /// Changes the timers. This also affects timeouts that are already running. A promise that was

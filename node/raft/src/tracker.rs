@@ -209,6 +209,10 @@ impl Inflights {
         self.appends.len() >= INFLIGHT_MESSAGES_MAX || self.bytes >= INFLIGHT_BYTES_MAX
     }
 
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     pub(crate) fn add(&mut self, last: LogIndex, bytes: usize) {
         self.appends.push_back((last, bytes));
         self.bytes += bytes;

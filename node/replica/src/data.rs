@@ -13,3 +13,4 @@ pub mod reserve;
 pub mod salvage;
 pub(crate) mod state_lock;
 pub mod volume;
+pub(crate) mod working_memory;

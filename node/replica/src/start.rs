@@ -8,9 +8,9 @@ use raftery_driver::{Driver, DriverConfig, DriverParts, Input, request_timeout};
 use raftery_export::{ExportSettings, MongodbTls};
 use raftery_fs::RealFs;
 use raftery_raft::{HardState, LogIndex, PROMISE_MAX, Raft, RaftConfig, RecoveredState, Status};
-use raftery_state::{ClusterVersion, LogRetention, StateError};
+use raftery_state::{ClusterVersion, Leadership, LogRetention, StateError};
 use raftery_store::StoreOptions;
-use raftery_wal::{Wal, WalError, WalEvent, WalOptions, WalWriter};
+use raftery_wal::{EvictedEntries, LogReader, Wal, WalError, WalEvent, WalOptions, WalWriter};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
@@ -33,6 +33,7 @@ use crate::data::reserve::{self, Reserve};
 use crate::data::state_lock::{State, StateLock};
 use crate::data::volume;
 pub use crate::data::volume::wal_dir;
+use crate::data::working_memory::WorkingMemory;
 use crate::error::StartError;
 use crate::events::EventSender;
 use crate::limits::answers::AnswerBudget;
@@ -124,6 +125,8 @@ pub fn open_wal(config: &NodeConfig) -> Result<Option<OpenedWal>, StartError> {
 pub struct OpenedData {
     wal: Wal<RealFs>,
     recovered: raftery_wal::RecoveredState,
+    /// The entries before those of `recovered`, if the log's files have any.
+    evicted: Option<EvictedEntries>,
     state: State,
 }
 
@@ -132,16 +135,47 @@ impl OpenedData {
     ///
     /// # Errors
     /// If the log and the store don't fit together, or if the data directory fails.
-    pub fn open(config: &NodeConfig, (mut wal, recovered): OpenedWal) -> Result<Self, StartError> {
+    pub fn open(config: &NodeConfig, log: OpenedWal) -> Result<Self, StartError> {
+        let buffer_bytes =
+            WorkingMemory::of_container().map_or(usize::MAX, WorkingMemory::buffer_bytes);
+        Self::open_within(config, log, buffer_bytes)
+    }
+
+    /// Keeps only `buffer_bytes` of the applied entries in memory, and lets the store buffer no more than that.
+    fn open_within(
+        config: &NodeConfig,
+        (mut wal, mut recovered): OpenedWal,
+        buffer_bytes: usize,
+    ) -> Result<Self, StartError> {
+        let defaults = StoreOptions::default();
         let options = StoreOptions {
             segment_bytes: config.segment_bytes,
-            ..StoreOptions::default()
+            buffered_bytes_max: defaults.buffered_bytes_max.min(buffer_bytes),
+            ..defaults
         };
         let version_max = cluster_version_max(config);
         // The log drops only entries that are durable in the store.
         let dropped = recovered.base.index.0;
+        let marks: Vec<_> = recovered
+            .entries
+            .iter()
+            .filter_map(Leadership::of)
+            .collect();
+        let mut evicted = EvictedEntries::take(&mut recovered, buffer_bytes);
         let mut state =
             State::open_reaching(RealFs, &config.data_dir, options, version_max, dropped)?;
+        let hides_conflict = state.cluster.leaderships.last().is_some_and(|mark| {
+            (evicted.base().index.next()..=evicted.last().index).contains(&mark.at().index)
+                && !marks.contains(&mark)
+        });
+        let dir = wal_dir(config);
+        let reader = LogReader::new(RealFs, &dir);
+        if hides_conflict || !evicted.restore_after(state.applied().index, reader, &mut recovered) {
+            drop((wal, recovered));
+            (wal, recovered) = open_wal(config)?.ok_or(StartError::LogMissing { dir })?;
+            evicted = EvictedEntries::take(&mut recovered, usize::MAX);
+        }
+        let identity = recovered.identity;
         let recovered = align_log_with_state(&mut wal, recovered, &state)?;
         let membership = state.cluster.membership.clone();
         let log = begin_lineage_if_forced(config, wal, recovered, membership, || state.scrub())?;
@@ -150,9 +184,12 @@ impl OpenedData {
             apply_committed(&log.1, &mut state)?;
         }
         let (wal, recovered) = recover_if_requested(config, log, &mut state)?;
+        // A log that was restarted or replaced no longer has the evicted entries.
+        let is_same_log = (recovered.identity, recovered.base) == (identity, evicted.last());
         Ok(Self {
             wal,
             recovered,
+            evicted: is_same_log.then_some(evicted),
             state,
         })
     }
@@ -286,6 +323,9 @@ pub fn start(
         clients: clients_in,
     };
     let mut driver = Driver::new(clock::now(), timers, parts);
+    if let Some(memory) = WorkingMemory::of_container() {
+        driver.limit_memory(memory.buffer_bytes());
+    }
     if let Some(divergence) = divergence {
         shared.set_divergence(divergence);
     }
@@ -422,6 +462,7 @@ fn open_member(config: &NodeConfig, data: OpenedData) -> Result<OpenedMember, St
     let OpenedData {
         wal,
         recovered,
+        evicted,
         state,
     } = data;
     let boot_id_key = BootIdKey::load_or_create(&RealFs, &config.data_dir)?;
@@ -446,7 +487,7 @@ fn open_member(config: &NodeConfig, data: OpenedData) -> Result<OpenedMember, St
         term = %recovered.hard_state.term,
         "starting this member"
     );
-    let raft = Raft::new(
+    let mut raft = Raft::new(
         clock::now(),
         RaftConfig {
             id: me.id,
@@ -465,6 +506,9 @@ fn open_member(config: &NodeConfig, data: OpenedData) -> Result<OpenedMember, St
             repair_until: wal.repair_until(),
         },
     );
+    if let Some(evicted) = evicted {
+        raft.restore_evicted(evicted.base(), evicted.ids());
+    }
     Ok(OpenedMember {
         me,
         wal,
@@ -536,3 +580,7 @@ fn align_log_with_state(
         ..recovered
     })
 }
+
+#[cfg(test)]
+#[path = "start_test.rs"]
+mod start_test;

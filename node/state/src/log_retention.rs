@@ -52,6 +52,8 @@ pub struct LogRetention {
     options: LogRetentionOptions,
     on_disk: EntryBlocks,
     in_memory: EntryBlocks,
+    /// The last entry that is known to be durable in the store.
+    stored: LogIndex,
 }
 
 /// How far the log was cut.
@@ -128,6 +130,7 @@ impl LogRetention {
         snapshot_bytes: u64,
         free_bytes: u64,
     ) -> Option<LogCut> {
+        self.stored = self.stored.max(durable);
         let matched = raft.durable_on_all_members().unwrap_or(durable);
         let up_to = self.evict(durable, matched);
         if up_to == LogIndex(0) {
@@ -138,14 +141,38 @@ impl LogRetention {
             .last_unneeded_index(self.options.lagging_member_timeout)
             .unwrap_or(evicted);
         let up_to = self.drop_old(last_unneeded_index, snapshot_bytes, free_bytes);
-        Some(drop_entries(now, raft, up_to))
+        Some(self.drop_entries(now, raft, up_to))
     }
 
     /// Drops all entries that are no longer in memory, because the disk is full. Members that still need
     /// those entries get a snapshot.
     pub fn free_space(&mut self, now: Instant, raft: &mut Raft) -> LogCut {
         let up_to = self.drop_all_old();
-        drop_entries(now, raft, up_to)
+        self.drop_entries(now, raft, up_to)
+    }
+
+    /// Returns the last entry that has to leave the memory so that at most `bytes_max` stay.
+    #[must_use]
+    pub fn last_beyond(&self, bytes_max: u64) -> Option<LogIndex> {
+        let mut excess = self.in_memory.bytes.checked_sub(bytes_max + 1)?;
+        for (last, bytes) in &self.in_memory.blocks {
+            if *bytes > excess {
+                return Some(*last);
+            }
+            excess -= bytes;
+        }
+        None
+    }
+
+    /// Drops entries up to `up_to` from memory and from the disk.
+    fn drop_entries(&self, now: Instant, raft: &mut Raft, up_to: LogIndex) -> LogCut {
+        let evicted = raft.evict(now, up_to).index;
+        let base = raft.compact(now, up_to).index;
+        LogCut {
+            // A member with little memory also evicts entries that a restart still needs.
+            evicted: evicted.min(self.stored.max(base)),
+            base,
+        }
     }
 
     /// Returns the last entry that can be dropped from memory, or 0 if none can. The store has made all
@@ -199,14 +226,6 @@ impl LogRetention {
         let up_to = self.on_disk.blocks.iter().map(|(last, _)| *last).max();
         self.on_disk = EntryBlocks::default();
         up_to.unwrap_or_default()
-    }
-}
-
-/// Drops entries up to `up_to` from memory and from the disk.
-fn drop_entries(now: Instant, raft: &mut Raft, up_to: LogIndex) -> LogCut {
-    LogCut {
-        evicted: raft.evict(now, up_to).index,
-        base: raft.compact(now, up_to).index,
     }
 }
 

@@ -15,8 +15,8 @@ use std::sync::Arc;
 use raftery_fs::Fs;
 
 use crate::error::StoreIoError;
-use crate::frame::FrameDecoder;
-use crate::log::DamageReport;
+use crate::frame::cursor::FrameCursor;
+use crate::log::{DamageReport, LogBuffer};
 use crate::manifest::SealedSegment;
 use crate::outline::Outline;
 use crate::packing::unpack;
@@ -52,14 +52,14 @@ struct LogPart<F: Fs> {
     /// The end of the last frame that was flushed.
     end: u64,
     /// The frames after `end`.
-    unwritten: Vec<u8>,
+    unwritten: LogBuffer,
 }
 
 #[derive(Default)]
 struct ReadPosition {
     part: usize,
-    /// The offset and the sequence number of the next frame; `None` at the start of the part.
-    frame: Option<(u64, u64)>,
+    /// `None` at the start of the part.
+    cursor: Option<FrameCursor>,
     /// How many of the chosen writes were read.
     compacted: usize,
     recent: usize,
@@ -76,7 +76,7 @@ impl<F: Fs> Store<F> {
                 end: state.bytes,
                 unwritten: match slot == log.newest_slot() {
                     true => log.buffer.clone(),
-                    false => Vec::new(),
+                    false => LogBuffer::default(),
                 },
             }
         };
@@ -132,7 +132,11 @@ impl<F: Fs> EtcdWrites<F> {
             self.at = None;
             return Ok(false);
         };
-        let (start, mut sequence) = at.frame.unwrap_or((DATA_START, segment.sequence));
+        let mut cursor = at
+            .cursor
+            .take()
+            .unwrap_or_else(|| FrameCursor::new(segment.sequence));
+        let start = cursor.position();
         let damaged = |reason| StoreIoError::damaged(&segment.path, start, reason);
         let mut encoded = Vec::new();
         let mut pass_on = |record: &Record<'_>| {
@@ -163,27 +167,34 @@ impl<F: Fs> EtcdWrites<F> {
             at.part += 1;
             return Ok(true);
         }
-        let flushed = (start < *end).then(|| segment.read_frames(start, sequence, *end));
-        let flushed = flushed.transpose()?;
-        let frames = FrameDecoder {
-            path: &segment.path,
-            data: flushed.as_deref().unwrap_or(unwritten),
-            start,
-            salt: segment.salt,
-        };
-        let mut offset = start;
-        while let Some(frame) = frames.decode_at(offset, sequence)? {
-            for (_, record) in frame.records() {
-                let (record, _) = record.ok_or_else(|| damaged("a record is malformed"))?;
-                pass_on(&record).map_err(damaged)?;
+        // No frame is partly flushed.
+        let is_flushed = cursor.offset < *end;
+        let until = *end
+            + if is_flushed {
+                0
+            } else {
+                unwritten.len() as u64
+            };
+        let read = |offset, bytes: &mut [u8]| {
+            if is_flushed {
+                return segment.read(offset, bytes);
             }
-            (offset, sequence) = (frame.next, sequence + 1);
+            unwritten.read((offset - *end) as usize, bytes);
+            Ok(())
+        };
+        if cursor.offset < until {
+            let is_valid = cursor.read_with(segment, &read, until, |frame| {
+                for (_, record) in frame.records() {
+                    pass_on(&record.ok_or("a record is malformed")?.0)?;
+                }
+                Ok(())
+            });
+            let cursor = at.cursor.insert(cursor);
+            return is_valid?
+                .then_some(true)
+                .ok_or_else(|| cursor.mismatch(segment));
         }
-        if offset == start && !frames.data.is_empty() {
-            return Err(damaged("frame checksum mismatch"));
-        }
-        at.frame = (flushed.is_some()).then_some((offset, sequence));
-        at.part += usize::from(flushed.is_none());
+        at.part += 1;
         let is_missing =
             at.recent < self.chosen.recent || at.compacted < self.chosen.compacted.len();
         if at.part == self.parts.len() && is_missing {

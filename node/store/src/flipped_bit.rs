@@ -30,12 +30,7 @@ pub(crate) fn corrected_frame(
         let bit = locate(payload, u32_at(rest, 4))?;
         (FRAME_HEADER_BYTES * 8 + bit, length)
     } else {
-        let header = rest.get(..FRAME_HEADER_BYTES)?;
-        (0..FRAME_HEADER_BYTES * 8).find_map(|bit| {
-            let header = with_flipped(header, bit);
-            let length = decoder(file, &header, offset).frame_bytes(offset, sequence)?;
-            Some((bit, length))
-        })?
+        flipped_header_bit(file, offset, sequence)?
     };
     let bytes = with_flipped(rest.get(..length as usize)?, bit);
     let frame = (decoder(file, &bytes, offset).decode_at(offset, sequence)).ok()??;
@@ -46,6 +41,23 @@ pub(crate) fn corrected_frame(
     let is_in_live_meta = bit / 8 >= records_end && frame.at.index > checkpointed;
     let is_doubtful = is_in_live_meta && frame.meta.is_some_and(|it| it.len() > META_BYTES_MAX);
     (!is_doubtful).then_some(bytes)
+}
+
+/// Returns the length of the frame at `offset`, even if one bit of its header has flipped.
+pub(crate) fn original_length(file: &FrameDecoder<'_>, offset: u64, sequence: u64) -> Option<u64> {
+    let length = file.frame_bytes(offset, sequence);
+    length.or_else(|| Some(flipped_header_bit(file, offset, sequence)?.1))
+}
+
+/// Returns the bit that makes the header at `offset` invalid, and the length of its frame.
+fn flipped_header_bit(file: &FrameDecoder<'_>, offset: u64, sequence: u64) -> Option<(usize, u64)> {
+    let rest = file.data.get((offset - file.start) as usize..)?;
+    let header = rest.get(..FRAME_HEADER_BYTES)?;
+    (0..FRAME_HEADER_BYTES * 8).find_map(|bit| {
+        let header = with_flipped(header, bit);
+        let length = decoder(file, &header, offset).frame_bytes(offset, sequence)?;
+        Some((bit, length))
+    })
 }
 
 /// Returns a decoder for `data`, which stands for the contents of `file` from offset `start` on.

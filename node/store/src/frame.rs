@@ -31,6 +31,8 @@
 //! An **entry** frame contains everything that one Raft entry changed, so recovery never sees half
 //! an entry. A **copy** frame contains records that a rewrite copied from older segments.
 
+pub(crate) mod cursor;
+
 use std::path::Path;
 
 use crc32c::{crc32c, crc32c_append};
@@ -43,6 +45,8 @@ use raftery_fs::le::{i64_at, u32_at, u64_at};
 pub(crate) const FRAME_HEADER_BYTES: usize = 40;
 /// Size of the fixed part of a frame's payload, before the records.
 pub(crate) const PAYLOAD_PREFIX_BYTES: usize = 16;
+/// Size of everything before the records.
+const FRAME_HEAD_BYTES: usize = FRAME_HEADER_BYTES + PAYLOAD_PREFIX_BYTES;
 const FRAME_VERSION: u8 = 1;
 const PACKED_FRAME_VERSION: u8 = 2;
 const NO_META: u32 = u32::MAX;
@@ -74,7 +78,7 @@ pub(crate) struct FrameInfo {
 impl FrameWriter {
     pub(crate) fn begin(buffer: &mut Vec<u8>) -> Self {
         let start = buffer.len();
-        buffer.resize(start + FRAME_HEADER_BYTES + PAYLOAD_PREFIX_BYTES, 0);
+        buffer.resize(start + FRAME_HEAD_BYTES, 0);
         Self {
             start,
             records: 0,
@@ -109,10 +113,9 @@ impl FrameWriter {
         self.records == 0
     }
 
-    /// Removes all records.
-    pub(crate) fn clear(&mut self, buffer: &mut Vec<u8>) {
-        buffer.truncate(self.start + FRAME_HEADER_BYTES + PAYLOAD_PREFIX_BYTES);
-        (self.records, self.has_packed) = (0, false);
+    /// Counts records that the caller keeps outside of the buffer.
+    pub(crate) fn count_records(&mut self, records: usize) {
+        self.records += length_u32(records);
     }
 
     pub(crate) fn finish(
@@ -122,6 +125,18 @@ impl FrameWriter {
         compaction: Option<i64>,
         meta: Option<&[u8]>,
     ) {
+        let body = self.finish_payload(buffer, compaction, meta);
+        let payload = (buffer.len() - body, crc32c(&buffer[body..]));
+        self.finish_header(buffer, frame, payload);
+    }
+
+    /// The first half of [`FrameWriter::finish`]. Returns the payload's offset in the buffer.
+    pub(crate) fn finish_payload(
+        &self,
+        buffer: &mut Vec<u8>,
+        compaction: Option<i64>,
+        meta: Option<&[u8]>,
+    ) -> usize {
         let body = self.start + FRAME_HEADER_BYTES;
         let meta_bytes = meta.map_or(NO_META, |meta| length_u32(meta.len()));
         buffer[body..body + 4].copy_from_slice(&self.records.to_le_bytes());
@@ -130,9 +145,18 @@ impl FrameWriter {
         buffer[body + 8..body + 16].copy_from_slice(&compaction.to_le_bytes());
         buffer.extend_from_slice(meta.unwrap_or_default());
         buffer.resize(buffer.len().next_multiple_of(8), 0);
-        let payload_eighths = length_u32((buffer.len() - body) / 8);
-        let payload_crc = crc32c(&buffer[body..]);
-        let header = &mut buffer[self.start..body];
+        body
+    }
+
+    /// The second half of [`FrameWriter::finish`].
+    pub(crate) fn finish_header(
+        self,
+        buffer: &mut [u8],
+        frame: &FrameInfo,
+        (payload_bytes, payload_crc): (usize, u32),
+    ) {
+        let payload_eighths = length_u32(payload_bytes / 8);
+        let header = &mut buffer[self.start..self.start + FRAME_HEADER_BYTES];
         header[4..8].copy_from_slice(&payload_crc.to_le_bytes());
         header[8..16].copy_from_slice(&frame.sequence.to_le_bytes());
         header[16..24].copy_from_slice(&frame.at.term.to_le_bytes());
@@ -158,7 +182,7 @@ fn header_crc(salt: u64, offset: u64, rest: &[u8]) -> u32 {
     crc32c_append(crc, rest)
 }
 
-/// A decoded frame with valid checksums.
+/// A decoded frame with valid checksums, or a part of a large one.
 #[derive(Debug)]
 pub(crate) struct Frame<'a> {
     pub(crate) kind: FrameKind,
@@ -168,7 +192,10 @@ pub(crate) struct Frame<'a> {
     /// Offset of the frame's first record in the file.
     pub(crate) records_at: u64,
     records: u32,
-    body: &'a [u8],
+    /// The bytes from `records_at` on.
+    pub(crate) body: &'a [u8],
+    /// Whether another part follows. Only the last part has the meta bytes.
+    pub(crate) continues: bool,
     /// Offset of the next frame in the file.
     pub(crate) next: u64,
 }
@@ -202,11 +229,9 @@ impl<'a> FrameDecoder<'a> {
             what,
             value: u32::from(value),
         };
-        let kind = match header[36] {
-            1 => FrameKind::Entry,
-            2 => FrameKind::Copy,
-            other => return Err(unsupported("frame kind", other)),
-        };
+        if ![FrameKind::Entry as u8, FrameKind::Copy as u8].contains(&header[36]) {
+            return Err(unsupported("frame kind", header[36]));
+        }
         if ![FRAME_VERSION, PACKED_FRAME_VERSION].contains(&header[37]) {
             return Err(unsupported("frame version", header[37]));
         }
@@ -220,7 +245,7 @@ impl<'a> FrameDecoder<'a> {
         let malformed =
             || StoreIoError::damaged(self.path, offset, "the frame's fields are inconsistent");
         let frame = parse_frame(header, payload, offset).ok_or_else(malformed)?;
-        Ok(Some(Frame { kind, ..frame }))
+        Ok(Some(frame))
     }
 
     /// Returns the length of the frame with this sequence number at `offset`. Verifies only its
@@ -245,27 +270,45 @@ impl<'a> FrameDecoder<'a> {
 
 fn parse_frame<'a>(header: &[u8], payload: &'a [u8], offset: u64) -> Option<Frame<'a>> {
     let body = payload.get(PAYLOAD_PREFIX_BYTES..)?;
-    let meta_bytes = u32_at(payload, 4);
-    let compaction = i64_at(payload, 8);
-    let mut frame = Frame {
-        kind: FrameKind::Entry,
+    let frame = Frame {
+        body,
+        ..parse_head(header, payload, offset)
+    };
+    let mut behind = 0;
+    for (at, record) in frame.records() {
+        behind = at + record?.1;
+    }
+    parse_meta(frame, payload, &body[behind..])
+}
+
+/// Returns a frame that still lacks its records and meta bytes. `prefix` is the start of its payload.
+fn parse_head<'a>(header: &[u8], prefix: &[u8], offset: u64) -> Frame<'a> {
+    let compaction = i64_at(prefix, 8);
+    Frame {
+        kind: if header[36] == FrameKind::Copy as u8 {
+            FrameKind::Copy
+        } else {
+            FrameKind::Entry
+        },
         at: AppliedId {
             term: u64_at(header, 16),
             index: u64_at(header, 24),
         },
         compaction: (compaction != NO_COMPACTION).then_some(compaction),
         meta: None,
-        records_at: offset + (FRAME_HEADER_BYTES + PAYLOAD_PREFIX_BYTES) as u64,
-        records: u32_at(payload, 0),
-        body,
-        next: offset + (FRAME_HEADER_BYTES + payload.len()) as u64,
-    };
-    let mut behind = 0;
-    for (at, record) in frame.records() {
-        behind = at + record?.1;
+        records_at: offset + FRAME_HEAD_BYTES as u64,
+        records: u32_at(prefix, 0),
+        body: &[],
+        continues: false,
+        next: offset + FRAME_HEADER_BYTES as u64 + u64::from(u32_at(header, 32)) * 8,
     }
+}
+
+/// Adds the meta bytes to a frame. `rest` is the part of its payload after the records.
+fn parse_meta<'a>(mut frame: Frame<'a>, prefix: &[u8], rest: &'a [u8]) -> Option<Frame<'a>> {
+    let meta_bytes = u32_at(prefix, 4);
     if meta_bytes != NO_META {
-        frame.meta = Some(body.get(behind..behind.checked_add(meta_bytes as usize)?)?);
+        frame.meta = Some(rest.get(..meta_bytes as usize)?);
     }
     Some(frame)
 }

@@ -109,7 +109,7 @@ pub(crate) struct IndexedWrite {
     /// The index's own reference to the key.
     pub(crate) key: Key,
     /// The attributes of the key's previous write.
-    before: Attributes,
+    pub(crate) before: Attributes,
 }
 
 impl Index {

@@ -6,9 +6,8 @@ use raftery_fs::Fs;
 use crate::answer::{AnswerOptions, LONG_VISITS};
 use crate::applied::AppliedId;
 use crate::error::StoreIoError;
-use crate::key::Key;
 use crate::store::Store;
-use crate::write::RunningWrite;
+use crate::write::{KeysToDelete, RunningWrite};
 use crate::write_lock::WriteLock;
 
 impl<F: Fs> Store<F> {
@@ -59,10 +58,11 @@ impl<F: Fs> Store<F> {
         for lease in leases {
             let is_large = |store: &Self| store.lease_key_count(*lease) > LONG_VISITS;
             write.store.share_if(is_large);
-            let keys: Vec<Key> = write.store.index.leases.keys(*lease).cloned().collect();
-            for key in &keys {
-                write.push(key, None);
+            let mut keys = KeysToDelete::default();
+            for key in write.store.index.leases.keys(*lease) {
+                keys.push(key);
             }
+            write.delete(keys);
             write.end_revision();
             write.store.index.leases.remove(*lease);
         }

@@ -1,6 +1,7 @@
 //! The part of the revision log that is being written: the table of open segments, the buffer for
 //! the newest segment, and reads of single records.
 
+mod buffer;
 mod many;
 mod neighbours;
 mod probe;
@@ -14,6 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use raftery_fs::Fs;
 
+pub(crate) use self::buffer::LogBuffer;
 use self::neighbours::Stretch;
 pub(crate) use self::neighbours::{read_ahead, share_reads};
 pub(crate) use self::probe::CacheProbe;
@@ -22,9 +24,10 @@ use crate::error::StoreIoError;
 use crate::finding::Finding;
 use crate::frame::{FrameInfo, FrameKind, FrameWriter};
 use crate::history::{Attributes, Location, RecordRef, Slot};
+use crate::key::Key;
 use crate::manifest::SealedSegment;
 use crate::packing::unpack;
-use crate::record::Record;
+use crate::record::{Record, Revision};
 use crate::segment::{DATA_START, Segment, SegmentId};
 
 /// If the buffered entries of one batch exceed this size, they are written before the batch ends.
@@ -286,7 +289,11 @@ pub(crate) struct Log<F: Fs> {
     /// All segments of the log, oldest first.
     pub(crate) order: Vec<Slot>,
     /// Frames that haven't been written to the newest segment yet.
-    pub(crate) buffer: Vec<u8>,
+    pub(crate) buffer: LogBuffer,
+    /// The memory that a start needs for the meta bytes since the last checkpoint.
+    pub(crate) meta_bytes: usize,
+    /// The size of the caller's state in that checkpoint.
+    pub(crate) checkpoint_bytes: usize,
     /// The bytes of all frames that were written since the log was opened.
     pub(crate) written_bytes: u64,
     /// The unfinished frame at the end of the buffer.
@@ -343,7 +350,7 @@ impl<F: Fs> Log<F> {
                 made => made?,
             }
         }
-        self.frame = Some(FrameWriter::begin(&mut self.buffer));
+        self.frame = Some(FrameWriter::begin(&mut self.buffer.encoded));
         Ok(())
     }
 
@@ -361,14 +368,28 @@ impl<F: Fs> Log<F> {
 
     /// Appends a record to the current frame.
     pub(crate) fn push(&mut self, record: &Record<'_>) -> Location {
-        let slot = self.newest_slot();
+        let at = self.buffer.len();
         let frame = self.frame.as_mut().expect("begin_frame was called");
-        let at = frame.push_record(&mut self.buffer, record) as u64;
-        let bytes = self.buffer.len() as u64 - at;
+        frame.push_record(&mut self.buffer.encoded, record);
+        self.count_pushed(at)
+    }
+
+    /// Appends a tombstone for each key to the current frame. Returns the location of the first.
+    pub(crate) fn push_tombstones(&mut self, first: Revision, keys: Arc<[Key]>) -> Location {
+        let at = self.buffer.len();
+        let frame = self.frame.as_mut().expect("begin_frame was called");
+        frame.count_records(keys.len());
+        self.buffer.push_tombstones(first, keys);
+        self.count_pushed(at)
+    }
+
+    /// Accounts for the records from offset `at` of the buffer on, and returns the location of the first.
+    fn count_pushed(&mut self, at: usize) -> Location {
+        let (slot, bytes) = (self.newest_slot(), (self.buffer.len() - at) as u64);
         let state = self.table.get_mut(slot);
         state.record_bytes += bytes;
         state.live_bytes += bytes;
-        Location::new(slot, state.bytes + at)
+        Location::new(slot, state.bytes + at as u64)
     }
 
     /// Reverts the accounting of a record in the current frame. The caller then calls
@@ -383,7 +404,8 @@ impl<F: Fs> Log<F> {
     /// Removes all records from the current frame.
     pub(crate) fn clear_frame(&mut self) {
         if let Some(frame) = &mut self.frame {
-            frame.clear(&mut self.buffer);
+            self.buffer.truncate(frame.start());
+            *frame = FrameWriter::begin(&mut self.buffer.encoded);
         }
     }
 
@@ -411,11 +433,14 @@ impl<F: Fs> Log<F> {
         let frame_info = FrameInfo {
             kind: FrameKind::Entry,
             salt: state.segment.salt,
-            offset: state.bytes + frame.start() as u64,
+            offset: state.bytes + self.buffer.offset_of(frame.start()) as u64,
             sequence: self.next_sequence,
             at,
         };
-        frame.finish(&mut self.buffer, &frame_info, compaction, meta);
+        let body = frame.finish_payload(&mut self.buffer.encoded, compaction, meta);
+        let payload = self.buffer.measure_from(body);
+        frame.finish_header(&mut self.buffer.encoded, &frame_info, payload);
+        self.meta_bytes += meta.map_or(0, loaded_meta_bytes);
         self.next_sequence += 1;
         self.applied = at;
     }
@@ -426,11 +451,16 @@ impl<F: Fs> Log<F> {
         if !self.buffer.is_empty() {
             let slot = self.newest_slot();
             let state = self.table.get_mut(slot);
-            state.segment.write(state.bytes, &self.buffer)?;
+            let mut at = 0;
+            while at < self.buffer.len() {
+                let piece = self.buffer.piece_at(at);
+                state.segment.write(state.bytes + at as u64, &piece)?;
+                at += piece.len();
+            }
             state.bytes += self.buffer.len() as u64;
             self.written_bytes += self.buffer.len() as u64;
-            self.buffer.clear();
-            self.buffer.shrink_to(BUFFER_BYTES_MAX);
+            self.buffer.truncate(0);
+            self.buffer.encoded.shrink_to(BUFFER_BYTES_MAX);
         }
         self.flushed_applied = self.applied;
         self.flushed_sequence = self.next_sequence;
@@ -453,7 +483,7 @@ impl<F: Fs> Log<F> {
         write: &RecordRef,
     ) -> Result<DecodedRecord, StoreIoError> {
         let segment = &self.table.get(write.location.slot).segment;
-        let in_buffer = self.in_buffer(key, write).map(<[u8]>::to_vec);
+        let in_buffer = self.in_buffer(key, write);
         DecodedRecord::read(segment, in_buffer, key, write, &self.damage)
     }
 
@@ -461,20 +491,23 @@ impl<F: Fs> Log<F> {
     pub(crate) fn record_reader(&self, key: &[u8], write: &RecordRef) -> RecordReader<F> {
         RecordReader {
             segment: Arc::clone(&self.table.get(write.location.slot).segment),
-            in_buffer: self.in_buffer(key, write).map(<[u8]>::to_vec),
+            in_buffer: self.in_buffer(key, write),
             stretch: None,
             damage: self.damage.clone(),
         }
     }
 
     /// Returns the record if it hasn't been flushed yet.
-    fn in_buffer(&self, key: &[u8], write: &RecordRef) -> Option<&[u8]> {
+    fn in_buffer(&self, key: &[u8], write: &RecordRef) -> Option<Vec<u8>> {
+        let piece = self.buffer.piece_at(self.offset_in_buffer(write)?);
+        Some(piece[..write.record_bytes(key) as usize].to_vec())
+    }
+
+    fn offset_in_buffer(&self, write: &RecordRef) -> Option<usize> {
         let state = self.table.get(write.location.slot);
         let at = write.location.offset().checked_sub(state.bytes);
         let at = at.filter(|_| write.location.slot == self.newest_slot())?;
-        let at = usize::try_from(at).expect("the offset is in the buffer");
-        let bytes = write.record_bytes(key) as usize;
-        Some(&self.buffer[at..at + bytes])
+        Some(usize::try_from(at).expect("the offset is in the buffer"))
     }
 
     /// Checks the invariants documented at [`Log`], as far as they don't concern the index.
@@ -483,4 +516,9 @@ impl<F: Fs> Log<F> {
         let numbers = |slot: &Slot| self.table.get(*slot).segment.id.number;
         assert!(self.order.iter().map(numbers).is_sorted_by(|a, b| a < b));
     }
+}
+
+/// Returns the memory that the meta bytes of one entry take in [`crate::Opened::later`].
+pub(crate) fn loaded_meta_bytes(meta: &[u8]) -> usize {
+    size_of::<(AppliedId, Bytes)>() + meta.len()
 }

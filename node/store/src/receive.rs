@@ -12,9 +12,10 @@ use raftery_fs::Fs;
 use crate::applied::AppliedId;
 use crate::error::{SnapshotError, StoreIoError};
 use crate::files;
+use crate::index::Index;
 use crate::manifest::{Manifest, PreparedManifest, epoch_dir};
 use crate::options::StoreOptions;
-use crate::recovery::{self, LoadedStore};
+use crate::recovery::{self, LoadedStore, Source};
 use crate::scan::Scan;
 use crate::segment::Segment;
 use crate::snapshot::{
@@ -59,11 +60,11 @@ struct SnapshotFiles<F: Fs> {
     outlined: usize,
 }
 
-/// A complete snapshot: verified, durable, and with its index built. [`Store::install`] only has to
-/// swap it in.
+/// A complete snapshot: verified and durable, so that [`Store::install`] can swap it in.
 pub struct ReceivedSnapshot<F: Fs> {
     loaded: LoadedStore<F>,
     manifest: PreparedManifest<F>,
+    has_index: bool,
 }
 
 /// The files of a state that a snapshot replaced. Reads that are still in progress can continue.
@@ -131,17 +132,25 @@ impl<F: Fs> Store<F> {
     ///
     /// # Errors
     /// If the manifest can't be replaced. The process must end then.
+    ///
+    /// If the snapshot has no index yet and its files can't be read again. The old index is lost then, so nothing may
+    /// use the store any more. Its files are unchanged.
     pub fn install(
         &mut self,
         received: ReceivedSnapshot<F>,
     ) -> Result<(Opened, ReplacedFiles<F>), StoreIoError> {
+        let loaded = if received.has_index {
+            received.loaded
+        } else {
+            self.load_in_place_of_index(received.loaded)?
+        };
         let LoadedStore {
             index,
             blobs,
             log,
             manifest,
             later,
-        } = received.loaded;
+        } = loaded;
         let opened = Opened {
             applied: log.applied,
             checkpoint: manifest.checkpoint.clone(),
@@ -157,6 +166,19 @@ impl<F: Fs> Store<F> {
         self.blobs = blobs;
         self.rewriting = None;
         Ok((opened, retired))
+    }
+
+    /// Frees the live index, and then builds that of a verified snapshot.
+    fn load_in_place_of_index(
+        &mut self,
+        verified: LoadedStore<F>,
+    ) -> Result<LoadedStore<F>, StoreIoError> {
+        // Opening the files again requires their locks.
+        drop(verified.log);
+        self.rewriting = None;
+        self.index = Index::loading(self.index.revision, self.index.compact_revision);
+        let (fs, root) = (&self.log.fs, &self.manifest.root);
+        recovery::load(fs, root, verified.manifest, &self.options, Source::Snapshot)
     }
 }
 
@@ -253,6 +275,23 @@ impl<F: Fs> SnapshotReceiver<F> {
     /// [`SnapshotError::Truncated`] if bytes are missing; [`SnapshotError::Damaged`] if a file is
     /// damaged; [`SnapshotError::Io`].
     pub fn finish(self) -> Result<ReceivedSnapshot<F>, SnapshotError> {
+        self.finish_as(Source::Snapshot)
+    }
+
+    /// Like [`SnapshotReceiver::finish`], but leaves the index to [`Store::install`], which frees the old one first.
+    /// The installation then takes as long as a start, but needs memory for only one index.
+    ///
+    /// # Errors
+    /// See [`SnapshotReceiver::finish`].
+    pub fn finish_without_index(self) -> Result<ReceivedSnapshot<F>, SnapshotError> {
+        let received = self.finish_as(Source::UnindexedSnapshot)?;
+        // The installation syncs the new, empty segment, and must not need disk space for that.
+        let log = &received.loaded.log;
+        log.table.get(log.newest_slot()).segment.sync()?;
+        Ok(received)
+    }
+
+    fn finish_as(self, source: Source) -> Result<ReceivedSnapshot<F>, SnapshotError> {
         let truncated = |size| SnapshotError::Truncated {
             received: self.received,
             size,
@@ -272,19 +311,17 @@ impl<F: Fs> SnapshotReceiver<F> {
         // Close the files, because opening them again requires their locks.
         drop(created);
         let root = &self.root;
-        let load = recovery::load(
-            &self.fs,
-            root,
-            manifest,
-            &self.options,
-            recovery::Source::Snapshot,
-        );
+        let load = recovery::load(&self.fs, root, manifest, &self.options, source);
         let loaded = load.map_err(load_error)?;
         // The disk may be full when the snapshot is installed, so write the manifest now.
         let manifest = loaded.manifest.prepare(&*self.fs, &loaded.log.dir)?;
         manifest.sync()?;
         self.fs.sync_dir(root).map_err(StoreIoError::sync(root))?;
-        Ok(ReceivedSnapshot { loaded, manifest })
+        Ok(ReceivedSnapshot {
+            loaded,
+            manifest,
+            has_index: matches!(source, Source::Snapshot),
+        })
     }
 }
 
@@ -293,6 +330,12 @@ impl<F: Fs> ReceivedSnapshot<F> {
     #[must_use]
     pub fn at(&self) -> AppliedId {
         self.loaded.log.applied
+    }
+
+    /// Returns false if [`Store::install`] still has to build the index.
+    #[must_use]
+    pub fn has_index(&self) -> bool {
+        self.has_index
     }
 
     /// Returns the `meta` bytes that the sender passed to [`Store::snapshot`].

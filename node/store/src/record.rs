@@ -81,6 +81,20 @@ pub(crate) fn record_bytes(key: usize, value: usize) -> usize {
 }
 
 impl<'a> Record<'a> {
+    pub(crate) fn tombstone(key: &'a [u8], revision: Revision) -> Self {
+        Self {
+            namespace: Namespace::Keys,
+            key,
+            revision,
+            put: None,
+        }
+    }
+
+    /// Returns the encoded size of a tombstone for `key`.
+    pub(crate) fn tombstone_bytes(key: &[u8]) -> usize {
+        record_bytes(key.len(), 0)
+    }
+
     pub(crate) fn value_size(&self) -> ValueSize {
         self.put.map_or(ValueSize::TOMBSTONE, |put| {
             ValueSize::new(put.value.len(), put.plain_bytes)
@@ -172,6 +186,17 @@ impl<'a> Record<'a> {
         };
         let bytes_used = record_bytes(key.len(), size.padded_bytes());
         (bytes_used <= bytes.len()).then_some((record, bytes_used))
+    }
+
+    /// Returns the length that the header of the record at the start of `bytes` claims.
+    pub(crate) fn bytes_by_header(bytes: &[u8]) -> Option<usize> {
+        let header = bytes.get(..RECORD_HEADER_BYTES)?;
+        let plain_bytes = Self::is_packed(header).then(|| u32_at(header, 28) as usize);
+        let size = ValueSize::new(u32_at(header, 12) as usize, plain_bytes)?;
+        Some(record_bytes(
+            u32_at(header, 8) as usize,
+            size.padded_bytes(),
+        ))
     }
 
     fn body_bytes(header: &[u8]) -> Option<usize> {

@@ -25,11 +25,12 @@ use crate::blobs::BlobIndex;
 use crate::error::StoreIoError;
 use crate::files::delete_other_segments;
 use crate::finding::{self, Finding};
-use crate::flipped_bit::{corrected_frame, decoder};
-use crate::frame::{Frame, FrameDecoder, FrameKind};
+use crate::flipped_bit::{corrected_frame, original_length};
+use crate::frame::cursor::{FrameCursor, decoder};
+use crate::frame::{FRAME_HEADER_BYTES, Frame, FrameKind};
 use crate::history::{Location, Slot};
 use crate::index::{Index, IndexedWrite};
-use crate::log::{DamageReport, Log, SegmentState, SegmentTable};
+use crate::log::{DamageReport, Log, LogBuffer, SegmentState, SegmentTable, loaded_meta_bytes};
 use crate::manifest::{Manifest, SealedSegment, epoch_dir};
 use crate::options::StoreOptions;
 use crate::outline::Outline;
@@ -59,6 +60,8 @@ pub(crate) enum Source {
     Start { durable_index: u64 },
     /// Another member. Any damage is refused, so that the sender repairs it.
     Snapshot,
+    /// The same, but the files are only verified. The index stays empty.
+    UnindexedSnapshot,
 }
 
 /// Reads the log that `manifest` describes. Cuts off incomplete writes after a crash, and deletes
@@ -127,6 +130,8 @@ struct ReadSegment {
     /// The end of the last valid frame.
     end: u64,
     next_sequence: u64,
+    /// Whether anything but zeros follows.
+    is_torn: bool,
 }
 
 struct LogLoader<F: Fs> {
@@ -142,8 +147,6 @@ struct LogLoader<F: Fs> {
     /// Index of the Raft entry in the last entry frame.
     last_index: u64,
     later: Vec<(AppliedId, Bytes)>,
-    /// Contents of the segment that was read last.
-    data: Vec<u8>,
 }
 
 impl<F: Fs> LogLoader<F> {
@@ -160,7 +163,6 @@ impl<F: Fs> LogLoader<F> {
             applied: manifest.applied,
             last_index: 0,
             later: Vec::new(),
-            data: Vec::new(),
         }
     }
 
@@ -179,12 +181,9 @@ impl<F: Fs> LogLoader<F> {
             order,
             applied,
             later,
-            data,
             damage,
             ..
         } = self;
-        // Sorting the keys can use this memory.
-        drop(data);
         index.finish_loading();
         let synced_bytes = order
             .last()
@@ -198,7 +197,9 @@ impl<F: Fs> LogLoader<F> {
             buffered_bytes_max: options.buffered_bytes_max,
             table,
             order,
-            buffer: Vec::new(),
+            buffer: LogBuffer::default(),
+            meta_bytes: later.iter().map(|(_, meta)| loaded_meta_bytes(meta)).sum(),
+            checkpoint_bytes: manifest.checkpoint.len(),
             written_bytes: 0,
             frame: None,
             next_sequence: tail.next_sequence,
@@ -290,51 +291,69 @@ impl<F: Fs> LogLoader<F> {
         &mut self,
         segment: Segment<F>,
         bytes: u64,
-        mut sequence: u64,
+        sequence: u64,
         is_sealed: bool,
     ) -> Result<ReadSegment, StoreIoError> {
         let slot = self.add_segment(segment);
         let segment = Arc::clone(&self.table.get(slot).segment);
-        let mut data = std::mem::take(&mut self.data);
-        data.resize(usize::try_from(bytes).expect("fits the address space"), 0);
-        segment.read(0, &mut data)?;
-        let frames = FrameDecoder {
-            path: &segment.path,
-            data: &data,
-            start: 0,
-            salt: segment.salt,
-        };
-        let mut end = DATA_START;
-        loop {
-            let corrected;
-            let mut frame = frames.decode_at(end, sequence)?;
-            // A frame that can be cut off is restored from the Raft log instead, with its values.
-            if frame.is_none()
-                && matches!(self.source, Source::Start { .. })
-                && (is_sealed || self.was_durable(sequence))
-                && let Some(bytes) =
-                    corrected_frame(&frames, end, sequence, self.manifest_applied.index)
-            {
-                corrected = bytes;
-                frame = decoder(&frames, &corrected, end).decode_at(end, sequence)?;
-                self.damage.report(&segment.path, end, "a bit has flipped");
+        let mut cursor = FrameCursor::for_loading(sequence);
+        while cursor.offset < bytes {
+            if cursor.read(&segment, bytes, |frame| self.add_frame(slot, frame))? {
+                continue;
             }
-            let Some(frame) = frame else {
+            // A frame that can be cut off is restored from the Raft log instead, with its values.
+            let may_correct = matches!(self.source, Source::Start { .. })
+                && (is_sealed || self.was_durable(cursor.sequence));
+            if !may_correct || !self.add_corrected_frame(slot, &mut cursor, bytes)? {
                 break;
-            };
-            self.add_frame(slot, &frame)
-                .map_err(|reason| StoreIoError::damaged(&segment.path, end, reason))?;
-            end = frame.next;
-            sequence += 1;
+            }
         }
-        self.table.get_mut(slot).bytes = end;
-        self.data = data;
+        self.table.get_mut(slot).bytes = cursor.offset;
         Ok(ReadSegment {
             path: segment.path.clone(),
             slot,
-            end,
-            next_sequence: sequence,
+            end: cursor.offset,
+            next_sequence: cursor.sequence,
+            is_torn: !cursor.is_rest_blank(&segment, bytes)?,
         })
+    }
+
+    /// Adds the invalid frame at the cursor and returns true, if only one of its bits has flipped.
+    fn add_corrected_frame(
+        &mut self,
+        slot: Slot,
+        cursor: &mut FrameCursor,
+        end: u64,
+    ) -> Result<bool, StoreIoError> {
+        let segment = Arc::clone(&self.table.get(slot).segment);
+        let (offset, sequence) = (cursor.offset, cursor.sequence);
+        let read = |bytes: u64| {
+            let mut data = vec![0; bytes.min(end - offset) as usize];
+            segment.read(offset, &mut data).map(|()| data)
+        };
+        let header = read(FRAME_HEADER_BYTES as u64)?;
+        let Some(bytes) = original_length(&decoder(&segment, &header, offset), offset, sequence)
+        else {
+            return Ok(false);
+        };
+        let (data, checkpointed) = (read(bytes)?, self.manifest_applied.index);
+        let corrected = corrected_frame(
+            &decoder(&segment, &data, offset),
+            offset,
+            sequence,
+            checkpointed,
+        );
+        drop(data);
+        let corrected = corrected.unwrap_or_default();
+        let Some(frame) = decoder(&segment, &corrected, offset).decode_at(offset, sequence)? else {
+            return Ok(false);
+        };
+        self.damage
+            .report(&segment.path, offset, "a bit has flipped");
+        self.add_frame(slot, &frame)
+            .map_err(|reason| StoreIoError::damaged(&segment.path, offset, reason))?;
+        (cursor.offset, cursor.sequence) = (frame.next, sequence + 1);
+        Ok(true)
     }
 
     /// Adds the records of a frame to the index. Returns a description of the problem if the frame
@@ -350,7 +369,7 @@ impl<F: Fs> LogLoader<F> {
             let location = Location::new(slot, frame.records_at + at as u64);
             self.add_record(&record, location)?;
         }
-        if is_copy {
+        if is_copy || frame.continues {
             return Ok(());
         }
         if frame.at.index <= self.last_index {
@@ -391,6 +410,9 @@ impl<F: Fs> LogLoader<F> {
             if !self.blobs.push(record, location) {
                 return Err("a blob's number isn't greater than the previous one");
             }
+            return Ok(());
+        }
+        if matches!(self.source, Source::UnindexedSnapshot) {
             return Ok(());
         }
         let Some(IndexedWrite { key, .. }) = self.index.push(record, location) else {
@@ -436,17 +458,8 @@ impl<F: Fs> LogLoader<F> {
                 needs_new_segment: true,
             });
         };
-        let end = usize::try_from(read.end).expect("fits the address space");
-        // The file may even end within the segment's header. The end of the header consists of
-        // zeros.
-        let is_torn = self
-            .data
-            .get(end..)
-            .unwrap_or_default()
-            .iter()
-            .any(|byte| *byte != 0);
         Ok(LogTail {
-            torn: is_torn.then(|| TornTail {
+            torn: read.is_torn.then(|| TornTail {
                 segment: Arc::clone(&self.table.get(read.slot).segment),
                 from: read.end,
                 to: size,

@@ -17,12 +17,12 @@ use raftery_fs::{Fs, FsFile};
 use crate::blobs::{self, BlobIndex};
 use crate::error::StoreIoError;
 use crate::finding::{Cut, LiveWrite};
-use crate::frame::FrameDecoder;
+use crate::frame::cursor::FrameCursor;
 use crate::history::{Attributes, RecordRef, Slot};
 use crate::index::{Index, KEYS_PER_VISIT_MAX};
 use crate::key::Key;
 use crate::record::{Namespace, Record};
-use crate::segment::{DATA_START, FRAME_WINDOW_BYTES, Segment};
+use crate::segment::{FRAME_WINDOW_BYTES, Segment};
 use crate::sync::SyncPoint;
 
 /// The purpose of a pass over a damaged segment; see the module's documentation.
@@ -141,24 +141,20 @@ pub(crate) fn find_cut<F: Fs>(segment: &Segment<F>, end: u64) -> Option<Cut> {
         let bytes = FRAME_WINDOW_BYTES.min(end - offset) as usize;
         segment.read(offset, &mut vec![0; bytes]).ok()?;
     }
-    let mut offset = DATA_START;
-    let mut cut = Cut {
-        sequence: segment.sequence,
-        last_index: 0,
-    };
-    while offset < end {
-        let start = offset;
-        let frames = FrameDecoder {
-            path: &segment.path,
-            data: &(segment.read_frames(start, cut.sequence, end)).unwrap_or_default(),
-            start,
-            salt: segment.salt,
-        };
-        while let Some(frame) = frames.decode_at(offset, cut.sequence).ok()? {
-            (offset, cut.sequence, cut.last_index) = (frame.next, cut.sequence + 1, frame.at.index);
-        }
-        if offset == start {
-            return Some(cut);
+    let (mut cursor, mut last_index) = (FrameCursor::new(segment.sequence), 0);
+    while cursor.offset < end {
+        let is_valid = cursor.read(segment, end, |frame| {
+            if !frame.continues {
+                last_index = frame.at.index;
+            }
+            Ok(())
+        });
+        if !is_valid.ok()? {
+            let sequence = cursor.sequence;
+            return Some(Cut {
+                sequence,
+                last_index,
+            });
         }
     }
     None

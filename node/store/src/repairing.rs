@@ -66,7 +66,6 @@ impl<F: Fs> RewriteProgress<F> {
         let segment = Arc::clone(&self.inputs[0].segment);
         let mut window = RecordWindow {
             data: Vec::new(),
-            start: 0,
             records: Vec::new(),
         };
         let mut read_bytes = 0;
@@ -79,7 +78,7 @@ impl<F: Fs> RewriteProgress<F> {
                 continue;
             };
             window.records.push(CandidateRecord {
-                offset: window.data.len() as u64,
+                offset: window.data.len(),
                 bytes: encoded.len(),
                 liveness: Liveness::Live {
                     namespace: live.namespace,

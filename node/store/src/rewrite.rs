@@ -36,15 +36,17 @@ use crate::applied::AppliedId;
 use crate::dir::remove_file;
 use crate::error::StoreIoError;
 use crate::finding;
-use crate::frame::{FrameDecoder, FrameInfo, FrameKind, FrameWriter};
+use crate::frame::cursor::FrameCursor;
+use crate::frame::{FrameInfo, FrameKind, FrameWriter};
 use crate::history::Slot;
 use crate::key::Key;
 use crate::log::DamageReport;
 use crate::manifest::{ManifestFile, SealedSegment};
 use crate::outline;
 use crate::record::{Namespace, Revision};
+use crate::relocations::{Relocation, Relocations};
 use crate::repair::{Phase, Repair};
-use crate::segment::{DATA_START, Segment, SegmentId};
+use crate::segment::{Segment, SegmentId};
 use crate::sync::{SyncPoint, Synced};
 
 /// What a [`Rewrite`] needs from the store before its next step.
@@ -111,24 +113,20 @@ pub(crate) enum RewriteStage<F: Fs> {
 }
 
 /// The position of the next frame that the rewrite reads.
-#[derive(Clone, Copy)]
 pub(crate) struct ReadPosition {
-    pub(crate) input: usize,
-    pub(crate) offset: u64,
-    pub(crate) sequence: u64,
+    input: usize,
+    cursor: FrameCursor,
 }
 
 /// The records of some consecutive frames.
 pub(crate) struct RecordWindow {
     pub(crate) data: Vec<u8>,
-    /// Offset of `data` in the segment's file.
-    pub(crate) start: u64,
     pub(crate) records: Vec<CandidateRecord>,
 }
 
 pub(crate) struct CandidateRecord {
-    /// Offset of the record in the file.
-    pub(crate) offset: u64,
+    /// Offset of the record in the window.
+    pub(crate) offset: usize,
     pub(crate) bytes: usize,
     pub(crate) liveness: Liveness,
 }
@@ -158,17 +156,9 @@ pub(crate) struct OutputSegment<F: Fs> {
     pub(crate) record_bytes: u64,
     pub(crate) orphan_bytes: u64,
     pub(crate) orphans_until: i64,
-    pub(crate) relocations: Vec<Relocation>,
+    pub(crate) relocations: Relocations,
     /// The new segment's slot, once the index can refer to it.
     pub(crate) slot: Option<Slot>,
-}
-
-pub(crate) struct Relocation {
-    pub(crate) namespace: Namespace,
-    pub(crate) key: Key,
-    pub(crate) revision: Revision,
-    /// Offset of the copied record in the new segment.
-    pub(crate) to: u64,
 }
 
 impl<F: Fs> Rewrite<F> {
@@ -280,41 +270,35 @@ impl<F: Fs> RewriteProgress<F> {
         }
     }
 
-    /// Reads as many whole frames as fit into a window.
+    /// Reads as many records as fit into a window.
     fn read(&self, mut place: ReadPosition) -> Result<RewriteStage<F>, StoreIoError> {
         let Some(input) = self.inputs.get(place.input) else {
             return Ok(RewriteStage::Copied);
         };
-        let SealedSegment { salt, bytes, .. } = input.sealed;
-        if place.offset == bytes {
+        let bytes = input.sealed.bytes;
+        if place.cursor.offset == bytes {
             return Ok(RewriteStage::Read(self.start_of_input(place.input + 1)));
         }
         let segment = &input.segment;
         let mut window = RecordWindow {
-            data: segment.read_frames(place.offset, place.sequence, bytes)?,
-            start: place.offset,
+            data: Vec::new(),
             records: Vec::new(),
         };
-        let damaged =
-            |offset| StoreIoError::damaged(&segment.path, offset, "frame checksum mismatch");
-        let mut records = Vec::new();
-        let frames = frame_decoder(segment, &window, salt);
-        while let Some(frame) = frames.decode_at(place.offset, place.sequence)? {
+        let is_valid = place.cursor.read(segment, bytes, |frame| {
             for (at, record) in frame.records() {
-                let (_, bytes) = record.ok_or_else(|| damaged(place.offset))?;
-                records.push(CandidateRecord {
-                    offset: frame.records_at + at as u64,
+                let (_, bytes) = record.ok_or("a record is malformed")?;
+                window.records.push(CandidateRecord {
+                    offset: window.data.len() + at,
                     bytes,
                     liveness: Liveness::Unknown,
                 });
             }
-            place.offset = frame.next;
-            place.sequence += 1;
+            window.data.extend_from_slice(frame.body);
+            Ok(())
+        })?;
+        if !is_valid {
+            return Err(place.cursor.mismatch(segment));
         }
-        if place.offset == window.start {
-            return Err(damaged(place.offset));
-        }
-        window.records = records;
         Ok(RewriteStage::CheckLiveness(window, place))
     }
 
@@ -322,22 +306,20 @@ impl<F: Fs> RewriteProgress<F> {
         let segment = self.inputs.get(input).map(|input| &input.segment);
         ReadPosition {
             input,
-            offset: DATA_START,
-            sequence: segment.map_or(0, |segment| segment.sequence),
+            cursor: FrameCursor::new(segment.map_or(0, |segment| segment.sequence)),
         }
     }
 
     /// Copies the required records of a window to the new segment, as one frame.
     pub(crate) fn copy_live_records(&mut self, window: &RecordWindow) -> Result<(), StoreIoError> {
         let output = &mut self.output;
-        let mut buffer = Vec::new();
+        let (mut buffer, mut relocations) = (Vec::new(), Vec::new());
         let mut frame = FrameWriter::begin(&mut buffer);
         for record in &window.records {
             if matches!(record.liveness, Liveness::Dead | Liveness::Unknown) {
                 continue;
             }
-            let at = window_bytes(record.offset - window.start);
-            let encoded = &window.data[at..at + record.bytes];
+            let encoded = &window.data[record.offset..][..record.bytes];
             let to = output.bytes + frame.push_encoded_record(&mut buffer, encoded) as u64;
             output.record_bytes += record.bytes as u64;
             match &record.liveness {
@@ -345,7 +327,7 @@ impl<F: Fs> RewriteProgress<F> {
                     namespace,
                     key,
                     revision,
-                } => output.relocations.push(Relocation {
+                } => relocations.push(Relocation {
                     namespace: *namespace,
                     key: key.clone(),
                     revision: *revision,
@@ -358,6 +340,7 @@ impl<F: Fs> RewriteProgress<F> {
                 Liveness::Dead | Liveness::Unknown => {}
             }
         }
+        output.relocations.push(&relocations);
         if frame.is_empty() {
             return Ok(());
         }
@@ -430,21 +413,4 @@ impl<F: Fs> OutputSegment<F> {
             bytes: self.bytes,
         })
     }
-}
-
-fn frame_decoder<'a, F: Fs>(
-    segment: &'a Segment<F>,
-    window: &'a RecordWindow,
-    salt: u64,
-) -> FrameDecoder<'a> {
-    FrameDecoder {
-        path: &segment.path,
-        data: &window.data,
-        start: window.start,
-        salt,
-    }
-}
-
-fn window_bytes(bytes: u64) -> usize {
-    usize::try_from(bytes).expect("frames fit into the address space")
 }

@@ -10,10 +10,10 @@ use crate::history::{Location, Slot};
 use crate::key::Key;
 use crate::log::{Log, SegmentState};
 use crate::record::{Namespace, Record};
+use crate::relocations::{Relocation, Relocations};
 use crate::repair::Repair;
 use crate::rewrite::{
-    InputSegment, Liveness, OutputSegment, RecordWindow, Relocation, Rewrite, RewriteProgress,
-    RewriteStage,
+    InputSegment, Liveness, OutputSegment, RecordWindow, Rewrite, RewriteProgress, RewriteStage,
 };
 use crate::segment::{DATA_START, SegmentId};
 use crate::store::Store;
@@ -96,7 +96,7 @@ impl<F: Fs> Store<F> {
                 record_bytes: 0,
                 orphan_bytes: 0,
                 orphans_until: 0,
-                relocations: Vec::new(),
+                relocations: Relocations::default(),
                 slot: None,
             },
         };
@@ -141,9 +141,7 @@ impl<F: Fs> Store<F> {
 
     fn check_window_liveness(&self, window: &mut RecordWindow, pinned_from: i64) {
         for candidate in &mut window.records {
-            let at = usize::try_from(candidate.offset - window.start)
-                .expect("the record is in the window");
-            let record = Record::decode_unverified(&window.data[at..]);
+            let record = Record::decode_unverified(&window.data[candidate.offset..]);
             let (record, _) =
                 record.expect("the record was already parsed when the window was read");
             // A record is live if the index has its key and revision, wherever the index says that
@@ -195,18 +193,16 @@ impl<F: Fs> Store<F> {
                     self.log.on_synced(synced);
                     self.log.replace_segments(work);
                 }
-                let end = work
-                    .output
-                    .relocations
-                    .len()
-                    .min(moved + self.options.relocations_max);
-                if let Some(slot) = work.output.slot {
-                    for change in &work.output.relocations[moved..end] {
-                        self.relocate_record(change, slot);
-                    }
+                let mut end = moved;
+                while end - moved < self.options.relocations_max
+                    && let Some(slot) = work.output.slot
+                    && let Some(change) = work.output.relocations.pop()
+                {
+                    self.relocate_record(&change, slot);
+                    end += 1;
                 }
                 work.stage = RewriteStage::Relocate(synced, end);
-                if end == work.output.relocations.len() {
+                if work.output.relocations.is_empty() {
                     for input in &work.inputs {
                         if self.log.table.get(input.slot).finding.is_some() {
                             self.repaired_segments += 1;

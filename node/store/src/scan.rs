@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 use raftery_fs::{Fs, FsFile};
 
 use crate::error::StoreIoError;
-use crate::frame::FrameDecoder;
+use crate::frame::cursor::FrameCursor;
 use crate::log::{DamageReport, SegmentState};
 use crate::manifest::SealedSegment;
 use crate::outline::{Outline, SIZE_FRACTION};
@@ -23,8 +23,7 @@ pub struct Scan<F: Fs> {
     fs: Arc<F>,
     segment: Weak<Segment<F>>,
     sealed: SealedSegment,
-    offset: u64,
-    sequence: u64,
+    cursor: FrameCursor,
     /// `None` in a scrub.
     outline: Option<Outline>,
     damage: DamageReport,
@@ -75,8 +74,7 @@ impl<F: Fs> Scan<F> {
             fs: Arc::clone(fs),
             segment: Arc::downgrade(segment),
             sealed,
-            offset: DATA_START,
-            sequence: segment.sequence,
+            cursor: FrameCursor::new(segment.sequence),
             outline: None,
             damage: DamageReport::default(),
         }
@@ -101,12 +99,12 @@ impl<F: Fs> Scan<F> {
         let Some(segment) = self.segment.upgrade() else {
             return Ok(None);
         };
-        let (start, end) = (self.offset, self.sealed.bytes);
+        let (start, end) = (self.cursor.position(), self.sealed.bytes);
         let size_max = (start / SIZE_FRACTION + EXCESS_BYTES_MAX).min(end / SIZE_FRACTION);
         if start > end || self.outline.as_ref().is_some_and(|it| it.size() > size_max) {
             return Ok(None);
         }
-        if start == end {
+        if self.cursor.offset == end {
             self.write_outline(&segment);
             return Ok(None);
         }
@@ -117,23 +115,17 @@ impl<F: Fs> Scan<F> {
             Some(_) => F::File::read_at,
             None => F::File::read_from_disk_at,
         };
-        let frames = FrameDecoder {
-            path: &segment.path,
-            data: &segment.read_frames_with(read, start, self.sequence, end)?,
-            start,
-            salt: segment.salt,
-        };
-        while let Some(frame) = frames.decode_at(self.offset, self.sequence)? {
+        let read = |at, bytes: &mut [u8]| segment.read_with(read, at, bytes);
+        let is_valid = self.cursor.read_with(&segment, &read, end, |frame| {
             if let Some(outline) = &mut self.outline {
-                outline.add(&frame);
+                outline.add(frame);
             }
-            (self.offset, self.sequence) = (frame.next, self.sequence + 1);
+            Ok(())
+        })?;
+        if !is_valid {
+            return Err(self.cursor.mismatch(&segment));
         }
-        if self.offset == start {
-            let reason = "frame checksum mismatch";
-            return Err(StoreIoError::damaged(&segment.path, start, reason));
-        }
-        Ok(Some(self.offset - start))
+        Ok(Some(self.cursor.position() - start))
     }
 
     fn write_outline(&mut self, segment: &Segment<F>) {

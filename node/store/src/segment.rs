@@ -32,14 +32,13 @@ use raftery_fs::{Fs, FsFile, is_sector_error};
 
 use crate::dir::remove_file;
 use crate::error::StoreIoError;
-use crate::frame::FrameDecoder;
 use raftery_fs::le::{u32_at, u64_at};
 
 /// Offset of the first frame in a segment. The header has its own page, so appending frames never
 /// rewrites it.
 pub(crate) const DATA_START: u64 = 4096;
 
-/// Frames are read in parts of this size, unless a single frame is larger.
+/// Frames are read in parts of about this size, unless a single record is larger.
 pub(crate) const FRAME_WINDOW_BYTES: u64 = 256 << 10;
 
 const SEGMENT_MAGIC: &[u8; 8] = b"rafteryS";
@@ -232,45 +231,6 @@ impl<F: Fs> Segment<F> {
             }
             _ => StoreIoError::io("read", &self.path, offset)(source),
         })
-    }
-
-    /// Reads frames up to offset `end`, starting with frame number `sequence` at `offset`. The
-    /// result has at most [`FRAME_WINDOW_BYTES`], or more if the first frame is larger. Its last
-    /// frame may be incomplete.
-    pub(crate) fn read_frames(
-        &self,
-        offset: u64,
-        sequence: u64,
-        end: u64,
-    ) -> Result<Vec<u8>, StoreIoError> {
-        self.read_frames_with(F::File::read_at, offset, sequence, end)
-    }
-
-    pub(crate) fn read_frames_with(
-        &self,
-        read: Read<F>,
-        offset: u64,
-        sequence: u64,
-        end: u64,
-    ) -> Result<Vec<u8>, StoreIoError> {
-        let length = |bytes| usize::try_from(bytes).expect("frames fit into the address space");
-        let mut data = vec![0; length(FRAME_WINDOW_BYTES.min(end - offset))];
-        self.read_with(read, offset, &mut data)?;
-        let frames = FrameDecoder {
-            path: &self.path,
-            data: &data,
-            start: offset,
-            salt: self.salt,
-        };
-        let first = frames.frame_bytes(offset, sequence);
-        let first = first
-            .filter(|first| *first <= end - offset)
-            .ok_or_else(|| StoreIoError::damaged(&self.path, offset, "frame checksum mismatch"))?;
-        if length(first) > data.len() {
-            data.resize(length(first), 0);
-            self.read_with(read, offset, &mut data)?;
-        }
-        Ok(data)
     }
 
     pub(crate) fn size(&self) -> Result<u64, StoreIoError> {

@@ -23,6 +23,9 @@ use crate::sync::{Checkpoint, Checkpointed, SyncPoint, Synced};
 /// [`Store::sweep`] visits at most this many changes and writes per call, unless a single key has
 /// more. This takes less than a millisecond.
 const SWEEP_VISITS_MAX: usize = 1024;
+/// A start holds the meta bytes since the last checkpoint in memory. So a checkpoint is due once they take this much,
+/// and more than the checkpoint itself.
+const META_BYTES_MAX: usize = 4 << 20;
 
 /// The state that [`Store::open`] found on disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -292,10 +295,12 @@ impl<F: Fs> Store<F> {
         self.log.on_synced(synced);
     }
 
-    /// Returns true if there are sealed segments that the durable manifest doesn't list yet.
+    /// Returns true if there are sealed segments that the durable manifest doesn't list yet, or many meta bytes.
     #[must_use]
     pub fn wants_checkpoint(&self) -> bool {
-        self.log.newest_number() > self.log.listed_before
+        let has_many = self.log.meta_bytes > META_BYTES_MAX.max(self.log.checkpoint_bytes);
+        // A checkpoint would keep a start from restoring damaged entries from the Raft log.
+        self.log.newest_number() > self.log.listed_before || (has_many && self.check().is_ok())
     }
 
     /// Prepares a manifest for the state after the last applied entry. `meta` is the caller's whole
@@ -305,6 +310,7 @@ impl<F: Fs> Store<F> {
     /// If the buffer can't be written.
     pub fn checkpoint(&mut self, meta: Bytes) -> Result<Checkpoint<F>, StoreIoError> {
         self.log.flush()?;
+        (self.log.meta_bytes, self.log.checkpoint_bytes) = (0, meta.len());
         Ok(Checkpoint::new(
             &self.log,
             &self.manifest,

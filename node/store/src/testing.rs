@@ -85,7 +85,10 @@ impl TestStore {
             let chunk = snapshot.read_chunk(receiver.received(), 1_000).unwrap();
             receiver.write(&chunk).unwrap();
         }
-        let received = receiver.finish().unwrap();
+        let received = match snapshot.at().index % 2 {
+            0 => receiver.finish().unwrap(),
+            _ => receiver.finish_without_index().unwrap(),
+        };
         let (opened, retired) = self.store.install(received).unwrap();
         assert_eq!(opened.applied, snapshot.at());
         retired.remove().unwrap();

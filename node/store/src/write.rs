@@ -1,10 +1,14 @@
 //! Executes puts and deletes as one revision.
 
+use std::sync::Arc;
+
 use raftery_fs::Fs;
 
 use crate::answer::{AnswerOptions, AnswerSize, pair_bytes};
 use crate::deleted_ranges::DeletedRanges;
+use crate::delta_list::DeltaList;
 use crate::error::{ReadError, StoreError};
+use crate::history::{Attributes, Location};
 use crate::index::IndexedWrite;
 use crate::key::Key;
 use crate::op::{DeleteRangeOp, PutOp, RangeOp};
@@ -12,22 +16,63 @@ use crate::operation_counts::OperationCounts;
 use crate::packing::pack;
 use crate::record::{Namespace, Put, Record, Revision};
 use crate::result::{DeleteRangeResult, KeyValue, PutResult, RangeResult};
+use crate::segment::FRAME_WINDOW_BYTES;
 use crate::store::Store;
 use crate::write_lock::WriteLock;
 
-/// The most bytes of keys that one write may delete. All of them are in memory at the same time. Ten million
+/// The most bytes of keys that one write may delete. All of them are written in one frame. Ten million
 /// keys of 100 bytes stay below this.
 const DELETED_BYTES_MAX: u64 = 1 << 30;
 /// The most bytes of values that one write may keep with `ignore_value`. They are written again, although the
 /// request doesn't contain them. The largest value stays below this.
 const KEPT_BYTES_MAX: u64 = 16 << 20;
+/// Tombstones that take less in the log are handled one by one, which is faster.
+const BATCH_BYTES_MIN: usize = if cfg!(test) { 100 } else { 4 << 10 };
+const BATCH_BYTES_MAX: usize = if cfg!(test) {
+    150
+} else {
+    FRAME_WINDOW_BYTES as usize
+};
+
+/// The keys that a write is about to delete, in batches whose tombstones the log encodes at once.
+#[derive(Default)]
+pub(crate) struct KeysToDelete {
+    batches: Vec<Arc<[Key]>>,
+    rest: Vec<Key>,
+    /// The size of the tombstones of `rest`.
+    rest_bytes: usize,
+}
+
+impl KeysToDelete {
+    pub(crate) fn push(&mut self, key: &Key) {
+        self.rest.push(key.clone());
+        self.rest_bytes += Record::tombstone_bytes(key);
+        self.end_batch_at(BATCH_BYTES_MAX);
+    }
+
+    fn end_batch_at(&mut self, bytes: usize) {
+        if self.rest_bytes >= bytes {
+            self.batches.push(self.rest.drain(..).collect());
+            self.rest_bytes = 0;
+        }
+    }
+}
+
+/// What a rollback needs to remove changes from the index.
+enum Undo {
+    Write(IndexedWrite),
+    /// Deleted keys, and the attributes that each had before.
+    Deletes(Arc<[Key]>, DeltaList),
+}
 
 /// A write that is being executed. Its own reads see the newest state, including its changes.
 pub(crate) struct RunningWrite<'a, L> {
     pub(crate) store: &'a mut L,
     /// The revision before the one that is being written.
     previous_revision: i64,
-    pushed: Vec<IndexedWrite>,
+    /// The number of changes in the revision that is being written.
+    changes: u32,
+    undo: Vec<Undo>,
     deleted: DeletedRanges,
     deleted_bytes: u64,
     kept_bytes: u64,
@@ -43,7 +88,8 @@ impl<'a, F: Fs, L: WriteLock<Target = Store<F>>> RunningWrite<'a, L> {
         Self {
             previous_revision: store.revision(),
             store,
-            pushed: Vec::new(),
+            changes: 0,
+            undo: Vec::new(),
             deleted: DeletedRanges::default(),
             deleted_bytes: 0,
             kept_bytes: 0,
@@ -56,7 +102,7 @@ impl<'a, F: Fs, L: WriteLock<Target = Store<F>>> RunningWrite<'a, L> {
     /// Returns the revision that reads within this write see: the next revision once the write has
     /// changed something.
     pub(crate) fn revision(&self) -> i64 {
-        self.previous_revision + i64::from(!self.pushed.is_empty())
+        self.previous_revision + i64::from(self.changes > 0)
     }
 
     /// Reads a range. If no client waits for the answer, this reads nothing: the range was already
@@ -133,7 +179,7 @@ impl<'a, F: Fs, L: WriteLock<Target = Store<F>>> RunningWrite<'a, L> {
         let found = ranges
             .iter()
             .flat_map(|range| index.visible_pairs(range, revision));
-        let mut gone: Vec<Key> = Vec::new();
+        let mut gone = KeysToDelete::default();
         let mut prev_kvs: Vec<KeyValue> = Vec::new();
         for (key, seen) in found {
             if op.prev_kv {
@@ -147,40 +193,75 @@ impl<'a, F: Fs, L: WriteLock<Target = Store<F>>> RunningWrite<'a, L> {
                 let bytes_max = DELETED_BYTES_MAX;
                 return Err(StoreError::DeletesTooMuch { bytes_max }.into());
             }
-            gone.push(Key::clone(key));
+            gone.push(key);
             L::report_progress(self.store);
         }
-        for key in &gone {
-            self.push(key, None);
-        }
+        let changes_before = self.changes;
+        self.delete(gone);
         Ok(DeleteRangeResult {
-            deleted: gone.len() as i64,
+            deleted: i64::from(self.changes - changes_before),
             prev_kvs,
             revision: self.revision(),
         })
     }
 
-    pub(crate) fn push(&mut self, key: &[u8], put: Option<Put<'_>>) {
-        let sub = u32::try_from(self.pushed.len()).expect("a request changes fewer than 2^32 keys");
+    pub(crate) fn delete(&mut self, mut keys: KeysToDelete) {
+        keys.end_batch_at(BATCH_BYTES_MIN);
+        for batch in keys.batches {
+            self.delete_batch(batch);
+        }
+        for key in &keys.rest {
+            self.push(key, None);
+        }
+    }
+
+    fn delete_batch(&mut self, keys: Arc<[Key]>) {
+        let first = self.next_change();
+        let mut location = self.store.log.push_tombstones(first, Arc::clone(&keys));
+        let mut attributes = Vec::with_capacity(keys.len());
+        for key in &*keys {
+            let record = Record::tombstone(key, self.next_change());
+            let pushed = self.store.index.push(&record, location);
+            let before = self.on_pushed(pushed).before;
+            attributes.push([before.create_revision, before.version, before.lease]);
+            let next = location.offset() + record.encoded_bytes() as u64;
+            location = Location::new(location.slot, next);
+        }
+        self.undo
+            .push(Undo::Deletes(keys, DeltaList::new(&attributes)));
+    }
+
+    fn push(&mut self, key: &[u8], put: Option<Put<'_>>) {
         let record = Record {
             namespace: Namespace::Keys,
             key,
-            revision: Revision {
-                main: self.previous_revision + 1,
-                sub,
-            },
+            revision: self.next_change(),
             put,
         };
         let pushed = self.store.append(record);
-        self.pushed
-            .push(pushed.expect("no write is newer than the next revision"));
+        let pushed = self.on_pushed(pushed);
+        self.undo.push(Undo::Write(pushed));
+    }
+
+    fn next_change(&self) -> Revision {
+        Revision {
+            main: self.previous_revision + 1,
+            sub: self.changes,
+        }
+    }
+
+    fn on_pushed(&mut self, pushed: Option<IndexedWrite>) -> IndexedWrite {
+        let changes = self.changes.checked_add(1);
+        self.changes = changes.expect("a request changes fewer than 2^32 keys");
         self.store.pause();
+        pushed.expect("no write is newer than the next revision")
     }
 
     /// Gives all further changes the next revision. The earlier ones can't be rolled back any more.
     pub(crate) fn end_revision(&mut self) {
         self.previous_revision = self.revision();
-        self.pushed.clear();
+        self.changes = 0;
+        self.undo.clear();
     }
 
     /// Makes all changes visible.
@@ -189,13 +270,30 @@ impl<'a, F: Fs, L: WriteLock<Target = Store<F>>> RunningWrite<'a, L> {
         self.store.operations.add_write(self.operations);
     }
 
-    pub(crate) fn roll_back(self) {
-        for pushed in self.pushed.iter().rev() {
-            if let Some(write) = self.store.index.pop(pushed) {
-                self.store.log.undo_push(&pushed.key, &write);
+    pub(crate) fn roll_back(mut self) {
+        while let Some(undo) = self.undo.pop() {
+            match undo {
+                Undo::Write(pushed) => self.pop(&pushed),
+                Undo::Deletes(keys, attributes) => {
+                    let deleted = keys.iter().cloned().zip(attributes.rows());
+                    for (key, [create_revision, version, lease]) in deleted.rev() {
+                        let before = Attributes {
+                            create_revision,
+                            version,
+                            lease,
+                        };
+                        self.pop(&IndexedWrite { key, before });
+                    }
+                }
             }
-            self.store.pause();
         }
+    }
+
+    fn pop(&mut self, pushed: &IndexedWrite) {
+        if let Some(write) = self.store.index.pop(pushed) {
+            self.store.log.undo_push(&pushed.key, &write);
+        }
+        self.store.pause();
     }
 }
 

@@ -26,6 +26,7 @@ mod create;
 mod directory;
 mod entry;
 mod error;
+mod evicted;
 mod frame;
 mod log_segments;
 mod options;
@@ -42,6 +43,7 @@ mod writer;
 
 pub use contents::LogContents;
 pub use error::{Damage, WalError};
+pub use evicted::EvictedEntries;
 pub use options::WalOptions;
 pub use reader::LogReader;
 pub use types::{RecoveredState, TornTail, WalIdentity};

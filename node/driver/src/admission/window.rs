@@ -36,6 +36,8 @@ const TIME_PERIOD: Duration = Duration::from_secs(5);
 /// Invariants: `committed <= admitted`. The difference is under way.
 #[derive(Debug, Default)]
 pub(super) struct Window {
+    /// Set if the member has little memory.
+    pub(super) bytes_max: Option<usize>,
     admitted: usize,
     committed: usize,
     /// When the last write was committed, or when one was admitted while none was under way.
@@ -59,7 +61,8 @@ pub(super) struct Ticket {
 impl Window {
     pub(super) fn bytes(&self) -> usize {
         let (size, _) = self.sizes.get().unwrap_or_default();
-        size.clamp(BYTES_MIN, BYTES_MAX)
+        size.min(self.bytes_max.unwrap_or(size))
+            .clamp(BYTES_MIN, BYTES_MAX)
     }
 
     /// Returns the best recent rate of commits, in bytes a second, if so many bytes under way fill the links.

@@ -152,7 +152,8 @@ impl<C: Clients> Driver<C> {
             Origin::Peer { .. } if is_follower => None,
             Origin::Peer { .. } => Some(Source::Peer(pending.id.origin)),
         };
-        let Some(source) = source.filter(|_| !self.work.admission.is_free(bytes, is_follower))
+        let Some(source) = source
+            .filter(|_| self.awaits_apply() || !self.work.admission.is_free(bytes, is_follower))
         else {
             return self.execute(now, pending);
         };
@@ -169,7 +170,9 @@ impl<C: Clients> Driver<C> {
     /// Passes on the commands whose turn has come. Returns true if there were any.
     pub(super) fn admit_waiting(&mut self, now: Instant) -> bool {
         let mut has_admitted = false;
-        while let Some(pending) = self.work.admission.next(!self.work.is_leader()) {
+        while !self.awaits_apply()
+            && let Some(pending) = self.work.admission.next(!self.work.is_leader())
+        {
             self.on_dequeued(&pending);
             if !has_left(&pending) {
                 has_admitted = true;

@@ -24,6 +24,7 @@ impl<C: Clients> Driver<C> {
         self.work.applied = index;
         self.work.behaviour.service.on_applied(now, index);
         self.raft.on_applied(now, index);
+        self.evict_excess(now);
         self.work.serve_reads();
     }
 

@@ -181,7 +181,9 @@ impl AppendSender<'_> {
         let wants_entries = match &progress.state {
             ProgressState::Probe { waiting } => !*waiting,
             ProgressState::Replicate { inflight } => {
-                progress.next <= self.log.last_index() && !inflight.is_full()
+                progress.next <= self.log.last_index()
+                    && !inflight.is_full()
+                    && inflight.bytes() < self.log.inflight_bytes_max
             }
             ProgressState::Snapshot { .. } => false,
         };

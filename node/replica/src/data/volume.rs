@@ -6,6 +6,8 @@ use raftery_config::NodeConfig;
 use raftery_state::LogRetentionOptions;
 use tracing::info;
 
+use crate::data::working_memory::WorkingMemory;
+
 /// A volume has room for at least so many segments. The log, the reserve and the store's dead
 /// records take about ten.
 const SEGMENTS_PER_VOLUME: u64 = 32;
@@ -20,8 +22,18 @@ pub struct VolumeSpace {
     pub total_bytes: u64,
 }
 
-/// Makes the segments smaller if the volume is small, unless the user has chosen their size.
+/// Makes the segments smaller if the volume or the memory is small, unless the user has chosen their size.
 pub fn fit_segments(config: &mut NodeConfig) {
+    if let Some(memory) = WorkingMemory::of_container()
+        && !config.is_segment_size_given
+        && memory.segment_bytes_max() < config.segment_bytes
+    {
+        config.segment_bytes = memory.segment_bytes_max();
+        info!(
+            segment_bytes = config.segment_bytes,
+            "the memory limit is small: using smaller segments"
+        );
+    }
     let volume_bytes = smallest_volume_bytes(config).filter(|_| !config.is_segment_size_given);
     let Some(volume_bytes) = volume_bytes else {
         return;
@@ -40,8 +52,10 @@ pub fn fit_segments(config: &mut NodeConfig) {
 pub(crate) fn log_retention(config: &NodeConfig) -> LogRetentionOptions {
     let defaults = LogRetentionOptions::default();
     let share = smallest_volume_bytes(config).unwrap_or(u64::MAX) / SEGMENTS_PER_VOLUME;
+    let in_memory =
+        WorkingMemory::of_container().map_or(u64::MAX, |it| 2 * it.buffer_bytes() as u64);
     LogRetentionOptions {
-        lagging_bytes_max: defaults.lagging_bytes_max.min(2 * share),
+        lagging_bytes_max: defaults.lagging_bytes_max.min(2 * share).min(in_memory),
         spare_on_disk_bytes: defaults.spare_on_disk_bytes.min(share),
         free_bytes_min: defaults.free_bytes_min.min(4 * share),
         ..defaults

@@ -27,6 +27,8 @@ const ENTRIES_PER_LOCK: usize = 256;
 const LOCK_ATTEMPTS_MAX: usize = 16;
 /// How long to wait before retrying an entry after the disk was full, or a value was unreadable.
 const SPACE_RETRY_AFTER: Duration = Duration::from_secs(1);
+/// The exit code of a node whose disk has failed.
+const EXIT_DISK_FAILED: i32 = 11;
 
 type CommittedEntry = Committed<ProposalReply>;
 
@@ -344,7 +346,15 @@ impl ApplyTask {
         reported: &mut ReportedValues,
     ) -> Result<(), StateError> {
         let mut state = self.state.write();
-        let retired = state.install(received.state)?;
+        let frees_index = !received.state.has_index();
+        let retired = match state.install(received.state) {
+            Err(StateError::Store(error)) if frees_index => {
+                // An orderly stop would unlock the state. Reads and rewrites would then take its keys for deleted.
+                error!(%error, "cannot install the leader's snapshot; exiting. If the disk has failed, replace this member");
+                std::process::exit(EXIT_DISK_FAILED);
+            }
+            installed => installed?,
+        };
         let last = state.applied();
         info!(%last, revision = state.store.revision(), "installed the leader's snapshot");
         self.publish_changes(&state, reported);

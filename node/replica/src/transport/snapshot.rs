@@ -6,7 +6,7 @@
 //! hello (ID and size)     ───────────────>
 //!                         <─────────────── bytes received before
 //! chunks                  ───────────────> written to new files beside the live state; each is synced and outlined
-//! end of stream           ───────────────> verify the rest and build the index
+//! end of stream           ───────────────> verify the rest; build the index if it fits beside the old one
 //!                         <─────────────── still working, now and then
 //!                         <─────────────── complete ──> driver ──> Raft decides
 //! ```
@@ -28,6 +28,7 @@ use tracing::warn;
 
 use super::{codec, membership_codec};
 use crate::data::state_lock::StateLock;
+use crate::data::working_memory::fits_beside_new_index;
 use crate::events::EventSender;
 use crate::metrics::{Counter, Metrics};
 use crate::shared_status::SharedStatus;
@@ -113,7 +114,7 @@ impl SnapshotReceiveLock {
 /// A received snapshot. No other snapshot can be received until this value is dropped: once the snapshot
 /// is installed, or when Raft does not need it.
 pub struct ReceivedState {
-    /// The received files and their index.
+    /// The received files, and perhaps their index.
     pub state: ReceivedSnapshot<RealFs>,
     _permit: OwnedMutexGuard<PartialSnapshot>,
 }
@@ -299,7 +300,16 @@ impl IncomingSnapshot {
             let why = format!("truncated: {received} of {} bytes", self.hello.bytes);
             return Err(broken.unwrap_or_else(|| Status::data_loss(why)));
         }
-        let mut finishing = std::pin::pin!(run_blocking(move || Ok(receiver.finish())));
+        let live = Arc::clone(&self.state);
+        let finish = move || {
+            let index_bytes = live.read().store.index_memory().bytes;
+            Ok(if fits_beside_new_index(index_bytes) {
+                receiver.finish()
+            } else {
+                receiver.finish_without_index()
+            })
+        };
+        let mut finishing = std::pin::pin!(run_blocking(finish));
         let finished = loop {
             match tokio::time::timeout(WORKING_INTERVAL, &mut finishing).await {
                 Ok(finished) => break finished?,

@@ -53,7 +53,7 @@ impl<F: Fs> Log<F> {
             place,
             key,
             write,
-            is_flushed: self.in_buffer(key, write).is_none(),
+            is_flushed: self.offset_in_buffer(write).is_none(),
         });
         if wanted.len() == 1
             && let Some(only) = wanted.next()

@@ -15,7 +15,7 @@ pub(crate) struct CacheProbe(Option<(Slot, u64)>);
 impl CacheProbe {
     pub(crate) fn finds<F: Fs>(&mut self, log: &Log<F>, key: &[u8], write: &RecordRef) -> bool {
         let segment = &log.table.get(write.location.slot).segment;
-        log.in_buffer(key, write).is_some() || self.finds_in(segment, key, write)
+        log.offset_in_buffer(write).is_some() || self.finds_in(segment, key, write)
     }
 
     fn finds_in<F: Fs>(&mut self, segment: &Segment<F>, key: &[u8], write: &RecordRef) -> bool {

@@ -3,7 +3,7 @@
 use crate::common::{batch, create, data, dir, hard_state, reopen};
 use raftery_fs::{Fs, MemFs};
 use raftery_raft::{Entry, LogId, LogIndex, OldEntries, Term};
-use raftery_wal::{HousekeepingResult, LogReader, Wal};
+use raftery_wal::{EvictedEntries, HousekeepingResult, LogContents, LogReader, Wal};
 
 /// Reads the entries of `log` after index `after`, at most `bytes_max` at a time, until none is
 /// found.
@@ -155,4 +155,27 @@ fn an_entry_that_was_never_written_is_not_found() {
     let first = LogIndex(10);
     assert_eq!(reader.read(OldEntries { first, last }, 1).unwrap(), []);
     assert!(log.len() > 20);
+}
+
+#[test]
+fn evicted_entries_return_exactly_or_not_at_all() {
+    let fs = MemFs::new(1);
+    let (mut wal, log) = with_replaced_entries(&fs);
+    wal.sync().unwrap();
+    let recovered = {
+        drop(wal);
+        LogContents::read(&fs, dir()).unwrap().unwrap().state
+    };
+    for applied in (0..=log.len() as u64).step_by(7).map(LogIndex) {
+        let mut state = recovered.clone();
+        let mut evicted = EvictedEntries::take(&mut state, 0);
+        assert_eq!(state.base.index, state.hard_state.commit);
+        assert!(evicted.restore_after(applied, LogReader::new(fs.clone(), dir()), &mut state));
+        assert!(state.base == evicted.last() && state.base.index <= applied);
+        assert_eq!(state.entries, log[state.base.index.0 as usize..]);
+    }
+    let mut other = recovered;
+    other.entries[9].payload = raftery_raft::Payload::Blank;
+    let mut evicted = EvictedEntries::take(&mut other, 0);
+    assert!(!evicted.restore_after(LogIndex(0), LogReader::new(fs, dir()), &mut other));
 }
