@@ -333,6 +333,8 @@ impl Log {
             self.commit
         );
         *self = Self {
+            unapplied_bytes_max: self.unapplied_bytes_max,
+            inflight_bytes_max: self.inflight_bytes_max,
             evicted: EvictedTerms::new(base),
             entries: VecDeque::new(),
             commit: base.index,
