@@ -120,7 +120,7 @@ options! {
         #[arg(allow_negative_numbers = true)]
         quota_backend_bytes: i64 = "BYTES",
         /// Size of the segment files of the WAL and the store, from 1 MiB to 1 GiB. A member needs disk space for
-        /// ten segments in addition to its data [default: 67108864, or 1/32 of a volume below 2 GiB].
+        /// ten segments in addition to its data [default: 67108864, or less with a small volume or memory limit].
         segment_bytes: u64 = "BYTES",
         /// Log a warning if applying entries takes longer than this [default: 100ms].
         warning_apply_duration: TimeSpan = "TIME",

@@ -336,3 +336,50 @@ impl<F: Fs> Store<F> {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::TestStore;
+    use crate::{KeyRange, TxnOp, TxnRequestOp, WriteOp};
+
+    #[test]
+    fn a_refused_transaction_restores_batches_of_deleted_keys() {
+        let mut store = TestStore::new();
+        store.grant(1);
+        for number in 0..50 {
+            let put = PutOp {
+                key: format!("key-{:02}", number % 23).into(),
+                lease: number % 2,
+                ..PutOp::default()
+            };
+            store.apply(&WriteOp::Put(put)).unwrap();
+        }
+        let delete = |from: &'static str, prev_kv| DeleteRangeOp {
+            range: KeyRange::From(from.into()),
+            prev_kv,
+        };
+        // These tombstones stay in the buffer, before those that are rolled back.
+        store
+            .apply(&WriteOp::DeleteRange(delete("key-18", false)))
+            .unwrap();
+        let expected = (store.hash(), store.lease_key_count(1));
+        let txn = WriteOp::Txn(TxnOp {
+            compare: Vec::new(),
+            success: [delete("key-02", false), delete("key", true)]
+                .map(TxnRequestOp::DeleteRange)
+                .to_vec(),
+            failure: Vec::new(),
+        });
+        let answering = AnswerOptions {
+            is_awaited: true,
+            bytes_max: Some(1),
+        };
+        store.apply_with_options(&txn, answering).unwrap_err();
+        store.check_invariants();
+        assert_eq!((store.hash(), store.lease_key_count(1)), expected);
+        store.sync();
+        store.crash(&mut fastrand::Rng::with_seed(1));
+        assert_eq!((store.hash(), store.lease_key_count(1)), expected);
+    }
+}
