@@ -96,6 +96,7 @@ mod key_map;
 mod key_page;
 mod key_range;
 mod key_sort;
+mod key_tree;
 mod lease_keys;
 mod leases;
 mod locks;
@@ -108,6 +109,7 @@ mod outline;
 mod packing;
 mod range;
 mod receive;
+mod recent_counts;
 mod reclaim;
 mod record;
 mod recovery;
@@ -136,6 +138,8 @@ mod write_lock;
 mod event_test;
 #[cfg(test)]
 mod import_test;
+#[cfg(test)]
+mod index_test;
 #[cfg(test)]
 mod leases_test;
 #[cfg(test)]
