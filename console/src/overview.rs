@@ -170,6 +170,7 @@ impl Sightings {
         findings.extend(self.corruption());
         let current = self.views().next().and(reference);
         findings.extend(current.and_then(|view| self.quota(view)));
+        findings.extend(self.stored_memory());
         findings.extend(self.symptoms());
         findings.extend(current.and_then(|view| self.history_on_full_disks(view)));
         findings.extend(members.iter().flat_map(|row| self.advise(row)));

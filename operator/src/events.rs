@@ -89,16 +89,20 @@ pub(crate) fn of_status(previous: &RaftClusterStatus, next: &RaftClusterStatus) 
     events.extend(newly("Ready", "True").map(|ready| normal("Ready", &ready.message)));
     events.extend(newly("BackupCurrent", "True").map(|it| normal("BackupCurrent", &it.message)));
     let writable = previous.condition("Writable");
-    let was_refused =
-        |known: &Condition| matches!(&*known.reason, "QuotaExceeded" | "DiskFull" | "Corrupt");
+    let was_refused = |known: &Condition| {
+        matches!(
+            &*known.reason,
+            "QuotaExceeded" | "DiskFull" | "MemoryFull" | "Corrupt"
+        )
+    };
     if writable.is_some_and(was_refused) && newly("Writable", "True").is_some() {
         events.push(normal("Writable", "the cluster accepts writes again"));
     }
     let compacted = |status: &RaftClusterStatus| status.storage.as_ref()?.compacted_for_quota;
     if let Some(revision) = compacted(next).filter(|_| compacted(next) > compacted(previous)) {
         let note = format!(
-            "the data had nearly reached the quota, so the leader compacted the history before \
-             revision {revision}. To choose how much history is kept, set \
+            "the data had nearly reached the quota, or took half of the memory limit, so the leader \
+             compacted the history before revision {revision}. To choose how much history is kept, set \
              spec.options.autoCompaction"
         );
         events.push(normal("HistoryCompacted", &note));

@@ -196,6 +196,7 @@ fn runbook(condition: &Condition) -> Option<&'static str> {
     match condition.kind.as_str() {
         "Stalled" => Some("RafteryStalled"),
         "Writable" => Some("RafteryNotWritable"),
+        _ if condition.reason == "MemoryNearlyFull" => Some("RafteryMemoryNearlyFull"),
         "StorageFits" => Some("RafteryStorageCannotGrow"),
         _ if matches!(&*condition.reason, "SharedNode" | "SharedZone") => Some("RafteryPoorSpread"),
         "LedgerExported" => Some("RafteryLedgerNotExported"),

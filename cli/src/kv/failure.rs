@@ -8,12 +8,17 @@ pub(super) const MANAGED_ADVICE: &str = "To add or remove members, change spec.r
     To replace a member, run `kubectl raftery replace MEMBER`.";
 
 /// The advice for the first text that an error contains.
-const ADVICE: [(&str, &str); 16] = [
+const ADVICE: [(&str, &str); 17] = [
     ("an operator manages the membership", MANAGED_ADVICE),
     (
         "no leader",
         "The cluster has no quorum, or these members are partitioned from it. Run `raftery status` to see \
          which members are down. `get` and `member list` work without a quorum if you add --consistency=s.",
+    ),
+    (
+        "reached the memory limit",
+        "Find the prefixes with the most keys and versions with `raftery usage`. `raftery status` shows how much \
+         memory a compaction frees.",
     ),
     (
         "database space exceeded",

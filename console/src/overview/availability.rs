@@ -59,6 +59,12 @@ impl Sightings {
                 .with_runbook("RafteryNoSpace")
         } else if self.without_majority(view, is_disk_full) {
             cannot("Too many members have a full disk.").with_runbook("RafteryNoSpace")
+        } else if self
+            .views()
+            .any(|it| it.stored_memory.is_some_and(|it| it.is_full))
+        {
+            cannot("The keys have reached a member's memory limit. New keys and leases are rejected. Deletes and compactions work.")
+                .with_runbook("RafteryMemoryFull")
         } else if self.since_commit > pause_max {
             cannot(&format!(
                 "Nothing was committed for {} s. The disks of a majority hang or are full.",

@@ -54,6 +54,37 @@ impl Sightings {
         Some(Finding::new(level, title, text).with_runbook(runbook))
     }
 
+    pub(super) fn stored_memory(&self) -> Option<Finding> {
+        let (view, memory) = self
+            .views()
+            .filter_map(|view| Some((view, view.stored_memory.filter(|it| it.is_nearly_full)?)))
+            .max_by_key(|(view, memory)| (memory.is_full, view.revision))?;
+        let (level, title, runbook) = match memory.is_full {
+            true => (
+                Level::Bad,
+                "The keys have reached the memory limit",
+                "RafteryMemoryFull",
+            ),
+            false => (
+                Level::Warning,
+                "The keys are close to the memory limit",
+                "RafteryMemoryNearlyFull",
+            ),
+        };
+        let text = format!(
+            "They take {}. With a limit of {}, new keys are rejected at {}. Raise the limit, or find the prefixes with \
+             the most keys with {} and delete some. To free up to {} of old revisions, run {}, which cancels watches \
+             that lag behind.",
+            size(memory.bytes),
+            size(memory.limit_bytes),
+            size(memory.bytes_max),
+            self.command(Step::ShowUsage),
+            size(memory.bytes.saturating_sub(memory.live_bytes)),
+            self.command(Step::Compact(view.revision))
+        );
+        Some(Finding::new(level, title, text).with_runbook(runbook))
+    }
+
     /// Deleted keys keep their space on a full disk until a compaction.
     pub(super) fn history_on_full_disks(&self, view: &MemberResponse) -> Option<Finding> {
         let is_worthwhile =

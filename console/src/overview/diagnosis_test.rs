@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 use raftery_proto::insight::{
-    Alarm, Certificate, Export, Failures, Process, Progress, Sample, Standing, Verdict,
+    Alarm, Certificate, Export, Failures, Process, Progress, Sample, Standing, StoredMemory,
+    Verdict,
 };
 use serde_json::{Value, json};
 
@@ -113,6 +114,17 @@ fn slow_network(view: &mut MemberResponse) {
         .for_each(|it| it.round_trip_micros = Some(102_000));
 }
 
+fn fill_memory(view: &mut MemberResponse, mib: u64) {
+    view.stored_memory = Some(StoredMemory {
+        bytes: mib << 20,
+        live_bytes: 150 << 20,
+        bytes_max: 180 << 20,
+        limit_bytes: 256 << 20,
+        is_full: mib >= 180,
+        is_nearly_full: true,
+    });
+}
+
 fn full_disk(view: &mut MemberResponse) {
     (view.volume_free_bytes, view.alarms) = (0, vec!["NOSPACE".to_owned()]);
 }
@@ -200,6 +212,8 @@ fn table() -> Vec<(Fault, &'static str, [&'static str; 3])> {
         (Members(|it| it.live_bytes = 760), "RafteryQuotaNearlyFull", ["90 % of the quota", "Current keys take 760B", USAGE]),
         (Members(|it| it.total_bytes = 960), "RafteryQuotaNearlyFull", ["96 % of the quota", "frees 660B", "`raftery compact 77 --endpoint m1`"]),
         (Members(|it| it.alarms = vec!["NOSPACE".to_owned()]), "RafteryNoSpace", ["90 % of the quota", "frees 600B", "`raftery compact 77 --endpoint m1`"]),
+        (Members(|it| fill_memory(it, 160)), "RafteryMemoryNearlyFull", ["close to the memory limit", "rejected at 180Mi", USAGE]),
+        (Members(|it| fill_memory(it, 180)), "RafteryMemoryFull", ["reached the memory limit", "up to 30Mi", "`raftery compact 77 --endpoint m1`"]),
         (Members(|it| on_m2(it, |it| it.volume_free_bytes = 400 << 20)), "RafteryVolumeNearlyFull", ["Low disk space on m2", "400Mi of 8Gi", USAGE]),
         (Members(|it| on_m2(it, full_disk)), "RafteryVolumeNearlyFull", ["Disk full on m2", "0B of 8Gi", USAGE]),
         (Members(|it| { full_disk(it); (it.quota_bytes, it.total_bytes, it.live_bytes) = (1 << 30, 14 << 20, 0); }),

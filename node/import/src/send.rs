@@ -74,7 +74,16 @@ pub async fn send<F: Future<Output = Result<Progress, Status>>>(
     };
     let whole = Arc::clone(prepared);
     match tokio::task::spawn_blocking(move || whole.without_history()).await {
-        Ok(Ok(Some(live))) => send_patiently(&Arc::new(live), call, on_progress).await,
+        Ok(Ok(Some(live))) => match send_patiently(&Arc::new(live), call, on_progress).await {
+            // The cluster has begun with the whole file, and has then run out of memory.
+            Err(SendError::Refused(other))
+                if (refusal.code(), other.code())
+                    == (Code::OutOfRange, Code::FailedPrecondition) =>
+            {
+                Err(SendError::Refused(refusal))
+            }
+            ended => ended,
+        },
         Ok(Err(error)) => Err(error.into()),
         Ok(Ok(None)) | Err(_) => Err(SendError::Refused(refusal)),
     }

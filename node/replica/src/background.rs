@@ -5,6 +5,7 @@
 
 pub(crate) mod auto_compaction;
 pub(crate) mod lease_expiry;
+pub(crate) mod memory_limits;
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -24,6 +24,18 @@ pub enum RequestError {
     /// The store has reached its quota or a disk is full, so writes that add data are refused.
     #[error("no space: delete keys and compact, or raise --quota-backend-bytes")]
     NoSpace,
+    /// The stored state has reached the memory limit of a voter. The text begins like etcd's for a full store.
+    #[error(
+        "mvcc: database space exceeded: the keys have reached the memory limit of a member. Delete keys and \
+         compact, or raise the memory limit"
+    )]
+    NoMemory,
+    /// The tombstones of a delete would exceed the memory limit of a voter.
+    #[error(
+        "the delete needs more memory than a member has left. Delete smaller ranges and compact after each, or \
+         raise the memory limit"
+    )]
+    DeleteExceedsMemory,
     /// The alarm CORRUPT is active, so all writes are refused.
     #[error("corrupt cluster")]
     Corrupt,

@@ -37,7 +37,9 @@ pub fn to_status(error: &RequestError) -> Status {
         RequestError::Lease(LeaseError::TtlOutOfRange(_)) => {
             (Code::OutOfRange, "too large lease TTL")
         }
-        RequestError::Lease(LeaseError::TooMany) => {
+        RequestError::Lease(LeaseError::TooMany)
+        | RequestError::NoMemory
+        | RequestError::DeleteExceedsMemory => {
             return raftery_status(Code::ResourceExhausted, error);
         }
         RequestError::Store(StoreError::Compacted { .. }) => (
@@ -162,7 +164,9 @@ fn import_code(error: &ImportError) -> Code {
         | ImportError::TooOldToMove
         | ImportError::OldMember => Code::FailedPrecondition,
         ImportError::OtherPosition => Code::Aborted,
-        ImportError::TooLarge { .. } | ImportError::TooManyUsers => Code::OutOfRange,
+        ImportError::TooLarge { .. } | ImportError::NoMemory(_) | ImportError::TooManyUsers => {
+            Code::OutOfRange
+        }
         ImportError::AwaitsMembers => Code::Unavailable,
         ImportError::Hash { .. } => Code::DataLoss,
     }
@@ -362,6 +366,12 @@ mod tests {
                 ResourceExhausted,
                 "the response has 2 bytes; the limit is 1. Request fewer keys at a time, or raise \
                  --max-response-bytes",
+            ),
+            (
+                E::NoMemory,
+                ResourceExhausted,
+                "mvcc: database space exceeded: the keys have reached the memory limit of a member. Delete keys and \
+                 compact, or raise the memory limit",
             ),
             (
                 E::NoSpace,

@@ -22,6 +22,7 @@ mod events;
 pub mod grpc_status;
 pub mod handle;
 mod limits;
+mod memory_gate;
 pub mod metrics;
 pub mod request_threads;
 mod requests;

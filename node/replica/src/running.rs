@@ -14,6 +14,7 @@ use crate::data::identity::LocalMember;
 use crate::data::state_lock::{self, State, StateLock};
 use crate::error::RequestError;
 use crate::limits::answers::AnswerBudget;
+use crate::memory_gate::MemoryGate;
 use crate::requests::ClientRequest;
 use crate::requests::lease_renewals::LeaseRenewer;
 use crate::requests::proposer::Proposer;
@@ -39,6 +40,7 @@ pub struct RunningMember {
     pub(crate) applied: watch::Receiver<LogIndex>,
     /// The memory budget for large answers.
     pub answers: Arc<AnswerBudget>,
+    pub(crate) memory_gate: MemoryGate,
     /// Opens streams for watchers.
     pub(crate) watch: WatchOpener,
     /// Whether this member has known no leader for a while; see [`RunningMember::leader_lost`].

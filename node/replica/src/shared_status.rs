@@ -2,6 +2,7 @@
 
 mod of_apply;
 mod of_driver;
+mod of_memory;
 mod of_store;
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
@@ -89,8 +90,11 @@ pub struct SharedStatus {
     file_bytes: AtomicU64,
     pub(crate) store: of_store::StoreHealth,
 
+    // The apply task and the store's maintenance.
+    pub(crate) memory: of_memory::PublishedMemory,
+
     // The automatic compaction.
-    /// The revision to which this process last compacted to stay below the quota; 0 if it never did.
+    /// The revision to which this process last compacted to stay below the quota or to free memory; 0 if it never did.
     compacted_for_quota: AtomicI64,
 
     // The measurement of the volume.
@@ -113,6 +117,7 @@ impl SharedStatus {
             auth: watch::Sender::new(Arc::clone(&cluster.auth)),
             is_auth_enabled: cluster.auth.is_enabled().into(),
             file_bytes: state.store.disk_bytes().into(),
+            memory: of_memory::PublishedMemory::new(state),
             ..Self::default()
         }
     }
@@ -179,6 +184,12 @@ impl SharedStatus {
 
     pub(crate) fn file_bytes(&self) -> u64 {
         self.file_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Returns the memory that the index, the leases and the users take.
+    #[must_use]
+    pub fn stored_memory_bytes(&self) -> u64 {
+        self.memory.bytes()
     }
 
     pub(crate) fn set_compacted_for_quota(&self, revision: i64) {

@@ -37,6 +37,7 @@ use crate::error::StartError;
 use crate::events::EventSender;
 use crate::limits::answers::AnswerBudget;
 use crate::limits::quota::quota_of;
+use crate::memory_gate::MemoryGate;
 use crate::metrics::Metrics;
 use crate::metrics::steps::Step;
 use crate::metrics::verdict_metrics::VerdictMetrics;
@@ -353,6 +354,7 @@ pub fn start(
     };
     let lease_renewer = LeaseRenewer(Arc::clone(&proposer));
     let running = Arc::new(RunningMember {
+        memory_gate: MemoryGate::new(&shared, quota_of(config).compacts, metrics),
         me,
         driver: driver_handle,
         state,
@@ -379,6 +381,7 @@ pub fn start(
     let check_urls =
         background::warn_of_changed_urls(Arc::clone(&running.shared), running.me.id, urls);
     let revoke_leases = revoke_expired_leases(Arc::clone(&running));
+    let memory_limits = background::memory_limits::follow(Arc::clone(&running));
     let compactions = auto_compaction::quota_compactions(metrics);
     let compaction = config.auto_compaction.map(|settings| {
         let running = Arc::clone(&running);
@@ -390,7 +393,7 @@ pub fn start(
         .chain([tokio::spawn(check_urls), tokio::spawn(measure)])
         .chain([tokio::spawn(leader_work), tokio::spawn(space_reports)])
         .chain([tokio::spawn(leader), tokio::spawn(watch_task)])
-        .chain([tokio::spawn(revoke_leases)])
+        .chain([tokio::spawn(revoke_leases), tokio::spawn(memory_limits)])
         .collect();
     Ok((
         running,

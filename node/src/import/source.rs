@@ -8,9 +8,10 @@ use raftery_api::import_source;
 use raftery_config::{ClusterStart, ClusterState, NodeConfig};
 use raftery_etcd_file::{DataDir, EtcdMembers};
 use raftery_import::{Options, PrepareError, Prepared, Unpacker};
+use raftery_replica::memory::container_limit_bytes;
 use raftery_replica::user_table;
 use raftery_state::auth::Auth;
-use raftery_state::{Import, ImportError, ImportSource, ImportStep};
+use raftery_state::{Import, ImportError, ImportSource, ImportStep, MemoryLimit};
 use tracing::info;
 
 use super::REPORT_PERIOD;
@@ -55,8 +56,15 @@ impl Source {
         if let Some(users) = self.prepared.users.clone() {
             Import::check_users(&Auth::default(), &user_table::from_etcd(users)?)?;
         }
-        self.description().check_quota(quota_bytes)
+        check_size(&self.description(), quota_bytes)
     }
+}
+
+fn check_size(source: &ImportSource, quota_bytes: u64) -> Result<(), ImportError> {
+    source.check_quota(quota_bytes)?;
+    let compacts = false;
+    let check = |bytes| MemoryLimit { bytes, compacts }.check_import(source);
+    container_limit_bytes().map_or(Ok(()), check)
 }
 
 /// Returns true if the settings lead to something to import.
@@ -97,7 +105,7 @@ pub(crate) fn open_source(
     };
     let prepared = prepared.and_then(|whole| {
         let found = import_source(whole.source);
-        let fits = found.check_quota(config.quota_backend_bytes).is_ok();
+        let fits = check_size(&found, config.quota_backend_bytes).is_ok();
         match begun.map_or(fits, |begun| begun == found) {
             true => Ok(whole),
             false => Ok(whole.without_history()?.unwrap_or(whole)),

@@ -38,6 +38,8 @@ pub const AUTH_BYTES_MAX: usize = 4 << 20;
 const RECORD_BYTES: usize = 128;
 /// The same for a permission, and for each role of a user.
 const ITEM_BYTES: usize = 32;
+/// Users and roles take up to so many times their size in memory.
+const MEMORY_FACTOR: u64 = 8;
 
 /// All users and roles.
 ///
@@ -120,6 +122,12 @@ impl Auth {
     /// Returns the names of all roles, sorted.
     pub fn role_names(&self) -> impl Iterator<Item = &str> {
         self.roles.keys().map(|name| &**name)
+    }
+
+    /// Estimates the memory of users and roles. This visits all of them.
+    #[must_use]
+    pub fn memory_bytes(&self) -> u64 {
+        self.bytes() as u64 * MEMORY_FACTOR
     }
 
     /// Returns the size that [`AUTH_BYTES_MAX`] limits.

@@ -156,6 +156,12 @@ pub enum ImportError {
         /// The quota.
         quota_bytes: u64,
     },
+    /// The index of the source doesn't fit into a voter with this memory limit.
+    #[error(
+        "the keys and their revisions do not fit into a member's memory limit of {} MiB. Raise the memory limit \
+         and try again, or compact the source and use a new cluster", .0 >> 20
+    )]
+    NoMemory(u64),
     /// The cluster can't hold the users and roles of the source beside its own.
     #[error(
         "users and roles would take more than 4 MiB. Delete some in the source, or add --drop-users"

@@ -32,10 +32,12 @@ pub mod live_move;
 mod log_retention;
 mod maintenance;
 mod members;
+mod memory_limit;
 mod outages;
 mod quota;
 mod space_alarm;
 mod state;
+mod stored_memory;
 
 pub use self::alarms::{Alarm, AlarmKind, Alarms};
 pub use self::cluster_state::{Change, ClusterState, Origin, Settings};
@@ -54,8 +56,10 @@ pub use self::leases::{LEASE_TTL_MAX_S, LEASES_MAX, Lease, LeaseRenewal, Leases}
 pub use self::log_retention::{LogCut, LogRetention, LogRetentionOptions};
 pub use self::maintenance::{SpaceWork, unless_damaged};
 pub use self::members::{MemberRecord, Members, is_peer_url, peer_url_in_use};
+pub use self::memory_limit::{MemoryLimit, MemoryVerdict, VoterLimits};
 pub use self::quota::Quota;
 pub use self::space_alarm::{SpaceAlarm, SpaceUsage};
 pub use self::state::{
     ApplyOptions, LocatedRows, QUICK_VISITS_MAX, State, StateError, applied_id, log_id,
 };
+pub use self::stored_memory::{Growth, MemoryNeed, StoredMemory};

@@ -1,9 +1,12 @@
-use raftery_store::{DeleteRangeOp, KeyRange, PutOp, RangeOp, StoreError, WriteOp};
+use raftery_store::{
+    DeleteRangeOp, KeyRange, PutOp, RangeOp, StoreError, TxnOp, TxnRequestOp, WriteOp,
+};
 
 use super::state_test::{FULL_OPTIONS, StoredState, entry, write};
 use super::*;
 use crate::error::LeaseError;
 use crate::leases::LeaseRenewal;
+use crate::stored_memory::{Growth, MemoryNeed, StoredMemory};
 
 impl StoredState {
     fn apply_next(&mut self, command: &Command, options: ApplyOptions) -> Option<Outcome> {
@@ -53,6 +56,58 @@ impl StoredState {
 fn expire(leases: &[i64]) -> Command {
     let leases = leases.to_vec();
     Command::ExpireLeases { leases }
+}
+
+#[test]
+fn the_need_of_a_write_depends_on_the_existing_keys() {
+    let mut stored = StoredState::new();
+    stored.put("old".to_owned(), 0).unwrap();
+    let put = |key: &'static str| {
+        TxnRequestOp::Put(PutOp {
+            key: key.into(),
+            ..PutOp::default()
+        })
+    };
+    let delete = |from: &'static str| {
+        TxnRequestOp::DeleteRange(DeleteRangeOp {
+            range: KeyRange::From(from.into()),
+            prev_kv: false,
+        })
+    };
+    let txn = |failure| TxnOp {
+        failure,
+        ..TxnOp::default()
+    };
+    let nested = TxnRequestOp::Txn(txn(vec![put("new")]));
+    for (ops, growth, deletes) in [
+        (vec![nested, put("old")], Growth::Create, false),
+        (vec![put("old"), delete("p")], Growth::Overwrite, false),
+        (vec![put("compact_rev_key")], Growth::Cleanup, false),
+        (vec![delete("a")], Growth::Cleanup, true),
+    ] {
+        let need = MemoryNeed::of(&WriteOp::Txn(txn(ops)), &stored.state);
+        assert_eq!((need.growth, need.range_bytes > 0), (growth, deletes));
+    }
+}
+
+#[test]
+fn kept_tombstones_do_not_count_as_uncompacted_writes() {
+    let measure = |stored: &StoredState| {
+        let memory = StoredMemory::of(&stored.state, 0);
+        (memory.uncompacted_writes, memory.is_sweeping)
+    };
+    let mut stored = StoredState::new();
+    stored.grant(1, 5);
+    stored.put("a".to_owned(), 1).unwrap();
+    stored.run(&Command::RevokeLease { lease: 1 });
+    stored.run(&write(WriteOp::Compact { revision: 3 }));
+    assert_eq!(measure(&stored), (2, true));
+    while stored.state.store.sweep() {}
+    assert_eq!(measure(&stored), (0, false));
+    let mut stored = stored.restart();
+    while stored.state.store.sweep() {}
+    stored.put("b".to_owned(), 0).unwrap();
+    assert_eq!(measure(&stored), (1, false));
 }
 
 #[test]

@@ -101,6 +101,7 @@ mod leases;
 mod locks;
 mod log;
 mod manifest;
+mod memory_needs;
 mod op;
 mod operation_counts;
 mod options;

@@ -7,7 +7,7 @@ use crate::view::ClusterView;
 /// Why a cluster refuses writes although its members run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
-    /// `QuotaExceeded`, `DiskFull` or `Corrupt`.
+    /// `QuotaExceeded`, `DiskFull`, `MemoryFull` or `Corrupt`.
     pub obstacle: Obstacle,
     /// The cause. It has no numbers that change all the time.
     pub summary: String,
@@ -21,6 +21,7 @@ impl ClusterView<'_> {
         self.refusal_for_corruption()
             .or_else(|| self.refusal_for_disks())
             .or_else(|| self.refusal_for_quota())
+            .or_else(|| self.refusal_for_memory())
     }
 
     /// Returns whether the node at this ordinal runs, and has data that clients may read.
@@ -167,6 +168,32 @@ impl ClusterView<'_> {
             ),
             advice: format!(
                 "{raise} Or delete keys, and compact to the current revision with {}.",
+                self.etcdctl("compact REVISION")
+            ),
+        })
+    }
+
+    /// Each voter judges its own index, whose size differs slightly from the others'.
+    fn refusal_for_memory(&self) -> Option<Refusal> {
+        let of_voter = |ordinal| {
+            self.node(ordinal)?
+                .identity
+                .as_ref()?
+                .space?
+                .memory_pressure
+        };
+        let mut pressures = self.voters().filter_map(|voter| of_voter(voter.ordinal));
+        let full = pressures.find(|it| it.is_full && self.leader.is_some())?;
+        Some(Refusal {
+            obstacle: Obstacle::MemoryFull,
+            summary: format!(
+                "new keys and leases are refused: the keys have reached the memory limit of {}",
+                format_bytes(full.limit_bytes)
+            ),
+            advice: format!(
+                "Raise spec.resources.limits.memory with {}. Or delete keys, and compact to the \
+                 current revision with {}.",
+                self.edit_command(),
                 self.etcdctl("compact REVISION")
             ),
         })

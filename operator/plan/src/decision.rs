@@ -37,6 +37,8 @@ pub enum Obstacle {
     QuotaExceeded,
     /// A member's volume is full.
     DiskFull,
+    /// The keys have reached a voter's memory limit.
+    MemoryFull,
     /// The members have different data.
     Corrupt,
     /// A member's history has diverged, and a person must decide which one continues.
@@ -66,6 +68,7 @@ impl Obstacle {
             Self::WrongStorageClass => "WrongStorageClass",
             Self::QuotaExceeded => "QuotaExceeded",
             Self::DiskFull => "DiskFull",
+            Self::MemoryFull => "MemoryFull",
             Self::Corrupt => "Corrupt",
             Self::Quarantined => "Quarantined",
             Self::RestoreHeld => "RestoreHeld",

@@ -66,8 +66,9 @@ pub use notes::{
 };
 pub use observed::{
     Alarm, AuthReport, Blocker, Claim, ClaimSize, ClaimTemplate, Comparison, Container, Disk, Exit,
-    Identity, Import, LedgerExport, Machine, MachineState, Member, Moved, NodeReport,
-    ObjectVersion, Observed, Ordinal, Pod, Role, Shedding, Space, StatefulSet, WaitingFor,
+    Identity, Import, LedgerExport, Machine, MachineState, Member, MemoryPressure, Moved,
+    NodeReport, ObjectVersion, Observed, Ordinal, Pod, Role, Shedding, Space, StatefulSet,
+    WaitingFor,
 };
 pub use plan::{Plan, PlanState, Workload, plan};
 pub use shortage::Shortage;

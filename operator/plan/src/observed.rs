@@ -419,6 +419,17 @@ pub struct Space {
     pub disk: Option<Disk>,
     /// The revision to which the node last compacted to stay below the quota; 0 if it never did.
     pub compacted_for_quota: i64,
+    /// `None` if there is enough memory, or the node is too old to tell.
+    pub memory_pressure: Option<MemoryPressure>,
+}
+
+/// The keys are close to the memory limit of a voter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MemoryPressure {
+    /// The lowest limit of a voter.
+    pub limit_bytes: u64,
+    /// The node refuses new keys and leases.
+    pub is_full: bool,
 }
 
 /// The file system of a node.

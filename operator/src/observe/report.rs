@@ -5,7 +5,7 @@ use std::time::Duration;
 use raftery_behaviour::Scoring;
 use raftery_plan::{
     Alarm, AuthReport, ClusterId, Comparison, Disk, Identity, Import, Incarnation, LedgerExport,
-    Lineage, Member, MemberId, Moved, NodeReport, Role, Shedding, Space,
+    Lineage, Member, MemberId, MemoryPressure, Moved, NodeReport, Role, Shedding, Space,
 };
 use raftery_proto::admin;
 
@@ -160,6 +160,10 @@ fn space(answer: &admin::StatusResponse) -> Option<Space> {
             is_full: disk.is_full,
         }),
         compacted_for_quota: answer.compacted_for_quota,
+        memory_pressure: answer.memory_pressure.map(|it| MemoryPressure {
+            limit_bytes: it.limit_bytes,
+            is_full: it.is_full,
+        }),
     })
 }
 

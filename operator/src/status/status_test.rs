@@ -289,14 +289,19 @@ fn a_member_that_is_down_ends_the_spread_of_three_but_not_of_five() {
 fn refused_writes_reach_conditions_events_and_advice() {
     let healthy = status_of(&Model::founded(3));
     assert_eq!(reason(&healthy, "Writable"), ("True", "Writable"));
-    let mut models = [(); 3].map(|()| Model::founded(3));
+    let mut models = [(); 4].map(|()| Model::founded(3));
     models[0].raft.alarm = Some(Alarm::NoSpace(None));
     models[1].set_full(0, true);
     models[2].raft.alarm = Some(Alarm::Corrupt(models[2].member_at(1)));
+    models[3].storage.memory_pressure = Some(raftery_plan::MemoryPressure {
+        limit_bytes: 1 << 30,
+        is_full: true,
+    });
     for (model, (cause, command)) in models.iter().zip([
         ("QuotaExceeded", "spec.storage.quota"),
         ("DiskFull", "spec.storage.size"),
         ("Corrupt", "kubectl raftery replace demo-1"),
+        ("MemoryFull", "spec.resources.limits.memory"),
     ]) {
         let status = status_after(&healthy, model, model.observe());
         assert_eq!(reason(&status, "Writable"), ("False", cause));
@@ -310,6 +315,21 @@ fn refused_writes_reach_conditions_events_and_advice() {
         let events = events::of_status(&status, &healthy);
         assert!(events.iter().any(|event| event.reason == "Writable"));
     }
+}
+
+#[test]
+fn memory_pressure_is_reported_before_writes_are_refused() {
+    let mut model = Model::founded(3);
+    model.storage.memory_pressure = Some(raftery_plan::MemoryPressure {
+        limit_bytes: 1 << 30,
+        is_full: false,
+    });
+    let status = status_of(&model);
+    assert_eq!(reason(&status, "Writable").0, "True");
+    assert_eq!(
+        reason(&status, "StorageFits"),
+        ("False", "MemoryNearlyFull")
+    );
 }
 
 #[test]

@@ -60,6 +60,7 @@ pub(super) fn alarms(view: &ClusterView<'_>, previous: &[AlarmStatus]) -> Vec<Al
 
 pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
     let warning = find_nearly_full(inputs)
+        .or_else(|| find_memory_pressure(inputs.view))
         .or_else(|| find_large_quota(inputs))
         .or_else(|| find_larger_volume(inputs));
     let goal = &inputs.desired.goal;
@@ -111,6 +112,15 @@ fn find_nearly_full(inputs: &StatusInputs<'_>) -> Option<Warning> {
         );
         ("NearlyFull", message)
     })
+}
+
+fn find_memory_pressure(view: &ClusterView<'_>) -> Option<Warning> {
+    let limit = format_bytes(view.leader?.identity.space?.memory_pressure?.limit_bytes);
+    let message = format!(
+        "the keys have nearly reached the memory limit of {limit}. Delete keys and compact, or \
+         raise spec.resources.limits.memory"
+    );
+    Some(("MemoryNearlyFull", message))
 }
 
 fn find_large_quota(inputs: &StatusInputs<'_>) -> Option<Warning> {

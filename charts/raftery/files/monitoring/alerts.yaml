@@ -144,6 +144,29 @@ groups:
       summary: A cluster is out of space.
       description: The NOSPACE alarm is active in {{ $labels.raftcluster }}, which accepts only deletes and compactions.
       runbook_url: docs/guides/runbooks.md#rafterynospace
+  - alert: RafteryMemoryNearlyFull
+    # The maximum is 0 without a memory limit.
+    expr: >-
+      (
+        max by (namespace, raftcluster) (raftery_stored_memory_live_bytes / (raftery_stored_memory_max_bytes > 0)) > 0.75
+        or max by (namespace, raftcluster) (raftery_stored_memory_bytes / (raftery_stored_memory_max_bytes > 0)) > 0.9
+      )
+      unless on (namespace, raftcluster) raftery_stored_memory_full == 1
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: The keys are close to the memory limit.
+      description: The keys of {{ $labels.raftcluster }} use {{ $value | humanizePercentage }} of the memory that they may use.
+      runbook_url: docs/guides/runbooks.md#rafterymemorynearlyfull
+  - alert: RafteryMemoryFull
+    # Between two compactions, a cluster may be full only for moments.
+    expr: max by (namespace, raftcluster) (max_over_time(raftery_stored_memory_full[5m])) == 1
+    for: 1m
+    labels: {severity: critical}
+    annotations:
+      summary: A cluster has no memory for new keys.
+      description: The keys of {{ $labels.raftcluster }} have reached a member's memory limit, so new keys and leases are rejected.
+      runbook_url: docs/guides/runbooks.md#rafterymemoryfull
 
 - name: raftery-certificates
   rules:

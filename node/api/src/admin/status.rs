@@ -68,6 +68,11 @@ pub(super) async fn status_response(handle: &Handle) -> pb::StatusResponse {
     response.db_bytes = handle.db_bytes();
     response.quota_bytes = handle.quota_bytes();
     response.compacted_for_quota = handle.compacted_for_quota();
+    let memory = handle.stored_memory();
+    response.memory_pressure = memory.is_nearly_full.then_some(pb::MemoryPressure {
+        limit_bytes: memory.limit_bytes,
+        is_full: memory.is_full,
+    });
     response.alarms = encode_alarms(&handle.alarms());
     response.disk = encode_disk(handle.volume(), handle.lacks_disk_space());
     response.store_file_bytes = handle.store_file_bytes();

@@ -79,6 +79,11 @@ async fn read_store(page: &Metrics, handle: &Handle) {
     page.set("etcd_server_quota_backend_bytes", "Bytes of keys and values at which puts are refused", handle.quota_bytes());
     page.set("raftery_store_live_bytes", "Bytes of keys and values that no compaction can free", store.live_bytes);
     page.set("raftery_store_file_bytes", "Size of the store's files, including records that wait to be reclaimed", handle.store_file_bytes());
+    let memory = handle.stored_memory();
+    page.set("raftery_stored_memory_bytes", "Memory of the index, the leases and the users", memory.bytes);
+    page.set("raftery_stored_memory_live_bytes", "Stored memory that no compaction can free", memory.live_bytes);
+    page.set("raftery_stored_memory_max_bytes", "Stored memory at which new keys are refused; 0 if no voter has a memory limit", memory.bytes_max);
+    page.set("raftery_stored_memory_full", "1 while new keys and leases are refused for lack of memory", memory.is_full);
     page.set("etcd_debugging_mvcc_keys_total", "Number of keys that exist", store.keys);
     page.set("etcd_debugging_mvcc_current_revision", "The newest revision", store.revision);
     page.set("etcd_debugging_mvcc_compact_revision", "The revision of the last compaction", store.compact_revision);

@@ -63,7 +63,9 @@ pub(crate) fn cluster_fault(status: &Status, took: Duration, is_well_formed: boo
         Code::DeadlineExceeded => !is(late()),
         // All other errors with this code say that the request or its response is too large.
         Code::ResourceExhausted => {
-            is(RequestError::NoSpace.into()) || is(RequestError::TooManyRequests.into())
+            is(RequestError::NoSpace.into())
+                || is(RequestError::NoMemory.into())
+                || is(RequestError::TooManyRequests.into())
         }
         // gRPC also uses this code for malformed messages.
         Code::Internal => is_well_formed,
@@ -84,6 +86,7 @@ mod tests {
         let (bytes, bytes_max) = (2, 1);
         for (error, is_failure) in [
             (RequestError::NoSpace, true),
+            (RequestError::NoMemory, true),
             (RequestError::PoolFull("requests"), true),
             (RequestError::Corrupt, true),
             (RequestError::NoLeader, true),

@@ -1,4 +1,4 @@
-//! Compacts old revisions automatically: at the same times as etcd, or when the quota is nearly reached.
+//! Compacts old revisions automatically: at the same times as etcd, or when the quota or the memory runs short.
 //!
 //! Only the leader compacts, with the same entry as a client. [`Compactor`] and [`Quota`] decide when.
 
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use raftery_config::AutoCompaction;
 use raftery_state::command::{Command, Outcome};
-use raftery_state::{Compactor, HistoryRetention, Quota};
+use raftery_state::{AlarmKind, Compactor, HistoryRetention, Quota};
 use raftery_store::{StoreError, WriteOp};
 use tokio::time::MissedTickBehavior;
 use tracing::{info, warn};
@@ -20,6 +20,8 @@ use crate::running::RunningMember;
 const QUOTA_CHECK_PAUSE: Duration = Duration::from_millis(10);
 /// How long to wait after a compaction for the quota has failed.
 const QUOTA_RETRY_AFTER: Duration = Duration::from_millis(500);
+/// The end of a sweep and a lower limit make a compaction due without a new entry.
+const MEMORY_CHECK_PERIOD: Duration = Duration::from_millis(500);
 
 /// Compacts old revisions while this member leads.
 pub(crate) async fn run(
@@ -78,7 +80,11 @@ async fn compact_for_quota(running: &RunningMember, quota: Quota, compactions: &
                 bytes, "compacted the oldest history to stay below the quota"
             );
         }
-        if applied.changed().await.is_err() {
+        if let Err(error) = compact_for_memory(running).await {
+            warn!(%error, "cannot compact to free memory; will retry");
+            tokio::time::sleep(QUOTA_RETRY_AFTER).await;
+        }
+        if let Ok(Err(_)) = tokio::time::timeout(MEMORY_CHECK_PERIOD, applied.changed()).await {
             return;
         }
         tokio::time::sleep(QUOTA_CHECK_PAUSE).await;
@@ -95,6 +101,34 @@ async fn choose_revision(running: &RunningMember, quota: Quota) -> Option<(i64, 
         Some((store.revision_that_frees(bytes), bytes))
     });
     chosen.await.ok()?
+}
+
+/// Compacts if this member leads and the history takes too much memory.
+async fn compact_for_memory(running: &RunningMember) -> Result<(), RequestError> {
+    let Some(limit) = running.memory_gate.limit().filter(|limit| {
+        limit.bytes_to_free(running.shared.memory.get()).is_some()
+            && running.is_leader()
+            && running.shared.alarms().refuses_write(false) != Some(AlarmKind::Corrupt)
+    }) else {
+        return Ok(());
+    };
+    let (state, shared) = (Arc::clone(&running.state), Arc::clone(&running.shared));
+    let chosen = tokio::task::spawn_blocking(move || {
+        let store = &state.read_between_entries().store;
+        // A client may have compacted meanwhile.
+        let bytes = limit.bytes_to_free(shared.memory.get())?;
+        Some((store.revision_that_frees_memory(bytes), bytes))
+    });
+    if let Ok(Some((revision, bytes))) = chosen.await {
+        compact(running, revision).await?;
+        running.shared.set_compacted_for_quota(revision);
+        running.memory_gate.compactions.inc();
+        info!(
+            revision,
+            bytes, "compacted the oldest history to free memory"
+        );
+    }
+    Ok(())
 }
 
 async fn compact_regularly(running: &RunningMember, mut compactor: Compactor) {

@@ -1,6 +1,7 @@
 //! Requests of etcd's Lease service.
 
 use raftery_config::NodeConfig;
+use raftery_state::MemoryNeed;
 use raftery_state::auth::Need;
 use raftery_state::command::{self, Command, Outcome};
 
@@ -35,6 +36,10 @@ impl Client {
         let running = self.handle().running_and_serving()?;
         self.authorize_keys(Need::AnyUser).await?;
         self.wait_for_quota(running, LEASE_BYTES).await?;
+        let admit = running
+            .memory_gate
+            .admit(MemoryNeed::CREATE, running.request_timeout);
+        let _admitted = admit.await?;
         while id == 0 {
             id = running.proposer.unique_number().cast_signed() & i64::MAX;
         }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use raftery_state::MemoryNeed;
 use raftery_state::auth::Need;
 use raftery_state::command::{Command, Outcome};
 use raftery_store::{StoreError, WriteOp, WriteResult};
@@ -13,6 +14,7 @@ use crate::error::RequestError;
 use crate::handle::Header;
 use crate::limits::answers::{ReservedMemory, SMALL_ANSWER_BYTES_MAX, UNRESERVED_BYTES_MAX};
 use crate::limits::caller::Caller;
+use crate::memory_gate::AdmittedWrite;
 use crate::request_threads;
 use crate::running::RunningMember;
 
@@ -84,6 +86,7 @@ impl Client {
         if op.adds() && !self.fits_quota(running, op.added_bytes()) {
             Box::pin(self.wait_for_quota(running, op.added_bytes())).await?;
         }
+        let _admitted = admit_to_memory(running, &op).await?;
         if op.returns_several_pairs() {
             return Box::pin(self.write_with_large_answer(running, op)).await;
         }
@@ -132,6 +135,32 @@ impl Client {
             }
         }
     }
+}
+
+/// Checks that all voters have memory for a write. Far from the limit, only deletes of ranges look at the state.
+async fn admit_to_memory<'a>(
+    running: &'a RunningMember,
+    op: &WriteOp,
+) -> Result<Option<AdmittedWrite<'a>>, RequestError> {
+    let gate = &running.memory_gate;
+    if gate.limit().is_none() {
+        return Ok(None);
+    }
+    match MemoryNeed::at_most(op) {
+        // A compaction, or a transaction without writes.
+        Some(need) if need.bytes == 0 => return Ok(None),
+        Some(need) => {
+            if let Ok(admitted) = gate.try_admit(need) {
+                return Ok(Some(admitted));
+            }
+        }
+        None => {}
+    }
+    let admit = async {
+        let need = MemoryNeed::of(op, &*running.read_state().await);
+        gate.admit(need, running.request_timeout).await
+    };
+    Box::pin(admit).await.map(Some)
 }
 
 /// Brings the values that a write will read into memory. Once it is in the log, all later writes would wait for that.

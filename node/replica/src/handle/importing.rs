@@ -5,7 +5,7 @@ use std::sync::Arc;
 use raftery_state::auth::{TokenKey, UserTable};
 use raftery_state::command::{Command, Outcome};
 use raftery_state::live_move::MoveStep;
-use raftery_state::{ClusterVersion, Import, ImportError, ImportSource, ImportStep};
+use raftery_state::{ClusterVersion, Import, ImportError, ImportSource, ImportStep, MemoryNeed};
 use raftery_store::WritePosition;
 use tracing::{info, warn};
 
@@ -116,6 +116,7 @@ impl Handle {
             .await
             .check_import(&step)?;
         if is_new {
+            check_memory(running, &step).await?;
             self.check_step(&step).await?;
             match running.proposer.replicate(&Command::Import(step)).await? {
                 (_, Outcome::Import(result)) => result?,
@@ -205,6 +206,38 @@ impl Handle {
             ImportStep::Await | ImportStep::Writes { .. } | ImportStep::Leases { .. } => {}
         }
         Ok(())
+    }
+}
+
+/// Refuses a step for which a voter has no memory. The import can continue with a higher limit.
+async fn check_memory(running: &RunningMember, step: &ImportStep) -> Result<(), RequestError> {
+    let gate = &running.memory_gate;
+    let Some(limit) = gate.limit() else {
+        return Ok(());
+    };
+    let adds = match step {
+        ImportStep::Begin(source) => return Ok(limit.check_import(source)?),
+        ImportStep::Writes { .. } | ImportStep::Leases { .. } => true,
+        ImportStep::Move { step, .. } => match step {
+            MoveStep::Writes { writes, .. } => !writes.is_empty(),
+            MoveStep::Leases { .. } => true,
+            MoveStep::Begin
+            | MoveStep::Hold
+            | MoveStep::Seal { .. }
+            | MoveStep::Finish { .. }
+            | MoveStep::Cancel => false,
+        },
+        ImportStep::Await | ImportStep::Finish { .. } | ImportStep::FinishWithUsers { .. } => false,
+    };
+    if !adds {
+        return Ok(());
+    }
+    match gate
+        .admit(MemoryNeed::IMPORT, running.request_timeout)
+        .await
+    {
+        Err(RequestError::NoMemory) => Err(ImportError::NoMemory(limit.bytes).into()),
+        admitted => admitted.map(drop),
     }
 }
 

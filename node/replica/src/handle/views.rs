@@ -6,8 +6,9 @@ use std::time::Duration;
 use raftery_behaviour::{Score, Verdict};
 use raftery_fs::RealFs;
 use raftery_ledger::{LedgerPage, LedgerRow, MemberJson, RowJson, StandingJson};
+use raftery_proto::insight::StoredMemory;
 use raftery_raft::{MemberId, Membership, PeerProgress, PeerState};
-use raftery_state::{ClusterVersion, LocatedRows, Members, StateError};
+use raftery_state::{ClusterVersion, Growth, LocatedRows, Members, StateError};
 use raftery_store::OperationCounts;
 
 use super::Handle;
@@ -352,6 +353,23 @@ impl Handle {
     pub fn lacks_disk_space(&self) -> bool {
         let running = self.running_cell().get();
         running.is_some_and(|running| running.shared.refuses_new_data())
+    }
+
+    /// Compares the memory of the stored state with the lowest limit of a voter.
+    #[must_use]
+    pub fn stored_memory(&self) -> StoredMemory {
+        let Some(running) = self.running_cell().get() else {
+            return StoredMemory::default();
+        };
+        let (stored, limit) = (running.shared.memory.get(), running.memory_gate.limit());
+        StoredMemory {
+            bytes: stored.bytes,
+            live_bytes: stored.live_bytes,
+            bytes_max: limit.map_or(0, |it| it.bytes_max(Growth::Create)),
+            limit_bytes: limit.map_or(0, |it| it.bytes),
+            is_full: limit.is_some_and(|it| it.is_full(stored)),
+            is_nearly_full: limit.is_some_and(|it| it.is_nearly_full(stored)),
+        }
     }
 
     /// Returns the revision to which this process last compacted to stay below the quota; 0 if it never did.

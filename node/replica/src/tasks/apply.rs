@@ -375,6 +375,7 @@ impl ApplyTask {
         } = &state.cluster;
         self.shared.set_auth(&state.cluster.auth);
         self.shared.set_live_bytes(state.store.live_bytes());
+        self.shared.memory.publish(state);
         self.shared.set_applied(
             settings.is_open,
             state.store.revision(),

@@ -274,7 +274,9 @@ fn free_space(
                 .filter(|_| is_paced);
             let percent = patient.map_or(StoreOptions::default().live_percent_min, |it| *it);
             state.store.set_live_percent_min(percent);
-            match state.next_space_work(shared.is_full()) {
+            let work = state.next_space_work(shared.is_full());
+            shared.memory.publish(&state);
+            match work {
                 SpaceWork::Swept => {}
                 SpaceWork::Rewrite(next) => rewrite = Some(next),
                 SpaceWork::Done => return Ok(true),

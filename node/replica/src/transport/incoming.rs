@@ -29,6 +29,7 @@ use super::{
 };
 use crate::data::boots::{Boot, PeerBoots};
 use crate::data::identity::LocalMember;
+use crate::limits::memory::container_limit_bytes;
 use crate::metrics::verdict_metrics::VerdictMetrics;
 use crate::requests::{ClientRequest, StreamId};
 use crate::shared_status::SharedStatus;
@@ -242,6 +243,7 @@ impl PeerStreams {
             kind: kind.into(),
             cluster_version_max: self.me.cluster_version_max.0,
             has_control: true,
+            memory_limit_bytes: container_limit_bytes().unwrap_or(0),
             ..Default::default()
         }
     }

@@ -324,7 +324,8 @@ impl PeerTask {
                  the peer"
             ));
         }
-        self.peer_versions.on_connected(self.id, highest);
+        self.peer_versions
+            .on_connected(self.id, highest, answer.memory_limit_bytes);
         Ok(())
     }
 

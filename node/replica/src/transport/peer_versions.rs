@@ -1,4 +1,4 @@
-//! The highest cluster version that each connected peer supports.
+//! The highest cluster version that each connected peer supports, and its memory limit.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
@@ -6,18 +6,18 @@ use std::sync::{Mutex, MutexGuard};
 use raftery_raft::MemberId;
 use raftery_state::ClusterVersion;
 
-/// The highest supported cluster version of each connected peer, from its handshake.
+/// The highest supported cluster version and the memory limit of each connected peer, from its handshake.
 #[derive(Debug, Default)]
-pub(crate) struct PeerVersions(Mutex<BTreeMap<MemberId, ClusterVersion>>);
+pub(crate) struct PeerVersions(Mutex<BTreeMap<MemberId, (ClusterVersion, u64)>>);
 
 impl PeerVersions {
-    fn peers(&self) -> MutexGuard<'_, BTreeMap<MemberId, ClusterVersion>> {
+    fn peers(&self) -> MutexGuard<'_, BTreeMap<MemberId, (ClusterVersion, u64)>> {
         self.0.lock().expect("no holder of the lock panics")
     }
 
-    /// Records the version from a peer's handshake.
-    pub(crate) fn on_connected(&self, peer: MemberId, highest: ClusterVersion) {
-        self.peers().insert(peer, highest);
+    /// Records the values from a peer's handshake.
+    pub(crate) fn on_connected(&self, peer: MemberId, highest: ClusterVersion, memory_bytes: u64) {
+        self.peers().insert(peer, (highest, memory_bytes));
     }
 
     /// Forgets a peer whose connection broke: it may come back with another build.
@@ -33,6 +33,11 @@ impl PeerVersions {
     /// Returns the highest version that a connected peer supports.
     #[must_use]
     pub(crate) fn get(&self, peer: MemberId) -> Option<ClusterVersion> {
-        self.peers().get(&peer).copied()
+        Some(self.peers().get(&peer)?.0)
+    }
+
+    /// Returns the memory limit of a connected peer; 0 if it has none, or is too old to report it.
+    pub(crate) fn memory_limit_bytes(&self, peer: MemberId) -> Option<u64> {
+        Some(self.peers().get(&peer)?.1)
     }
 }

@@ -2,6 +2,11 @@
 
 use super::{Change, Index};
 
+/// The change that a tombstone adds, and what its write holds until it is finished.
+const DELETE_BYTES: u64 = 36;
+/// A history that is allocated separately grows by about this, and by at most two thirds.
+const HISTORY_GROWTH_BYTES: u64 = 32;
+
 /// The memory of the index: keys, histories, the list of changes, the keys of leases, hash tables and the tree.
 ///
 /// It differs slightly between members, so applying an entry must not depend on it.
@@ -48,6 +53,14 @@ impl Index {
             }
         }
         self.revision
+    }
+
+    pub(crate) fn memory_for_deleting(&self, keys: u64) -> u64 {
+        keys * DELETE_BYTES + (keys * HISTORY_GROWTH_BYTES).min(self.heap.histories / 3 * 2)
+    }
+
+    pub(crate) fn uncompacted_writes(&self) -> u64 {
+        (self.changed.len() - self.swept) as u64
     }
 
     fn live_key_memory(&self) -> u64 {

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use raftery_plan::{ClusterView, Disk, Growth, Plan, QuotaResource, Space, largest_quota};
+use raftery_plan::{
+    ClusterView, Disk, Growth, MemoryPressure, Plan, QuotaResource, Space, largest_quota,
+};
 
 use super::{BAD_TEMPLATES, Driver, Model, NEW_IMAGES};
 
@@ -24,6 +26,8 @@ pub struct Storage {
     pub(super) restarts: BTreeMap<(String, u64), String>,
     /// The quota for the template of the spec.
     pub quota_bytes: u64,
+    /// What all members report about their memory.
+    pub memory_pressure: Option<MemoryPressure>,
     quotas: BTreeMap<String, u64>,
 }
 
@@ -37,6 +41,7 @@ impl Default for Storage {
             driver: Driver::Online,
             restarts: BTreeMap::new(),
             quota_bytes: 2 * GIB,
+            memory_pressure: None,
             quotas: BTreeMap::new(),
         }
     }
@@ -175,6 +180,7 @@ impl Model {
             quota_bytes,
             disk,
             compacted_for_quota: 0,
+            memory_pressure: self.storage.memory_pressure,
         }
     }
 

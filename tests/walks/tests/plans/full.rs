@@ -1,4 +1,4 @@
-use raftery_plan::{Alarm, ClusterView, Obstacle, Refusal};
+use raftery_plan::{Alarm, ClusterView, Growth, MemoryPressure, Obstacle, Refusal};
 use raftery_walks::Model;
 
 use crate::{assert_stalled, assert_steady, steps};
@@ -20,6 +20,32 @@ fn a_cluster_at_its_quota_says_so_and_can_roll_out_a_higher_one() {
     let refusal = refusal(&model).unwrap();
     assert_eq!(refusal.obstacle, Obstacle::QuotaExceeded);
     assert!(refusal.summary.contains("2Gi") && refusal.advice.contains("spec.storage.quota"));
+    model.set_template("t2");
+    model.run(200);
+    assert_steady(&model);
+}
+
+#[test]
+fn full_memory_changes_nothing_until_a_higher_limit_rolls_out() {
+    let mut model = Model::founded(3);
+    model.edit(|spec| {
+        spec.growth = Some(Growth {
+            size_bytes: 8 << 30,
+            max_bytes: 1 << 40,
+            raises_quota: true,
+        })
+    });
+    model.run(200);
+    let grown = model.notes.grown.quota_bytes;
+    model.storage.memory_pressure = Some(MemoryPressure {
+        limit_bytes: 256 << 20,
+        is_full: true,
+    });
+    let refusal = refusal(&model).unwrap();
+    assert_eq!(refusal.obstacle, Obstacle::MemoryFull);
+    assert!(refusal.summary.contains("256Mi"));
+    assert_eq!(steps(&mut model, 3600), "");
+    assert_eq!(model.notes.grown.quota_bytes, grown);
     model.set_template("t2");
     model.run(200);
     assert_steady(&model);

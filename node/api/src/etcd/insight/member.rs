@@ -94,6 +94,7 @@ pub(super) async fn describe(
         quarantined: quarantine::describe(handle.divergence()),
         is_rolled_back: raft.rolled_back.is_some(),
         lost_values: handle.lost_values(),
+        stored_memory: Some(handle.stored_memory()),
     })
 }
 

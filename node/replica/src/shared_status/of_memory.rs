@@ -1,0 +1,53 @@
+//! The memory of the stored state. Whoever changes the state publishes it before unlocking the state.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+
+use raftery_state::StoredMemory;
+use raftery_state::auth::Auth;
+
+use crate::data::state_lock::State;
+
+#[derive(Debug, Default)]
+pub(crate) struct PublishedMemory {
+    bytes: AtomicU64,
+    details: Mutex<Details>,
+}
+
+#[derive(Debug, Default)]
+struct Details {
+    stored: StoredMemory,
+    /// Measuring users visits all of them, so it is only repeated after a change.
+    auth: Weak<Auth>,
+    auth_bytes: u64,
+}
+
+impl PublishedMemory {
+    pub(super) fn new(state: &State) -> Self {
+        let memory = Self::default();
+        memory.publish(state);
+        memory
+    }
+
+    pub(crate) fn publish(&self, state: &State) {
+        let (mut details, auth) = (self.details(), &state.cluster.auth);
+        if details.auth.as_ptr() != Arc::as_ptr(auth) {
+            details.auth = Arc::downgrade(auth);
+            details.auth_bytes = auth.memory_bytes();
+        }
+        details.stored = StoredMemory::of(state, details.auth_bytes);
+        self.bytes.store(details.stored.bytes, Ordering::Relaxed);
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn get(&self) -> StoredMemory {
+        self.details().stored
+    }
+
+    fn details(&self) -> MutexGuard<'_, Details> {
+        self.details.lock().expect("no holder of the lock panics")
+    }
+}
