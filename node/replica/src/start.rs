@@ -39,6 +39,7 @@ use crate::events::EventSender;
 use crate::limits::answers::AnswerBudget;
 use crate::limits::memory::ClientMemory;
 use crate::limits::quota::quota_of;
+use crate::memory_gate::MemoryGate;
 use crate::metrics::Metrics;
 use crate::metrics::steps::Step;
 use crate::metrics::verdict_metrics::VerdictMetrics;
@@ -409,6 +410,7 @@ pub fn start_within(
     };
     let lease_renewer = LeaseRenewer(Arc::clone(&proposer));
     let running = Arc::new(RunningMember {
+        memory_gate: MemoryGate::new(&shared, quota_of(config).compacts, metrics),
         me,
         driver: driver_handle,
         state,
@@ -435,6 +437,7 @@ pub fn start_within(
     let check_urls =
         background::warn_of_changed_urls(Arc::clone(&running.shared), running.me.id, urls);
     let revoke_leases = revoke_expired_leases(Arc::clone(&running));
+    let memory_limits = background::memory_limits::follow(Arc::clone(&running));
     let compactions = auto_compaction::quota_compactions(metrics);
     let compaction = config.auto_compaction.map(|settings| {
         let running = Arc::clone(&running);
@@ -446,7 +449,7 @@ pub fn start_within(
         .chain([tokio::spawn(check_urls), tokio::spawn(measure)])
         .chain([tokio::spawn(leader_work), tokio::spawn(space_reports)])
         .chain([tokio::spawn(leader), tokio::spawn(watch_task)])
-        .chain([tokio::spawn(revoke_leases)])
+        .chain([tokio::spawn(revoke_leases), tokio::spawn(memory_limits)])
         .collect();
     Ok((
         running,
