@@ -9,12 +9,18 @@ use raftery_fs::Fs;
 
 use crate::answer::visits_for;
 use crate::error::{StoreError, StoreIoError};
+use crate::event_search::EventSearch;
 use crate::history::RecordRef;
 use crate::key::Key;
 use crate::log::{RecordReader, read_ahead, share_reads};
 use crate::record::Revision;
 use crate::result::KeyValue;
 use crate::store::Store;
+
+/// A search scans this many writes for each key that it walks. That limits the cost of a walk that comes too late.
+const SCANS_PER_WALK: usize = 4;
+/// While more than one in so many writes is wanted, reading the events costs far more than the scan.
+const SPARSE_WRITES_MIN: usize = 16;
 
 /// The place of a write in the history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -92,6 +98,59 @@ impl<F: Fs> Store<F> {
         &self,
         from: HistoryPosition,
         visits_max: usize,
+        is_wanted: impl FnMut(&[u8]) -> bool,
+    ) -> Result<LocatedEvents<F>, StoreError> {
+        let end = HistoryPosition::start_of(self.revision() + 1);
+        self.locate_among(
+            self.index.changes_from(from.0),
+            from,
+            end,
+            visits_max,
+            is_wanted,
+        )
+    }
+
+    /// Like [`Store::locate_events`], but repeated calls skip the writes outside the ranges of `search`. These
+    /// ranges must contain all wanted keys.
+    ///
+    /// # Errors
+    /// As [`Store::locate_events`].
+    pub fn search_events(
+        &self,
+        search: &mut EventSearch,
+        from: HistoryPosition,
+        visits_max: usize,
+        is_wanted: impl FnMut(&[u8]) -> bool,
+    ) -> Result<LocatedEvents<F>, StoreError> {
+        if let Some(window) = search.window_at(from.0) {
+            let writes = (window.writes_from(from.0))
+                .filter_map(|at| self.index.changes_from(at).next().filter(|it| it.0 == at));
+            let end = HistoryPosition(window.span.end);
+            return self.locate_among(writes, from, end, visits_max, is_wanted);
+        }
+        let mut located = self.locate_events(from, visits_max, is_wanted)?;
+        let (next, newest) = (located.next.0, self.revision());
+        if next.main <= newest && located.events.len() <= visits_max / SPARSE_WRITES_MIN {
+            search.walk(
+                &self.index,
+                next,
+                newest,
+                visits_max.div_ceil(SCANS_PER_WALK),
+            );
+            if let Some(window) = search.window_at(next) {
+                located.next.0 = window.writes_from(next).next().unwrap_or(window.span.end);
+            }
+        }
+        Ok(located)
+    }
+
+    /// `writes` must contain all wanted writes from `from` up to `end`, in order.
+    fn locate_among<'a>(
+        &self,
+        writes: impl Iterator<Item = (Revision, &'a Key)>,
+        from: HistoryPosition,
+        end: HistoryPosition,
+        visits_max: usize,
         mut is_wanted: impl FnMut(&[u8]) -> bool,
     ) -> Result<LocatedEvents<F>, StoreError> {
         if from.revision() < self.index.complete_from() {
@@ -102,7 +161,7 @@ impl<F: Fs> Store<F> {
         }
         let mut events = Vec::new();
         let mut visits_left = visits_max.max(1);
-        for (revision, key) in self.index.changes_from(from.0) {
+        for (revision, key) in writes {
             if revision.main > self.revision() {
                 // This write is still being executed, and may be rolled back.
                 break;
@@ -119,8 +178,7 @@ impl<F: Fs> Store<F> {
                 events.push(event);
             }
         }
-        let next = HistoryPosition::start_of(self.revision() + 1);
-        Ok(LocatedEvents::new(events, next.max(from)))
+        Ok(LocatedEvents::new(events, end.max(from)))
     }
 
     /// Returns `None` if a later write of the same revision has replaced this one, and the revision is

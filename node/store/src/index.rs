@@ -1,6 +1,7 @@
 //! The in-memory index: all keys, and where to find their writes.
 
 use std::ops::Bound;
+use std::sync::Mutex;
 
 use crate::chunked_queue::ChunkedQueue;
 use crate::history::{Attributes, KeyHistory, Location, RecordRef, VisibleWrite, tombstone_bytes};
@@ -9,6 +10,7 @@ use crate::key_map::KeyMap;
 use crate::key_range::KeyRange;
 use crate::lease_keys::LeaseKeys;
 use crate::record::{Record, Revision};
+use crate::write_window::SharedWalks;
 
 /// The revision of an empty store. The first write gets the next one.
 pub(crate) const FIRST_REVISION: i64 = 1;
@@ -48,6 +50,8 @@ pub(crate) struct Index {
     /// The number of changes at the start of `changed` that were swept but remain: those at
     /// `compact_revision`.
     swept: usize,
+    /// What lagging watchers have found out about their ranges.
+    pub(crate) walks: Mutex<SharedWalks>,
     pub(crate) logical_bytes: u64,
     pub(crate) live_bytes: u64,
     pub(crate) live_keys: u64,
@@ -122,6 +126,7 @@ impl Index {
             changed: ChunkedQueue::new(),
             complete_from: compact_revision,
             swept: 0,
+            walks: Mutex::default(),
             logical_bytes: 0,
             live_bytes: 0,
             live_keys: 0,

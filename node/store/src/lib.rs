@@ -78,6 +78,7 @@ mod error;
 mod estimate;
 mod etcd_writes;
 mod event;
+mod event_search;
 mod export;
 mod files;
 mod finding;
@@ -128,7 +129,10 @@ mod validate;
 mod versions;
 mod write;
 mod write_lock;
+mod write_window;
 
+#[cfg(test)]
+mod event_search_test;
 #[cfg(test)]
 mod event_test;
 #[cfg(test)]
@@ -154,6 +158,7 @@ pub use error::{ReadError, RequestError, SnapshotError, StoreError, StoreIoError
 pub use estimate::RangeEstimate;
 pub use etcd_writes::EtcdWrites;
 pub use event::{Event, HistoryPosition, LocatedEvent, LocatedEvents};
+pub use event_search::EventSearch;
 pub use export::{ExportScope, ExportVisit};
 pub use files::distrust_store;
 pub use hash_kv::{KvHash, KvHashScope, KvHasher};

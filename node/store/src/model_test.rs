@@ -651,9 +651,10 @@ fn check_events(store: &TestStore, model: &Model, draw: &mut Generator) {
     });
     let mut expected = expected.map(|place| &model.events[place]).peekable();
     let mut next = HistoryPosition::start_of(compacted);
+    let mut search = EventSearch::new(vec![range.clone()]);
     while next.revision() <= store.revision() {
         let visits_max = draw.random.usize(1..20);
-        let located = store.locate_events(next, visits_max, |key| range.contains(key));
+        let located = store.search_events(&mut search, next, visits_max, |key| range.contains(key));
         let located = located.unwrap();
         assert!(located.next > next);
         next = located.next;

@@ -13,7 +13,7 @@ use crate::key_range::KeyRange;
 
 /// The sort order of a range's answer. `None` sorts by key, or in ascending order if another sort
 /// target is given.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub enum SortOrder {
     /// In key order, unless a sort target is given.
     #[default]
@@ -39,7 +39,7 @@ impl TryFrom<i32> for SortOrder {
 }
 
 /// The field that a range's answer is sorted by.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub enum SortTarget {
     /// The key.
     #[default]
@@ -71,7 +71,7 @@ impl TryFrom<i32> for SortTarget {
 }
 
 /// Reads keys. The caller of the store decides whether the read is linearizable or serializable.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RangeOp {
     /// The keys to read.
     pub range: KeyRange,

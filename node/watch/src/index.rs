@@ -6,17 +6,19 @@ use std::sync::Arc;
 use raftery_store::Event;
 
 use crate::events::EventList;
+use crate::id_set::IdSet;
 use crate::interval_tree::IntervalTree;
 use crate::range::{Span, WatchedRange};
-use crate::stream::{StreamId, WatcherId};
+use crate::shrink::shrink_if_sparse;
+use crate::stream::WatcherId;
 
 /// Watchers by the range that they follow.
 ///
-/// Invariant: each list is sorted and not empty.
+/// Invariant: no list is empty.
 #[derive(Debug, Default)]
 pub(crate) struct WatcherIndex {
-    keys: HashMap<Arc<[u8]>, Vec<WatcherId>>,
-    spans: IntervalTree<Vec<WatcherId>>,
+    keys: HashMap<Arc<[u8]>, IdSet<WatcherId>>,
+    spans: IntervalTree<IdSet<WatcherId>>,
 }
 
 impl WatcherIndex {
@@ -26,12 +28,10 @@ impl WatcherIndex {
 
     pub(crate) fn insert(&mut self, range: &WatchedRange, id: WatcherId) {
         if let Some(list) = self.list_mut(range) {
-            let at = list.partition_point(|other| *other < id);
-            list.insert(at, id);
+            list.insert(id);
             return;
         }
-        // Most lists have a single watcher, so they get no spare capacity.
-        let list = vec![id];
+        let list = IdSet::One(id);
         match range {
             WatchedRange::Key(key) => drop(self.keys.insert(Arc::clone(key), list)),
             WatchedRange::Span(span) => self.spans.insert(span.clone(), list),
@@ -39,45 +39,25 @@ impl WatcherIndex {
     }
 
     pub(crate) fn remove(&mut self, range: &WatchedRange, id: WatcherId) {
-        self.remove_between(range, id, id);
-    }
-
-    /// Removes all watchers of a stream that follow exactly this range.
-    pub(crate) fn remove_stream(&mut self, range: &WatchedRange, stream: StreamId) {
-        let id = |watch_id| WatcherId { stream, watch_id };
-        self.remove_between(range, id(i64::MIN), id(i64::MAX));
-    }
-
-    /// Removes several watchers of a range. `ids` must be sorted.
-    pub(crate) fn remove_all(&mut self, range: &WatchedRange, ids: &[WatcherId]) {
         if let Some(list) = self.list_mut(range) {
-            list.retain(|id| ids.binary_search(id).is_err());
-            if list.is_empty() {
+            list.remove(id);
+            if matches!(list, IdSet::Empty) {
                 self.remove_list(range);
             }
         }
     }
 
-    fn remove_between(&mut self, range: &WatchedRange, first: WatcherId, last: WatcherId) {
-        let Some(list) = self.list_mut(range) else {
-            return;
-        };
-        let start = list.partition_point(|id| *id < first);
-        let end = list.partition_point(|id| *id <= last);
-        list.drain(start..end);
-        if list.is_empty() {
-            self.remove_list(range);
-        }
-    }
-
     fn remove_list(&mut self, range: &WatchedRange) {
         match range {
-            WatchedRange::Key(key) => drop(self.keys.remove(key)),
+            WatchedRange::Key(key) => {
+                self.keys.remove(key);
+                shrink_if_sparse(&mut self.keys);
+            }
             WatchedRange::Span(span) => self.spans.remove(span),
         }
     }
 
-    fn list_mut(&mut self, range: &WatchedRange) -> Option<&mut Vec<WatcherId>> {
+    fn list_mut(&mut self, range: &WatchedRange) -> Option<&mut IdSet<WatcherId>> {
         match range {
             WatchedRange::Key(key) => self.keys.get_mut(key),
             WatchedRange::Span(span) => self.spans.get_mut(span),
@@ -85,12 +65,15 @@ impl WatcherIndex {
     }
 
     /// Returns the watchers that follow exactly this range.
-    pub(crate) fn watchers_of(&self, range: &WatchedRange) -> &[WatcherId] {
+    pub(crate) fn watchers_of(
+        &self,
+        range: &WatchedRange,
+    ) -> impl Iterator<Item = &WatcherId> + use<'_> {
         let list = match range {
             WatchedRange::Key(key) => self.keys.get(key),
             WatchedRange::Span(span) => self.spans.get(span),
         };
-        list.map_or(&[], Vec::as_slice)
+        list.into_iter().flat_map(IdSet::iter)
     }
 
     /// Returns true if a watcher follows `key`.

@@ -17,14 +17,18 @@
 //! reads a large revision alone, and gets each part as it is read.
 
 mod events;
+mod id_set;
 mod index;
 mod interval_tree;
 mod range;
 mod request;
 mod response;
+mod shrink;
 mod stream;
 mod watchers;
 
+#[cfg(test)]
+mod memory_test;
 #[cfg(test)]
 mod model_test;
 

@@ -226,6 +226,8 @@ impl World {
         let from = catch_up.from();
         let next = (from + self.random.i64(1..10)).min(self.revision + 1);
         let wanted = self.between(from, next);
+        let ranges = catch_up.ranges();
+        let wanted = wanted.filter(|event| ranges.iter().any(|it| it.contains(&event.kv.key)));
         let wanted = wanted.filter(|event| catch_up.is_watched(&event.kv.key));
         let events: Vec<_> = wanted.cloned().collect();
         let part = if from < self.compact_revision {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use raftery_store::KeyRange;
 
 /// A range that isn't empty. Clones share their memory, since each watcher's range is stored several
@@ -34,6 +35,21 @@ impl WatchedRange {
             }),
             KeyRange::Span { .. } => return None,
         })
+    }
+
+    /// Converts back, without copying the keys.
+    pub(crate) fn to_key_range(&self) -> KeyRange {
+        match self.clone() {
+            Self::Key(key) => KeyRange::Key(Bytes::from_owner(key)),
+            Self::Span(Span { start, end: None }) => KeyRange::From(Bytes::from_owner(start)),
+            Self::Span(Span {
+                start,
+                end: Some(end),
+            }) => KeyRange::Span {
+                start: Bytes::from_owner(start),
+                end: Bytes::from_owner(end),
+            },
+        }
     }
 
     /// Returns the size of the keys that define the range.

@@ -216,20 +216,3 @@ impl Stream {
         !self.watchers.is_empty() && watchers.all(|watcher| watcher.is_complete_at(revision))
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// A hash map doubles its capacity when it is 7/8 full, so an entry takes up to this many times its
-    /// size, with one more byte.
-    const HASH_MAP_FACTOR: f64 = 16.0 / 7.0;
-
-    #[test]
-    fn an_idle_watcher_of_a_key_takes_less_than_400_bytes() {
-        let entries = size_of::<(i64, Watcher)>() + size_of::<(Arc<[u8]>, Vec<WatcherId>)>() + 2;
-        let key = 2 * size_of::<usize>() + 32;
-        let bytes = HASH_MAP_FACTOR * entries as f64 + (key + size_of::<WatcherId>()) as f64;
-        assert!(bytes < 400.0, "{bytes}");
-    }
-}

@@ -14,6 +14,7 @@ use crate::index::WatcherIndex;
 use crate::range::WatchedRange;
 use crate::request::{WatchError, WatchRequest};
 use crate::response::{NO_WATCH_ID, WatchContent, WatchResponse};
+use crate::shrink::shrink_if_sparse;
 use crate::stream::{Stream, StreamId, Watcher, WatcherId, WatcherState};
 
 /// Memory that a watcher takes besides the keys of its range.
@@ -64,9 +65,10 @@ impl Watchers {
             return;
         };
         self.counts.streams -= 1;
-        for watcher in closed.watchers.values() {
+        for (&watch_id, watcher) in &closed.watchers {
             if watcher.state == WatcherState::UpToDate {
-                self.up_to_date.remove_stream(&watcher.range, stream);
+                self.up_to_date
+                    .remove(&watcher.range, WatcherId { stream, watch_id });
             }
             self.forget(watcher);
         }
@@ -157,6 +159,7 @@ impl Watchers {
     ) -> Option<WatchResponse> {
         let state = self.streams.get_mut(&stream)?;
         let watcher = state.watchers.remove(&watch_id)?;
+        shrink_if_sparse(&mut state.watchers);
         state.bytes -= WATCHER_BYTES + watcher.range.bytes();
         match watcher.state {
             WatcherState::UpToDate => {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use raftery_fs::RealFs;
 use raftery_store::{
-    Event, HistoryPosition, LocatedEvent, LocatedEvents, StoreError, StoreIoError,
+    Event, EventSearch, HistoryPosition, LocatedEvent, LocatedEvents, StoreError, StoreIoError,
 };
 use raftery_watch::{CatchUp, EventList, HistoryPart, event_bytes};
 
@@ -145,9 +145,10 @@ impl HistoryReader {
         room: &Room,
     ) -> Result<Option<ReadPart>, StoreIoError> {
         let first = HistoryPosition::start_of(catch_up.from());
+        let mut search = EventSearch::new(catch_up.ranges());
         let step = {
             let state = state_lock::lock_for_reading(&self.state).await;
-            locate(&state, catch_up, first, FIRST_STEP_VISITS)
+            locate(&state, catch_up, &mut search, first, FIRST_STEP_VISITS)
         };
         let located = match step {
             Ok((located, newest)) if located.next.revision() > newest => located,
@@ -177,6 +178,7 @@ impl HistoryReader {
         let whole_bytes_max =
             (self.revision_bytes_max / 2).clamp(PART_BYTES as u64, WHOLE_BYTES_MAX);
         let mut turn = self.answers.wait_for_turn();
+        let mut search = EventSearch::new(catch_up.ranges());
         while !room.is_closed() {
             if turn.is_over() {
                 drop(turn);
@@ -184,7 +186,7 @@ impl HistoryReader {
             }
             let step = {
                 let state = self.state.read();
-                locate(&state, catch_up, part.next, STEP_VISITS)
+                locate(&state, catch_up, &mut search, part.next, STEP_VISITS)
             };
             let (located, newest) = match step {
                 Ok(step) => step,
@@ -245,6 +247,7 @@ impl ReadPart {
 fn locate(
     state: &State,
     catch_up: &CatchUp,
+    search: &mut EventSearch,
     from: HistoryPosition,
     visits_max: usize,
 ) -> Result<Step, i64> {
@@ -254,7 +257,9 @@ fn locate(
         return Err(compact_revision);
     }
     let is_watched = |key: &[u8]| catch_up.is_watched(key);
-    let located = state.store.locate_events(from, visits_max, is_watched);
+    let located = state
+        .store
+        .search_events(search, from, visits_max, is_watched);
     let compacted = |_: StoreError| compact_revision;
     let mut located = located.map_err(compacted)?;
     // The same holds for the values that the compact revision has replaced.

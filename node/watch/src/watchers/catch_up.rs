@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use raftery_store::{Event, HistoryPosition};
+use raftery_store::{Event, HistoryPosition, KeyRange};
 
 use super::Watchers;
 use super::delivery::compacted;
@@ -25,6 +25,8 @@ pub struct CatchUp {
     stream: StreamId,
     from: i64,
     index: WatcherIndex,
+    /// The distinct ranges in `index`.
+    ranges: Vec<WatchedRange>,
     needs_prev_kv: bool,
     /// The first revision that a watcher needs which allows fragments.
     fragments_from: i64,
@@ -95,6 +97,12 @@ impl CatchUp {
         self.fragments_from <= revision
     }
 
+    /// Returns the ranges that the watchers follow.
+    #[must_use]
+    pub fn ranges(&self) -> Vec<KeyRange> {
+        self.ranges.iter().map(WatchedRange::to_key_range).collect()
+    }
+
     /// Returns true if one of the watchers follows `key`.
     #[must_use]
     pub fn is_watched(&self, key: &[u8]) -> bool {
@@ -141,7 +149,7 @@ impl Watchers {
                 (first, sharing.take(WATCHERS_PER_PART_MAX).collect())
             }
         };
-        let mut index = WatcherIndex::default();
+        let (mut index, mut ranges) = (WatcherIndex::default(), Vec::new());
         let (mut needs_prev_kv, mut fragments_from) = (false, i64::MAX);
         for &watch_id in &reading {
             let watcher = &stream.watchers[&watch_id];
@@ -149,6 +157,9 @@ impl Watchers {
                 stream: id,
                 watch_id,
             };
+            if index.watchers_of(&watcher.range).next().is_none() {
+                ranges.push(watcher.range.clone());
+            }
             index.insert(&watcher.range, watcher_id);
             if watcher.options.fragment {
                 fragments_from = fragments_from.min(watcher.next);
@@ -160,6 +171,7 @@ impl Watchers {
             stream: id,
             from,
             index,
+            ranges,
             needs_prev_kv,
             fragments_from,
             fragmenting,

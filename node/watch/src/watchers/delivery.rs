@@ -1,6 +1,5 @@
 //! Passes the newest events to the watchers that are up to date.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use raftery_store::Event;
@@ -66,16 +65,14 @@ impl Watchers {
     /// with so many events that the others shouldn't wait for them.
     pub fn leave_to_history(&mut self, key: &[u8], revision: i64) {
         for range in self.up_to_date.ranges_with(key) {
-            let watchers = self.up_to_date.watchers_of(&range).iter();
+            let watchers = self.up_to_date.watchers_of(&range);
             let watchers: Vec<_> = watchers.map(|id| (*id, revision)).collect();
             self.fall_behind(&range, &watchers);
         }
     }
 
-    /// Makes up-to-date watchers of a range read the history, each from a revision on. `watchers` must be
-    /// sorted.
+    /// Makes up-to-date watchers of a range read the history, each from a revision on.
     fn fall_behind(&mut self, range: &WatchedRange, watchers: &[(WatcherId, i64)]) {
-        let mut behind = Vec::new();
         for (id, revision) in watchers {
             let Some(stream) = self.streams.get_mut(&id.stream) else {
                 continue;
@@ -92,9 +89,8 @@ impl Watchers {
             stream.lagging.insert((watcher.next, id.watch_id));
             self.to_catch_up.insert(id.stream);
             self.counts.lagging += 1;
-            behind.push(*id);
+            self.up_to_date.remove(range, *id);
         }
-        self.up_to_date.remove_all(range, &behind);
     }
 
     /// Ends all up-to-date watchers that need events before the compact revision. This happens if a
@@ -105,7 +101,6 @@ impl Watchers {
         mut send: impl FnMut(StreamId, WatchResponse),
     ) {
         let position = self.next_revision;
-        let mut ended: BTreeMap<WatchedRange, Vec<WatcherId>> = BTreeMap::new();
         for (stream_id, stream) in &mut self.streams {
             for (watch_id, watcher) in &mut stream.watchers {
                 if watcher.state != WatcherState::UpToDate
@@ -118,13 +113,9 @@ impl Watchers {
                     stream: *stream_id,
                     watch_id: *watch_id,
                 };
-                ended.entry(watcher.range.clone()).or_default().push(id);
+                self.up_to_date.remove(&watcher.range, id);
                 send(*stream_id, compacted(*watch_id, compact_revision));
             }
-        }
-        for (range, mut ids) in ended {
-            ids.sort_unstable();
-            self.up_to_date.remove_all(&range, &ids);
         }
         self.next_revision = position.max(compact_revision);
     }
