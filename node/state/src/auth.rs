@@ -8,6 +8,7 @@ mod check;
 mod declaration;
 mod error;
 mod login;
+mod merged_roles;
 mod readable;
 mod rights;
 mod role;
@@ -24,6 +25,7 @@ pub use self::check::{LeaseCheck, Need};
 pub use self::declaration::{Declaration, DeclaredUser};
 pub use self::error::AuthError;
 pub use self::login::{BACKUP_NAME, Login, MONITORING_NAME, Proof};
+use self::merged_roles::MergedRoles;
 pub use self::role::{Access, Permission, Role};
 pub use self::secret::{PasswordHash, TokenKey};
 pub use self::table::{TableUser, UserTable};
@@ -55,6 +57,8 @@ pub struct Auth {
     roles: BTreeMap<Arc<str>, Arc<Role>>,
     /// The digest of the last [`Declaration`], as long as that holds.
     declared_digest: String,
+    #[serde(skip)]
+    merged_roles: MergedRoles,
 }
 
 /// A user.
@@ -77,6 +81,7 @@ impl Default for Auth {
             users: BTreeMap::new(),
             roles: BTreeMap::new(),
             declared_digest: String::new(),
+            merged_roles: MergedRoles::default(),
         }
     }
 }

@@ -3,6 +3,7 @@
 //! then takes the least memory. This memory is reserved while the answer grows.
 
 mod range_stream;
+mod repeats;
 
 use std::sync::{Arc, Mutex, Weak};
 
@@ -189,10 +190,9 @@ pub(super) async fn execute_read_txn(
         let reads: Result<Vec<_>, _> = ops.iter().map(begin).collect();
         drop((state, permit));
         let mut ranges: Vec<LargeRange> = Vec::new();
-        for (op, read) in ops.iter().zip(reads?) {
+        for (first, read) in repeats::first_positions(&ops).zip(reads?) {
             // All ranges are read at one revision. So equal ones have equal answers, which share memory.
-            let first = ops.iter().position(|other| other == op);
-            let range = match first.and_then(|first| ranges.get(first)) {
+            let range = match ranges.get(first) {
                 Some(same) => same.clone(),
                 None => read_in_steps(running, read, encode, reservation)?,
             };

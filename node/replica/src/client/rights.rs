@@ -47,17 +47,19 @@ impl Client {
     /// Returns those of `leases` that the client may use by what this member has applied, in the same order.
     pub async fn permitted_leases(&self, mut leases: Vec<i64>) -> Vec<i64> {
         let distinct: BTreeSet<i64> = leases.iter().copied().collect();
+        let mut denied = BTreeSet::new();
         for lease in distinct {
             if self
                 .check_with_leases(Need::UseLeases(&[lease]))
                 .await
                 .is_err()
             {
-                leases.retain(|other| *other != lease);
+                denied.insert(lease);
             }
             // Each check may visit many keys.
             tokio::task::yield_now().await;
         }
+        leases.retain(|lease| !denied.contains(lease));
         leases
     }
 

@@ -1,6 +1,10 @@
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use bytes::Bytes;
 use raftery_store::{KeyRange, PutOp, WriteOp};
 
+use super::merged_roles::{MERGED_BYTES_MAX, MERGED_ROLES_MIN};
+use super::rights::{Rights, Use};
 use super::*;
 use crate::ClusterState;
 
@@ -85,8 +89,12 @@ fn a_range_is_allowed_exactly_if_all_its_keys_are() {
         false => rng.choice(&bounds).unwrap().clone(),
     };
     let mut counts = [0; 2];
-    for _ in 0..300 {
+    for round in 0..600 {
         let (mut auth, mut granted) = (enabled(), Vec::new());
+        // With these, the roles are merged.
+        for role in (0..round % 2 * MERGED_ROLES_MIN).map(|it| it.to_string()) {
+            auth = changed(&auth, [add_role(&role), grant_role("ann", &role)]);
+        }
         for role in ["a", "b"] {
             auth = changed(&auth, [add_role(role), grant_role("ann", role)]);
             for _ in 0..3 {
@@ -114,6 +122,67 @@ fn a_range_is_allowed_exactly_if_all_its_keys_are() {
         }
     }
     assert!(counts.iter().all(|count| *count > 1_000), "{counts:?}");
+}
+
+fn grant_prefix(role: &str, prefix: &str) -> AuthChange {
+    let (role, permission) = (
+        role.into(),
+        Permission::of_prefix(Access::Read, prefix.as_bytes()),
+    );
+    AuthChange::GrantPermission { role, permission }
+}
+
+/// ann has the roles `0/` to `99/`, and each may read its name as a prefix.
+fn with_many_roles() -> Auth {
+    let roles = (0..100).map(|number| format!("{number}/"));
+    changed(
+        &enabled(),
+        roles.flat_map(|it| {
+            [
+                add_role(&it),
+                grant_prefix(&it, &it),
+                grant_role("ann", &it),
+            ]
+        }),
+    )
+}
+
+#[test]
+fn many_roles_take_one_search_unless_they_are_huge() {
+    static SEARCHES: AtomicUsize = AtomicUsize::new(0);
+    let counted: Use = |role| {
+        SEARCHES.fetch_add(1, Ordering::Relaxed);
+        &role.readable
+    };
+    let cost = |auth: &Auth| {
+        let rights = Rights::new(auth, "ann", auth.user("ann").unwrap());
+        assert!(rights.has_key(counted, b"7/key"));
+        (SEARCHES.swap(0, Ordering::Relaxed), rights.visits_per_key())
+    };
+    let auth = with_many_roles();
+    assert_eq!(cost(&auth), (1, 1));
+    let huge = grant_prefix("1/", &"x".repeat(MERGED_BYTES_MAX));
+    assert_eq!(cost(&changed(&auth, [huge])), (100, 26));
+}
+
+#[test]
+fn merged_roles_follow_every_revocation() {
+    let auth = with_many_roles();
+    assert!(may_read(&auth, "ann", "7/key"));
+    let (name, role) = ("ann".into(), || "7/".into());
+    let (key, range_end) = ("7/".into(), "70".into());
+    for change in [
+        AuthChange::RevokeRole { name, role: role() },
+        AuthChange::DeleteRole { role: role() },
+        AuthChange::RevokePermission {
+            role: role(),
+            key,
+            range_end,
+        },
+    ] {
+        let next = changed(&auth, [change]);
+        assert!(!may_read(&next, "ann", "7/key") && may_read(&next, "ann", "8/key"));
+    }
 }
 
 #[test]

@@ -72,7 +72,7 @@ impl Auth {
                 self.check_proof(user, *proof, need)?;
                 match (user, need) {
                     (Some(user), _) if user.is_root() => Ok(None),
-                    (Some(user), _) => Rights { auth: self, user }.check(name, need),
+                    (Some(user), _) => Rights::new(self, name, user).check(name, need),
                     (None, Need::Anyone | Need::AnyName) => Ok(None),
                     (None, Need::Root | Need::Backup | Need::ReadUser(_) | Need::ReadRole(_)) => {
                         Err(AuthError::UserNotFound)
@@ -195,7 +195,7 @@ impl LeaseCheck<'_> {
         let named = self.leases.iter().flatten().copied();
         let mut visits_left = visits_max;
         for lease in named.chain(all.into_iter().flatten()) {
-            visits_left = visits_left.checked_sub(1)?;
+            visits_left = visits_left.checked_sub(rights.visits_per_key())?;
             let mut keys = store.lease_keys(lease);
             // The keys are sorted, and usually lie in one granted range.
             if let (Some(first), Some(last)) = (keys.next(), keys.next_back())
@@ -205,7 +205,7 @@ impl LeaseCheck<'_> {
                 continue;
             }
             for key in store.lease_keys(lease) {
-                visits_left = visits_left.checked_sub(1)?;
+                visits_left = visits_left.checked_sub(rights.visits_per_key())?;
                 if !rights.has_key(used, key) {
                     return Some(Err(AuthError::PermissionDenied));
                 }

@@ -2,6 +2,7 @@
 
 use raftery_store::{DeleteRangeOp, KeyRange, PutOp, TxnOp, TxnRequestOp};
 
+use super::merged_roles::MERGED_ROLES_MIN;
 use super::role::{End, Role, Spans};
 use super::{Auth, User};
 
@@ -13,11 +14,33 @@ pub(super) const WRITE: Use = |role| &role.writable;
 /// The rights of a user without the role root.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Rights<'a> {
-    pub(super) auth: &'a Auth,
+    auth: &'a Auth,
     pub(super) user: &'a User,
+    /// The union of the user's roles, if it is known.
+    merged: Option<&'a Role>,
 }
 
-impl Rights<'_> {
+impl<'a> Rights<'a> {
+    pub(super) fn new(auth: &'a Auth, name: &str, user: &'a User) -> Self {
+        let has_many = |user: &User| user.roles.len() >= MERGED_ROLES_MIN;
+        let mut rights = Self {
+            auth,
+            user,
+            merged: None,
+        };
+        if has_many(user) {
+            let names = (auth.users.iter()).filter_map(|(name, it)| has_many(it).then_some(name));
+            rights.merged = auth.merged_roles.of(name, names, rights.roles());
+        }
+        rights
+    }
+
+    /// Returns what the check of one key counts for in a limit of visits. Members may differ in this.
+    pub(super) fn visits_per_key(self) -> usize {
+        self.merged
+            .map_or(1 + self.user.roles.len() / MERGED_ROLES_MIN, |_| 1)
+    }
+
     pub(super) fn has_key(self, used: Use, key: &[u8]) -> bool {
         self.end_around(used, key).is_some()
     }
@@ -69,7 +92,16 @@ impl Rights<'_> {
 
     /// Returns the furthest end of the granted ranges that contain `key`.
     fn end_around(&self, used: Use, key: &[u8]) -> Option<&End> {
-        let roles = (self.user.roles.iter()).filter_map(|name| self.auth.role(name));
-        roles.filter_map(|role| used(role).end_around(key)).max()
+        match self.merged {
+            Some(merged) => used(merged).end_around(key),
+            None => self
+                .roles()
+                .filter_map(|role| used(role).end_around(key))
+                .max(),
+        }
+    }
+
+    fn roles(self) -> impl Iterator<Item = &'a Role> + Clone {
+        (self.user.roles.iter()).filter_map(move |name| self.auth.role(name))
     }
 }
