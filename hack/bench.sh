@@ -10,6 +10,7 @@
 #   hack/bench.sh steady --minutes 10
 #   hack/bench.sh login-cost --baseline "$(hack/released-node.sh 7ee7e3b)"
 #   hack/bench.sh build-cost --baseline "$(hack/released-node.sh c7dbcb5)"
+#   hack/bench.sh costs --case pages,resume,lock
 #   hack/bench.sh backup
 #   hack/bench.sh console                                                      # the times of its pages, in Chromium
 #   hack/bench.sh faults --case leader-killed --times 3

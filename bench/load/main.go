@@ -73,6 +73,8 @@ func main() {
 	flag.StringVar(&s.tls.KeyFile, "key-file", "", "the client's key")
 	flag.StringVar(&s.tls.TrustedCAFile, "trusted-ca-file", "", "the CA of the members")
 	floor := flag.String("floor", "", "instead of a load, serve puts and gets at this `address` without doing anything")
+	costCase := flag.String("cost", "", "instead of a load, measure this `case` of raftery-bench costs on a new cluster")
+	size := flag.Int("size", 0, "the size of that case")
 	flag.Parse()
 
 	var err error
@@ -81,6 +83,8 @@ func main() {
 		err = fmt.Errorf("unexpected argument %q; see -help", flag.Arg(0))
 	case *floor != "":
 		err = serveFloor(*floor)
+	case *costCase != "":
+		err = measureCosts(s, *costCase, *size)
 	default:
 		err = load(s)
 	}

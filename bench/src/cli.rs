@@ -8,6 +8,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 
 use crate::case_choice::CaseChoice;
 use crate::contender::Contender;
+use crate::cost_case::CostCase;
 use crate::go_workload::GoWorkload;
 use crate::workload::Workload;
 
@@ -63,6 +64,8 @@ Example:
     LoginCost(LoginCostArgs),
     /// Compare the CPU time of puts and gets with another build, whose cluster runs at the same time
     BuildCost(BuildCostArgs),
+    /// Measure the CPU time of every gRPC method at two sizes, and fail if it grows without a reason
+    Costs(CostsArgs),
     /// Measure the recovery point and the memory of a backup into a directory, and its cost in throughput
     #[command(after_help = "\
 The load runs with --keys and with ten times as many. Values are random, so compression saves
@@ -360,6 +363,25 @@ pub(crate) struct LoginCostArgs {
     /// Number of rounds; each case starts a new cluster of three in each
     #[arg(long, value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=100))]
     pub(crate) rounds: u32,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct CostsArgs {
+    #[command(flatten)]
+    pub(crate) paths: ProgramPaths,
+    /// Path of the program in bench/load [default: $RAFTERY_BIN_DIR/raftery-load]
+    #[arg(long, value_name = "PATH")]
+    pub(crate) go_load: Option<PathBuf>,
+    /// Cases to run, separated by commas
+    #[arg(
+        long,
+        value_delimiter = ',',
+        default_value = "keys,tombstones,revisions,watchers,leases,roles,connections"
+    )]
+    pub(crate) case: Vec<CostCase>,
+    /// The larger size, instead of each case's own; the smaller one is a tenth of it
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(10..=100_000_000))]
+    pub(crate) size: Option<u32>,
 }
 
 #[derive(Args, Debug)]

@@ -17,6 +17,8 @@ mod cluster;
 mod compare;
 mod contender;
 mod cores;
+mod cost_case;
+mod costs;
 mod fault_case;
 mod fault_results;
 mod faults;
@@ -66,6 +68,7 @@ pub async fn run(cli: Cli) -> Result<ExitCode> {
         Command::Steady(args) => steady::steady(args).await,
         Command::LoginCost(args) => login_cost::login_cost(args).await,
         Command::BuildCost(args) => build_cost::build_cost(args).await,
+        Command::Costs(args) => costs::costs(args).await,
         Command::Backup(args) => backup::backup(args).await,
         Command::FillLedger { data_dirs } => fill_ledger::fill_ledger(&data_dirs),
         Command::Faults(args) => faults::faults(args).await,
