@@ -96,6 +96,7 @@ mod key_map;
 mod key_page;
 mod key_range;
 mod key_sort;
+mod key_tree;
 mod lease_keys;
 mod leases;
 mod locks;
@@ -108,6 +109,7 @@ mod outline;
 mod packing;
 mod range;
 mod receive;
+mod recent_counts;
 mod reclaim;
 mod record;
 mod recovery;
@@ -119,6 +121,7 @@ mod rewriting;
 mod salvage;
 mod scan;
 mod segment;
+mod size_class;
 mod snapshot;
 mod sort;
 mod store;
@@ -137,6 +140,8 @@ mod event_search_test;
 mod event_test;
 #[cfg(test)]
 mod import_test;
+#[cfg(test)]
+mod index_test;
 #[cfg(test)]
 mod leases_test;
 #[cfg(test)]
@@ -163,6 +168,7 @@ pub use export::{ExportScope, ExportVisit};
 pub use files::distrust_store;
 pub use hash_kv::{KvHash, KvHashScope, KvHasher};
 pub use import::{ImportedPut, ImportedWrite, WritePosition, logical_bytes_of};
+pub use index::IndexMemory;
 pub use key_page::{KeyPage, KeyPageScan};
 pub use key_range::KeyRange;
 pub use locks::{Claim, Contest, LockScan};
