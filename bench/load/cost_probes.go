@@ -101,7 +101,7 @@ func keyProbes() []probe {
 		{method: watchMethod, variant: "of a prefix's history", request: createWatcher(unchangedKey, unchangedKey+"~", 1), responses: 2},
 		{method: insightService + "Usage", request: fields(dataPrefix), grows: askedFor("keys", "tombstones", "revisions")},
 		{method: insightService + "Versions", request: fields(string(key))},
-		{method: insightService + "Keys", request: fields(dataPrefix)},
+		{method: insightService + "Keys", request: fields(dataPrefix), grows: askedFor("revisions")},
 	}
 }
 
@@ -155,7 +155,7 @@ func statusProbes() []probe {
 		{method: importService + "Move", variant: "without a step", request: fields()},
 		{method: insightService + "Member", request: fields()},
 		{method: insightService + "Windows", request: fields()},
-		{method: insightService + "Batch", variant: "(not found)", request: fields(), refusal: codes.NotFound},
+		{method: insightService + "Batch", request: fields()},
 		{method: insightService + "Served", request: fields()},
 		{method: insightService + "Position", request: fields()},
 		{method: insightService + "Clients", request: fields(), grows: askedFor("connections")},

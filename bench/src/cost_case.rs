@@ -4,9 +4,9 @@ use clap::ValueEnum;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub(crate) enum CostCase {
-    /// Every method with 100,000 keys
+    /// Every method with 300,000 keys
     Keys,
-    /// Every method with 100,000 deleted keys
+    /// Every method with 300,000 deleted keys
     Tombstones,
     /// Every method after 100,000 writes to five keys
     Revisions,
@@ -36,7 +36,8 @@ impl CostCase {
         let larger = larger.unwrap_or(match self {
             Self::Roles | Self::Connections => 2_000,
             Self::Watchers | Self::Leases => 50_000,
-            Self::Keys | Self::Tombstones | Self::Revisions | Self::Lock => 100_000,
+            Self::Revisions | Self::Lock => 100_000,
+            Self::Keys | Self::Tombstones => 300_000,
             Self::Pages | Self::Resume => 1_000_000,
         });
         [if self == Self::Lock { 0 } else { larger / 10 }, larger]

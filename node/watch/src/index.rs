@@ -38,6 +38,24 @@ impl WatcherIndex {
         }
     }
 
+    /// Like [`WatcherIndex::insert`], and makes `range` share the index's keys. Otherwise the keys of a range's
+    /// first watcher would outlive it, and count for nobody.
+    pub(crate) fn insert_sharing(&mut self, range: &mut WatchedRange, id: WatcherId) {
+        match range {
+            WatchedRange::Key(key) => {
+                if let Some((known, _)) = self.keys.get_key_value(key) {
+                    key.clone_from(known);
+                }
+            }
+            WatchedRange::Span(span) => {
+                if let Some((known, _)) = self.spans.get(span) {
+                    span.clone_from(known);
+                }
+            }
+        }
+        self.insert(range, id);
+    }
+
     pub(crate) fn remove(&mut self, range: &WatchedRange, id: WatcherId) {
         if let Some(list) = self.list_mut(range) {
             list.remove(id);
@@ -71,7 +89,7 @@ impl WatcherIndex {
     ) -> impl Iterator<Item = &WatcherId> + use<'_> {
         let list = match range {
             WatchedRange::Key(key) => self.keys.get(key),
-            WatchedRange::Span(span) => self.spans.get(span),
+            WatchedRange::Span(span) => self.spans.get(span).map(|(_, list)| list),
         };
         list.into_iter().flat_map(IdSet::iter)
     }

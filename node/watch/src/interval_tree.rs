@@ -41,13 +41,13 @@ impl<T: Default> IntervalTree<T> {
         self.root.is_none()
     }
 
-    pub(crate) fn get(&self, span: &Span) -> Option<&T> {
+    pub(crate) fn get(&self, span: &Span) -> Option<(&Span, &T)> {
         let mut tree = &self.root;
         while let Some(node) = tree {
             tree = match span.cmp(&node.span) {
                 std::cmp::Ordering::Less => &node.left,
                 std::cmp::Ordering::Greater => &node.right,
-                std::cmp::Ordering::Equal => return Some(&node.value),
+                std::cmp::Ordering::Equal => return Some((&node.span, &node.value)),
             };
         }
         None

@@ -3,9 +3,7 @@
 use std::collections::HashMap;
 use std::hash::Hash;
 
-/// Shrinks a map that is less than a third full. A map that has just grown is half full.
+/// Costs nothing unless the table can be halved. The spare room keeps it from growing again at once.
 pub(crate) fn shrink_if_sparse<K: Hash + Eq, V>(map: &mut HashMap<K, V>) {
-    if 3 * map.len() < map.capacity() {
-        map.shrink_to_fit();
-    }
+    map.shrink_to(map.len() + map.len() / 8);
 }

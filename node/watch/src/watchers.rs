@@ -144,7 +144,7 @@ impl Watchers {
                 stream: id,
                 watch_id,
             };
-            self.up_to_date.insert(&watcher.range, id);
+            self.up_to_date.insert_sharing(&mut watcher.range, id);
         }
         stream.watchers.insert(watch_id, watcher);
         Some(Ok(watch_id))

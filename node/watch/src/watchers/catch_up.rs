@@ -309,7 +309,7 @@ impl Watchers {
         watcher.next = watcher.next.max(next);
         if is_up_to_date {
             watcher.state = WatcherState::UpToDate;
-            self.up_to_date.insert(&watcher.range, id);
+            self.up_to_date.insert_sharing(&mut watcher.range, id);
             self.counts.lagging -= 1;
         } else {
             stream.lagging.insert((watcher.next, id.watch_id));
