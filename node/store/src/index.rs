@@ -3,6 +3,7 @@
 mod memory;
 
 use std::ops::Bound;
+use std::sync::Mutex;
 
 pub use self::memory::IndexMemory;
 use crate::chunked_queue::ChunkedQueue;
@@ -13,6 +14,7 @@ use crate::key_range::KeyRange;
 use crate::lease_keys::LeaseKeys;
 use crate::recent_counts::RecentCounts;
 use crate::record::{Record, Revision};
+use crate::write_window::SharedWalks;
 
 /// The revision of an empty store. The first write gets the next one.
 pub(crate) const FIRST_REVISION: i64 = 1;
@@ -53,6 +55,8 @@ pub(crate) struct Index {
     /// The number of changes at the start of `changed` that were swept but remain: those at
     /// `compact_revision`.
     swept: usize,
+    /// What lagging watchers have found out about their ranges.
+    pub(crate) walks: Mutex<SharedWalks>,
     pub(crate) logical_bytes: u64,
     pub(crate) live_bytes: u64,
     pub(crate) live_keys: u64,
@@ -151,6 +155,7 @@ impl Index {
             changed: ChunkedQueue::new(),
             complete_from: compact_revision,
             swept: 0,
+            walks: Mutex::default(),
             logical_bytes: 0,
             live_bytes: 0,
             live_keys: 0,

@@ -79,6 +79,7 @@ mod error;
 mod estimate;
 mod etcd_writes;
 mod event;
+mod event_search;
 mod export;
 mod files;
 mod finding;
@@ -134,7 +135,10 @@ mod validate;
 mod versions;
 mod write;
 mod write_lock;
+mod write_window;
 
+#[cfg(test)]
+mod event_search_test;
 #[cfg(test)]
 mod event_test;
 #[cfg(test)]
@@ -162,6 +166,7 @@ pub use error::{ReadError, RequestError, SnapshotError, StoreError, StoreIoError
 pub use estimate::RangeEstimate;
 pub use etcd_writes::EtcdWrites;
 pub use event::{Event, HistoryPosition, LocatedEvent, LocatedEvents};
+pub use event_search::EventSearch;
 pub use export::{ExportScope, ExportVisit};
 pub use files::distrust_store;
 pub use hash_kv::{KvHash, KvHashScope, KvHasher};
