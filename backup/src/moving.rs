@@ -217,7 +217,7 @@ async fn prepare(
             _ => {}
         }
     }
-    let findings = check(plan, place).await;
+    let findings = checks::check_clusters(plan, place).await;
     findings.facts.iter().for_each(|fact| place.note(fact));
     findings
         .warnings

@@ -11,6 +11,7 @@ use std::io::{BufReader, Seek, Write};
 use anyhow::{Context, Result};
 use crc32c::crc32c_append;
 use raftery_etcd_file::{Contents, EtcdFile, Lease, Put, Record, SnapshotWriter};
+use raftery_import::Obstacle;
 
 pub(crate) use self::fetch::{Fetched, fetch};
 use self::survey::Survey;
@@ -124,6 +125,14 @@ impl Fetched {
             ))
             .into()),
         }
+    }
+
+    /// Returns what keeps a cluster of Raftery from importing some of these revisions.
+    pub(crate) fn obstacles(&self) -> Result<Vec<Obstacle>> {
+        let mut found = Obstacle::of_records(self.records()?)?;
+        found.extend(Obstacle::of_leases(self.base.leases().count()));
+        found.extend(Obstacle::of_users(&self.users));
+        Ok(found)
     }
 
     /// Returns all writes, oldest first. Only one such iterator may be in use at a time.

@@ -20,7 +20,7 @@ use crate::replay::{Fetched, Written, fetch};
 use crate::workplace::{Unit, Workplace};
 
 /// The quota of a Raftery counts this much for each write, besides its key and its value.
-const WRITE_OVERHEAD_BYTES: u64 = 64;
+pub(crate) const WRITE_OVERHEAD_BYTES: u64 = 64;
 
 /// Says what is restored, and how.
 #[derive(Clone, Copy, Debug)]

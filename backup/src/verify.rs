@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 use futures::{StreamExt, stream};
+use raftery_import::Obstacle;
 use serde::Serialize;
 
 use crate::bucket::Bucket;
@@ -32,6 +33,8 @@ pub struct Verdict {
     pub without_fingerprint: usize,
     /// Each names an object, or the revisions that it would have. The history is sound if there are none.
     pub problems: BTreeSet<String>,
+    /// Each names data that can be restored into etcd, but not into Raftery.
+    pub warnings: BTreeSet<String>,
 }
 
 /// Compares the fingerprints of all objects of a history with its changes.
@@ -74,6 +77,7 @@ async fn verify_listed(bucket: &Bucket, place: &Workplace, history: &History) ->
         equal_hashes: 0,
         without_fingerprint: 0,
         problems: history.flaws().iter().map(ToString::to_string).collect(),
+        warnings: BTreeSet::new(),
     };
     let mut sequence = Sequence::default();
     for (_, base) in history.bases() {
@@ -154,13 +158,20 @@ async fn verify_listed(bucket: &Bucket, place: &Workplace, history: &History) ->
         if let Some(hash) = hash {
             let compared = verdict.note(compare(bucket, place, history, base, hash).await)?;
             verdict.equal_hashes += usize::from(compared.is_some());
+            verdict
+                .warnings
+                .extend(compared.iter().flatten().map(warning_of));
         }
         let next = chains
             .get(at + 1)
             .map_or(i64::MAX, |(_, next)| next.first_revision);
         let end = chain.last_revision.min(next);
         if at == 0 || hash.is_none_or(|hash| hash.revision < end) {
-            let stamp = verdict.note(restore(bucket, place, history, base, end).await)?;
+            let restored = verdict.note(restore(bucket, place, history, base, end).await)?;
+            let (stamp, obstacles) = restored.unzip();
+            verdict
+                .warnings
+                .extend(obstacles.iter().flatten().map(warning_of));
             oldest_users = oldest_users.or(stamp);
         }
     }
@@ -182,7 +193,7 @@ pub(crate) async fn compare(
     history: &History,
     base: Object,
     hash: Hash,
-) -> Result<()> {
+) -> Result<Vec<Obstacle>> {
     let fetched = fetch(
         bucket,
         place,
@@ -191,9 +202,15 @@ pub(crate) async fn compare(
         Moment::Revision(hash.revision),
     )
     .await?;
-    place
-        .blocking(move |place| fetched.compare(place, hash))
-        .await
+    let compare = move |place: &Workplace| {
+        let obstacles = fetched.obstacles()?;
+        fetched.compare(place, hash).map(|()| obstacles)
+    };
+    place.blocking(compare).await
+}
+
+pub(crate) fn warning_of(obstacle: &Obstacle) -> String {
+    format!("the backup has data that can be restored only into etcd: {obstacle}")
 }
 
 /// Restores a revision for which there is no hash, and discards it. Returns the stamp of the base's users.
@@ -203,11 +220,11 @@ async fn restore(
     history: &History,
     base: Object,
     revision: i64,
-) -> Result<AuthStamp> {
+) -> Result<(AuthStamp, Vec<Obstacle>)> {
     let fetched = fetch(bucket, place, history, base, Moment::Revision(revision)).await?;
     let discard = move |place: &Workplace| {
         fetched.write(place, revision, None, &mut |_| Ok(()))?;
-        Ok(fetched.base_stamp)
+        Ok((fetched.base_stamp, fetched.obstacles()?))
     };
     place.blocking(discard).await
 }

@@ -3,6 +3,7 @@
 
 mod allocator;
 mod bootstrap;
+mod check;
 mod conversion;
 mod discovery;
 mod error;
@@ -47,6 +48,10 @@ fn main() -> ExitCode {
     }
     let fitted = allocator::fit_to_container();
     let mut arguments = Vec::from_iter(std::env::args_os());
+    let only_checks = arguments.get(1).is_some_and(|it| it == check::COMMAND);
+    if only_checks {
+        arguments.remove(1);
+    }
     let reset = ResetOrder::take(&mut arguments);
     let parsed = raftery_config::parse(arguments, std::env::vars_os());
     let (config, ignored) = match parsed {
@@ -58,6 +63,9 @@ fn main() -> ExitCode {
         }
         Err(error) => return refuse_settings(&error),
     };
+    if only_checks {
+        return check::run(config, &ignored);
+    }
     let reset = match reset.map(|it| ResetOrder::parse(&it, &config)).transpose() {
         Ok(order) => order,
         Err(error) => return refuse_settings(&error),

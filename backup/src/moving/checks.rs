@@ -6,6 +6,8 @@ use std::rc::Rc;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use futures::future::join_all;
 use raftery_client::Advice;
+use raftery_etcd_file::EtcdFile;
+use raftery_import::Obstacle;
 use raftery_proto::etcdserverpb::auth_client::AuthClient;
 use raftery_proto::etcdserverpb::cluster_client::ClusterClient;
 use raftery_proto::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -21,9 +23,8 @@ use tokio::time::timeout;
 use super::target::Target;
 use super::{Plan, fence, switch};
 use crate::client::{CALL_TIMEOUT, Endpoint, Purpose, Reads, Session, describe};
+use crate::restore::WRITE_OVERHEAD_BYTES;
 use crate::workplace::Workplace;
-
-const LEASES_MAX: usize = 1_000_000;
 
 const SOURCE_ADVICE: Advice = Advice {
     unreachable: "check that --from has the client URLs of running members",
@@ -45,8 +46,45 @@ pub struct Findings {
     pub facts: Vec<String>,
 }
 
-/// Asks both clusters, and lets the shell parse the switch command.
+/// Asks both clusters, and lets the shell parse the switch command. If that shows no obstacle, reads a snapshot of etcd.
 pub async fn check(plan: &Plan, place: &Workplace) -> Findings {
+    let mut findings = check_clusters(plan, place).await;
+    if findings.obstacles.is_empty() {
+        let found = findings.unless_failed(check_data(plan, place).await);
+        findings.obstacles.extend(found.into_iter().flatten());
+    }
+    findings
+}
+
+/// Only a snapshot shows the old revisions, which a move copies, too.
+async fn check_data(plan: &Plan, place: &Workplace) -> Result<Vec<String>> {
+    let quota = target_state(plan, None).await?.quota_bytes;
+    let source = Session::new(Rc::new(plan.source.clone()));
+    let snapshot = source.snapshot(place, true).await?;
+    place
+        .blocking(move |place| check_snapshot(place, &snapshot.file, quota))
+        .await
+}
+
+/// Returns the obstacles in etcd's data. This blocks.
+pub(super) fn check_snapshot(
+    place: &Workplace,
+    file: &EtcdFile,
+    quota: u64,
+) -> Result<Vec<String>> {
+    place.wait("Checking the snapshot");
+    let mut bytes = 0;
+    let found = Obstacle::of_file(file, |it| bytes += it.bytes() as u64 + WRITE_OVERHEAD_BYTES);
+    let found = found.context("cannot use etcd's snapshot")?;
+    let mut obstacles = Vec::from_iter(found.iter().map(ToString::to_string));
+    if bytes > quota {
+        obstacles.push(format!("etcd's data takes {bytes} bytes in the target, but its quota is {quota}; raise the quota, or compact etcd"));
+    }
+    Ok(obstacles)
+}
+
+/// Like [`check`], without the snapshot.
+pub(super) async fn check_clusters(plan: &Plan, place: &Workplace) -> Findings {
     place.wait("Checking");
     let mut findings = Findings::default();
     if let Some(command) = &plan.switch {
@@ -221,10 +259,8 @@ impl Findings {
         if let Some(target) = target {
             self.check_quota(bytes, target);
         }
-        ensure!(
-            leases <= LEASES_MAX,
-            "etcd has more than {LEASES_MAX} leases; revoke some first"
-        );
+        self.obstacles
+            .extend(Obstacle::of_leases(leases).map(|it| it.to_string()));
         Ok(())
     }
 

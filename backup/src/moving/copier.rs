@@ -3,9 +3,9 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use raftery_etcd_file::{EtcdFile, Record};
-use raftery_import::{RECORD_OVERHEAD_BYTES, encode};
+use raftery_import::{Obstacle, RECORD_OVERHEAD_BYTES, encode};
 use tokio::time::{Instant, timeout};
 
 use super::outage::outlast;
@@ -208,6 +208,9 @@ impl<'a> Copier<'a> {
             let (record, done) = record?;
             if (record.revision, record.sub) <= position {
                 continue;
+            }
+            if let Some(obstacle) = Obstacle::of_record(&record) {
+                bail!("{obstacle}. Afterwards, migrate to a new target");
             }
             let added = record.bytes() + RECORD_OVERHEAD_BYTES;
             if bytes + added > self.target.step_size.bytes() && !batch.is_empty() {

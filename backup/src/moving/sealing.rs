@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use raftery_etcd_file::Lease;
+use raftery_import::Obstacle;
 use raftery_proto::imports::{MoveState, Users};
 use tokio::time::{Instant, timeout};
 
 use super::Plan;
+use super::checks::check_snapshot;
 use super::copier::{Copier, watchable_after};
 use super::fence::Fence;
 use super::silence::Silence;
@@ -100,8 +102,16 @@ impl Sealing<'_> {
                 snapshot.cluster_id == target.source_id(),
                 "--from leads to several clusters"
             );
-            copier.send_base(&snapshot.file).await?;
-            users = Some(snapshot.file.users()?);
+            let (file, quota) = (snapshot.file, target.state().quota_bytes);
+            let check = move |place: &Workplace| Ok((check_snapshot(place, &file, quota)?, file));
+            let (obstacles, file) = place.blocking(check).await?;
+            ensure!(
+                obstacles.is_empty(),
+                "cannot copy etcd's data:\n  {}",
+                obstacles.join("\n  ")
+            );
+            copier.send_base(&file).await?;
+            users = Some(file.users()?);
         }
         place.note("Step 3 of 6: replicating changes from etcd, and comparing the hashes");
         copier.compare().await?;
@@ -118,6 +128,11 @@ impl Sealing<'_> {
                 ))
             };
             let (current, leases, silence) = copier.meanwhile(copier.read(prepare)).await?;
+            if let Some(obstacle) =
+                Obstacle::of_users(&current).or_else(|| Obstacle::of_leases(leases.len()))
+            {
+                return Err(obstacle.into());
+            }
             copier.close_in().await?;
             place.note("Step 4 of 6: fencing etcd, and sealing the target");
             let attempt = target.hold().await?;

@@ -3,11 +3,15 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use raftery_import::{Obstacle, RECORD_BYTES_MAX};
 use tokio::time::{sleep, timeout};
 
 use super::monitor::Task;
 use super::recording::Recording;
 use crate::client::{FollowError, Follower};
+use crate::format::{PieceReader, Revision};
+use crate::verify::warning_of;
+use crate::workplace::Workplace;
 
 /// The watch stays open so long while the queue is full, since a new one begins by repeating a revision.
 const UNREAD_TIME_MAX: Duration = Duration::from_secs(3);
@@ -37,6 +41,7 @@ pub(super) async fn follow(recording: &Recording<'_>) -> Result<String> {
                 if follower.has_progressed() {
                     job.outcome(Task::Watch, Ok(()))?;
                 }
+                warn_of_large_writes(job.place, &revisions)?;
                 recording.enqueue(&revisions, follower.last());
             }
             Err(FollowError::Broken(cause)) => {
@@ -49,4 +54,22 @@ pub(super) async fn follow(recording: &Recording<'_>) -> Result<String> {
             }
         }
     }
+}
+
+fn warn_of_large_writes(place: &Workplace, revisions: &[Revision]) -> Result<()> {
+    for revision in revisions
+        .iter()
+        .filter(|it| it.frame.len() > RECORD_BYTES_MAX)
+    {
+        let mut pieces = PieceReader::new(&revision.frame[..]);
+        while let Some(piece) = pieces.read()? {
+            for obstacle in piece
+                .into_records()
+                .filter_map(|it| Obstacle::of_record(&it))
+            {
+                place.note(&format!("Warning: {}", warning_of(&obstacle)));
+            }
+        }
+    }
+    Ok(())
 }

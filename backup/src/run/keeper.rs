@@ -17,7 +17,7 @@ use crate::fault::Fault;
 use crate::format::Header;
 use crate::name::{Kind, Name, now_rounded_up, stamp_of};
 use crate::replay::fetch;
-use crate::verify::compare;
+use crate::verify::{compare, warning_of};
 use crate::workplace::Workplace;
 
 const CHECK_PERIOD_MAX: Duration = Duration::from_secs(10);
@@ -241,10 +241,10 @@ impl<'a> Keeper<'a> {
         );
         let result = compare(job.bucket, &self.place, history, object, hash).await;
         let kind = match result.as_ref().map_err(anyhow::Error::downcast_ref) {
-            Ok(()) => Some(Kind::Verified { base, revision }),
+            Ok(_) => Some(Kind::Verified { base, revision }),
             Err(Some(Fault::Mismatch(_))) => Some(Kind::Mismatch { base, revision }),
             Err(Some(_)) => None,
-            Err(None) => return result,
+            Err(None) => return result.map(drop),
         };
         if let Some(kind) = kind {
             let header = Header {
@@ -262,7 +262,11 @@ impl<'a> Keeper<'a> {
                 .await?;
         }
         match result {
-            Ok(()) => {
+            Ok(obstacles) => {
+                for obstacle in &obstacles {
+                    job.place
+                        .note(&format!("Warning: {}", warning_of(obstacle)));
+                }
                 recording.change_care(|care| care.note_read(object.name, true));
                 job.place.note(&format!(
                     "Verified: a test restore from the base backup of revision {base} to \

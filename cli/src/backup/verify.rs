@@ -48,9 +48,15 @@ fn describe(verdicts: &[Verdict]) -> String {
             .map(|problem| format!("Problem in {}: {}\n", it.history, printable(problem)))
     });
     let problems = Vec::from_iter(problems);
+    let warnings = String::from_iter(verdicts.iter().flat_map(|it| {
+        (it.warnings.iter()).map(|text| format!("Warning on {}: {}\n", it.history, printable(text)))
+    }));
     let conclusion = match problems.len() {
         0 if verdicts.iter().any(|it| it.equal_hashes == 0) => {
             "Found no problem, but a history has no hash of the cluster to compare with.".to_owned()
+        }
+        0 if !warnings.is_empty() => {
+            "Found no damage, but a restore into Raftery can fail.".to_owned()
         }
         0 => "Found no problem.".to_owned(),
         number => format!("Found {}.", count(number as u64, "problem")),
@@ -64,7 +70,7 @@ fn describe(verdicts: &[Verdict]) -> String {
         )
     });
     format!(
-        "{table}\n\n{}{}{conclusion}",
+        "{table}\n\n{}{warnings}{}{conclusion}",
         String::from_iter(notes),
         problems.concat()
     )

@@ -42,6 +42,11 @@ impl FeatureGates {
             .is_some_and(|(_, is_on)| *is_on)
     }
 
+    /// Switches the comparison after compactions, unless its gate is given.
+    pub(crate) fn default_compact_hash_check(&mut self, is_on: bool) {
+        self.0.insert(0, (COMPACT_HASH_CHECK, is_on));
+    }
+
     /// Returns true if the comparison at a member's start is switched off.
     pub(crate) fn disables_initial_corrupt_check(&self) -> bool {
         self.0.contains(&(INITIAL_CORRUPT_CHECK, false))

@@ -9,6 +9,8 @@ use serde_yaml::Value;
 
 use self::keys::Keys;
 use crate::error::UsageError;
+use crate::old_settings;
+use crate::old_urls::warn_of_old_urls;
 use crate::options::Options;
 use crate::other_settings::{self, OtherSettings};
 
@@ -45,7 +47,8 @@ pub(crate) fn parse_file(
     for name in keys.flat.differing(&keys.in_sections()) {
         warnings.push(format!("{file}: {name} overrides its key in a section"));
     }
-    let options = keys.options();
+    warn_of_old_urls(&file, &text, warnings);
+    let mut options = keys.options();
     let mut others = OtherSettings::default();
     for (key, value) in keys.others {
         let is_empty = matches!(value, Value::Null) || value.as_str() == Some("");
@@ -55,6 +58,7 @@ pub(crate) fn parse_file(
         let origin = format!("{file}: {key}");
         others.add(&key, origin, other_settings::to_text(&value));
     }
+    old_settings::translate(&mut options, &mut others, warnings)?;
     Ok((options, others))
 }
 
@@ -77,6 +81,7 @@ fn check_key(path: &Path, key: &str, options: &Options) -> Result<(), UsageError
     let trusted_ca_file = match key {
         "client-transport-security.ca-file" => &options.trusted_ca_file,
         "peer-transport-security.ca-file" => &options.peer_trusted_ca_file,
+        _ if old_settings::flags().any(|(name, _)| name == key) => return Ok(()),
         _ if other_settings::is_key(key) => return Ok(()),
         _ => {
             let (path, key) = (path.to_owned(), key.to_owned());

@@ -32,6 +32,8 @@ mod listen_url;
 mod log;
 mod names;
 mod node_config;
+mod old_settings;
+mod old_urls;
 mod options;
 mod other_settings;
 mod overrides;
@@ -52,6 +54,7 @@ pub use listen_url::{ListenAddress, ListenUrl, ListenUrls};
 pub use log::{LogConfig, LogOutput, LogOutputs, LogRotation};
 pub use names::Names;
 pub use node_config::NodeConfig;
+pub use old_urls::modernize_url;
 pub use options::Options;
 pub use parse::{Invocation, parse};
 pub use tls::{

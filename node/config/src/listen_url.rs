@@ -6,6 +6,7 @@ use std::path::Path;
 use std::str::FromStr;
 
 use crate::error::ValueError;
+use crate::old_urls::modernize_url;
 use crate::url::{
     check_socket_path, has_tls, socket_text, split_list, split_url, write_comma_separated,
 };
@@ -169,7 +170,7 @@ impl FromStr for ListenUrls {
     fn from_str(text: &str) -> Result<Self, ValueError> {
         let mut urls = Vec::new();
         for url in split_list(text) {
-            let url = url.parse()?;
+            let url = modernize_url(url).parse()?;
             if !urls.contains(&url) {
                 urls.push(url);
             }

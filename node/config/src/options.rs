@@ -365,7 +365,7 @@ impl Options {
     }
 }
 
-fn flag_of(field: &str) -> String {
+pub(crate) fn flag_of(field: &str) -> String {
     field.replace('_', "-")
 }
 

@@ -75,7 +75,8 @@ const OBSOLETE: [&str; 15] = [
 /// The name of the feature gate `InitialCorruptCheck` before etcd 3.6. This check is always on.
 pub(crate) const INITIAL_CORRUPT_CHECK: &str = "experimental-initial-corrupt-check";
 
-const DISCOVERY: &str = "discovery through another etcd; use --initial-cluster or --discovery-srv";
+pub(crate) const DISCOVERY: &str =
+    "discovery through another etcd; use --initial-cluster or --discovery-srv";
 
 /// Flags that this node can't obey yet: the missing feature, and the value that etcd uses by default. A
 /// default of true or false means that the flag may stand without a value.
@@ -95,30 +96,20 @@ const UNSUPPORTED: [(&str, &str, &str); 13] = [
     ("discovery-user", DISCOVERY, ""),
 ];
 
-/// Keys of files without effect that aren't flags. etcd has removed most of them.
-const IGNORED_KEYS: [&str; 16] = [
+/// Keys of files without effect that aren't flags.
+const IGNORED_KEYS: [&str; 6] = [
     "client-transport-security.client-cert-file",
     "client-transport-security.client-key-file",
     "client-transport-security.skip-client-san-verification",
-    "debug",
     // Only with a value that is neither true nor false.
     "enable-grpc-gateway",
-    "enable-v2",
     "grpc-additional-server-options",
-    "log-package-levels",
-    "log-output",
-    "proxy",
-    "proxy-dial-timeout",
-    "proxy-failure-wait",
-    "proxy-read-timeout",
-    "proxy-refresh-interval",
-    "proxy-write-timeout",
     "socket-options",
 ];
 /// etcd ignores the keys with this prefix, since the settings have got other names.
 const IGNORED_KEY_PREFIX: &str = "experimental-";
 
-/// Keys of files that this node can't obey yet and that aren't flags. They must be empty.
+/// Keys of files that this node can't obey yet and that aren't flags of etcd 3.7. They must be empty.
 const UNSUPPORTED_KEYS: [(&str, &str); 3] = [
     ("discovery", DISCOVERY),
     ("discovery-config", DISCOVERY),
@@ -179,10 +170,10 @@ fn wrap(names: impl Iterator<Item = &'static str>) -> String {
 pub(crate) struct OtherSettings(BTreeMap<String, GivenSetting>);
 
 #[derive(Clone, Debug)]
-struct GivenSetting {
+pub(crate) struct GivenSetting {
     /// The flag, the variable, or the file with the key.
-    origin: String,
-    value: String,
+    pub(crate) origin: String,
+    pub(crate) value: String,
 }
 
 impl OtherSettings {
@@ -199,6 +190,10 @@ impl OtherSettings {
             self.0.entry(name).or_insert(given);
         }
         self
+    }
+
+    pub(crate) fn get(&self, name: &str) -> Option<&GivenSetting> {
+        self.0.get(name)
     }
 
     /// Removes a setting, and returns its value.

@@ -13,7 +13,9 @@ use crate::features::FeatureGates;
 use crate::file::parse_file;
 use crate::listen_url::ListenUrl;
 use crate::node_config::NodeConfig;
-use crate::options::{Options, SWITCH, TLS, variable_of};
+use crate::old_settings;
+use crate::old_urls::warn_of_old_urls;
+use crate::options::{Options, SWITCH, TLS, flag_of, variable_of};
 use crate::other_settings::{self, OtherSettings};
 use crate::overrides::Origins;
 use crate::url::Urls;
@@ -80,6 +82,9 @@ Examples:
     raftery-node --name=d ... --initial-cluster-state=existing \\
       --initial-cluster=a=http://10.0.0.1:2380,...,d=http://10.0.0.4:2380
 
+  Check etcd's settings and a snapshot before a migration, while etcd is still running:
+    raftery-node check --config-file=/etc/etcd/etcd.yaml --import-file=snapshot.db
+
   Save the intact keys of a stopped member whose store is damaged (see its own --help):
     raftery-node salvage --data-dir=/var/lib/raftery --output=salvaged.db
 
@@ -140,7 +145,7 @@ pub fn parse(
 ) -> Result<Invocation, UsageError> {
     let mut warnings = Vec::new();
     let args = without_empty_flags(args.into_iter().map(with_two_dashes), &mut warnings);
-    let flags = match parse_arguments(args, None) {
+    let mut flags = match parse_arguments(args, None, &mut warnings) {
         Ok((_, true)) => {
             return Ok(Invocation::Print(format!(
                 "etcd Version: {ETCD_VERSION}\nraftery-node Version: {VERSION}\n"
@@ -156,7 +161,10 @@ pub fn parse(
     let allows_test_flags = variables
         .iter()
         .any(|(name, value)| name == TEST_FLAGS_VARIABLE && value == "1");
-    let variables = parse_environment(variables)?;
+    let mut variables = parse_environment(variables, &mut warnings)?;
+    for given in [&mut flags, &mut variables] {
+        old_settings::translate(&mut given.options, &mut given.others, &mut warnings)?;
+    }
     let mut settings = flags.clone().or(variables.clone());
     let mut file = None;
     if let Some(path) = settings.config_file.clone() {
@@ -234,6 +242,14 @@ fn command() -> Command {
             arg
         }
     });
+    let old = old_settings::flags().map(|(name, is_switch)| {
+        let arg = Arg::new(name).long(name).hide(true);
+        if is_switch {
+            with_optional_value(arg)
+        } else {
+            arg
+        }
+    });
     let as_in_etcd = |arg: Arg| match arg.get_value_names() {
         Some([name]) if name == SWITCH => with_optional_value(arg).value_parser(parse_switch),
         // Scripts pass empty paths when TLS is off.
@@ -244,6 +260,7 @@ fn command() -> Command {
     };
     CommandLine::command()
         .args(others)
+        .args(old)
         .mut_args(as_in_etcd)
         .after_help(format!("{}\n\n{HELP_EXAMPLES}", other_settings::help()))
 }
@@ -260,18 +277,27 @@ fn with_optional_value(arg: Arg) -> Arg {
 fn parse_arguments(
     args: impl IntoIterator<Item = OsString>,
     variable: Option<&str>,
+    warnings: &mut Vec<String>,
 ) -> Result<(Settings, bool), clap::Error> {
     let matches = command().try_get_matches_from(args)?;
     let mut others = OtherSettings::default();
-    for (name, is_switch) in other_settings::flags() {
+    let origin = |name: &str| variable.map_or_else(|| format!("--{name}"), str::to_owned);
+    let ids = matches.ids().map(clap::Id::as_str);
+    for id in ids.filter(|id| id.ends_with("_urls") || *id == "initial_cluster") {
+        for value in matches.get_raw(id).into_iter().flatten() {
+            warn_of_old_urls(&origin(&flag_of(id)), &value.to_string_lossy(), warnings);
+        }
+    }
+    // The values of old switches stay text until they are translated.
+    let old = old_settings::flags().map(|(name, _)| (name, false));
+    for (name, is_switch) in other_settings::flags().chain(old) {
         let value = if is_switch {
             matches.get_one::<bool>(name).map(bool::to_string)
         } else {
             matches.get_one::<String>(name).cloned()
         };
         if let Some(value) = value {
-            let origin = variable.map_or_else(|| format!("--{name}"), str::to_owned);
-            others.add(name, origin, value);
+            others.add(name, origin(name), value);
         }
     }
     let line = CommandLine::from_arg_matches(&matches)?;
@@ -321,6 +347,7 @@ fn without_empty_flags(
 /// ignored, as in etcd.
 fn parse_environment(
     variables: impl IntoIterator<Item = (OsString, OsString)>,
+    warnings: &mut Vec<String>,
 ) -> Result<Settings, UsageError> {
     let command = command();
     let flags: Vec<&str> = command
@@ -338,7 +365,7 @@ fn parse_environment(
         };
         let mut argument = OsString::from(format!("--{flag}="));
         argument.push(value);
-        let (one, _) = parse_arguments([OsString::new(), argument], Some(variable))
+        let (one, _) = parse_arguments([OsString::new(), argument], Some(variable), warnings)
             .map_err(|error| usage_error(&error, Some(variable)))?;
         settings = settings.or(one);
     }

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::str::FromStr;
 
 use crate::error::ValueError;
+use crate::old_urls::modernize_url;
 use crate::values::serde_as_text;
 
 /// The longest path of a Unix socket on Linux.
@@ -123,7 +124,7 @@ impl FromStr for Urls {
     type Err = ValueError;
     fn from_str(text: &str) -> Result<Self, ValueError> {
         let urls = split_list(text)
-            .map(parse_url)
+            .map(|url| parse_url(&modernize_url(url)))
             .collect::<Result<Vec<_>, _>>()?;
         if urls.is_empty() {
             Err(ValueError::NoUrl)
@@ -164,7 +165,7 @@ impl FromStr for InitialCluster {
             members
                 .entry(name.trim().to_owned())
                 .or_default()
-                .push(parse_url(url)?);
+                .push(parse_url(&modernize_url(url))?);
         }
         Ok(Self(members))
     }

@@ -1,24 +1,26 @@
 //! Admits writes by the time that they will queue on the way to a majority.
 //!
 //! No write overtakes an entry of the log. So a member keeps only as many bytes under way as commit in a short
-//! time ([`window`]). Other writes wait here, where connections take turns: a greedy client waits, and a quiet
-//! one hardly does. A follower admits what it forwards. A leader admits what it appends, and counts each follower
-//! as one connection.
+//! time ([`window`]). Other writes wait here, where users take turns, and then each user's connections: a greedy
+//! client waits, and a quiet one hardly does. A follower admits what it forwards. A leader admits what it appends,
+//! and counts a follower as one connection of each user whose writes it forwards.
 //!
 //! Small and large writes have a window each, so that neither kind waits here for the other.
 
 mod stragglers;
 mod turns;
+mod users;
 mod window;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use raftery_raft::{Instant, MemberId};
 use raftery_state::command::ClientRequestId;
 
 pub(crate) use self::stragglers::{Look, Stragglers};
-use self::turns::Turns;
+pub(crate) use self::users::UserId;
+use self::users::UserTurns;
 use self::window::{Ticket, Window};
 
 /// Writes up to this size are small.
@@ -26,8 +28,11 @@ const SMALL_BYTES_MAX: usize = 16 << 10;
 /// A follower may always have so many large writes under way: one travels to the leader while the leader
 /// replicates the other.
 const FORWARDED_LARGE_MIN: usize = 2;
+/// A follower forwards so many writes of each class beyond its window, for users who have none under way. The writes
+/// that fill the window may wait at the leader behind many connections of their own user.
+const SPARE_WRITES_MAX: usize = 2;
 
-/// Those who take turns.
+/// Those who share the turns of a user.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Source {
     /// A connection of a client, or the member itself.
@@ -38,21 +43,33 @@ pub(crate) enum Source {
 
 /// The writes `T` that wait, and those that are under way.
 ///
-/// Invariants: `bytes` and `count` of each class are the sums over its `flights`.
+/// Invariants: `bytes`, `count`, `spare_count` and `forwarded` of each class are the sums over its `flights`.
 #[derive(Debug)]
 pub(crate) struct Admission<T> {
     /// Small and large writes.
     classes: [Class<T>; 2],
     /// The writes that were admitted and aren't committed, the oldest first. They mostly commit in that order.
-    flights: VecDeque<(ClientRequestId, Ticket)>,
+    flights: VecDeque<(ClientRequestId, Flight)>,
     window: Window,
 }
 
 #[derive(Debug)]
+struct Flight {
+    ticket: Ticket,
+    /// Only a follower keeps track of users.
+    user: UserId,
+    /// Whether it counts against [`SPARE_WRITES_MAX`].
+    is_spare: bool,
+}
+
+#[derive(Debug)]
 struct Class<T> {
-    waiting: Turns<Source, T>,
+    waiting: UserTurns<Source, T>,
     bytes: usize,
     count: usize,
+    spare_count: usize,
+    /// The number of writes under way for each user who has some.
+    forwarded: BTreeMap<UserId, usize>,
     /// The bytes that a limit on the rate still allows. A large write leaves a debt.
     credit: f64,
 }
@@ -60,9 +77,11 @@ struct Class<T> {
 impl<T> Admission<T> {
     pub(crate) fn new() -> Self {
         let class = || Class {
-            waiting: Turns::new(),
+            waiting: UserTurns::new(),
             bytes: 0,
             count: 0,
+            spare_count: 0,
+            forwarded: BTreeMap::new(),
             credit: f64::INFINITY,
         };
         Self {
@@ -78,19 +97,15 @@ impl<T> Admission<T> {
         self.classes[class].waiting.is_empty() && self.has_room(class, is_follower)
     }
 
-    pub(crate) fn wait(&mut self, source: Source, bytes: usize, write: T) {
+    pub(crate) fn wait(&mut self, user: UserId, source: Source, bytes: usize, write: T) {
         self.classes[class_of(bytes)]
             .waiting
-            .push(source, bytes, write);
+            .push(user, source, bytes, write);
     }
 
     /// Returns a write whose turn has come.
     pub(crate) fn next(&mut self, is_follower: bool) -> Option<T> {
-        let is_due = |class: &usize| {
-            !self.classes[*class].waiting.is_empty() && self.has_room(*class, is_follower)
-        };
-        let class = (0..self.classes.len()).find(is_due)?;
-        self.classes[class].waiting.pop()
+        (0..self.classes.len()).find_map(|class| self.next_of(class, is_follower))
     }
 
     /// Removes and returns the waiting writes for which `is_over` returns true.
@@ -101,14 +116,30 @@ impl<T> Admission<T> {
             .collect()
     }
 
-    /// Called when a write was appended or forwarded.
-    pub(crate) fn on_admitted(&mut self, now: Instant, id: ClientRequestId, bytes: usize) {
+    /// Called when a write was appended or forwarded. A leader passes [`UserId::NONE`].
+    pub(crate) fn on_admitted(
+        &mut self,
+        now: Instant,
+        id: ClientRequestId,
+        user: UserId,
+        bytes: usize,
+    ) {
+        let is_spare = user != UserId::NONE && !self.has_room(class_of(bytes), true);
         let class = &mut self.classes[class_of(bytes)];
+        if user != UserId::NONE {
+            *class.forwarded.entry(user).or_default() += 1;
+        }
+        class.spare_count += usize::from(is_spare);
         class.bytes += bytes;
         class.count += 1;
         class.credit -= bytes as f64;
         let ticket = self.window.on_admitted(now, bytes);
-        self.flights.push_back((id, ticket));
+        let flight = Flight {
+            ticket,
+            user,
+            is_spare,
+        };
+        self.flights.push_back((id, flight));
     }
 
     pub(crate) fn has_waiting(&self) -> bool {
@@ -121,12 +152,24 @@ impl<T> Admission<T> {
 
     pub(crate) fn check_invariants(&self) {
         for (number, class) in self.classes.iter().enumerate() {
-            let sizes = self.flights.iter().map(|(_, ticket)| ticket.bytes);
-            let sizes = sizes.filter(|bytes| class_of(*bytes) == number);
-            let sums = sizes.fold((0, 0), |(count, sum), bytes| (count + 1, sum + bytes));
+            let (mut count, mut bytes, mut spare_count, mut forwarded) = (0, 0, 0, BTreeMap::new());
+            let flights = self.flights.iter().map(|(_, flight)| flight);
+            for flight in flights.filter(|it| class_of(it.ticket.bytes) == number) {
+                count += 1;
+                bytes += flight.ticket.bytes;
+                spare_count += usize::from(flight.is_spare);
+                if flight.user != UserId::NONE {
+                    *forwarded.entry(flight.user).or_default() += 1;
+                }
+            }
             assert_eq!(
-                (class.count, class.bytes),
-                sums,
+                (
+                    class.count,
+                    class.bytes,
+                    class.spare_count,
+                    &class.forwarded
+                ),
+                (count, bytes, spare_count, &forwarded),
                 "the writes in flight are miscounted"
             );
         }
@@ -151,8 +194,8 @@ impl<T> Admission<T> {
 
     /// Forgets the writes that were admitted at `until` or before.
     pub(crate) fn forget_until(&mut self, until: Instant) {
-        while let Some((id, ticket)) = self.flights.front()
-            && ticket.admitted_at <= until
+        while let Some((id, flight)) = self.flights.front()
+            && flight.ticket.admitted_at <= until
         {
             self.forget(*id);
         }
@@ -198,6 +241,21 @@ impl<T> Admission<T> {
         }
     }
 
+    fn next_of(&mut self, class: usize, is_follower: bool) -> Option<T> {
+        if self.classes[class].waiting.is_empty() {
+            return None;
+        }
+        if self.has_room(class, is_follower) {
+            return self.classes[class].waiting.pop(|_| true);
+        }
+        let class = &mut self.classes[class];
+        if !is_follower || class.spare_count >= SPARE_WRITES_MAX {
+            return None;
+        }
+        let is_idle = |user: &UserId| *user != UserId::NONE && !class.forwarded.contains_key(user);
+        class.waiting.pop(is_idle)
+    }
+
     fn has_room(&self, class: usize, is_follower: bool) -> bool {
         let class = &self.classes[class];
         (class.bytes < self.window.bytes() && class.credit > 0.0)
@@ -206,10 +264,15 @@ impl<T> Admission<T> {
 
     fn land(&mut self, id: ClientRequestId) -> Option<Ticket> {
         let place = self.flights.iter().position(|(it, _)| *it == id)?;
-        let (_, ticket) = self.flights.remove(place)?;
+        let (_, flight) = self.flights.remove(place)?;
+        let ticket = flight.ticket;
         let class = &mut self.classes[class_of(ticket.bytes)];
         class.bytes -= ticket.bytes;
         class.count -= 1;
+        class.spare_count -= usize::from(flight.is_spare);
+        if let Some(count @ 2..) = class.forwarded.remove(&flight.user) {
+            class.forwarded.insert(flight.user, count - 1);
+        }
         Some(ticket)
     }
 }

@@ -11,6 +11,10 @@ use crate::link::Refusal;
 /// How long to wait before a command that was not appended is proposed again.
 pub const RETRY_AFTER: Duration = Duration::from_millis(10);
 
+/// The number of low bits of [`Proposal::caller`] that identify the connection. The bits above them are the number of
+/// the user at this member, or 0 without a user.
+pub const CALLER_CONNECTION_BITS: u32 = 40;
+
 /// The host's ways to answer clients. The driver only keeps these values, and returns them in effects.
 pub trait Clients: Debug {
     /// Waits until a command or a change of membership is applied.
@@ -36,7 +40,8 @@ pub struct Proposal<W> {
     pub request: u64,
     /// Whether a follower may forward the command to the leader. Otherwise it refuses the command.
     pub may_forward: bool,
-    /// Identifies the client's connection. Connections take turns when writes have to wait.
+    /// Identifies the client's user and connection ([`CALLER_CONNECTION_BITS`]). When writes have to wait, users take
+    /// turns, and then each user's connections.
     pub caller: u64,
     /// The client.
     pub client: W,

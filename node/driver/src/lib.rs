@@ -34,7 +34,8 @@ mod wiring;
 
 pub use self::availability::Shedding;
 pub use self::clients::{
-    Clients, Proposal, RETRY_AFTER, Waiter, WriteError, request_timeout, write_deadline,
+    CALLER_CONNECTION_BITS, Clients, Proposal, RETRY_AFTER, Waiter, WriteError, request_timeout,
+    write_deadline,
 };
 pub use self::divergence::{Divergence, Stamp};
 pub use self::driver::{Driver, DriverConfig, DriverParts, Facts};

@@ -31,6 +31,12 @@ pub enum FileError {
     /// The structure or the contents are impossible.
     #[error("it is damaged: {0}. Use another snapshot, or the data of another member")]
     Damaged(String),
+    /// A page is too large to be read. The key of its largest value is escaped.
+    #[error(
+        "the key \"{0}\" has a value above 11 MiB, which Raftery cannot read. Delete or shrink it in etcd, and then \
+         run `etcdctl compact --physical` with the newest revision"
+    )]
+    HugeValue(String),
     /// No cluster can hold the users and roles.
     #[error("its users and roles take more than 4 MiB. Delete some in etcd, or add --drop-users")]
     TooManyUsers,

@@ -6,12 +6,14 @@
 //! send             Begin, Records…, Leases…, Finish. After a failure, Begin says where to continue
 //! ```
 
+mod obstacles;
 mod packed;
 mod prepare;
 mod send;
 mod step_size;
 mod users;
 
+pub use self::obstacles::{Obstacle, RECORD_BYTES_MAX};
 pub use self::packed::{UnpackError, Unpacker};
 pub use self::prepare::{Options, PrepareError, Prepared};
 pub use self::send::{LEASES_PER_STEP, RECORD_OVERHEAD_BYTES, SendError, encode, send};

@@ -9,13 +9,10 @@ use crc32c::crc32c_append;
 use raftery_etcd_file::{DataDir, EtcdFile, EtcdMembers, FileError, Record};
 use raftery_proto::imports as pb;
 
+use crate::obstacles::{LEASES_MAX, Obstacle, describe_large_write};
 use crate::packed::{UnpackError, Unpacker};
 use crate::users;
 
-/// The largest key with its value. With it, a step still fits into one entry of the log.
-const RECORD_BYTES_MAX: usize = 11 << 20;
-/// The most leases that a cluster may have.
-const LEASES_MAX: usize = 1_000_000;
 /// Progress is reported after so many records.
 const RECORDS_PER_REPORT: u64 = 1_024;
 
@@ -65,8 +62,10 @@ pub enum PrepareError {
     )]
     NoChecksum,
     /// A write exceeds the largest request.
-    #[error("the write at revision {revision} has {bytes} bytes; the limit is {RECORD_BYTES_MAX}")]
+    #[error(fmt = describe_large_write)]
     TooLarge {
+        /// The escaped start of the key.
+        key: String,
         /// The revision of the write.
         revision: i64,
         /// The size of its key and value.
@@ -231,9 +230,13 @@ impl Prepared {
         let mut last = None;
         for record in file.records() {
             let record = record?;
-            let (revision, bytes) = (record.revision, record.bytes());
-            if bytes > RECORD_BYTES_MAX {
-                return Err(PrepareError::TooLarge { revision, bytes });
+            let revision = record.revision;
+            if let Some(Obstacle::LargeWrite { key, bytes, .. }) = Obstacle::of_record(&record) {
+                return Err(PrepareError::TooLarge {
+                    key,
+                    revision,
+                    bytes,
+                });
             }
             let position = Some((revision, record.sub));
             if revision < 1 || std::mem::replace(&mut last, position) == position {

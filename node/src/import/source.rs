@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use raftery_api::import_source;
-use raftery_config::{ClusterStart, ClusterState, NodeConfig};
+use raftery_config::{ClusterStart, ClusterState, NodeConfig, modernize_url};
 use raftery_etcd_file::{DataDir, EtcdMembers};
 use raftery_import::{Options, PrepareError, Prepared, Unpacker};
 use raftery_replica::user_table;
@@ -195,10 +195,11 @@ pub(crate) fn adopt_members(
             true => member.name.clone(),
             false => format!("{:x}", member.id),
         };
+        let peer_urls = Vec::from_iter(member.peer_urls.iter().map(|url| modernize_url(url)));
         if member.id == etcd.own_id {
-            own = Some((name.clone(), member.peer_urls.clone()));
+            own = Some((name.clone(), peer_urls.clone()));
         }
-        initial_cluster.insert(name, member.peer_urls.clone());
+        initial_cluster.insert(name, peer_urls);
     }
     let Some((name, peer_urls)) = own else {
         return refuse(format!(
@@ -271,6 +272,47 @@ mod tests {
             ("default", Ok(()))
         );
         assert!(adopt_members(&NodeConfig::default(), &restored(3)).is_err());
+    }
+
+    #[test]
+    fn peer_urls_in_etcds_data_lose_their_brackets() {
+        let mut etcd = cluster(&["a", "b"]);
+        etcd.members[1].peer_urls = vec!["https://[192.0.2.1]:2380".to_owned()];
+        let config = adopt_members(&NodeConfig::default(), &etcd).unwrap();
+        assert_eq!(
+            config.initial_advertise_peer_urls,
+            ["https://192.0.2.1:2380"]
+        );
+        assert_eq!(config.check_first_start(), Ok(()));
+    }
+
+    #[test]
+    fn importers_and_clusters_agree_on_the_limit_of_users() {
+        use raftery_proto::authpb::{Permission, Role, User};
+        // All but the key counts for 328 bytes.
+        for (key_bytes, fits) in [((4 << 20) - 328, true), ((4 << 20) - 327, false)] {
+            let permission = Permission {
+                key: vec![b'k'; key_bytes].into(),
+                range_end: "l".into(),
+                ..Permission::default()
+            };
+            let users = raftery_proto::imports::Users {
+                users: vec![User {
+                    name: "u".into(),
+                    password: "hash".into(),
+                    roles: vec!["r".to_owned()],
+                    options: None,
+                }],
+                roles: vec![Role {
+                    name: "r".into(),
+                    key_permission: vec![permission],
+                }],
+                ..Default::default()
+            };
+            assert_eq!(raftery_import::Obstacle::of_users(&users).is_none(), fits);
+            let table = user_table::from_etcd(users).unwrap();
+            assert_eq!(Import::check_users(&Auth::default(), &table).is_ok(), fits);
+        }
     }
 
     #[test]

@@ -520,6 +520,13 @@ pub fn decode_client_request_id(data: &[u8]) -> Result<ClientRequestId, CommandE
     })
 }
 
+/// Returns the login of an encoded command if it has one, without decoding the command.
+#[must_use]
+pub fn decode_login(data: &[u8]) -> Option<Login> {
+    let rest = data.get(HEADER_BYTES..)?;
+    (data[0] == LAYOUT_WITH_LOGIN).then(|| postcard::from_bytes(rest).ok())?
+}
+
 /// Returns how an encoded command uses the lease clock, without decoding the command.
 #[must_use]
 pub fn clock_use(data: &[u8]) -> ClockUse {

@@ -177,6 +177,10 @@ defects! { node {
     AdmitAtOnce,
     /// Waiting writes of all connections share one queue.
     NoTurns,
+    /// Each connection has its own turn, whoever its user is.
+    TurnsByConnection,
+    /// A follower whose window is full of one user's writes forwards none of another user.
+    NoSpareWrites,
     /// A greedy writer keeps the links full while a member needs them to catch up.
     StarveStraggler,
     /// Links count as full only if the window is.

@@ -5,6 +5,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use fastrand::Rng;
+use raftery_driver::CALLER_CONNECTION_BITS;
 use raftery_fs::MemFs;
 use raftery_raft::{Instant, MemberId, Payload, ReadId};
 use raftery_state::auth::Auth;
@@ -80,6 +81,8 @@ pub(crate) struct Write {
     pub(crate) asked_at: Instant,
     /// The size of the value of a greedy client; 0 for other clients. Entries don't tell this.
     greedy_bytes: usize,
+    /// Tells the connections of a greedy client apart. Entries don't tell this.
+    pub(crate) connection: u8,
     /// Number of the attempt, starting at 0.
     attempt: u64,
 }
@@ -126,9 +129,10 @@ impl Write {
         command::encode_as(waiter, login.as_ref(), &self.command(now))
     }
 
-    /// Returns the number of the client's connection.
+    /// Returns the numbers of the client's user and connection.
     pub(crate) fn caller(self) -> u64 {
-        1 + u64::from(self.greedy_bytes > 0)
+        let connection = 1 + u64::from(self.greedy_bytes > 0) + u64::from(self.connection);
+        (self.user.map_or(0, User::number) << CALLER_CONNECTION_BITS) | connection
     }
 
     /// Whether the write asks for the previous value. Only the member whose client waits reads it.
@@ -206,6 +210,7 @@ impl Write {
             user: User::of(&login),
             asked_at: Instant::default(),
             greedy_bytes: 0,
+            connection: 0,
             attempt: request.0 % ATTEMPT_NUMBERS,
         })
     }
@@ -390,6 +395,7 @@ impl Clients {
             user: (self.granting_steps > 0).then_some(User::ROOT),
             asked_at,
             greedy_bytes: 0,
+            connection: 0,
             attempt: 0,
         }
     }

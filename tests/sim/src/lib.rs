@@ -68,4 +68,4 @@ pub use faults::FaultCounts;
 pub use inputs::InputCounts;
 pub use report::{FIRST_CLOUD_SEED, NO_PANIC, Options, Reads, Report, Violation};
 pub use trace::Listener;
-pub use world::{has_straggler_beside_few_bytes, run, run_traced};
+pub use world::{has_straggler_beside_few_bytes, run, run_tenants, run_traced};

@@ -124,6 +124,20 @@ impl User {
         name: ROOT,
         token: None,
     };
+    pub(crate) const ALICE: Self = Self {
+        name: USERS[1],
+        token: None,
+    };
+    pub(crate) const BOB: Self = Self {
+        name: USERS[2],
+        token: None,
+    };
+
+    /// Returns the user's part of a caller.
+    pub(crate) fn number(self) -> u64 {
+        let place = USERS.iter().position(|name| *name == self.name);
+        place.expect("a known user") as u64 + 1
+    }
 
     /// Returns a user that has logged in at a member with these users, maybe a few changes ago. `None` stands
     /// for an anonymous client.

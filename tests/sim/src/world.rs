@@ -49,7 +49,7 @@ type BrokenProperty = (&'static str, String);
 /// # Errors
 /// Returns the first violated property. A panic of the code under test counts as a violation.
 pub fn run(options: Options) -> Result<Report, Violation> {
-    World::new(options, Trace(None)).run()
+    World::new(options, Trace(None)).run(World::run_phases)
 }
 
 /// Runs one seed like [`run`] and passes a description of each event to `listener`.
@@ -57,7 +57,16 @@ pub fn run(options: Options) -> Result<Report, Violation> {
 /// # Errors
 /// Same as [`run`].
 pub fn run_traced(options: Options, listener: Listener<'_>) -> Result<Report, Violation> {
-    World::new(options, Trace(Some(listener))).run()
+    World::new(options, Trace(Some(listener))).run(World::run_phases)
+}
+
+/// Runs a cloud in which a busy user spreads its writes over many connections, which must not slow down a quiet user.
+/// Twelve consecutive seeds cover all placements of the two.
+///
+/// # Errors
+/// Same as [`run`].
+pub fn run_tenants(options: Options) -> Result<Report, Violation> {
+    World::new(options, Trace(None)).run(World::run_tenants)
 }
 
 /// Returns true if in the cloud of this seed a member misses entries while a few writes fill short, narrow links.
@@ -137,8 +146,11 @@ impl<'a> World<'a> {
         }
     }
 
-    fn run(mut self) -> Result<Report, Violation> {
-        let result = catch_unwind(AssertUnwindSafe(|| self.run_phases()));
+    fn run(
+        mut self,
+        phases: fn(&mut Self) -> Result<(), BrokenProperty>,
+    ) -> Result<Report, Violation> {
+        let result = catch_unwind(AssertUnwindSafe(|| phases(&mut self)));
         let result = result.unwrap_or_else(|panic| {
             let text = panic.downcast_ref::<String>().map(String::as_str);
             let text = text.or_else(|| panic.downcast_ref::<&str>().copied());

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use raftery_defects::{Defect, selected, with};
 use raftery_sim::{
     FIRST_CLOUD_SEED, NO_PANIC, Options, Violation, has_straggler_beside_few_bytes, run,
+    run_tenants,
 };
 
 const EVENTS: u64 = 10_000;
@@ -62,6 +63,7 @@ fn first_seed(defect: Defect) -> u64 {
         Defect::RepeatProbe | Defect::RepeatProbeAfterRestart | Defect::StarveStraggler => {
             FIRST_CLOUD_SEED + 24
         }
+        Defect::TurnsByConnection => FIRST_CLOUD_SEED + 2,
         Defect::StallWhileSending => FIRST_CLOUD_SEED + 106,
         _ if Defect::CLOUD.contains(&defect) => FIRST_CLOUD_SEED + 1,
         _ => 1,
@@ -79,6 +81,10 @@ fn search(defect: Defect) -> Search {
     } else {
         SEEDS_MAX
     });
+    let run = |options| match defect {
+        Defect::TurnsByConnection | Defect::NoSpareWrites => run_tenants(options),
+        _ => run(options),
+    };
     while found.is_none()
         && let Some(seed) = candidates.next()
     {

@@ -1,7 +1,7 @@
 //! Checks that a number of runs violate no property and that every kind of fault and input occurs in them.
 //! Also repeats the seeds that once found a bug, and checks that stale reads are found.
 
-use raftery_sim::{FIRST_CLOUD_SEED, Options, Reads, Report, run};
+use raftery_sim::{FIRST_CLOUD_SEED, Options, Reads, Report, run, run_tenants};
 
 const SEEDS: std::ops::RangeInclusive<u64> = 1..=400;
 const CLOUD_SEEDS: u64 = 60;
@@ -56,6 +56,13 @@ fn users_are_often_allowed_and_often_refused_under_all_faults() {
     assert!(sum.denied < sum.acknowledged, "{sum:#?}");
     assert!(sum.user_changes > 500, "{sum:#?}");
     assert!(sum.installed > 0 && sum.faults.crashes > 0, "{sum:#?}");
+}
+
+#[test]
+fn fifty_connections_do_not_slow_down_another_user() {
+    let run_case = |seed| run_tenants(Options::new(seed, EVENTS)).err();
+    let violations = Vec::from_iter((FIRST_CLOUD_SEED..).take(12).filter_map(run_case));
+    assert!(violations.is_empty(), "{violations:#?}");
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Flags, variables and files of etcd 3.7.3.
 
+mod older;
+
 use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::time::Duration;

@@ -25,7 +25,7 @@ fn flood(bytes: usize, bytes_per_second: usize, round_trip: Duration) -> (f64, D
         admission.on_round_trip(now, round_trip);
         while admission.is_free(bytes, false) {
             request += 1;
-            admission.on_admitted(now, id(request), bytes);
+            admission.on_admitted(now, id(request), UserId::NONE, bytes);
             free_at = free_at.max(now) + transfer;
             under_way.push_back((request, now, free_at + round_trip));
         }
@@ -60,11 +60,11 @@ fn links_are_used_and_their_queues_stay_short() {
 #[test]
 fn a_quiet_connection_waits_for_one_turn() {
     let mut admission = Admission::new();
-    admission.on_admitted(Instant::default(), id(0), MIB);
+    admission.on_admitted(Instant::default(), id(0), UserId::NONE, MIB);
     for write in ["a", "b", "c"] {
-        admission.wait(GREEDY, MIB, write);
+        admission.wait(UserId::NONE, GREEDY, MIB, write);
     }
-    admission.wait(Source::Caller(2), MIB, "quiet");
+    admission.wait(UserId::NONE, Source::Caller(2), MIB, "quiet");
     assert_eq!(admission.next(false), None);
     assert!(admission.is_free(100, false), "small writes don't wait");
     assert_eq!(admission.take_waiting(|write| *write == "b"), ["b"]);
@@ -74,10 +74,44 @@ fn a_quiet_connection_waits_for_one_turn() {
 }
 
 #[test]
+fn users_take_turns_and_then_their_connections() {
+    let mut admission = Admission::new();
+    for (user, writes) in [(1, "aabbc"), (2, "QQQ")] {
+        for write in writes.chars() {
+            admission.wait(UserId(user), Source::Caller(write.into()), MIB, write);
+        }
+    }
+    let order: String = std::iter::from_fn(|| admission.next(false)).collect();
+    assert_eq!(order, "aQbQcQab");
+}
+
+#[test]
+fn a_full_follower_forwards_for_two_idle_users() {
+    let (mut admission, mut request) = (Admission::new(), 0);
+    let mut forward = |admission: &mut Admission<u64>, users: &[u64]| {
+        for &user in users {
+            admission.wait(UserId(user), GREEDY, MIB, user);
+        }
+        Vec::from_iter(std::iter::from_fn(|| {
+            let user = admission.next(true)?;
+            request += 1;
+            admission.on_admitted(Instant::default(), id(request), UserId(user), MIB);
+            admission.check_invariants();
+            Some(user)
+        }))
+    };
+    assert_eq!(forward(&mut admission, &[1, 1, 1]), [1, 1]);
+    assert_eq!(forward(&mut admission, &[0, 2, 2, 3, 4]), [2, 3]);
+    admission.forget(id(3));
+    assert_eq!(admission.next(false), None, "a leader has no spare room");
+    assert_eq!(forward(&mut admission, &[]), [4]);
+}
+
+#[test]
 fn an_idle_window_shrinks_again() {
     let mut admission = Admission::<()>::new();
     let smallest = admission.window_bytes();
-    admission.on_admitted(Instant(ms(0)), id(0), MIB);
+    admission.on_admitted(Instant(ms(0)), id(0), UserId::NONE, MIB);
     admission.on_committed(Instant(ms(1)), id(0));
     assert_eq!(admission.window_bytes(), 8 * MIB);
     (1..30).for_each(|tenth| admission.age(Instant(ms(tenth * 100))));
@@ -88,8 +122,8 @@ fn an_idle_window_shrinks_again() {
 fn tiny_writes_of_one_connection_share_a_turn() {
     let mut admission = Admission::new();
     for _ in 0..3 {
-        admission.wait(GREEDY, SMALL_BYTES_MAX, 'G');
-        admission.wait(Source::Caller(2), 100, 'q');
+        admission.wait(UserId::NONE, GREEDY, SMALL_BYTES_MAX, 'G');
+        admission.wait(UserId::NONE, Source::Caller(2), 100, 'q');
     }
     let order: String = std::iter::from_fn(|| admission.next(false)).collect();
     assert_eq!(order, "GqqqGG");
@@ -102,10 +136,10 @@ fn a_steady_load_on_a_long_link_is_no_queue() {
         let now = Instant(ms(request * 100));
         admission.on_round_trip(now, ms(600));
         admission.on_committed(now, id(request));
-        admission.on_admitted(now, id(request + 6), 10_000);
+        admission.on_admitted(now, id(request + 6), UserId::NONE, 10_000);
     }
     assert_eq!(admission.full_rate(ms(600)), None);
-    admission.on_admitted(Instant(ms(20_000)), id(0), MIB);
+    admission.on_admitted(Instant(ms(20_000)), id(0), UserId::NONE, MIB);
     assert_eq!(
         admission.full_rate(ms(600)).map(|it| (it / 1e3).round()),
         Some(100.0)
@@ -119,7 +153,7 @@ fn one_caller_can_fill_a_narrow_link() {
         for request in 0..20 {
             let now = Instant(ms(request * 150));
             admission.on_committed(now, id(request));
-            admission.on_admitted(now, id(request + 1), bytes);
+            admission.on_admitted(now, id(request + 1), UserId::NONE, bytes);
         }
         admission.full_rate(reach).is_some()
     };

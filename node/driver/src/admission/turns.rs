@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 /// A turn goes on while its items fit into this size. It has at least one.
-const TURN_BYTES: usize = 4 << 10;
+pub(super) const TURN_BYTES: usize = 4 << 10;
 
 /// A queue of items `T` for each key `K`.
 ///
@@ -39,6 +39,12 @@ impl<K: Copy + Ord, T> Turns<K, T> {
             self.order.push_back(key);
         }
         queue.push_back((bytes, item));
+    }
+
+    /// Returns the size of the item that [`Turns::pop`] would return.
+    pub(super) fn next_bytes(&self) -> Option<usize> {
+        let (bytes, _) = self.queues.get(self.order.front()?)?.front()?;
+        Some(*bytes)
     }
 
     /// Returns the oldest item of the key whose turn it is.

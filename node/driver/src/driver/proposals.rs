@@ -4,6 +4,7 @@
 //! propose, on_forwarded, renewals ──> group commit ──> admission ──> the log, or the leader
 //! ```
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,14 +12,17 @@ use raftery_raft::{
     ConfChange, Instant, LogIndex, MemberId, Payload, PeerState, ProposeError, Term,
     UNCOMMITTED_BYTES_MAX,
 };
+use raftery_state::auth::Login;
 use raftery_state::command::{self, ClientRequestId, ClockUse, Command, NO_CLIENT};
 use raftery_state::{ClockDemand, ClusterVersion};
 use tracing::{debug, info};
 
 use super::ready::{Awaiting, Origin, Pending};
 use super::{Driver, Facts};
-use crate::admission::{Look, Source, Stragglers};
-use crate::clients::{Clients, Proposal, Waiter, WriteError, request_timeout};
+use crate::admission::{Look, Source, Stragglers, UserId};
+use crate::clients::{
+    CALLER_CONNECTION_BITS, Clients, Proposal, Waiter, WriteError, request_timeout,
+};
 use crate::effect::Observed;
 use crate::link::{Outgoing, Refusal};
 
@@ -163,7 +167,11 @@ impl<C: Clients> Driver<C> {
             self.queued_for_peers += bytes;
         }
         self.work.observe(Observed::WriteQueued);
-        self.work.admission.wait(source, bytes, pending);
+        let user = match is_follower {
+            true => user_of_caller(&pending.origin),
+            false => user_of_command(&pending.data),
+        };
+        self.work.admission.wait(user, source, bytes, pending);
     }
 
     /// Passes on the commands whose turn has come. Returns true if there were any.
@@ -242,6 +250,10 @@ impl<C: Clients> Driver<C> {
     fn execute(&mut self, now: Instant, pending: Pending<C::Writer>) {
         let Pending { data, id, origin } = pending;
         let bytes = data.len();
+        let user = match self.work.is_leader() {
+            true => UserId::NONE,
+            false => user_of_caller(&origin),
+        };
         match origin {
             Origin::Own {
                 may_forward,
@@ -262,7 +274,7 @@ impl<C: Clients> Driver<C> {
                 self.plan_announcement(now, id.origin);
             }
         }
-        self.work.admission.on_admitted(now, id, bytes);
+        self.work.admission.on_admitted(now, id, user, bytes);
     }
 
     /// Returns the leader and its term.
@@ -327,6 +339,22 @@ impl<C: Clients> Driver<C> {
             self.write_held_windows(now);
         }
     }
+}
+
+fn user_of_caller<W>(origin: &Origin<W>) -> UserId {
+    match origin {
+        Origin::Own { caller, .. } => UserId(caller >> CALLER_CONNECTION_BITS),
+        Origin::Peer { .. } => UserId::NONE,
+    }
+}
+
+/// A leader identifies users by name, because a forwarded command has no caller. Otherwise a user would gain turns
+/// by connecting to every member.
+fn user_of_command(data: &[u8]) -> UserId {
+    let Some(Login::User { name, .. }) = command::decode_login(data) else {
+        return UserId::NONE;
+    };
+    UserId(BuildHasherDefault::<DefaultHasher>::new().hash_one(name))
 }
 
 fn has_left<W: Waiter>(pending: &Pending<W>) -> bool {

@@ -169,6 +169,13 @@ impl Database {
             LEAF_PAGE => LEAF_BYTES_MAX,
             _ => BRANCH_BYTES_MAX,
         };
+        if (own_id, flags) == (id, LEAF_PAGE)
+            && count <= pages - id
+            && count * page_bytes > bytes_max
+            && let Some(key) = self.key_of_huge_value(id * page_bytes, &bytes)
+        {
+            return Err(FileError::HugeValue(key));
+        }
         if own_id != id || count > pages - id || count * page_bytes > bytes_max {
             return Err(damaged("has a malformed header"));
         }
@@ -179,6 +186,25 @@ impl Database {
             self.read_at(&mut bytes[page_bytes as usize..], (id + 1) * page_bytes)?;
         }
         Node::new(bytes.into()).ok_or_else(|| damaged("is neither a branch nor a leaf"))
+    }
+
+    /// Returns the start of the key in the largest value of an oversized leaf, if that value explains the size.
+    fn key_of_huge_value(&self, offset: u64, first_page: &[u8]) -> Option<String> {
+        let mut leaf = Node::new(Bytes::copy_from_slice(first_page))?;
+        let values = std::iter::from_fn(|| leaf.advance()).map(|at| {
+            let mut element = &first_page[at..];
+            let [_, position, key_bytes, bytes] = [(); 4].map(|()| u64::from(element.get_u32_le()));
+            (bytes, offset + at as u64 + position + key_bytes)
+        });
+        let (_, at) = values
+            .max()
+            .filter(|(bytes, _)| *bytes > LEAF_BYTES_MAX / 5)?;
+        let mut start = [0; 256];
+        self.read_at(&mut start, at).ok()?;
+        // The key is the first field of etcd's message.
+        let mut field = start.strip_prefix(&[0x0a])?;
+        let length = prost::decode_length_delimiter(&mut field).ok()?;
+        Some(field[..length.min(field.len())].escape_ascii().to_string())
     }
 }
 

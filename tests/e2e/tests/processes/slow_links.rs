@@ -1,5 +1,7 @@
 //! Clients of members whose links are long, narrow or full, or whose connections hang.
 
+mod users;
+
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::num::NonZeroU64;

@@ -9,6 +9,7 @@ mod dropped_users;
 pub(crate) mod etcds;
 pub(crate) mod history;
 mod interruptions;
+mod old_settings;
 mod packed;
 mod quotas;
 mod recovery;

@@ -99,6 +99,19 @@ impl Weather {
         weather
     }
 
+    /// Returns three close members with 8 Mbit/s each, without load or faults.
+    pub(crate) fn steady() -> Self {
+        Self {
+            round_trips: vec![Duration::from_millis(1); 3],
+            bytes_per_second: 1e6,
+            narrow: None,
+            sync: Duration::from_millis(2),
+            disk_bytes_per_second: 100e6,
+            greedy: None,
+            trouble: None,
+        }
+    }
+
     /// Makes all links fast, so that members that lag catch up soon.
     pub(crate) fn clear(&mut self) {
         (self.bytes_per_second, self.narrow) = (1e9, None);

@@ -8,6 +8,7 @@
 
 mod clients;
 mod links;
+mod tenants;
 
 use std::time::Duration;
 
@@ -39,14 +40,7 @@ impl World<'_> {
         self.print(format_args!("{line}"));
         self.faults().wide_networks += u64::from(is_wide);
         self.faults().narrow_members += u64::from(is_narrow);
-        self.connect_all();
-        while !self.members.keys().all(|id| self.serves(*id)) {
-            if self.now.0 > START_MAX {
-                return Err(("a cluster starts", "not all members serve".to_owned()));
-            }
-            self.next_event()?;
-        }
-        self.run_for(SETTLING_TIME)?;
+        self.start_in_cloud()?;
         self.start_clients()?;
         let begins = micros(&mut self.rng, 1_000_000, 6_000_000);
         self.schedule_step(begins, Step::Trouble);
@@ -73,6 +67,17 @@ impl World<'_> {
             self.connect_all();
         }
         Ok(())
+    }
+
+    fn start_in_cloud(&mut self) -> Result<(), BrokenProperty> {
+        self.connect_all();
+        while !self.members.keys().all(|id| self.serves(*id)) {
+            if self.now.0 > START_MAX {
+                return Err(("a cluster starts", "not all members serve".to_owned()));
+            }
+            self.next_event()?;
+        }
+        self.run_for(SETTLING_TIME)
     }
 
     pub(super) fn on_cloud(&mut self, step: Step) -> Result<(), BrokenProperty> {

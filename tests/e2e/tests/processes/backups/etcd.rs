@@ -8,7 +8,7 @@ use raftery_e2e::outcome::Outcome;
 
 use super::program::Backup;
 use super::state::State;
-use super::{BUMP, QUICK, put, waiting};
+use super::{BUMP, QUICK, assert_refused, put, waiting};
 use crate::snapshots::etcds::Etcd;
 use crate::snapshots::history::{compact, write_random};
 use crate::snapshots::view::Digest;
@@ -27,6 +27,34 @@ async fn a_backup_of_etcd_restores_with_its_hash() -> Outcome {
             etcd.version
         );
     }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn values_that_only_etcd_can_restore_are_named() -> Outcome {
+    let (mut source, backup) = (Etcd::pinned()?.cluster(1)?, Backup::in_directory()?);
+    source.set("max-request-bytes", "33554432");
+    source.start().await?;
+    let mut client = source.nodes[0].client().await?;
+    client.put("/in/base", vec![0; 12 << 20], None).await?;
+    let runner = backup.follow(&source, &[QUICK]).await?;
+    client.put("/in/changes", vec![0; 12 << 20], None).await?;
+    backup.wait().await?;
+    let (verdict, _) = backup.run("verify", None, &[]).await?;
+    for output in [runner.process.output(), verdict] {
+        for text in ["\"/in/base\"", "\"/in/changes\"", "Delete or shrink"] {
+            assert!(output.contains(text), "expected {text}: {output}");
+        }
+    }
+    let target = waiting().await?;
+    let refused = backup.restore_into(&target, &[]).await;
+    assert_refused(refused, &["\"/in/base\"", "Delete or shrink"]);
+
+    client.delete("/in/base", None).await?;
+    client.put("/in/changes", "small", None).await?;
+    backup.wait().await?;
+    runner.stop().await?;
+    backup.restore_into(&target, &[]).await?;
     Ok(())
 }
 

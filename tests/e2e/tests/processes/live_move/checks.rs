@@ -12,7 +12,7 @@ use raftery_tls::Usage;
 
 use super::rig::Rig;
 use crate::snapshots::etcds::Etcd;
-use crate::snapshots::history::write_large;
+use crate::snapshots::history::{compact, write_large};
 use crate::snapshots::view::Digest;
 use crate::snapshots::{channel, start_waiting};
 
@@ -101,6 +101,36 @@ async fn a_target_that_is_small_or_used_is_an_obstacle() -> Outcome {
     other.run(&["--switch=false"], 1).await?;
     rig.to = std::mem::take(&mut other.to);
     expect_obstacle(&rig, "has begun a migration from the cluster").await?;
+    assert!(!rig.is_fenced().await?);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_value_is_named_until_it_is_compacted() -> Outcome {
+    let mut etcd = Etcd::pinned()?.cluster(1)?;
+    etcd.set("max-request-bytes", "33554432");
+    let mut rig = Rig::start(etcd, Cluster::new(1)?).await?;
+    let mut client = rig.etcd.nodes[0].client().await?;
+    client.put("/schema/all", vec![0; 12 << 20], None).await?;
+    let deleted = client.delete("/schema/all", None).await?;
+    for option in ["--check", "--switch=false"] {
+        let output = rig.run(&[option], 1).await?;
+        assert!(output.contains("\"/schema/all\"") && output.contains("etcdctl compact"));
+        assert!(!output.contains("Step 3") && !rig.is_fenced().await?);
+    }
+    compact(
+        &mut client,
+        deleted.header().context("no header")?.revision(),
+    )
+    .await?;
+    rig.run(&["--check"], 0).await?;
+
+    // This leaves a copy in the target, so the next value arrives through a watch.
+    assert!(rig.run(&["--switch=false"], 1).await?.contains("Step 5"));
+    client.put("/later", vec![0; 12 << 20], None).await?;
+    let switch = rig.switch()?;
+    let output = rig.run(&[&switch], 1).await?;
+    assert!(output.contains("\"/later\"") && output.contains("a new target"));
     assert!(!rig.is_fenced().await?);
     Ok(())
 }

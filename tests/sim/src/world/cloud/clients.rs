@@ -89,7 +89,7 @@ impl World<'_> {
         Ok(())
     }
 
-    fn start_write(
+    pub(super) fn start_write(
         &mut self,
         member: MemberId,
         write: Write,

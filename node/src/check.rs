@@ -1,0 +1,85 @@
+//! The command `raftery-node check`: finds what would stop a first start with these settings.
+//!
+//! It opens no port and leaves no file behind, so it can run while etcd uses both.
+
+use std::io::{self, Write};
+use std::process::ExitCode;
+
+use anyhow::{Context, Result, ensure};
+use raftery_api::NodeTls;
+use raftery_config::{CertificateSource, ConfigError, NodeConfig};
+use raftery_fs::RealFs;
+use raftery_login::JwtKeys;
+use rustix::fs::{Access, access};
+
+use crate::error::EXIT_USAGE;
+use crate::foreign_data;
+use crate::import::open_source;
+
+/// The first argument that selects this command.
+pub(crate) const COMMAND: &str = "check";
+
+/// Prints the warnings that a start would log, and the first obstacle.
+pub(crate) fn run(config: NodeConfig, ignored: &[String]) -> ExitCode {
+    for warning in config.warnings.iter().chain(&config.tls.warnings) {
+        print(&format!("Warning: {warning}"));
+    }
+    if !ignored.is_empty() {
+        print(&format!(
+            "These settings have no effect: {}",
+            ignored.join(", ")
+        ));
+    }
+    if let Err(error) = check(config) {
+        eprintln!("raftery-node: {error:#}");
+        return ExitCode::from(EXIT_USAGE);
+    }
+    print("Found no obstacle. Nothing was changed.");
+    ExitCode::SUCCESS
+}
+
+fn check(mut config: NodeConfig) -> Result<()> {
+    JwtKeys::load(&config.auth)?;
+    // Loading a self-signed certificate would create it.
+    for port in config.tls.client.iter_mut().chain(&mut config.tls.peer) {
+        (port.certificate).take_if(|it| matches!(it, CertificateSource::SelfSigned(_)));
+    }
+    NodeTls::load(&config)?;
+    for dir in [&config.data_dir].into_iter().chain(&config.wal_dir) {
+        if dir.exists() {
+            access(dir, Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK).with_context(
+                || {
+                    format!(
+                        "cannot read and write {}; run the node as etcd's user",
+                        dir.display()
+                    )
+                },
+            )?;
+        }
+    }
+    foreign_data::check(&RealFs, &config)?;
+    ensure!(
+        config.harmful_overrides.is_empty(),
+        ConfigError::Overrides(config.harmful_overrides)
+    );
+    // etcd's data overrules the settings that list the members.
+    if !config.data_dir.join("member/snap/db").is_file() {
+        print(&format!(
+            "Warning: found no data of etcd in {}",
+            config.data_dir.display()
+        ));
+        if config.discovery.is_none() {
+            config.check_first_start()?;
+        }
+    }
+    match config.import.file {
+        Some(_) => drop(open_source(&config, None)?),
+        None => print("To check etcd's data as well, add --import-file with a snapshot."),
+    }
+    Ok(())
+}
+
+/// The reader may close the pipe early. The exit code still has the result.
+fn print(line: &str) {
+    let _ = writeln!(io::stdout(), "{line}");
+}

@@ -1,0 +1,71 @@
+//! The settings of etcd 3.5 pass `raftery-node check` while etcd runs, and then start a node on its data.
+
+use anyhow::Result;
+use raftery_e2e::bare::{LOOPBACK, Node, Program};
+use raftery_e2e::outcome::Outcome;
+use raftery_e2e::ports::free_port;
+use raftery_e2e::{environment, http};
+
+use super::etcds::{Etcd, stop};
+use super::{isolated, run, start, text};
+
+async fn check(node: &Node, flags: &[&str]) -> Result<String> {
+    let mut command = isolated(&environment::node()?);
+    command.arg("check").arg("--data-dir").arg(&node.data);
+    command.args(node.settings.iter().map(|(k, v)| format!("--{k}={v}")));
+    command.args(flags);
+    run(command).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_settings_are_checked_and_then_take_over() -> Outcome {
+    let etcd = Etcd::pinned()?;
+    let mut cluster = etcd.cluster(1)?;
+    start(&mut cluster).await?;
+    let (file, port) = (cluster.directory().join("check.db"), free_port());
+    let node = &mut cluster.nodes[0];
+    node.client()
+        .await?
+        .put("kept", vec![0; 1 << 20], None)
+        .await?;
+    etcd.save(node, &file).await?;
+    // Talos sets these flags, and Cilium spells URLs in this way.
+    node.set("experimental-initial-corrupt-check", "true");
+    node.set("experimental-watch-progress-notify-interval", "5s");
+    node.set("experimental-compact-hash-check-enabled", "true");
+    node.set(
+        "listen-metrics-urls",
+        &format!("http://[{LOOPBACK}]:{port}"),
+    );
+
+    let snapshot = format!("--import-file={}", text(&file));
+    let output = check(node, &[&snapshot]).await?;
+    assert_eq!(output.matches("deprecated").count(), 3, "{output}");
+    let https = format!("--listen-client-urls=https://{LOOPBACK}:1");
+    check(node, &[&https, "--auto-tls"]).await?;
+    for (flags, why) in [
+        (&["--proxy=on"][..], "no v2 proxy"),
+        (
+            &[&snapshot, "--quota-backend-bytes=100000"],
+            "but the quota is",
+        ),
+        (
+            &[&https, "--cert-file=/missing", "--key-file=/missing"],
+            "No such file",
+        ),
+    ] {
+        let error = format!("{:#}", check(node, flags).await.expect_err(why));
+        assert!(error.contains(why), "{error}");
+    }
+    assert_eq!(node.data.read_dir()?.count(), 1, "a check has left files");
+
+    stop(&mut cluster.nodes).await?;
+    cluster.nodes[0].switch_to(Program::Raftery);
+    start(&mut cluster).await?;
+    let node = &cluster.nodes[0];
+    assert_eq!(node.client().await?.get("kept", None).await?.count(), 1);
+    assert!(node.log().contains("use --watch-progress-notify-interval"));
+    let url = format!("http://{LOOPBACK}:{port}/livez");
+    assert_eq!(http::get_with(&url, None).await?.0, 200);
+    Ok(())
+}
