@@ -239,6 +239,7 @@ tools_and_clients() {
   if has devcluster; then hack/tools/build.sh coredns; else hack/tools/build.sh; fi
   hack/tools/python-client.sh
   hack/tools/matrix-clients.sh
+  hack/tools/crowd.sh
 }
 
 downloads() {

@@ -27,7 +27,7 @@ site() {
 go_vet() {
   local module
   # With the settings of the builds, so that nothing is compiled again.
-  for module in hack/devcluster/{mongodb,provisioner} hack/cycles hack/tools; do CGO_ENABLED=0 hack/idle.sh go -C $module vet -trimpath . || return; done
+  for module in hack/devcluster/{mongodb,provisioner} hack/cycles hack/tools{,/crowd}; do CGO_ENABLED=0 hack/idle.sh go -C $module vet -trimpath . || return; done
   local unformatted
   CGO_ENABLED=0 hack/idle.sh go -C bench/load vet -trimpath . || return
   CGO_ENABLED=0 go -C bench/load test -trimpath . || return

@@ -1,8 +1,13 @@
 //! No client starves another, and no client makes a member run out of memory.
 
 mod control_group;
+mod crowd;
 mod full_pool;
 mod greed;
+mod limited;
+mod many_clients;
+mod many_keys;
+mod many_users;
 mod memory;
 mod protocol;
 pub(crate) mod raw_client;

@@ -24,6 +24,37 @@ impl ControlGroup {
     pub(super) fn directory(&self) -> &Path {
         &self.0
     }
+
+    /// Returns the anonymous memory and the kernel's memory, without the page cache.
+    pub(super) fn used_bytes(&self) -> Result<u64> {
+        if self.is_v1() {
+            Ok(self.number("memory.stat", "rss ")?
+                + self.number("memory.kmem.usage_in_bytes", "")?)
+        } else {
+            Ok(self.number("memory.stat", "anon ")? + self.number("memory.stat", "slab ")?)
+        }
+    }
+
+    pub(super) fn oom_kills(&self) -> Result<u64> {
+        let file = if self.is_v1() {
+            "memory.oom_control"
+        } else {
+            "memory.events"
+        };
+        self.number(file, "oom_kill ")
+    }
+
+    fn is_v1(&self) -> bool {
+        self.0.join("memory.limit_in_bytes").exists()
+    }
+
+    fn number(&self, file: &str, label: &str) -> Result<u64> {
+        let text = fs::read_to_string(self.0.join(file))?;
+        let number = text.lines().find_map(|line| line.strip_prefix(label));
+        Ok(number
+            .with_context(|| format!("{file} lacks {label:?}"))?
+            .parse()?)
+    }
 }
 
 /// Returns the nearest group of this process whose children can have a limit, and the files for memory and swap.

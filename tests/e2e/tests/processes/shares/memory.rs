@@ -1,5 +1,4 @@
-//! Members with a limit of 512 MiB. The long form puts them into control groups. The short form limits their
-//! pools with a flag, and leaves out the loads.
+//! The largest and the most expensive requests, at members with limited memory.
 
 use std::time::Duration;
 
@@ -7,19 +6,21 @@ use anyhow::{Context, Result, ensure};
 use etcd_client::WatchOptions;
 use futures::future::{select_all, try_join_all};
 use raftery_e2e::bare::{Cluster, Node};
-use raftery_e2e::environment::is_soak;
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::wait;
 use raftery_proto::etcdserverpb as pb;
 
-use super::control_group::ControlGroup;
+use super::crowd::{Crowd, Profile};
 use super::greed::{self, Greed, Manner, PUT, RANGE, RANGE_STREAM, TXN, WATCH};
+use super::limited::LimitedCluster;
 use super::raw_client::{RawClient, frame, read};
 use super::{
     ORDINARY_TIMEOUT, POOL_BYTES, TIMEOUT, delete, fill, fill_for_greed, send_ordinary_requests,
 };
 
-const LIMIT_BYTES: u64 = 512 << 20;
+const LIMIT_MIB: u64 = 512;
+/// Clients with a lease and a watch each, which stay connected during all loads.
+const CLIENTS: u64 = 5_000;
 /// Connections with the same greed to each member.
 const CONNECTIONS: usize = 2;
 const LOAD_TIME: Duration = Duration::from_secs(3);
@@ -28,38 +29,55 @@ const ALL_LOADS_TIME: Duration = Duration::from_secs(40);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_with_a_memory_limit_refuse_what_exceeds_it() -> Outcome {
-    // The groups are dropped after the cluster.
-    let mut groups = Vec::new();
-    let mut cluster = Cluster::new(if is_soak() { 3 } else { 1 })?;
-    for node in &mut cluster.nodes {
-        node.set("quota-backend-bytes", "-1");
-        if is_soak() {
-            let group = ControlGroup::limited(&node.name, LIMIT_BYTES)?;
-            node.control_group = Some(group.directory().into());
-            groups.push(group);
-        } else {
-            node.set("pool-memory-bytes", &POOL_BYTES.to_string());
-        }
-    }
+    let mut cluster = Cluster::new(1)?;
+    cluster.set("pool-memory-bytes", &POOL_BYTES.to_string());
     cluster.start().await?;
     let node = &cluster.nodes[0];
-    let sum_mib = if is_soak() { "160" } else { "256" };
-    let is_sum = |line: &str| line.contains("sum_mib") && line.contains(sum_mib);
+    let sum_mib = (POOL_BYTES >> 20).to_string();
+    let is_sum = |line: &str| line.contains("sum_mib") && line.contains(&sum_mib);
     assert!(node.log().lines().any(is_sum), "{}", node.log());
+    fill_beyond_limits(node).await?;
+    tokio::time::timeout(ORDINARY_TIMEOUT, exceed_each_limit(node)).await??;
+    Ok(check_recovery(&cluster).await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes minutes; `make soak CASE=memory` runs it"]
+async fn members_with_a_memory_limit_survive_the_worst_requests() -> Outcome {
+    let mut cluster = Cluster::new(3)?;
+    cluster.set("quota-backend-bytes", "-1");
+    let mut limited = LimitedCluster::start(cluster, LIMIT_MIB).await?;
+    let node = &limited.cluster.nodes[0];
+    let deleted_at = fill_beyond_limits(node).await?;
+    fill(node, "largest-allowed/", 36, 1 << 20).await?;
+    // At the other members, the greedy clients can take all the memory.
+    let mut crowd = Crowd::at(node).await?;
+    crowd.add(CLIENTS, &Profile::service("config/")).await?;
+    limited.finish_step(&format!("{CLIENTS} clients at the first member"))?;
+
+    let mut greeds = Greed::all(deleted_at);
+    greeds.extend(worst_allowed());
+    for greed in &greeds {
+        let greed = std::slice::from_ref(greed);
+        load(&mut limited, &greed[0].to_string(), greed, LOAD_TIME).await?;
+    }
+    load(&mut limited, "all at once", &greeds, ALL_LOADS_TIME).await?;
+    check_recovery(&limited.cluster).await?;
+    let interrupted = crowd.check().await?.interrupted;
+    Ok(limited.finish_step(&format!(
+        "all clients still work, and {interrupted} were interrupted"
+    ))?)
+}
+
+/// Returns the revision of a large delete.
+async fn fill_beyond_limits(node: &Node) -> Result<i64> {
     let deleted_at = fill_for_greed(node).await?;
     fill(node, "larger/", 40, 1 << 20).await?;
     fill(node, "many/", 21_000, 1).await?;
-    tokio::time::timeout(ORDINARY_TIMEOUT, exceed_each_limit(node)).await??;
-    if is_soak() {
-        fill(node, "largest-allowed/", 36, 1 << 20).await?;
-        let mut greeds = Greed::all(deleted_at);
-        greeds.extend(worst_allowed());
-        for greed in &greeds {
-            let greed = std::slice::from_ref(greed);
-            load(&mut cluster, &greed[0].to_string(), greed, LOAD_TIME).await?;
-        }
-        load(&mut cluster, "all at once", &greeds, ALL_LOADS_TIME).await?;
-    }
+    Ok(deleted_at)
+}
+
+async fn check_recovery(cluster: &Cluster) -> Result<()> {
     cluster.wait_until_caught_up(TIMEOUT).await?;
     for node in &cluster.nodes {
         // The member may still work off the last load.
@@ -138,6 +156,8 @@ fn worst_allowed() -> Vec<Greed> {
             RANGE,
             &greed::range("largest-allowed/"),
         ),
+        // Only a member without other clients has room for these 100 MiB.
+        Greed::new("answers", Repeats, 100, RANGE, &greed::range("large")),
         Greed::new("answers", Repeats, 100, RANGE, &greed::sorted("large/", 0)),
         Greed::new("answers", Repeats, 100, TXN, &written_with_all),
         Greed::new(
@@ -169,10 +189,14 @@ fn worst_allowed() -> Vec<Greed> {
     ]
 }
 
-async fn load(cluster: &mut Cluster, name: &str, greeds: &[Greed], time: Duration) -> Result<()> {
+async fn load(
+    limited: &mut LimitedCluster,
+    name: &str,
+    greeds: &[Greed],
+    time: Duration,
+) -> Result<()> {
     let mut clients = Vec::new();
-    for node in &mut cluster.nodes {
-        node.process()?.reset_peak_memory()?;
+    for node in &limited.cluster.nodes {
         for greed in greeds {
             for _ in 0..CONNECTIONS {
                 clients.push(greed.start(node).await?);
@@ -181,13 +205,5 @@ async fn load(cluster: &mut Cluster, name: &str, greeds: &[Greed], time: Duratio
     }
     tokio::time::sleep(time).await;
     drop(clients);
-    let mut peaks = Vec::new();
-    for node in &mut cluster.nodes {
-        let process = node.process()?;
-        let exit = process.exit_status()?;
-        ensure!(exit.is_none(), "{name}: a member has ended with {exit:?}");
-        peaks.push(process.peak_memory_mib()?);
-    }
-    println!("figure: {name}: the members took {peaks:?} MiB");
-    Ok(())
+    limited.finish_step(name)
 }
