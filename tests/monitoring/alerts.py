@@ -38,7 +38,13 @@ PENALTIES = 'raftery_verdicts_total kind="penalty"'
 #   docs/guides/troubleshoot.md#tls-fails
 #   docs/healing.md#slow-members
 
+REFUSALS = [
+    'raftery_pool_refused_total pool="streams"',
+    'raftery_pool_dropped_total pool="connections"',
+    'raftery_connections_refused_total port="client"',
+]
 MEMBER = {
+    **dict.fromkeys(REFUSALS, 7),
     "up": 1,
     "etcd_server_has_leader": 1,
     "etcd_server_is_leader": 0,
@@ -163,6 +169,7 @@ FAULTS = [
     ("RafteryMemoryNearlyFull", 6, everywhere({"raftery_stored_memory_bytes": 910})),
     ("RafteryMemoryFull", 10, everywhere({"raftery_stored_memory_bytes": 1000, "raftery_stored_memory_full": 1})),
     ("RafteryMemoryFull", 10, {"demo-1": {"raftery_stored_memory_full": lambda minute: int(minute % 4 == 0)}}),
+    *(("RafteryClientsRefused", 6, {"demo-1": {counter: lambda minute: minute}}) for counter in REFUSALS),
     ("RafteryCertificateExpiring", 16, {"demo-1": {'raftery_tls_certificate_days_left port="client"': 17}}),
     ("RafteryCertificateExpiring", 16, {"demo-1": {'raftery_tls_certificate_days_left port="peer"': -1}}),
     ("RafteryCertificateUnusable", 16, {"demo-1": {'raftery_tls_reload_failing port="client"': 1}}),

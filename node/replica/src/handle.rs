@@ -146,7 +146,7 @@ impl Handle {
 
     /// Fits the memory for clients to the stored state, and to the anonymous memory of the process.
     pub fn balance_memory(&self, process_bytes: u64) {
-        let stored = 0; // STORED
+        let stored = (self.running_cell().get()).map_or(0, |it| it.shared.stored_memory_bytes());
         (self.client_memory()).balance(std::time::Instant::now(), stored, process_bytes);
     }
 

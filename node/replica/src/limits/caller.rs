@@ -3,9 +3,9 @@
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use raftery_driver::CALLER_CONNECTION_BITS;
 use raftery_state::auth::{BACKUP_NAME, Login, MONITORING_NAME};
 
-const CALLER_CONNECTION_BITS: u32 = 40;
 const CONNECTION_MASK: u64 = (1 << CALLER_CONNECTION_BITS) - 1;
 /// These users have a reserve of their own, and the numbers from 1 on.
 const PRIVILEGED: [&str; 3] = ["root", BACKUP_NAME, MONITORING_NAME];

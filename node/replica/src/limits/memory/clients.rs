@@ -28,6 +28,8 @@ pub struct ClientMemory {
     /// In the order of [`MemoryUse::ALL`].
     pools: Vec<Arc<Pool>>,
     pub(super) limited: Option<Limited>,
+    used: Gauge,
+    size: Gauge,
 }
 
 #[derive(Debug)]
@@ -38,8 +40,6 @@ pub(super) struct Limited {
     pub(super) guests: Arc<Pool>,
     /// The signals that close the connections.
     connections: Mutex<HashMap<Caller, CancellationToken>>,
-    used: Gauge,
-    size: Gauge,
     logged: LogLimit,
 }
 
@@ -74,6 +74,14 @@ impl ClientMemory {
         });
         Self {
             pools: pools.into(),
+            used: metrics.get(
+                "raftery_memory_clients_bytes",
+                "Memory that clients hold in all pools",
+            ),
+            size: metrics.get(
+                "raftery_memory_clients_limit_bytes",
+                "Memory that the stored data and the member's own work leave for clients",
+            ),
             limited,
         }
     }
@@ -108,8 +116,8 @@ impl ClientMemory {
             elapsed,
         );
         limited.resource.resize(budget.sizes());
-        limited.used.set(clients.cast_signed());
-        limited.size.set(budget.for_clients().cast_signed());
+        self.used.set(clients.cast_signed());
+        self.size.set(budget.for_clients().cast_signed());
         self.pools.iter().for_each(|pool| pool.report_size());
         for connection in limited.resource.connections_beyond(budget.kept_max()) {
             let Some(close) = limited.connections().remove(&connection) else {
@@ -135,14 +143,6 @@ impl Limited {
             budget: Mutex::new((budget, Instant::now())),
             guests: Arc::new(Pool::in_turns("guests", GUESTS_MAX, metrics)),
             connections: Mutex::default(),
-            used: metrics.get(
-                "raftery_memory_clients_bytes",
-                "Memory that clients hold in all pools",
-            ),
-            size: metrics.get(
-                "raftery_memory_clients_limit_bytes",
-                "Memory that the stored data and the member's own work leave for clients",
-            ),
             logged: LogLimit::default(),
         }
     }
