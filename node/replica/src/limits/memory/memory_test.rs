@@ -202,3 +202,14 @@ fn a_waiter_is_served_after_its_ceiling_has_fallen() {
     drop(first);
     assert!(waiting.now_or_never().is_some());
 }
+
+#[test]
+fn a_greedy_tenant_leaves_room_for_whole_api_servers() {
+    let memory = limited(512);
+    drop(connect(&memory, "root"));
+    let alone = connect_all(&memory, "greedy").len();
+    drop(connect(&memory, "tenant"));
+    let greedy = connect_all(&memory, "greedy");
+    assert!((alone * 7 / 8..alone).contains(&greedy.len()));
+    assert!(connect_all(&memory, "tenant").len() > 10 * 60);
+}

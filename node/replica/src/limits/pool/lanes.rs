@@ -66,7 +66,7 @@ pub(super) struct Lanes {
     used: Vec<PerLane>,
     by_holder: HashMap<Holder, PerLane>,
     by_user: HashMap<(usize, User), PerLane>,
-    first_user: User,
+    first_user: Option<User>,
     has_several_users: bool,
     last_number: u64,
 }
@@ -78,7 +78,7 @@ impl Lanes {
             sizes,
             by_holder: HashMap::new(),
             by_user: HashMap::new(),
-            first_user: User::NONE,
+            first_user: None,
             has_several_users: false,
             last_number: 0,
         }
@@ -110,10 +110,9 @@ impl Lanes {
         skips_common: bool,
     ) -> Option<Grant> {
         let user = holder.caller.user();
-        if self.first_user == User::NONE {
-            self.first_user = user;
+        if user != User::NONE && !user.is_privileged() {
+            self.has_several_users |= *self.first_user.get_or_insert(user) != user;
         }
-        self.has_several_users |= user != User::NONE && user != self.first_user;
         let lane = self.choose_lane(holder, amount, skips_common)?;
         Some(self.grant(holder, amount, lane))
     }
@@ -225,7 +224,7 @@ impl Lanes {
         let usage = holder.usage;
         if !skips_common
             && self.used_of(COMMON) + amount <= self.available()
-            && self.is_below_ceiling(usage, amount)
+            && self.is_below_ceiling(usage, amount + self.left_to_other_users(holder))
             && self.may_borrow(holder, amount)
         {
             return Some(COMMON);
@@ -249,6 +248,17 @@ impl Lanes {
         let held: u64 = (0..self.used.len()).map(of_use).sum();
         (self.used_of(PRIVILEGED) + held + 2 * amount <= self.sizes.privileged)
             .then_some(PRIVILEGED)
+    }
+
+    /// Among several users, each leaves an eighth of its lasting amounts free, so that smaller users can still grow.
+    fn left_to_other_users(&self, holder: Holder) -> u64 {
+        if !self.has_several_users || !self.is_lasting(holder.usage) {
+            return 0;
+        }
+        let uses = (0..self.used.len()).filter(|usage| self.is_lasting(*usage));
+        uses.map(|usage| self.held_by_user(Holder { usage, ..holder }, COMMON))
+            .sum::<u64>()
+            / 8
     }
 
     fn ceiling(&self, usage: usize) -> u64 {
