@@ -38,7 +38,13 @@ PENALTIES = 'raftery_verdicts_total kind="penalty"'
 #   docs/guides/troubleshoot.md#tls-fails
 #   docs/healing.md#slow-members
 
+REFUSALS = [
+    'raftery_pool_refused_total pool="streams"',
+    'raftery_pool_dropped_total pool="connections"',
+    'raftery_connections_refused_total port="client"',
+]
 MEMBER = {
+    **dict.fromkeys(REFUSALS, 7),
     "up": 1,
     "etcd_server_has_leader": 1,
     "etcd_server_is_leader": 0,
@@ -57,6 +63,10 @@ MEMBER = {
     "raftery_shedding_delay_seconds": 0,
     "etcd_server_quota_backend_bytes": 1000,
     "raftery_store_live_bytes": 300,
+    "raftery_stored_memory_bytes": 710,
+    "raftery_stored_memory_live_bytes": 300,
+    "raftery_stored_memory_max_bytes": 1000,
+    "raftery_stored_memory_full": 0,
     # The leader compacts at 90 % of the quota.
     "etcd_mvcc_db_total_size_in_bytes": lambda minute: min(600 + 20 * (minute % 30), 900),
     "raftery_volume_size_bytes": 4000,
@@ -155,6 +165,11 @@ FAULTS = [
     ("RafteryNoSpace", 10, everywhere(NO_SPACE)),
     ("RafteryNoSpace", 2, everywhere(NO_SPACE) | {"demo-0": dict.fromkeys(MEMBER) | {"up": 0}}),
     ("RafteryNoSpace", 2, {"demo-0": DISK_FULL}),
+    ("RafteryMemoryNearlyFull", 6, everywhere({"raftery_stored_memory_live_bytes": 760, "raftery_stored_memory_bytes": 760})),
+    ("RafteryMemoryNearlyFull", 6, everywhere({"raftery_stored_memory_bytes": 910})),
+    ("RafteryMemoryFull", 10, everywhere({"raftery_stored_memory_bytes": 1000, "raftery_stored_memory_full": 1})),
+    ("RafteryMemoryFull", 10, {"demo-1": {"raftery_stored_memory_full": lambda minute: int(minute % 4 == 0)}}),
+    *(("RafteryClientsRefused", 6, {"demo-1": {counter: lambda minute: minute}}) for counter in REFUSALS),
     ("RafteryCertificateExpiring", 16, {"demo-1": {'raftery_tls_certificate_days_left port="client"': 17}}),
     ("RafteryCertificateExpiring", 16, {"demo-1": {'raftery_tls_certificate_days_left port="peer"': -1}}),
     ("RafteryCertificateUnusable", 16, {"demo-1": {'raftery_tls_reload_failing port="client"': 1}}),
@@ -208,6 +223,7 @@ HARMLESS = [
     ("the quota of an old cluster", 20, conditions(("StorageFits", "QuotaTooLarge", 0))),
     ("a stopped cluster", 35, everywhere(dict.fromkeys(MEMBER)) | {"backup": dict.fromkeys(BACKUP)}
      | conditions(("Writable", "Stopped", 0), ("BackupCurrent", "Stopped", -1), ("LedgerExported", "Stopped", -1))),
+    ("no memory limit", 10, everywhere({"raftery_stored_memory_max_bytes": 0})),
     ("no MongoDB", 20, everywhere({"raftery_ledger_export_configured": 0, "raftery_ledger_pending": 43200})),
     ("an old loss, and a restart", 70, everywhere({"raftery_ledger_lost": during(5, 6, 0, 60)})),
     ("a backup once an hour", 130,

@@ -5,12 +5,13 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use raftery_api::import_source;
-use raftery_config::{ClusterStart, ClusterState, NodeConfig};
+use raftery_config::{ClusterStart, ClusterState, NodeConfig, modernize_url};
 use raftery_etcd_file::{DataDir, EtcdMembers};
 use raftery_import::{Options, PrepareError, Prepared, Unpacker};
+use raftery_replica::memory::container_limit_bytes;
 use raftery_replica::user_table;
 use raftery_state::auth::Auth;
-use raftery_state::{Import, ImportError, ImportSource, ImportStep};
+use raftery_state::{Import, ImportError, ImportSource, ImportStep, MemoryLimit};
 use tracing::info;
 
 use super::REPORT_PERIOD;
@@ -55,8 +56,15 @@ impl Source {
         if let Some(users) = self.prepared.users.clone() {
             Import::check_users(&Auth::default(), &user_table::from_etcd(users)?)?;
         }
-        self.description().check_quota(quota_bytes)
+        check_size(&self.description(), quota_bytes)
     }
+}
+
+fn check_size(source: &ImportSource, quota_bytes: u64) -> Result<(), ImportError> {
+    source.check_quota(quota_bytes)?;
+    let compacts = false;
+    let check = |bytes| MemoryLimit { bytes, compacts }.check_import(source);
+    container_limit_bytes().map_or(Ok(()), check)
 }
 
 /// Returns true if the settings lead to something to import.
@@ -97,7 +105,7 @@ pub(crate) fn open_source(
     };
     let prepared = prepared.and_then(|whole| {
         let found = import_source(whole.source);
-        let fits = found.check_quota(config.quota_backend_bytes).is_ok();
+        let fits = check_size(&found, config.quota_backend_bytes).is_ok();
         match begun.map_or(fits, |begun| begun == found) {
             true => Ok(whole),
             false => Ok(whole.without_history()?.unwrap_or(whole)),
@@ -195,10 +203,11 @@ pub(crate) fn adopt_members(
             true => member.name.clone(),
             false => format!("{:x}", member.id),
         };
+        let peer_urls = Vec::from_iter(member.peer_urls.iter().map(|url| modernize_url(url)));
         if member.id == etcd.own_id {
-            own = Some((name.clone(), member.peer_urls.clone()));
+            own = Some((name.clone(), peer_urls.clone()));
         }
-        initial_cluster.insert(name, member.peer_urls.clone());
+        initial_cluster.insert(name, peer_urls);
     }
     let Some((name, peer_urls)) = own else {
         return refuse(format!(
@@ -271,6 +280,47 @@ mod tests {
             ("default", Ok(()))
         );
         assert!(adopt_members(&NodeConfig::default(), &restored(3)).is_err());
+    }
+
+    #[test]
+    fn peer_urls_in_etcds_data_lose_their_brackets() {
+        let mut etcd = cluster(&["a", "b"]);
+        etcd.members[1].peer_urls = vec!["https://[192.0.2.1]:2380".to_owned()];
+        let config = adopt_members(&NodeConfig::default(), &etcd).unwrap();
+        assert_eq!(
+            config.initial_advertise_peer_urls,
+            ["https://192.0.2.1:2380"]
+        );
+        assert_eq!(config.check_first_start(), Ok(()));
+    }
+
+    #[test]
+    fn importers_and_clusters_agree_on_the_limit_of_users() {
+        use raftery_proto::authpb::{Permission, Role, User};
+        // All but the key counts for 328 bytes.
+        for (key_bytes, fits) in [((4 << 20) - 328, true), ((4 << 20) - 327, false)] {
+            let permission = Permission {
+                key: vec![b'k'; key_bytes].into(),
+                range_end: "l".into(),
+                ..Permission::default()
+            };
+            let users = raftery_proto::imports::Users {
+                users: vec![User {
+                    name: "u".into(),
+                    password: "hash".into(),
+                    roles: vec!["r".to_owned()],
+                    options: None,
+                }],
+                roles: vec![Role {
+                    name: "r".into(),
+                    key_permission: vec![permission],
+                }],
+                ..Default::default()
+            };
+            assert_eq!(raftery_import::Obstacle::of_users(&users).is_none(), fits);
+            let table = user_table::from_etcd(users).unwrap();
+            assert_eq!(Import::check_users(&Auth::default(), &table).is_ok(), fits);
+        }
     }
 
     #[test]

@@ -8,6 +8,7 @@ mod check;
 mod declaration;
 mod error;
 mod login;
+mod merged_roles;
 mod readable;
 mod rights;
 mod role;
@@ -24,6 +25,7 @@ pub use self::check::{LeaseCheck, Need};
 pub use self::declaration::{Declaration, DeclaredUser};
 pub use self::error::AuthError;
 pub use self::login::{BACKUP_NAME, Login, MONITORING_NAME, Proof};
+use self::merged_roles::MergedRoles;
 pub use self::role::{Access, Permission, Role};
 pub use self::secret::{PasswordHash, TokenKey};
 pub use self::table::{TableUser, UserTable};
@@ -38,6 +40,8 @@ pub const AUTH_BYTES_MAX: usize = 4 << 20;
 const RECORD_BYTES: usize = 128;
 /// The same for a permission, and for each role of a user.
 const ITEM_BYTES: usize = 32;
+/// Users and roles take up to so many times their size in memory.
+const MEMORY_FACTOR: u64 = 8;
 
 /// All users and roles.
 ///
@@ -55,6 +59,8 @@ pub struct Auth {
     roles: BTreeMap<Arc<str>, Arc<Role>>,
     /// The digest of the last [`Declaration`], as long as that holds.
     declared_digest: String,
+    #[serde(skip)]
+    merged_roles: MergedRoles,
 }
 
 /// A user.
@@ -77,6 +83,7 @@ impl Default for Auth {
             users: BTreeMap::new(),
             roles: BTreeMap::new(),
             declared_digest: String::new(),
+            merged_roles: MergedRoles::default(),
         }
     }
 }
@@ -120,6 +127,12 @@ impl Auth {
     /// Returns the names of all roles, sorted.
     pub fn role_names(&self) -> impl Iterator<Item = &str> {
         self.roles.keys().map(|name| &**name)
+    }
+
+    /// Estimates the memory of users and roles. This visits all of them.
+    #[must_use]
+    pub fn memory_bytes(&self) -> u64 {
+        self.bytes() as u64 * MEMORY_FACTOR
     }
 
     /// Returns the size that [`AUTH_BYTES_MAX`] limits.

@@ -1,14 +1,20 @@
 //! The in-memory index: all keys, and where to find their writes.
 
-use std::ops::Bound;
+mod memory;
 
+use std::ops::Bound;
+use std::sync::Mutex;
+
+pub use self::memory::IndexMemory;
 use crate::chunked_queue::ChunkedQueue;
 use crate::history::{Attributes, KeyHistory, Location, RecordRef, VisibleWrite, tombstone_bytes};
 use crate::key::Key;
 use crate::key_map::KeyMap;
 use crate::key_range::KeyRange;
 use crate::lease_keys::LeaseKeys;
+use crate::recent_counts::RecentCounts;
 use crate::record::{Record, Revision};
+use crate::write_window::SharedWalks;
 
 /// The revision of an empty store. The first write gets the next one.
 pub(crate) const FIRST_REVISION: i64 = 1;
@@ -34,6 +40,7 @@ pub(crate) const KEYS_PER_VISIT_MAX: usize = 4_096;
 /// - `live_bytes` is the total size of the newest writes of all keys that exist
 /// - `live_keys` is their number
 /// - `leases` contains every key whose newest write has a lease, and no others
+/// - `heap` is the sum over all keys
 #[derive(Debug)]
 pub(crate) struct Index {
     keys: KeyMap<KeyHistory>,
@@ -48,10 +55,36 @@ pub(crate) struct Index {
     /// The number of changes at the start of `changed` that were swept but remain: those at
     /// `compact_revision`.
     swept: usize,
+    /// What lagging watchers have found out about their ranges.
+    pub(crate) walks: Mutex<SharedWalks>,
     pub(crate) logical_bytes: u64,
     pub(crate) live_bytes: u64,
     pub(crate) live_keys: u64,
     pub(crate) leases: LeaseKeys,
+    pub(crate) recent_counts: RecentCounts,
+    heap: HeapBytes,
+}
+
+/// The sizes of the allocations that belong to single keys.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct HeapBytes {
+    keys: u64,
+    live_keys: u64,
+    histories: u64,
+}
+
+impl HeapBytes {
+    fn add(&mut self, key: &Key, history: &KeyHistory) {
+        self.keys += key.memory_bytes();
+        self.live_keys += key.memory_bytes() * u64::from(history.is_live());
+        self.histories += history.memory_bytes();
+    }
+
+    fn subtract(&mut self, key: &Key, history: &KeyHistory) {
+        self.keys -= key.memory_bytes();
+        self.live_keys -= key.memory_bytes() * u64::from(history.is_live());
+        self.histories -= history.memory_bytes();
+    }
 }
 
 /// A write in the order of revisions. Each [`RecordRef`] since the last compaction has one, so it is
@@ -109,7 +142,7 @@ pub(crate) struct IndexedWrite {
     /// The index's own reference to the key.
     pub(crate) key: Key,
     /// The attributes of the key's previous write.
-    before: Attributes,
+    pub(crate) before: Attributes,
 }
 
 impl Index {
@@ -122,15 +155,18 @@ impl Index {
             changed: ChunkedQueue::new(),
             complete_from: compact_revision,
             swept: 0,
+            walks: Mutex::default(),
             logical_bytes: 0,
             live_bytes: 0,
             live_keys: 0,
             leases: LeaseKeys::default(),
+            recent_counts: RecentCounts::default(),
+            heap: HeapBytes::default(),
         }
     }
 
     pub(crate) fn finish_loading(&mut self) {
-        self.keys.order();
+        self.keys.order(self.revision, KeyHistory::is_live);
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&Key, &KeyHistory)> {
@@ -148,7 +184,7 @@ impl Index {
         after: Option<&Key>,
     ) -> impl Iterator<Item = (&Key, &KeyHistory)> + use<'_> {
         let start = after.map_or(Bound::Unbounded, |key| Bound::Excluded(&key[..]));
-        self.keys.range((start, Bound::Unbounded))
+        self.keys.range((start, Bound::Unbounded), i64::MIN)
     }
 
     /// Returns the write of `key` that is visible at `revision`.
@@ -190,10 +226,20 @@ impl Index {
         self.keys.get_mut(key)?.1.find_mut(revision)
     }
 
-    /// Returns the histories of all existing keys in `range`, in key order.
+    /// Returns the histories of all keys in `range`, also of deleted ones, in key order.
     pub(crate) fn histories<'a>(
         &'a self,
         range: &KeyRange,
+    ) -> impl Iterator<Item = (&'a Key, &'a KeyHistory)> + use<'a> {
+        self.candidates(range, i64::MIN)
+    }
+
+    /// Like [`Index::histories`], but skips most keys that don't exist at `revision`, without visiting them.
+    /// Members differ in which they skip.
+    pub(crate) fn candidates<'a>(
+        &'a self,
+        range: &KeyRange,
+        revision: i64,
     ) -> impl Iterator<Item = (&'a Key, &'a KeyHistory)> + use<'a> {
         // Looking up a single key is cheaper than finding the start and end of a range with one
         // key.
@@ -201,7 +247,7 @@ impl Index {
             KeyRange::Key(key) => (self.keys.get(key), None),
             KeyRange::From(_) | KeyRange::Span { .. } => (None, range.bounds()),
         };
-        let many = many.map(|bounds| self.keys.range(bounds));
+        let many = many.map(|bounds| self.keys.range(bounds, self.tree_revision(revision)));
         one.into_iter().chain(many.into_iter().flatten())
     }
 
@@ -211,8 +257,32 @@ impl Index {
         range: &KeyRange,
         revision: i64,
     ) -> impl Iterator<Item = (&'a Key, VisibleWrite<'a>)> + use<'a> {
-        self.histories(range)
+        self.candidates(range, revision)
             .filter_map(move |(key, history)| Some((key, history.at(revision)?)))
+    }
+
+    /// Counts the keys in `range` that exist at `revision`; see [`KeyMap::count`].
+    pub(crate) fn count(
+        &self,
+        range: &KeyRange,
+        revision: i64,
+        visits_left: &mut usize,
+    ) -> (i64, Option<&Key>) {
+        if let KeyRange::Key(key) = range {
+            return (self.at(key, revision).is_some().into(), None);
+        }
+        let exists = |history: &KeyHistory| history.at(revision).is_some();
+        range.bounds().map_or((0, None), |bounds| {
+            self.keys
+                .count(bounds, self.tree_revision(revision), visits_left, exists)
+        })
+    }
+
+    /// A write that is rolled back leaves its revision in the tree. That must not slow down reads of the newest state.
+    fn tree_revision(&self, revision: i64) -> i64 {
+        let is_newest =
+            revision >= self.revision && self.newest_change().is_none_or(|at| at.main <= revision);
+        if is_newest { i64::MAX } else { revision }
     }
 
     /// Appends the write that `record` describes to the history of its key. Returns `None` and
@@ -221,22 +291,29 @@ impl Index {
         let key = record.key;
         let write = RecordRef::new(record, location);
         let attributes = Attributes::new(record);
+        let (is_live, revision) = (!write.is_tombstone(), record.revision.main);
         let (key, previous, before) = match self.keys.get_mut(key) {
             Some((key, history)) => {
                 let last = history.writes().last().copied();
                 if last.is_some_and(|last| last.revision() >= write.revision()) {
                     return None;
                 }
+                self.heap.subtract(key, history);
                 let before = history.push(write, attributes);
+                self.heap.add(key, history);
                 (key.clone(), last, before)
             }
             None => {
                 let key = Key::from(key);
                 let history = KeyHistory::One(write, attributes);
-                self.keys.insert(key.clone(), history);
+                self.heap.add(&key, &history);
+                self.keys.insert(&key, history, is_live, revision);
                 (key, None, Attributes::default())
             }
         };
+        if previous.is_some_and(|previous| previous.is_tombstone() != write.is_tombstone()) {
+            self.keys.set_live(&key, is_live, revision);
+        }
         self.leases.move_key(&key, before.lease, attributes.lease);
         self.logical_bytes += write.logical_bytes(&key);
         let superseded = previous.filter(|previous| !previous.is_tombstone());
@@ -259,10 +336,18 @@ impl Index {
         let key = &pushed.key;
         let (_, history) = self.keys.get_mut(key)?;
         let lease = history.newest_attributes().lease;
+        self.heap.subtract(key, history);
         let newest = history.pop(pushed.before);
         self.leases.move_key(key, lease, pushed.before.lease);
         let popped = match newest {
-            Some(popped) => popped,
+            Some(popped) => {
+                self.heap.add(key, history);
+                let is_live = history.is_live();
+                if is_live == popped.is_tombstone() {
+                    self.keys.set_live(key, is_live, popped.revision().main);
+                }
+                popped
+            }
             None => self.keys.remove(key)?.writes()[0],
         };
         self.logical_bytes -= popped.logical_bytes(key);
@@ -408,7 +493,7 @@ impl Index {
         key: &[u8],
         released: &mut impl FnMut(&[u8], &RecordRef, Option<&RecordRef>),
     ) {
-        let Some((_, history)) = self.keys.get_mut(key) else {
+        let Some((own_key, history)) = self.keys.get_mut(key) else {
             return;
         };
         let unreadable = history.unreadable_writes(self.compact_revision);
@@ -416,16 +501,18 @@ impl Index {
         for (at, write) in writes[..unreadable].iter().enumerate() {
             released(key, write, writes.get(at + 1));
         }
+        self.heap.subtract(own_key, history);
         if unreadable == history.writes().len() {
             self.keys.remove(key);
         } else {
             history.drop_oldest(unreadable);
+            self.heap.add(own_key, history);
         }
     }
 
     /// Checks the invariants documented at [`Index`].
     pub(crate) fn check_invariants(&self) {
-        self.keys.check_invariants();
+        self.keys.check_invariants(KeyHistory::is_live);
         assert!(
             self.compact_revision <= self.revision,
             "the compact revision is newer than the current revision"
@@ -437,7 +524,9 @@ impl Index {
         );
         let mut logical_bytes = 0;
         let mut readable = 0;
+        let mut heap = HeapBytes::default();
         for (key, history) in self.iter() {
+            heap.add(key, history);
             assert!(!history.writes().is_empty(), "key {key:?} has no writes");
             let unreadable = history.unreadable_writes(self.compact_revision);
             assert!(
@@ -474,6 +563,7 @@ impl Index {
                 last = Some(revision);
             }
         }
+        assert_eq!(heap, self.heap);
         assert_eq!(logical_bytes, self.logical_bytes, "logical_bytes is wrong");
         let live = |(key, all): (&Key, &KeyHistory)| live_bytes(key, all.writes().last());
         let live: u64 = self.iter().map(live).sum();

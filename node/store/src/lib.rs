@@ -73,11 +73,13 @@ mod blobs;
 mod chunked_queue;
 mod damage;
 mod deleted_ranges;
+mod delta_list;
 mod dir;
 mod error;
 mod estimate;
 mod etcd_writes;
 mod event;
+mod event_search;
 mod export;
 mod files;
 mod finding;
@@ -95,11 +97,13 @@ mod key_map;
 mod key_page;
 mod key_range;
 mod key_sort;
+mod key_tree;
 mod lease_keys;
 mod leases;
 mod locks;
 mod log;
 mod manifest;
+mod memory_needs;
 mod op;
 mod operation_counts;
 mod options;
@@ -107,9 +111,11 @@ mod outline;
 mod packing;
 mod range;
 mod receive;
+mod recent_counts;
 mod reclaim;
 mod record;
 mod recovery;
+mod relocations;
 mod repair;
 mod repairing;
 mod result;
@@ -118,6 +124,7 @@ mod rewriting;
 mod salvage;
 mod scan;
 mod segment;
+mod size_class;
 mod snapshot;
 mod sort;
 mod store;
@@ -128,11 +135,16 @@ mod validate;
 mod versions;
 mod write;
 mod write_lock;
+mod write_window;
 
+#[cfg(test)]
+mod event_search_test;
 #[cfg(test)]
 mod event_test;
 #[cfg(test)]
 mod import_test;
+#[cfg(test)]
+mod index_test;
 #[cfg(test)]
 mod leases_test;
 #[cfg(test)]
@@ -154,10 +166,12 @@ pub use error::{ReadError, RequestError, SnapshotError, StoreError, StoreIoError
 pub use estimate::RangeEstimate;
 pub use etcd_writes::EtcdWrites;
 pub use event::{Event, HistoryPosition, LocatedEvent, LocatedEvents};
+pub use event_search::EventSearch;
 pub use export::{ExportScope, ExportVisit};
 pub use files::distrust_store;
 pub use hash_kv::{KvHash, KvHashScope, KvHasher};
 pub use import::{ImportedPut, ImportedWrite, WritePosition, logical_bytes_of};
+pub use index::IndexMemory;
 pub use key_page::{KeyPage, KeyPageScan};
 pub use key_range::KeyRange;
 pub use locks::{Claim, Contest, LockScan};

@@ -11,7 +11,7 @@ use crate::applied::AppliedId;
 use crate::blobs::{self, BlobHandle, BlobIndex};
 use crate::error::StoreIoError;
 use crate::files;
-use crate::index::Index;
+use crate::index::{Index, IndexMemory};
 use crate::log::Log;
 use crate::manifest::{Manifest, ManifestFile};
 use crate::operation_counts::OperationCounts;
@@ -23,6 +23,9 @@ use crate::sync::{Checkpoint, Checkpointed, SyncPoint, Synced};
 /// [`Store::sweep`] visits at most this many changes and writes per call, unless a single key has
 /// more. This takes less than a millisecond.
 const SWEEP_VISITS_MAX: usize = 1024;
+/// A start holds the meta bytes since the last checkpoint in memory. So a checkpoint is due once they take this much,
+/// and more than the checkpoint itself.
+const META_BYTES_MAX: usize = 4 << 20;
 
 /// The state that [`Store::open`] found on disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -208,6 +211,25 @@ impl<F: Fs> Store<F> {
         self.index.revision_that_frees(bytes)
     }
 
+    /// Returns the memory of the index, in constant time.
+    #[must_use]
+    pub fn index_memory(&self) -> IndexMemory {
+        self.index.memory()
+    }
+
+    /// Returns true if a compaction has left memory for [`Store::sweep`] to free.
+    #[must_use]
+    pub fn is_sweep_pending(&self) -> bool {
+        self.index.is_sweep_pending()
+    }
+
+    /// Like [`Store::revision_that_frees`], for [`IndexMemory::bytes`]. What a pending sweep will free counts
+    /// toward `bytes`. This visits every write since the last compaction.
+    #[must_use]
+    pub fn revision_that_frees_memory(&self, bytes: u64) -> i64 {
+        self.index.revision_that_frees_memory(bytes)
+    }
+
     /// Returns the size of all segments on disk, including dead records.
     #[must_use]
     pub fn disk_bytes(&self) -> u64 {
@@ -292,10 +314,12 @@ impl<F: Fs> Store<F> {
         self.log.on_synced(synced);
     }
 
-    /// Returns true if there are sealed segments that the durable manifest doesn't list yet.
+    /// Returns true if there are sealed segments that the durable manifest doesn't list yet, or many meta bytes.
     #[must_use]
     pub fn wants_checkpoint(&self) -> bool {
-        self.log.newest_number() > self.log.listed_before
+        let has_many = self.log.meta_bytes > META_BYTES_MAX.max(self.log.checkpoint_bytes);
+        // A checkpoint would keep a start from restoring damaged entries from the Raft log.
+        self.log.newest_number() > self.log.listed_before || (has_many && self.check().is_ok())
     }
 
     /// Prepares a manifest for the state after the last applied entry. `meta` is the caller's whole
@@ -305,6 +329,7 @@ impl<F: Fs> Store<F> {
     /// If the buffer can't be written.
     pub fn checkpoint(&mut self, meta: Bytes) -> Result<Checkpoint<F>, StoreIoError> {
         self.log.flush()?;
+        (self.log.meta_bytes, self.log.checkpoint_bytes) = (0, meta.len());
         Ok(Checkpoint::new(
             &self.log,
             &self.manifest,

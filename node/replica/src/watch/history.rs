@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use raftery_fs::RealFs;
 use raftery_store::{
-    Event, HistoryPosition, LocatedEvent, LocatedEvents, StoreError, StoreIoError,
+    Event, EventSearch, HistoryPosition, LocatedEvent, LocatedEvents, StoreError, StoreIoError,
 };
 use raftery_watch::{CatchUp, EventList, HistoryPart, event_bytes};
 
@@ -12,6 +12,7 @@ use super::disk_pace::DiskPace;
 use super::queue::{BLOCK_BYTES, EVENT_COPIES, Room};
 use crate::data::state_lock::{self, State, StateLock};
 use crate::limits::answers::AnswerBudget;
+use crate::limits::memory::MemoryUse;
 use crate::limits::pool::{Held, Pool};
 use crate::metrics::Metrics;
 use crate::request_threads;
@@ -27,8 +28,6 @@ const PART_BYTES: usize = 256 << 10;
 const WHOLE_BYTES_MAX: u64 = 16 << 20;
 /// How many parts are read at the same time on threads of their own.
 const THREADS_MAX: u64 = 8;
-/// Without a limit on memory, a part counts for at most this fraction of the pool, however large its revision.
-const LARGE_PARTS_MIN: u64 = 8;
 
 /// Reads the history of the store.
 #[derive(Debug)]
@@ -39,8 +38,6 @@ pub(super) struct HistoryReader {
     threads: Arc<Pool>,
     /// The memory for unread events.
     pub(super) memory: Arc<Pool>,
-    /// The most bytes of events that one revision may have, unless it is read in fragments.
-    revision_bytes_max: u64,
 }
 
 /// A part of the history that was read.
@@ -84,21 +81,21 @@ impl HistoryReader {
         pace: Arc<DiskPace>,
         metrics: &Metrics,
     ) -> Self {
-        let size = answers.plan.watch_events;
-        let mut memory = Pool::shared("watch_events", size, metrics);
-        let mut revision_bytes_max = answers.response_bytes_max();
-        if answers.plan.is_limited {
-            revision_bytes_max = revision_bytes_max.min(memory.counted_max() / EVENT_COPIES as u64);
-        } else {
-            memory = memory.counting_at_most(size / LARGE_PARTS_MIN);
-        }
         Self {
+            memory: answers.clients.pool(MemoryUse::WatchEvents),
             state,
             answers,
             pace,
             threads: Arc::new(Pool::in_turns("history_threads", THREADS_MAX, metrics)),
-            memory: Arc::new(memory),
-            revision_bytes_max,
+        }
+    }
+
+    /// Returns the most bytes of events that one revision may have now, unless it is read in fragments.
+    fn revision_bytes_max(&self) -> u64 {
+        let bytes_max = self.answers.response_bytes_max();
+        match self.answers.clients.is_limited() {
+            true => bytes_max.min(self.memory.counted_max() / EVENT_COPIES as u64),
+            false => bytes_max,
         }
     }
 
@@ -145,9 +142,10 @@ impl HistoryReader {
         room: &Room,
     ) -> Result<Option<ReadPart>, StoreIoError> {
         let first = HistoryPosition::start_of(catch_up.from());
+        let mut search = EventSearch::new(catch_up.ranges());
         let step = {
             let state = state_lock::lock_for_reading(&self.state).await;
-            locate(&state, catch_up, first, FIRST_STEP_VISITS)
+            locate(&state, catch_up, &mut search, first, FIRST_STEP_VISITS)
         };
         let located = match step {
             Ok((located, newest)) if located.next.revision() > newest => located,
@@ -175,8 +173,9 @@ impl HistoryReader {
         let first = HistoryPosition::start_of(catch_up.from());
         let mut part = Part::new(catch_up.fragment_start().unwrap_or(first), memory);
         let whole_bytes_max =
-            (self.revision_bytes_max / 2).clamp(PART_BYTES as u64, WHOLE_BYTES_MAX);
+            (self.revision_bytes_max() / 2).clamp(PART_BYTES as u64, WHOLE_BYTES_MAX);
         let mut turn = self.answers.wait_for_turn();
+        let mut search = EventSearch::new(catch_up.ranges());
         while !room.is_closed() {
             if turn.is_over() {
                 drop(turn);
@@ -184,7 +183,7 @@ impl HistoryReader {
             }
             let step = {
                 let state = self.state.read();
-                locate(&state, catch_up, part.next, STEP_VISITS)
+                locate(&state, catch_up, &mut search, part.next, STEP_VISITS)
             };
             let (located, newest) = match step {
                 Ok(step) => step,
@@ -222,7 +221,7 @@ impl HistoryReader {
                         revision,
                     }));
                 }
-            } else if part.bytes as u64 > self.revision_bytes_max {
+            } else if part.bytes as u64 > self.revision_bytes_max() {
                 self.memory.refuse();
                 return Ok(Attempt::without_events(HistoryPart::TooLarge { revision }));
             }
@@ -245,6 +244,7 @@ impl ReadPart {
 fn locate(
     state: &State,
     catch_up: &CatchUp,
+    search: &mut EventSearch,
     from: HistoryPosition,
     visits_max: usize,
 ) -> Result<Step, i64> {
@@ -254,7 +254,9 @@ fn locate(
         return Err(compact_revision);
     }
     let is_watched = |key: &[u8]| catch_up.is_watched(key);
-    let located = state.store.locate_events(from, visits_max, is_watched);
+    let located = state
+        .store
+        .search_events(search, from, visits_max, is_watched);
     let compacted = |_: StoreError| compact_revision;
     let mut located = located.map_err(compacted)?;
     // The same holds for the values that the compact revision has replaced.
