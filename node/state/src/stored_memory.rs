@@ -185,7 +185,6 @@ mod tests {
                 auth = auth.import(table, TokenKey([7; 32])).unwrap();
             });
             let (real, counted) = (allocated.bytes_current.unsigned_abs(), auth.memory_bytes());
-            eprintln!("{real} {counted}");
             assert!((counted / 3..=counted).contains(&real), "{real} {counted}");
         }
     }

@@ -1,4 +1,4 @@
-use raftery_plan::{Alarm, ClusterView, Growth, MemoryPressure, Obstacle, Refusal};
+use raftery_plan::{Alarm, ClusterView, MemoryPressure, Obstacle, Refusal};
 use raftery_walks::Model;
 
 use crate::{assert_stalled, assert_steady, steps};
@@ -28,13 +28,7 @@ fn a_cluster_at_its_quota_says_so_and_can_roll_out_a_higher_one() {
 #[test]
 fn full_memory_changes_nothing_until_a_higher_limit_rolls_out() {
     let mut model = Model::founded(3);
-    model.edit(|spec| {
-        spec.growth = Some(Growth {
-            size_bytes: 8 << 30,
-            max_bytes: 1 << 40,
-            raises_quota: true,
-        })
-    });
+    model.set_max_size(1 << 40);
     model.run(200);
     let grown = model.notes.grown.quota_bytes;
     model.storage.memory_pressure = Some(MemoryPressure {
